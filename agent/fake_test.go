@@ -327,7 +327,7 @@ func (w *world) guestOS(run func(sshtest.Command) int) *sshtest.Server {
 	s := sshtest.Start(w.t, guesttest.Parse(w.t, key.Private))
 	s.Lock()
 	defer s.Unlock()
-	s.User, s.Authorized, s.Run = "ubuntu", []ssh.PublicKey{w.svc.guests.Keys.Agent().PublicKey()}, run
+	s.User, s.Authorized, s.Run = "ubuntu", []ssh.PublicKey{w.svc.guests.Keys.Agent().PublicKey()}, guesttest.Keeping(run)
 	w.svc.guests.SSHPort = s.Port()
 	return s
 }

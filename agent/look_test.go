@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,17 +46,19 @@ func TestASlowCheckHidesNoOther(t *testing.T) {
 	}
 }
 
-// An apply looks twice within a moment, and a login costs a slow guest seconds.
-func TestTheNextLookNeedsNoLogin(t *testing.T) {
+// A login costs a slow guest seconds. Like each sudo, it writes to the guest's journal.
+func TestTheNextLookNeedsNoLoginAndNoSudo(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = running(w)
-	in := goodInside()
-	srv := w.guestOS(func(c sshtest.Command) int {
-		if !strings.HasSuffix(c.Line, " | sudo -n sh") {
-			t.Errorf("sudo writes this into the guest's journal: %s", c.Line)
-		}
-		return in.answer(c)
-	})
+	srv := w.guestOS(goodInside().answer)
+	var channels atomic.Int32
+	srv.Lock()
+	run := srv.Run
+	srv.Run = func(c sshtest.Command) int {
+		channels.Add(1)
+		return run(c)
+	}
+	srv.Unlock()
 	logins := func() int {
 		if l := w.observe(false).GetLooks()[0]; !fact.IsYes(l.GetSsh()) || !fact.IsYes(l.GetBooted()) {
 			t.Errorf("ssh %v, booted %v", l.GetSsh(), l.GetBooted())
@@ -67,6 +70,12 @@ func TestTheNextLookNeedsNoLogin(t *testing.T) {
 	first := logins()
 	if again := logins(); first == 0 || again != first {
 		t.Errorf("%d attempts to log in, then %d", first, again)
+	}
+	for range 5 {
+		logins()
+	}
+	if n := channels.Load(); n > 2 { // the second one if a check had to wait
+		t.Errorf("%d channels for 7 looks", n)
 	}
 	srv.Cut()
 	if again := logins(); again == first {

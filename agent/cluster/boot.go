@@ -60,6 +60,8 @@ type booting struct {
 	sh    *guest.Shell // nil while it cannot be reached
 	// wrongSince is since when SSH answers with another host key; zero when it does not.
 	wrongSince time.Time
+	// refused says that the guest's network is up and its SSH server is not yet. That is cheap to check again.
+	refused bool
 }
 
 func (b *booting) drop() {
@@ -103,6 +105,7 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	if err == nil {
 		ssh = sh.SSHError()
 	}
+	b.refused = s.Guests.Agent(vm) == nil && sshWhy(ssh) == string(guest.Refused)
 	if !errors.Is(ssh, errdefs.ErrDenied) {
 		b.wrongSince = time.Time{}
 	} else if b.wrongSince.IsZero() {
@@ -146,7 +149,7 @@ func (b *booting) awaitReached(ctx context.Context, e step.Emit, limit time.Dura
 	return e.Wait(ctx, step.Waiting{Phase: "booting", Limit: limit, Before: time.Since(b.began), Pause: step.ShortPoll, Check: func(ctx context.Context) (bool, string, error) {
 		missing, err := b.reach(ctx)
 		return b.sh != nil, missing, err
-	}, Overdue: func(text string) error {
+	}, Soon: func() bool { return b.refused }, Overdue: func(text string) error {
 		if !strings.Contains(text, "qm terminal") {
 			text += fmt.Sprintf("; to see its console: qm terminal %d", b.want.GetIdentity().GetVmid())
 		}
@@ -172,10 +175,18 @@ func longerBoot(want *homelabv1.GuestWant, cpu float64, before time.Duration) ti
 // any more: an image may reboot in the middle of cloud-init.
 func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, error) {
 	var p k3s.Probe
+	// Through the guest agent, each script would start a process on the host.
+	waitsInside := func() bool {
+		return b.sh != nil && b.sh.Conn() != nil && p.CloudInit.Known && !guest.Finished(b.want, p)
+	}
 	limit := min(action.CloudInitTimeout(b.want), action.BootTimeout(b.want)+action.CloudInitTimeout(b.want)-time.Since(b.began))
 	err := e.Wait(ctx, step.Waiting{Phase: "booting", Limit: limit, Before: time.Since(b.began), Pause: step.ShortPoll, Check: func(ctx context.Context) (bool, string, error) {
 		if missing, err := b.reach(ctx); err != nil || b.sh == nil {
 			return false, missing, err
+		}
+		b.sh.Keep()
+		if waitsInside() {
+			_, _ = b.sh.Run(ctx, k3s.AwaitCloudInitScript, nil) // the next script has the same error
 		}
 		res, err := b.sh.Run(ctx, k3s.SystemScript, nil)
 		if err != nil {
@@ -193,7 +204,7 @@ func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, erro
 			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s", v.Wrong)
 		}
 		return v.Booted, v.Waiting, nil
-	}, Overdue: func(text string) error {
+	}, Soon: waitsInside, Overdue: func(text string) error {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "not booted within %s: %s%s", limit.Round(min(time.Second, limit)), text, b.log(context.WithoutCancel(ctx)))
 	}})
 	return p, err

@@ -102,7 +102,7 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 		seen.Addresses = vm.GetAddresses()
 		return unseen(seen, req, err.Error())
 	}
-	// Each check is a run of its own, k3s first: a slow one hides none of the others.
+	// Each check is a run of its own: a slow one hides none of the others.
 	var (
 		asked                 sync.WaitGroup
 		inK3s, nodes, outside []byte
@@ -114,9 +114,13 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 	if known.cloudInit != nil {
 		system = k3s.IdentityScript
 	}
+	ofK3s := k3s.K3sScript
+	if !want.GetK3S() && !req.GetCluster() {
+		ofK3s = k3s.K3sIfAnyScript
+	}
 	began, limit := time.Now(), known.limit()
 	asked.Go(func() {
-		inK3s = check(ctx, sh, k3s.K3sScript, limit)
+		inK3s = check(ctx, sh, ofK3s, limit)
 		k3sTook = time.Since(began)
 	})
 	if req.GetCluster() {

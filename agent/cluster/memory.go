@@ -1,12 +1,9 @@
 package cluster
 
 import (
-	"context"
-	"fmt"
 	"sync"
 	"time"
 
-	"github.com/homeiac/homelab/agent/guest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
 )
@@ -18,45 +15,6 @@ const (
 	// slowCheckLimit is for a guest that was seen to need longer.
 	slowCheckLimit = 20 * time.Second
 )
-
-// loginAge is how long after a login further looks use its connection: an apply looks twice, and a
-// login costs a slow guest seconds. A guest that lets nobody in any more is seen that much later.
-const loginAge = 10 * time.Second
-
-// logins are the connections of the latest looks. The zero value is ready.
-type logins struct {
-	mu sync.Mutex
-	of map[string]login // by the VM's uuid
-}
-
-type login struct {
-	sh     *guest.Shell
-	target string
-	at     time.Time
-}
-
-// open returns a connection to a guest, which closes by itself when no look uses it any more.
-func (l *logins) open(ctx context.Context, id *homelabv1.Identity, t guest.Target) (*guest.Shell, error) {
-	target := fmt.Sprint(t.User, t.Addresses, t.HostKeys)
-	l.mu.Lock()
-	last := l.of[id.GetUuid()]
-	l.mu.Unlock()
-	if last.target == target && time.Since(last.at) < loginAge && last.sh.Conn().Alive() {
-		return last.sh, nil
-	}
-	sh, err := guest.Open(ctx, t, nil, nil, guest.Who{})
-	if err != nil {
-		return nil, err
-	}
-	time.AfterFunc(loginAge+2*slowCheckLimit, func() { _ = sh.Close() })
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.of == nil {
-		l.of = map[string]login{}
-	}
-	l.of[id.GetUuid()] = login{sh: sh, target: target, at: time.Now()}
-	return sh, nil
-}
 
 // memory is what a Looker remembers of guests: how long a guest needs to answer, and what
 // of it is final. Its zero value is ready. Several goroutines may use it.

@@ -29,8 +29,9 @@ type Result struct {
 // Shell runs scripts as root in one guest, over SSH or through the guest agent.
 // It may be used by several goroutines, and is to be closed.
 type Shell struct {
-	conn   *Conn // nil: guest agent
-	sshErr error // why not SSH
+	conn   *Conn       // nil: guest agent
+	sshErr error       // why not SSH
+	kept   *keptShells // nil without Keep
 	agent  Execer
 	id     *homelabv1.Identity
 }
@@ -127,6 +128,9 @@ func (s *Shell) Close() error {
 	if s.conn == nil {
 		return nil
 	}
+	if s.kept != nil {
+		s.kept.close()
+	}
 	return s.conn.Close()
 }
 
@@ -137,6 +141,9 @@ func (s *Shell) Close() error {
 func (s *Shell) Run(ctx context.Context, script string, stdin io.Reader) (Result, error) {
 	if s.conn == nil {
 		return s.runByAgent(ctx, []string{"/bin/sh", "-c", script}, stdin)
+	}
+	if s.kept != nil && stdin == nil {
+		return s.kept.run(ctx, script)
 	}
 	line := s.conn.sudo() + "sh -c " + sh.Quote(script)
 	if sudo := s.conn.sudo(); sudo != "" && stdin == nil {

@@ -29,6 +29,12 @@ var cloudInitChecks = "section cloud-init 5 cat " + cloudInitStatus + "\n" +
 	"section cloud-init-result 5 cat " + cloudInitResult + "\n" +
 	lookFor("cloud-init-files", cloudInitFiles)
 
+// AwaitCloudInitScript ends when cloud-init has, or after two seconds. cloud-init sends no event: its own
+// status --wait checks the same file.
+const AwaitCloudInitScript = `n=0
+while [ $n -lt 20 ] && [ ! -e ` + cloudInitResult + ` ] && sleep 0.1; do n=$((n + 1)); done
+`
+
 // CloudInit is the state of cloud-init.
 type CloudInit struct {
 	Status string // done, running, error, disabled, not started, absent

@@ -29,6 +29,11 @@ else
 	printf '@@hl skip nodes k3s is not active here (%s)\n' "$state"
 fi
 `
+	noK3sCheck = `if [ ! -e ` + BinaryPath + ` ] && [ ! -e /etc/rancher ] && [ ! -e /var/lib/rancher ]; then
+	printf '@@hl begin no-k3s\n@@hl end no-k3s 0\n'
+	exit 0
+fi
+`
 	identityChecks = `section hostname 5 cat /proc/sys/kernel/hostname
 section machine-id 5 cat /etc/machine-id
 section addresses 5 ip -j addr
@@ -36,6 +41,8 @@ section addresses 5 ip -j addr
 
 	// K3sScript checks k3s itself: its units, files, version and configuration, and what it needs.
 	K3sScript = prologue + k3sChecks + needChecks + "exit 0\n"
+	// K3sIfAnyScript is K3sScript for a guest that should have no k3s. If it has none, no program is started.
+	K3sIfAnyScript = prologue + noK3sCheck + k3sChecks + needChecks + "exit 0\n"
 	// NodesCheckScript lists the Nodes, if a server is active.
 	NodesCheckScript = prologue + nodesCheck + "exit 0\n"
 	// IdentityScript checks the names and addresses of the guest.
@@ -122,6 +129,10 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.Config = readConfig(sections)
 	p.Needs = readNeeds(sections)
 	p.Nodes, p.LocalClaims = readNodes(sections)
+	if _, reason := read(sections, "no-k3s", 0); reason == "" {
+		p.Version, p.ServerUnit, p.AgentUnit = known(""), known("inactive"), known("inactive")
+		p.ServerData, p.AgentData, p.NodePassword = known(false), known(false), known(false)
+	}
 	return p, nil
 }
 

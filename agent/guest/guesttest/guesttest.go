@@ -3,7 +3,9 @@
 package guesttest
 
 import (
+	"bufio"
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -53,4 +55,20 @@ func Parse(t testing.TB, private string) ssh.Signer {
 		t.Fatal(err)
 	}
 	return signer
+}
+
+// Keeping answers like run, and also serves a shell that stays open: run gets each of its scripts as a command.
+func Keeping(run func(sshtest.Command) int) func(sshtest.Command) int {
+	return func(c sshtest.Command) int {
+		_, end, kept := strings.Cut(c.Line, "; done' hl-agent ")
+		if !kept {
+			return run(c)
+		}
+		for lines := bufio.NewScanner(c.Stdin); lines.Scan(); {
+			script := strings.ReplaceAll(lines.Text(), `'"$nl"'`, "\n")
+			exit := run(sshtest.Command{Line: "sudo -n sh -c " + script, Stdin: strings.NewReader(""), Stdout: c.Stdout, Stderr: c.Stdout})
+			fmt.Fprintf(c.Stdout, "\n%s %d\n", end, exit)
+		}
+		return 0
+	}
 }

@@ -1,0 +1,64 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/homeiac/homelab/agent/guest"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+const (
+	// loginAge is how long looks use one login. A login costs a slow guest seconds, and writes to its journal.
+	// A guest that still serves this login but accepts no new one is seen that much later.
+	loginAge = 10 * time.Minute
+	// loginGrace is how long a login stays open for the looks that still use it.
+	loginGrace = 2 * slowCheckLimit
+)
+
+// logins are the connections that looks use. The zero value is ready.
+type logins struct {
+	mu sync.Mutex
+	of map[string]*login // by the VM's uuid
+}
+
+type login struct {
+	sh     *guest.Shell
+	target string
+	at     time.Time
+	closes *time.Timer
+}
+
+// open returns a connection to a guest, which closes by itself when no look uses it any more.
+func (l *logins) open(ctx context.Context, id *homelabv1.Identity, t guest.Target) (*guest.Shell, error) {
+	target := fmt.Sprint(t.User, t.Addresses, t.HostKeys)
+	l.mu.Lock()
+	last := l.of[id.GetUuid()]
+	l.mu.Unlock()
+	if last != nil && last.target == target && time.Since(last.at) < loginAge && last.sh.Conn().Alive() {
+		return last.sh, nil
+	}
+	sh, err := guest.Open(ctx, t, nil, nil, guest.Who{})
+	if err != nil {
+		l.replace(id, nil)
+		return nil, err
+	}
+	sh.Keep()
+	l.replace(id, &login{sh: sh, target: target, at: time.Now(), closes: time.AfterFunc(loginAge+loginGrace, func() { _ = sh.Close() })})
+	return sh, nil
+}
+
+// replace sets the login of a guest; nil is none.
+func (l *logins) replace(id *homelabv1.Identity, next *login) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if last := l.of[id.GetUuid()]; last != nil {
+		last.closes.Reset(loginGrace)
+	}
+	if l.of == nil {
+		l.of = map[string]*login{}
+	}
+	l.of[id.GetUuid()] = next
+}

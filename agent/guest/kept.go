@@ -1,0 +1,148 @@
+package guest
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/sh"
+	"github.com/homeiac/homelab/internal/sshexec"
+)
+
+const (
+	// keptLoop runs one script for each line that it reads. After the script's output it prints a line with its
+	// first argument and the exit code.
+	keptLoop = `nl='
+'; while IFS= read -r line; do (eval "eval $line") </dev/null 2>&1; printf '\n%s %s\n' "$1" $?; done`
+	// keptPatience is how long a script waits for a busy shell before it gets another one. So a script that hangs
+	// does not hold up the others.
+	keptPatience = 500 * time.Millisecond
+	// keptMost is how many shells stay open. sshd allows ten channels.
+	keptMost = 4
+)
+
+// keptShells are root shells that stay open on one connection. A new channel with sudo starts three
+// programs in the guest, and writes to its journal. A script in an open shell does neither.
+type keptShells struct {
+	conn *Conn
+	open atomic.Int32
+	idle chan *keptShell
+}
+
+// keptShell is one channel on which keptLoop runs.
+type keptShell struct {
+	scripts io.Writer
+	output  *bufio.Reader
+	end     string // starts the line after a script's output
+	close   func()
+
+	// How the loop ended. They are set before output ends.
+	exit   int
+	stderr sshexec.Output
+	err    error
+}
+
+// Keep makes Run use a shell that stays open until Close, for scripts without input that only read.
+// Their standard error becomes a part of Stdout. Call it before the first Run. Through the guest agent it
+// changes nothing.
+func (s *Shell) Keep() {
+	if s.conn != nil && s.kept == nil {
+		s.kept = &keptShells{conn: s.conn, idle: make(chan *keptShell, keptMost)}
+	}
+}
+
+func (k *keptShells) run(ctx context.Context, script string) (Result, error) {
+	for {
+		shell, fresh := k.take(ctx)
+		stop := context.AfterFunc(ctx, shell.close)
+		res, ended := shell.run(script)
+		k.release(shell, stop() && ended)
+		switch {
+		case ended:
+			return res, nil
+		case ctx.Err() != nil:
+			return res, errdefs.Errorf(errdefs.ErrUnavailable, "ssh at %s: the command did not end in time: %w", k.conn.address, ctx.Err())
+		case fresh:
+			res.Exit, res.Stderr = max(shell.exit, 1), shell.stderr.Bytes() // sudo may have refused
+			return res, shell.err
+		}
+		// Somebody in the guest has ended the idle shell.
+	}
+}
+
+// take returns an idle shell, or a fresh one.
+func (k *keptShells) take(ctx context.Context) (shell *keptShell, fresh bool) {
+	if !k.open.CompareAndSwap(0, 1) {
+		select {
+		case shell := <-k.idle:
+			return shell, false
+		case <-ctx.Done():
+		case <-time.After(keptPatience):
+		}
+		k.open.Add(1)
+	}
+	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stdin, scripts := io.Pipe()
+	output, stdout := io.Pipe()
+	shell = &keptShell{scripts: scripts, output: bufio.NewReader(output), end: rand.Text(), close: func() {
+		_, _ = scripts.Close(), output.Close()
+		cancel()
+	}}
+	go func() {
+		shell.exit, shell.err = k.conn.Exec(life, k.conn.sudo()+"sh -c "+sh.Quote(keptLoop)+" hl-agent "+shell.end, stdin, stdout, &shell.stderr)
+		_, _ = stdin.Close(), stdout.Close()
+	}()
+	return shell, true
+}
+
+func (k *keptShells) release(shell *keptShell, usable bool) {
+	if usable {
+		select {
+		case k.idle <- shell:
+			return
+		default:
+		}
+	}
+	k.open.Add(-1)
+	shell.close()
+}
+
+// close ends the idle shells.
+func (k *keptShells) close() {
+	for {
+		select {
+		case shell := <-k.idle:
+			k.release(shell, false)
+		default:
+			return
+		}
+	}
+}
+
+// run returns what the script printed, and whether it came to its end.
+func (s *keptShell) run(script string) (res Result, ended bool) {
+	// If the shell has ended, its output ends too.
+	_, _ = fmt.Fprintln(s.scripts, strings.ReplaceAll(sh.Quote(script), "\n", `'"$nl"'`))
+	var out sshexec.Output
+	for {
+		line, err := s.output.ReadSlice('\n')
+		if code, last := bytes.CutPrefix(line, []byte(s.end+" ")); last && err == nil {
+			if exit, err := strconv.Atoi(string(bytes.TrimSpace(code))); err == nil {
+				return Result{Stdout: bytes.TrimSuffix(out.Bytes(), []byte("\n")), Exit: exit}, true
+			}
+		}
+		_, _ = out.Write(line)
+		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
+			return Result{Stdout: out.Bytes()}, false
+		}
+	}
+}

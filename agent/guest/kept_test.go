@@ -1,0 +1,93 @@
+package guest
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/crypto/ssh"
+
+	"github.com/homeiac/homelab/agent/guest/guesttest"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/sshexec/sshtest"
+)
+
+// keptOver returns a shell that stays open, on a server that answers with run.
+func keptOver(t *testing.T, run func(sshtest.Command) int) *Shell {
+	t.Helper()
+	srv, key := sshtest.Start(t), sshtest.NewKey(t)
+	srv.Lock()
+	srv.Authorized, srv.Run = []ssh.PublicKey{key.PublicKey()}, run
+	srv.Unlock()
+	conn, err := dialOne(t.Context(), Target{User: "root", Key: key}, []ssh.PublicKey{srv.HostKey()}, srv.At())
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &Shell{conn: conn}
+	s.Keep()
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
+func TestScriptsShareOneRealShellAndLeaveNothingInIt(t *testing.T) {
+	var channels atomic.Int32
+	s := keptOver(t, func(c sshtest.Command) int {
+		channels.Add(1)
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", c.Line)
+		cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Stdin, c.Stdout, c.Stderr
+		_ = cmd.Run()
+		return cmd.ProcessState.ExitCode()
+	})
+	for _, c := range []struct {
+		script, out string
+		exit        int
+	}{
+		{"a='it'\\''s \"$nl\" \\n'\nprintf %s \"$a\"\nexit 3", `it's "$nl" \n`, 3},
+		{`echo "[$a]"; echo oops >&2`, "[]\noops\n", 0},
+		{"cat; nl=x line=y", "", 0},
+		{"cat <<END\none\n\ntwo\nEND\n", "one\n\ntwo\n", 0},
+		{"printf %9000s ''", strings.Repeat(" ", 9000), 0},
+	} {
+		if res, err := s.Run(t.Context(), c.script, nil); err != nil || string(res.Stdout) != c.out || res.Exit != c.exit {
+			t.Errorf("%q: %q, exit %d, %v", c.script, res.Stdout, res.Exit, err)
+		}
+	}
+	if n := channels.Load(); n != 1 {
+		t.Errorf("%d channels", n)
+	}
+}
+
+func TestAKeptShellThatSudoRefusesSaysWhy(t *testing.T) {
+	s := keptOver(t, func(c sshtest.Command) int {
+		_, _ = io.WriteString(c.Stderr, "sudo: a password is required\n")
+		return 1
+	})
+	if res, err := s.Run(t.Context(), "true", nil); err != nil || res.Exit != 1 || Tail(res.Stderr, 1) != "sudo: a password is required" {
+		t.Errorf("%+v, %v", res, err)
+	}
+}
+
+func TestTheLateOutputOfAScriptIsNotTheNextOnes(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	late := make(chan struct{})
+	s := keptOver(t, guesttest.Keeping(func(c sshtest.Command) int {
+		script, _ := guesttest.Script(c)
+		if script == "slow" {
+			cancel()
+			<-late
+		}
+		_, _ = io.WriteString(c.Stdout, script)
+		return 0
+	}))
+	if _, err := s.Run(ctx, "slow", nil); !errors.Is(err, errdefs.ErrUnavailable) {
+		t.Errorf("a script that was given up: %v", err)
+	}
+	close(late)
+	if res, err := s.Run(t.Context(), "next", nil); err != nil || string(res.Stdout) != "next" {
+		t.Errorf("%q, %v", res.Stdout, err)
+	}
+}
