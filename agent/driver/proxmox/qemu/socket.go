@@ -20,6 +20,9 @@ import (
 // socketLimit bounds one short conversation with QEMU or the guest agent.
 const socketLimit = 300 * time.Millisecond
 
+// lateLimit is how long a connection stays open for an answer of QEMU that was given up.
+const lateLimit = 5 * time.Second
+
 // socketPath is the longest path that is connected to as it is; the kernel takes
 // 107 characters.
 const socketPath = 100
@@ -44,7 +47,7 @@ func dial(ctx context.Context, path string) (net.Conn, error) {
 }
 
 // talk has one short conversation over a socket: it is given up after
-// socketLimit, and closed at once. Proxmox's sockets take one client at a time.
+// socketLimit, and closed as soon as possible. Proxmox's sockets take one client at a time.
 func talk(ctx context.Context, path string, what func(*conversation) error) error {
 	ctx, cancel := context.WithTimeout(ctx, socketLimit)
 	defer cancel()
@@ -52,10 +55,11 @@ func talk(ctx context.Context, path string, what func(*conversation) error) erro
 	if err != nil {
 		return plainError(err)
 	}
-	defer conn.Close()
+	c := &conversation{conn: conn, in: bufio.NewReaderSize(io.LimitReader(conn, talkLimit), 64<<10)}
+	defer c.close()
 	end, _ := ctx.Deadline()
 	_ = conn.SetDeadline(end)
-	return plainError(what(&conversation{conn: conn, in: bufio.NewReaderSize(io.LimitReader(conn, talkLimit), 64<<10)}))
+	return plainError(what(c))
 }
 
 // plainError is the error of a conversation, without addresses and paths.
@@ -74,11 +78,28 @@ func plainError(err error) error {
 type conversation struct {
 	conn net.Conn
 	in   *bufio.Reader
+	// owed says that QEMU has yet to answer a command.
+	owed bool
+}
+
+// close ends the conversation. A busy QEMU would send a late answer to its next client, and Proxmox's
+// command fails then: "received response without command id". So that answer is awaited in the background.
+func (c *conversation) close() {
+	if !c.owed {
+		_ = c.conn.Close()
+		return
+	}
+	go func() {
+		_ = c.conn.SetDeadline(time.Now().Add(lateLimit))
+		_, _ = c.receive()
+		_ = c.conn.Close()
+	}()
 }
 
 // message is what QEMU and the guest agent say.
 type message struct {
 	QMP    json.RawMessage `json:"QMP"`
+	ID     json.RawMessage `json:"id"` // only in a late answer to Proxmox: our commands have none
 	Event  string          `json:"event"`
 	Return json.RawMessage `json:"return"`
 	Error  *struct {
@@ -98,7 +119,7 @@ func (c *conversation) send(command string, arguments any) error {
 	return err
 }
 
-// receive reads the next message that is no event.
+// receive reads the next message that is neither an event nor meant for another client.
 func (c *conversation) receive() (message, error) {
 	for {
 		line, err := c.in.ReadBytes('\n')
@@ -107,7 +128,7 @@ func (c *conversation) receive() (message, error) {
 		}
 		// An agent may begin with what is left of a conversation that was broken off.
 		var m message
-		if json.Unmarshal(line, &m) != nil || m.Event != "" {
+		if json.Unmarshal(line, &m) != nil || m.Event != "" || m.ID != nil {
 			continue
 		}
 		return m, nil
@@ -140,17 +161,17 @@ func queryStatus(ctx context.Context, path string) (status string, err error) {
 		if greeting.QMP == nil {
 			return errors.New("no QMP greeting")
 		}
-		if err := c.query("qmp_capabilities", nil); err != nil {
-			return err
-		}
 		var answer struct {
 			Status string `json:"status"`
 		}
-		if err := c.query("query-status", &answer); err != nil {
-			return err
+		if err = c.query("qmp_capabilities", nil); err == nil {
+			err = c.query("query-status", &answer)
 		}
-		status = answer.Status
-		return nil
+		c.owed = errors.Is(err, os.ErrDeadlineExceeded)
+		if status = answer.Status; err == nil && status == "" {
+			return errors.New("its answer has no status")
+		}
+		return err
 	})
 	return status, err
 }

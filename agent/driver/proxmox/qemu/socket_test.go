@@ -1,7 +1,9 @@
 package qemu
 
 import (
+	"bufio"
 	"bytes"
+	"fmt"
 	"net"
 	"path/filepath"
 	"testing"
@@ -35,5 +37,54 @@ func TestAGuestAgentThatSendsWithoutEndDoesNotTakeTheHostsMemory(t *testing.T) {
 	}
 	if n := <-sent; n > talkLimit+(4<<20) { // what sockets hold in between
 		t.Errorf("%d bytes were read", n)
+	}
+}
+
+// qmp serves one client: it greets, and calls answer for each command.
+func qmp(t *testing.T, answer func(c net.Conn)) (path string) {
+	t.Helper()
+	path = filepath.Join(t.TempDir(), "qmp")
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	go func() {
+		c, err := l.Accept()
+		if err != nil {
+			return
+		}
+		defer c.Close()
+		fmt.Fprintln(c, `{"QMP": {}}`)
+		for commands := bufio.NewScanner(c); commands.Scan(); {
+			answer(c)
+		}
+	}()
+	return path
+}
+
+// Seen with ten real VMs that started at once: qm start got our answer, and failed.
+func TestOurLateAnswerIsTaken(t *testing.T) {
+	givenUp, written := make(chan struct{}), make(chan error)
+	path := qmp(t, func(c net.Conn) {
+		<-givenUp
+		_, err := fmt.Fprintln(c, `{"return": {}}`)
+		written <- err
+	})
+	if status, err := queryStatus(t.Context(), path); err == nil {
+		t.Fatalf("status %q without an answer", status)
+	}
+	close(givenUp)
+	if err := <-written; err != nil {
+		t.Errorf("the answer goes to the next client: %v", err)
+	}
+}
+
+func TestProxmoxsLateAnswerIsSkipped(t *testing.T) {
+	path := qmp(t, func(c net.Conn) {
+		fmt.Fprintln(c, `{"return": {"status": "running"}}`+"\n"+`{"return": {"status": "prelaunch"}, "id": "4711:1"}`)
+	})
+	if status, err := queryStatus(t.Context(), path); status != "running" {
+		t.Errorf("%q, %v", status, err)
 	}
 }
