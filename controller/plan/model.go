@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -27,6 +28,7 @@ type model struct {
 	guests       []*guestView
 	servers      []*guestView // of them, those that are to be in the cluster
 	byName       map[string]*guestView
+	k3sSettings  k3s.KnownSettings
 	byNode       map[string]*guestView
 	runningSteps map[string]runningStep  // by guest: the step that an agent runs for it
 	fetching     map[string]bool         // by step id
@@ -82,7 +84,7 @@ func (i *openIntent) left() string {
 
 func newModel(want Want, seen Seen, now time.Time) *model {
 	m := &model{
-		want: want, seen: seen, now: now, spec: want.Spec,
+		want: want, seen: seen, now: now, spec: want.Spec, k3sSettings: k3s.KnownSettings{},
 		byName: map[string]*guestView{}, byNode: map[string]*guestView{},
 		runningSteps: map[string]runningStep{}, fetching: map[string]bool{}, intents: map[string][]openIntent{},
 		intentAt: map[int32]string{}, namedAt: map[int32]string{}, lastAt: map[int32][]string{},

@@ -187,12 +187,10 @@ func (m *model) planSpec() {
 // before orders steps that do not wait for each other: first those that bring the quorum back,
 // then by action, by place in the chain of joins, and by id.
 func (m *model) before(a, b *homelabv1.Step) int {
-	return cmp.Or(
-		cmp.Compare(m.urgency(a), m.urgency(b)),
-		action.Order(a.GetAction(), b.GetAction()),
-		cmp.Compare(m.rank[a.GetId()], m.rank[b.GetId()]),
-		cmp.Compare(a.GetId(), b.GetId()),
-	)
+	if order := cmp.Or(cmp.Compare(m.urgency(a), m.urgency(b)), action.Order(a.GetAction(), b.GetAction())); order != 0 {
+		return order
+	}
+	return cmp.Or(cmp.Compare(m.rank[a.GetId()], m.rank[b.GetId()]), cmp.Compare(a.GetId(), b.GetId()))
 }
 
 // urgency is 0 for the start of a server without which the cluster has no quorum.

@@ -36,7 +36,7 @@ func (m *model) k3sChanges(g *guestView) []*homelabv1.Change {
 	}
 	all = append(all, filesChanged(m.spec.K3s.FilesOf(want.K3s), g.record.K3sFiles)...)
 	all = append(all, g.staleLabels(want.K3s.LabelList())...)
-	have := k3s.Settings(g.look.GetK3S().GetConfigYaml())
+	have := m.k3sSettings.Of(g.look.GetK3S().GetConfigYaml())
 	if len(have) == 0 && g.look.GetK3S().GetConfigYaml() == "" {
 		return all // it was not read
 	}

@@ -3,6 +3,7 @@ package k3s
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -153,5 +154,17 @@ func TestAKubeconfigPointsElsewhere(t *testing.T) {
 		if out, err := RewriteKubeconfig([]byte(c.data), c.url, c.name); err == nil || strings.Contains(err.Error(), "aHVudGVyMg") {
 			t.Errorf("%+v: %s %v", c, out, err)
 		}
+	}
+}
+
+func TestMembersShareOnlySettingsThatAreTheSame(t *testing.T) {
+	known := KnownSettings{}
+	for _, text := range []string{"debug: true\nnode-name: a\n", "debug: true\nnode-name: b\n", "debug: false\nnode-name: a\n"} {
+		if got := known.Of(text); !maps.Equal(got, Settings(text)) {
+			t.Errorf("%q: %v", text, got)
+		}
+	}
+	if len(known) != 2 {
+		t.Errorf("%d texts were read", len(known))
 	}
 }

@@ -51,6 +51,12 @@ func (g *guest) run(t *testing.T, script string) []byte {
 		interp.OpenHandler(func(_ context.Context, path string, _ int, _ os.FileMode) (io.ReadWriteCloser, error) {
 			return &written{g: g, path: filepath.Clean(path)}, nil
 		}),
+		interp.StatHandler(func(_ context.Context, path string, _ bool) (os.FileInfo, error) {
+			if _, there := g.files[path]; there {
+				return os.Stat("testdata")
+			}
+			return nil, os.ErrNotExist
+		}),
 		interp.CallHandler(func(_ context.Context, args []string) ([]string, error) {
 			if args[0] == "umask" { // the interpreter has none
 				g.ran = append(g.ran, strings.Join(args, " "))

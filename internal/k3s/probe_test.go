@@ -92,6 +92,19 @@ func TestAFreshGuestIsKnownToHoldNothing(t *testing.T) {
 	}
 }
 
+func TestAGuestWithoutAnyK3sStartsNoProgram(t *testing.T) {
+	g := &guest{}
+	p, err := ParseProbe(ExplainMissing(K3sIfAnyScript, g.run(t, K3sIfAnyScript), ""))
+	if err != nil || len(g.ran) > 0 || p.Version != known("") || p.ServerData != known(false) || p.AgentUnit != known("inactive") {
+		t.Errorf("ran %q: %+v, %v", g.ran, p, err)
+	}
+	g = server(t)
+	g.files = map[string]string{"/var/lib/rancher": ""}
+	if p, err = ParseProbe(g.run(t, K3sIfAnyScript)); err != nil || p.ServerData != known(true) {
+		t.Errorf("with k3s that somebody installed: %+v, %v", p, err)
+	}
+}
+
 func TestACheckSaysWhyItsSectionsAreMissing(t *testing.T) {
 	out := ExplainMissing(SystemScript, []byte("@@hl begin hostname\nk3s-1\n\n@@hl end hostname 0\n@@hl begin machine-id\n01"), "no answer within 5s")
 	p, err := ParseProbe(append(out, ExplainMissing(K3sScript, nil, "sudo: a password is required")...))

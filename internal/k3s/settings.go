@@ -24,6 +24,25 @@ func Settings(text string) map[string]string {
 	return Comparable(raw)
 }
 
+// KnownSettings remembers the results of Settings. Most members differ only in their name and address.
+type KnownSettings map[string]map[string]string
+
+// Of is Settings. The result is shared, and must not be changed.
+func (k KnownSettings) Of(text string) map[string]string {
+	var shared strings.Builder
+	shared.Grow(len(text))
+	for line := range strings.Lines(text) {
+		if key, _, _ := strings.Cut(line, ":"); memberKeys[key] {
+			line = key + ":\n"
+		}
+		shared.WriteString(line)
+	}
+	if k[shared.String()] == nil {
+		k[shared.String()] = Settings(text)
+	}
+	return k[shared.String()]
+}
+
 // Comparable is Settings for values.
 func Comparable(values map[string]any) map[string]string {
 	all := make(map[string]string, len(values))

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"container/heap"
 	"slices"
+	"sort"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -13,29 +14,30 @@ import (
 // each other, before compares them.
 func Steps(steps []*homelabv1.Step, before func(a, b *homelabv1.Step) int) []*homelabv1.Step {
 	slices.SortFunc(steps, before)
-	missing, dependents := map[string]int{}, map[string][]*homelabv1.Step{}
-	there := make(map[string]bool, len(steps))
-	for _, s := range steps {
-		there[s.GetId()] = true
+	// From here on, a step is its place in that order.
+	place := make(map[string]int, len(steps))
+	for i, s := range steps {
+		place[s.GetId()] = i
 	}
-	ready := &queue{before: before}
-	for _, s := range steps {
+	missing, dependents := make([]int, len(steps)), make([][]int, len(steps))
+	ready := &queue{}
+	for i, s := range steps {
 		for _, id := range s.GetAfter() {
-			if there[id] {
-				missing[s.GetId()]++
-				dependents[id] = append(dependents[id], s)
+			if earlier, there := place[id]; there {
+				missing[i]++
+				dependents[earlier] = append(dependents[earlier], i)
 			}
 		}
-		if missing[s.GetId()] == 0 {
-			ready.list = append(ready.list, s) // sorted, so a heap already
+		if missing[i] == 0 {
+			ready.Push(i) // sorted, so a heap already
 		}
 	}
 	sorted := make([]*homelabv1.Step, 0, len(steps))
 	for ready.Len() > 0 {
-		s := heap.Pop(ready).(*homelabv1.Step)
-		sorted = append(sorted, s)
-		for _, d := range dependents[s.GetId()] {
-			if missing[d.GetId()]--; missing[d.GetId()] == 0 {
+		i := heap.Pop(ready).(int)
+		sorted = append(sorted, steps[i])
+		for _, d := range dependents[i] {
+			if missing[d]--; missing[d] == 0 {
 				heap.Push(ready, d)
 			}
 		}
@@ -43,29 +45,17 @@ func Steps(steps []*homelabv1.Step, before func(a, b *homelabv1.Step) int) []*ho
 	return sorted
 }
 
-// queue is a heap of steps.
-type queue struct {
-	list   []*homelabv1.Step
-	before func(a, b *homelabv1.Step) int
-}
-
-// Len implements heap.Interface.
-func (q *queue) Len() int { return len(q.list) }
-
-// Less implements heap.Interface.
-func (q *queue) Less(i, j int) bool { return q.before(q.list[i], q.list[j]) < 0 }
-
-// Swap implements heap.Interface.
-func (q *queue) Swap(i, j int) { q.list[i], q.list[j] = q.list[j], q.list[i] }
+// queue is a heap of places.
+type queue struct{ sort.IntSlice }
 
 // Push implements heap.Interface.
-func (q *queue) Push(x any) { q.list = append(q.list, x.(*homelabv1.Step)) }
+func (q *queue) Push(x any) { q.IntSlice = append(q.IntSlice, x.(int)) }
 
 // Pop implements heap.Interface.
 func (q *queue) Pop() any {
-	s := q.list[len(q.list)-1]
-	q.list = q.list[:len(q.list)-1]
-	return s
+	last := q.IntSlice[q.Len()-1]
+	q.IntSlice = q.IntSlice[:q.Len()-1]
+	return last
 }
 
 // Notes sorts the notes of a plan by guest, with those about hosts and the cluster last, and removes
