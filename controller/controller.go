@@ -60,7 +60,8 @@ type Controller struct {
 	notifier  *notify.Notifier         // nil when nobody is to be notified
 	mqtt      *homeassistant.Publisher // nil without a broker
 	// looked is what was seen at the last look into the guests, for the metrics and MQTT; nil before the first.
-	looked atomic.Pointer[look]
+	looked  atomic.Pointer[look]
+	allWell atomic.Pointer[allWell] // of the latest plan
 	// make is plan.Make but in tests that bring a planner of their own.
 	make func(plan.Want, plan.Seen, time.Time) *homelabv1.Plan
 

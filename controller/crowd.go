@@ -11,15 +11,16 @@ import (
 // time at once: where they are too many for its processors and disks, each takes longer. Guests that exist
 // never wait: a cluster may need all of them. A nil crowd holds nothing back.
 type crowd struct {
-	atOnce func(host string) int
+	atOnce func(host string) crowdLimits
 	made   map[string]bool              // guests that the plan creates
 	boots  map[string]bool              // those whose boot it waits for
 	busy   map[string]map[string]bool   // by host: those that are being created, or boot
+	copies map[string]int               // by host: how many of them are being created
 	held   map[string][]*homelabv1.Step // by host
 }
 
-func newCrowd(steps []*homelabv1.Step, atOnce func(host string) int) *crowd {
-	c := &crowd{atOnce: atOnce, made: map[string]bool{}, boots: map[string]bool{}, busy: map[string]map[string]bool{}, held: map[string][]*homelabv1.Step{}}
+func newCrowd(steps []*homelabv1.Step, atOnce func(host string) crowdLimits) *crowd {
+	c := &crowd{atOnce: atOnce, made: map[string]bool{}, boots: map[string]bool{}, busy: map[string]map[string]bool{}, copies: map[string]int{}, held: map[string][]*homelabv1.Step{}}
 	for _, s := range steps {
 		switch action.Of(s.GetAction()).Load {
 		case action.LoadWhile:
@@ -43,11 +44,15 @@ func (c *crowd) takes(s *homelabv1.Step) bool {
 		busy = map[string]bool{}
 		c.busy[s.GetHost()] = busy
 	}
-	if !busy[s.GetGuest()] && len(busy) >= max(c.atOnce(s.GetHost()), 1) {
+	limits := c.atOnce(s.GetHost())
+	if !busy[s.GetGuest()] && (len(busy) >= limits.busy || c.copies[s.GetHost()] >= limits.created) {
 		c.held[s.GetHost()] = append(c.held[s.GetHost()], s)
 		return false
 	}
 	busy[s.GetGuest()] = true
+	if load == action.LoadWhile {
+		c.copies[s.GetHost()]++
+	}
 	return true
 }
 
@@ -60,16 +65,25 @@ func (c *crowd) ended(s *homelabv1.Step, well bool) []*homelabv1.Step {
 	if load == action.NoLoad || load == action.LoadFrom && well && c.boots[s.GetGuest()] {
 		return nil
 	}
+	if load == action.LoadWhile {
+		c.copies[s.GetHost()]--
+	}
 	delete(c.busy[s.GetHost()], s.GetGuest())
 	next := c.held[s.GetHost()]
 	delete(c.held, s.GetHost())
 	return next
 }
 
-// newAtOnce is how many guests may be created on a host at once.
-func newAtOnce(want *spec.Host, seen fleet.HostState) int {
+// crowdLimits say how many new guests of a host are created at once, and how many are created or boot.
+// No guest starts while creations wait: its boot would slow them down.
+type crowdLimits struct{ created, busy int }
+
+// newAtOnce returns the limits of a host. A creation copies a disk, while a boot mostly waits. docs/speed.md
+// has the measurement.
+func newAtOnce(want *spec.Host, seen fleet.HostState) crowdLimits {
 	if want != nil && want.Limits.New > 0 {
-		return want.Limits.New
+		return crowdLimits{want.Limits.New, want.Limits.New}
 	}
-	return max(2, 2*int(seen.Observation.GetCpus()))
+	cpus := max(1, int(seen.Observation.GetCpus()))
+	return crowdLimits{created: 2 * cpus, busy: 5 * cpus}
 }

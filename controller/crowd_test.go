@@ -13,6 +13,13 @@ import (
 // Of the guests that a plan creates, no more are at work on a host at once than it can bear, those that are
 // created and those that boot. Guests that exist and other hosts do not wait, and a failure makes room.
 func TestNewGuestsDoNotCrowdAHost(t *testing.T) {
+	for _, limits := range []crowdLimits{{created: 2, busy: 2}, {created: 1, busy: 3}} {
+		checkCrowd(t, limits)
+	}
+}
+
+func checkCrowd(t *testing.T, limits crowdLimits) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		var steps []*homelabv1.Step
 		chain := func(host, guest string, actions ...homelabv1.Action) {
@@ -32,7 +39,7 @@ func TestNewGuestsDoNotCrowdAHost(t *testing.T) {
 		d.fails["create/pve1/new-0"] = verdict{err: errors.New("no space")}
 		q := &schedule{
 			do: d.do, skip: func(s *homelabv1.Step, reason string) { d.skipped[s.GetId()] = reason },
-			crowd: newCrowd(steps, func(string) int { return 2 }),
+			crowd: newCrowd(steps, func(string) crowdLimits { return limits }),
 		}
 		q.carryOut(t.Context(), steps)
 		begun := map[string]int{}
@@ -47,18 +54,23 @@ func TestNewGuestsDoNotCrowdAHost(t *testing.T) {
 		if len(begun) != 16 || len(d.skipped) != 2 || begun["start/pve1/old"] != 0 || begun["create/pve2/other"] != 0 {
 			t.Errorf("begun %v, skipped %v", begun, d.skipped)
 		}
+		var most crowdLimits
 		for second := range 12 {
-			busy := 0
+			busy, created := 0, 0
 			for i := range 5 {
 				guest := fmt.Sprintf("/pve1/new-%d", i)
+				if second == begun["create"+guest] {
+					created++
+				}
 				from, starts := begun["start"+guest]
 				if second == begun["create"+guest] || starts && second >= from && second <= begun["boot"+guest] {
 					busy++
 				}
 			}
-			if busy > 2 {
-				t.Errorf("%d guests at once after %d s: %v", busy, second, begun)
-			}
+			most = crowdLimits{max(most.created, created), max(most.busy, busy)}
+		}
+		if most != limits {
+			t.Errorf("at once %+v, want %+v: %v", most, limits, begun)
 		}
 	})
 }

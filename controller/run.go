@@ -168,8 +168,10 @@ func (r *run) carryOut(ctx context.Context) error {
 	rpc.AddAuditTargets(ctx, aboutPlan(p)...)
 	r.tellPlan(p)
 	r.c.SetBusy(guestsOf(p))
-	q := &schedule{do: r.step, skip: r.skipped, stop: r.paused, crowd: newCrowd(p.GetSteps(), func(host string) int { return newAtOnce(r.req.sp.Hosts[host], w.Hosts[host]) })}
-	r.timed(func() { q.carryOut(ctx, p.GetSteps()) })
+	q := &schedule{do: r.step, skip: r.skipped, stop: r.paused, crowd: newCrowd(p.GetSteps(), func(host string) crowdLimits { return newAtOnce(r.req.sp.Hosts[host], w.Hosts[host]) })}
+	if len(p.GetSteps()) > 0 {
+		r.timed(func() { q.carryOut(ctx, p.GetSteps()) })
+	}
 	r.c.SetBusy(nil)
 	if p.GetForgetsCluster() && r.clean() {
 		w.Cluster = r.forgetCluster(w)

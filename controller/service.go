@@ -54,9 +54,12 @@ func (s *service) Plan(ctx context.Context, req *controllerv1.PlanRequest) (*con
 	if err := known(sp, w); err != nil {
 		return nil, err
 	}
-	return &controllerv1.PlanResponse{
-		Plan: s.c.plan(sp, w), Hosts: hostStatuses(w.Hosts), Guests: s.c.guestStatuses(sp, w),
-	}, nil
+	resp := &controllerv1.PlanResponse{Plan: s.c.plan(sp, w), Hosts: hostStatuses(w.Hosts), Guests: s.c.guestStatuses(sp, w)}
+	s.c.allWell.Store(nil)
+	if nothingToDo(w, resp.GetPlan()) {
+		s.c.keepAllWell(&allWell{spec: req.GetSpec(), state: w, plan: resp.GetPlan()})
+	}
+	return resp, nil
 }
 
 // Apply carries out the plan that was confirmed. It goes on to the end of its

@@ -1,7 +1,10 @@
 package controller
 
 import (
+	"bytes"
 	"context"
+	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,10 +20,40 @@ import (
 // come after that time.
 const ripeSlack = 5 * time.Second
 
+// allWellAge is how long a plan without work is good for the apply that follows it.
+const allWellAge = time.Second
+
+// allWell is a plan without work, and what it was made of. hlctl applies such a plan at once, and that run need
+// not observe again: it changes nothing.
+type allWell struct {
+	spec  []byte
+	state fleet.State
+	plan  *homelabv1.Plan
+}
+
+// nothingToDo says whether a run of the plan would have nothing to change, to store or to wait for.
+func nothingToDo(w fleet.State, p *homelabv1.Plan) bool {
+	stores := len(w.Learned)+len(w.LearnedImages)+len(w.Drained) > 0 || w.Cluster.GetRestoring() != "" || p.GetSpecChange() != nil
+	waits := len(fleet.InFlight(w.Hosts)) > 0 || slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool {
+		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY
+	})
+	return len(p.GetSteps()) == 0 && w.Request.Op == nil && !stores && !waits
+}
+
+func (c *Controller) keepAllWell(seen *allWell) {
+	c.allWell.Store(seen)
+	time.AfterFunc(allWellAge, func() { c.allWell.CompareAndSwap(seen, nil) })
+}
+
 // settle observes and plans, waiting first for steps that an earlier run left at
 // work, for locks and tasks on our guests, and for evidence that must last before
 // anything may follow from it; all bounded.
 func (r *run) settle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) {
+	seen := r.c.allWell.Swap(nil)
+	if seen != nil && r.req.digest == seen.plan.GetDigest() && bytes.Equal(r.req.text, seen.spec) && reflect.DeepEqual(r.req.asked, seen.state.Request) {
+		r.c.TrackGuests(ctx, r.req.sp, &seen.state, true)
+		return seen.state, seen.plan, nil
+	}
 	flight, busy := r.c.Now().Add(r.c.pace.flight), r.c.Now().Add(r.c.pace.busy)
 	ripe := make(map[string]time.Time)
 	told := ""

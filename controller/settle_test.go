@@ -122,3 +122,22 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 		})
 	}
 }
+
+func TestAnApplyWithNothingToDoObservesOnce(t *testing.T) {
+	f := newFleet(t, hostNames(1)...)
+	c, text := f.up(), fleettest.Spec(1)
+	if first := c.apply(t.Context(), text, "", true); first.err != nil {
+		t.Fatal(first.err)
+	}
+	planned, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: text, SpecName: "homelab.yaml"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, observes := range []bool{false, true} { // a plan is good for one run
+		before := f.observed.Load()
+		o := c.apply(t.Context(), text, planned.GetPlan().GetDigest(), false)
+		if n := f.observed.Load() - before; o.summary.GetUnchanged() != 1 || n > 0 != observes {
+			t.Errorf("run %d observed %d times: %v, %v", i+1, n, o.summary, o.err)
+		}
+	}
+}

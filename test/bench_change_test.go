@@ -18,7 +18,7 @@ import (
 )
 
 // What it costs to change one of 20 guests. Each host is observed for the plan and when the run begins,
-// as by an apply that does nothing, and once more when it ends. A restart looks again before the stop.
+// and once more when it ends. A restart looks again before the stop.
 func TestBenchChangeOfOneGuest(t *testing.T) {
 	const hosts = 5
 	b := newBench(t, "--hosts", strconv.Itoa(hosts))
@@ -46,7 +46,11 @@ func TestBenchChangeOfOneGuest(t *testing.T) {
 	} {
 		b.edit(func(guests map[string]any) { guests["k3s-7"].(map[string]any)[c.key] = c.value })
 		calls := len(b.changes())
+		// The controller also observes for itself, every 10 s. The change begins right after that.
 		observed()
+		for seen := 0; seen < hosts; seen += observed() {
+			time.Sleep(50 * time.Millisecond)
+		}
 		b.apply()
 		times, verbs := float64(observed())/hosts, b.changes()[calls:]
 		figure(times <= float64(c.observations) && slices.Equal(verbs, c.verbs), "%s of one of 20 guests changed: each host observed %.1f times (bound %d), qm %s (bound %s)",

@@ -181,7 +181,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 		w.Guests[name] = rec
 		w.Learned = append(w.Learned, name)
 	}
-	f.trackGuests(ctx, sp, &w, keep)
+	f.TrackGuests(ctx, sp, &w, keep)
 	return w
 }
 

@@ -143,10 +143,10 @@ func sameButLast(a, b plan.History) bool {
 	})
 }
 
-// trackGuests carries the histories on with what was seen. With keep they are
+// TrackGuests carries the histories on with what was seen. With keep they are
 // remembered, and so is what follows from them; without, they are only in w:
 // somebody asks about a Spec that is not applied.
-func (f *Fleet) trackGuests(ctx context.Context, sp *spec.Spec, w *State, keep bool) {
+func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep bool) {
 	track := func(have map[string]plan.History) map[string]plan.History {
 		w.histories = have
 		return plan.Track(f.Want(sp, *w), Seen(sp, *w), f.Now())

@@ -60,7 +60,7 @@ var Keys = []Key{
 	{"hosts.*.limits", section, "limits of each guest", "", ""},
 	{"hosts.*.limits.cpus", number(1, 4096), "most CPUs of one guest", Live, "for new guests"},
 	{"hosts.*.limits.images", text("rate", "50MiB/s", rateForm), "image transfers", Live, ""},
-	{"hosts.*.limits.newGuests", number(1, 4096), "guests that are created at once; twice the number of its CPUs unless stated", Live, ""},
+	{"hosts.*.limits.newGuests", number(1, 4096), "new guests that are created or boot at once; unless stated, 5 per CPU, of which 2 are being created", Live, ""},
 
 	{"images", section.byName(), "disk images and ISO files", "", ""},
 	{"images.*.type", oneOf(ImageDisk, ImageISO).unless("disk"), "what the image is for", Live, "for new guests"},
