@@ -27,8 +27,9 @@ GOTESTSUM          := bin/.gotestsum-$(GOTESTSUM_VERSION)
 
 all: generate lint test
 
+# grpcnotrace leaves out gRPC's debug pages, which nothing serves.
 build:
-	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/ \
+	CGO_ENABLED=0 go build -trimpath -tags grpcnotrace -ldflags '$(LDFLAGS)' -o bin/ \
 		./cli/hlctl ./agent/hl-agent ./controller/hl-controller ./lab/hl-lab
 
 # Into dist/: hlctl for this machine, and the package for Proxmox VE hosts.

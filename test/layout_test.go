@@ -30,7 +30,8 @@ var mains = []string{"agent/hl-agent", "controller/hl-controller", "cli/hlctl", 
 var pure = []string{
 	"controller/plan", "controller/plan/block", "controller/plan/change", "controller/plan/cluster", "controller/plan/digest",
 	"controller/plan/findings", "controller/plan/inventory", "controller/plan/order", "controller/plan/records",
-	"agent/driver/proxmox/args", "internal/cloudinit", "internal/human", "internal/k3s", "internal/mark", "internal/pveparse", "internal/sh", "internal/spec",
+	"agent/driver/proxmox/args", "internal/cloudinit", "internal/cloudinit/schema", "internal/cloudinit/yamlnode",
+	"internal/human", "internal/k3s", "internal/mark", "internal/pveparse", "internal/sh", "internal/spec",
 }
 
 // impure are imports that a pure package must not have, with all below them.

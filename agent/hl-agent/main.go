@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
-	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
@@ -21,11 +20,7 @@ import (
 )
 
 func main() {
-	// A host's memory is its guests': what lives here is small, and collecting it twice as
-	// often costs less than a thousandth of a core.
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(50)
-	}
+	agent.StaySmall()
 	cmd := daemon.Command("hl-agent", "The homelab agent on a Proxmox host", "/etc/homelab/agent.yaml", run)
 	cmd.AddCommand(driverCommand(), enrolCommand(), portsCommand())
 	daemon.Main(cmd)

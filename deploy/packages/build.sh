@@ -58,7 +58,7 @@ build() {
 	platform=$1
 	shift
 	mkdir -p "$stage/$platform"
-	GOOS=${platform%/*} GOARCH=${platform#*/} go build -trimpath -o "$stage/$platform/" \
+	GOOS=${platform%/*} GOARCH=${platform#*/} go build -trimpath -tags grpcnotrace -o "$stage/$platform/" \
 		-ldflags "-s -w -X $module/internal/version.version=$version ${sums:+-X $module/internal/version.packages=$sums}" "$@"
 }
 

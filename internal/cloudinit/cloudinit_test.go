@@ -1,16 +1,18 @@
-package cloudinit
+package cloudinit_test
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/cloudinit"
+	"github.com/homeiac/homelab/internal/cloudinit/schema"
 )
 
-func said(found []Fault) string {
+func said(found []cloudinit.Fault) string {
 	var b strings.Builder
 	for _, f := range found {
 		fmt.Fprintf(&b, "%d %s: %s\n", f.Node.Line, f.Path, f.Message)
@@ -18,9 +20,9 @@ func said(found []Fault) string {
 	return b.String()
 }
 
-func must(t *testing.T, text string) *Config {
+func must(t *testing.T, text string) *cloudinit.Config {
 	t.Helper()
-	c, found := ReadText(text)
+	c, found := cloudinit.ReadText(text, schema.Check)
 	if len(found) > 0 {
 		t.Fatal(said(found))
 	}
@@ -39,7 +41,7 @@ func TestUsualConfigurationsAreRead(t *testing.T) {
 		"disk_setup: {/dev/sdb: {table_type: gpt, layout: [50, 50], overwrite: no}}\n",
 		"chpasswd: {expire: false, users: [{name: me, password: hunter2, type: text}]}\nssh_pwauth: true\n",
 	} {
-		if c, found := ReadText(text); c == nil {
+		if c, found := cloudinit.ReadText(text, schema.Check); c == nil {
 			t.Errorf("%s\n%s", text, said(found))
 		} else if found := c.CheckLogin("ubuntu"); len(found) > 0 {
 			t.Errorf("%s\n%s", text, said(found))
@@ -67,17 +69,17 @@ func TestEachFaultHasItsLineAndSaysWhatToWrite(t *testing.T) {
 		"runcmd: []\n":                                        "1 runcmd: has 0 entries, and needs at least 1\n",
 		"package_update: maybe\n":                             "1 package_update: text stands where true or false is wanted\n",
 		// Of the merge.
-		"hostname: x\npassword: hunter2\n":                                     "1 hostname: " + hostname + "\n2 password: write chpasswd: {expire: false, users: [{name: …, password: …}]}\n",
+		"hostname: x\npassword: hunter2\n":                                     "1 hostname: " + cloudinit.WhyNoHostname + "\n2 password: write chpasswd: {expire: false, users: [{name: …, password: …}]}\n",
 		"chpasswd: {users: [{name: a, password: b}]}\n":                        "1 chpasswd: a password that has expired stops the agent's login too: write expire: false\n",
 		"write_files:\n  - {path: //etc/ssh/../ssh/sshd_config, content: a}\n": "2 write_files[0]: /etc/ssh/sshd_config: it could lock the agent out: write ssh_pwauth or disable_root, or change it in runcmd\n",
 		"write_files: [{path: /home/ubuntu/.ssh/authorized_keys}]\n":           "1 write_files[0]: /home/ubuntu/.ssh/authorized_keys: the agent's key is in such a file: write ssh_authorized_keys\n",
 		"mounts: [[sdb, /var/lib/rancher/k3s/]]\n":                             "1 mounts[0][1]: /var/lib/rancher/k3s: a recreated guest must not find the data of its earlier k3s: mount /var/lib/rancher/k3s/storage, which has the volumes of pods\n",
-		"fs_setup:\n  - {device: /dev/sdb, filesystem: ext4, partition: none, overwrite: true}\n": "2 fs_setup[0].partition: " + again + "write partition: auto, which takes the whole disk or its first partition without a file system\n" +
-			"2 fs_setup[0].overwrite: " + again + "write overwrite: false\n",
-		"fs_setup: [{device: /dev/sdb.1, filesystem: ext4}]\n": "1 fs_setup[0].device: " + again + "name the disk without a partition, and write partition: auto\n",
+		"fs_setup:\n  - {device: /dev/sdb, filesystem: ext4, partition: none, overwrite: true}\n": "2 fs_setup[0].partition: " + cloudinit.WhyNotAgain + "write partition: auto, which takes the whole disk or its first partition without a file system\n" +
+			"2 fs_setup[0].overwrite: " + cloudinit.WhyNotAgain + "write overwrite: false\n",
+		"fs_setup: [{device: /dev/sdb.1, filesystem: ext4}]\n": "1 fs_setup[0].device: " + cloudinit.WhyNotAgain + "name the disk without a partition, and write partition: auto\n",
 		"users: {name: me}\n": "1 users: a mapping stands where a list is wanted (as users: [default, {name: me}])\n",
 	} {
-		c, found := ReadText(text)
+		c, found := cloudinit.ReadText(text, schema.Check)
 		if diff := cmp.Diff(want, said(found)); diff != "" || c != nil {
 			t.Errorf("%s\n%s", text, diff)
 		}
@@ -98,7 +100,7 @@ func TestABombIsAFault(t *testing.T) {
 		text += fmt.Sprintf("%c: &%c [%s*%c]\n", c, c, strings.Repeat(fmt.Sprintf("*%c, ", c-1), 8), c-1)
 	}
 	for _, text := range []string{text, "a: &a [*a]\n", "a: &a {<<: *a}\n"} {
-		if c, found := ReadText(text); c != nil || !strings.Contains(said(found), "has more than 100000 entries") {
+		if c, found := cloudinit.ReadText(text, schema.Check); c != nil || !strings.Contains(said(found), "has more than 100000 entries") {
 			t.Errorf("%.40s: %v %s", text, c, said(found))
 		}
 	}
@@ -155,7 +157,7 @@ write_files: [{path: /theirs}]
 runcmd: [cd /tmp, exit 3]
 timezone:
 `).Merge(doc.Content[0], "ubuntu")
-	got, err := encode(doc.Content[0])
+	got, err := cloudinit.Encode(doc.Content[0])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,26 +190,5 @@ prefer_fqdn_over_hostname: false
 `
 	if diff := cmp.Diff(want, string(got)); diff != "" {
 		t.Error(diff)
-	}
-}
-
-func TestAnAgentTakesWhatANewerSchemaHas(t *testing.T) {
-	if c, err := Received("a_new_key: true\n", "ubuntu"); err != nil || c.Text() != "a_new_key: true\n" {
-		t.Errorf("%v %v", c, err)
-	}
-	if c, err := Received("ssh_keys: {}\n", "ubuntu"); err == nil || c != nil || err.Error() != "cloudInit: ssh_keys: "+hostKeys {
-		t.Errorf("%v %v", c, err)
-	}
-}
-
-func TestRefusedKeysAreCloudInitsOwn(t *testing.T) {
-	text, err := os.ReadFile("schema-cloud-config-v1.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for key := range refused {
-		if !strings.Contains(string(text), `"`+key+`": {}`) {
-			t.Errorf("cloud-init has no %s", key)
-		}
 	}
 }

@@ -16,8 +16,7 @@
 //
 // Commands in runcmd and bootcmd are not judged.
 //
-// Keys and types are checked with cloud-init's JSON schema
-// (schema-cloud-config-v1.json, (C) Canonical Ltd., used under Apache-2.0).
+// Keys and types are checked by package schema.
 package cloudinit
 
 import (
@@ -26,10 +25,11 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/cloudinit/yamlnode"
 )
 
 // MaxBytes is the longest configuration. Proxmox reads snippets of at most 1 MiB, and the
@@ -63,10 +63,8 @@ func (f *faults) add(n *yaml.Node, path, format string, args ...any) {
 }
 
 // Read checks a configuration. It returns all faults at once, and a Config only if there
-// are none.
-func Read(n *yaml.Node) (*Config, []Fault) { return read(n, checkSchema) }
-
-func read(n *yaml.Node, checkSchema func(*yaml.Node) faults) (*Config, []Fault) {
+// are none. checkSchema is schema.Check.
+func Read(n *yaml.Node, checkSchema func(*yaml.Node) []Fault) (*Config, []Fault) {
 	c := copier{left: maxNodes}
 	root := c.copy(n, "")
 	switch {
@@ -75,7 +73,7 @@ func read(n *yaml.Node, checkSchema func(*yaml.Node) faults) (*Config, []Fault) 
 		c.faults.add(n, "", "has more than %d entries, or one inside itself", maxNodes)
 	case len(c.faults) > 0:
 	case root.Kind != yaml.MappingNode:
-		c.faults.add(n, "", "%s stands where cloud-init's keys are wanted (as packages: [git])", kindOf(n))
+		c.faults.add(n, "", "%s stands where cloud-init's keys are wanted (as packages: [git])", yamlnode.KindOf(n))
 	default:
 		c.faults = append(checkSchema(root), checkRules(root)...)
 	}
@@ -92,14 +90,11 @@ func read(n *yaml.Node, checkSchema func(*yaml.Node) faults) (*Config, []Fault) 
 // otherFormats begin user-data that is no cloud-config.
 var otherFormats = regexp.MustCompile(`^(#!|#include|#cloud-config-|#cloud-boothook|#part-handler|#upstart-job|## template:|(?i:Content-Type:|MIME-Version:))`)
 
-// ReadText is Read of a file's content. The nodes of its faults have the lines of the text.
-func ReadText(text string) (*Config, []Fault) { return readText(text, checkSchema) }
-
 // Received reads a configuration that a controller sent, and refuses what could keep the
 // agent out of the guest. It does not compare it with the schema: the controller did, and
 // its schema may be newer.
 func Received(text, login string) (*Config, error) {
-	c, found := readText(text, func(*yaml.Node) faults { return nil })
+	c, found := ReadText(text, func(*yaml.Node) []Fault { return nil })
 	if len(found) == 0 {
 		found = c.CheckLogin(login)
 	}
@@ -109,7 +104,8 @@ func Received(text, login string) (*Config, error) {
 	return c, nil
 }
 
-func readText(text string, checkSchema func(*yaml.Node) faults) (*Config, []Fault) {
+// ReadText is Read of a file's content. The nodes of its faults have the lines of the text.
+func ReadText(text string, checkSchema func(*yaml.Node) []Fault) (*Config, []Fault) {
 	at := &yaml.Node{Line: 1, Column: 1}
 	var f faults
 	text = strings.TrimPrefix(text, "\ufeff")
@@ -135,7 +131,7 @@ func readText(text string, checkSchema func(*yaml.Node) faults) (*Config, []Faul
 		f.add(at, "", "has a second YAML document: cloud-init wants one")
 		return nil, f
 	}
-	return read(doc.Content[0], checkSchema)
+	return Read(doc.Content[0], checkSchema)
 }
 
 func newConfig(root *yaml.Node) (*Config, error) {
@@ -167,14 +163,14 @@ func (c *Config) Text() string { return c.text }
 // Over is a guest's configuration over that of defaults: see the package comment.
 func (c *Config) Over(defaults *Config) (*Config, error) {
 	root := &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map"}
-	for key, value := range pairs(c.root) {
-		if !isNull(value) {
+	for key, value := range yamlnode.Pairs(c.root) {
+		if !yamlnode.IsNull(value) {
 			root.Content = append(root.Content, key, value)
 		}
 	}
 	if defaults != nil {
-		for key, value := range pairs(defaults.root) {
-			if get(c.root, key.Value) == nil && !isNull(value) {
+		for key, value := range yamlnode.Pairs(defaults.root) {
+			if yamlnode.Get(c.root, key.Value) == nil && !yamlnode.IsNull(value) {
 				root.Content = append(root.Content, key, value)
 			}
 		}
@@ -213,7 +209,7 @@ func (c *copier) copy(n *yaml.Node, path string) *yaml.Node {
 	switch n.Kind {
 	case yaml.SequenceNode:
 		for i, item := range n.Content {
-			out.Content = append(out.Content, c.copy(item, index(path, i)))
+			out.Content = append(out.Content, c.copy(item, yamlnode.Index(path, i)))
 		}
 	case yaml.MappingNode:
 		c.entries(out, n, path, map[string]bool{})
@@ -231,21 +227,21 @@ func (c *copier) entries(out, n *yaml.Node, path string, have map[string]bool) {
 	}
 	var merged []*yaml.Node
 	own := map[string]bool{}
-	for key, value := range pairs(n) {
+	for key, value := range yamlnode.Pairs(n) {
 		if key.Kind == yaml.AliasNode {
 			key = key.Alias
 		}
 		if value.Kind == yaml.AliasNode {
 			value = value.Alias
 		}
-		at := join(path, key.Value)
+		at := yamlnode.Join(path, key.Value)
 		switch {
 		case key.ShortTag() == "!!merge" && value.Kind == yaml.SequenceNode:
 			merged = append(merged, value.Content...)
 		case key.ShortTag() == "!!merge":
 			merged = append(merged, value)
-		case key.Kind != yaml.ScalarNode || isNull(key):
-			c.faults.add(key, path, "%s cannot be a key", kindOf(key))
+		case key.Kind != yaml.ScalarNode || yamlnode.IsNull(key):
+			c.faults.add(key, path, "%s cannot be a key", yamlnode.KindOf(key))
 		case own[key.Value]:
 			c.faults.add(key, at, "is there twice")
 		case !have[key.Value]:
@@ -259,60 +255,9 @@ func (c *copier) entries(out, n *yaml.Node, path string, have map[string]bool) {
 			m = m.Alias
 		}
 		if m.Kind != yaml.MappingNode {
-			c.faults.add(m, join(path, "<<"), "%s cannot be merged: only a mapping can", kindOf(m))
+			c.faults.add(m, yamlnode.Join(path, "<<"), "%s cannot be merged: only a mapping can", yamlnode.KindOf(m))
 			continue
 		}
 		c.entries(out, m, path, have)
 	}
 }
-
-// pairs are the keys and values of a mapping; nothing for another node.
-func pairs(n *yaml.Node) func(yield func(key, value *yaml.Node) bool) {
-	return func(yield func(key, value *yaml.Node) bool) {
-		if n == nil || n.Kind != yaml.MappingNode {
-			return
-		}
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			if !yield(n.Content[i], n.Content[i+1]) {
-				return
-			}
-		}
-	}
-}
-
-// items are the entries of a list; nothing for another node.
-func items(n *yaml.Node) []*yaml.Node {
-	if n == nil || n.Kind != yaml.SequenceNode {
-		return nil
-	}
-	return n.Content
-}
-
-// get is the value of a key, nil when the mapping does not have it.
-func get(n *yaml.Node, name string) *yaml.Node {
-	for key, value := range pairs(n) {
-		if key.Value == name {
-			return value
-		}
-	}
-	return nil
-}
-
-// text is the value of a key that holds a scalar, else "".
-func text(n *yaml.Node, name string) string {
-	if v := get(n, name); v != nil && v.Kind == yaml.ScalarNode {
-		return v.Value
-	}
-	return ""
-}
-
-func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
-
-func join(path, key string) string {
-	if path == "" {
-		return key
-	}
-	return path + "." + key
-}
-
-func index(path string, i int) string { return path + "[" + strconv.Itoa(i) + "]" }

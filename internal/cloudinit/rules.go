@@ -8,6 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/homeiac/homelab/internal/cloudinit/yamlnode"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
@@ -84,9 +85,9 @@ func exactly(paths ...string) *regexp.Regexp {
 // checkRules finds what cannot be merged with the product's own part, whoever logs in.
 func checkRules(root *yaml.Node) faults {
 	var f faults
-	for key, v := range pairs(root) {
+	for key, v := range yamlnode.Pairs(root) {
 		name := key.Value
-		if isNull(v) {
+		if yamlnode.IsNull(v) {
 			continue
 		}
 		if reason := refused[name]; reason != "" {
@@ -96,32 +97,32 @@ func checkRules(root *yaml.Node) faults {
 		case "users":
 			f.userList(v)
 		case "chpasswd":
-			if text(v, "expire") == "" || value(get(v, "expire")) != false {
+			if yamlnode.Text(v, "expire") == "" || yamlnode.Value(yamlnode.Get(v, "expire")) != false {
 				f.add(key, name, "a password that has expired stops the agent's login too: write expire: false")
 			}
 		case "write_files":
-			for i, file := range items(v) {
+			for i, file := range yamlnode.Items(v) {
 				for _, own := range ownFiles {
-					if p := text(file, "path"); p != "" && own.path.MatchString(path.Clean(p)) {
-						f.add(file, index(name, i), "%s: %s", path.Clean(p), own.instead)
+					if p := yamlnode.Text(file, "path"); p != "" && own.path.MatchString(path.Clean(p)) {
+						f.add(file, yamlnode.Index(name, i), "%s: %s", path.Clean(p), own.instead)
 					}
 				}
 			}
 		case "mounts":
-			for i, mount := range items(v) {
+			for i, mount := range yamlnode.Items(v) {
 				for _, own := range ownFolders {
-					if m := items(mount); len(m) > 1 && strings.HasPrefix(m[1].Value, "/") && own.path.MatchString(path.Clean(m[1].Value)) {
-						f.add(m[1], index(index(name, i), 1), "%s: %s", path.Clean(m[1].Value), own.instead)
+					if m := yamlnode.Items(mount); len(m) > 1 && strings.HasPrefix(m[1].Value, "/") && own.path.MatchString(path.Clean(m[1].Value)) {
+						f.add(m[1], yamlnode.Index(yamlnode.Index(name, i), 1), "%s: %s", path.Clean(m[1].Value), own.instead)
 					}
 				}
 			}
 		case "disk_setup":
-			for disk, how := range pairs(v) {
-				f.erases(how, join(name, disk.Value))
+			for disk, how := range yamlnode.Pairs(v) {
+				f.erases(how, yamlnode.Join(name, disk.Value))
 			}
 		case "fs_setup":
-			for i, fs := range items(v) {
-				f.erases(fs, index(name, i))
+			for i, fs := range yamlnode.Items(v) {
+				f.erases(fs, yamlnode.Index(name, i))
 			}
 		}
 	}
@@ -131,11 +132,11 @@ func checkRules(root *yaml.Node) faults {
 // userList refuses the forms of users, and the entries, that name several users at once.
 func (f *faults) userList(v *yaml.Node) {
 	if v.Kind != yaml.SequenceNode {
-		f.add(v, "users", "%s stands where a list is wanted (as users: [default, {name: me}])", kindOf(v))
+		f.add(v, "users", "%s stands where a list is wanted (as users: [default, {name: me}])", yamlnode.KindOf(v))
 	}
-	for i, user := range items(v) {
+	for i, user := range yamlnode.Items(v) {
 		if user.Kind == yaml.SequenceNode || user.Kind == yaml.ScalarNode && strings.Contains(user.Value, ",") {
-			f.add(user, index("users", i), "write an entry for each user")
+			f.add(user, yamlnode.Index("users", i), "write an entry for each user")
 		}
 	}
 }
@@ -147,11 +148,11 @@ const again = "cloud-init runs again when the guest is recreated, and would eras
 // numbered partition it formats what has another label or type than is written here, and
 // with partition: none it always formats.
 func (f *faults) erases(n *yaml.Node, at string) {
-	for key, v := range pairs(n) {
-		where := join(at, key.Value)
+	for key, v := range yamlnode.Pairs(n) {
+		where := yamlnode.Join(at, key.Value)
 		switch key.Value {
 		case "overwrite":
-			if value(v) != false {
+			if yamlnode.Value(v) != false {
 				f.add(key, where, again+"write overwrite: false")
 			}
 		case "replace_fs":
@@ -185,13 +186,13 @@ var fixed = map[string]string{
 // CheckLogin finds what cannot be merged for a guest with this login user.
 func (c *Config) CheckLogin(login string) []Fault {
 	var f faults
-	for i, user := range items(get(c.root, "users")) {
+	for i, user := range yamlnode.Items(yamlnode.Get(c.root, "users")) {
 		if !isLogin(user, login) {
 			continue
 		}
-		for key, v := range pairs(user) {
+		for key, v := range yamlnode.Pairs(user) {
 			if may, is := fixed[underscored(key.Value)]; is && (may == "" || v.Value != may) {
-				f.add(key, join(index("users", i), key.Value), "the agent logs in as %s, and needs this as it is: leave it out", login)
+				f.add(key, yamlnode.Join(yamlnode.Index("users", i), key.Value), "the agent logs in as %s, and needs this as it is: leave it out", login)
 			}
 		}
 	}
@@ -202,7 +203,7 @@ func (c *Config) CheckLogin(login string) []Fault {
 func isLogin(user *yaml.Node, login string) bool {
 	name := user.Value
 	if user.Kind == yaml.MappingNode {
-		if name = text(user, "name"); name == "" && text(user, "snapuser") == "" {
+		if name = yamlnode.Text(user, "name"); name == "" && yamlnode.Text(user, "snapuser") == "" {
 			name = "default"
 		}
 	}
@@ -215,30 +216,30 @@ func underscored(key string) string { return strings.ReplaceAll(key, "-", "_") }
 // Merge adds a configuration to the product's own one, which has the login user as the
 // first of its users, and at least one entry of runcmd. See the package comment.
 func (c *Config) Merge(own *yaml.Node, login string) {
-	user := get(own, "users").Content[0]
-	for key, v := range pairs(c.root) {
-		if isNull(v) {
+	user := yamlnode.Get(own, "users").Content[0]
+	for key, v := range yamlnode.Pairs(c.root) {
+		if yamlnode.IsNull(v) {
 			continue
 		}
 		switch key.Value {
 		case "users":
-			for _, u := range items(v) {
+			for _, u := range yamlnode.Items(v) {
 				if !isLogin(u, login) {
 					add(own, "users", u)
 					continue
 				}
-				for k, v := range pairs(u) {
+				for k, v := range yamlnode.Pairs(u) {
 					mergeLogin(user, underscored(k.Value), v)
 				}
 			}
 		case "ssh_authorized_keys", "ssh_import_id":
 			// cloud-init gives these to the distribution's own user, which there is none of.
-			add(user, key.Value, items(v)...)
+			add(user, key.Value, yamlnode.Items(v)...)
 		case "write_files":
-			add(own, key.Value, items(v)...)
+			add(own, key.Value, yamlnode.Items(v)...)
 		case "runcmd":
-			own := get(own, key.Value)
-			own.Content = around(own.Content, items(v))
+			own := yamlnode.Get(own, key.Value)
+			own.Content = around(own.Content, yamlnode.Items(v))
 		case "fqdn":
 			// On some distributions the hostname would be the whole name.
 			set(own, key.Value, v)
@@ -254,7 +255,7 @@ func mergeLogin(user *yaml.Node, key string, v *yaml.Node) {
 	switch key {
 	case "name":
 	case "ssh_authorized_keys", "ssh_import_id":
-		add(user, key, items(v)...)
+		add(user, key, yamlnode.Items(v)...)
 	default:
 		set(user, key, v)
 	}
@@ -282,7 +283,7 @@ func set(n *yaml.Node, name string, v *yaml.Node) {
 
 // add adds entries to the list of a key.
 func add(n *yaml.Node, name string, entries ...*yaml.Node) {
-	list := get(n, name)
+	list := yamlnode.Get(n, name)
 	if list == nil {
 		list = &yaml.Node{Kind: yaml.SequenceNode, Tag: "!!seq"}
 		set(n, name, list)

@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/cloudinit"
+	cloudschema "github.com/homeiac/homelab/internal/cloudinit/schema"
 )
 
 // isCloudInitFile says whether cloudInit is the name of a file. Text of several lines is
@@ -32,9 +33,9 @@ func (p *parser) cloudInit(m *mapping, e *guestEntry) {
 	var c *cloudinit.Config
 	var faults []cloudinit.Fault
 	if inText {
-		c, faults = cloudinit.ReadText(n.Value)
+		c, faults = cloudinit.ReadText(n.Value, cloudschema.Check)
 	} else {
-		c, faults = cloudinit.Read(n)
+		c, faults = cloudinit.Read(n, cloudschema.Check)
 	}
 	if len(faults) == 0 {
 		faults = c.CheckLogin(g.User)
@@ -94,7 +95,7 @@ func (in *inliner) cloudInit(n *yaml.Node, path string) {
 		in.faults = append(in.faults, f)
 		return
 	}
-	_, faults := cloudinit.ReadText(string(data))
+	_, faults := cloudinit.ReadText(string(data), cloudschema.Check)
 	for _, fault := range faults {
 		f.Message = masked(v.Value + ": " + lineOf(fault))
 		in.faults = append(in.faults, f)

@@ -1,4 +1,7 @@
-package cloudinit
+// Package schema checks keys and types of a cloud-config with cloud-init's JSON schema
+// (schema-cloud-config-v1.json, (C) Canonical Ltd., used under Apache-2.0). The agent does not
+// import it: the library costs memory in each process that has it.
+package schema
 
 import (
 	"bytes"
@@ -6,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +17,9 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/cloudinit"
+	"github.com/homeiac/homelab/internal/cloudinit/yamlnode"
 )
 
 //go:embed schema-cloud-config-v1.json
@@ -42,13 +47,13 @@ var theSchema = sync.OnceValue(func() schema {
 	return schema{c.MustCompile(name), slices.Sorted(maps.Keys(keys))}
 })
 
-// checkSchema compares a configuration with cloud-init's schema. Keys without a value are
+// Check compares a configuration with cloud-init's schema. Keys without a value are
 // left out: see Config.Over.
-func checkSchema(root *yaml.Node) faults {
+func Check(root *yaml.Node) []cloudinit.Fault {
 	doc := map[string]any{}
-	for key, v := range pairs(root) {
-		if !isNull(v) {
-			doc[key.Value] = value(v)
+	for key, v := range yamlnode.Pairs(root) {
+		if !yamlnode.IsNull(v) {
+			doc[key.Value] = yamlnode.Value(v)
 		}
 	}
 	var invalid *jsonschema.ValidationError
@@ -63,7 +68,11 @@ func checkSchema(root *yaml.Node) faults {
 // report puts the errors of the schema into words.
 type report struct {
 	root   *yaml.Node
-	faults faults
+	faults []cloudinit.Fault
+}
+
+func (r *report) fault(n *yaml.Node, path, format string, args ...any) {
+	r.faults = append(r.faults, cloudinit.Fault{Node: n, Path: path, Message: fmt.Sprintf(format, args...)})
 }
 
 func (r *report) add(e *jsonschema.ValidationError) {
@@ -97,9 +106,9 @@ func (r *report) alternatives(e *jsonschema.ValidationError) {
 	case meant != nil:
 		r.add(meant)
 	case len(wanted) > 0:
-		r.faults.add(node, path, "%s", wrongType(node, wanted))
+		r.fault(node, path, "%s", wrongType(node, wanted))
 	default:
-		r.faults.add(node, path, "has not the form that cloud-init wants")
+		r.fault(node, path, "has not the form that cloud-init wants")
 	}
 }
 
@@ -124,33 +133,33 @@ func (r *report) say(e *jsonschema.ValidationError) {
 	node, path, _ := r.find(e.InstanceLocation)
 	switch k := e.ErrorKind.(type) {
 	case *kind.Type:
-		r.faults.add(node, path, "%s", wrongType(node, k.Want))
+		r.fault(node, path, "%s", wrongType(node, k.Want))
 	case *kind.AdditionalProperties:
 		for _, name := range k.Properties {
 			_, at, key := r.find(append(slices.Clone(e.InstanceLocation), name))
-			r.faults.add(key, at, "is not a key that cloud-init knows here")
+			r.fault(key, at, "is not a key that cloud-init knows here")
 			if len(e.InstanceLocation) == 0 {
 				r.faults[len(r.faults)-1].Known = theSchema().keys
 			}
 		}
 	case *kind.Required:
-		r.faults.add(node, path, "has no %s", strings.Join(k.Missing, " and no "))
+		r.fault(node, path, "has no %s", strings.Join(k.Missing, " and no "))
 	case *kind.Enum:
 		words := make([]string, len(k.Want))
 		for i, w := range k.Want {
 			words[i] = fmt.Sprint(w)
 		}
-		r.faults.add(node, path, "is not %s", either(words))
+		r.fault(node, path, "is not %s", either(words))
 	case *kind.MinItems:
-		r.faults.add(node, path, "has %d entries, and needs at least %d", k.Got, k.Want)
+		r.fault(node, path, "has %d entries, and needs at least %d", k.Got, k.Want)
 	case *kind.MaxItems:
-		r.faults.add(node, path, "has %d entries, and may have at most %d", k.Got, k.Want)
+		r.fault(node, path, "has %d entries, and may have at most %d", k.Got, k.Want)
 	case *kind.Pattern:
-		r.faults.add(node, path, "does not match %s", k.Want)
+		r.fault(node, path, "does not match %s", k.Want)
 	case *kind.Format:
-		r.faults.add(node, path, "is not a valid %s", k.Want)
+		r.fault(node, path, "is not a valid %s", k.Want)
 	default:
-		r.faults.add(node, path, "has not the form that cloud-init wants")
+		r.fault(node, path, "has not the form that cloud-init wants")
 	}
 }
 
@@ -159,18 +168,18 @@ func (r *report) say(e *jsonschema.ValidationError) {
 func (r *report) find(location []string) (node *yaml.Node, path string, key *yaml.Node) {
 	node, key = r.root, r.root
 	for _, part := range location {
-		if i, err := strconv.Atoi(part); err == nil && i >= 0 && i < len(items(node)) {
-			node, path = items(node)[i], index(path, i)
+		if i, err := strconv.Atoi(part); err == nil && i >= 0 && i < len(yamlnode.Items(node)) {
+			node, path = yamlnode.Items(node)[i], yamlnode.Index(path, i)
 			key = node
 			continue
 		}
-		for k, v := range pairs(node) {
+		for k, v := range yamlnode.Pairs(node) {
 			if k.Value == part {
 				node, key = v, k
 				break
 			}
 		}
-		path = join(path, part)
+		path = yamlnode.Join(path, part)
 	}
 	return node, path, key
 }
@@ -181,7 +190,7 @@ var typeNames = map[string]string{
 }
 
 func wrongType(n *yaml.Node, want []string) string {
-	if slices.Contains(want, "string") && n.Kind == yaml.ScalarNode && !isNull(n) {
+	if slices.Contains(want, "string") && n.Kind == yaml.ScalarNode && !yamlnode.IsNull(n) {
 		return "is text, but YAML reads it as another type: write it in quotes"
 	}
 	var names []string
@@ -190,26 +199,7 @@ func wrongType(n *yaml.Node, want []string) string {
 			names = append(names, name)
 		}
 	}
-	return fmt.Sprintf("%s stands where %s is wanted", kindOf(n), either(names))
-}
-
-// kindOf names what a node is. It does not quote text, which may be secret.
-func kindOf(n *yaml.Node) string {
-	switch n.Kind {
-	case yaml.MappingNode:
-		return "a mapping"
-	case yaml.SequenceNode:
-		return "a list"
-	default:
-	}
-	switch v := value(n).(type) {
-	case nil:
-		return "nothing"
-	case string:
-		return "text"
-	default:
-		return fmt.Sprint(v)
-	}
+	return fmt.Sprintf("%s stands where %s is wanted", yamlnode.KindOf(n), either(names))
 }
 
 // either lists words as a, b or c.
@@ -218,48 +208,4 @@ func either(words []string) string {
 		return strings.Join(words, "")
 	}
 	return strings.Join(words[:len(words)-1], ", ") + " or " + words[len(words)-1]
-}
-
-// oldBools are true and false to cloud-init, whose YAML is version 1.1, and text to ours.
-var oldBools = map[string]bool{"yes": true, "on": true, "no": false, "off": false}
-
-// value is what cloud-init sees in a node.
-func value(n *yaml.Node) any {
-	switch n.Kind {
-	case yaml.MappingNode:
-		m := make(map[string]any, len(n.Content)/2)
-		for k, v := range pairs(n) {
-			m[k.Value] = value(v)
-		}
-		return m
-	case yaml.SequenceNode:
-		list := make([]any, len(n.Content))
-		for i, item := range n.Content {
-			list[i] = value(item)
-		}
-		return list
-	default:
-	}
-	switch n.ShortTag() {
-	case "!!null":
-		return nil
-	case "!!bool":
-		return strings.EqualFold(n.Value, "true")
-	case "!!int":
-		var i int64
-		if n.Decode(&i) == nil {
-			return i
-		}
-	case "!!float":
-		var f float64
-		if n.Decode(&f) == nil && !math.IsInf(f, 0) && !math.IsNaN(f) {
-			return f
-		}
-	case "!!str":
-		const quoted = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle | yaml.TaggedStyle
-		if b, old := oldBools[strings.ToLower(n.Value)]; old && n.Style&quoted == 0 {
-			return b
-		}
-	}
-	return n.Value
 }

@@ -1,0 +1,9 @@
+package cloudinit
+
+// For the tests that need package schema, which imports this one.
+const (
+	WhyNoHostname = hostname
+	WhyNotAgain   = again
+)
+
+var Encode = encode
