@@ -22,6 +22,7 @@ import (
 )
 
 func main() {
+	daemon.RelaxTimers()
 	cmd := daemon.Command("hl-controller", "The homelab controller: finds the agents, and sends them the steps of a plan", configFile, run)
 	cmd.AddCommand(issueAdminCommand(), enrolCommand())
 	daemon.Main(cmd)
