@@ -116,10 +116,10 @@ func (a *app) giveUpCluster(ctx context.Context, q asked, op *controllerv1.Opera
 	q.operation = op
 	q.again = "the same command without --yes"
 	o.loses = "give up the old cluster"
-	next := "start a new, empty cluster"
+	first, next := "end the old cluster", "start a new, empty cluster"
 	if op.GetSnapshot() != "" {
-		o.loses = "go back to " + op.GetSnapshot()
-		next = "start the cluster with the data of " + op.GetSnapshot()
+		o.loses = "go back to snapshot " + op.GetSnapshot()
+		first, next = "stop the cluster, and remove k3s from its members", "install k3s again, with the data of snapshot "+op.GetSnapshot()
 	}
 	c, resp, err := a.askPlan(ctx, &q)
 	if err != nil {
@@ -132,7 +132,7 @@ func (a *app) giveUpCluster(ctx context.Context, q asked, op *controllerv1.Opera
 				fmt.Fprintln(a.Out, text)
 			}
 		}
-		part("Part 1 of 2: end the old cluster.\nPart 2 will " + next + ".\n")
+		part("Part 1 of 2: " + first + ".\nPart 2 will " + next + ".\n")
 		if err := a.carry(ctx, &q, o); err != nil {
 			return false, err
 		}

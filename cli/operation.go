@@ -15,11 +15,13 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // asked is what a person wants carried out: a Spec, or one thing by its name. Both
 // go the same way: plan, show, confirm, carry out, tell.
 type asked struct {
+	warnings  []spec.Fault // of the Spec; shown once, before a plan that changes something
 	spec      []byte
 	specName  string
 	operation *controllerv1.Operation // nil: the Spec is to be made so
@@ -34,7 +36,7 @@ func askedBySpec(file string, destroy []string, noRestart bool) (*asked, error) 
 	if err != nil {
 		return nil, err
 	}
-	q := &asked{spec: f.text, specName: f.name, destroy: destroy, noRestart: noRestart, again: "hlctl plan -f " + file}
+	q := &asked{spec: f.text, warnings: f.spec.Warnings, specName: f.name, destroy: destroy, noRestart: noRestart, again: "hlctl plan -f " + file}
 	if noRestart {
 		q.again += " --no-restart"
 	}
@@ -66,6 +68,10 @@ func (a *app) askPlan(ctx context.Context, q *asked) (*client.Controller, *contr
 			err = fmt.Errorf("%w\n  the controller may be older than hlctl and accept only one guest at a time; see: hlctl version", err)
 		}
 		return nil, nil, err
+	}
+	if a.Format == "table" && q.operation == nil && len(resp.GetPlan().GetSteps()) > 0 {
+		a.warn(q.warnings)
+		q.warnings = nil
 	}
 	return c, resp, nil
 }
@@ -143,7 +149,7 @@ func (a *app) confirm(ctx context.Context, p *homelabv1.Plan, o applyOptions) ([
 	}
 	switch {
 	case o.yes && len(open) > 0 && o.loses != "":
-		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; add%s", o.loses, flags)
+		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s", o.loses, flags)
 	case o.yes && len(open) > 0:
 		return nil, fmt.Errorf("nothing was done: --yes does not confirm that %s %s destroyed; add%s", show.Enumerate(open), show.IsAre(len(open)), flags)
 	case o.yes:

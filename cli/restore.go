@@ -2,6 +2,8 @@ package cli
 
 import (
 	"errors"
+	"io/fs"
+	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -34,13 +36,18 @@ command again.
 
 Changes in Kubernetes after the snapshot are lost. The volumes of pods stay as they are.
 All enabled hosts must answer. You must type the name of the Spec, or add --destroy
-NAME.
+NAME. That name only confirms the restore: it deletes no VM.
+
+Without -f, it uses homelab.yaml in this folder, or else the Spec that was applied last.
 
 Exit codes: 0 done, 1 failed, 3 partial: a step failed, but something else was done or
 is healthy.`,
 		Example: "  hlctl k3s snapshot ls\n  hlctl k3s restore before-cleanup\n  hlctl k3s restore before-cleanup -f homelab.yaml --yes --destroy homelab",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q, err := askedBySpec(file, o.destroy, true)
+			if _, none := os.Stat(file); errors.Is(none, fs.ErrNotExist) && !cmd.Flags().Changed("file") {
+				q, err = &asked{destroy: o.destroy, noRestart: true, again: "the same command without --yes"}, nil
+			}
 			if err != nil {
 				return err
 			}

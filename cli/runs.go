@@ -22,6 +22,7 @@ import (
 type runDoc struct {
 	Run     int64            `json:"run"`
 	By      string           `json:"by"`
+	What    string           `json:"what"`
 	Started *string          `json:"started"`
 	Ended   *string          `json:"ended"`
 	State   string           `json:"state"`
@@ -29,7 +30,7 @@ type runDoc struct {
 }
 
 func runJSON(r *controllerv1.RunRecord) runDoc {
-	doc := runDoc{Run: r.GetRun(), By: r.GetBy(), Started: terminal.TimeOrNull(terminal.Time(r.GetStarted())), Ended: terminal.TimeOrNull(terminal.Time(r.GetEnded())), State: r.GetState()}
+	doc := runDoc{Run: r.GetRun(), By: r.GetBy(), What: r.GetWhat(), Started: terminal.TimeOrNull(terminal.Time(r.GetStarted())), Ended: terminal.TimeOrNull(terminal.Time(r.GetEnded())), State: r.GetState()}
 	if r.GetSummary() != nil {
 		s := show.SummaryJSON(r.GetSummary())
 		doc.Summary = &s
@@ -103,10 +104,10 @@ func (a *app) showRuns(runs []*controllerv1.RunRecord) {
 		}
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(fmt.Sprint(r.GetRun())), {Text: r.GetState(), Colour: colours[r.GetState()]}, terminal.Plain(terminal.Ago(terminal.Time(r.GetStarted()), a.Now())),
-			terminal.Plain(took), terminal.Plain(r.GetBy()), terminal.Plain(sumText(r.GetSummary())),
+			terminal.Plain(took), terminal.Plain(r.GetBy()), terminal.Plain(strings.Trim(r.GetWhat()+": "+sumText(r.GetSummary()), ": ")),
 		})
 	}
-	a.Table([]string{"RUN", "STATE", "STARTED", "TOOK", "BY", "STEPS"}, rows)
+	a.Table([]string{"RUN", "STATE", "STARTED", "TOOK", "BY", "WHAT, STEPS"}, rows)
 }
 
 // sumText is a run's sum in steps and guests, as it was counted.

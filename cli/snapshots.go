@@ -44,8 +44,8 @@ func (a *app) snapshotListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Short: "List the etcd snapshots on the hosts", Args: cobra.NoArgs,
 		Long: `ls lists the etcd snapshots on all hosts that answer, newest first. Each is kept on two
-hosts, and so has two rows. One from before an upgrade, a restore or a destroy says so
-in its name. -o json also prints where each file is and its SHA-256.
+hosts. One from before an upgrade, a restore or a destroy says so in its name. -o json
+lists each copy, with its path and its SHA-256.
 
 Exit code 0, whatever it shows.`,
 		Example: "  hlctl k3s snapshot ls\n  hlctl k3s snapshot ls -o json | jq -r '.snapshots[0] | .host, .path'",
@@ -73,7 +73,13 @@ func (a *app) showSnapshots(snapshots []*homelabv1.Snapshot) {
 		return
 	}
 	var rows [][]terminal.Cell
+	rowOf := map[string]int{}
 	for _, s := range snapshots {
+		if i, copied := rowOf[s.GetName()+s.GetSha256()]; copied {
+			rows[i][1].Text += ", " + s.GetHost()
+			continue
+		}
+		rowOf[s.GetName()+s.GetSha256()] = len(rows)
 		size := "-"
 		if s.GetBytes() > 0 {
 			size = human.Size(s.GetBytes())
@@ -82,5 +88,5 @@ func (a *app) showSnapshots(snapshots []*homelabv1.Snapshot) {
 			terminal.Plain(s.GetName()), terminal.Plain(s.GetHost()), terminal.Plain(s.GetGuest()), terminal.Plain(terminal.OnClock(terminal.Time(s.GetAt()), a.Now())), terminal.Plain(size), terminal.Plain(s.GetK3SVersion()),
 		})
 	}
-	a.Table([]string{"NAME", "HOST", "GUEST", "TAKEN", "SIZE", "VERSION"}, rows)
+	a.Table([]string{"NAME", "HOSTS", "GUEST", "TAKEN", "SIZE", "VERSION"}, rows)
 }

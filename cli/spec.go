@@ -161,9 +161,7 @@ func (a *app) validate(file string) error {
 		warnings = sorted(append(warnings, f.spec.Warnings...))
 	}
 	doc.Faults, doc.Warnings = faultsJSON(f.faults), faultsJSON(warnings)
-	for _, w := range warnings {
-		fmt.Fprintln(a.ErrOut, "warning:", w.String())
-	}
+	a.warn(warnings)
 	err = a.Print(doc, func() {
 		switch {
 		case len(f.faults) > 0:
@@ -192,4 +190,11 @@ func specFlag(cmd *cobra.Command, file *string) {
 	}
 	cmd.Flags().StringVarP(file, "file", "f", "homelab.yaml", "the Spec")
 	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
+}
+
+// warn prints what is allowed in a Spec, but probably not meant.
+func (a *app) warn(warnings []spec.Fault) {
+	for _, w := range warnings {
+		fmt.Fprintln(a.ErrOut, "warning:", w.String())
+	}
 }

@@ -194,6 +194,9 @@ func operationText(req *controllerv1.ApplyRequest) (what string, on []string) {
 		what += " guest " + word(op.GetGuest())
 		on = append(on, things("guest", op.GetGuest())...)
 	}
+	if op.GetSnapshot() != "" {
+		what += " " + word(op.GetSnapshot())
+	}
 	if op.GetVmid() != 0 {
 		what += fmt.Sprintf(" VMID %d", op.GetVmid())
 	}

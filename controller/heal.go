@@ -65,7 +65,7 @@ func (c *Controller) runAlone(ctx context.Context, by string, sp *spec.Spec, p *
 	}
 	state, failed := "", ""
 	// Not the watch's context: a run ends its steps before the process does.
-	err = c.apply(ctx, request{sp: sp, digest: p.GetDigest(), yes: true, by: by, asked: asked},
+	err = c.apply(ctx, request{sp: sp, digest: p.GetDigest(), yes: true, by: by, what: "heal", asked: asked},
 		func(part *controllerv1.ApplyResponse) error {
 			if e := part.GetEvent(); e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
 				failed = e.GetText()

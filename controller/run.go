@@ -49,6 +49,7 @@ type request struct {
 	// newSpec is the name of the Spec, if it was confirmed that it replaces one with another name.
 	newSpec string
 	by      string
+	what    string // for people
 	asked   fleet.Request
 }
 
@@ -275,7 +276,7 @@ func (r *run) begin(ctx context.Context) error {
 	if r.record != nil {
 		return nil
 	}
-	record, err := r.c.Store.BeginRun(ctx, r.lock, r.req.by, r.began)
+	record, err := r.c.Store.BeginRun(ctx, r.lock, r.req.by, r.req.what, r.began)
 	if err != nil {
 		return err
 	}

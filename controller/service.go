@@ -76,9 +76,11 @@ func (s *service) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Cont
 	ask.NoRestart = req.GetNoRestart()
 	s.c.runs.Add(1)
 	defer s.c.runs.Done()
+	what, _ := operationText(req)
 	var mu sync.Mutex // events and parts come from two goroutines
 	return s.c.apply(stream.Context(), request{
-		sp: sp, name: req.GetSpecName(), text: req.GetSpec(), digest: req.GetDigest(), yes: req.GetYes(), newSpec: req.GetNewSpec(), by: id.String(), asked: ask,
+		sp: sp, name: req.GetSpecName(), text: req.GetSpec(), digest: req.GetDigest(), yes: req.GetYes(), newSpec: req.GetNewSpec(), asked: ask,
+		by: id.String(), what: cut(what, auditText),
 	}, func(part *controllerv1.ApplyResponse) error {
 		mu.Lock()
 		defer mu.Unlock()

@@ -137,6 +137,9 @@ func failureText(s *homelabv1.Step, err error, run int64) string {
 	case errdefs.ErrBusy:
 		return text + "\n  to see what is running: hlctl status; then run it again: hlctl apply"
 	case errdefs.ErrRefused, errdefs.ErrInvalid, errdefs.ErrNotFound, errdefs.ErrExists, errdefs.ErrDenied, errdefs.ErrUnsupported:
+		if action.Of(s.GetAction()).Joins { // the same command may be a restore, which would begin again
+			return text + "\n  correct that, then: hlctl apply"
+		}
 		return text + "\n  correct that, then run the same command again"
 	}
 	return fmt.Sprintf("%s\n  for the details: hlctl runs show %d; then run it again: hlctl apply", text, run)

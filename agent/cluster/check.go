@@ -96,7 +96,7 @@ func (s *Steps) find(ctx context.Context, src source, version, host string) (siz
 	case err != nil:
 		return 0, fmt.Sprintf("host %s cannot read %s (%s): %v", host, path, src.key, err)
 	case !found:
-		return 0, fmt.Sprintf("%s on host %s is not k3s %s (%s)\nreplace it there: scp k3s root@%[2]s:%[1]s", path, host, version, src.key)
+		return 0, fmt.Sprintf("%s on host %s is not k3s %s (%s)\nreplace it with the binary of that version, for example: scp k3s root@%[2]s:%[1]s", path, host, version, src.key)
 	}
 	return size, ""
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // takeChanges moves the settings to change out of the steps: they have lines of their own. A
@@ -16,13 +17,20 @@ func (g *group) takeChanges() {
 		g.changes = append(g.changes, s.GetChanges()...)
 		return len(s.GetChanges()) > 0 && !s.GetRestarts()
 	})
+	// A label changes on the Node and in k3s's config.yaml. For people that is one change.
+	all := slices.Clone(g.changes)
+	g.changes = slices.DeleteFunc(g.changes, func(c *homelabv1.Change) bool {
+		return c.GetSetting() == "k3s.config."+k3s.NodeLabel && slices.ContainsFunc(all, func(o *homelabv1.Change) bool {
+			return o.GetSetting() == "k3s.labels" && o.GetFrom() == c.GetFrom() && o.GetTo() == c.GetTo()
+		})
+	})
 }
 
-// changed counts the guests that get new settings.
+// changed counts the guests that get new settings. Those whose k3s is updated are counted there.
 func changed(all []*group) int {
 	n := 0
 	for _, g := range all {
-		if len(g.changes) > 0 || DeedOf(g.steps) == changing {
+		if d := DeedOf(g.steps); len(g.changes) > 0 && d != updating || d == changing {
 			n++
 		}
 	}
@@ -66,6 +74,9 @@ func costOf(c *homelabv1.Change, g *group) (text, colour string) {
 // reason is why a deed is done. New settings that need a restart are not repeated there.
 func (g *group) reason(d *Deed) string {
 	first := leading(g.steps, d)
+	if action.Upgrades(first.GetChanges()) {
+		return "installs the new version"
+	}
 	if first.GetRestarts() && slices.ContainsFunc(g.changes, func(c *homelabv1.Change) bool {
 		return c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_K3S
 	}) {

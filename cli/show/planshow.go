@@ -137,7 +137,7 @@ func (a Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	}
 	sum = append(sum, had...)
 	if p.GetForgetsCluster() {
-		sum = append(sum, "1 cluster to give up")
+		sum = append(sum, "the present cluster ends")
 	} else if len(p.GetSteps()) == 0 {
 		sum = append(sum, "nothing to do now")
 	}

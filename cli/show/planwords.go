@@ -48,6 +48,7 @@ var (
 	rollback   = plain(homelabv1.Action_ACTION_ROLLBACK)
 	creation   = plain(homelabv1.Action_ACTION_CREATE)
 	changing   = plain(homelabv1.Action_ACTION_CHANGE)
+	updating   = plain(homelabv1.Action_ACTION_UPDATE)
 	newCluster = plain(homelabv1.Action_ACTION_INIT)
 	joining    = plain(homelabv1.Action_ACTION_JOIN)
 )
@@ -64,6 +65,7 @@ var deeds = func() []*Deed {
 		homelabv1.Action_ACTION_LEAVE:    {rejoining, leaving},
 		homelabv1.Action_ACTION_STOP:     {restarting, plain(homelabv1.Action_ACTION_STOP)},
 		homelabv1.Action_ACTION_CHANGE:   {changing},
+		homelabv1.Action_ACTION_UPDATE:   {updating},
 		homelabv1.Action_ACTION_ATTACH:   {attaching},
 		homelabv1.Action_ACTION_DETACH:   {detaching},
 		homelabv1.Action_ACTION_INIT:     {newCluster},

@@ -382,6 +382,9 @@ func (g *Progress) Deeds() string {
 		if whole := DeedOf(g.Steps); whole == renaming && slices.Equal(d.needs, renaming.needs) {
 			word = whole.Did
 		}
+		if d == updating && !g.restarts() && !changing.in(g.Done) {
+			word = changing.Did // a label or a manifest
+		}
 		if d == deletion && DeedOf(g.Steps) != deletion {
 			word = "destroyed" // and was to be recreated
 		}

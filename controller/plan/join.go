@@ -478,7 +478,7 @@ func (m *model) version(g *guestView) block.Reason {
 		if other := m.byNode[n.GetName()]; other != nil && (other == g || other.updates != "") {
 			continue
 		}
-		return block.Refused(fmt.Sprintf("server %s runs k3s %s, the Spec pins %s: a join with another version than the cluster's is refused\nhlctl apply upgrades the cluster first; if the version is wrong, correct k3s.version in %s",
+		return block.Refused(fmt.Sprintf("server %s runs k3s %s, the Spec says %s: a join with another version than the cluster's is refused\nhlctl apply upgrades the cluster first; if the version is wrong, correct k3s.version in %s",
 			n.GetName(), n.GetVersion(), m.spec.K3s.Version, m.at("k3s.version")))
 	}
 	return block.Reason{}

@@ -157,7 +157,7 @@ func (m *model) planLeave(g *guestView, l cluster.Leaving, server *guestView, af
 
 // planSnapshot plans an etcd snapshot before a server leaves.
 func (m *model) planSnapshot(g, server *guestView, after []string) {
-	s := m.stepOn(server.host, g, homelabv1.Action_ACTION_SNAPSHOT, after, "stored on "+server.host.Name+", taken from "+server.name)
+	s := m.stepOn(server.host, g, homelabv1.Action_ACTION_SNAPSHOT, after, "of etcd, taken from "+server.name)
 	s.Through = server.name
 }
 
@@ -213,6 +213,6 @@ func (m *model) planSnapshotAlone() {
 	}
 	m.add(&homelabv1.Step{
 		Id: "snapshot/" + server.host.Name + "/" + server.name, Action: homelabv1.Action_ACTION_SNAPSHOT, Host: server.host.Name,
-		Through: server.name, Reason: "stored on " + server.host.Name + ", taken from " + server.name,
+		Through: server.name, Reason: "of etcd, taken from " + server.name,
 	})
 }

@@ -222,7 +222,7 @@ func (m *model) checkFirst(g *guestView) []string {
 func (m *model) planChecks(which func(*guestView) bool) (checks []string) {
 	for _, o := range m.guests {
 		if which(o) {
-			s := m.step(o, homelabv1.Action_ACTION_CHECK, nil, "its host needs the files of k3s "+m.spec.K3s.Version+", and the guest space for them")
+			s := m.step(o, homelabv1.Action_ACTION_CHECK, nil, "that k3s "+m.spec.K3s.Version+" is available, and fits on its disk")
 			checks = append(checks, s.GetId())
 		}
 	}

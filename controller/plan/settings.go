@@ -298,7 +298,7 @@ func (m *model) planUncordon(g, server *guestView) {
 	if server.started { // this plan restarts it too
 		after = append(after, server.last)
 	}
-	s := m.stepOn(server.host, g, homelabv1.Action_ACTION_UNCORDON, after, "its Node was drained for its restart")
+	s := m.stepOn(server.host, g, homelabv1.Action_ACTION_UNCORDON, after, "so that it takes pods again")
 	s.Through, g.uncordoned = server.name, true
 }
 

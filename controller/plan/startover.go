@@ -215,7 +215,7 @@ func (m *model) planForgetIn(g *guestView) block.Reason {
 		return block.Skipped("it cannot be checked")
 	}
 	m.halt(g, cluster.Leaving{}, "its k3s belongs to the old cluster")
-	reason := "removes the k3s of the old cluster; volumes of pods stay"
+	reason := "it belongs to the old cluster; volumes of pods stay"
 	if g.want.IsServer() {
 		reason += ", and the cluster's data are moved to " + k3s.OldServerDir
 	}

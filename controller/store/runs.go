@@ -41,7 +41,7 @@ func auditPrefix(run int64) string  { return fmt.Sprintf("audit/%012d/", run) }
 // BeginRun gives the run its number, which only ever rises, and writes its
 // record. Runs that still say running are marked interrupted, as the lock's
 // holder is the only one who may run. Old runs are dropped.
-func (s *Store) BeginRun(ctx context.Context, lock *Lock, by string, now time.Time) (*controllerv1.RunRecord, error) {
+func (s *Store) BeginRun(ctx context.Context, lock *Lock, by, what string, now time.Time) (*controllerv1.RunRecord, error) {
 	if err := s.interrupt(ctx, lock, now); err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (s *Store) BeginRun(ctx context.Context, lock *Lock, by string, now time.Ti
 				return nil, err
 			}
 		}
-		record := &controllerv1.RunRecord{Run: n + 1, By: by, Started: timestamppb.New(now), State: StateRunning}
+		record := &controllerv1.RunRecord{Run: n + 1, By: by, What: what, Started: timestamppb.New(now), State: StateRunning}
 		data, err := marshal(record)
 		if err != nil {
 			return nil, err

@@ -179,7 +179,7 @@ func TestOneRunAtATime(t *testing.T) {
 	if !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("write without the lock: %v", err)
 	}
-	if _, err := s.BeginRun(t.Context(), first, "admin@laptop", noon); !errors.Is(err, errdefs.ErrBusy) {
+	if _, err := s.BeginRun(t.Context(), first, "admin@laptop", "apply", noon); !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("run without the lock: %v", err)
 	}
 }
@@ -188,7 +188,7 @@ func TestALockLeftByAKilledControllerIsFree(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir)
 	l := lock(t, s)
-	run, err := s.BeginRun(t.Context(), l, "admin@laptop", noon)
+	run, err := s.BeginRun(t.Context(), l, "admin@laptop", "apply", noon)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +203,7 @@ func TestALockLeftByAKilledControllerIsFree(t *testing.T) {
 	if err != nil || got.GetState() != store.StateInterrupted {
 		t.Errorf("the killed controller's run: %v, %v", got, err)
 	}
-	next, err := s.BeginRun(t.Context(), lock(t, s), "admin@laptop", noon)
+	next, err := s.BeginRun(t.Context(), lock(t, s), "admin@laptop", "apply", noon)
 	if err != nil || next.GetRun() != run.GetRun()+1 {
 		t.Errorf("next run: %v, %v", next, err)
 	}
@@ -262,7 +262,7 @@ func TestARunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
 	defer s.Close()
 	ctx := t.Context()
 	l := lock(t, s)
-	run, err := s.BeginRun(ctx, l, "admin@laptop", noon)
+	run, err := s.BeginRun(ctx, l, "admin@laptop", "apply", noon)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -315,7 +315,7 @@ func TestOldRunsAreDropped(t *testing.T) {
 	ctx := t.Context()
 	l := lock(t, s)
 	for i := range 103 {
-		run, err := s.BeginRun(ctx, l, "a", noon)
+		run, err := s.BeginRun(ctx, l, "a", "apply", noon)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -348,7 +348,7 @@ func TestOldRunsAreDropped(t *testing.T) {
 func TestAFollowerThatGoesAwayEnds(t *testing.T) {
 	s := open(t, t.TempDir())
 	defer s.Close()
-	run, err := s.BeginRun(t.Context(), lock(t, s), "a", noon)
+	run, err := s.BeginRun(t.Context(), lock(t, s), "a", "apply", noon)
 	if err != nil {
 		t.Fatal(err)
 	}

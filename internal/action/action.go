@@ -159,7 +159,8 @@ var table = []struct {
 		Check: MayLeave, Disruptive: true, Limit: 5 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_CLEAN, Info{
-		Mark: "!", Sentence: "remove k3s from %s", Phase: "cleaning", Done: "cleaned of k3s", Sum: "to clean of k3s", Limit: 10 * time.Minute,
+		Mark: "!", Sentence: "remove k3s from %s", Phase: "cleaning", PlanName: "remove k3s", Done: "k3s removed", Sum: "to have k3s removed",
+		Limit: 10 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_DETACH, Info{
 		Mark: "~", Sentence: "move the data disks of %s to its holder", OfOldDisk: "put the system disk of %s away",

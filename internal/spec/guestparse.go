@@ -45,6 +45,9 @@ func (p *parser) defaults(top *mapping) guestEntry {
 	}
 	p.shared(m, &base)
 	m.end()
+	for _, key := range m.order { // a misspelt key is one mistake, not one for each guest
+		base.have[m.meant(key)] = true
+	}
 	return base
 }
 

@@ -143,6 +143,15 @@ func (m *mapping) missing(keyNode *yaml.Node, key, why string) {
 	m.r.fault(keyNode, m.path, "has no %s%s", key, cmp.Or(why, exampleAt(m.at(key))))
 }
 
+// meant is the key that an unknown one probably stands for; empty for none, and for a known key.
+func (m *mapping) meant(key string) string {
+	if slices.Contains(m.known, key) {
+		return ""
+	}
+	other, _, _ := strings.Cut(otherWord(key, m.known), ":")
+	return cmp.Or(other, nearest(key, m.known))
+}
+
 // end reports what was never asked for.
 func (m *mapping) end() {
 	for _, key := range m.order {

@@ -22,7 +22,7 @@ import (
 // etcd's members.
 type Finding struct {
 	// Kind is ghost-node, ghost-member, learner, version, address, certificate,
-	// config, not-ready, not-member, quorum, two-servers, stopped-voter, cordoned or unknown.
+	// config, not-ready, not-member, quorum, two-servers, stopped-voter, cordoned, restore or unknown.
 	Kind  string
 	Guest string
 	Name  string // of the Node or member
@@ -36,6 +36,9 @@ func Of(want plan.Want, seen plan.Seen, now time.Time) []Finding {
 		return nil
 	}
 	f := &finder{now: now, spec: want.Spec, cluster: plan.ClusterOf(want, seen), exists: plan.ClusterExists(want, seen), guests: plan.Survey(want, seen, now)}
+	if name := want.Cluster.GetRestoring(); name != "" {
+		f.add("restore", "", name, true, "the restore of snapshot %s has not finished; if it was interrupted: hlctl k3s restore %[1]s", name)
+	}
 	f.known()
 	f.quorum()
 	f.members()
@@ -163,7 +166,7 @@ func (f *finder) nodes() {
 			f.add("cordoned", g.Name, n.GetName(), false, "Node %s is cordoned and takes no new pods; to change that: k3s kubectl uncordon %s", n.GetName(), n.GetName())
 		}
 		if v := n.GetVersion(); v != "" && v != f.spec.K3s.Version {
-			f.add("version", g.Name, n.GetName(), true, "Node %s runs k3s %s, the Spec pins %s", n.GetName(), v, f.spec.K3s.Version)
+			f.add("version", g.Name, n.GetName(), true, "Node %s runs k3s %s, the Spec says %s; see: hlctl plan", n.GetName(), v, f.spec.K3s.Version)
 		}
 		want := f.spec.Guests[g.Name]
 		if n.GetServer() != want.IsServer() {

@@ -1229,7 +1229,7 @@ func (x *ClusterStatus) GetLost() string {
 type ClusterFinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind: ghost-node, ghost-member, learner, version, address, certificate, config, not-ready, not-member,
-	// quorum, two-servers, stopped-voter, cordoned, snapshot or unknown.
+	// quorum, two-servers, stopped-voter, restore, cordoned, snapshot or unknown.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The guest; can be empty.
 	Guest string `protobuf:"bytes,2,opt,name=guest,proto3" json:"guest,omitempty"`
@@ -1741,7 +1741,9 @@ type RunRecord struct {
 	// The state: running, done, partial, failed or interrupted.
 	State string `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
 	// The summary.
-	Summary       *v1.Summary `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`
+	Summary *v1.Summary `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`
+	// What was asked for, for people: apply homelab.yaml. It is empty for runs of earlier versions.
+	What          string `protobuf:"bytes,7,opt,name=what,proto3" json:"what,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1816,6 +1818,13 @@ func (x *RunRecord) GetSummary() *v1.Summary {
 		return x.Summary
 	}
 	return nil
+}
+
+func (x *RunRecord) GetWhat() string {
+	if x != nil {
+		return x.What
+	}
+	return ""
 }
 
 // ListRunsRequest asks for the latest runs.
@@ -5263,14 +5272,15 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	" \x01(\x05R\btemplate\x12\x18\n" +
 	"\acurrent\x18\v \x01(\bR\acurrent\x12\x16\n" +
 	"\x06active\x18\f \x01(\bR\x06active\x12 \n" +
-	"\vcompression\x18\r \x01(\tR\vcompression\"\xda\x01\n" +
+	"\vcompression\x18\r \x01(\tR\vcompression\"\xee\x01\n" +
 	"\tRunRecord\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\x03R\x03run\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x124\n" +
 	"\astarted\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x120\n" +
 	"\x05ended\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\x12\x14\n" +
 	"\x05state\x18\x05 \x01(\tR\x05state\x12-\n" +
-	"\asummary\x18\x06 \x01(\v2\x13.homelab.v1.SummaryR\asummary\"'\n" +
+	"\asummary\x18\x06 \x01(\v2\x13.homelab.v1.SummaryR\asummary\x12\x12\n" +
+	"\x04what\x18\a \x01(\tR\x04what\"'\n" +
 	"\x0fListRunsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\x05R\x05limit\"H\n" +
 	"\x10ListRunsResponse\x124\n" +
