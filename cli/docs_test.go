@@ -14,7 +14,7 @@ import (
 // typedInDocs finds the arguments of hlctl in a line of a code block, and between backticks.
 var typedInDocs = regexp.MustCompile("(?m)(?:^(?: {4,}|\\$ )?|`)hlctl ([^`\n#|>;&[\\\\]+)")
 
-// Each command that the manual shows exists, and takes its flags. Those of docs/tasks.md also run, in test/e2e.
+// Each command that the manual shows exists, and takes its flags. Those in code blocks also run, in test/e2e.
 func TestHlctlTakesEveryCommandInTheDocs(t *testing.T) {
 	pages, err := filepath.Glob("../docs/*.md")
 	if err != nil {

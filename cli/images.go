@@ -86,8 +86,8 @@ fetch NAME --newest.
 Exit code 0, whatever it shows.`,
 		Example: `  hlctl images
   hlctl images -o json | jq -r '.[] | select(.verified == "no") | .name'
-  hlctl images fetch noble -f homelab.yaml    download it before it is needed
-  hlctl images prune --dry-run                what could be deleted`,
+  hlctl images fetch noble -f homelab.yaml    # download it before it is needed
+  hlctl images prune --dry-run                # what could be deleted`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			resp, err := a.Status(cmd.Context(), true, false)
 			if err != nil {

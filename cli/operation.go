@@ -333,7 +333,7 @@ hlctl images fetch --newest`,
 			`  hlctl guests recreate k3s-2
   hlctl guests recreate k3s-2 --yes --destroy k3s-2
   hlctl guests recreate --outdated
-  hlctl guests recreate k3s-2 --outdated      try the new image on one guest first`,
+  hlctl guests recreate k3s-2 --outdated      # try the new image on one guest first`,
 		}),
 		one(controllerv1.OperationKind_OPERATION_KIND_DELETE, operationText{
 			"delete GUEST", "Remove a guest from the cluster and delete its VM",

@@ -74,7 +74,7 @@ typed, or --address.`,
 		Example: `  hlctl hosts add root@192.0.2.11
   hlctl hosts add root@192.0.2.11 root@192.0.2.12 root@192.0.2.13
   hlctl hosts add root@192.0.2.14 --host-key SHA256:pXvG... --from /media/usb
-  hlctl hosts add root@192.0.2.14 --replace     it was reinstalled`,
+  hlctl hosts add root@192.0.2.14 --replace     # it was reinstalled`,
 		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd.Context(), args) },
 	}
 	f := cmd.Flags()

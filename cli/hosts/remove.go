@@ -94,7 +94,7 @@ If it is interrupted, run it again. To add the host again: hlctl hosts add`,
 		Example: `  hlctl hosts remove pve4
   hlctl hosts remove pve4 --yes --purge
   hlctl hosts remove pve4 --ssh root@192.0.2.14:2222
-  hlctl hosts remove pve4 --no-ssh       it is stolen, or you are no longer its root`,
+  hlctl hosts remove pve4 --no-ssh       # it is stolen, or you are no longer its root`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.name = args[0]
 			return r.run(cmd.Context())

@@ -1,0 +1,211 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// notTyped are the commands of the manual that a lab cannot take, and what runs them instead.
+var notTyped = []struct{ command, by string }{
+	{`^make `, ".ci/run"},
+	{`hosts (add|upgrade)|hosts remove pve\d( --(ssh|purge|yes)|$)`, "TestThreeEmptyHostsBecomeACluster, TestAnEmptyHostIsAddedWithOneCommand"},
+	{`--from-hosts`, "cli/setup.TestAFleetIsBegunFromTheHostsThatAreThere"},
+	{`^hlctl init$`, "cli/setup.TestOnATerminalInitAsksForWhatItNeeds"},
+	{`hl-agent enrol`, "TestAFleetFromNothing"},
+}
+
+var (
+	// ours finds a command of our programs at the start of a line of a code block.
+	ours = regexp.MustCompile(`^(make |hlctl |bin/hl-lab |.*(\$\(hlctl|\| hl-agent) )`)
+	// endless are the commands that run until Ctrl-C.
+	endless = regexp.MustCompile(`--follow|--watch|^hlctl dashboard( -f| --no-browser| --port|$)`)
+)
+
+// codeOf returns the lines of a page's code blocks, without comments. Of the reference, only the examples.
+func codeOf(t *testing.T, page string) (lines []string) {
+	t.Helper()
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fence, reference := "", filepath.Base(page) == "commands.md"
+	for line := range strings.Lines(strings.ReplaceAll(string(text), "\\\n", "")) {
+		code, _, _ := strings.Cut(strings.TrimSpace(line), "  #")
+		switch {
+		case strings.HasPrefix(code, "```") && fence == "":
+			fence = code
+		case code == "```":
+			fence = ""
+		case fence == "```sh", !reference && (fence != "" || strings.HasPrefix(line, "    ")):
+			lines = append(lines, strings.TrimSpace(strings.TrimPrefix(code, "$ ")))
+		}
+	}
+	return lines
+}
+
+// reader is somebody who types the manual into a shell, in a folder with a homelab.yaml.
+type reader struct {
+	l   *lab
+	dir string
+}
+
+func newReader(l *lab) *reader {
+	r := &reader{l: l, dir: l.path("reader")}
+	if err := os.MkdirAll(r.dir+"/path", 0o700); err != nil {
+		l.t.Fatal(err)
+	}
+	// ssh only says how it was called: the lab's guests have no port 22 and no terminal.
+	r.must(`ln -s ` + bin + ` bin; cp ../homelab.yaml .; mkdir -p .config/homelab; cp ../hlctl.yaml ../pki/fleet.key .config/homelab
+cp ../pki/ca.pem .config/homelab/root-ca.pem; cp ../pki/ca.key .config/homelab/root-ca.key
+printf '#!/bin/sh\necho ssh "$@"\n' >path/ssh; command -v jq || printf '#!/bin/sh\ncat\n' >path/jq; chmod +x path/*`)
+	return r
+}
+
+// sh runs a script. One that is endless gets Ctrl-C after a while, and has succeeded if it was still running.
+func (r *reader) sh(script string) result {
+	limit := commandLimit
+	if endless.MatchString(script) {
+		limit = 2 * time.Second
+	}
+	ctx, cancel := context.WithTimeout(r.l.t.Context(), limit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", script)
+	cmd.Dir, cmd.Env = r.dir, []string{"HOME=" + r.dir, "PATH=" + r.dir + "/path:" + bin + ":" + os.Getenv("PATH")}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	_ = cmd.Run() // the exit code tells
+	res := result{argv: []string{script}, stdout: stdout.String(), stderr: stderr.String(), exit: cmd.ProcessState.ExitCode()}
+	if endless.MatchString(script) && ctx.Err() != nil {
+		res.exit = 0
+	}
+	return res
+}
+
+func (r *reader) must(script string) {
+	r.l.t.Helper()
+	if res := r.sh(script); res.exit != 0 {
+		r.l.t.Fatal(res)
+	}
+}
+
+// docs/lab.md from top to bottom. Its last apply is partial, because a host is off.
+func TestTheLabsPageWorks(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 5})
+	r, typed := newReader(l), 0
+	for _, line := range codeOf(t, "../../docs/lab.md") {
+		if strings.HasPrefix(line, "make ") {
+			continue
+		}
+		if line = strings.ReplaceAll(line, "/tmp/lab", l.dir); strings.HasPrefix(line, "hlctl apply") {
+			line += " --yes"
+		}
+		if res := r.sh(line); res.exit != 0 && (res.exit != 3 || !strings.Contains(res.stdout, "when pve5 is back")) {
+			t.Fatal(res)
+		}
+		typed++
+	}
+	if typed < 10 {
+		t.Errorf("only %d commands were found", typed)
+	}
+}
+
+// Every other command of the README and the docs is typed in a lab. One that changes VMs runs up to its question,
+// so that it does not spoil the next. TestTheTasksInTheDocsWork carries those out.
+func TestEveryCommandOfTheManualWorks(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 4})
+	r := newReader(l)
+	r.furnish()
+	// What the examples name, and what it is in this lab.
+	here := strings.NewReplacer(
+		"192.0.2.", l.net+".", "noble", "lab", "/media/usb", ".config/homelab", "--port 8480", "--port 0", " 17", " 1", " --yes", "",
+		"revoke ID", "revoke $(session)", "7zq2mfx4kd3a", "$(session)", "1a2b3c4d5e6f", "$(token)", "3f2a9c41d07e", "$(serial)",
+		"token create pve4", "token create pve9", "token create pve1", "token create pve8",
+		"undo k3s-4", "undo web", "hlctl guests adopt media", "hlctl import 117 --write; hlctl guests adopt nas -f homelab.yaml",
+		"hlctl init ", "cd $(mktemp -d -p .); echo NODE_1=pve1 >.env; HOME=$PWD hlctl init ",
+	)
+	commands := manualCommands(t)
+	for _, line := range commands {
+		res := r.sh(here.Replace(line))
+		if res.exit != 0 && !confirmation.MatchString(res.stderr) && (res.exit != 2 || !strings.HasPrefix(line, "hlctl plan")) {
+			t.Errorf("%s\n%s", line, res)
+		}
+		if strings.HasPrefix(line, "hlctl pause") {
+			r.must("hlctl resume")
+		}
+		r.must("cp applied.yaml homelab.yaml")
+	}
+	t.Logf("%d commands", len(commands))
+	if len(commands) < 120 {
+		t.Errorf("only %d commands were found", len(commands))
+	}
+}
+
+// manualCommands are the commands to type, each once. Those that take certificates away come last.
+func manualCommands(t *testing.T) []string {
+	t.Helper()
+	pages, err := filepath.Glob("../../docs/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var first, last []string
+	for _, page := range append(pages, "../../README.md") {
+		if slices.Contains([]string{"lab.md", "architecture.md"}, filepath.Base(page)) { // the second has only a drawing
+			continue
+		}
+		for _, line := range codeOf(t, page) {
+			other := slices.IndexFunc(notTyped, func(n struct{ command, by string }) bool { return regexp.MustCompile(n.command).MatchString(line) })
+			switch {
+			case !ours.MatchString(line), slices.Contains(first, line), slices.Contains(last, line):
+			case other >= 0:
+				t.Logf("left to %s: %s", notTyped[other].by, line)
+			case strings.Contains(line, "trust revoke"):
+				last = append(last, line)
+			default:
+				first = append(first, line)
+			}
+		}
+	}
+	return append(first, last...)
+}
+
+// furnish gives the lab what the examples speak of.
+func (r *reader) furnish() {
+	l := r.l
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") }))
+	l.t.Cleanup(receiver.Close)
+	l.configure("controller", "controller-1", fmt.Sprintf("web: {address: '%s.201:8480'}\nnotify: {urls: ['ntfy://%s/topic?scheme=http']}", l.net, receiver.Listener.Addr()))
+	for _, host := range l.hostNames() {
+		l.awaitState(host, "online", time.Minute)
+	}
+	spec := l.edited(l.spec, func(d doc) {
+		for _, name := range []string{"k3s-5", "media", "backup", "web"} {
+			at(d, "guests")[name] = doc{"host": "pve2", "networks": []string{"lan"}, "memory": "1GiB"}
+		}
+		delete(at(d, "images", "lab"), "sha256")
+	})
+	l.mustApply(spec, 0)
+	l.qm("pve2", "create", "117", "--name", "nas", "--scsi0", "local:4", "--net0", "virtio,bridge=vmbr0")
+	spec = l.edited(spec, func(d doc) { delete(at(d, "guests"), "k3s-5") })
+	r.must(`cp ` + spec + ` applied.yaml; cp applied.yaml homelab.yaml; echo uptime >script.sh
+hlctl apply -f homelab.yaml --yes; hlctl k3s snapshot --name before-cleanup --yes; hlctl guests recreate web --yes --destroy web
+value() { printf '#!/bin/sh\nhlctl %s -o json | sed -n "s/.*\\"%s\\": \\"\\(.*\\)\\".*/\\1/p" | tail -1\n' "$2" "$3" >path/$1; chmod +x path/$1; }
+value session 'dashboard --invite viewer' id; value token 'token create pve7' id; value serial trust serial`)
+}
