@@ -24,6 +24,7 @@ type applyOptions struct {
 	newSpec string // confirmed by its name: the fleet follows it instead of one with another name
 	found   string // the Spec's file in this folder, where -f names none
 	loses   string // what the name of the Spec confirms
+	keeps   string // a further line on what it does not confirm
 	// restores: the first part of a restore was confirmed, and with it that the members join again.
 	restores bool
 	snapshot string // that the run restores
@@ -116,6 +117,7 @@ func (a *app) giveUpCluster(ctx context.Context, q asked, op *controllerv1.Opera
 	q.operation = op
 	q.again = "the same command without --yes"
 	o.loses = "give up the old cluster"
+	o.keeps = "\n  the name of the Spec deletes no VM here"
 	first, next := "end the old cluster", "start a new, empty cluster"
 	if op.GetSnapshot() != "" {
 		o.loses = "go back to snapshot " + op.GetSnapshot()

@@ -112,7 +112,7 @@ func (a *app) mergeKubeconfig(text []byte, name string) error {
 	}
 	fmt.Fprintf(a.Out, "%s now has the context %s.   kubectl --context %[2]s get nodes\n", file, name)
 	if server := serverLine.FindSubmatch(text); server != nil {
-		fmt.Fprintf(a.Out, "It uses %s. If that server is off, run this again.\n", server[1])
+		fmt.Fprintf(a.Out, "It uses %s. If nothing answers there later, run this again.\n", server[1])
 	}
 	return nil
 }

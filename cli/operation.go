@@ -21,7 +21,7 @@ import (
 // asked is what a person wants carried out: a Spec, or one thing by its name. Both
 // go the same way: plan, show, confirm, carry out, tell.
 type asked struct {
-	warnings  []spec.Fault // of the Spec; shown once, before a plan that changes something
+	warnings  []spec.Fault // of the Spec; shown once, before a plan that creates a VM
 	spec      []byte
 	specName  string
 	operation *controllerv1.Operation // nil: the Spec is to be made so
@@ -69,7 +69,7 @@ func (a *app) askPlan(ctx context.Context, q *asked) (*client.Controller, *contr
 		}
 		return nil, nil, err
 	}
-	if a.Format == "table" && q.operation == nil && len(resp.GetPlan().GetSteps()) > 0 {
+	if a.Format == "table" && q.operation == nil && show.Creates(resp.GetPlan()) {
 		a.warn(q.warnings)
 		q.warnings = nil
 	}
@@ -149,7 +149,7 @@ func (a *app) confirm(ctx context.Context, p *homelabv1.Plan, o applyOptions) ([
 	}
 	switch {
 	case o.yes && len(open) > 0 && o.loses != "":
-		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s", o.loses, flags)
+		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s%s", o.loses, flags, o.keeps)
 	case o.yes && len(open) > 0:
 		return nil, fmt.Errorf("nothing was done: --yes does not confirm that %s %s destroyed; add%s", show.Enumerate(open), show.IsAre(len(open)), flags)
 	case o.yes:

@@ -114,7 +114,7 @@ func (a *app) showStatus(resp *controllerv1.StatusResponse) {
 	}
 	name := resp.GetFleet()
 	if spec := resp.GetSpec(); spec != "" && spec != name {
-		name += " (Spec " + spec + ")"
+		name = "fleet " + name + ", Spec " + spec
 	}
 	if name == "" {
 		name = "No Spec was applied yet"

@@ -434,6 +434,9 @@ func (j *joining) whySilent(ctx context.Context, said string) string {
 			}
 		}
 	}
+	if strings.Contains(said, "was refused") { // usual while k3s starts
+		said = ""
+	}
 	return strings.TrimSuffix("the k3s API does not answer yet: "+said, ": ")
 }
 

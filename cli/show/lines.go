@@ -75,7 +75,9 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) string {
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
 		return "failed  " + e.GetText()
 	case homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
-		return "skipped  " + e.GetText()
+		if changed || l.verbose {
+			return "skipped  " + e.GetText()
+		}
 	case homelabv1.EventKind_EVENT_KIND_WAITING:
 		if !changed {
 			return ""

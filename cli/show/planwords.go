@@ -234,3 +234,6 @@ func staysMember(s *homelabv1.Step) bool {
 func StartsCluster(p *homelabv1.Plan) bool {
 	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_INIT })
 }
+
+// Creates says whether a plan creates a VM.
+func Creates(p *homelabv1.Plan) bool { return stepOf(p.GetSteps(), creation.needs[0]) != nil }

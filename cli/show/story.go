@@ -249,6 +249,8 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 				g.failed = e.GetText()
 			} else if g.failed == "" && g.note == "" {
 				g.note, g.noteText = "skipped", e.GetText()
+			} else {
+				return false // why it goes no further is told already
 			}
 		}
 	default:
