@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -231,7 +232,12 @@ func (h *host) hold(verb string) (held func() int, release func()) {
 		eventually(h.t, "the program is held", func() bool {
 			data, err := os.ReadFile(filepath.Join(dir, "held-"+verb))
 			pid, _ = strconv.Atoi(string(data))
-			return err == nil && pid > 0
+			// Another driver finds it only by its record, which is written after its start.
+			records, _ := filepath.Glob(filepath.Join(h.lab, "state", "calls", "*.run"))
+			return err == nil && pid > 0 && slices.ContainsFunc(records, func(file string) bool {
+				record, _ := os.ReadFile(file)
+				return len(record) > 0
+			})
 		})
 		return pid
 	}, release
