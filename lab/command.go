@@ -69,7 +69,7 @@ DIR/homelab-N.yaml beside it when hosts were added).`,
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), "ready")
 			if detach {
-				fmt.Fprintf(cmd.ErrOrStderr(), "To create its cluster: hlctl --config %s apply -f %s\n", l.path("hlctl.yaml"), l.path("homelab.yaml"))
+				fmt.Fprintf(cmd.ErrOrStderr(), "To apply its example Spec: hlctl --config %s apply -f %s\n", l.path("hlctl.yaml"), l.path("homelab.yaml"))
 				return nil
 			}
 			fmt.Fprintf(cmd.ErrOrStderr(), "Ctrl-C ends the lab.  hlctl --config %s hosts\n", l.path("hlctl.yaml"))

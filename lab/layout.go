@@ -75,8 +75,10 @@ func (l *Lab) furnish(now time.Time) error {
 	if err := writeFile(l.path("files", "install.sh"), k3s.InstallScript, 0o755); err != nil {
 		return err
 	}
-	if err := writeFile(l.path("files", "k3s"), k3s.StandInBinary(l.K3sVersion), 0o755); err != nil {
-		return err
+	if _, err := os.Stat(l.path("files", "k3s")); err != nil { // people replace it to try an upgrade
+		if err := writeFile(l.path("files", "k3s"), k3s.StandInBinary(l.K3sVersion), 0o755); err != nil {
+			return err
+		}
 	}
 	return l.writeClient()
 }

@@ -1,6 +1,8 @@
 package plan_test
 
 import (
+	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -228,6 +230,26 @@ func TestFindingsSayWhatDoesNotAgree(t *testing.T) {
 			}
 			t.Errorf("no %s with %q: %v", c.kind, c.text, findings.Of(w.Want(), w.Seen(), w.Now))
 		})
+	}
+}
+
+func TestALeaseOfTheVIPAndAnUnfinishedRestoreAreFound(t *testing.T) {
+	w := threeServers(t)
+	want, seen := w.Want(), w.Seen()
+	want.Spec.K3s.VIP = netip.MustParseAddr("192.0.2.50")
+	want.Cluster.Restoring = "good"
+	for _, host := range seen.Hosts {
+		for _, look := range host.Looked {
+			for _, n := range look.GetK3S().GetNodes().GetNodes() {
+				n.Address = "192.0.2.50"
+			}
+		}
+	}
+	found := fmt.Sprint(findings.Of(want, seen, w.Now))
+	for _, text := range []string{"has 192.0.2.50, which is also k3s.endpoint.vip", "hlctl k3s restore good"} {
+		if !strings.Contains(found, text) {
+			t.Errorf("no %q in %s", text, found)
+		}
 	}
 }
 

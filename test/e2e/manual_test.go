@@ -121,6 +121,10 @@ func TestTheLabsPageWorks(t *testing.T) {
 		}
 		typed++
 	}
+	l.up()
+	if binary := l.read("files/k3s"); !strings.Contains(binary, "v1.35.1") {
+		t.Errorf("up took the upgrade back: %s", binary)
+	}
 	if typed < 10 {
 		t.Errorf("only %d commands were found", typed)
 	}

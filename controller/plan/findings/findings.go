@@ -168,6 +168,9 @@ func (f *finder) nodes() {
 		if v := n.GetVersion(); v != "" && v != f.spec.K3s.Version {
 			f.add("version", g.Name, n.GetName(), true, "Node %s runs k3s %s, the Spec says %s; see: hlctl plan", n.GetName(), v, f.spec.K3s.Version)
 		}
+		if vip := f.spec.K3s.VIP; vip.IsValid() && n.GetAddress() == vip.String() {
+			f.add("address", g.Name, n.GetName(), true, "Node %s has %s, which is also k3s.endpoint.vip; choose one that DHCP does not give out, then: hlctl apply", n.GetName(), vip)
+		}
 		want := f.spec.Guests[g.Name]
 		if n.GetServer() != want.IsServer() {
 			f.add("config", g.Name, n.GetName(), true, "Node %s is %s, the Spec says %s; to change it: hlctl guests recreate %s", n.GetName(), roleWord(n.GetServer()), roleWord(want.IsServer()), g.Name)
