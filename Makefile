@@ -98,9 +98,6 @@ lint: $(BUF) $(GOLANGCI_LINT) $(DEADCODE)
 # itself, and both runs are shown. Several failures are no accident.
 once_more := --rerun-fails=1 --rerun-fails-max-failures=3 --rerun-fails-run-root-test --rerun-fails-abort-on-data-race
 
-# These libraries only compute, on memory of their own. The race detector makes them ten times slower.
-race := -race $(foreach p,golang.org/x/crypto/scrypt golang.org/x/crypto/blowfish github.com/therootcompany/xz,-gcflags=$(p)=-race=false)
-
 # The planner alone runs without the race detector: it starts no goroutine, and ten
 # times as many worlds are tried so. Random tests try the same each time, so that only a
 # change can fail them; make soak tries others. Tests of the lab wait a lot: more than
@@ -109,14 +106,14 @@ race := -race $(foreach p,golang.org/x/crypto/scrypt golang.org/x/crypto/blowfis
 test: export RAPID_SEED = 1
 test: export GOGC = 400
 test: test-takes $(GOTESTSUM)
-	@go build $(race) -v $$(go list -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' ./...)
+	@go build -race -v $$(go list -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' ./...)
 	@$(MAKE) --no-print-directory --keep-going -j 2 test-race test-planner
 
 test-race:
-	GORACE=atexit_sleep_ms=0 bin/gotestsum --format pkgname --format-hide-empty-pkg $(once_more) --packages "$$(go list ./... | grep -v '/controller/plan$$' | tr '\n' ' ')" -- $(race) -vet=off -p 4 -timeout 10m
+	GORACE=atexit_sleep_ms=0 bin/gotestsum --format pkgname --format-hide-empty-pkg $(once_more) --packages "$$(go list ./... | grep -v '/controller/plan$$' | tr '\n' ' ')" -- -race -vet=off -p 4 -timeout 10m
 
 test-planner:
-	go test -timeout 10m ./controller/plan
+	go test -timeout 5m ./controller/plan
 
 test-takes:
 	@echo "All tests take about 6 minutes on 2 cores. The first time, compiling adds about 3."

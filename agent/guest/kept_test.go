@@ -91,3 +91,20 @@ func TestTheLateOutputOfAScriptIsNotTheNextOnes(t *testing.T) {
 		t.Errorf("%q, %v", res.Stdout, err)
 	}
 }
+
+// sudo writes its arguments into the guest's journal.
+func TestNoScriptIsAnArgumentOfSudo(t *testing.T) {
+	answer := guesttest.Keeping(func(sshtest.Command) int { return 0 })
+	s := keptOver(t, func(c sshtest.Command) int {
+		if _, args, sudo := strings.Cut(c.Line, "sudo -n "); !sudo || strings.Contains(args, "uptime") {
+			t.Errorf("sudo writes this into the guest's journal: %s", c.Line)
+		}
+		return answer(c)
+	})
+	s.conn.user = "ubuntu"
+	for _, shell := range []*Shell{s, {conn: s.conn}} {
+		if _, err := shell.Run(t.Context(), "uptime", nil); err != nil {
+			t.Error(err)
+		}
+	}
+}
