@@ -250,7 +250,7 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 			} else if g.failed == "" && g.note == "" {
 				g.note, g.noteText = "skipped", e.GetText()
 			} else {
-				return false // why it goes no further is told already
+				return false // the reason was already reported
 			}
 		}
 	default:

@@ -56,9 +56,11 @@ type Fault struct {
 	Known   []string   // the keys that are possible there, when this one is not
 }
 
-type faults []Fault
+// Faults collects what is wrong with a configuration.
+type Faults []Fault
 
-func (f *faults) add(n *yaml.Node, path, format string, args ...any) {
+// Add adds a fault at a node.
+func (f *Faults) Add(n *yaml.Node, path, format string, args ...any) {
 	*f = append(*f, Fault{Node: n, Path: path, Message: fmt.Sprintf(format, args...)})
 }
 
@@ -70,10 +72,10 @@ func Read(n *yaml.Node, checkSchema func(*yaml.Node) []Fault) (*Config, []Fault)
 	switch {
 	case c.left < 0:
 		c.faults = nil
-		c.faults.add(n, "", "has more than %d entries, or one inside itself", maxNodes)
+		c.faults.Add(n, "", "has more than %d entries, or one inside itself", maxNodes)
 	case len(c.faults) > 0:
 	case root.Kind != yaml.MappingNode:
-		c.faults.add(n, "", "%s stands where cloud-init's keys are wanted (as packages: [git])", yamlnode.KindOf(n))
+		c.faults.Add(n, "", "%s stands where cloud-init's keys are wanted (as packages: [git])", yamlnode.KindOf(n))
 	default:
 		c.faults = append(checkSchema(root), checkRules(root)...)
 	}
@@ -82,7 +84,7 @@ func Read(n *yaml.Node, checkSchema func(*yaml.Node) []Fault) (*Config, []Fault)
 	}
 	config, err := newConfig(root)
 	if err != nil {
-		c.faults.add(n, "", "%v", err)
+		c.faults.Add(n, "", "%v", err)
 	}
 	return config, c.faults
 }
@@ -107,28 +109,28 @@ func Received(text, login string) (*Config, error) {
 // ReadText is Read of a file's content. The nodes of its faults have the lines of the text.
 func ReadText(text string, checkSchema func(*yaml.Node) []Fault) (*Config, []Fault) {
 	at := &yaml.Node{Line: 1, Column: 1}
-	var f faults
+	var f Faults
 	text = strings.TrimPrefix(text, "\ufeff")
 	if len(text) > MaxBytes {
-		f.add(at, "", "%d bytes are more than a configuration may have (%d)", len(text), MaxBytes)
+		f.Add(at, "", "%d bytes are more than a configuration may have (%d)", len(text), MaxBytes)
 		return nil, f
 	}
 	if otherFormats.MatchString(text) {
-		f.add(at, "", "is not a #cloud-config, and nothing else can be merged: write scripts under runcmd")
+		f.Add(at, "", "is not a #cloud-config, and nothing else can be merged: write scripts under runcmd")
 		return nil, f
 	}
 	var doc, next yaml.Node
 	decoder := yaml.NewDecoder(strings.NewReader(text))
 	switch err := decoder.Decode(&doc); {
 	case errors.Is(err, io.EOF):
-		f.add(at, "", "is empty")
+		f.Add(at, "", "is empty")
 		return nil, f
 	case err != nil:
-		f.add(at, "", "is not YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
+		f.Add(at, "", "is not YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
 		return nil, f
 	}
 	if err := decoder.Decode(&next); !errors.Is(err, io.EOF) {
-		f.add(at, "", "has a second YAML document: cloud-init wants one")
+		f.Add(at, "", "has a second YAML document: cloud-init wants one")
 		return nil, f
 	}
 	return Read(doc.Content[0], checkSchema)
@@ -183,7 +185,7 @@ func (c *Config) Over(defaults *Config) (*Config, error) {
 type copier struct {
 	left   int // nodes that are still allowed, negative when there are too many
 	depth  int
-	faults faults
+	faults Faults
 }
 
 // enter counts a node, and says whether there are too many, one in the other or in all.
@@ -241,9 +243,9 @@ func (c *copier) entries(out, n *yaml.Node, path string, have map[string]bool) {
 		case key.ShortTag() == "!!merge":
 			merged = append(merged, value)
 		case key.Kind != yaml.ScalarNode || yamlnode.IsNull(key):
-			c.faults.add(key, path, "%s cannot be a key", yamlnode.KindOf(key))
+			c.faults.Add(key, path, "%s cannot be a key", yamlnode.KindOf(key))
 		case own[key.Value]:
-			c.faults.add(key, at, "is there twice")
+			c.faults.Add(key, at, "is there twice")
 		case !have[key.Value]:
 			have[key.Value] = true
 			out.Content = append(out.Content, c.copy(key, at), c.copy(value, at))
@@ -255,7 +257,7 @@ func (c *copier) entries(out, n *yaml.Node, path string, have map[string]bool) {
 			m = m.Alias
 		}
 		if m.Kind != yaml.MappingNode {
-			c.faults.add(m, yamlnode.Join(path, "<<"), "%s cannot be merged: only a mapping can", yamlnode.KindOf(m))
+			c.faults.Add(m, yamlnode.Join(path, "<<"), "%s cannot be merged: only a mapping can", yamlnode.KindOf(m))
 			continue
 		}
 		c.entries(out, m, path, have)

@@ -83,28 +83,28 @@ func exactly(paths ...string) *regexp.Regexp {
 }
 
 // checkRules finds what cannot be merged with the product's own part, whoever logs in.
-func checkRules(root *yaml.Node) faults {
-	var f faults
+func checkRules(root *yaml.Node) Faults {
+	var f Faults
 	for key, v := range yamlnode.Pairs(root) {
 		name := key.Value
 		if yamlnode.IsNull(v) {
 			continue
 		}
 		if reason := refused[name]; reason != "" {
-			f.add(key, name, "%s", reason)
+			f.Add(key, name, "%s", reason)
 		}
 		switch name {
 		case "users":
 			f.userList(v)
 		case "chpasswd":
 			if yamlnode.Text(v, "expire") == "" || yamlnode.Value(yamlnode.Get(v, "expire")) != false {
-				f.add(key, name, "a password that has expired stops the agent's login too: write expire: false")
+				f.Add(key, name, "a password that has expired stops the agent's login too: write expire: false")
 			}
 		case "write_files":
 			for i, file := range yamlnode.Items(v) {
 				for _, own := range ownFiles {
 					if p := yamlnode.Text(file, "path"); p != "" && own.path.MatchString(path.Clean(p)) {
-						f.add(file, yamlnode.Index(name, i), "%s: %s", path.Clean(p), own.instead)
+						f.Add(file, yamlnode.Index(name, i), "%s: %s", path.Clean(p), own.instead)
 					}
 				}
 			}
@@ -112,7 +112,7 @@ func checkRules(root *yaml.Node) faults {
 			for i, mount := range yamlnode.Items(v) {
 				for _, own := range ownFolders {
 					if m := yamlnode.Items(mount); len(m) > 1 && strings.HasPrefix(m[1].Value, "/") && own.path.MatchString(path.Clean(m[1].Value)) {
-						f.add(m[1], yamlnode.Index(yamlnode.Index(name, i), 1), "%s: %s", path.Clean(m[1].Value), own.instead)
+						f.Add(m[1], yamlnode.Index(yamlnode.Index(name, i), 1), "%s: %s", path.Clean(m[1].Value), own.instead)
 					}
 				}
 			}
@@ -130,13 +130,13 @@ func checkRules(root *yaml.Node) faults {
 }
 
 // userList refuses the forms of users, and the entries, that name several users at once.
-func (f *faults) userList(v *yaml.Node) {
+func (f *Faults) userList(v *yaml.Node) {
 	if v.Kind != yaml.SequenceNode {
-		f.add(v, "users", "%s stands where a list is wanted (as users: [default, {name: me}])", yamlnode.KindOf(v))
+		f.Add(v, "users", "%s stands where a list is wanted (as users: [default, {name: me}])", yamlnode.KindOf(v))
 	}
 	for i, user := range yamlnode.Items(v) {
 		if user.Kind == yaml.SequenceNode || user.Kind == yaml.ScalarNode && strings.Contains(user.Value, ",") {
-			f.add(user, yamlnode.Index("users", i), "write an entry for each user")
+			f.Add(user, yamlnode.Index("users", i), "write an entry for each user")
 		}
 	}
 }
@@ -147,27 +147,27 @@ const again = "cloud-init runs again when the guest is recreated, and would eras
 // settings it leaves alone what has a file system or partitions (cc_disk_setup.py). With a
 // numbered partition it formats what has another label or type than is written here, and
 // with partition: none it always formats.
-func (f *faults) erases(n *yaml.Node, at string) {
+func (f *Faults) erases(n *yaml.Node, at string) {
 	for key, v := range yamlnode.Pairs(n) {
 		where := yamlnode.Join(at, key.Value)
 		switch key.Value {
 		case "overwrite":
 			if yamlnode.Value(v) != false {
-				f.add(key, where, again+"write overwrite: false")
+				f.Add(key, where, again+"write overwrite: false")
 			}
 		case "replace_fs":
-			f.add(key, where, again+"leave it out")
+			f.Add(key, where, again+"leave it out")
 		case "layout":
 			if v.Value == "remove" {
-				f.add(key, where, again+"leave it out")
+				f.Add(key, where, again+"leave it out")
 			}
 		case "partition":
 			if v.Value != "auto" && v.Value != "any" {
-				f.add(key, where, again+"write partition: auto, which takes the whole disk or its first partition without a file system")
+				f.Add(key, where, again+"write partition: auto, which takes the whole disk or its first partition without a file system")
 			}
 		case "device":
 			if numbered.MatchString(v.Value) {
-				f.add(key, where, again+"name the disk without a partition, and write partition: auto")
+				f.Add(key, where, again+"name the disk without a partition, and write partition: auto")
 			}
 		}
 	}
@@ -185,14 +185,14 @@ var fixed = map[string]string{
 
 // CheckLogin finds what cannot be merged for a guest with this login user.
 func (c *Config) CheckLogin(login string) []Fault {
-	var f faults
+	var f Faults
 	for i, user := range yamlnode.Items(yamlnode.Get(c.root, "users")) {
 		if !isLogin(user, login) {
 			continue
 		}
 		for key, v := range yamlnode.Pairs(user) {
 			if may, is := fixed[underscored(key.Value)]; is && (may == "" || v.Value != may) {
-				f.add(key, yamlnode.Join(yamlnode.Index("users", i), key.Value), "the agent logs in as %s, and needs this as it is: leave it out", login)
+				f.Add(key, yamlnode.Join(yamlnode.Index("users", i), key.Value), "the agent logs in as %s, and needs this as it is: leave it out", login)
 			}
 		}
 	}

@@ -68,11 +68,7 @@ func Check(root *yaml.Node) []cloudinit.Fault {
 // report puts the errors of the schema into words.
 type report struct {
 	root   *yaml.Node
-	faults []cloudinit.Fault
-}
-
-func (r *report) fault(n *yaml.Node, path, format string, args ...any) {
-	r.faults = append(r.faults, cloudinit.Fault{Node: n, Path: path, Message: fmt.Sprintf(format, args...)})
+	faults cloudinit.Faults
 }
 
 func (r *report) add(e *jsonschema.ValidationError) {
@@ -106,9 +102,9 @@ func (r *report) alternatives(e *jsonschema.ValidationError) {
 	case meant != nil:
 		r.add(meant)
 	case len(wanted) > 0:
-		r.fault(node, path, "%s", wrongType(node, wanted))
+		r.faults.Add(node, path, "%s", wrongType(node, wanted))
 	default:
-		r.fault(node, path, "has not the form that cloud-init wants")
+		r.faults.Add(node, path, "has not the form that cloud-init wants")
 	}
 }
 
@@ -133,33 +129,33 @@ func (r *report) say(e *jsonschema.ValidationError) {
 	node, path, _ := r.find(e.InstanceLocation)
 	switch k := e.ErrorKind.(type) {
 	case *kind.Type:
-		r.fault(node, path, "%s", wrongType(node, k.Want))
+		r.faults.Add(node, path, "%s", wrongType(node, k.Want))
 	case *kind.AdditionalProperties:
 		for _, name := range k.Properties {
 			_, at, key := r.find(append(slices.Clone(e.InstanceLocation), name))
-			r.fault(key, at, "is not a key that cloud-init knows here")
+			r.faults.Add(key, at, "is not a key that cloud-init knows here")
 			if len(e.InstanceLocation) == 0 {
 				r.faults[len(r.faults)-1].Known = theSchema().keys
 			}
 		}
 	case *kind.Required:
-		r.fault(node, path, "has no %s", strings.Join(k.Missing, " and no "))
+		r.faults.Add(node, path, "has no %s", strings.Join(k.Missing, " and no "))
 	case *kind.Enum:
 		words := make([]string, len(k.Want))
 		for i, w := range k.Want {
 			words[i] = fmt.Sprint(w)
 		}
-		r.fault(node, path, "is not %s", either(words))
+		r.faults.Add(node, path, "is not %s", either(words))
 	case *kind.MinItems:
-		r.fault(node, path, "has %d entries, and needs at least %d", k.Got, k.Want)
+		r.faults.Add(node, path, "has %d entries, and needs at least %d", k.Got, k.Want)
 	case *kind.MaxItems:
-		r.fault(node, path, "has %d entries, and may have at most %d", k.Got, k.Want)
+		r.faults.Add(node, path, "has %d entries, and may have at most %d", k.Got, k.Want)
 	case *kind.Pattern:
-		r.fault(node, path, "does not match %s", k.Want)
+		r.faults.Add(node, path, "does not match %s", k.Want)
 	case *kind.Format:
-		r.fault(node, path, "is not a valid %s", k.Want)
+		r.faults.Add(node, path, "is not a valid %s", k.Want)
 	default:
-		r.fault(node, path, "has not the form that cloud-init wants")
+		r.faults.Add(node, path, "has not the form that cloud-init wants")
 	}
 }
 
