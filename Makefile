@@ -23,7 +23,7 @@ CYCLONEDX_GOMOD    := bin/.cyclonedx-gomod-$(CYCLONEDX_GOMOD_VERSION)
 DEADCODE           := bin/.deadcode-$(DEADCODE_VERSION)
 GOTESTSUM          := bin/.gotestsum-$(GOTESTSUM_VERSION)
 
-.PHONY: all build dist dist-all dist-check install uninstall tools generate check-generated web-assets screenshots lint test test-race test-planner test-takes fuzz e2e bench words soak demo scenarios clean
+.PHONY: all build dist dist-all dist-check install uninstall tools generate check-generated web-assets screenshots lint test test-takes fuzz e2e bench words soak demo scenarios clean
 
 all: generate lint test
 
@@ -104,19 +104,14 @@ once_more := --rerun-fails=1 --rerun-fails-max-failures=3 --rerun-fails-run-root
 # one package for each core runs at once. Alone, go test would be silent for minutes: go
 # build names what it compiles, and gotestsum each package when its tests are done.
 test: export RAPID_SEED = 1
-test: export GOGC = 400
 test: test-takes $(GOTESTSUM)
 	@go build -race -v $$(go list -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' ./...)
-	@$(MAKE) --no-print-directory --keep-going -j 2 test-race test-planner
-
-test-race:
 	GORACE=atexit_sleep_ms=0 bin/gotestsum --format pkgname --format-hide-empty-pkg $(once_more) --packages "$$(go list ./... | grep -v '/controller/plan$$' | tr '\n' ' ')" -- -race -vet=off -p 4 -timeout 10m
-
-test-planner:
+	@echo "Now the planner without the race detector, about a minute."
 	go test -timeout 5m ./controller/plan
 
 test-takes:
-	@echo "All tests take about 6 minutes on 2 cores. The first time, compiling adds about 3."
+	@echo "All tests take about 7 minutes on 2 cores from a fresh clone, and less the next time."
 
 # What strangers send, looked for a short while for what was not thought of; what was
 # found before is tried in every test. So many inputs instead of so many seconds: where
