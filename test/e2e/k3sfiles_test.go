@@ -50,6 +50,11 @@ func TestK3sGetsItsOtherFiles(t *testing.T) {
 		return resp.Body.Close() == nil, ""
 	}
 	l.eventually(20*time.Second, "the API answers at the shared address", answers)
+	for began := time.Now(); time.Since(began) < 4*time.Second; client.CloseIdleConnections() {
+		if ok, why := answers(); !ok {
+			t.Fatalf("the shared address was given up while its lease was renewed: %s", why)
+		}
+	}
 
 	if err := os.Remove(filepath.Join(apps, "db.yaml")); err != nil {
 		t.Fatal(err)

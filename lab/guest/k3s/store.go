@@ -253,7 +253,10 @@ func (s *store) leads(ctx context.Context, name string, lasts time.Duration) (bo
 		return false, err
 	}
 	got, err := s.c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(leaderKey), "=", rev)).Then(clientv3.OpPut(leaderKey, string(b))).Commit()
-	return err == nil && got.Succeeded, err
+	if err == nil && !got.Succeeded {
+		return s.leads(ctx, name, lasts) // another controller of this server may have renewed it
+	}
+	return err == nil, err
 }
 
 func passwordSecret(nodeName string) string { return nodeName + ".node-password.k3s" }
