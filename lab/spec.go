@@ -14,12 +14,14 @@ import (
 // specText is the Spec a lab writes: one guest on each host, the first servers,
 // the rest agents.
 var specText = template.Must(template.New("spec").Parse(`# The Spec of this lab: one guest on each of its {{len .Hosts}} hosts.
+# For a Spec of your own, change guests and defaults. The rest describes the lab.
 apiVersion: homelab/v1
 name: {{.Fleet}}
 
 vmids: 201-299
 
 networks:
+  # DHCP gives out the addresses that end in 150 to 199.
   lan: {subnet: {{.Subnet}}, gateway: {{.Gateway}}}
 
 hosts:
@@ -57,6 +59,8 @@ guests:
 {{- end}}
 
 k3s:
+  # To try an upgrade, write the next version here, and into the simulated binary below:
+  # it is a text file of one line.
   version: {{.K3s}}
   source: {script: {{.Script}}, binary: {{.Binary}}}
   config:
