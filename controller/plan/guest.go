@@ -56,7 +56,10 @@ func (m *model) planPresent(g *guestView) {
 		return
 	}
 	r, v := m.remedy(g)
-	if log := g.k3sLog(); log != "" && m.condition(g).ofK3s() {
+	until := m.condition(g).dueAt
+	if m.k3sStarts(g) {
+		until = m.settledBy(g)
+	} else if log := g.k3sLog(); log != "" && m.condition(g).ofK3s() {
 		m.note(homelabv1.NoteKind_NOTE_KIND_INFO, g.name, g.want.Host, "the end of its k3s log:\n"+log)
 	}
 	if r == remedyRecreate || g.record.Recreating && m.putAway(g) != nil { // its holder is looked at there
@@ -67,7 +70,7 @@ func (m *model) planPresent(g *guestView) {
 		return
 	}
 	if v.Blocks() {
-		m.explainUntil(g, v, m.condition(g).dueAt)
+		m.explainUntil(g, v, until)
 		return
 	}
 	if g.target != nil && r == remedyNone && (g.situation == Booted || g.situation == Stopped) {

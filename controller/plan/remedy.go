@@ -91,6 +91,8 @@ func (m *model) chooseRemedy(g *guestView) (remedy, block.Reason) {
 	switch {
 	case !actionable(c.signal):
 		return remedyNone, block.Refused(text + "\n" + m.advice(g, c))
+	case m.k3sStarts(g):
+		return remedyNone, block.Reason{Kind: homelabv1.NoteKind_NOTE_KIND_WAITING, Text: "has just booted, and its k3s is still starting"}
 	case g.policy() == spec.PolicyReport && !named:
 		return remedyNone, block.Refused(fmt.Sprintf("%s; its policy is report, so you decide\nto see why: hlctl why %s; then hlctl guests start %[2]s, or hlctl guests recreate %[2]s", text, g.name))
 	case !c.due && c.ofK3s() && !g.k3sStaysDead():
@@ -146,6 +148,12 @@ func (m *model) removedFromCluster(g *guestView) string {
 func (m *model) shutDown(g *guestView) bool {
 	_, since := m.stopped(g)
 	return g.situation == Stopped && !since.IsZero() && g.vm.GetLastStop().GetType() == "qmshutdown"
+}
+
+// k3sStarts says that a member has booted again so recently that its k3s is worth waiting for.
+func (m *model) k3sStarts(g *guestView) bool {
+	c, started := m.condition(g), g.host.Time(g.vm.GetProcessStarted())
+	return c.ofK3s() && !c.due && !g.k3sDead() && started.After(g.record.ReadyAt) && m.settledBy(g).After(m.now)
 }
 
 // ofK3s says that the guest runs, and its k3s is not well.
