@@ -300,6 +300,7 @@ type GuestState struct {
 	Adopted    bool // it was made elsewhere and taken over
 	Drained    bool // its host is drained, so that it stays off
 	Outdated   bool // it was created from an older image than its image name stands for now
+	HasVIP     bool // its own address is also the shared one of the API
 	Member     cluster.Guest
 }
 
@@ -316,6 +317,7 @@ func Survey(want Want, seen Seen, now time.Time) []GuestState {
 			Name: g.name, Want: g.want, Situation: g.situation, VM: g.vm, Generation: g.record.Generation, Look: g.look,
 			Health: c.health, Reason: c.reason, Signal: c.signal, Since: c.since, Until: c.until,
 			Policy: g.policy(), Adopted: g.adopted(), Drained: g.host != nil && g.host.Drained, Outdated: m.outdated(g), Member: g.member(),
+			HasVIP: m.hasVIP(g),
 		}
 		if g.vm != nil {
 			s.Generation = g.owner.Generation

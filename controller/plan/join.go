@@ -82,6 +82,9 @@ func (m *model) existing() bool {
 // planInit plans the start of a cluster on one guest, or says why none may be started (rule 4).
 func (m *model) planInit(members []*guestView) (*guestView, block.Reason) {
 	after, v := m.mayInit()
+	if m.vipTaken != "" {
+		v = block.Refused("k3s.endpoint.vip is the address of " + m.vipTaken)
+	}
 	if v.Blocks() {
 		return nil, v.After("no new cluster is started: ")
 	}

@@ -40,6 +40,7 @@ type model struct {
 	failures     failures
 	lastMove     string               // id of the last step of the last guest that moves
 	lastUpdate   string               // id of the last step that changes k3s
+	vipTaken     string               // the host or guest whose own address is the shared one
 	drain        *homelabv1.HostDrain // the host that this plan drains; nil for none
 	// quorumIsLost caches quorumLost; nil until it is first needed.
 	quorumIsLost *bool

@@ -125,7 +125,7 @@ func (m *model) planAccess(g *guestView) bool {
 }
 
 // planRename gives the VM of a guest that the Spec has under another name its new one. All else
-// follows with the next apply.
+// follows in the next plan.
 func (m *model) planRename(g *guestView) bool {
 	was := m.fleet.Ours[g.want.Was]
 	if g.want.Was == "" || m.want.OfOthers[g.want.Was] || len(was) != 1 || len(m.fleet.Ours[g.name]) > 0 || m.spec.Guests[g.want.Was] != nil {
@@ -146,7 +146,7 @@ func (m *model) planRename(g *guestView) bool {
 	}
 	m.add(&homelabv1.Step{
 		Id: "adopt/" + old.host.Name + "/" + g.name, Action: homelabv1.Action_ACTION_ADOPT, Guest: g.name, Host: old.host.Name, Was: old.name,
-		Reason: "it was " + old.name + " until now; other changes of it need one more apply", Vmid: old.vmid, Uuid: old.vm.GetUuid(), Generation: old.owner.Generation,
+		Reason: "it was " + old.name + " until now; its other changes follow in a second plan", Vmid: old.vmid, Uuid: old.vm.GetUuid(), Generation: old.owner.Generation,
 	})
 	return true
 }

@@ -418,6 +418,9 @@ func (m *model) recreateAfter(last, g *guestView, l cluster.Leaving, reason stri
 // soak plans to wait until a recreated guest has been healthy for its soak time.
 func (m *model) soak(g *guestView, next string) string {
 	reason := fmt.Sprintf("it must stay healthy for %s before the next guest is %s", g.want.Timeouts.Soak, next)
+	if g.last == "" {
+		reason = "an earlier run has only just started it, so " + reason
+	}
 	return m.step(g, homelabv1.Action_ACTION_SOAK, nil, reason).GetId()
 }
 

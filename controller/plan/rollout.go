@@ -126,6 +126,11 @@ func (m *model) planK3s(g *guestView) {
 	if len(texts) == 0 {
 		return
 	}
+	if m.vipTaken != "" { // every update writes the manifest of kube-vip
+		m.note(homelabv1.NoteKind_NOTE_KIND_REFUSED, "", "", "k3s is not changed until k3s.endpoint.vip is a free address")
+		g.k3s = nil
+		return
+	}
 	g.updates = strings.Join(texts, ", ")
 	if action.LiveOnly(g.k3s) && !g.record.Updating {
 		m.step(g, homelabv1.Action_ACTION_UPDATE, nil, g.updates).Changes = g.k3s
@@ -144,6 +149,39 @@ func (m *model) planK3s(g *guestView) {
 		m.note(v.Kind, guest, host, g.updates+result+v.Text)
 		g.k3s, g.updates = nil, ""
 	}
+}
+
+// checkVIP warns of a host or a guest that has the shared address of the API as its own.
+func (m *model) checkVIP() {
+	if m.spec.K3s == nil || !m.spec.K3s.VIP.IsValid() {
+		return
+	}
+	for _, h := range m.fleet.Order {
+		if h.Want.Address == m.spec.K3s.VIP {
+			m.vipTaken = "host " + h.Name
+		}
+	}
+	for _, g := range m.guests {
+		if m.hasVIP(g) {
+			m.vipTaken = "guest " + g.name
+		}
+	}
+	if m.vipTaken != "" {
+		m.note(homelabv1.NoteKind_NOTE_KIND_WARNING, "", "", fmt.Sprintf("%s has the address %s, which is also k3s.endpoint.vip (%s)\nchoose a free one that DHCP does not give out, then: hlctl apply",
+			m.vipTaken, m.spec.K3s.VIP, m.at("k3s.endpoint.vip")))
+	}
+}
+
+// hasVIP says whether a guest's own address is the shared one. A server may hold that beside its own.
+func (m *model) hasVIP(g *guestView) bool {
+	if m.spec.K3s == nil || !m.spec.K3s.VIP.IsValid() {
+		return false
+	}
+	vip := m.spec.K3s.VIP.String()
+	if node := m.cluster.Node(g.want.NodeName()); node != nil {
+		return node.GetAddress() == vip
+	}
+	return !g.want.IsServer() && slices.Contains(g.vm.GetAddresses(), vip)
 }
 
 // mayUpdate is why a member's k3s must not be changed now.

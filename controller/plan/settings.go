@@ -202,6 +202,7 @@ func (m *model) planRestarts() {
 			last = g
 		}
 	}
+	m.checkVIP()
 	for _, g := range m.guests {
 		m.planK3s(g)
 	}

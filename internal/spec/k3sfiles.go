@@ -127,10 +127,16 @@ func (p *parser) checkVIP() {
 			}
 		}
 	}
+	outside := len(p.spec.Networks) > 0
 	for _, name := range p.spec.NetworkNames() {
-		if p.spec.Networks[name].Gateway == vip {
+		network := p.spec.Networks[name]
+		if network.Gateway == vip {
 			p.fault(n, "k3s.endpoint.vip", "%s is the gateway of network %s: it must be free", vip, name)
 		}
+		outside = outside && network.Subnet.Addr().BitLen() == vip.BitLen() && !network.Subnet.Contains(vip)
+	}
+	if outside {
+		p.warn(n, "k3s.endpoint.vip", "%s is in no subnet of the Spec: choose a free address in the network of the servers", vip)
 	}
 }
 

@@ -147,6 +147,9 @@ func (f *finder) nodes() {
 		if g.Want.K3s != nil {
 			byNode[g.Want.NodeName()] = &f.guests[i]
 		}
+		if g.HasVIP {
+			f.add("address", g.Name, g.Want.NodeName(), true, "%s has %s, which is also k3s.endpoint.vip; choose one that DHCP does not give out, then: hlctl apply", g.Name, f.spec.K3s.VIP)
+		}
 	}
 	for _, n := range f.cluster.Nodes {
 		g := byNode[n.GetName()]
@@ -167,9 +170,6 @@ func (f *finder) nodes() {
 		}
 		if v := n.GetVersion(); v != "" && v != f.spec.K3s.Version {
 			f.add("version", g.Name, n.GetName(), true, "Node %s runs k3s %s, the Spec says %s; see: hlctl plan", n.GetName(), v, f.spec.K3s.Version)
-		}
-		if vip := f.spec.K3s.VIP; vip.IsValid() && n.GetAddress() == vip.String() {
-			f.add("address", g.Name, n.GetName(), true, "Node %s has %s, which is also k3s.endpoint.vip; choose one that DHCP does not give out, then: hlctl apply", n.GetName(), vip)
 		}
 		want := f.spec.Guests[g.Name]
 		if n.GetServer() != want.IsServer() {
