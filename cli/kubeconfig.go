@@ -2,11 +2,13 @@ package cli
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 
@@ -26,7 +28,8 @@ func (a *app) kubeconfigCommand() *cobra.Command {
 endpoint or of a healthy server. Keep it secret: it gives full access to the cluster.
 
 --merge adds it to ~/.kube/config, or to the file in $KUBECONFIG, as a context with the
-name of your fleet. The other contexts stay.`,
+name of your fleet. The other contexts stay. If another cluster had that name, a copy of
+the old file is kept beside it.`,
 		Example: "  hlctl kubeconfig --merge\n  kubectl --context homelab get nodes\n  (umask 077; hlctl kubeconfig > ~/.kube/homelab)",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := a.Connect(cmd.Context())
@@ -97,6 +100,7 @@ func (a *app) mergeKubeconfig(text []byte, name string) error {
 	if err := yaml.Unmarshal(old, &mine); err != nil {
 		return fmt.Errorf("%s is not YAML and was not changed; use another file: hlctl kubeconfig > FILE", file)
 	}
+	other := ofAnotherCluster(mine, ours, name)
 	if err := mergeContext(mine, ours, name); err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
@@ -107,7 +111,15 @@ func (a *app) mergeKubeconfig(text []byte, name string) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
-	if err := durable.Write(file, merged); err != nil {
+	if other {
+		sum := sha256.Sum256(old)
+		saved := fmt.Sprintf("%s.old-%x", file, sum[:4])
+		if err := durable.Write(saved, old); err != nil {
+			return err
+		}
+		fmt.Fprintf(a.Out, "The name %s stood for another cluster. The old file is kept as %s\n", name, saved)
+	}
+	if err := durable.Rewrite(file, merged); err != nil {
 		return err
 	}
 	fmt.Fprintf(a.Out, "%s now has the context %s.   kubectl --context %[2]s get nodes\n", file, name)
@@ -117,16 +129,37 @@ func (a *app) mergeKubeconfig(text []byte, name string) error {
 	return nil
 }
 
+// entryOf is the cluster, user or context of a kubeconfig with that name, or the first one if the name is empty.
+// It is nil when there is none.
+func entryOf(config map[string]any, kind, name string) map[string]any {
+	entries, _ := config[kind+"s"].([]any)
+	for _, e := range entries {
+		if entry, _ := e.(map[string]any); name == "" || entry["name"] == name {
+			value, _ := entry[kind].(map[string]any)
+			return value
+		}
+	}
+	return nil
+}
+
+// ofAnotherCluster says whether a kubeconfig uses the name for anything but the cluster of ours. That may be the
+// only copy of its credentials.
+func ofAnotherCluster(config, ours map[string]any, name string) bool {
+	const ca = "certificate-authority-data"
+	if cluster := entryOf(config, "cluster", name); cluster != nil {
+		return !reflect.DeepEqual(cluster[ca], entryOf(ours, "cluster", "")[ca])
+	}
+	return entryOf(config, "user", name) != nil || entryOf(config, "context", name) != nil
+}
+
 // mergeContext adds the cluster, user and context of one kubeconfig to another, under one name. What had that
 // name is replaced.
 func mergeContext(into, from map[string]any, name string) error {
-	for list, inner := range map[string]string{"clusters": "cluster", "users": "user", "contexts": "context"} {
-		entries, _ := from[list].([]any)
-		if len(entries) == 0 {
+	for _, inner := range []string{"cluster", "user", "context"} {
+		list, value := inner+"s", entryOf(from, inner, "")
+		if value == nil {
 			return fmt.Errorf("the cluster's kubeconfig has no %s", list)
 		}
-		entry, _ := entries[0].(map[string]any)
-		value := entry[inner]
 		if inner == "context" {
 			value = map[string]any{"cluster": name, "user": name}
 		}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -33,6 +34,28 @@ func TestAKubeconfigIsMerged(t *testing.T) {
 		t.Fatal(err)
 	}
 	clitest.Wants(t, r.Run("kubeconfig", "--merge"), 1, "was not changed")
+}
+
+// Many people already have a context named homelab, and a kubeconfig that is a link into their dotfiles.
+func TestAMergeKeepsTheCredentialsOfAnotherCluster(t *testing.T) {
+	r := newRig(t)
+	const old = "clusters: [{name: homelab, cluster: {certificate-authority-data: b3RoZXI=}}]\n"
+	file, link := filepath.Join(t.TempDir(), "dotfile"), filepath.Join(t.TempDir(), "config")
+	if err := errors.Join(os.WriteFile(file, []byte(old), 0o600), os.Symlink(file, link)); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("KUBECONFIG", link)
+	clitest.Wants(t, r.Run("kubeconfig", "--merge"), 0, "The old file is kept as "+link)
+	clitest.Wants(t, r.Run("kubeconfig", "--merge"), 0)
+	copies, _ := filepath.Glob(link + ".old-*")
+	if len(copies) != 1 {
+		t.Fatalf("copies: %q", copies)
+	}
+	for path, want := range map[string]string{copies[0]: old, file: "current-context: homelab"} {
+		if text, err := os.ReadFile(path); err != nil || !strings.Contains(string(text), want) {
+			t.Errorf("%s: %s (%v)", path, text, err)
+		}
+	}
 }
 
 // What people type first works, or names what does.

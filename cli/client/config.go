@@ -185,7 +185,7 @@ func changeControllers(c Context, change func(list *yaml.Node)) (changed bool, e
 	if data, err = yaml.Marshal(&doc); err != nil {
 		return false, err
 	}
-	return true, durable.Write(c.Where, data)
+	return true, durable.Rewrite(c.Where, data)
 }
 
 // Under is the value of a key of a mapping, which is made when it is not there.

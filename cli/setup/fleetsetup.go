@@ -360,7 +360,7 @@ func (f *fleetSetup) addContext() error {
 		return err
 	}
 	f.made = append(f.made, pieceDoc{"hlctl's context " + f.fleet, f.config})
-	return durable.Write(f.config, data)
+	return durable.Rewrite(f.config, data)
 }
 
 // pair makes a certificate with its key unless it is there. make may write both itself.

@@ -30,6 +30,14 @@ func Write(path string, data []byte) error {
 	return Sync(dir)
 }
 
+// Rewrite is Write for a file of a person, which may be a link into their dotfiles. The link stays.
+func Rewrite(path string, data []byte) error {
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	return Write(path, data)
+}
+
 // RemoveTemp removes the temporary files that killed Writes left in a folder before a time. It does
 // not disturb a Write that is running.
 func RemoveTemp(dir string, before time.Time) error {
