@@ -167,6 +167,15 @@ func (c *Controller) snapshots(ctx context.Context, sp *spec.Spec) (*controllerv
 	return resp, nil
 }
 
+// checkSnapshotName refuses a name that a snapshot on any host has: a restore could not tell the two apart.
+func (c *Controller) checkSnapshotName(ctx context.Context, sp *spec.Spec, name string) error {
+	all, err := c.snapshots(ctx, sp)
+	if slices.ContainsFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return s.GetName() == name }) {
+		return errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; see: hlctl k3s snapshot ls", name)
+	}
+	return err
+}
+
 // findSnapshot completes an operation that names a snapshot: what it is, and which hosts have it.
 func (c *Controller) findSnapshot(ctx context.Context, sp *spec.Spec, op *plan.Operation) error {
 	name := op.Snapshot.GetName()

@@ -99,6 +99,9 @@ func (c *Controller) wanted(ctx context.Context, name string, text []byte, op *c
 	if err == nil && ask.Op != nil && ask.Op.Kind == plan.OpRestore {
 		err = c.findSnapshot(ctx, sp, ask.Op)
 	}
+	if err == nil && ask.Op != nil && ask.Op.Kind == plan.OpSnapshot && op.GetSnapshot() != "" {
+		err = c.checkSnapshotName(ctx, sp, op.GetSnapshot())
+	}
 	return sp, ask, last, err
 }
 

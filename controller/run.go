@@ -231,10 +231,15 @@ func (r *run) forgetCluster(w fleet.State) *homelabv1.ClusterRecord {
 	return next
 }
 
+// finishesRestore says whether the run is the apply that follows the first part of a restore.
+func (r *run) finishesRestore(w fleet.State) bool {
+	return w.Cluster.GetRestoring() != "" && r.req.asked.Op == nil && !r.req.asked.Heal
+}
+
 // endRestore notes that an apply came to its end, well or not. From now on, the same snapshot is restored
 // from the beginning.
 func (r *run) endRestore(w fleet.State) {
-	if w.Cluster.GetRestoring() == "" || r.req.asked.Op != nil || r.req.asked.Heal {
+	if !r.finishesRestore(w) {
 		return
 	}
 	record, err := r.c.Store.Cluster(r.c.life)

@@ -71,6 +71,9 @@ func (r *run) settle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) 
 		p := r.c.plan(r.req.sp, w)
 		if r.announced == nil { // the first look is what whoever confirmed was shown
 			r.announce(p, w)
+			if r.finishesRestore(w) {
+				r.req.what = "restore " + word(w.Cluster.GetRestoring()) + ", part 2"
+			}
 		}
 		wait := waiting{pace: r.c.pace.poll}
 		if steps := fleet.InFlight(w.Hosts); len(steps) > 0 {

@@ -130,7 +130,9 @@ func (s *Steps) clean(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s is active or enabled, so it is not removed; first remove the guest from the cluster: hlctl k3s remove %s",
 			running[0].Unit(), req.GetStep().GetGuest())
 	}
+	done := "removed k3s and its data"
 	if req.GetStep().GetKeepsData() && slices.Contains(l.roles, k3s.Server) {
+		done = "removed k3s, and moved its data to " + k3s.OldServerDir
 		e.Progress("cleaning", "keeping the data of its server in "+k3s.OldServerDir)
 		res, err := sh.Run(ctx, k3s.KeepServerScript, nil)
 		if err == nil {
@@ -143,7 +145,7 @@ func (s *Steps) clean(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	if err := j.wipe(ctx, l); err != nil {
 		return nil, err
 	}
-	return step.Done(true, "removed k3s and its data"), nil
+	return step.Done(true, done), nil
 }
 
 func (j *joining) leftovers(ctx context.Context) (leftover, error) {
