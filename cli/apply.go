@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,7 +25,8 @@ type applyOptions struct {
 	newSpec string // confirmed by its name: the fleet follows it instead of one with another name
 	found   string // the Spec's file in this folder, where -f names none
 	loses   string // what the name of the Spec confirms
-	keeps   string // a further line on what it does not confirm
+	confirm string // the name of the Spec, which confirms that its cluster is given up
+	flag    string // that confirms by name; empty is --destroy
 	// restores: the first part of a restore was confirmed, and with it that the members join again.
 	restores bool
 	snapshot string // that the run restores
@@ -73,7 +75,7 @@ says which file it found, and asks before it switches to it.
 
 If too many servers of the cluster are lost, --new-cluster gives it up and starts a new,
 empty one. All enabled hosts must answer. A cluster that answers or can come back is
-kept. You must type the name of the Spec, or give it with --destroy NAME. The remaining
+kept. You must type the name of the Spec, or give it with --confirm NAME. The remaining
 guests join the new cluster and keep their disks.
 
 On a terminal, one line for each guest and image shows the progress. Elsewhere, and with
@@ -107,6 +109,7 @@ or failed, and something else was done or is healthy, or the k3s API is silent.`
 	applyFlags(cmd, &o)
 	noRestartFlag(cmd, &noRestart)
 	cmd.Flags().BoolVar(&newCluster, "new-cluster", false, "give up a cluster that is lost, and start a new, empty one")
+	cmd.Flags().StringVar(&o.confirm, "confirm", "", "the name of the Spec, to confirm --new-cluster")
 	cmd.Flags().StringVar(&o.newSpec, "new-spec", "", "confirm the name of a new Spec, which replaces the present one")
 	return cmd
 }
@@ -117,7 +120,10 @@ func (a *app) giveUpCluster(ctx context.Context, q asked, op *controllerv1.Opera
 	q.operation = op
 	q.again = "the same command without --yes"
 	o.loses = "give up the old cluster"
-	o.keeps = "\n  the name of the Spec deletes no VM here"
+	o.flag = "--confirm"
+	if o.confirm != "" {
+		o.destroy = append(slices.Clone(o.destroy), o.confirm)
+	}
 	first, next := "end the old cluster", "start a new, empty cluster"
 	if op.GetSnapshot() != "" {
 		o.loses = "go back to snapshot " + op.GetSnapshot()
@@ -198,8 +204,8 @@ func (a *app) carryOut(ctx context.Context, c *client.Controller, q *asked, p *h
 			view.Close()
 			view.Summary(part.Summary, a.Now().Sub(start))
 			err := show.ApplyExit(part.Summary)
-			if err == nil && a.Format == "table" && show.StartsCluster(p) {
-				fmt.Fprintln(a.Out, "To use the new cluster with kubectl: hlctl kubeconfig --merge")
+			if advice := show.KubectlAdvice(p); err == nil && a.Format == "table" && advice != "" {
+				fmt.Fprintln(a.Out, advice)
 			}
 			return nil, err
 		}

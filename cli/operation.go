@@ -28,7 +28,7 @@ type asked struct {
 	destroy   []string                // confirmed by name on the command line
 	noRestart bool                    // changes that need a restart are left for later
 	again     string                  // how its plan can be looked at
-	continued bool                    // an interrupted run was finished first, and this is the rest
+	continued bool                    // an interrupted run or a renaming came first, and this is the rest
 }
 
 func askedBySpec(file string, destroy []string, noRestart bool) (*asked, error) {
@@ -76,6 +76,16 @@ func (a *app) askPlan(ctx context.Context, q *asked) (*client.Controller, *contr
 	return c, resp, nil
 }
 
+// hasSteps says whether a new plan may have steps. An error is left to the call that shows the plan.
+func (a *app) hasSteps(ctx context.Context, q *asked) bool {
+	c, resp, err := a.askPlan(ctx, q)
+	if err != nil {
+		return true
+	}
+	c.Close()
+	return len(resp.GetPlan().GetSteps()) > 0
+}
+
 // tooMuch is the error of a plan that destroys more than was confirmed.
 func (q *asked) tooMuch(guests string) error {
 	return fmt.Errorf("the plan now destroys more than you confirmed (of %s); to see it: %s", guests, q.again)
@@ -102,7 +112,7 @@ func (a *app) carry(ctx context.Context, q *asked, o applyOptions) error {
 			return err
 		}
 		changed, err := a.carryOut(ctx, c, q, plan, confirmed, start)
-		if err == nil && changed == nil && !q.continued && show.Continues(plan) {
+		if err == nil && changed == nil && !q.continued && (show.Continues(plan) || show.Renames(plan) && a.hasSteps(ctx, q)) {
 			q.continued = true
 			return a.carry(ctx, q, o)
 		}
@@ -144,12 +154,12 @@ func (a *app) confirm(ctx context.Context, p *homelabv1.Plan, o applyOptions) ([
 	for _, guest := range p.GetByName() {
 		if !slices.Contains(o.destroy, guest) {
 			open = append(open, guest)
-			flags += " --destroy " + guest
+			flags += " " + cmp.Or(o.flag, "--destroy") + " " + guest
 		}
 	}
 	switch {
 	case o.yes && len(open) > 0 && o.loses != "":
-		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s%s", o.loses, flags, o.keeps)
+		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s", o.loses, flags)
 	case o.yes && len(open) > 0:
 		return nil, fmt.Errorf("nothing was done: --yes does not confirm that %s %s destroyed; add%s", show.Enumerate(open), show.IsAre(len(open)), flags)
 	case o.yes:

@@ -35,14 +35,14 @@ asks again only if it would change other guests too. If it is interrupted, run t
 command again.
 
 Changes in Kubernetes after the snapshot are lost. The volumes of pods stay as they are.
-All enabled hosts must answer. You must type the name of the Spec, or add --destroy
-NAME. That name only confirms the restore: it deletes no VM.
+All enabled hosts must answer. To confirm, type the name of the Spec (its key name), or
+add --yes --confirm NAME.
 
 Without -f, it uses homelab.yaml in this folder, or else the Spec that was applied last.
 
 Exit codes: 0 done, 1 failed, 3 partial: a step failed, but something else was done or
 is healthy.`,
-		Example: "  hlctl k3s snapshot ls\n  hlctl k3s restore before-cleanup\n  hlctl k3s restore before-cleanup -f homelab.yaml --yes --destroy homelab",
+		Example: "  hlctl k3s snapshot ls\n  hlctl k3s restore before-cleanup\n  hlctl k3s restore before-cleanup -f homelab.yaml --yes --confirm homelab",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q, err := askedBySpec(file, o.destroy, true)
 			if _, none := os.Stat(file); errors.Is(none, fs.ErrNotExist) && !cmd.Flags().Changed("file") {
@@ -62,7 +62,8 @@ is healthy.`,
 	}
 	specFlag(cmd, &file)
 	applyFlags(cmd, &o)
-	cmd.Flags().Lookup("destroy").Usage = "the Spec's name confirms; a guest's name deletes its VM"
+	cmd.Flags().StringVar(&o.confirm, "confirm", "", "the name of the Spec, to confirm the restore")
+	cmd.Flags().Lookup("destroy").Usage = "confirm by name that an unhealthy guest is recreated"
 	return cmd
 }
 

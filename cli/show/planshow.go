@@ -54,8 +54,8 @@ func groups(p *homelabv1.Plan) []*group {
 		return at(s.GetGuest(), homes[s.GetGuest()])
 	}
 	steps := slices.DeleteFunc(slices.Clone(p.GetSteps()), OnImage)
-	for _, s := range steps { // all guests are checked at once, so that says nothing of their order
-		if s.GetAction() != homelabv1.Action_ACTION_CHECK {
+	for _, s := range steps {
+		if !checksAll(s.GetAction()) {
 			of(s)
 		}
 	}

@@ -219,6 +219,9 @@ func keptPhrase(s *homelabv1.Step) string {
 	return action.Name(s.GetAction())
 }
 
+// checksAll says whether an action runs on all guests at once, before it is the turn of any.
+func checksAll(a homelabv1.Action) bool { return a == homelabv1.Action_ACTION_CHECK }
+
 // comesBack says whether a step gives a guest disks back.
 func comesBack(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_ATTACH }
 
@@ -230,9 +233,22 @@ func staysMember(s *homelabv1.Step) bool {
 	return s.GetRestarts() || s.GetAction() == homelabv1.Action_ACTION_MIGRATE
 }
 
-// StartsCluster says whether a plan starts a new cluster.
-func StartsCluster(p *homelabv1.Plan) bool {
-	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_INIT })
+// KubectlAdvice says how kubectl reaches the cluster after a plan; empty when that stays the same.
+func KubectlAdvice(p *homelabv1.Plan) string {
+	for _, s := range p.GetSteps() {
+		if newCluster.in(of(s.GetAction())) {
+			return "To use the new cluster with kubectl: hlctl kubeconfig --merge"
+		}
+		if slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == "k3s.endpoint" }) {
+			return "The address of the API has changed. To update kubectl: hlctl kubeconfig --merge"
+		}
+	}
+	return ""
+}
+
+// Renames says whether a plan renames a guest.
+func Renames(p *homelabv1.Plan) bool {
+	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetWas() != "" })
 }
 
 // Creates says whether a plan creates a VM.

@@ -223,7 +223,7 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 			g.working = append(g.working, step)
 			g.phase, g.text, g.since, g.limit = style.ColumnPhase(), "", now, e.GetLimit().AsDuration()
 			g.expected = e.GetExpected().AsDuration()
-			if g.begun.IsZero() {
+			if g.begun.IsZero() || len(g.Done) == 1 && checksAll(g.Done[0]) {
 				g.begun = at
 			}
 		}

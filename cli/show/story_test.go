@@ -45,3 +45,37 @@ func TestARestoreThatWorkedIsNotToBeRepeated(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestAnErrorOfSeveralGuestsIsShownOnce(t *testing.T) {
+	s := NewStory(&homelabv1.Plan{})
+	first, same, other := s.at("k3s-1", "pve1"), s.at("k3s-2", "pve2"), s.at("k3s-3", "pve3")
+	first.failed, same.failed, other.failed = "check k3s-1 on pve1: no file", "check k3s-2 on pve2: no file", "check k3s-3 on pve3: no space"
+	for g, want := range map[*Progress]*Progress{first: nil, same: first, other: nil} {
+		if got := s.failedAlike(g); got != want {
+			t.Errorf("%s failed like %v, want %v", g.Guest, got, want)
+		}
+	}
+}
+
+func TestTheTimeOfAGuestBeginsWithItsTurn(t *testing.T) {
+	s := NewStory(&homelabv1.Plan{Steps: []*homelabv1.Step{
+		{Id: "check", Action: homelabv1.Action_ACTION_CHECK, Guest: "k3s-2"}, {Id: "update", Action: homelabv1.Action_ACTION_UPDATE, Guest: "k3s-2"},
+	}})
+	for i, step := range []string{"check", "update"} {
+		at := time.Unix(int64(100*(i+1)), 0)
+		s.Event(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Step: step, Guest: "k3s-2"}, at)
+		s.Event(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Step: step, Guest: "k3s-2"}, at.Add(time.Second))
+	}
+	if g := s.guests["k3s-2"]; g.end.Sub(g.begun) != time.Second {
+		t.Errorf("it took %s", g.end.Sub(g.begun))
+	}
+}
+
+func TestKubectlIsUpdatedAfterANewAddress(t *testing.T) {
+	for setting, want := range map[string]bool{"k3s.endpoint": true, "k3s.version": false} {
+		p := &homelabv1.Plan{Steps: []*homelabv1.Step{{Action: homelabv1.Action_ACTION_UPDATE, Changes: []*homelabv1.Change{{Setting: setting}}}}}
+		if got := KubectlAdvice(p); strings.HasSuffix(got, "hlctl kubeconfig --merge") != want {
+			t.Errorf("%s: %q", setting, got)
+		}
+	}
+}

@@ -105,6 +105,9 @@ func (a Printer) tellGuests(s *Story) {
 		}
 		r := row{name: g.name()}
 		r.word, r.colour, r.rest = g.outcome()
+		if first := s.failedAlike(g); first != nil {
+			r.rest = strings.Replace(r.rest, g.failed, "for the same reason as "+first.Guest+", on "+g.host, 1)
+		}
 		if r.rest == "" {
 			r.rest = g.mostly()
 		}
@@ -128,6 +131,21 @@ func (a Printer) tellGuests(s *Story) {
 		}
 		fmt.Fprintln(a.Out, strings.TrimRight(start+gap+a.Wrap(r.rest, indent), " "))
 	}
+}
+
+// failedAlike is an earlier guest whose error differs only in the names of the guest and its host; nil for none.
+func (s *Story) failedAlike(g *Progress) *Progress {
+	for _, key := range s.order {
+		first := s.guests[key]
+		switch {
+		case first == g || g.failed == "" || g.Guest == "":
+			return nil
+		case first.failed == "" || first.Guest == "":
+		case strings.NewReplacer(first.Guest, g.Guest, first.host, g.host).Replace(first.failed) == g.failed:
+			return first
+		}
+	}
+	return nil
 }
 
 // tally counts guests by what became of them. An image that could not be had is

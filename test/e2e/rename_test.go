@@ -14,6 +14,7 @@ func TestAGuestWithoutK3sIsRenamed(t *testing.T) {
 		guests := at(d, "guests")
 		guests["files"], at(guests, "k3s-2")["was"] = guests["k3s-2"], "k3s-2"
 		delete(guests, "k3s-2")
+		at(guests, "files")["disk"] = "9GiB" // in the same apply
 	})
 	named := func(hostname string) {
 		t.Helper()

@@ -19,6 +19,9 @@ func TestAClusterComesBackFromASnapshot(t *testing.T) {
 	l.mustApply(spec, 0)
 	l.tellEtcd("photos", "3000")
 	l.mustDo(0, "k3s", "snapshot", "--name", "before")
+	if r := l.hlctl("k3s", "snapshot", "--name", "before", "--yes"); r.exit != 1 || !strings.Contains(r.stderr, "snapshot before already exists") {
+		t.Error(r)
+	}
 	l.tellEtcd("photos", "none")
 	for host, vmid := range map[string]string{"pve1": "201", "pve2": "202", "pve3": "203"} {
 		l.qm(host, "stop", vmid)
@@ -34,7 +37,7 @@ func TestAClusterComesBackFromASnapshot(t *testing.T) {
 
 	l.tellEtcd("photos", "deleted by mistake")
 	lacking := l.edited(spec, func(d doc) { at(d, "k3s")["version"] = "v1.35.1+k3s1" })
-	l.mustTell(l.mustDo(3, "k3s", "restore", "before", "-f", lacking, "--destroy", "homelab"), "is not k3s v1.35.1+k3s1 (k3s.source.binary)")
+	l.mustTell(l.mustDo(3, "k3s", "restore", "before", "-f", lacking, "--confirm", "homelab"), "is not k3s v1.35.1+k3s1 (k3s.source.binary)")
 	l.mustBeHealthy(names(4)...)
 	l.mustHaveBeenTold("photos", "deleted by mistake")
 	l.mustResume("clean restore join", args...)
@@ -42,7 +45,10 @@ func TestAClusterComesBackFromASnapshot(t *testing.T) {
 	l.mustHaveBeenTold("photos", "3000")
 	l.mustChangeNothing(spec)
 
-	l.mustDo(0, args...)
+	l.mustTell(l.mustDo(0, args...), "moved its data to /var/lib/rancher/hl-old-server")
+	if r := l.hlctl("runs"); !strings.Contains(r.stdout, "restore before, part 2") {
+		t.Error(r)
+	}
 	if r := l.hlctl("exec", "k3s-1", "--", "ls", "/var/lib/rancher"); strings.Count(r.stdout, "hl-old-server") != 2 {
 		t.Errorf("two restores of a running cluster keep its data twice: %s", r)
 	}
