@@ -27,6 +27,7 @@ type applyOptions struct {
 	loses   string // what the name of the Spec confirms
 	confirm string // the name of the Spec, which confirms that its cluster is given up
 	flag    string // that confirms by name; empty is --destroy
+	next    string // what follows the plan, shown after its sum
 	// restores: the first part of a restore was confirmed, and with it that the members join again.
 	restores bool
 	snapshot string // that the run restores
@@ -140,7 +141,11 @@ func (a *app) giveUpCluster(ctx context.Context, q asked, op *controllerv1.Opera
 				fmt.Fprintln(a.Out, text)
 			}
 		}
-		part("Part 1 of 2: " + first + ".\nPart 2 will " + next + ".\n")
+		if names := resp.GetPlan().GetByName(); o.confirm != "" && !slices.Contains(names, o.confirm) {
+			return false, fmt.Errorf("nothing was done: the Spec is named %s, not %s; use --confirm %[1]s", show.Enumerate(names), o.confirm)
+		}
+		part("Part 1 of 2: " + first + ".\n")
+		o.next = "Part 2 will " + next + "."
 		if err := a.carry(ctx, &q, o); err != nil {
 			return false, err
 		}

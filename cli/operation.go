@@ -147,7 +147,7 @@ func (a *app) confirm(ctx context.Context, p *homelabv1.Plan, o applyOptions) ([
 		return o.destroy, nil
 	}
 	if a.Format == "table" {
-		a.ShowPlan(p, "")
+		a.ShowPlan(p, o.next)
 	}
 	var open []string
 	flags := ""

@@ -398,7 +398,7 @@ func (m *model) planTemplate(g *guestView, c *choice, key string, there *homelab
 	}
 	var after []string
 	t := templateRef{vmid: m.templateVMID(g, c)}
-	reason := "guests of " + h.Name + " are cloned from it"
+	reason := "new guests of " + h.Name + " are cloned from it"
 	if there != nil {
 		t.uuid = there.GetUuid()
 		reason = "its creation was interrupted"
