@@ -33,9 +33,10 @@ type Refusal struct {
 type limiter struct {
 	now func() time.Time
 
-	mu  sync.Mutex
-	all *rate.Limiter
-	by  map[string]*rate.Limiter
+	mu    sync.Mutex
+	all   *rate.Limiter
+	by    map[string]*rate.Limiter
+	swept time.Time // when idle sources were last removed; a flood must not cause that at every call
 }
 
 func newLimiter(now func() time.Time) *limiter {
@@ -49,7 +50,8 @@ func (l *limiter) admit(source string) error {
 	now, of := l.now(), l.by[source]
 	if of == nil {
 		of = rate.NewLimiter(rate.Every(sourceEvery), sourceBurst)
-		if len(l.by) >= maxSources {
+		if len(l.by) >= maxSources && now.Sub(l.swept) >= sourceEvery {
+			l.swept = now
 			maps.DeleteFunc(l.by, func(_ string, r *rate.Limiter) bool { return r.TokensAt(now) >= sourceBurst })
 		}
 		if len(l.by) < maxSources {
