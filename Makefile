@@ -23,9 +23,9 @@ CYCLONEDX_GOMOD    := bin/.cyclonedx-gomod-$(CYCLONEDX_GOMOD_VERSION)
 DEADCODE           := bin/.deadcode-$(DEADCODE_VERSION)
 GOTESTSUM          := bin/.gotestsum-$(GOTESTSUM_VERSION)
 
-.PHONY: all build dist dist-all dist-check install uninstall tools generate check-generated web-assets screenshots lint test test-takes fuzz e2e bench words soak demo scenarios clean
+.PHONY: all build dist dist-all dist-check install uninstall tools generate check-generated web-assets screenshots lint test test-long test-takes fuzz e2e e2e-system bench words soak demo scenarios clean
 
-all: generate lint test
+all: generate lint test test-long
 
 # grpcnotrace leaves out gRPC's debug pages, which nothing serves.
 build:
@@ -98,20 +98,32 @@ lint: $(BUF) $(GOLANGCI_LINT) $(DEADCODE)
 # itself, and both runs are shown. Several failures are no accident.
 once_more := --rerun-fails=1 --rerun-fails-max-failures=3 --rerun-fails-run-root-test --rerun-fails-abort-on-data-race
 
-# The planner alone runs without the race detector: it starts no goroutine, and ten
-# times as many worlds are tried so. Random tests try the same each time, so that only a
-# change can fail them; make soak tries others. Tests of the lab wait a lot: more than
-# one package for each core runs at once. Alone, go test would be silent for minutes: go
-# build names what it compiles, and gotestsum each package when its tests are done.
-test: export RAPID_SEED = 1
+long = ($(shell grep '^Test' test/long.txt | paste -sd '|' -))
+
+# Random tests try the same each time, so that only a change can fail them; make soak tries others.
+# The compiler, the linker and the tests are faster when they collect garbage less often.
+test test-long: export RAPID_SEED = 1
+test test-long: export GOGC = 400
+# With -trimpath, a second checkout need not compile everything again.
+race := -race -trimpath -gcflags=all=-dwarf=false
+
+# race_tests PACKAGES, FLAGS. Tests of the lab wait a lot, so more than one package for each core runs at once.
+race_tests = GORACE=atexit_sleep_ms=0 bin/gotestsum --format pkgname --format-hide-empty-pkg $(once_more) \
+	--packages "$$($(1) | tr '\n' ' ')" -- $(race) -vet=off -p 4 -timeout 10m $(2)
+
+# The planner alone runs without the race detector: it starts no goroutine, and ten times as many worlds are tried
+# so. go build names what it compiles, where go test would be silent for minutes.
 test: test-takes $(GOTESTSUM)
-	@go build -race -v $$(go list -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' ./...)
-	GORACE=atexit_sleep_ms=0 bin/gotestsum --format pkgname --format-hide-empty-pkg $(once_more) --packages "$$(go list ./... | grep -v '/controller/plan$$' | tr '\n' ' ')" -- -race -vet=off -p 4 -timeout 10m
-	@echo "Now the planner without the race detector, about a minute."
-	go test -timeout 5m ./controller/plan
+	@go build $(race) -v $$(go list -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' ./...)
+	@$(call race_tests,go list ./... | grep -v '/controller/plan$$',-skip '^$(long)$$')
+	@echo "Now the planner without the race detector, about half a minute."
+	go test -trimpath -timeout 5m ./controller/plan
+
+test-long: $(GOTESTSUM)
+	@$(call race_tests,grep -rlE --include '*_test.go' '^func $(long)\b' . | sed 's|/[^/]*$$||' | sort -u,-run '^$(long)$$')
 
 test-takes:
-	@echo "All tests take about 7 minutes on 2 cores from a fresh clone, and less the next time."
+	@echo "The tests take about 5 minutes on 2 cores, and 2 more if Go must first compile the libraries. Longer ones: make e2e"
 
 # What strangers send, looked for a short while for what was not thought of; what was
 # found before is tried in every test. So many inputs instead of so many seconds: where
@@ -138,9 +150,11 @@ fuzz:
 	$(call fuzz_one,internal/pki,FuzzParseToken,120000)
 	$(call fuzz_one,internal/rpc,FuzzTrust,80000)
 
+e2e: test-long e2e-system
+
 # Whole-system tests with real processes; they use the binaries in bin/. With
 # HOMELAB_E2E_SECONDS=900 no test begins after 15 minutes, and those left are named.
-e2e: build $(NFPM) $(GOTESTSUM)
+e2e-system: build $(NFPM) $(GOTESTSUM)
 	@rm -f bin/e2e-skipped
 	bin/gotestsum --format testname $(once_more) --packages ./test/... -- -tags e2e -count 1 -timeout 90m
 	@if [ -f bin/e2e-skipped ]; then cat bin/e2e-skipped; fi

@@ -176,6 +176,7 @@ func (w *written) unlike(g *spec.Guest, vm *plantest.VM) []string {
 // destroying anything is done, and of the rest the plan says why not. No data disk is lost, the
 // product never costs the cluster its quorum (Violations of the model), and then it does nothing.
 func TestEveryChangeOfTheSpecIsDoneOrExplained(t *testing.T) {
+	t.Parallel()
 	check(t, worlds/5, func(t *rapid.T) {
 		w := drawWritten(t)
 		for range rapid.IntRange(1, 3).Draw(t, "runs") {

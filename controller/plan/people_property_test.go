@@ -124,6 +124,7 @@ func (w *people) ill() string {
 // the cluster its quorum (both are Violations of the model), and after a power cut
 // one apply brings everything back.
 func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
+	t.Parallel()
 	check(t, worlds/5, func(t *rapid.T) {
 		w := &people{World: drawFleet(t), t: t}
 		for _, name := range w.Spec.GuestNames() {

@@ -209,6 +209,7 @@ func accident(t *rapid.T, w *plantest.World) {
 // second cluster, joins without quorum or beside a learner, or runs where it
 // must not; whatever fails in between, whoever is silent, whatever is forgotten.
 func TestNoPlanEverDoesWhatMustNeverHappen(t *testing.T) {
+	t.Parallel()
 	check(t, worlds, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		apply(t, w, 1)
@@ -265,6 +266,7 @@ func TestPlansAreWellFormed(t *testing.T) {
 
 // Rule 1: to know less never means to do more.
 func TestUnknownNeverAddsAStep(t *testing.T) {
+	t.Parallel()
 	check(t, worlds, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		seen := w.Seen()
@@ -376,6 +378,7 @@ func collect(m protoreflect.Message, path string, facts *[]*homelabv1.Fact, wher
 
 // The same input gives the same plan, in whatever order it comes.
 func TestTheOrderOfWhatWasSeenDoesNotMatter(t *testing.T) {
+	t.Parallel()
 	check(t, worlds/5, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		seen := w.Seen()
@@ -418,6 +421,7 @@ func stepIDs(p *homelabv1.Plan) []string {
 // In a fleet without accidents one apply does it all, and what failed or was
 // killed on the way is made good by the next ones.
 func TestACarriedOutPlanLeavesAnEmptyPlan(t *testing.T) {
+	t.Parallel()
 	check(t, worlds, func(t *rapid.T) {
 		w := drawWorld(t, false)
 		rounds := 1
@@ -441,6 +445,7 @@ func TestACarriedOutPlanLeavesAnEmptyPlan(t *testing.T) {
 
 // The digest changes with what is done and with the Spec, and with nothing else.
 func TestTheDigestIgnoresTimesAndReasons(t *testing.T) {
+	t.Parallel()
 	check(t, worlds/5, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		a := w.Plan()
