@@ -79,6 +79,11 @@ func NewStory(p *homelabv1.Plan) *Story {
 			g.Steps = append(g.Steps, step)
 		}
 	}
+	for _, g := range groups(p) { // in the order in which the plan is shown
+		if len(g.steps)+len(g.changes) > 0 {
+			s.at(g.guest, g.host)
+		}
+	}
 	homes := homesOf(p)
 	for _, step := range p.GetSteps() {
 		s.steps[step.GetId()] = step
