@@ -36,7 +36,7 @@ func unusable(subnet netip.Prefix, a netip.Addr) string {
 	case !subnet.IsValid():
 		return ""
 	case !subnet.Contains(a):
-		return "is outside of the subnet " + subnet.String()
+		return "is outside of the subnet " + subnet.String() + ": correct the address or the subnet"
 	case a == subnet.Addr():
 		return "is the network address of " + subnet.String()
 	case a.Is4() && a == broadcast(subnet):

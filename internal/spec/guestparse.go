@@ -347,7 +347,7 @@ func (p *parser) nicAddress(n *yaml.Node, path, network string) netip.Prefix {
 	case reason != "":
 		p.fault(n, path, "%s %s", prefix.Addr(), reason)
 	case prefix.Addr() == gateway:
-		p.fault(n, path, "%s is the gateway of %s", prefix.Addr(), network)
+		p.fault(n, path, "%s is the gateway of %s: choose another address", prefix.Addr(), network)
 	case prefix.Bits() != subnet.Bits():
 		p.fault(n, path, "%s has another mask than the subnet %s", prefix, subnet)
 	default:

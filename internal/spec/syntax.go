@@ -2,6 +2,7 @@ package spec
 
 import (
 	"bytes"
+	"fmt"
 	"regexp"
 	"slices"
 	"sort"
@@ -15,8 +16,11 @@ var (
 	syntaxLine  = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)$`)
 	parserError = regexp.MustCompile(`^did not find expected (['<]|key|node)`)
 	anchorError = regexp.MustCompile(`^unknown anchor '(.*)' referenced`)
+	openQuote   = regexp.MustCompile(`^[^#"']*[:-] +("[^"]*|'[^']*)$`)
 	twoKeys     = regexp.MustCompile(`: .*:(\s|$)`)
 )
+
+const unclosed = "a quote is not closed: add the second one"
 
 const misaligned = "this line does not fit the lines above: indent all keys of one block by the same number of spaces"
 
@@ -27,7 +31,7 @@ var mistakes = map[string]string{
 	"mapping values are not allowed in this context":         misaligned + ", and write a space after each colon",
 	"block sequence entries are not allowed in this context": "a list cannot begin here: begin each entry on a new line, or write [a, b]",
 	"could not find expected ':'":                            "this is not key: value; write a colon and a space after the key",
-	"found unexpected end of stream":                         "a quote is not closed: add the second one",
+	"found unexpected end of stream":                         unclosed,
 	"did not find expected ',' or '}'":                       "a { is not closed, or a comma is missing: write {a: 1, b: 2}",
 	"did not find expected ',' or ']'":                       "a [ is not closed, or a comma is missing: write [a, b]",
 	"found character that cannot start any token":            "a value begins with a special character: write it in quotes",
@@ -53,12 +57,50 @@ func syntaxFaults(name string, data []byte, err error) Faults {
 	}
 	if n > 0 && n <= len(lines) {
 		line := lines[n-1]
-		f.Column = len(line) - len(bytes.TrimLeft(line, " ")) + 1
+		f.Column = indentOf(line) + 1
 		if strings.HasPrefix(said, "mapping values") && twoKeys.Match(line) && !bytes.Contains(line, []byte("{")) {
 			f.Message = "this line has two colons: write the value in quotes, or begin a new line"
 		}
+		if i, mistake := mistakeAbove(lines, n-1, f.Message); mistake != "" {
+			f.Line, f.Column, f.Message = i+1, indentOf(lines[i])+1, mistake
+		}
 	}
 	return Faults{f}
+}
+
+func indentOf(line []byte) int { return len(line) - len(bytes.TrimLeft(line, " ")) }
+
+// mistakeAbove finds a mistake that the parser only notices at a later line. Lines count from 0.
+func mistakeAbove(lines [][]byte, noticed int, message string) (line int, mistake string) {
+	for i := noticed - 1; i >= 0; i-- {
+		if m := openQuote.FindSubmatch(lines[i]); m != nil {
+			closed := slices.Clone(lines)
+			closed[i] = slices.Concat(bytes.TrimRight(lines[i], "\r\n"), m[1][:1], []byte("\n"))
+			if isYAML(closed[:noticed+1]) {
+				return i, unclosed
+			}
+			break
+		}
+	}
+	indent := indentOf(lines[noticed])
+	for i := noticed - 1; i >= 0 && message == misaligned; i-- {
+		text := string(bytes.TrimSpace(lines[i]))
+		key, opens := strings.CutSuffix(text, ":")
+		switch at := indentOf(lines[i]); {
+		case text == "" || text[0] == '#' || at > indent:
+			continue
+		case at == indent && strings.HasPrefix(text, "- name:"):
+			return i, fmt.Sprintf("this is an entry of a list, and line %d is not; for a host or a guest, write NAME: instead of - name: NAME", noticed+1)
+		case at == 0 && indent > 0 && opens && !slices.ContainsFunc(Keys, func(k Key) bool { return k.Path == key || strings.HasPrefix(k.Path, key+".") }):
+			return i, fmt.Sprintf("this line is not indented: put %d spaces before it, as in line %d", indent, noticed+1)
+		}
+		break
+	}
+	return 0, ""
+}
+
+func isYAML(lines [][]byte) bool {
+	return yaml.Unmarshal(bytes.Join(lines, nil), new(yaml.Node)) == nil
 }
 
 // locateSyntax returns the line of an error, 0 for none, and what the parser says of it.
