@@ -145,7 +145,7 @@ func (s *Steps) clean(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	if err := j.wipe(ctx, l); err != nil {
 		return nil, err
 	}
-	return step.Done(true, done), nil
+	return step.Done(true, "%s", done), nil
 }
 
 func (j *joining) leftovers(ctx context.Context) (leftover, error) {
