@@ -122,9 +122,9 @@ func (a *app) mergeKubeconfig(text []byte, name string) error {
 	if err := durable.Rewrite(file, merged); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.Out, "%s now has the context %s.   kubectl --context %[2]s get nodes\n", file, name)
+	fmt.Fprintf(a.Out, "%s now has the context %s. To try it:\n  kubectl --context %[2]s get nodes\n", file, name)
 	if server := serverLine.FindSubmatch(text); server != nil {
-		fmt.Fprintf(a.Out, "It uses %s. If nothing answers there later, run this again.\n", server[1])
+		fmt.Fprintf(a.Out, "It uses %s. If that stops answering, run this again.\n", server[1])
 	}
 	return nil
 }

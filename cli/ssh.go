@@ -19,7 +19,8 @@ func (a *app) sshCommand() *cobra.Command {
 		Use: "ssh GUEST [ARG...]", Short: "Log in to a guest with your own SSH key", Args: cobra.MinimumNArgs(1),
 		Long: `ssh runs your own ssh with the guest's address, login user and host key. So it asks
 nothing, and cannot reach another machine. Everything after GUEST is passed to ssh. Your
-key must be in sshKeys of the Spec.
+key must be in sshKeys of the Spec. If there is a file hlctl.ssh_config beside
+hlctl.yaml, ssh reads it instead of ~/.ssh/config.
 
 hlctl exec needs no key: it goes through the guest's host.`,
 		Example: "  hlctl ssh k3s-1\n  hlctl ssh k3s-1 uptime\n  hlctl ssh k3s-1 -L 8080:localhost:80",
@@ -55,6 +56,14 @@ func (a *app) ssh(ctx context.Context, guest string, args []string) error {
 		return err
 	}
 	argv := []string{"-o", "HostKeyAlias=" + guest, "-o", "UserKnownHostsFile=" + known.Name(), "-o", "StrictHostKeyChecking=yes"}
+	fleet, err := a.LoadContext()
+	if err != nil {
+		return err
+	}
+	config := fleet.Beside("hlctl.ssh_config")
+	if _, err := os.Stat(config); err == nil {
+		argv = append(argv, "-F", config)
+	}
 	if g.GetUser() != "" {
 		argv = append(argv, "-l", g.GetUser())
 	}

@@ -254,7 +254,15 @@ func (l *Lab) controllerEndpoints() []string {
 	return list
 }
 
-// writeClient writes hlctl.yaml, homelab.yaml and, when hosts were added,
+// sshConfigText lets hlctl ssh reach the guests, with the lab's key or the usual ones of the user.
+const sshConfigText = `Port %d
+IdentityFile "%s"
+IdentityFile ~/.ssh/id_ed25519
+IdentityFile ~/.ssh/id_ecdsa
+IdentityFile ~/.ssh/id_rsa
+`
+
+// writeClient writes hlctl.yaml, hlctl.ssh_config, homelab.yaml and, when hosts were added,
 // homelab-N.yaml beside the first.
 func (l *Lab) writeClient() error {
 	var out bytes.Buffer
@@ -266,6 +274,9 @@ func (l *Lab) writeClient() error {
 		return err
 	}
 	if err := writeFile(l.path("hlctl.yaml"), out.Bytes(), 0o600); err != nil {
+		return err
+	}
+	if err := writeFile(l.path("hlctl.ssh_config"), fmt.Appendf(nil, sshConfigText, l.SSHPort, l.path("pki", "id_ed25519")), 0o600); err != nil {
 		return err
 	}
 	text, err := l.specFor(l.Hosts)

@@ -1,6 +1,6 @@
 // Package sshd is the guest's SSH server: the real protocol, public keys only,
 // commands run by the caller's function. What a guest has no use for in the lab
-// (terminals, X11, agents, sftp, remote forwarding) is refused.
+// (X11, agents, sftp, remote forwarding) is refused.
 package sshd
 
 import (
@@ -119,7 +119,7 @@ func (s *Server) session(ctx context.Context, user string, nc ssh.NewChannel) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	done := make(chan int, 1)
-	running := false
+	running, terminal := false, false
 	for {
 		select {
 		case code := <-done:
@@ -142,6 +142,9 @@ func (s *Server) session(ctx context.Context, user string, nc ssh.NewChannel) {
 			switch r.Type {
 			case "env":
 				reply(false) // AcceptEnv is LANG LC_* in life; the lab has one locale
+			case "pty-req":
+				terminal = true
+				reply(true)
 			case "exec", "shell":
 				var m struct{ Command string }
 				if r.Type == "exec" {
@@ -156,6 +159,10 @@ func (s *Server) session(ctx context.Context, user string, nc ssh.NewChannel) {
 				}
 				running = true
 				reply(true)
+				if terminal {
+					go func() { done <- s.onTerminal(ctx, user, m.Command, ch) }()
+					continue
+				}
 				go func() { done <- s.Run(ctx, user, m.Command, ch, ch, ch.Stderr()) }()
 			case "signal":
 				var m struct{ Signal string }
@@ -165,7 +172,7 @@ func (s *Server) session(ctx context.Context, user string, nc ssh.NewChannel) {
 					}
 				}
 				reply(true)
-			default: // pty-req, subsystem, x11-req, auth-agent-req
+			default: // subsystem, x11-req, auth-agent-req
 				reply(false)
 			}
 		}

@@ -1,0 +1,26 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// hlctl ssh and exec -t work in a lab as they stand, with the real ssh.
+func TestTheRealSSHLogsIn(t *testing.T) {
+	if _, err := exec.LookPath("ssh"); err != nil {
+		lacks(t, "ssh")
+	}
+	begin(t)
+	l := newLab(t, options{hosts: 1})
+	l.mustApply(l.spec, 0)
+	for line, want := range map[string]string{
+		"ssh k3s-1 hostname": "k3s-1\n", "ssh k3s-1 -tt hostname": "k3s-1\r\n", "ssh k3s-1 -tt": "ubuntu$ ", "exec -t k3s-1 -- id -u": "0\n",
+	} {
+		if r := l.hlctl(strings.Fields(line)...); r.exit != 0 || !strings.HasSuffix(r.stdout, want) {
+			t.Errorf("%s: %s", line, r)
+		}
+	}
+}
