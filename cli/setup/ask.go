@@ -17,11 +17,8 @@ const firstController = "controller1"
 
 // begin checks the names of the fleet and of its controller. On a terminal it asks for what is missing.
 func (f *fleetSetup) begin(cmd *cobra.Command, env *command.Env, controller string, from *fromHosts) error {
-	if f.fleet != "" && controller != "" {
-		return errors.Join(checkFleet(f.fleet), f.place(controller))
-	}
 	switch {
-	case env.InIsTerm:
+	case env.InIsTerm, f.fleet != "" && controller != "":
 	case f.fleet == "":
 		return errors.New("init needs the name of the new fleet: hlctl init home --controller pve1@192.0.2.11")
 	default:
@@ -40,7 +37,7 @@ func (f *fleetSetup) begin(cmd *cobra.Command, env *command.Env, controller stri
 		return err
 	}
 	if controller != "" {
-		return f.place(controller)
+		return f.placeAsMeant(ctx, env, controller)
 	}
 	err := ask(ctx, env, "IP address of the Proxmox host that runs the controller: ", func(answer string) error {
 		if answer == "" {
@@ -67,6 +64,24 @@ func (f *fleetSetup) begin(cmd *cobra.Command, env *command.Env, controller stri
 			from.targets = append(from.targets, strings.TrimSpace(target))
 		}
 		return from.check()
+	})
+}
+
+// placeAsMeant reads --controller. People write root@HOST there out of habit, but root is also a valid name.
+func (f *fleetSetup) placeAsMeant(ctx context.Context, env *command.Env, controller string) error {
+	address, habit := strings.CutPrefix(controller, "root@")
+	if habit {
+		fmt.Fprintf(env.ErrOut, "%s looks like an SSH login. --controller takes a name for the\ncontroller, and the IP address of its host.\n", controller)
+	}
+	if err := f.place(controller); err != nil || !habit {
+		return err
+	}
+	if !env.InIsTerm {
+		fmt.Fprintln(env.ErrOut, "The controller is named root, which works as well as any other name.")
+		return nil
+	}
+	return ask(ctx, env, "Name of the controller ["+firstController+"]: ", func(answer string) error {
+		return f.place(cmp.Or(answer, firstController) + "@" + address)
 	})
 }
 

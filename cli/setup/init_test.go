@@ -320,3 +320,14 @@ func write(t *testing.T, name, text string) {
 		t.Fatal(err)
 	}
 }
+
+func TestRootAsTheControllerIsAnSSHHabit(t *testing.T) {
+	for name, typed := range map[string]string{"pve1": "pve1\n\n", firstController: "\n\n", "root": ""} { // a script types nothing
+		t.Run(name, func(t *testing.T) {
+			got := newBeginner(t).runOn(terminal.Terminal{InIsTerm: typed != ""}, typed, "init", "home", "--controller", "root@192.0.2.10")
+			if _, err := os.Stat("conf/controller-" + name); err != nil || got.Code != 0 || !strings.Contains(got.Err, "looks like an SSH login") {
+				t.Errorf("%+v (%v)", got, err)
+			}
+		})
+	}
+}
