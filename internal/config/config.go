@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/textfile"
+	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
 // ErrEmpty is the error for a file without any setting, such as the one in a new package. No single
@@ -56,7 +57,14 @@ func Parse(name string, data []byte, v any) *File {
 		f.dir = abs
 	}
 	var doc yaml.Node
-	if yaml.Unmarshal(data, &doc) == nil && len(doc.Content) == 1 && doc.Content[0].Kind == yaml.MappingNode {
+	if err := yaml.Unmarshal(data, &doc); err != nil {
+		for _, m := range yamlsyntax.Explain(data, err, func(string) bool { return true }) {
+			f.add(m.Line, m.Message)
+		}
+		f.broken = true
+		return f
+	}
+	if len(doc.Content) == 1 && doc.Content[0].Kind == yaml.MappingNode {
 		f.root = doc.Content[0]
 	}
 	dec := yaml.NewDecoder(bytes.NewReader(data))

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
 const (
@@ -200,4 +203,15 @@ func entries(n *yaml.Node) []entry {
 		}
 	}
 	return plain
+}
+
+// syntaxFaults says where a file is not YAML, and what to correct.
+func syntaxFaults(name string, data []byte, err error) (faults Faults) {
+	isTop := func(key string) bool {
+		return slices.ContainsFunc(Keys, func(k Key) bool { return strings.HasPrefix(k.Path+".", key+".") })
+	}
+	for _, m := range yamlsyntax.Explain(data, err, isTop) {
+		faults = append(faults, Fault{File: name, Line: m.Line, Column: m.Column, Message: m.Message})
+	}
+	return faults
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
 // checkParse holds what Parse and InlineFiles promise of any text.
@@ -15,7 +17,7 @@ func checkParse(t interface{ Fatalf(string, ...any) }, data []byte) {
 	if (s == nil) != (len(faults) > 0) {
 		t.Fatalf("neither or both of a Spec and faults: %v %v", s, faults)
 	}
-	lines := len(splitLines(data))
+	lines := len(yamlsyntax.Lines(data))
 	sorted := slices.Clone(faults)
 	sorted.sort()
 	if !slices.Equal(sorted, faults) {
@@ -33,7 +35,7 @@ func checkParse(t interface{ Fatalf(string, ...any) }, data []byte) {
 		return []byte(laptop), nil
 	}
 	inlined, _, wrong := InlineFiles("f", data, read, noFolder)
-	if len(splitLines(inlined)) != lines {
+	if len(yamlsyntax.Lines(inlined)) != lines {
 		t.Fatalf("lines have moved: %q", inlined)
 	}
 	if s == nil || len(wrong) > 0 {

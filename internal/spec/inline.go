@@ -5,9 +5,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
 // InlineFiles puts the contents of the files that a Spec names (sshKeys
@@ -76,7 +77,7 @@ func (in *inliner) apply(data []byte) ([]byte, Faults) {
 		return b.node.Column - a.node.Column
 	})
 	var unplaced Faults
-	lines := splitLines(data)
+	lines := yamlsyntax.Lines(data)
 	for _, e := range in.edits {
 		start, length, ok := place(lines, e.node)
 		if !ok {
@@ -88,29 +89,6 @@ func (in *inliner) apply(data []byte) ([]byte, Faults) {
 		lines[e.node.Line-1] = slices.Concat(line[:start], []byte(e.text), line[start+length:])
 	}
 	return bytes.Join(lines, nil), unplaced
-}
-
-// splitLines divides text as YAML counts lines, which is by more than \n, and
-// keeps the breaks.
-func splitLines(data []byte) [][]byte {
-	var lines [][]byte
-	start := 0
-	for at := 0; at < len(data); {
-		r, size := utf8.DecodeRune(data[at:])
-		at += size
-		switch r {
-		case '\r':
-			if at < len(data) && data[at] == '\n' {
-				at++
-			}
-		case '\n', '\u0085', '\u2028', '\u2029':
-		default:
-			continue
-		}
-		lines = append(lines, data[start:at])
-		start = at
-	}
-	return append(lines, data[start:])
 }
 
 // place finds the bytes of a scalar in its line. yaml counts columns in

@@ -1,4 +1,6 @@
-package spec
+// Package yamlsyntax turns an error of the YAML parser into the line to correct, and how. What the keys of a
+// file mean is left to packages spec and config.
+package yamlsyntax
 
 import (
 	"bytes"
@@ -8,6 +10,7 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -37,21 +40,27 @@ var mistakes = map[string]string{
 	"found character that cannot start any token":            "a value begins with a special character: write it in quotes",
 }
 
-// syntaxFaults says where a file is not YAML, and what to correct.
-func syntaxFaults(name string, data []byte, err error) Faults {
-	lines := splitLines(data)
-	var tabs Faults
+// Mistake is one place to correct. Line and Column count from 1, and are 0 when they are unknown.
+type Mistake struct {
+	Line, Column int
+	Message      string
+}
+
+// Explain says where a file is not YAML, and what to correct. isTop says whether a key may stand unindented.
+func Explain(data []byte, err error, isTop func(key string) bool) []Mistake {
+	lines := Lines(data)
+	var tabs []Mistake
 	for i, line := range lines {
 		indent := line[:len(line)-len(bytes.TrimLeft(line, " \t"))]
 		if at := bytes.IndexByte(indent, '\t'); at >= 0 && len(bytes.TrimSpace(line)) > 0 {
-			tabs = append(tabs, Fault{File: name, Line: i + 1, Column: at + 1, Message: "a tab in the indentation: use spaces"})
+			tabs = append(tabs, Mistake{Line: i + 1, Column: at + 1, Message: "a tab in the indentation: use spaces"})
 		}
 	}
 	if len(tabs) > 0 {
 		return tabs
 	}
 	n, said := locateSyntax(lines, err)
-	f := Fault{File: name, Line: n, Column: min(n, 1), Message: "not YAML: " + said}
+	f := Mistake{Line: n, Column: min(n, 1), Message: "not YAML: " + said}
 	if mistake, known := mistakes[said]; known {
 		f.Message = mistake
 	}
@@ -61,17 +70,17 @@ func syntaxFaults(name string, data []byte, err error) Faults {
 		if strings.HasPrefix(said, "mapping values") && twoKeys.Match(line) && !bytes.Contains(line, []byte("{")) {
 			f.Message = "this line has two colons: write the value in quotes, or begin a new line"
 		}
-		if i, mistake := mistakeAbove(lines, n-1, f.Message); mistake != "" {
+		if i, mistake := mistakeAbove(lines, n-1, f.Message, isTop); mistake != "" {
 			f.Line, f.Column, f.Message = i+1, indentOf(lines[i])+1, mistake
 		}
 	}
-	return Faults{f}
+	return []Mistake{f}
 }
 
 func indentOf(line []byte) int { return len(line) - len(bytes.TrimLeft(line, " ")) }
 
 // mistakeAbove finds a mistake that the parser only notices at a later line. Lines count from 0.
-func mistakeAbove(lines [][]byte, noticed int, message string) (line int, mistake string) {
+func mistakeAbove(lines [][]byte, noticed int, message string, isTop func(string) bool) (line int, mistake string) {
 	for i := noticed - 1; i >= 0; i-- {
 		if m := openQuote.FindSubmatch(lines[i]); m != nil {
 			closed := slices.Clone(lines)
@@ -91,7 +100,7 @@ func mistakeAbove(lines [][]byte, noticed int, message string) (line int, mistak
 			continue
 		case at == indent && strings.HasPrefix(text, "- name:"):
 			return i, fmt.Sprintf("this is an entry of a list, and line %d is not; for a host or a guest, write NAME: instead of - name: NAME", noticed+1)
-		case at == 0 && indent > 0 && opens && !slices.ContainsFunc(Keys, func(k Key) bool { return k.Path == key || strings.HasPrefix(k.Path, key+".") }):
+		case at == 0 && indent > 0 && opens && !isTop(key):
 			return i, fmt.Sprintf("this line is not indented: put %d spaces before it, as in line %d", indent, noticed+1)
 		}
 		break
@@ -127,4 +136,27 @@ func locateSyntax(lines [][]byte, err error) (line int, said string) {
 		line++ // the parser counts the lines of these from 0
 	}
 	return line, said
+}
+
+// Lines divides text as YAML counts lines, which is by more than \n, and
+// keeps the breaks.
+func Lines(data []byte) [][]byte {
+	var lines [][]byte
+	start := 0
+	for at := 0; at < len(data); {
+		r, size := utf8.DecodeRune(data[at:])
+		at += size
+		switch r {
+		case '\r':
+			if at < len(data) && data[at] == '\n' {
+				at++
+			}
+		case '\n', '\u0085', '\u2028', '\u2029':
+		default:
+			continue
+		}
+		lines = append(lines, data[start:at])
+		start = at
+	}
+	return append(lines, data[start:])
 }
