@@ -29,8 +29,8 @@ func (a *app) doctorCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "doctor", Short: "Check everything, and say what to type", Args: cobra.NoArgs,
 		Long: `doctor checks the controller, the hosts, their clocks and storages, the guests, the
-cluster's quorum, the certificates and the versions. For each problem it says what to
-type. It changes nothing.
+cluster's quorum, the certificates, the versions and Proxmox's firewall. For each
+problem it says what to type. It changes nothing.
 
 Exit code 0 when all is well, 3 when something is not, 1 when no controller answers.`,
 		Example: "  hlctl doctor\n  hlctl doctor -o json | jq '.[] | select(.ok | not)'",
@@ -73,7 +73,11 @@ func (a *app) examine(ctx context.Context) ([]checkDoc, error) {
 	check("versions", "all programs have "+version.String(), otherVersions(program.GetVersion(), enabled))
 	check("hosts", terminal.Plural(len(enabled), "host is", "hosts are")+" online", each(enabled, func(h *homelabv1.HostStatus) string {
 		if state := hosts.State(h); state != "online" {
-			return fmt.Sprintf("%s is %s%s", h.GetName(), state, bracketed(h.GetReason()))
+			text := fmt.Sprintf("%s is %s%s", h.GetName(), state, bracketed(h.GetReason()))
+			if strings.Contains(text, "hlctl ") || strings.Contains(text, "on the host: ") {
+				return text
+			}
+			return text + "; if it is on, run there: systemctl status hl-agent"
 		}
 		return ""
 	}))
@@ -104,6 +108,7 @@ func (a *app) examine(ctx context.Context) ([]checkDoc, error) {
 	check("certificates", "all are valid, and renewed in time", each(resp.GetEnding(), func(s *controllerv1.CertificateStatus) string {
 		return fmt.Sprintf("the certificate of %s@%s expires %s; see: hlctl trust", s.GetRole(), s.GetName(), terminal.Day(terminal.Time(s.GetNotAfter()), false))
 	}))
+	check("firewall", "no port of homelab was found closed", hosts.Firewalls(ctx, a.Now(), enabled))
 	if resp.GetPaused() != "" {
 		check("changes", "", []string{"paused: " + withNext(resp.GetPaused(), "hlctl resume")})
 	}

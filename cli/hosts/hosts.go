@@ -171,22 +171,30 @@ const (
 	rebootTime = 2 * time.Minute
 )
 
-// HintFirewalls tells which hosts a firewall may hide. From outside, a host whose firewall
-// drops packets to the agent looks like one without power, but for its other ports.
+// HintFirewalls prints which hosts a firewall may hide.
 func HintFirewalls(ctx context.Context, env *command.Env, hosts []*homelabv1.HostStatus) {
+	for _, problem := range Firewalls(ctx, env.Now(), hosts) {
+		fmt.Fprintln(env.Out, env.Paint(terminal.Yellow, "!"), problem)
+	}
+}
+
+// Firewalls says which hosts a firewall may hide. From outside, a host whose firewall
+// drops packets to the agent looks like one without power, but for its other ports.
+func Firewalls(ctx context.Context, now time.Time, hosts []*homelabv1.HostStatus) (problems []string) {
 	hints := make([]string, len(hosts))
 	var all sync.WaitGroup
 	for i, h := range hosts {
-		if hints[i] = portsClosed(h); hints[i] == "" && h.GetState() == homelabv1.HostState_HOST_STATE_SILENT && env.Now().Sub(h.GetSince().AsTime()) > rebootTime {
+		if hints[i] = portsClosed(h); hints[i] == "" && h.GetState() == homelabv1.HostState_HOST_STATE_SILENT && now.Sub(h.GetSince().AsTime()) > rebootTime {
 			all.Go(func() { hints[i] = hiddenAgent(ctx, h.GetAddress(), webPort) })
 		}
 	}
 	all.Wait()
 	for i, h := range hosts {
 		if hints[i] != "" {
-			fmt.Fprintf(env.Out, "%s %s: %s\n", env.Paint(terminal.Yellow, "!"), h.GetName(), hints[i])
+			problems = append(problems, h.GetName()+": "+hints[i])
 		}
 	}
+	return problems
 }
 
 // hiddenAgent says that a host lives of whose agent nothing is heard; empty if it does not.

@@ -257,7 +257,7 @@ func (m *model) memberCondition(g *guestView, seen []Sighting) condition {
 	case state == cluster.Unknown && ofK3s < 0:
 		return condition{health: Unknown, reason: why}
 	case state == cluster.None && why == "":
-		c.reason = "not a member of the cluster"
+		c.reason = "not a member of the cluster; to join it: hlctl apply"
 		return c
 	case state == cluster.None, state == cluster.Stale:
 		return c
