@@ -125,7 +125,7 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 		d = firstspec.ParseDotenv(data)
 		if !d.Understood() {
 			return fmt.Errorf("%s has no key that hlctl init knows, so nothing was created%s\n"+
-				"  it needs lines such as NODE_1=pve1; docs/install.md lists all keys\n"+
+				"  it needs lines such as NODE_1=pve1; docs/existing.md lists all keys\n"+
 				"  without the file: leave out --from-env", envFile, notKeyValue(d.Unread))
 		}
 	}

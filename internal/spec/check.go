@@ -28,10 +28,10 @@ func (p *parser) check() {
 		if g.VMID == 0 && !e.have["vmid"] {
 			unnamed++
 		}
-		p.checkImage(e, "image", g.Image, ImageDisk)
-		p.checkImage(e, "cdrom", g.CDROM, ImageISO)
+		p.checkImage(e.origin("image"), "image", g.Image, ImageDisk)
+		p.checkImage(e.origin("cdrom"), "cdrom", g.CDROM, ImageISO)
 		for i, nic := range g.NICs {
-			p.checkNIC(e, i, nic, macs, addresses)
+			p.checkNIC(e.origin("networks"), i, nic, macs, addresses)
 		}
 		p.checkPlace(e)
 		p.checkDevices(e, devices)
@@ -288,10 +288,7 @@ func (p *parser) checkStorages(h *Host) {
 	path := "hosts." + h.Name + ".storage"
 	var at yaml.Node
 	at.Line, at.Column = p.spec.Line(path)
-	f := p.said(&at, path, "names no storage for %s (as storage: {disks: local-lvm, images: local, snippets: local})", either(lacks))
-	if !slices.Contains(p.faults, f) {
-		p.faults = append(p.faults, f)
-	}
+	p.fault(&at, path, "names no storage for %s (as storage: {disks: local-lvm, images: local, snippets: local})", either(lacks))
 }
 
 // storageKey says what to write instead of a name that is no key of a host's storage.

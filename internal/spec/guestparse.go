@@ -23,6 +23,15 @@ type guestEntry struct {
 	cloudInit *cloudinit.Config // nil for none
 }
 
+// origin returns the entry that states a key of the guest: the guest itself, or defaults. A mistake in defaults is
+// reported there, and so only once.
+func (e guestEntry) origin(key string) guestEntry {
+	if !e.guest.Own[key] {
+		e.path = "defaults"
+	}
+	return e
+}
+
 // ownOnly are the keys that make no sense for all guests at once.
 var ownOnly = []string{"host", "vmid", "dataDisks", "pci", "usb", "k3s", "was"}
 
@@ -45,8 +54,9 @@ func (p *parser) defaults(top *mapping) guestEntry {
 	}
 	p.shared(m, &base)
 	m.end()
-	for _, key := range m.order { // a misspelt key is one mistake, not one for each guest
-		base.have[m.meant(key)] = true
+	for _, key := range m.order {
+		p.nodes[m.at(key)] = m.by[key].value
+		base.have[m.meant(key)] = true // a misspelt key is one mistake, not one for each guest
 	}
 	return base
 }

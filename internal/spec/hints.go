@@ -116,5 +116,5 @@ func nameLike(name string) string {
 	if name = strings.Trim(notInNames.ReplaceAllString(name, "-"), "-"); !IsName(name) {
 		return ""
 	}
-	return " (try " + name + ")"
+	return name
 }

@@ -28,9 +28,8 @@ func Parse(name string, data []byte) (*Spec, Faults) {
 	p := newParser(name, root)
 	p.top(root)
 	p.check()
-	if len(p.faults) > 0 {
-		p.faults.sort()
-		return nil, slices.Compact(p.faults)
+	if faults := p.allFaults(); len(faults) > 0 {
+		return nil, faults
 	}
 	p.warnings.sort()
 	p.spec.Warnings = p.warnings
@@ -39,7 +38,7 @@ func Parse(name string, data []byte) (*Spec, Faults) {
 
 func newParser(name string, root *yaml.Node) *parser {
 	return &parser{
-		reader: &reader{file: name},
+		reader: &reader{file: name, absent: map[string]Fault{}},
 		spec: &Spec{
 			File: name, Heal: HealOff, Templates: DefaultTemplates, root: root,
 			Networks: map[string]*Network{}, Hosts: map[string]*Host{},
@@ -114,6 +113,9 @@ func (p *parser) each(m *mapping, section string, read func(entry, string)) {
 		e, path := items.by[name], join(section, name)
 		p.nodes[path] = e.key
 		if !p.label(e.key, path, name) {
+			if meant := join(section, nameLike(name)); p.nodes[meant] == nil {
+				p.nodes[meant] = e.key // a reference to the corrected name is no second mistake
+			}
 			continue
 		}
 		if e.value.Kind == yaml.ScalarNode && e.value.Tag == "!!null" {
@@ -135,7 +137,11 @@ func (p *parser) label(n *yaml.Node, path, name string) bool {
 	if IsName(name) {
 		return true
 	}
-	p.fault(n, path, "%s is not a name: use up to 63 lower-case letters, digits and inner hyphens%s", show(name), nameLike(name))
+	try := nameLike(name)
+	if try != "" {
+		try = " (try " + try + ")"
+	}
+	p.fault(n, path, "%s is not a name: use up to 63 lower-case letters, digits and inner hyphens%s", show(name), try)
 	return false
 }
 

@@ -17,7 +17,22 @@ type reader struct {
 	file     string
 	faults   Faults
 	warnings Faults
+	absent   map[string]Fault  // required keys that are not there, by path
+	misspelt []string          // the paths that unknown keys probably stand for
 	asked    func(path string) // called with each key that is asked for, in tests
+}
+
+// allFaults returns the faults, sorted by place. A misspelt key is one mistake, so the key that it stands for is
+// not reported as missing too.
+func (r *reader) allFaults() Faults {
+	all := r.faults
+	for path, f := range r.absent {
+		if !slices.Contains(r.misspelt, path) {
+			all = append(all, f)
+		}
+	}
+	all.sort()
+	return slices.Compact(all)
 }
 
 func (r *reader) fault(n *yaml.Node, path, format string, args ...any) {
@@ -140,7 +155,7 @@ func (m *mapping) missing(keyNode *yaml.Node, key, why string) {
 	if m.node.Kind != yaml.MappingNode {
 		return // what stands there is the fault
 	}
-	m.r.fault(keyNode, m.path, "has no %s%s", key, cmp.Or(why, exampleAt(m.at(key))))
+	m.r.absent[m.at(key)] = m.r.said(keyNode, m.path, "has no %s%s", key, cmp.Or(why, exampleAt(m.at(key))))
 }
 
 // meant is the key that an unknown one probably stands for; empty for none, and for a known key.
@@ -158,6 +173,7 @@ func (m *mapping) end() {
 		if slices.Contains(m.known, key) {
 			continue
 		}
+		m.r.misspelt = append(m.r.misspelt, m.at(m.meant(key)))
 		meant := hint(key, m.known)
 		if word := otherWord(key, m.known); word != "" {
 			meant = "; write " + word
