@@ -15,7 +15,7 @@ func TestWhatPeopleAddIsInTheUserData(t *testing.T) {
 	w.must(fetchStep)
 	req := w.request(createStep)
 	req.Want.CloudInit = "ssh_keys: {ed25519_private: mine}\n"
-	if s, err := w.do(req); !errors.Is(err, errdefs.ErrInvalid) || !strings.Contains(err.Error(), "cloudInit: ssh_keys: the agent makes the host key") || len(s.calls()) > 0 {
+	if s, err := w.do(req); !errors.Is(err, errdefs.ErrInvalid) || !strings.Contains(err.Error(), "cloudInit: ssh_keys: the agent creates the host key") || len(s.calls()) > 0 {
 		t.Errorf("a host key of somebody's own: %v %v", err, s.calls())
 	}
 	req = w.request(createStep)

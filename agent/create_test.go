@@ -223,7 +223,7 @@ func TestABrokenIntentKeepsTheAgentFromStarting(t *testing.T) {
 	w.stop()
 	w.put("../state/intents/201.json", "{")
 	if _, err := step.OpenIntents(filepath.Join(w.cfg.State, "intents")); err == nil {
-		t.Error("a proof of ownership was dropped without a word")
+		t.Error("a proof of ownership was dropped without a message")
 	}
 }
 

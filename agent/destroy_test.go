@@ -105,7 +105,7 @@ func TestWhatADestructionLeavesIsFreedByName(t *testing.T) {
 	if len(open) != 1 || !open[0].GetDestroying() || !slices.Equal(open[0].GetVolumesBefore(), []string{foreignVolume}) {
 		t.Fatalf("intents %v", open)
 	}
-	if _, err := w.do(w.recreate(createStep)); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "unfinished destruction") {
+	if _, err := w.do(w.recreate(createStep)); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "leftovers of the interrupted deletion") {
 		t.Errorf("a create over what is left: %v", err)
 	}
 	// The step itself goes on, as a rollback would.
@@ -197,7 +197,7 @@ func TestDisksTravelOnlyWhenAllOfThemAreAccountedFor(t *testing.T) {
 		name, want string
 		turn       func(*world, *agentv1.RunRequest)
 	}{
-		{"neither has it", "data disk scsi2 is neither the guest's nor its holder's", func(_ *world, r *agentv1.RunRequest) {
+		{"neither has it", "data disk scsi2 is neither in the guest nor in its holder VM", func(_ *world, r *agentv1.RunRequest) {
 			r.DataDisks = append(r.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "local"})
 		}},
 		{"both have it", "have a disk scsi1, so none is moved", func(w *world, _ *agentv1.RunRequest) { holderVM(w, "scsi1") }},
@@ -212,7 +212,7 @@ func TestDisksTravelOnlyWhenAllOfThemAreAccountedFor(t *testing.T) {
 		{"a container at the holder's VMID", "VMID 290 is in use on node pve2 (lxc)", func(w *world, _ *agentv1.RunRequest) {
 			w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 290, Type: "lxc", Node: "pve2"}}
 		}},
-		{"the system disk", `"scsi0" is no data disk's slot`, func(_ *world, r *agentv1.RunRequest) { r.DataDisks[0].Slot = "scsi0" }},
+		{"the system disk", `"scsi0" is not the slot of a data disk`, func(_ *world, r *agentv1.RunRequest) { r.DataDisks[0].Slot = "scsi0" }},
 		{"the guest's own VM as its holder", "the holder is the guest's own VM", func(_ *world, r *agentv1.RunRequest) { r.Holder.Vmid = 201 }},
 		{"another guest's holder", "no holder of guest k3s-1", func(_ *world, r *agentv1.RunRequest) { r.Holder.Guest = "holder@k3s-2" }},
 		{"no holder", "belongs to home", func(_ *world, r *agentv1.RunRequest) { r.Holder = nil }},
@@ -292,7 +292,7 @@ func TestOrphansAreOursOnlyByAnOpenIntent(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 	for volid, why := range map[string]string{
-		foreignVolume: "VMID 201 is in use", "local:300/vm-300-disk-0.raw": "no unfinished step of ours", "local:301/vm-301-disk-0.raw": "VMID 301 is in use", "local:302/before.raw": "was there before",
+		foreignVolume: "VMID 201 is in use", "local:300/vm-300-disk-0.raw": "no unfinished step of homelab", "local:301/vm-301-disk-0.raw": "VMID 301 is in use", "local:302/before.raw": "was there before",
 	} {
 		if o := got[volid]; !fact.IsNo(o.GetOurs()) || !strings.Contains(o.GetOurs().GetReason(), why) || o.GetGuest() != "" {
 			t.Errorf("%s: %v", volid, o)

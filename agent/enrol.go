@@ -17,7 +17,7 @@ import (
 // Enrol gets this host its certificate. It is safe to repeat.
 func Enrol(ctx context.Context, q enrol.Request) error {
 	role := enrol.Daemon{
-		Role: pki.RoleAgent, Program: "hl-agent", WrongRoleHint: "this is an agent; make one with: hlctl token create HOST", State: defaultState,
+		Role: pki.RoleAgent, Program: "hl-agent", WrongRoleHint: "this host is an agent; create a token for it with: hlctl token create HOST", State: defaultState,
 		LoadConfig: func(file string) (config.Daemon, error) {
 			cfg, err := LoadConfig(file)
 			return cfg.Daemon, err

@@ -38,7 +38,7 @@ func (s *Service) whose(o *homelabv1.Orphan, intents []*homelabv1.Intent, seen *
 		return o.GetVmid() != 0 && i.GetIdentity().GetVmid() == o.GetVmid() && i.GetIdentity().GetFleet() == s.fleet
 	})
 	if i < 0 {
-		return fact.No("no unfinished step of ours is about its VMID"), ""
+		return fact.No("no unfinished step of homelab used its VMID"), ""
 	}
 	intent := intents[i]
 	inUse := slices.ContainsFunc(seen.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetVmid() == o.GetVmid() }) ||
@@ -51,7 +51,7 @@ func (s *Service) whose(o *homelabv1.Orphan, intents []*homelabv1.Intent, seen *
 	case inUse:
 		return fact.No(fmt.Sprintf("VMID %d is in use", o.GetVmid())), ""
 	case !fact.IsYes(seen.GetVmsKnown()) || !fact.IsYes(seen.GetClusterVmidsKnown()):
-		return fact.Unknown("whether its VMID is in use is not known"), ""
+		return fact.Unknown("it is unknown whether its VMID is in use"), ""
 	}
 	return fact.Yes("left by " + intent.GetStep()), intent.GetIdentity().GetGuest()
 }

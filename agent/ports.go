@@ -32,7 +32,7 @@ func PortsClosed(file, address string) string {
 func (c Config) PortsOpen() *homelabv1.Fact {
 	self, err := netip.ParseAddr(c.Advertise)
 	if err != nil {
-		return fact.Unknown("the agent's address is not known")
+		return fact.Unknown("the agent's address is unknown")
 	}
 	ports := []host.Port{{Proto: "tcp", Number: c.Port}}
 	gossip := []int{c.GossipPort}

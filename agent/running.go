@@ -100,7 +100,7 @@ func (f *runningSteps) begin(ctx context.Context, key string, r *runningStep) er
 	if other := f.byKey[key]; other != nil {
 		f.mu.Unlock()
 		phase := other.doing()
-		return errdefs.Errorf(errdefs.ErrBusy, "step %s of run %d has been at work for %s (%s)", other.step.GetId(), other.run,
+		return errdefs.Errorf(errdefs.ErrBusy, "step %s of run %d has been running for %s (%s)", other.step.GetId(), other.run,
 			time.Since(other.since).Round(time.Second), cmp.Or(phase, "just begun"))
 	}
 	f.byKey[key] = r

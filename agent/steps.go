@@ -136,7 +136,7 @@ func (s *Service) checkIdentity(step *homelabv1.Step, id *homelabv1.Identity) er
 	case id.GetFleet() != s.fleet:
 		return errdefs.Errorf(errdefs.ErrRefused, "guest %s is of fleet %q, this host belongs to %s", id.GetGuest(), id.GetFleet(), s.fleet)
 	case id.GetVmid() < 100 || id.GetUuid() == "" || id.GetMark() == "" || id.GetGuest() == "":
-		return errdefs.Errorf(errdefs.ErrInvalid, "step %s: the identity of its guest is not whole", step.GetId())
+		return errdefs.Errorf(errdefs.ErrInvalid, "step %s: the identity of its guest is incomplete", step.GetId())
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func (s *Service) checkHolder(req *agentv1.RunRequest) error {
 	}
 	for _, d := range req.GetDataDisks() {
 		if d.GetSlot() == "" || !ofDisk && d.GetSlot() == req.GetWant().GetHardware().GetSystemDisk().GetSlot() {
-			return errdefs.Errorf(errdefs.ErrInvalid, "step %s: %q is no data disk's slot", step.GetId(), d.GetSlot())
+			return errdefs.Errorf(errdefs.ErrInvalid, "step %s: %q is not the slot of a data disk", step.GetId(), d.GetSlot())
 		}
 	}
 	return nil

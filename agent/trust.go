@@ -75,7 +75,7 @@ func (t *trust) take(told *trustv1.Trust) error {
 	defer t.mu.Unlock()
 	if c := told.GetController(); c.GetName() != "" && c.GetAddress() != "" {
 		if err := t.remember(knownController{c.GetName(), c.GetAddress(), c.GetEnrol()}); err != nil {
-			t.log.Warn("a controller is not remembered", "controller", c.GetName(), "error", err)
+			t.log.Warn("controller address not stored", "controller", c.GetName(), "error", err)
 		}
 	}
 	// The roots come first: the list may be signed below a new one.
@@ -94,7 +94,7 @@ func (t *trust) take(told *trustv1.Trust) error {
 		changed, err := t.creds.SetRevocations(told.GetRevocations())
 		switch {
 		case errors.Is(err, errdefs.ErrRefused):
-			t.log.Warn("list of revoked certificates left aside", "error", err)
+			t.log.Warn("list of revoked certificates ignored", "error", err)
 		case err != nil:
 			return err
 		case changed:
@@ -144,7 +144,7 @@ type knownController struct {
 func (t *trust) ask(ctx context.Context) error {
 	controllers, err := t.remembered()
 	if err != nil {
-		t.log.Warn("controllers of earlier are not known", "error", err)
+		t.log.Warn("stored controller addresses not read", "error", err)
 	}
 	if len(controllers) == 0 {
 		return nil
@@ -204,7 +204,7 @@ func (t *trust) follow(ctx context.Context, g *gossip.Gossip) error {
 	changed := g.Watch(ctx)
 	for {
 		if err := t.rememberAll(g.Peers()); err != nil {
-			t.log.Warn("controllers are not remembered", "error", err)
+			t.log.Warn("controller addresses not stored", "error", err)
 		}
 		if _, more := <-changed; !more {
 			return nil

@@ -177,7 +177,7 @@ func TestConfigurationIsStrict(t *testing.T) {
 		"no key":             {"current: a\ncontexts: {a: {controllers: [\"127.0.0.1:1\"], ca: a, cert: b}}\n", nil, "context a needs ca, cert and key"},
 		"a name":             {"current: admin\n" + good("controller:8401"), nil, `controller "controller:8401" is not IP:PORT`},
 		"certificate absent": {"current: a\ncontexts: {a: {controllers: [\"127.0.0.1:1\"], ca: ca.pem, cert: none.pem, key: admin.key}}\n", nil, "DIR/none.pem: no such file or directory\n  correct ca, cert and key in DIR/hlctl.yaml"},
-		"two documents":      {"current: admin\n" + good("127.0.0.1:1") + "---\ncurrent: b\n", nil, "a second document begins in it"},
+		"two documents":      {"current: admin\n" + good("127.0.0.1:1") + "---\ncurrent: b\n", nil, "it has a second YAML document"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)

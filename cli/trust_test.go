@@ -106,7 +106,7 @@ func TestAnAdminsCertificateIsMadeAnewWithTheRootsKey(t *testing.T) {
 	if got := r.Run("version"); !strings.Contains(got.Out+got.Err, "hlctl trust renew") || !strings.Contains(got.Out+got.Err, "hl-controller issue-admin") {
 		t.Errorf("%+v", got)
 	}
-	if got := r.RunWith(t.Context(), strings.NewReader("wrong\n"), nil, "trust", "renew"); got.Code != 1 || !strings.Contains(got.Err, "passphrase is not the right one") {
+	if got := r.RunWith(t.Context(), strings.NewReader("wrong\n"), nil, "trust", "renew"); got.Code != 1 || !strings.Contains(got.Err, "passphrase is wrong") {
 		t.Errorf("%+v", got)
 	}
 	if got := r.RunWith(t.Context(), strings.NewReader("correct horse\n"), nil, "trust", "renew"); got.Code != 0 || !strings.Contains(got.Out, "admin@laptop has a new certificate until") {

@@ -96,7 +96,7 @@ func (c *Controller) logAct(a store.Act) {
 func faultText(err error) string {
 	var f *faultsError
 	if errors.As(err, &f) {
-		return fmt.Sprintf("%d faults in the Spec", len(f.faults))
+		return fmt.Sprintf("%d errors in the Spec", len(f.faults))
 	}
 	return err.Error()
 }

@@ -73,7 +73,7 @@ func TestWhoChangedWhatAndWhatCameOfItIsInTheAudit(t *testing.T) {
 	entries := c.audit(t, 9)
 	for i, want := range []struct{ who, method, what, on, result, text string }{
 		{"admin@admin-1", "apply", "apply homelab.yaml", "guest k3s-1, host pve1, image noble", "ok", "run 1: "},
-		{"admin@admin-1", "apply", "apply homelab.yaml", "", "invalid", "1 faults in the Spec"},
+		{"admin@admin-1", "apply", "apply homelab.yaml", "", "invalid", "1 errors in the Spec"},
 		{"admin@admin-1", "apply", "delete guest k3s-1, destroying k3s-1", "guest k3s-1", "", ""},
 		{"admin@admin-1", "kubeconfig", "", "", "ok", ""},
 		{"admin@admin-1", "exec", "psql", "guest k3s-1", "", ""},

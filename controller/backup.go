@@ -60,7 +60,7 @@ func (b *backups) take(ctx context.Context, sp *spec.Spec, w fleet.State) {
 		}
 		last.Failed, last.Tried = why, c.Now().UTC()
 		if err := c.Store.PutSnapshots(context.WithoutCancel(ctx), last); err != nil {
-			c.Log.Warn("failed snapshot not written down", "error", err)
+			c.Log.Warn("failed snapshot not stored", "error", err)
 		}
 	})
 }

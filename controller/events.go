@@ -86,7 +86,7 @@ func (j *journal) write() {
 			// Not the run's context: what happened is written down also when the
 			// run was cancelled. The store bounds its calls itself.
 			if err := j.store.AppendEvents(context.Background(), j.run, n, j.by, events); err != nil {
-				j.log.Warn("events not written down", "run", j.run, "events", len(events), "error", err)
+				j.log.Warn("events not stored", "run", j.run, "events", len(events), "error", err)
 			}
 			n += int64(len(events))
 		}
@@ -119,7 +119,7 @@ func (j *journal) stories(guest string, events []*homelabv1.Event) {
 // story writes an entry into the story of a guest.
 func (j *journal) story(guest string, e store.Entry) {
 	if err := j.store.AppendStory(context.Background(), guest, e); err != nil {
-		j.log.Warn("story not written down", "run", j.run, "guest", guest, "error", err)
+		j.log.Warn("story not stored", "run", j.run, "guest", guest, "error", err)
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 func Enrol(ctx context.Context, q enrol.Request, endpoints []string) error {
 	var cfg Config
 	role := enrol.Daemon{
-		Role: pki.RoleController, Program: "hl-controller", WrongRoleHint: "this is a controller; make one with: hlctl token create NAME --role controller",
+		Role: pki.RoleController, Program: "hl-controller", WrongRoleHint: "this host is a controller; create a token for it with: hlctl token create NAME --role controller",
 		State: "/var/lib/hl-controller",
 		LoadConfig: func(file string) (_ config.Daemon, err error) {
 			cfg, err = LoadConfig(file)

@@ -456,7 +456,7 @@ func (r *run) end(ctx context.Context, w fleet.State) error {
 		c.Log.Debug("summary not sent: the caller disconnected", "error", err)
 	}
 	if err := c.rememberHosts(context.WithoutCancel(c.life)); err != nil {
-		c.Log.Warn("hosts not written down", "error", err)
+		c.Log.Warn("hosts not stored", "error", err)
 	}
 	return nil
 }
@@ -482,7 +482,7 @@ func (r *run) finish(state, text string, sum *homelabv1.Summary) {
 	r.record.State, r.record.Ended, r.record.Summary = state, timestamppb.New(now), sum
 	// Without the lock's condition when it is lost: the number is this run's own.
 	if err := r.c.Store.PutRun(context.Background(), nil, r.record); err != nil {
-		r.c.Log.Warn("end of the run not written down", "run", r.record.GetRun(), "error", err)
+		r.c.Log.Warn("end of the run not stored", "run", r.record.GetRun(), "error", err)
 	}
 	r.c.Log.Info("run ended", "run", r.record.GetRun(), "state", state, "text", text)
 	r.c.notifier.RunEnded(context.WithoutCancel(r.c.life), r.c.Store, r.record)

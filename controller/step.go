@@ -89,11 +89,11 @@ func (r *run) step(s *homelabv1.Step) verdict {
 		return v
 	}
 	if errors.Is(v.err, errLockLost) {
-		r.c.Log.Warn("step left to whoever has the run lock now", "step", s.GetId())
+		r.c.Log.Warn("step handed to the run that now has the lock", "step", s.GetId())
 	} else if v.hostDown != "" {
 		// Nobody saw its unit stopped: its learner may be promoted this moment. The
 		// next join takes it back, once it is seen that nobody serves it.
-		r.c.Log.Info("what the step left is looked at by the next run", "step", s.GetId())
+		r.c.Log.Info("the next run checks what the step left", "step", s.GetId())
 	} else if err := r.dispatch.RemoveFailedLearner(r.c.life, s); err != nil {
 		r.tell(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: "the etcd member of the failed join is not removed yet: " + err.Error()})
 	}
@@ -287,7 +287,7 @@ func working(obs *homelabv1.Observation, s *homelabv1.Step) *homelabv1.StepInFli
 }
 
 func waitingFor(f *homelabv1.StepInFlight) string {
-	text := fmt.Sprintf("waiting for %s of run %d, at work since %s", f.GetStep(), f.GetRun(), f.GetSince().AsTime().Local().Format("15:04:05"))
+	text := fmt.Sprintf("waiting for %s of run %d, running since %s", f.GetStep(), f.GetRun(), f.GetSince().AsTime().Local().Format("15:04:05"))
 	if f.GetPhase() != "" {
 		text += " (" + f.GetPhase() + ")"
 	}

@@ -28,6 +28,12 @@ var old = map[string]string{
 	"looked into":        "checked",
 	"nobody can look":    "on a host that cannot be checked",
 	"goes on from there": "to continue, run the same command again",
+	"(as ":               "(e.g. ",
+	"is remembered":      "is recorded",
+	"looked at":          "checked",
+	"stands where":       "must be",
+	"the product":        "homelab",
+	"written down":       "stored",
 }
 
 // TestTheProgramsUsePlainWords reads all texts of the programs. make words prints them.

@@ -128,7 +128,7 @@ func judgeAddress(nic *homelabv1.Nic, address string, all []k3s.Address) Verdict
 		want, err := netip.ParsePrefix(address)
 		switch {
 		case err != nil:
-			return Verdict{Wrong: fmt.Sprintf("the address %q of network %s is none", address, nic.GetNetwork())}
+			return Verdict{Wrong: fmt.Sprintf("the address %q of network %s is invalid", address, nic.GetNetwork())}
 		case slices.ContainsFunc(got, func(p netip.Prefix) bool { return p.Addr() == want.Addr() }):
 			return Verdict{}
 		case len(got) == 0:
@@ -142,7 +142,7 @@ func judgeAddress(nic *homelabv1.Nic, address string, all []k3s.Address) Verdict
 	subnet, err := netip.ParsePrefix(nic.GetSubnet())
 	switch {
 	case err != nil:
-		return Verdict{Wrong: fmt.Sprintf("the subnet %q of network %s is none", nic.GetSubnet(), nic.GetNetwork())}
+		return Verdict{Wrong: fmt.Sprintf("the subnet %q of network %s is invalid", nic.GetSubnet(), nic.GetNetwork())}
 	case slices.ContainsFunc(got, func(p netip.Prefix) bool { return subnet.Contains(p.Addr()) }):
 		return Verdict{}
 	case !slices.ContainsFunc(got, func(p netip.Prefix) bool { return p.Addr().Is4() == subnet.Addr().Is4() }):

@@ -207,9 +207,9 @@ func cause(err error) error {
 	// Of these two net/http quotes the whole address in the text.
 	switch text := ue.Err.Error(); {
 	case strings.HasPrefix(text, "failed to parse Location header"):
-		return errors.New("it redirects to an address that does not parse")
+		return errors.New("it redirects to an invalid URL")
 	case strings.HasPrefix(text, "invalid proxy address"):
-		return errors.New("the proxy in the agent's environment is no address (systemctl show -p Environment hl-agent)")
+		return errors.New("the proxy in the agent's environment is not a valid URL (systemctl show -p Environment hl-agent)")
 	}
 	return plain(ue.Err)
 }

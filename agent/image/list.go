@@ -47,7 +47,7 @@ func digestsOf(src *homelabv1.ImageSource) (Digests, error) {
 
 func (d Digests) check() error {
 	if !hexOf(d.SHA256, 64) || !hexOf(d.SHA512, 128) {
-		return errdefs.Errorf(errdefs.ErrInvalid, "a digest is no SHA-256 or SHA-512 in hex")
+		return errdefs.Errorf(errdefs.ErrInvalid, "a digest is not a SHA-256 or SHA-512 in hex")
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func (s *Store) Resolve(ctx context.Context, src *homelabv1.ImageSource) (Digest
 	}
 	u, err := url.Parse(src.GetUrl())
 	if err != nil {
-		return Digests{}, errdefs.Errorf(errdefs.ErrInvalid, "image %s: its address does not parse", src.GetName())
+		return Digests{}, errdefs.Errorf(errdefs.ErrInvalid, "image %s: its URL is invalid", src.GetName())
 	}
 	body, _, err := s.Open(ctx, src.GetChecksumsUrl())
 	if err != nil {

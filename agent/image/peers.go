@@ -174,7 +174,7 @@ func (f *fetch) blame(last string, whole bool, got Digests) error {
 	}
 	if len(from) > 1 {
 		f.alone = true
-		err := errdefs.Errorf(errdefs.ErrUnavailable, "what came from several was not the image: %s %s, should be %s", kind, sum, should)
+		err := errdefs.Errorf(errdefs.ErrUnavailable, "the data from several hosts is not the image: %s %s, should be %s", kind, sum, should)
 		f.why.add("together", err)
 		f.wrong("", fmt.Sprintf("%s together sent bytes that are not the image's: %s %s, should be %s; it is taken from one at a time now", list(from), kind, sum, should))
 		return nil

@@ -40,7 +40,7 @@ func (s *Store) Pass(want Digests, offset int64, folders []Folder) (*Passing, er
 	s.mu.Lock()
 	if s.pulls >= maxPulls {
 		s.mu.Unlock()
-		return nil, errdefs.Errorf(errdefs.ErrBusy, "%d hosts take images from here already", maxPulls)
+		return nil, errdefs.Errorf(errdefs.ErrBusy, "%d hosts are already copying images from here", maxPulls)
 	}
 	s.pulls++
 	s.mu.Unlock()
@@ -175,7 +175,7 @@ func (p *part) after(ctx context.Context, at int64, began int, dry time.Duration
 		switch {
 		case now != began:
 			// What it dropped was no good, so what it passed on of it is not either.
-			return 0, errdefs.Errorf(errdefs.ErrRefused, "it dropped what it had, and began again")
+			return 0, errdefs.Errorf(errdefs.ErrRefused, "it restarted its download")
 		case done > at:
 			return done - at, nil
 		case over && whole && at == done:

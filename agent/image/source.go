@@ -71,7 +71,7 @@ func FilePath(address string) (string, bool) {
 func Masked(address string) string {
 	u, err := url.Parse(address)
 	if err != nil {
-		return "an address that does not parse"
+		return "an invalid URL"
 	}
 	u.User, u.RawQuery, u.Fragment = nil, "", ""
 	return u.String()

@@ -49,7 +49,7 @@ func ChangeVM[Req any](
 	ctx context.Context, call func(context.Context, Req, driver.Report) (*homelabv1.VirtualMachine, error), req Req, e Emit,
 ) (*homelabv1.VirtualMachine, error) {
 	if ctx.Err() != nil {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "nothing was begun on the VM: %w", ctx.Err())
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the VM was not changed: %w", ctx.Err())
 	}
 	long, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()

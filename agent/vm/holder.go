@@ -78,10 +78,10 @@ func (p pair) toMove(disks []*homelabv1.Disk, from, to *homelabv1.VirtualMachine
 		here, there := slotOf(from, d.GetSlot()) != "", slotOf(to, d.GetSlot()) != ""
 		switch {
 		case here && there:
-			return nil, errdefs.Errorf(errdefs.ErrRefused, "both VM %d and VM %d have a disk %s, so none is moved; take the wrong one away: qm disk unlink",
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "both VM %d and VM %d have a disk %s, so none is moved; remove the wrong one: qm disk unlink",
 				from.GetVmid(), to.GetVmid(), d.GetSlot())
 		case !here && !there:
-			return nil, errdefs.Errorf(errdefs.ErrRefused, "data disk %s is neither the guest's nor its holder's, so nothing is done; look for it: qm config, pvesm list %s", d.GetSlot(), d.GetStorage())
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "data disk %s is neither in the guest nor in its holder VM, so nothing is done; look for it: qm config, pvesm list %s", d.GetSlot(), d.GetStorage())
 		case here:
 			rest = append(rest, d)
 		}
@@ -152,7 +152,7 @@ func (s *holders) detach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	for _, d := range req.GetDataDisks() {
 		volid := slotOf(p.holder, d.GetSlot())
 		if volid == "" {
-			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "data disk %s is not seen in holder VM %d; look: qm config %d", d.GetSlot(), req.GetHolder().GetVmid(), req.GetHolder().GetVmid())
+			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "data disk %s is missing from holder VM %d; see: qm config %d", d.GetSlot(), req.GetHolder().GetVmid(), req.GetHolder().GetVmid())
 		}
 		r.Learned.Held = append(r.Learned.Held, &homelabv1.Disk{Slot: d.GetSlot(), Storage: storageOf(volid), SizeBytes: sizeOf(p.holder, d)})
 	}
@@ -285,7 +285,7 @@ func (s *holders) attach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	}
 	for _, d := range req.GetDataDisks() {
 		if slotOf(p.vm, d.GetSlot()) == "" {
-			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "data disk %s is not seen in VM %d; look: qm config %d", d.GetSlot(), p.vm.GetVmid(), p.vm.GetVmid())
+			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "data disk %s is missing from VM %d; see: qm config %d", d.GetSlot(), p.vm.GetVmid(), p.vm.GetVmid())
 		}
 	}
 	removed, left, err := s.removeHolder(ctx, req, p, e)

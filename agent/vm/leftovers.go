@@ -72,7 +72,7 @@ func (s *unfinished) leftoverVolumes(ctx context.Context, intent *homelabv1.Inte
 	case err != nil:
 		return nil, err
 	case now.GetVm().GetPower() != homelabv1.Power_POWER_ABSENT:
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is still there; look: qm config %d", vmid, vmid)
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d still exists; see: qm config %d", vmid, vmid)
 	}
 	for _, v := range now.GetVolumes() {
 		if !slices.Contains(intent.GetVolumesBefore(), v.GetVolid()) {
@@ -193,7 +193,7 @@ func checkRemovable(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, id *
 	case vm.GetHalfBuilt():
 		return errdefs.Errorf(errdefs.ErrRefused, "%s %d is half-built; it is rolled back and not removed", what, vm.GetVmid())
 	case isTemplate(id) && !vm.GetTemplate():
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is no template", vm.GetVmid())
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not a template", vm.GetVmid())
 	case vm.GetPower() != homelabv1.Power_POWER_STOPPED:
 		return errdefs.Errorf(errdefs.ErrRefused, "%s %d is %s", what, vm.GetVmid(), guest.PowerText(vm))
 	case len(vm.GetLinkedClones()) > 0:

@@ -15,7 +15,7 @@ import (
 func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id, to := req.GetWant().GetIdentity(), req.GetDestination()
 	if to.GetNode() == "" {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "step %s says no node", req.GetStep().GetId())
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "step %s names no node", req.GetStep().GetId())
 	}
 	vm, _, err := s.guests.At(ctx, id.GetVmid())
 	switch {

@@ -72,7 +72,7 @@ func (s *templates) create(ctx context.Context, req *agentv1.RunRequest, e step.
 		return nil, err
 	}
 	if !vm.GetTemplate() {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d was made of image %s, but is no template", id.GetVmid(), src.GetName())
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d was created from image %s, but is not a template", id.GetVmid(), src.GetName())
 	}
 	if err := s.intents.Close(id.GetVmid()); err != nil {
 		return nil, err

@@ -24,10 +24,10 @@ func (s *unfinished) beginCreate(ctx context.Context, id *homelabv1.Identity, st
 	if open := s.intents.Of(id.GetVmid()); open != nil {
 		switch {
 		case open.GetDestroying():
-			return nil, errdefs.Errorf(errdefs.ErrRefused, "VMID %d holds an unfinished destruction of guest %s, of which what is left must be removed first",
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "VMID %d has leftovers of the interrupted deletion of guest %s, which must be removed first",
 				id.GetVmid(), open.GetIdentity().GetGuest())
 		case !step.SameVM(open.GetIdentity(), id):
-			return nil, errdefs.Errorf(errdefs.ErrRefused, "VMID %d holds an unfinished create of guest %s, which must be rolled back first",
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "VMID %d has an interrupted creation of guest %s, which must be rolled back first",
 				id.GetVmid(), open.GetIdentity().GetGuest())
 		}
 		if template != nil {

@@ -363,7 +363,7 @@ func (r *removal) announce() {
 	if len(r.doc.Left) > 0 {
 		seen := ""
 		if !Answers(r.was) {
-			seen = " (as they were seen last)"
+			seen = " (last known state)"
 		}
 		r.say("  these guests stay as they are, but are no longer managed%s:", seen)
 		for _, l := range r.doc.Left {

@@ -94,7 +94,7 @@ func TestASilentHostIsLockedOutOnly(t *testing.T) {
 	r, hosts := leaving(t)
 	hosts[1].PowerOff()
 	got := r.remove(hosts[1], "--yes")
-	if !strings.Contains(got.Out, "no longer managed (as they were seen last):\n    k3s-1 (VM 201), running\n") {
+	if !strings.Contains(got.Out, "no longer managed (last known state):\n    k3s-1 (VM 201), running\n") {
 		t.Errorf("what is not seen now is said to be so: %s", got.Out)
 	}
 	if got.Code != 0 || !strings.Contains(got.Out, "pve2 is only locked out, and everything on it keeps running: ssh to 127.0.0.1:") || !strings.Contains(got.Out, "Its agent was not stopped.") {

@@ -216,7 +216,7 @@ func noConnection(ctx context.Context, at string, err error) error {
 		next = "is it on, and in this network?"
 	case isTimeout(err):
 		err = fmt.Errorf("no answer within %.0f s", connectTimeout.Seconds())
-		next = "is it on? is there a firewall before its port?"
+		next = "is it on? does a firewall close its port?"
 	}
 	return errdefs.Errorf(errdefs.ErrUnavailable, "ssh to %s: %w\n  %s", at, err, next)
 }

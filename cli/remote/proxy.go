@@ -36,7 +36,7 @@ func proxyOf(s settings, file string, tokens *strings.Replacer) ([]string, error
 		return nil, nil
 	}
 	if strings.EqualFold(s.get("proxyusefdpass"), "yes") {
-		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "the SSH configuration reaches it by %q with ProxyUseFdpass, which hlctl does not do: a Proxmox host has an address in the network; ignore the configuration with --ssh-config %s", command, NoConfig)
+		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "the SSH configuration reaches it by %q with ProxyUseFdpass, which hlctl does not support; ignore the configuration with --ssh-config %s", command, NoConfig)
 	}
 	// As ssh does it, so that the program itself gets the signal at the end.
 	return []string{cmp.Or(os.Getenv("SHELL"), "/bin/sh"), "-c", "exec " + tokens.Replace(command)}, nil

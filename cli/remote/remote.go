@@ -185,7 +185,7 @@ chmod "$2" "$t" && sync "$t" && mv -f -- "$t" "$1"`
 // The folder exists. size is in bytes.
 func (h *Host) Put(ctx context.Context, path string, mode fs.FileMode, r io.Reader, size int64) error {
 	if !strings.HasPrefix(path, "/") {
-		return errdefs.Errorf(errdefs.ErrInvalid, "put %q: it is no absolute path", path)
+		return errdefs.Errorf(errdefs.ErrInvalid, "put %q: it is not an absolute path", path)
 	}
 	_, err := h.Run(ctx, r, "sh", "-c", putScript, "sh", path, fmt.Sprintf("%04o", mode.Perm()), strconv.FormatInt(size, 10))
 	if err != nil {

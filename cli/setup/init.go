@@ -221,7 +221,7 @@ func showFleetSetup(env *command.Env, f *fleetSetup, d *firstspec.Dotenv, envFil
 		fmt.Fprintln(env.Out)
 	}
 	if f.rootThere {
-		with := "has no passphrase: whoever reads the file can sign certificates for your hosts"
+		with := "has no passphrase: anybody who reads the file can sign certificates for your hosts"
 		if f.sealed {
 			with = "has a passphrase"
 		}

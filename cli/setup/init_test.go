@@ -152,7 +152,7 @@ func TestAnInterruptedInitIsBroughtToItsEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := f.run("wrong\n", init[:4]...); got.Code != 1 || !strings.Contains(got.Err, "passphrase is not the right one") {
+	if got := f.run("wrong\n", init[:4]...); got.Code != 1 || !strings.Contains(got.Err, "passphrase is wrong") {
 		t.Errorf("%+v", got)
 	}
 	if got := f.run("correct horse\n", init[:4]...); got.Code != 0 {

@@ -43,11 +43,11 @@ func unseal(fleet mark.Key, purpose string, sealed []byte) ([]byte, error) {
 		return nil, err
 	}
 	if len(sealed) < aead.NonceSize() {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s in the store: cut short", purpose)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s in the store: truncated", purpose)
 	}
 	plain, err := aead.Open(nil, sealed[:aead.NonceSize()], sealed[aead.NonceSize():], nil)
 	if err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s in the store: not sealed with this fleet's key", purpose)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s in the store: not encrypted with this fleet's key", purpose)
 	}
 	return plain, nil
 }

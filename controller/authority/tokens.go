@@ -272,7 +272,7 @@ func (a *Authority) RecordCaller(ctx context.Context) {
 	}
 	a.controller.Go(func(life context.Context) {
 		if err := a.store.PutIssued(life, seen); err != nil {
-			a.log.Debug("caller not remembered", "error", err)
+			a.log.Debug("caller not stored", "error", err)
 			a.mu.Lock()
 			delete(a.callers, key)
 			a.mu.Unlock()

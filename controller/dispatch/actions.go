@@ -357,7 +357,7 @@ func joins(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Joins }
 func removesLearner(guest, host string, generation int32) *homelabv1.Step {
 	return &homelabv1.Step{
 		Id: "takeback/" + host + "/" + guest, Action: homelabv1.Action_ACTION_ROLLBACK,
-		Guest: guest, Host: host, Reason: "what a join that did not end left in etcd", Generation: generation,
+		Guest: guest, Host: host, Reason: "the etcd member of an unfinished join", Generation: generation,
 	}
 }
 

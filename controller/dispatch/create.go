@@ -60,7 +60,7 @@ func (d *Dispatcher) prepare(ctx context.Context, s *homelabv1.Step) (records.Gu
 	}
 	d.guests[rec.Name] = rec
 	if change.Memory(g, rec.MemoryBytes) == 0 {
-		return rec, errdefs.Errorf(errdefs.ErrRefused, "memory %s of guest %s cannot be resolved: what %s has free is not known; give guests.%s.memory an amount", g.Memory, g.Name, g.Host, g.Name)
+		return rec, errdefs.Errorf(errdefs.ErrRefused, "memory %s of guest %s cannot be computed, because the free memory of %s is unknown; write a size into guests.%s.memory", g.Memory, g.Name, g.Host, g.Name)
 	}
 	return rec, nil
 }
@@ -76,7 +76,7 @@ func making(rec records.Guest, s *homelabv1.Step, drawn string, now time.Time) (
 	case here && (s.GetUuid() != "" || rec.Recreating) && s.GetGeneration() == rec.Generation+1:
 		return recreated(rec, now), nil
 	case s.GetUuid() != "":
-		return rec, errdefs.Errorf(errdefs.ErrRefused, "guest %s is remembered as VM %d (%s, generation %d) on %s, the step is for VM %d (%s, generation %d) on %s",
+		return rec, errdefs.Errorf(errdefs.ErrRefused, "guest %s is recorded as VM %d (%s, generation %d) on %s, the step is for VM %d (%s, generation %d) on %s",
 			rec.Name, rec.VMID, rec.UUID, rec.Generation, rec.Host, s.GetVmid(), s.GetUuid(), s.GetGeneration(), s.GetHost())
 	}
 	generation := s.GetGeneration()

@@ -129,13 +129,13 @@ func (d *Dispatcher) remembered(s *homelabv1.Step) (records.Guest, error) {
 	}
 	switch {
 	case !ok:
-		return rec, errdefs.Errorf(errdefs.ErrNotFound, "guest %s is not remembered", s.GetGuest())
+		return rec, errdefs.Errorf(errdefs.ErrNotFound, "the controller has no record of guest %s", s.GetGuest())
 	case rec.Host != s.GetHost() || rec.VMID != s.GetVmid() || s.GetUuid() != "" && rec.UUID != s.GetUuid():
-		return rec, errdefs.Errorf(errdefs.ErrRefused, "guest %s is remembered as VM %d (%s) on %s, the step is for VM %d (%s) on %s",
+		return rec, errdefs.Errorf(errdefs.ErrRefused, "guest %s is recorded as VM %d (%s) on %s, the step is for VM %d (%s) on %s",
 			rec.Name, rec.VMID, rec.UUID, rec.Host, s.GetVmid(), s.GetUuid(), s.GetHost())
 	case action.Of(s.GetAction()).Disruptive && rec.Generation != s.GetGeneration():
 		// The old one is taken away, the new one is made: never the other way round.
-		return rec, errdefs.Errorf(errdefs.ErrRefused, "guest %s is remembered in generation %d, the step is for generation %d", rec.Name, rec.Generation, s.GetGeneration())
+		return rec, errdefs.Errorf(errdefs.ErrRefused, "guest %s is recorded in generation %d, the step is for generation %d", rec.Name, rec.Generation, s.GetGeneration())
 	}
 	return rec, nil
 }
@@ -152,7 +152,7 @@ func (d *Dispatcher) halfBuilt(s *homelabv1.Step) (records.Guest, error) {
 			return rec, nil
 		}
 	}
-	return rec, errdefs.Errorf(errdefs.ErrRefused, "%s was not seen to have begun to create %s as VM %d", s.GetHost(), s.GetGuest(), s.GetVmid())
+	return rec, errdefs.Errorf(errdefs.ErrRefused, "%s has no record of starting to create %s as VM %d", s.GetHost(), s.GetGuest(), s.GetVmid())
 }
 
 // madeNow are the guests whose VMs were made in this run so far, also those of which

@@ -171,7 +171,7 @@ func (d *Dispatcher) template(s *homelabv1.Step, image *spec.Image, host *spec.H
 	defer d.mu.Unlock()
 	digest := d.digestOf(s)
 	if digest == "" {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "what image %s is was not found out in this run", image.Name)
+		return errdefs.Errorf(errdefs.ErrUnavailable, "the checksum of image %s was not determined in this run", image.Name)
 	}
 	id := d.templates[s.GetId()]
 	if id == nil {
@@ -240,7 +240,7 @@ func (d *Dispatcher) madeOf(s *homelabv1.Step, rec records.Guest, want *homelabv
 			return nil
 		}
 	}
-	return errdefs.Errorf(errdefs.ErrUnavailable, "template %d was not made in this run", s.GetTemplateVmid())
+	return errdefs.Errorf(errdefs.ErrUnavailable, "template %d was not created in this run", s.GetTemplateVmid())
 }
 
 // remadeOf fills in what a guest that is made again is made of, for the steps that look

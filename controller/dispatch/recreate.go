@@ -111,12 +111,12 @@ func (d *Dispatcher) subject(s *homelabv1.Step) (records.Guest, error) {
 	rec, ok := d.guests[name]
 	if !ok {
 		if d.sp.Guests[name] == nil {
-			return rec, errdefs.Errorf(errdefs.ErrNotFound, "guest %s is neither in the Spec nor remembered", name)
+			return rec, errdefs.Errorf(errdefs.ErrNotFound, "guest %s is neither in the Spec nor in the controller's records", name)
 		}
 		rec.Name = name
 	}
 	if s.GetGuest() != "" && s.GetUuid() != "" && rec.UUID != s.GetUuid() {
-		return rec, errdefs.Errorf(errdefs.ErrRefused, "guest %s is remembered with uuid %s, the step is for %s", name, rec.UUID, s.GetUuid())
+		return rec, errdefs.Errorf(errdefs.ErrRefused, "guest %s is recorded with uuid %s, the step is for %s", name, rec.UUID, s.GetUuid())
 	}
 	return rec, nil
 }
@@ -178,7 +178,7 @@ func (d *Dispatcher) holder(ctx context.Context, s *homelabv1.Step, req *agentv1
 		return errdefs.Errorf(errdefs.ErrInvalid, "%s names no holder VM", s.GetId())
 	case have.UUID != "" && have.VMID == s.GetHolderVmid() && (s.GetHolderUuid() == "" || s.GetHolderUuid() == have.UUID):
 	case s.GetHolderUuid() != "" || !action.Of(s.GetAction()).Disruptive: // only a detach makes one
-		return errdefs.Errorf(errdefs.ErrRefused, "the holder of %s is remembered as VM %d (%s), the step is for VM %d (%s)",
+		return errdefs.Errorf(errdefs.ErrRefused, "the holder of %s is recorded as VM %d (%s), the step is for VM %d (%s)",
 			s.GetGuest(), have.VMID, have.UUID, s.GetHolderVmid(), s.GetHolderUuid())
 	default:
 		var err error
@@ -367,7 +367,7 @@ func (d *Dispatcher) renamed(ctx context.Context, s *homelabv1.Step) (records.Gu
 	}
 	d.mu.Unlock()
 	if !ok || old.UUID != s.GetUuid() || old.VMID != s.GetVmid() {
-		return old, errdefs.Errorf(errdefs.ErrRefused, "guest %s is not remembered as VM %d (%s)", s.GetWas(), s.GetVmid(), s.GetUuid())
+		return old, errdefs.Errorf(errdefs.ErrRefused, "guest %s is not recorded as VM %d (%s)", s.GetWas(), s.GetVmid(), s.GetUuid())
 	}
 	return d.change(ctx, s.GetGuest(), func(rec *records.Guest) error {
 		*rec = old

@@ -40,11 +40,11 @@ func (d *Dispatcher) sameCluster(ctx context.Context, through fleet.Server, hash
 			Text: fmt.Sprintf("the cluster has a new CA (%.12s…); it is the same cluster, by its namespace kube-system", hash),
 		})
 	default:
-		why := "its namespace kube-system is another one than this cluster's"
+		why := "its namespace kube-system differs from this cluster's"
 		if err != nil {
-			why = "whether its CA was rotated could not be seen: " + err.Error()
+			why = "it is unknown whether its CA was rotated: " + err.Error()
 		}
-		return errdefs.Errorf(errdefs.ErrRefused, "the token names the CA %.12s…, the cluster's is remembered as %.12s…: the server asked belongs to another cluster (%s); look at it with: hlctl k3s status", hash, have, why)
+		return errdefs.Errorf(errdefs.ErrRefused, "the token names the CA %.12s…, but the cluster has %.12s…, so the server belongs to another cluster (%s); see: hlctl k3s status", hash, have, why)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -35,7 +35,7 @@ func (d *Dispatcher) settings(ctx context.Context, s *homelabv1.Step, req *agent
 		return !change.InGuest(c.GetSetting()) || change.IsAddress(c.GetSetting())
 	})
 	if g == nil || have == nil && inVM {
-		return errdefs.Errorf(errdefs.ErrRefused, "the settings of guest %s are not known", s.GetGuest())
+		return errdefs.Errorf(errdefs.ErrRefused, "the settings of guest %s are unknown", s.GetGuest())
 	}
 	_, err := d.change(ctx, s.GetGuest(), func(rec *records.Guest) error {
 		applied := rec.LastApplied()
@@ -153,7 +153,7 @@ func (d *Dispatcher) destination(s *homelabv1.Step) (*homelabv1.Destination, err
 	from, to := d.sp.Hosts[s.GetHost()], d.sp.Hosts[s.GetTarget()]
 	node := d.state.Hosts[s.GetTarget()].Observation.GetNodeName()
 	if from == nil || to == nil || node == "" {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "what Proxmox calls host %q is not known", s.GetTarget())
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "the Proxmox node name of host %q is unknown", s.GetTarget())
 	}
 	there := &homelabv1.Destination{Node: node, Storages: make(map[string]string)}
 	for kind, name := range from.Storages {

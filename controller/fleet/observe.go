@@ -393,7 +393,7 @@ func failure(s HostState, a answer) string {
 	case a.reach == gossip.AgentGone:
 		return fmt.Sprintf("%s refuses the connection; on the host: systemctl status hl-agent", a.address)
 	}
-	return fmt.Sprintf("its agent does not answer as it should: %v", a.err)
+	return fmt.Sprintf("its agent gives an unexpected answer: %v", a.err)
 }
 
 // degraded is why a host that answers does not work; empty when it does. What

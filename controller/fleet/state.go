@@ -113,7 +113,7 @@ func (f *Fleet) LastSpec(ctx context.Context) (*spec.Spec, error) {
 	if len(faults) > 0 {
 		// It was without faults when it was stored: an older version of this
 		// program is running. Status still tells what the gossip knows.
-		f.Log.Warn("the remembered Spec cannot be read", "faults", len(faults))
+		f.Log.Warn("the stored Spec cannot be read", "faults", len(faults))
 	}
 	return sp, nil // nil with faults
 }
@@ -246,7 +246,7 @@ func (f *Fleet) external(ctx context.Context, sp *spec.Spec, hosts map[string]Ho
 // AskExternal asks the existing cluster's server for its token and Nodes, through
 // the first agent that it lets in: each has a key of its own, and one is enough.
 func (f *Fleet) AskExternal(ctx context.Context, sp *spec.Spec, hosts map[string]HostState) (*agentv1.CredentialsResponse, error) {
-	last := errdefs.Errorf(errdefs.ErrUnavailable, "no agent answers that could ask it")
+	last := errdefs.Errorf(errdefs.ErrUnavailable, "no agent answers that can reach it")
 	for _, host := range sp.HostNames() {
 		if !Answers(hosts[host]) {
 			continue

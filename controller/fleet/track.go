@@ -165,7 +165,7 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep b
 	for name, h := range changed {
 		writes.Go(func() {
 			if err := f.Store.PutHistory(ctx, name, h); err != nil {
-				f.Log.Warn("history not written down", "guest", name, "error", err)
+				f.Log.Warn("history not stored", "guest", name, "error", err)
 			}
 		})
 	}
@@ -184,11 +184,11 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep b
 		writes.Go(func() {
 			if well != nil {
 				if _, err := f.Store.ChangeGuest(ctx, nil, g.Name, well); err != nil && !errors.Is(err, errNothingNew) {
-					f.Log.Warn("guest's health not written down", "guest", g.Name, "error", err)
+					f.Log.Warn("guest's health not stored", "guest", g.Name, "error", err)
 				}
 			}
 			if err := f.tellState(ctx, g); err != nil {
-				f.Log.Warn("story not written down", "guest", g.Name, "error", err)
+				f.Log.Warn("story not stored", "guest", g.Name, "error", err)
 			}
 		})
 	}

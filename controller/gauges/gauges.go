@@ -54,9 +54,9 @@ func gauge(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	hostState   = gauge("homelab_host_state", "1 for the state that the host has, 0 for the others.", "host", "state")
-	hostSeen    = gauge("homelab_host_observation_timestamp_seconds", "When the host's agent last told what it sees.", "host")
+	hostSeen    = gauge("homelab_host_observation_timestamp_seconds", "When the host's agent last reported its state.", "host")
 	guestHealth = gauge("homelab_guest_health", "1 for the health that the guest has, 0 for the others.", "guest", "host", "health")
-	margin      = gauge("homelab_quorum_margin", "How many more etcd members may fail before the cluster stops; negative when it has.")
+	margin      = gauge("homelab_quorum_margin", "How many more etcd members may fail before the cluster stops; negative without quorum.")
 	voters      = gauge("homelab_etcd_voters", "The etcd members that vote, healthy or not.")
 	paused      = gauge("homelab_changes_paused", "1 while all changes are paused.")
 )

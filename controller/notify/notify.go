@@ -102,7 +102,7 @@ func (n *Notifier) update(ctx context.Context, st Notices, now []subject, all bo
 	if n.last == nil || len(compare(n.last.Open, now, all, at)) > 0 {
 		last, err := st.ChangeNotices(ctx, func(s *store.Notices) { n.apply(s, compare(s.Open, now, all, at), at) })
 		if err != nil {
-			n.Log.Warn("notifications not written down", "error", err)
+			n.Log.Warn("notifications not stored", "error", err)
 			return
 		}
 		n.last = &last
@@ -182,7 +182,7 @@ func (n *Notifier) deliver(ctx context.Context, st Notices) {
 func (n *Notifier) change(ctx context.Context, st Notices, change func(*store.Notices)) bool {
 	last, err := st.ChangeNotices(ctx, change)
 	if err != nil {
-		n.Log.Warn("notifications not written down", "error", err)
+		n.Log.Warn("notifications not stored", "error", err)
 		return false
 	}
 	n.mu.Lock()

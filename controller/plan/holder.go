@@ -107,7 +107,7 @@ func (m *model) holderBlocked(g *guestView) block.Reason {
 	vm := g.held[0].VM
 	for _, d := range g.disksInHolder() {
 		if diskIn(g.vm.GetDisks(), d.Slot) {
-			f.Refuse("its disk %s is in VM %d and in holder VM %d: look which one is right", d.Slot, g.vmid, vm.GetVmid())
+			f.Refuse("its disk %s is in VM %d and in holder VM %d: check which one is right", d.Slot, g.vmid, vm.GetVmid())
 		}
 	}
 	switch {

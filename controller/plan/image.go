@@ -512,7 +512,7 @@ func (m *model) undoTemplate(open *openIntent) string {
 		return "" // whatever it is, it is whole
 	}
 	if !m.mayUndo(open) {
-		m.note(homelabv1.NoteKind_NOTE_KIND_BUSY, "", open.host.Name, fmt.Sprintf("somebody may still work on template %d", id.GetVmid()))
+		m.note(homelabv1.NoteKind_NOTE_KIND_BUSY, "", open.host.Name, fmt.Sprintf("a task may still be running on template %d", id.GetVmid()))
 		return ""
 	}
 	g := &guestView{name: name, undo: open, want: &spec.Guest{Name: name, Host: open.host.Name}, host: open.host}

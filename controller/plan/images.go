@@ -32,7 +32,7 @@ func (m *model) planFetchImages(op Operation) {
 			m.note(homelabv1.NoteKind_NOTE_KIND_REFUSED, "", "", fmt.Sprintf("there is no image %s in the Spec (there are %s)", name, list(m.spec.ImageNames())))
 			continue
 		case op.Newest && (image.SHA256 != "" || image.SHA512 != ""):
-			m.note(cannot, "", "", fmt.Sprintf("image %s has its digest in the Spec (%s): write the new one there, then hlctl images fetch %s", name, m.at("images."+name), name))
+			m.note(cannot, "", "", fmt.Sprintf("image %s has its checksum in the Spec (%s): write the new one there, then hlctl images fetch %s", name, m.at("images."+name), name))
 			continue
 		}
 		hosts := m.hostsOf(name, op.Host)
@@ -41,7 +41,7 @@ func (m *model) planFetchImages(op Operation) {
 		case h != nil && !h.Want.Enabled:
 			m.note(homelabv1.NoteKind_NOTE_KIND_REFUSED, "", h.Name, fmt.Sprintf("host %s is disabled, so image %s is not fetched to it\n  %s", h.Name, name, m.correct("hosts."+h.Name+".enabled")))
 		default:
-			m.note(cannot, "", op.Host, fmt.Sprintf("no guest on a host that is enabled is made of image %s; name a host: hlctl images fetch %s --host HOST", name, name))
+			m.note(cannot, "", op.Host, fmt.Sprintf("no guest on an enabled host uses image %s; name a host: hlctl images fetch %s --host HOST", name, name))
 		}
 		for _, h := range hosts {
 			m.planFetchTo(h, &choice{image: image, Image: m.present(image)}, op.Newest)
@@ -85,7 +85,7 @@ func (m *model) planFetchTo(h *inventory.Host, c *choice, newest bool) {
 	case fact.IsNo(s.GetActive()):
 		v = block.Refused(fmt.Sprintf("storage %s of %s is not active%s\n  activate it in Proxmox, or %s", storage, h.Name, block.Because(s.GetActive()), m.correct(key)))
 	case !fact.IsYes(s.GetActive()):
-		v = block.Skipped(fmt.Sprintf("whether storage %s of %s is active is not known%s", storage, h.Name, block.Because(s.GetActive())))
+		v = block.Skipped(fmt.Sprintf("it is unknown whether storage %s of %s is active%s", storage, h.Name, block.Because(s.GetActive())))
 	case !newest && holds(h, c):
 		v = block.Reason{Kind: homelabv1.NoteKind_NOTE_KIND_UNCHANGED, Text: "has image " + c.image.Name + " already"}
 	default:
@@ -210,7 +210,7 @@ func (m *model) keepsTemplate(vm *homelabv1.VirtualMachine) string {
 	case vm.GetLock() != "":
 		return "it is locked (" + vm.GetLock() + ")"
 	case len(vm.GetTasks()) > 0:
-		return "a task works on it: " + vm.GetTasks()[0]
+		return "a task is running on it: " + vm.GetTasks()[0]
 	}
 	for name, open := range m.intents {
 		if _, ok := mark.TemplateOf(name); ok && slices.ContainsFunc(open, func(i openIntent) bool {
@@ -247,7 +247,7 @@ func (m *model) neededImages() *neededImages {
 	for _, name := range m.spec.ImageNames() {
 		p := m.present(m.spec.Images[name])
 		if n.add(p.SHA256); p.SHA256 == "" {
-			n.names[name] = "its digest is unknown"
+			n.names[name] = "its checksum is unknown"
 		}
 	}
 	for _, r := range m.want.Guests {
@@ -261,10 +261,10 @@ func (m *model) neededImages() *neededImages {
 			continue
 		}
 		if g.record.ImageSHA256 == "" && g.record.Generation > 0 {
-			n.names[g.want.Image] = "it is not remembered which one " + g.name + " is made of"
+			n.names[g.want.Image] = "there is no record of which one " + g.name + " is made of"
 		}
 		if g.record.CDROMSHA256 == "" && g.want.CDROM != "" {
-			n.names[g.want.CDROM] = "it is not remembered which one " + g.name + " has"
+			n.names[g.want.CDROM] = "there is no record of which one " + g.name + " has"
 		}
 	}
 	for _, h := range m.fleet.Order {
@@ -411,7 +411,7 @@ func (m *model) staysAsItIs(g *guestView) block.Reason {
 	case image == nil:
 		text = "it was created without an image"
 	case g.record.ImageSHA256 == "":
-		text = "it is not known which image it was created from"
+		text = "it is unknown which image it was created from"
 	case m.present(image).SHA256 == "":
 		return block.Skipped(fmt.Sprintf("image %s has a new source in the Spec, and was not fetched from it yet\nfetch it first: hlctl images fetch %[1]s", image.Name))
 	}

@@ -524,9 +524,9 @@ func (m *model) planClearOrphans() {
 			there := open.host.VMs[id.GetVmid()]
 			switch {
 			case !fact.IsNo(open.intent.GetWorker()), !fact.IsYes(open.host.Obs.GetVmsKnown()):
-				m.note(homelabv1.NoteKind_NOTE_KIND_SKIPPED, name, open.host.Name, fmt.Sprintf("somebody may still work on VM %d", id.GetVmid()))
+				m.note(homelabv1.NoteKind_NOTE_KIND_SKIPPED, name, open.host.Name, fmt.Sprintf("a task may still be running on VM %d", id.GetVmid()))
 			case there != nil && !there.GetHalfBuilt():
-				m.note(homelabv1.NoteKind_NOTE_KIND_INFO, name, open.host.Name, fmt.Sprintf("VM %d is there and whole: its volumes are no orphans", id.GetVmid()))
+				m.note(homelabv1.NoteKind_NOTE_KIND_INFO, name, open.host.Name, fmt.Sprintf("VM %d exists and is complete, so its volumes are not orphans", id.GetVmid()))
 			default:
 				g := &guestView{name: name, undo: open, want: &spec.Guest{Name: name, Host: open.host.Name}, host: open.host}
 				if m.planUndo(g); g.why.Blocks() {

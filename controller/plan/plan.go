@@ -219,7 +219,7 @@ func (m *model) noteHosts() {
 				m.note(homelabv1.NoteKind_NOTE_KIND_SKIPPED, "", h.Name, h.Silence(m.now))
 			}
 		case len(h.Obs.GetLeftoverVmids()) > 0:
-			m.note(homelabv1.NoteKind_NOTE_KIND_INFO, "", h.Name, "volumes that no configuration names, of VMID "+block.Numbers(h.Obs.GetLeftoverVmids()))
+			m.note(homelabv1.NoteKind_NOTE_KIND_INFO, "", h.Name, "volumes that belong to no VM, of VMID "+block.Numbers(h.Obs.GetLeftoverVmids()))
 		}
 	}
 }

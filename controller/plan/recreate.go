@@ -102,7 +102,7 @@ func (m *model) contents(g *guestView, named bool, f *block.Reasons) {
 		case s == nil && !fact.IsYes(g.host.Obs.GetStoragesKnown()):
 			f.Unknown("the storages of %s are unknown%s", g.host.Name, block.Because(g.host.Obs.GetStoragesKnown()))
 		case s != nil && !fact.IsYes(s.GetActive()) && !fact.IsNo(s.GetActive()):
-			f.Unknown("whether its storage %s is active is not known%s", name, block.Because(s.GetActive()))
+			f.Unknown("it is unknown whether its storage %s is active%s", name, block.Because(s.GetActive()))
 		}
 	}
 	if named {

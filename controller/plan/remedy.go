@@ -352,7 +352,7 @@ func (m *model) keeps(g *guestView) string {
 	inSpec := m.spec.Guests[g.name]
 	switch {
 	case !g.want.IsMember() || m.spec.K3s == nil:
-		return "it is no cluster member"
+		return "it is not a cluster member"
 	case inSpec != nil && inSpec.K3s == nil: // it still is one, and is to be none
 		return "the Spec does not have it in the cluster"
 	case !m.existing() && len(m.fleet.Unseen) > 0:

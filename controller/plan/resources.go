@@ -217,7 +217,7 @@ func (m *model) storages(g *guestView, c *claim, f *block.Reasons) {
 		case fact.IsNo(s.GetActive()):
 			f.Refuse("storage %s (%s) of %s is not active%s\n  activate it in Proxmox, or %s", name, kind, h.Name, block.Because(s.GetActive()), m.correct(key))
 		case !fact.IsYes(s.GetActive()):
-			f.Unknown("whether storage %s (%s) of %s is active is not known%s", name, kind, h.Name, block.Because(s.GetActive()))
+			f.Unknown("it is unknown whether storage %s (%s) of %s is active%s", name, kind, h.Name, block.Because(s.GetActive()))
 		default:
 			m.storage(h, s, kind, key, f)
 		}
@@ -231,7 +231,7 @@ func (m *model) storages(g *guestView, c *claim, f *block.Reasons) {
 			continue
 		}
 		if !fact.IsYes(s.GetSpaceKnown()) {
-			f.Unknown("the free space of storage %s of %s is not known%s", name, h.Name, block.Because(s.GetSpaceKnown()))
+			f.Unknown("the free space of storage %s of %s is unknown%s", name, h.Name, block.Because(s.GetSpaceKnown()))
 		} else if there := s.GetFreeBytes() - c.storage[name]; need[name] > there {
 			f.Refuse("storage %s of %s: %s needed, %s free%s\n  %s", name, h.Name, human.Size(need[name]), human.Size(max(there, 0)),
 				less("guests of this plan", c.storage[name]), m.correct("guests."+g.name+".disk"))
@@ -245,13 +245,13 @@ func (m *model) storage(h *inventory.Host, s *homelabv1.Storage, kind, key strin
 	switch kind {
 	case kindImages: // a plain folder is used, of no content type
 		if s.GetPath() == "" {
-			f.Refuse("storage %s (images) of %s is no directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), m.correct(key))
+			f.Refuse("storage %s (images) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), m.correct(key))
 		}
 		return
 	case kindSnippets, kindISO:
 		content = kind
 		if kind == kindISO && s.GetPath() == "" {
-			f.Refuse("storage %s (iso) of %s is no directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), m.correct(key))
+			f.Refuse("storage %s (iso) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), m.correct(key))
 			return
 		}
 	}
@@ -335,7 +335,7 @@ func (m *model) bridge(h *inventory.Host, b *homelabv1.Bridge, network string, f
 		case fact.IsNo(seen):
 			f.Refuse("bridge %s of %s %s\n  %s", b.GetName(), h.Name, not, mapped)
 		case !fact.IsYes(seen):
-			f.Unknown("whether bridge %s of %s %s is not known%s", b.GetName(), h.Name, what, block.Because(seen))
+			f.Unknown("it is unknown whether bridge %s of %s %s%s", b.GetName(), h.Name, what, block.Because(seen))
 		}
 	}
 	judge(b.GetUp(), "is up", "is down")
@@ -351,7 +351,7 @@ func (m *model) bridge(h *inventory.Host, b *homelabv1.Bridge, network string, f
 	switch {
 	case n.MTU == 0:
 	case b.GetMtu() == 0:
-		f.Unknown("the MTU of bridge %s of %s is not known; network %q needs %d", b.GetName(), h.Name, n.Name, n.MTU)
+		f.Unknown("the MTU of bridge %s of %s is unknown; network %q needs %d", b.GetName(), h.Name, n.Name, n.MTU)
 	case int(b.GetMtu()) < n.MTU:
 		f.Refuse("the MTU of bridge %s of %s is %d; network %q needs %d", b.GetName(), h.Name, b.GetMtu(), n.Name, n.MTU)
 	}

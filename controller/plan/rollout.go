@@ -235,9 +235,9 @@ func (m *model) mayUpgrade(from string) block.Reason {
 		switch {
 		case err != nil || !n.GetServer():
 		case want.Major != v.Major || want.Minor > v.Minor+1:
-			return block.Refused(fmt.Sprintf("server %s runs %s, and k3s takes one minor version after the other: first write a release of v%d.%d into k3s.version (%s)", n.GetName(), v, v.Major, v.Minor+1, at))
+			return block.Refused(fmt.Sprintf("server %s runs %s, and k3s cannot skip a minor version: first write a release of v%d.%d into k3s.version (%s)", n.GetName(), v, v.Major, v.Minor+1, at))
 		case m.byNode[n.GetName()] == nil && v.Compare(want) < 0:
-			return block.Refused(fmt.Sprintf("server %s runs %s and is no guest of the Spec: upgrade it first, since no member may be newer than a server", n.GetName(), v))
+			return block.Refused(fmt.Sprintf("server %s runs %s and is not a guest of the Spec: upgrade it first, since no member may be newer than a server", n.GetName(), v))
 		}
 	}
 	return block.Reason{}

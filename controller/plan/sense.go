@@ -348,7 +348,7 @@ func pausedText(vm *homelabv1.VirtualMachine) string {
 	case SignalIOError:
 		return "paused by an I/O error of its disk"
 	case SignalInternalError:
-		return "QEMU met an internal error"
+		return "QEMU had an internal error"
 	case SignalPanicked:
 		return "its kernel panicked"
 	}

@@ -68,7 +68,7 @@ func (m *model) givenUp(g *guestView) bool { return m.want.Destroy[g.name] && g.
 // has typed.
 func (m *model) mayGiveUp(command string) block.Reason {
 	if m.spec.K3s.Existing != nil {
-		return block.Refused("the Spec names a server of a cluster that was made elsewhere: take k3s.existing out first (" + m.at("k3s.existing") + ")")
+		return block.Refused("the Spec names a server of a cluster that was created elsewhere: take k3s.existing out first (" + m.at("k3s.existing") + ")")
 	}
 	if unseen := m.unseenHosts(); len(unseen) > 0 {
 		return block.Skipped("a server may run on a host that cannot be checked: " + block.Few(unseen, 3) +
@@ -256,7 +256,7 @@ func (m *model) planDestroy(op Operation) {
 // sharesCluster is why the cluster must not go with the guests that are destroyed: others are in it.
 func (m *model) sharesCluster() string {
 	if m.spec.K3s != nil && m.spec.K3s.Existing != nil {
-		return "the cluster was made elsewhere (k3s.existing) and would lose its quorum: delete its members one by one: hlctl guests delete NAME"
+		return "the cluster was created elsewhere (k3s.existing) and would lose its quorum: delete its members one by one: hlctl guests delete NAME"
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.fleet.Ours)) {
 		if !NoGuest(name) && m.droppedMayHold(name) != "" {

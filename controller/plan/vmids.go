@@ -96,11 +96,11 @@ func (m *model) conflict(g *guestView, vmid int32) string {
 		return fmt.Sprintf("VMID %d is taken by the interrupted creation of %s", vmid, guest)
 	}
 	if guest := m.namedAt[vmid]; guest != "" && guest != g.name {
-		return fmt.Sprintf("VMID %d is %s's in the Spec", vmid, guest)
+		return fmt.Sprintf("the Spec gives VMID %d to %s", vmid, guest)
 	}
 	for _, guest := range m.lastAt[vmid] {
 		if guest != g.name {
-			return fmt.Sprintf("VMID %d was last %s's, on %s, which cannot be seen", vmid, guest, m.want.Guests[guest].Host)
+			return fmt.Sprintf("VMID %d was last used by %s on %s, which cannot be checked", vmid, guest, m.want.Guests[guest].Host)
 		}
 	}
 	return ""

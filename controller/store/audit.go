@@ -91,7 +91,7 @@ func (s *Store) AppendAct(ctx context.Context, a Act) (int64, error) {
 			return n, nil
 		}
 	}
-	return 0, errdefs.Errorf(errdefs.ErrBusy, "store: the audit keeps being written by other controllers")
+	return 0, errdefs.Errorf(errdefs.ErrBusy, "store: other controllers keep writing the audit log")
 }
 
 // EndAct writes how an act ended. One that was dropped meanwhile stays so.

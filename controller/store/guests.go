@@ -69,7 +69,7 @@ func (s *Store) ChangeGuest(ctx context.Context, lock *Lock, name string, change
 			return records.Guest{}, ErrLockLost
 		}
 	}
-	return records.Guest{}, errdefs.Errorf(errdefs.ErrBusy, "store: %s keeps being changed by somebody else", record)
+	return records.Guest{}, errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps changing %s", record)
 }
 
 // ForgetGuest drops the record; the generation goes on counting.

@@ -94,5 +94,5 @@ func changeJSON[T any](ctx context.Context, s *Store, name string, change func(v
 			return v, nil
 		}
 	}
-	return zero, errdefs.Errorf(errdefs.ErrBusy, "store: %s keeps being changed by somebody else", name)
+	return zero, errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps changing %s", name)
 }

@@ -143,7 +143,7 @@ func (l *Lock) revoke() {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	if _, err := l.s.client.Revoke(ctx, l.lease); err != nil && !errors.Is(err, context.Canceled) {
-		l.s.log.Warn("run lock not given back, it ends by itself", "error", err, "after", lockTTL)
+		l.s.log.Warn("run lock not released, it expires by itself", "error", err, "after", lockTTL)
 	}
 }
 

@@ -168,7 +168,7 @@ func (s *Store) Run(ctx context.Context, run int64) (*controllerv1.RunRecord, er
 		return nil, err
 	}
 	if v.rev == 0 {
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "run %d is not remembered (the last %d are); see: hlctl runs", run, keepRuns)
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "run %d is not stored (the last %d are); see: hlctl runs", run, keepRuns)
 	}
 	record := new(controllerv1.RunRecord)
 	if err := unmarshal(v.data, record); err != nil {

@@ -67,7 +67,7 @@ type Store struct {
 func CheckEndpoint(endpoint string) error {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.Port() == "" || u.User != nil || u.Path != "" {
-		return errdefs.Errorf(errdefs.ErrInvalid, "etcd endpoint %q is not https://IP:PORT; there is no way without TLS", endpoint)
+		return errdefs.Errorf(errdefs.ErrInvalid, "etcd endpoint %q is not https://IP:PORT; TLS is required", endpoint)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (s *Store) Close() {
 
 func (s *Store) connect(cfg Config) error {
 	if cfg.CA == "" || cfg.Cert == "" || cfg.Key == "" {
-		return errdefs.Errorf(errdefs.ErrInvalid, "store: an external etcd needs ca, cert and key; there is no way without")
+		return errdefs.Errorf(errdefs.ErrInvalid, "store: an external etcd needs ca, cert and key, because TLS is required")
 	}
 	for _, e := range cfg.Endpoints {
 		if err := CheckEndpoint(e); err != nil {

@@ -62,7 +62,7 @@ func (s *Store) AppendStory(ctx context.Context, guest string, e Entry) error {
 			return err
 		}
 	}
-	return errdefs.Errorf(errdefs.ErrBusy, "store: the story of %s keeps being written by somebody else", guest)
+	return errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps writing the history of %s", guest)
 }
 
 // Story is a guest's story, the latest limit entries of it, oldest first; all

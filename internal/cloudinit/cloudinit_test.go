@@ -53,13 +53,13 @@ func TestEachFaultHasItsLineAndSaysWhatToWrite(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                           "1 : is empty\n",
 		"#!/bin/sh\necho\n":          "1 : is not a #cloud-config, and nothing else can be merged: write scripts under runcmd\n",
-		"- a\n":                      "1 : a list stands where cloud-init's keys are wanted (as packages: [git])\n",
-		"a: b\n---\nc: d\n":          "1 : has a second YAML document: cloud-init wants one\n",
+		"- a\n":                      "1 : must be cloud-init keys, not a list (e.g. packages: [git])\n",
+		"a: b\n---\nc: d\n":          "1 : has a second YAML document, but cloud-init reads only one\n",
 		"packages: [a]\npackages:\n": "2 packages: is there twice\n",
 		// Of the schema.
 		"runcmds: [a]\n":                                      "1 runcmds: is not a key that cloud-init knows here\n",
-		"\npackages: git\n":                                   "2 packages: text stands where a list is wanted\n",
-		"runcmd:\n  - {a: b}\n":                               "2 runcmd[0]: a mapping stands where a list, text or nothing is wanted\n",
+		"\npackages: git\n":                                   "2 packages: must be a list, not text\n",
+		"runcmd:\n  - {a: b}\n":                               "2 runcmd[0]: must be a list, text or nothing, not a mapping\n",
 		"runcmd:\n  - [a, 1]\n":                               "2 runcmd[0][1]: is text, but YAML reads it as another type: write it in quotes\n",
 		"write_files:\n  - {content: a}\n":                    "2 write_files[0]: has no path\n",
 		"write_files:\n  - path: /a\n    mode: '0644'\n":      "3 write_files[0].mode: is not a key that cloud-init knows here\n",
@@ -67,7 +67,7 @@ func TestEachFaultHasItsLineAndSaysWhatToWrite(t *testing.T) {
 		"write_files: [{path: /a, encoding: rot13}]\n":        "1 write_files[0].encoding: is not gz, gzip, gz+base64, gzip+base64, gz+b64, gzip+b64, b64, base64 or text/plain\n",
 		"users:\n  - {gecos: me}\n":                           "2 users[0]: has no name\n",
 		"runcmd: []\n":                                        "1 runcmd: has 0 entries, and needs at least 1\n",
-		"package_update: maybe\n":                             "1 package_update: text stands where true or false is wanted\n",
+		"package_update: maybe\n":                             "1 package_update: must be true or false, not text\n",
 		// Of the merge.
 		"hostname: x\npassword: hunter2\n":                                     "1 hostname: " + cloudinit.WhyNoHostname + "\n2 password: write chpasswd: {expire: false, users: [{name: …, password: …}]}\n",
 		"chpasswd: {users: [{name: a, password: b}]}\n":                        "1 chpasswd: a password that has expired stops the agent's login too: write expire: false\n",
@@ -77,7 +77,7 @@ func TestEachFaultHasItsLineAndSaysWhatToWrite(t *testing.T) {
 		"fs_setup:\n  - {device: /dev/sdb, filesystem: ext4, partition: none, overwrite: true}\n": "2 fs_setup[0].partition: " + cloudinit.WhyNotAgain + "write partition: auto, which takes the whole disk or its first partition without a file system\n" +
 			"2 fs_setup[0].overwrite: " + cloudinit.WhyNotAgain + "write overwrite: false\n",
 		"fs_setup: [{device: /dev/sdb.1, filesystem: ext4}]\n": "1 fs_setup[0].device: " + cloudinit.WhyNotAgain + "name the disk without a partition, and write partition: auto\n",
-		"users: {name: me}\n": "1 users: a mapping stands where a list is wanted (as users: [default, {name: me}])\n",
+		"users: {name: me}\n": "1 users: must be a list, not a mapping (e.g. users: [default, {name: me}])\n",
 	} {
 		c, found := cloudinit.ReadText(text, schema.Check)
 		if diff := cmp.Diff(want, said(found)); diff != "" || c != nil {

@@ -75,7 +75,7 @@ func Read(n *yaml.Node, checkSchema func(*yaml.Node) []Fault) (*Config, []Fault)
 		c.faults.Add(n, "", "has more than %d entries, or one inside itself", maxNodes)
 	case len(c.faults) > 0:
 	case root.Kind != yaml.MappingNode:
-		c.faults.Add(n, "", "%s stands where cloud-init's keys are wanted (as packages: [git])", yamlnode.KindOf(n))
+		c.faults.Add(n, "", "must be cloud-init keys, not %s (e.g. packages: [git])", yamlnode.KindOf(n))
 	default:
 		c.faults = append(checkSchema(root), checkRules(root)...)
 	}
@@ -112,7 +112,7 @@ func ReadText(text string, checkSchema func(*yaml.Node) []Fault) (*Config, []Fau
 	var f Faults
 	text = strings.TrimPrefix(text, "\ufeff")
 	if len(text) > MaxBytes {
-		f.Add(at, "", "%d bytes are more than a configuration may have (%d)", len(text), MaxBytes)
+		f.Add(at, "", "%d bytes are too much for a configuration (at most %d)", len(text), MaxBytes)
 		return nil, f
 	}
 	if otherFormats.MatchString(text) {
@@ -130,7 +130,7 @@ func ReadText(text string, checkSchema func(*yaml.Node) []Fault) (*Config, []Fau
 		return nil, f
 	}
 	if err := decoder.Decode(&next); !errors.Is(err, io.EOF) {
-		f.Add(at, "", "has a second YAML document: cloud-init wants one")
+		f.Add(at, "", "has a second YAML document, but cloud-init reads only one")
 		return nil, f
 	}
 	return Read(doc.Content[0], checkSchema)
@@ -143,7 +143,7 @@ func newConfig(root *yaml.Node) (*Config, error) {
 	}
 	text, err := encode(root)
 	if err == nil && len(text) > MaxBytes {
-		err = fmt.Errorf("%d bytes are more than a configuration may have (%d)", len(text), MaxBytes)
+		err = fmt.Errorf("%d bytes are too much for a configuration (at most %d)", len(text), MaxBytes)
 	}
 	c.text = string(text)
 	return c, err

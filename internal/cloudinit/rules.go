@@ -21,7 +21,7 @@ const (
 )
 
 const (
-	hostKeys = "the agent makes the host key, and knows the guest by it: leave it out"
+	hostKeys = "the agent creates the host key, and recognises the guest by it: leave it out"
 	hostname = "the guest's name is its hostname (k3s: {name: …} gives a cluster member another one): leave it out"
 	modules  = "without some of the modules nobody could log in: leave it out"
 )
@@ -44,7 +44,7 @@ var refused = map[string]string{
 	"user":         "the login user is user beside cloudInit: write that, or a further entry of users",
 	"system_info":  "the login user is user beside cloudInit: write that, or a further entry of users",
 	"password":     "write chpasswd: {expire: false, users: [{name: …, password: …}]}",
-	"power_state":  "the product would take it for a failure: write package_reboot_if_required: true to restart after an upgrade, or state: stopped beside cloudInit",
+	"power_state":  "homelab would see it as a failure: write package_reboot_if_required: true to restart after an upgrade, or state: stopped beside cloudInit",
 	"launch-index": "cloud-init would leave out all user-data: leave it out",
 }
 
@@ -53,14 +53,14 @@ var ownFiles = []struct {
 	path    *regexp.Regexp
 	instead string
 }{
-	{exactly(ModulesFile, SysctlFile), "the product writes it: take another name in that folder"},
-	{exactly(k3s.ConfigPath), "the product writes it: write k3s.config in the Spec"},
-	{exactly(k3s.TokenPath), "the product writes it: leave it out"},
-	{regexp.MustCompile(`^/var/lib/hl(/|$)`), "the folder belongs to the product: take another one"},
+	{exactly(ModulesFile, SysctlFile), "homelab writes it: choose another name in that folder"},
+	{exactly(k3s.ConfigPath), "homelab writes it: write k3s.config in the Spec"},
+	{exactly(k3s.TokenPath), "homelab writes it: leave it out"},
+	{regexp.MustCompile(`^/var/lib/hl(/|$)`), "homelab manages this folder: choose another one"},
 	{regexp.MustCompile(`/\.ssh(/|$)`), "the agent's key is in such a file: write ssh_authorized_keys"},
 	{regexp.MustCompile(`^/etc/ssh(/|$)`), "it could lock the agent out: write ssh_pwauth or disable_root, or change it in runcmd"},
 	{regexp.MustCompile(`^/etc/(passwd|shadow|group|gshadow)$`), "it could lock the agent out: write users or groups"},
-	{exactly("/etc/sudoers", "/etc/sudoers.d/90-cloud-init-users"), "it could lock the agent out: take another file in /etc/sudoers.d"},
+	{exactly("/etc/sudoers", "/etc/sudoers.d/90-cloud-init-users"), "it could lock the agent out: choose another file in /etc/sudoers.d"},
 	{exactly("/etc/hostname"), hostname},
 }
 
@@ -69,8 +69,8 @@ var ownFolders = []struct {
 	path    *regexp.Regexp
 	instead string
 }{
-	{regexp.MustCompile(`^/(bin|boot|dev|etc|lib|proc|run|sbin|sys|usr|var|var/lib)?$`), "the system lies there: mount a folder of its own, as /srv/data"},
-	{regexp.MustCompile(`^/var/lib/hl(/|$)`), "the folder belongs to the product: take another one"},
+	{regexp.MustCompile(`^/(bin|boot|dev|etc|lib|proc|run|sbin|sys|usr|var|var/lib)?$`), "the system uses this folder: mount a folder of its own, e.g. /srv/data"},
+	{regexp.MustCompile(`^/var/lib/hl(/|$)`), "homelab manages this folder: choose another one"},
 	{regexp.MustCompile(`^/var/lib/rancher(/k3s(/(server|agent)(/.*)?)?)?$`),
 		"a recreated guest must not find the data of its earlier k3s: mount " + k3s.StorageDir + ", which has the volumes of pods"},
 }
@@ -132,7 +132,7 @@ func checkRules(root *yaml.Node) Faults {
 // userList refuses the forms of users, and the entries, that name several users at once.
 func (f *Faults) userList(v *yaml.Node) {
 	if v.Kind != yaml.SequenceNode {
-		f.Add(v, "users", "%s stands where a list is wanted (as users: [default, {name: me}])", yamlnode.KindOf(v))
+		f.Add(v, "users", "must be a list, not %s (e.g. users: [default, {name: me}])", yamlnode.KindOf(v))
 	}
 	for i, user := range yamlnode.Items(v) {
 		if user.Kind == yaml.SequenceNode || user.Kind == yaml.ScalarNode && strings.Contains(user.Value, ",") {

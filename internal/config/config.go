@@ -85,7 +85,7 @@ func Parse(name string, data []byte, v any) *File {
 		return f
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		f.add(0, "a second document begins in it: it is one document")
+		f.add(0, "it has a second YAML document: remove the ---")
 	}
 	return f
 }

@@ -79,7 +79,7 @@ func (l *Lifecycle) write() {
 		err = durable.Write(l.file, text)
 	}
 	if err != nil {
-		l.log.Warn("why this ends will not be known at the next start", "error", err)
+		l.log.Warn("the reason for this stop cannot be stored", "error", err)
 	}
 }
 
@@ -88,15 +88,15 @@ func startReason(was *record, is record) string {
 	if was == nil {
 		return "first start with this state folder"
 	}
-	ended := "the last one was ended: " + was.Ended
+	ended := "the previous process was stopped: " + was.Ended
 	if was.Ended == "" {
-		ended = "the last one ended without a word: killed, crashed, or without power"
+		ended = "the previous process ended unexpectedly: it was killed, crashed, or lost power"
 	}
 	switch {
 	case was.Boot != "" && is.Boot != "" && was.Boot != is.Boot, is.Up < was.Up:
 		return "the machine booted; " + ended
 	case was.Version != is.Version:
-		return fmt.Sprintf("version %s in the place of %s; %s", is.Version, was.Version, ended)
+		return fmt.Sprintf("version %s replaces %s; %s", is.Version, was.Version, ended)
 	}
 	return ended
 }

@@ -23,11 +23,11 @@ func TestADaemonKnowsWhyItWasStarted(t *testing.T) {
 		because []string
 	}{
 		{"nothing was there", nil, is, []string{"first start"}},
-		{"it was restarted", &was, is, []string{"was ended: terminated signal received"}},
-		{"it was killed", &killed, is, []string{"without a word"}},
-		{"it was upgraded", &was, with(is, func(r *record) { r.Version = "1.1" }), []string{"version 1.1 in the place of 1.0", "terminated"}},
+		{"it was restarted", &was, is, []string{"was stopped: terminated signal received"}},
+		{"it was killed", &killed, is, []string{"ended unexpectedly"}},
+		{"it was upgraded", &was, with(is, func(r *record) { r.Version = "1.1" }), []string{"version 1.1 replaces 1.0", "terminated"}},
 		{"the machine was booted", &was, with(is, func(r *record) { r.Boot = "b" }), []string{"the machine booted", "terminated"}},
-		{"the machine lost its power", &killed, with(is, func(r *record) { r.Boot = "b" }), []string{"the machine booted", "without a word"}},
+		{"the machine lost its power", &killed, with(is, func(r *record) { r.Boot = "b" }), []string{"the machine booted", "ended unexpectedly"}},
 		{"the boot's name is not to be seen", &was, record{Version: "1.0", Up: time.Minute}, []string{"the machine booted"}},
 	} {
 		got := startReason(c.was, c.is)
@@ -45,7 +45,7 @@ func TestALifeIsToldOfByTheNext(t *testing.T) {
 		t.Error(got)
 	}
 	second := RecordStart(dir, log) // the first one never ended
-	if !strings.Contains(second.StartReason, "without a word") {
+	if !strings.Contains(second.StartReason, "ended unexpectedly") {
 		t.Error(second.StartReason)
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())

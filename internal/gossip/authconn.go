@@ -53,7 +53,7 @@ func (v *authenticatedConn) Read(b []byte) (int, error) {
 	return v.Conn.Read(b)
 }
 
-var errNoKey = errors.New("no key of ours opens what comes")
+var errNoKey = errors.New("no gossip key decrypts the message")
 
 func (v *authenticatedConn) receive() ([]byte, error) {
 	header := make([]byte, headerSize)

@@ -55,7 +55,7 @@ func TestAStrangerFindsTheEndOfTheStreamAndIsAnsweredNothing(t *testing.T) {
 			if got, err := io.ReadAll(v); len(got) != 0 || err != nil {
 				t.Errorf("%q, %v", got, err)
 			}
-			if !strings.Contains(log.String(), "our keys do not open") {
+			if !strings.Contains(log.String(), "gossip that cannot be decrypted") {
 				t.Errorf("nobody is told: %s", log)
 			}
 		})

@@ -104,10 +104,10 @@ func New(cfg Config) (*Gossip, error) {
 	}
 	addr, err := netip.ParseAddr(cfg.Advertise)
 	if err != nil || addr.IsUnspecified() {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: advertise address %q is no address of a host", cfg.Advertise)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: advertise address %q is not the address of a host", cfg.Advertise)
 	}
 	if _, err := netip.ParseAddr(cfg.Bind); err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: bind address %q is no address", cfg.Bind)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: bind address %q is not an IP address", cfg.Bind)
 	}
 	if cfg.Port < 1 || cfg.Port > 65535 {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: port %d is not between 1 and 65535", cfg.Port)

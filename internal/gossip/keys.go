@@ -89,7 +89,7 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 
 func keyring(keys [][]byte) (*memberlist.Keyring, error) {
 	if len(keys) == 0 {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: no key, and there is no way without")
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: no key, but encryption is required")
 	}
 	ring, err := memberlist.NewKeyring(keys, keys[0])
 	if err != nil {

@@ -33,8 +33,8 @@ func (b *logBridge) Write(line []byte) (int, error) {
 	}
 	from := source(text)
 	b.failures.Report(from, func(n int) {
-		b.to.Warn("gossip that our keys do not open: a stranger, or a host with another gossip key", "address", from, "memberlist", text, "count", n)
-	}, func(n int) { b.to.Warn("gossip that our keys do not open, from many", "count", n) })
+		b.to.Warn("gossip that cannot be decrypted: from a foreign machine, or a host with another gossip key", "address", from, "memberlist", text, "count", n)
+	}, func(n int) { b.to.Warn("gossip that cannot be decrypted, from many addresses", "count", n) })
 	return len(line), nil
 }
 

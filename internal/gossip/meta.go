@@ -24,7 +24,7 @@ type meta struct {
 func (m meta) encode() ([]byte, error) {
 	b, err := json.Marshal(m)
 	if err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: what we tell of ourselves: %w", err)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: own metadata: %w", err)
 	}
 	if len(b) > memberlist.MetaMaxSize {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip: version and address make %d bytes, more than %d", len(b), memberlist.MetaMaxSize)

@@ -148,7 +148,7 @@ func (p *peers) update(n *memberlist.Node, message string) {
 	if err := json.Unmarshal(n.Meta, &told); err != nil {
 		// It has the key, so it belongs to the fleet, but it sends another format. Treat it as a
 		// peer without an address.
-		p.log.Warn("peer tells of itself what cannot be read", "peer", n.Name, "error", err)
+		p.log.Warn("metadata of a peer cannot be read", "peer", n.Name, "error", err)
 	}
 	if a, err := netip.ParseAddrPort(told.RPC); err != nil || a.Port() == 0 || a.Addr().Zone() != "" {
 		told.RPC = "" // only valid addresses are ever dialed
@@ -217,7 +217,7 @@ func (p *peers) NotifyLeave(n *memberlist.Node) {
 func (p *peers) NotifyConflict(existing, other *memberlist.Node) {
 	first, second := gossipAddress(existing), gossipAddress(other)
 	if existing.Name == p.self {
-		p.log.Error("another process has our name: give it, or us, another one", "name", existing.Name, "ours", first, "its", second)
+		p.log.Error("another process has the same name: rename one of them", "name", existing.Name, "ours", first, "its", second)
 		return
 	}
 	p.mu.Lock()

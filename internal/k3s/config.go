@@ -96,7 +96,7 @@ func NodeIPs(config map[string]any, has []netip.Addr) ([]netip.Addr, error) {
 	for _, text := range cidrs {
 		cidr, err := netip.ParsePrefix(strings.TrimSpace(text))
 		if err != nil {
-			return nil, fmt.Errorf("k3s.config.cluster-cidr: %q is no range of addresses", text)
+			return nil, fmt.Errorf("k3s.config.cluster-cidr: %q is not a CIDR range", text)
 		}
 		i := slices.IndexFunc(has, func(a netip.Addr) bool { return a.Is4() == cidr.Addr().Is4() })
 		if i < 0 {
@@ -162,27 +162,27 @@ func ServerURL(a netip.Addr) string {
 // owned contains the keys of config.yaml that we set or do not support, and why.
 var owned = map[string]string{
 	"server":                     "is set for each member: the Spec says who is in the cluster",
-	"cluster-init":               "is set for the first server by itself",
+	"cluster-init":               "is set automatically on the first server",
 	"cluster-reset":              "is a recovery done by hand, not a setting",
-	"token":                      "is a secret: it is taken from the cluster and never stands in a Spec",
+	"token":                      "is a secret: it is read from the cluster and must not be in a Spec",
 	"token-file":                 "is set: the token is taken from the cluster",
-	"agent-token":                "is a secret: it never stands in a Spec",
+	"agent-token":                "is a secret: it must not be in a Spec",
 	"agent-token-file":           "is set: the token is taken from the cluster",
 	"node-name":                  "belongs to a guest: guests.NAME.k3s.name",
-	"with-node-id":               "changes node names behind the Spec's back",
+	"with-node-id":               "gives nodes other names than the Spec says",
 	"node-ip":                    "belongs to a guest: guests.NAME.networks",
 	"node-label":                 "belongs to a guest: guests.NAME.k3s.labels",
-	"data-dir":                   "is not supported: state is looked for in /var/lib/rancher/k3s",
+	"data-dir":                   "is not supported: homelab expects the data in /var/lib/rancher/k3s",
 	"datastore-endpoint":         "is not supported: clusters here have embedded etcd",
 	"disable-etcd":               "is not supported: every server here is a voter",
 	"disable-apiserver":          "is not supported: every server here serves the API",
-	"https-listen-port":          "is not supported: the API is looked for at port 6443",
+	"https-listen-port":          "is not supported: homelab expects the API at port 6443",
 	"supervisor-port":            "is not supported: members join at port 6443",
 	"config":                     "is not supported: the configuration is this one",
-	"etcd-s3-secret-key":         "is a secret: it never stands in a Spec",
-	"etcd-s3-access-key":         "is a secret: it never stands in a Spec",
-	"etcd-s3-session-token":      "is a secret: it never stands in a Spec",
-	"vpn-auth":                   "is a secret: it never stands in a Spec (vpn-auth-file names a file)",
+	"etcd-s3-secret-key":         "is a secret: it must not be in a Spec",
+	"etcd-s3-access-key":         "is a secret: it must not be in a Spec",
+	"etcd-s3-session-token":      "is a secret: it must not be in a Spec",
+	"vpn-auth":                   "is a secret: it must not be in a Spec (vpn-auth-file names a file)",
 	"cluster-reset-restore-path": "is a recovery done by hand, not a setting",
 }
 

@@ -81,7 +81,7 @@ func TestANodeHasAnAddressOfEachFamilyOfItsPods(t *testing.T) {
 		{"10.42.0.0/16,fd42::/56", both, "[192.0.2.11 2001:db8::11]"},
 		{[]string{"fd42::/56", "10.42.0.0/16"}, both, "[2001:db8::11 192.0.2.11]"},
 		{"10.42.0.0/16,fd42::/56", both[:2], "has no IPv6 address (it has 192.0.2.11)"},
-		{"10.42", both, "is no range"},
+		{"10.42", both, "is not a CIDR range"},
 	} {
 		got, err := NodeIPs(map[string]any{"cluster-cidr": c.cidr}, c.has)
 		if text := fmt.Sprint(got); err == nil && text != c.want || err != nil && !strings.Contains(err.Error(), c.want) {

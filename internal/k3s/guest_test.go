@@ -183,7 +183,7 @@ func TestTheInstallScriptIsRunWithNothingButTheRole(t *testing.T) {
 	for text, want := range map[string]Installed{
 		"":                                {Exit: -1, Reason: "install: was not run"},
 		"@@hl begin install\n[INFO]  Fin": {Exit: -1, Output: "[INFO]  Fin", Reason: "install: was cut off"},
-		"@@hl begin install\n\n@@hl end install 1\n": {Exit: 1, Reason: "unit: was not looked at"},
+		"@@hl begin install\n\n@@hl end install 1\n": {Exit: 1, Reason: "unit: was not checked"},
 	} {
 		if got := ParseInstall([]byte(text)); got != want {
 			t.Errorf("%q: %+v", text, got)
@@ -206,7 +206,7 @@ func TestAUnitIsSeenToStop(t *testing.T) {
 	if want := []string{"systemctl stop k3s", "systemctl kill --signal=KILL k3s", "systemctl stop k3s", "systemctl disable k3s"}; !slices.Equal(g.ran[:4], want) {
 		t.Errorf("%q", g.ran)
 	}
-	if got := ParseStopped(nil, false); got.Stopped || got.Reason != "unit: was not looked at" {
+	if got := ParseStopped(nil, false); got.Stopped || got.Reason != "unit: was not checked" {
 		t.Errorf("%+v", got)
 	}
 }
@@ -240,7 +240,7 @@ func TestAGuestIsSeenToBeClean(t *testing.T) {
 		"never installed": {with(map[string]reply{"ls": {gone, 2}}), true, ""},
 		"fails":           {with(map[string]reply{uninstall: {"umount: busy\n", 1}, "ls": {gone, 2}}), false, "uninstall: exit 1: umount: busy"},
 		"leaves data":     {with(map[string]reply{uninstall: {}, "ls": {strings.Replace(gone, "ls: cannot access '/var/lib/rancher/k3s/server/db/state.db': No such file or directory", SQLite, 1), 2}}), false, SQLite + " is still there"},
-		"cannot look":     {with(map[string]reply{uninstall: {}}), false, "files: ls says nothing of " + EtcdMember},
+		"cannot look":     {with(map[string]reply{uninstall: {}}), false, "files: ls does not list " + EtcdMember},
 		"still running":   {with(map[string]reply{"systemctl is-active k3s-agent": {"active\n", 0}}), false, "the unit is still active"},
 	} {
 		got := ParseStopped(c.guest.run(t, CleanScript(Agent)), true)
@@ -252,7 +252,7 @@ func TestAGuestIsSeenToBeClean(t *testing.T) {
 
 func TestVolumesThatCannotBePutAsideAreNotRemoved(t *testing.T) {
 	out := "@@hl begin unit\ninactive\n@@hl end unit 3\n@@hl begin aside\numount: target is busy\n@@hl end aside 1\n"
-	if got := ParseStopped([]byte(out), true); got.Cleaned || !strings.Contains(got.Reason, "cannot be put aside: umount: target is busy") {
+	if got := ParseStopped([]byte(out), true); got.Cleaned || !strings.Contains(got.Reason, "cannot be moved away: umount: target is busy") {
 		t.Errorf("%+v", got)
 	}
 }

@@ -126,7 +126,7 @@ func ParseUnits(out []byte, r Role) (Unit, error) {
 	sections := ParseSections(out)
 	active, reason := read(sections, "active-"+string(r))
 	if reason == "" && !slices.Contains(unitStates, active) {
-		reason = "systemctl said something else" + lastLine(active)
+		reason = "unexpected output of systemctl" + lastLine(active)
 	}
 	enabled, why := read(sections, "enabled-"+string(r))
 	if reason == "" {

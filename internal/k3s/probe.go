@@ -110,7 +110,7 @@ type Address struct {
 func ParseProbe(out []byte) (Probe, error) {
 	sections := ParseSections(out)
 	if len(sections) == 0 {
-		return Probe{}, errors.New("probe: nothing of it was printed" + lastLine(string(out)))
+		return Probe{}, errors.New("probe: it printed nothing" + lastLine(string(out)))
 	}
 	var p Probe
 	p.Hostname = oneWord(sections, "hostname")
@@ -171,7 +171,7 @@ func readUnit(sections map[string]Section, name string) Reading[string] {
 	case reason != "":
 		return unknown[string](reason)
 	case !slices.Contains(unitStates, text):
-		return unknown[string](name + ": systemctl said something else" + lastLine(text))
+		return unknown[string](name + ": unexpected output of systemctl" + lastLine(text))
 	}
 	return known(text)
 }
@@ -191,7 +191,7 @@ func readPaths(sections map[string]Section, name string, files []string) map[str
 			found[file] = unknown[bool](reason)
 			continue
 		}
-		found[file] = unknown[bool](name + ": ls says nothing of " + file)
+		found[file] = unknown[bool](name + ": ls does not list " + file)
 		for _, line := range lines {
 			line = strings.TrimSpace(line)
 			if line == file {

@@ -126,17 +126,17 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 		"no hostname":     {"cat /proc/sys/kernel/hostname", reply{"", 127}, func(p Probe) string { return p.Hostname.Reason }, "hostname: exit 127"},
 		"two words":       {"cat /proc/sys/kernel/hostname", reply{"a b\n", 0}, func(p Probe) string { return p.Hostname.Reason }, "hostname: is not one word"},
 		"no machine-id":   {"cat /etc/machine-id", reply{"cat: /etc/machine-id: Permission denied\n", 1}, func(p Probe) string { return p.MachineID.Reason }, "machine-id: exit 1: cat: /etc/machine-id: Permission denied"},
-		"hangs":           {"ip -j addr", reply{"", 124}, func(p Probe) string { return p.Addresses.Reason }, "addresses: no answer within its limit"},
-		"killed":          {"ip -j addr", reply{"", 137}, func(p Probe) string { return p.Addresses.Reason }, "addresses: no answer within its limit"},
+		"hangs":           {"ip -j addr", reply{"", 124}, func(p Probe) string { return p.Addresses.Reason }, "addresses: no answer in time"},
+		"killed":          {"ip -j addr", reply{"", 137}, func(p Probe) string { return p.Addresses.Reason }, "addresses: no answer in time"},
 		"no JSON":         {"ip -j addr", reply{"1: lo\n", 0}, func(p Probe) string { return p.Addresses.Reason }, "addresses: no JSON in it"},
 		"half a JSON":     {"ip -j addr", reply{"[{\n", 0}, func(p Probe) string { return p.Addresses.Reason }, "addresses: unexpected EOF"},
 		"no version":      {"k3s --version", reply{"", 127}, func(p Probe) string { return p.Version.Reason }, "version: exit 127"},
-		"other version":   {"k3s --version", reply{"k3s version dev (HEAD)\n", 0}, func(p Probe) string { return p.Version.Reason }, `version: "dev" is not a k3s version (as v1.35.0+k3s1)`},
-		"no systemd":      {"systemctl is-active k3s-agent", reply{"System has not been booted with systemd\n", 1}, func(p Probe) string { return p.AgentUnit.Reason }, "unit-agent: systemctl said something else: System has not been booted with systemd"},
-		"unit hangs":      {"systemctl is-active k3s-agent", reply{"", 124}, func(p Probe) string { return p.AgentUnit.Reason }, "unit-agent: no answer within its limit"},
+		"other version":   {"k3s --version", reply{"k3s version dev (HEAD)\n", 0}, func(p Probe) string { return p.Version.Reason }, `version: "dev" is not a k3s version (e.g. v1.35.0+k3s1)`},
+		"no systemd":      {"systemctl is-active k3s-agent", reply{"System has not been booted with systemd\n", 1}, func(p Probe) string { return p.AgentUnit.Reason }, "unit-agent: unexpected output of systemctl: System has not been booted with systemd"},
+		"unit hangs":      {"systemctl is-active k3s-agent", reply{"", 124}, func(p Probe) string { return p.AgentUnit.Reason }, "unit-agent: no answer in time"},
 		"I/O error":       {"ls", reply{ioError, 2}, func(p Probe) string { return p.ServerData.Reason }, "files: ls: cannot access '/var/lib/rancher/k3s/server/db/etcd/member': Input/output error"},
-		"ls hangs":        {"ls", reply{"", 124}, func(p Probe) string { return p.ServerData.Reason }, "files: no answer within its limit"},
-		"ls says nothing": {"ls", reply{"", 2}, func(p Probe) string { return p.AgentData.Reason }, "files: ls says nothing of " + AgentData},
+		"ls hangs":        {"ls", reply{"", 124}, func(p Probe) string { return p.ServerData.Reason }, "files: no answer in time"},
+		"ls says nothing": {"ls", reply{"", 2}, func(p Probe) string { return p.AgentData.Reason }, "files: ls does not list " + AgentData},
 		"API silent":      {"k3s kubectl get nodes,persistentvolumes -o json --request-timeout=8s", reply{"error: timed out\n", 1}, func(p Probe) string { return p.Nodes.Reason }, "nodes: exit 1: error: timed out"},
 		"API says other":  {"k3s kubectl get nodes,persistentvolumes -o json --request-timeout=8s", reply{"{}\n", 0}, func(p Probe) string { return p.Nodes.Reason }, "nodes: list of nodes: it is none"},
 	} {
@@ -187,8 +187,8 @@ func TestCloudInitsStateIsReadFromItsFiles(t *testing.T) {
 		"disabled":                   {reply{noFile, 1}, reply{noFile, 1}, there(cloudInitProgram, cloudInitDisabled), known(CloudInit{Status: "disabled"})},
 		"not in the image":           {reply{noFile, 1}, reply{noFile, 1}, there(), known(CloudInit{Status: "absent"})},
 		"just booted":                {reply{noFile, 1}, reply{noFile, 1}, booted, known(CloudInit{Status: "not started", Before: true})},
-		"hangs":                      {reply{"", 124}, reply{"", 124}, booted, unknown[CloudInit]("cloud-init: no answer within its limit")},
-		"half a look":                {reply{done, 0}, reply{"", 124}, booted, unknown[CloudInit]("cloud-init-result: no answer within its limit")},
+		"hangs":                      {reply{"", 124}, reply{"", 124}, booted, unknown[CloudInit]("cloud-init: no answer in time")},
+		"half a look":                {reply{done, 0}, reply{"", 124}, booted, unknown[CloudInit]("cloud-init-result: no answer in time")},
 		"no JSON":                    {reply{"x", 0}, reply{"{}", 0}, booted, unknown[CloudInit]("cloud-init: its status file cannot be read: no JSON in it")},
 	} {
 		g := server(t)
@@ -216,7 +216,7 @@ func TestAProbeThatWasCutOffIsKnownUpToThere(t *testing.T) {
 	}
 	cut, _, _ := strings.Cut(whole, "@@hl end addresses")
 	p, err := ParseProbe([]byte(cut))
-	if err != nil || p.Addresses.Reason != "addresses: was cut off" || p.CloudInit.Reason != "cloud-init: was not looked at" || !p.Hostname.Known {
+	if err != nil || p.Addresses.Reason != "addresses: was cut off" || p.CloudInit.Reason != "cloud-init: was not checked" || !p.Hostname.Known {
 		t.Errorf("%+v %v", p, err)
 	}
 	for _, text := range []string{"", "sudo: a password is required\n", "bash: line 1: x: command not found"} {

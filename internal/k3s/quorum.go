@@ -28,7 +28,7 @@ func CanLose(voters, healthy int, leavingHealthy bool) (ok bool, reason string) 
 	have := fmt.Sprintf("%d %s, %d healthy", voters, plural(voters, "voter"), healthy)
 	switch {
 	case voters < 1 || healthy < 0 || healthy > voters || stayHealthy < 0 || stayHealthy > stay:
-		return false, have + ": these counts cannot be"
+		return false, have + ": these numbers are impossible"
 	case voters == 1:
 		return false, have + ": the only server is never removed"
 	case healthy < Quorum(voters):

@@ -51,7 +51,7 @@ func ParseRoom(out []byte) (Room, error) {
 		}
 	}
 	if r.At == "" {
-		return r, errors.New("df does not tell it: " + reason + lastLine(text))
+		return r, errors.New("unexpected output of df: " + reason + lastLine(text))
 	}
 	release, asked := sections["release"]
 	r.Missing = asked && release.Reason == "" && release.Exit != 0 && release.Exit != 127 // 127: neither curl nor wget

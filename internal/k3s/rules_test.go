@@ -72,10 +72,10 @@ func TestQuorum(t *testing.T) {
 		{1, 0, false, false, "1 voter, 0 healthy: the only server is never removed"},
 		{5, 4, true, true, "5 voters, 4 healthy -> 3 of 4 stay healthy"},
 		{5, 3, true, false, "5 voters, 3 healthy -> 2 of 4 would stay healthy, quorum of 4 needs 3"},
-		{0, 0, false, false, "0 voters, 0 healthy: these counts cannot be"},
-		{3, 3, false, false, "3 voters, 3 healthy: these counts cannot be"},
-		{3, 0, true, false, "3 voters, 0 healthy: these counts cannot be"},
-		{3, 4, true, false, "3 voters, 4 healthy: these counts cannot be"},
+		{0, 0, false, false, "0 voters, 0 healthy: these numbers are impossible"},
+		{3, 3, false, false, "3 voters, 3 healthy: these numbers are impossible"},
+		{3, 0, true, false, "3 voters, 0 healthy: these numbers are impossible"},
+		{3, 4, true, false, "3 voters, 4 healthy: these numbers are impossible"},
 	} {
 		if ok, reason := CanLose(c.voters, c.healthy, c.leavingHealthy); ok != c.ok || reason != c.reason {
 			t.Errorf("%+v: %v %q", c, ok, reason)

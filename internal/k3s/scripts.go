@@ -186,7 +186,7 @@ func ParseStopped(out []byte, clean bool) Stopped {
 		return s
 	}
 	if aside, there := sections["aside"]; there && (aside.Exit != 0 || aside.Reason != "") {
-		s.Reason = fmt.Sprintf("the volumes of pods in %s would be lost, since they cannot be put aside: %s",
+		s.Reason = fmt.Sprintf("the volumes of pods in %s would be lost, because they cannot be moved away: %s",
 			StorageDir, strings.TrimSpace(aside.Text+aside.Reason))
 		return s
 	}

@@ -88,7 +88,7 @@ func ExplainMissing(script string, out []byte, why string) []byte {
 	out = append(slices.Clone(out), '\n')
 	for _, m := range sectionName.FindAllStringSubmatch(script, -1) {
 		if !bytes.Contains(out, []byte(mark+"begin "+m[1]+"\n")) && !bytes.Contains(out, []byte(mark+"skip "+m[1]+" ")) {
-			out = fmt.Appendf(out, "%sskip %s %s\n", mark, m[1], cmp.Or(strings.ReplaceAll(why, "\n", " "), "was not looked at"))
+			out = fmt.Appendf(out, "%sskip %s %s\n", mark, m[1], cmp.Or(strings.ReplaceAll(why, "\n", " "), "was not checked"))
 		}
 	}
 	return out
@@ -100,11 +100,11 @@ func read(sections map[string]Section, name string, ok ...int) (text, reason str
 	s, there := sections[name]
 	switch {
 	case !there:
-		return "", name + ": was not looked at"
+		return "", name + ": was not checked"
 	case s.Reason != "":
 		return "", name + ": " + s.Reason
 	case s.Exit == 124 || s.Exit == 137:
-		return "", name + ": no answer within its limit"
+		return "", name + ": no answer in time"
 	}
 	for _, code := range ok {
 		if s.Exit == code {

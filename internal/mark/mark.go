@@ -84,7 +84,7 @@ func Make(key Key, fleet, guest string, vmid int32, uuid string, generation int3
 func Parse(text string) (Mark, error) {
 	fields := strings.Split(strings.TrimSpace(text), ":")
 	if fields[0] != scheme {
-		return Mark{}, errors.New("not a mark of ours")
+		return Mark{}, errors.New("not a homelab mark")
 	}
 	if len(fields) != 5 {
 		return Mark{}, fmt.Errorf("mark with %d fields, want 5", len(fields))
@@ -113,16 +113,16 @@ func Verify(key Key, fleet, guest string, vmid int32, uuid, text string) (genera
 		return 0, err
 	}
 	if m.Fleet != fleet {
-		return 0, fmt.Errorf("its mark is of fleet %s", m.Fleet)
+		return 0, fmt.Errorf("its mark belongs to fleet %s", m.Fleet)
 	}
 	if m.Guest != guest {
-		return 0, fmt.Errorf("its mark is of guest %s", m.Guest)
+		return 0, fmt.Errorf("its mark belongs to guest %s", m.Guest)
 	}
 	if len(key.bytes) != KeySize {
 		return 0, errors.New("its mark cannot be verified without the fleet key")
 	}
 	if uuid == "" || !hmac.Equal([]byte(m.mac), []byte(sum(key, guest, vmid, uuid, m.Generation))) {
-		return 0, errors.New("its mark does not agree with its VMID and uuid (a clone, or made with another fleet key)")
+		return 0, errors.New("its mark does not match its VMID and uuid (a clone, or made with another fleet key)")
 	}
 	return m.Generation, nil
 }

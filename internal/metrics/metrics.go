@@ -149,7 +149,7 @@ func (d *door) check(r *http.Request) error {
 	// The hashes have the same length, so that the time says nothing of the token's.
 	a, b := sha256.Sum256([]byte(given)), sha256.Sum256([]byte(want))
 	if subtle.ConstantTimeCompare(a[:], b[:]) != 1 {
-		return errors.New("the token is another one")
+		return errors.New("the token is wrong")
 	}
 	return nil
 }

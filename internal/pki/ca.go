@@ -95,7 +95,7 @@ func (ca *CA) NewIssuing(name string, lifetime time.Duration, now time.Time) (*C
 		return nil, err
 	}
 	if !ca.IsRoot() || ca.cert.MaxPathLen == 0 {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "%q may sign no CA below it: only a root may that was made for it", ca.cert.Subject.CommonName)
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "%q cannot sign another CA: only a root that allows it can", ca.cert.Subject.CommonName)
 	}
 	key, err := newKey("the issuing CA of " + name)
 	if err != nil {
@@ -153,7 +153,7 @@ func LoadCA(certFile, keyFile string, passphrase []byte) (*CA, error) {
 	}
 	key, ok := pair.PrivateKey.(crypto.Signer)
 	if !ok || !pair.Leaf.IsCA || len(pair.Leaf.Subject.Organization) != 1 {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s is not a CA of ours", certFile)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s is not a homelab CA", certFile)
 	}
 	ca := &CA{cert: pair.Leaf, key: key}
 	for _, der := range pair.Certificate[1:] {

@@ -34,7 +34,7 @@ func ParseRoots(data []byte, fleet string) ([]*x509.Certificate, error) {
 			return nil, errdefs.Errorf(errdefs.ErrInvalid, "bundle of roots: %w", err)
 		}
 		if !cert.IsCA || !IsRoot(cert) || !slices.Equal(cert.Subject.Organization, []string{fleet}) {
-			return nil, errdefs.Errorf(errdefs.ErrInvalid, "bundle of roots: %q is no root of fleet %s", cert.Subject.CommonName, fleet)
+			return nil, errdefs.Errorf(errdefs.ErrInvalid, "bundle of roots: %q is not a root of fleet %s", cert.Subject.CommonName, fleet)
 		}
 		roots = append(roots, cert)
 	}
@@ -153,7 +153,7 @@ func CheckChain(chain []*x509.Certificate, fleet string) error {
 	}
 	for _, ca := range chain[1:] {
 		if len(ca.Subject.Organization) != 1 || ca.Subject.Organization[0] != fleet {
-			return fmt.Errorf("certificate of %s was issued by %q, which is no CA of fleet %s", id, ca.Subject.CommonName, fleet)
+			return fmt.Errorf("certificate of %s was issued by %q, which is not a CA of fleet %s", id, ca.Subject.CommonName, fleet)
 		}
 	}
 	return nil

@@ -44,7 +44,7 @@ func decryptKey(data, passphrase []byte) ([]byte, error) {
 	key, err := pkcs8.ParsePKCS8PrivateKey(block.Bytes, passphrase)
 	if err != nil {
 		// The library cannot tell a wrong passphrase from a broken file for sure.
-		return nil, errdefs.Errorf(errdefs.ErrDenied, "the passphrase is not the right one, or the file is broken")
+		return nil, errdefs.Errorf(errdefs.ErrDenied, "the passphrase is wrong, or the file is damaged")
 	}
 	signer, ok := key.(crypto.Signer)
 	if !ok {

@@ -66,7 +66,7 @@ func (t Token) CheckEnrolled(cert, bundle []byte, key crypto.Signer, now time.Ti
 		named = named || RootHash(root) == t.Root
 	}
 	if !named {
-		return errdefs.Errorf(errdefs.ErrRefused, "the bundle of roots has not the one that the token names")
+		return errdefs.Errorf(errdefs.ErrRefused, "the bundle of roots lacks the root that the token names")
 	}
 	keyPEM, err := encodeKey(key)
 	if err != nil {

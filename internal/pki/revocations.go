@@ -83,7 +83,7 @@ func (ca *CA) SignRevocations(number int64, revoked map[string]time.Time, now ti
 	for serial, at := range revoked {
 		n, ok := new(big.Int).SetString(serial, 16)
 		if !ok || n.Sign() <= 0 {
-			return nil, errdefs.Errorf(errdefs.ErrInvalid, "%q is no serial number of a certificate; see: hlctl trust", serial)
+			return nil, errdefs.Errorf(errdefs.ErrInvalid, "%q is not the serial number of a certificate; see: hlctl trust", serial)
 		}
 		template.RevokedCertificateEntries = append(template.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: n, RevocationTime: at})
 	}
@@ -155,7 +155,7 @@ func (r *Revocations) verifyBy(signer *x509.Certificate, roots *x509.CertPool, f
 	for _, ca := range chains[0] {
 		switch {
 		case len(ca.Subject.Organization) != 1 || ca.Subject.Organization[0] != fleet:
-			return errdefs.Errorf(errdefs.ErrDenied, "list of revoked certificates: signed by %q, which is no CA of fleet %s", ca.Subject.CommonName, fleet)
+			return errdefs.Errorf(errdefs.ErrDenied, "list of revoked certificates: signed by %q, which is not a CA of fleet %s", ca.Subject.CommonName, fleet)
 		case r.Has(Serial(ca)) || inForce.Has(Serial(ca)):
 			return errdefs.Errorf(errdefs.ErrDenied, "list of revoked certificates: signed by %q, which is revoked", ca.Subject.CommonName)
 		}
@@ -171,7 +171,7 @@ func (r *Revocations) verifyBy(signer *x509.Certificate, roots *x509.CertPool, f
 func (r *Revocations) Replaces(inForce *Revocations) (bool, error) {
 	switch {
 	case r.number < inForce.Number():
-		return false, errdefs.Errorf(errdefs.ErrRefused, "the list of revoked certificates with number %d is older than the one in force, %d", r.number, inForce.Number())
+		return false, errdefs.Errorf(errdefs.ErrRefused, "the list of revoked certificates with number %d is older than the current one, %d", r.number, inForce.Number())
 	case r.number > inForce.Number():
 		return true, nil
 	case maps.EqualFunc(r.revoked, inForce.revoked, time.Time.Equal):

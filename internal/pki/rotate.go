@@ -19,7 +19,7 @@ import (
 // NextCA creates the root that will replace old.
 func NextCA(old *x509.Certificate, lifetime time.Duration, now time.Time) (*CA, error) {
 	if !IsRoot(old) || len(old.Subject.Organization) != 1 {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%q is no root of a fleet", old.Subject.CommonName)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%q is not the root of a fleet", old.Subject.CommonName)
 	}
 	fleet := old.Subject.Organization[0]
 	key, err := newKey("the CA")
@@ -44,10 +44,10 @@ func (ca *CA) Certificates() []*x509.Certificate {
 // serial number. With the same serial number, revoking one certificate revokes both.
 func (ca *CA) CrossSign(issuing *x509.Certificate, lifetime time.Duration, now time.Time) (*x509.Certificate, error) {
 	if !ca.IsRoot() || ca.cert.MaxPathLen == 0 {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "%q may sign no CA below it: only a root may that was made for it", ca.cert.Subject.CommonName)
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "%q cannot sign another CA: only a root that allows it can", ca.cert.Subject.CommonName)
 	}
 	if !issuing.IsCA || IsRoot(issuing) || !slices.Equal(issuing.Subject.Organization, []string{ca.Fleet()}) {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%q is no issuing CA of fleet %s", issuing.Subject.CommonName, ca.Fleet())
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%q is not an issuing CA of fleet %s", issuing.Subject.CommonName, ca.Fleet())
 	}
 	template := caTemplate("", ca.Fleet(), lifetime, now)
 	template.SerialNumber, template.RawSubject, template.SubjectKeyId = issuing.SerialNumber, issuing.RawSubject, issuing.SubjectKeyId

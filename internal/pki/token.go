@@ -95,7 +95,7 @@ func tokenSum(data []byte) []byte {
 // ParseToken reads the text of a token. It returns ErrInvalid, and errors never quote the text.
 func ParseToken(text string) (Token, error) {
 	bad := func(why string) (Token, error) {
-		return Token{}, errdefs.Errorf(errdefs.ErrInvalid, "this is no token (%s); paste the whole line that hlctl token create has printed", why)
+		return Token{}, errdefs.Errorf(errdefs.ErrInvalid, "this is not a token (%s); paste the whole line that hlctl token create has printed", why)
 	}
 	text = strings.TrimSpace(text)
 	word, ok := strings.CutPrefix(text, tokenPrefix)
@@ -156,7 +156,7 @@ func (t *Token) Verify(cs tls.ConnectionState, now time.Time) error {
 		return err
 	}
 	if id, err := IdentityOf(chains[0][0]); err != nil || id.Role != RoleController {
-		return fmt.Errorf("it is no controller but %s", id)
+		return fmt.Errorf("it is not a controller but %s", id)
 	}
 	return nil
 }

@@ -120,7 +120,7 @@ func (n *auditNotes) outcome(err error) Outcome {
 	return Outcome{Err: err, Targets: slices.Clone(n.targets), Result: n.result, Summary: n.summary}
 }
 
-var errPanicked = errors.New("internal error, its place is in the log")
+var errPanicked = errors.New("internal error; the log has details")
 
 // interceptors run Begin and its end function for each call of an audited method. They come after
 // those of Authorize.

@@ -70,7 +70,7 @@ type Target struct {
 func Dial(t Target) (*grpc.ClientConn, error) {
 	switch {
 	case t.Credentials == nil:
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "dial %s: no credentials, and there is no way without", t.Address)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "dial %s: no credentials, but TLS is required", t.Address)
 	case t.Role == "":
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "dial %s: the role to expect is not given", t.Address)
 	}

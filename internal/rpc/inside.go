@@ -46,7 +46,7 @@ func (insideCreds) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInf
 	}
 	parts := strings.Split(string(text), "/")
 	if len(parts) != 3 {
-		return nil, nil, errdefs.Errorf(errdefs.ErrDenied, "%q is no identity", text)
+		return nil, nil, errdefs.Errorf(errdefs.ErrDenied, "%q is not an identity", text)
 	}
 	id := pki.Identity{Fleet: parts[0], Role: parts[1], Name: parts[2]}
 	return conn, insideInfo{id}, id.Check()

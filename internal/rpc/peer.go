@@ -26,7 +26,7 @@ func PeerIdentity(ctx context.Context) (pki.Identity, error) {
 	}
 	p, ok := peer.FromContext(ctx)
 	if !ok {
-		return pki.Identity{}, errdefs.Errorf(errdefs.ErrDenied, "the caller is not known: this is no remote call")
+		return pki.Identity{}, errdefs.Errorf(errdefs.ErrDenied, "the caller is unknown: this is not a remote call")
 	}
 	if inside, ok := p.AuthInfo.(insideInfo); ok {
 		return inside.id, nil

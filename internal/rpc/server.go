@@ -60,7 +60,7 @@ type Server struct {
 // that no service has.
 func Listen(ctx context.Context, cfg ServerConfig, register ...func(grpc.ServiceRegistrar)) (*Server, error) {
 	if cfg.Credentials == nil {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "listen on %s: no credentials, and there is no way without", cfg.Address)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "listen on %s: no credentials, but TLS is required", cfg.Address)
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.Default()
@@ -184,7 +184,7 @@ func logPanic(ctx context.Context, log *slog.Logger, method string, value any) e
 		cause = re.Error()
 	}
 	log.ErrorContext(ctx, "panic in a call", "method", method, "cause", cause, "stack", string(debug.Stack()))
-	return status.Errorf(codes.Internal, "%s: internal error, its place is in the log of the process called", shortName(method))
+	return status.Errorf(codes.Internal, "%s: internal error; the log of the called process has details", shortName(method))
 }
 
 func logServed(ctx context.Context, log *slog.Logger, method string, start time.Time, err error) {

@@ -132,7 +132,7 @@ func (c *Credentials) read() (*loaded, error) {
 	}
 	id, err := pki.IdentityOf(pair.Leaf)
 	if err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials: %s is no certificate of a fleet: %w", c.cert, err)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials: %s is not the certificate of a fleet: %w", c.cert, err)
 	}
 	return &loaded{pool: pool, roots: roots, pair: pair, id: id}, nil
 }
@@ -163,7 +163,7 @@ func (c *Credentials) renewHint() string {
 	if c.RenewCommand != "" {
 		return "get a new one with: " + c.RenewCommand
 	}
-	return "put a new one there; it shows itself with: openssl x509 -noout -text -in " + c.cert
+	return "put a new one there; to see this one: openssl x509 -noout -text -in " + c.cert
 }
 
 func (c *Credentials) config(l *loaded) *tls.Config {
@@ -390,7 +390,7 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 	if s.name != "" {
 		want += "@" + s.name
 	}
-	look := "look at it with: openssl s_client -connect " + at + " -showcerts"
+	look := "to see it: openssl s_client -connect " + at + " -showcerts"
 	switch {
 	case errors.As(err, &authority):
 		return errdefs.Errorf(errdefs.ErrDenied, "%s has a certificate that the CA in %s did not issue; compare with: openssl x509 -noout -subject -fingerprint -in %s",
@@ -399,15 +399,15 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 		return errdefs.Errorf(errdefs.ErrDenied, "%s has a certificate that is not valid now (%s to %s): give %s a new one, or set the clock; %s",
 			at, invalid.Cert.NotBefore.UTC().Format(time.RFC3339), invalid.Cert.NotAfter.UTC().Format(time.RFC3339), want, look)
 	case errors.As(err, &revoked):
-		return errdefs.Errorf(errdefs.ErrDenied, "%s is not spoken to: %w; give it a new certificate with: hlctl token create %s --replace", at, revoked, revoked.ID.Name)
+		return errdefs.Errorf(errdefs.ErrDenied, "%s is not trusted: %w; give it a new certificate with: hlctl token create %s --replace", at, revoked, revoked.ID.Name)
 	case errors.As(err, &wrong):
-		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s but is %s: the address is another's; %s", at, want, wrong.id, look)
+		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s but is %s: another machine has its address; %s", at, want, wrong.id, look)
 	case errors.As(err, &host):
 		who := "something else"
 		if id, err := pki.IdentityOf(host.Certificate); err == nil {
 			who = id.String()
 		}
-		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s but is %s: the address is another's; %s", at, want, who, look)
+		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s but is %s: another machine has its address; %s", at, want, who, look)
 	}
 	var verify *tls.CertificateVerificationError
 	if errors.As(err, &verify) {

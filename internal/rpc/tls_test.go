@@ -164,7 +164,7 @@ func TestLoadTLSNamesTheFile(t *testing.T) {
 		{f.path("none.pem"), cert, key, "none.pem"},
 		{key, cert, key, "holds no CA certificate"},
 		{ca, cert, f.path("ca-key.pem"), "admin-me.pem"},
-		{ca, ca, f.path("ca-key.pem"), "no certificate of a fleet"},
+		{ca, ca, f.path("ca-key.pem"), "not the certificate of a fleet"},
 	} {
 		_, err := rpc.LoadTLS(c.ca, c.cert, c.key)
 		if !errors.Is(err, errdefs.ErrInvalid) || !strings.Contains(err.Error(), c.want) {

@@ -14,15 +14,15 @@ func (p *parser) subnet(n *yaml.Node, path string) netip.Prefix {
 	prefix, err := netip.ParsePrefix(s)
 	switch {
 	case err != nil:
-		p.fault(n, path, "%s is not a subnet (as 192.0.2.0/24)", show(s))
+		p.fault(n, path, "%s is not a subnet (e.g. 192.0.2.0/24)", show(s))
 	case prefix.Addr().Is4In6():
 		p.fault(n, path, "%s is an IPv4 subnet written as IPv6", show(s))
 	case prefix.Masked() != prefix:
-		p.fault(n, path, "%s has bits beyond its mask (the subnet is %s)", show(s), prefix.Masked())
+		p.fault(n, path, "%s is an address, not a subnet (try %s)", show(s), prefix.Masked())
 	case prefix.Addr().IsMulticast():
-		p.fault(n, path, "%s is not for machines", show(s))
+		p.fault(n, path, "%s is a multicast range: write the subnet of your network", show(s))
 	case prefix.Bits() == 0 || prefix.Addr().BitLen()-prefix.Bits() < 2:
-		p.fault(n, path, "%s has no room for guests or no end", show(s))
+		p.fault(n, path, "%s is too small or too large for a network of guests", show(s))
 	default:
 		return prefix
 	}

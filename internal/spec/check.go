@@ -23,7 +23,7 @@ func (p *parser) check() {
 		g := e.guest
 		p.checkVMID(e, vmids)
 		if g.Was != "" && p.nodes[join("guests", g.Was)] != nil {
-			p.fault(p.at(e, "was"), e.path+".was", "there is a guest %s: only one that left the Spec can have another name", g.Was)
+			p.fault(p.at(e, "was"), e.path+".was", "%s is still a guest: was: names only the old name of a renamed one", g.Was)
 		}
 		if g.VMID == 0 && !e.have["vmid"] {
 			unnamed++
@@ -153,7 +153,7 @@ func (p *parser) checkFree(unnamed int, taken map[int]owner) {
 	}
 	if free < unnamed {
 		line, column := locateNode(p.spec.root, "vmids")
-		p.fault(&yaml.Node{Line: line, Column: column}, "vmids", "%d are free here, but guests without a vmid need %d", max(0, free), unnamed)
+		p.fault(&yaml.Node{Line: line, Column: column}, "vmids", "the range has %d free, but guests without a vmid need %d", max(0, free), unnamed)
 	}
 }
 
@@ -208,9 +208,9 @@ func (p *parser) checkImage(e guestEntry, key, name string, want ImageType) {
 		p.fault(at, path, "there is no image %s%s", name, hint(name, p.imagesOf(want)))
 	case image == nil || image.Type == "" || image.Type == want: // or a fault already
 	case want == ImageISO:
-		p.fault(at, path, "%s is a disk image; what is put into a drive has type: iso%s", name, hint(name, p.imagesOf(want)))
+		p.fault(at, path, "%s is a disk image, but cdrom needs an image with type: iso%s", name, hint(name, p.imagesOf(want)))
 	default:
-		p.fault(at, path, "%s is an ISO file, which no guest is made from; cdrom: %s puts it into the drive%s", name, name, hint(name, p.imagesOf(want)))
+		p.fault(at, path, "%s is an ISO file, but a system disk needs a cloud image; cdrom: %s puts it into the drive%s", name, name, hint(name, p.imagesOf(want)))
 	}
 }
 
@@ -259,7 +259,7 @@ func (p *parser) checkPlace(e guestEntry) {
 		}
 		if _, ok := h.Bridge(nic.Network); !ok {
 			at := index("networks", i)
-			p.fault(p.at(e, at+".network", at, "networks"), join(e.path, at), "host %s has no bridge for network %s: add it to hosts.%s.bridges (as %[2]s: vmbr0)", h.Name, nic.Network, h.Name)
+			p.fault(p.at(e, at+".network", at, "networks"), join(e.path, at), "host %s has no bridge for network %s: add it to hosts.%s.bridges (e.g. %[2]s: vmbr0)", h.Name, nic.Network, h.Name)
 		}
 	}
 	p.checkStorages(h)
@@ -288,7 +288,7 @@ func (p *parser) checkStorages(h *Host) {
 	path := "hosts." + h.Name + ".storage"
 	var at yaml.Node
 	at.Line, at.Column = p.spec.Line(path)
-	p.fault(&at, path, "names no storage for %s (as storage: {disks: local-lvm, images: local, snippets: local})", either(lacks))
+	p.fault(&at, path, "names no storage for %s (e.g. storage: {disks: local-lvm, images: local, snippets: local})", either(lacks))
 }
 
 // storageKey says what to write instead of a name that is no key of a host's storage.
@@ -297,7 +297,7 @@ func storageKey(h *Host, name string) string {
 	if i := slices.IndexFunc(kinds, func(kind string) bool { return h.Storages[kind] == name }); i >= 0 {
 		return "; write storage: " + kinds[i]
 	}
-	return cmp.Or(hint(name, kinds), "; add it there, as "+name+": PROXMOX-STORAGE")
+	return cmp.Or(hint(name, kinds), "; add it there, e.g. "+name+": PROXMOX-STORAGE")
 }
 
 // checkRoute warns of a member that would have no default route, without which
@@ -358,7 +358,7 @@ func (p *parser) checkCluster() {
 	}
 	if p.spec.K3s == nil {
 		if !p.stated("k3s") {
-			p.fault(p.at(members[0], "k3s"), join(members[0].path, "k3s"), "the Spec has no k3s section with a version (as k3s: {version: v1.35.0+k3s1})")
+			p.fault(p.at(members[0], "k3s"), join(members[0].path, "k3s"), "the Spec has no k3s section with a version (e.g. k3s: {version: v1.35.0+k3s1})")
 		}
 		return
 	}

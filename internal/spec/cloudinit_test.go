@@ -52,7 +52,7 @@ func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
 		got = append(got, f.Path+": "+f.Message)
 	}
 	if diff := cmp.Diff([]string{
-		"defaults.cloudInit: common.yaml: line 3: packages: text stands where a list is wanted",
+		"defaults.cloudInit: common.yaml: line 3: packages: must be a list, not text",
 		"defaults.cloudInit: common.yaml: line 4: runcmds: is not a key that cloud-init knows here (did you mean runcmd?)",
 	}, got); diff != "" {
 		t.Error(diff)

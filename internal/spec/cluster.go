@@ -29,7 +29,7 @@ func (p *parser) k3s(key, n *yaml.Node) {
 			p.fault(m.by["version"].value, m.at("version"), "%s", err)
 		}
 	} else if !m.has("version") {
-		m.missing(key, "version", ": write the version of k3s (as v1.35.0+k3s1)")
+		m.missing(key, "version", ": write the version of k3s (e.g. v1.35.0+k3s1)")
 	}
 	if n := m.value("existing"); n != nil {
 		c.Existing = p.existing(n, m.at("existing"))
@@ -138,11 +138,11 @@ func (p *parser) source(n *yaml.Node, path string) string {
 		return ""
 	}
 	if holdsUser(s) {
-		p.fault(n, path, "%s holds a password: a Spec is stored and shown", showURL(s))
+		p.fault(n, path, "%s contains a password, which others could read in the stored Spec", showURL(s))
 		return ""
 	}
 	if strings.HasPrefix(s, "http://") {
-		p.warn(n, path, "it comes over http and is run as root: anyone on the way can change it")
+		p.warn(n, path, "it is downloaded over http and runs as root, so others could change it: use https")
 	}
 	return s
 }
@@ -170,12 +170,12 @@ func (p *parser) existing(n *yaml.Node, path string) *Existing {
 		}
 		x.User, x.Address = user, addr.Unmap()
 	} else if !m.has("server") {
-		m.missing(n, "server", " (as ubuntu@192.0.2.210)")
+		m.missing(n, "server", " (e.g. ubuntu@192.0.2.210)")
 	}
 	if v, ok := m.text("hostKey"); ok {
 		x.HostKey = strings.TrimSpace(v)
 		if _, _, options, rest, err := ssh.ParseAuthorizedKey([]byte(v)); err != nil || len(options) > 0 || len(rest) > 0 {
-			p.fault(m.by["hostKey"].value, m.at("hostKey"), "is not a public host key (as ssh-ed25519 AAAA…)")
+			p.fault(m.by["hostKey"].value, m.at("hostKey"), "is not a public host key (e.g. ssh-ed25519 AAAA…)")
 		}
 	} else if !m.has("hostKey") {
 		m.missing(n, "hostKey", ": it proves that the right server answers (to print it, from a machine that you trust: ssh-keyscan ADDRESS)")

@@ -170,7 +170,7 @@ func (p *parser) taints(m *mapping) []string {
 		key, value, _ := strings.Cut(rest, "=")
 		switch reason := badLabelKey(key); {
 		case reason != "" || value != "" && !labelName.MatchString(value):
-			p.fault(item, path, "%s is not a taint (as gpu=yes:NoSchedule)", show(text))
+			p.fault(item, path, "%s is not a taint (e.g. gpu=yes:NoSchedule)", show(text))
 		case !slices.Contains([]string{"NoSchedule", "PreferNoSchedule", "NoExecute"}, effect):
 			p.fault(item, path, "%s does not end with its effect: NoSchedule, PreferNoSchedule or NoExecute", show(text))
 		default:
@@ -189,10 +189,10 @@ func badLabelKey(key string) string {
 		prefix, name = "", key
 	}
 	if !labelName.MatchString(name) || divided && (len(prefix) > 253 || !labelPrefix.MatchString(prefix)) {
-		return "is not a label's key (as gpu or example.org/gpu)"
+		return "is not a label's key (e.g. gpu or example.org/gpu)"
 	}
 	if k3s.KubeletRefusesLabel(key) && !k3s.RoleLabel(key) {
-		return "is a label that a kubelet may not give itself: it would not start"
+		return "is reserved by Kubernetes, and the kubelet would not start with it"
 	}
 	return ""
 }

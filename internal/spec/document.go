@@ -26,7 +26,7 @@ func document(name string, data []byte) (root *yaml.Node, faults Faults) {
 		return nil, Faults{{File: name, Message: fmt.Sprintf(format, args...)}}
 	}
 	if len(data) > maxBytes {
-		return whole("%d bytes are more than a Spec may have (%d)", len(data), maxBytes)
+		return whole("%d bytes are too much for a Spec (at most %d)", len(data), maxBytes)
 	}
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	var doc yaml.Node
@@ -48,7 +48,7 @@ func document(name string, data []byte) (root *yaml.Node, faults Faults) {
 	}
 	r := resolver{file: name, size: map[*yaml.Node]int{}}
 	if r.resolve(root) > maxNodes && len(r.faults) == 0 {
-		return whole("its aliases write out to more than %d entries", maxNodes)
+		return whole("its aliases expand to more than %d entries", maxNodes)
 	}
 	if len(r.faults) > 0 {
 		return nil, r.faults
@@ -80,7 +80,7 @@ func (r *resolver) resolve(n *yaml.Node) int {
 			target := child.Alias
 			if size, seen := r.size[target]; seen && size == 0 {
 				r.faults = append(r.faults, Fault{File: r.file, Line: child.Line, Column: child.Column,
-					Message: fmt.Sprintf("the alias *%s stands inside what it names", child.Value)})
+					Message: fmt.Sprintf("the alias *%s refers to itself", child.Value)})
 				continue
 			}
 			n.Content[i] = target

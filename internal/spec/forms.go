@@ -107,7 +107,7 @@ func (f Form) String() string {
 	case f.Is == "" && f.Types != nil:
 		one = "`true`, `false`"
 	case f.Example != "":
-		one = f.Is + ", as `" + f.Example + "`"
+		one = f.Is + ", e.g. `" + f.Example + "`"
 	default:
 		one = f.Is
 	}

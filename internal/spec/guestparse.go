@@ -88,8 +88,8 @@ func (p *parser) guest(e entry, path string, base guestEntry) {
 	p.shared(m, &one)
 	p.cloudInitOfUser(m, &one)
 	p.dataDisks(m, &g)
-	g.PCI = p.devices(m, "pci", pciPattern, "a PCI device (as 0000:b3:00.0,pcie=1)")
-	g.USB = p.devices(m, "usb", usbPattern, "a USB device (as 18d1:9302,usb3=1)")
+	g.PCI = p.devices(m, "pci", pciPattern, "a PCI device (e.g. 0000:b3:00.0,pcie=1)")
+	g.USB = p.devices(m, "usb", usbPattern, "a USB device (e.g. 18d1:9302,usb3=1)")
 	if n := m.value("k3s"); n != nil {
 		g.K3s = p.member(n, m.at("k3s"))
 	}
@@ -168,13 +168,13 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 	}
 	if v, ok := m.text("machine"); ok {
 		if !machinePattern.MatchString(v) {
-			p.fault(m.by["machine"].value, m.at("machine"), "%s is not a machine type (q35, pc or as pc-q35-9.2)", show(v))
+			p.fault(m.by["machine"].value, m.at("machine"), "%s is not a machine type (q35, pc or e.g. pc-q35-9.2)", show(v))
 		}
 		g.Machine = v
 	}
 	if v, ok := m.text("hookscript"); ok {
 		if !hookPattern.MatchString(v) {
-			p.fault(m.by["hookscript"].value, m.at("hookscript"), "%s is not a snippet (as local:snippets/NAME)", show(v))
+			p.fault(m.by["hookscript"].value, m.at("hookscript"), "%s is not a snippet (e.g. local:snippets/NAME)", show(v))
 		}
 		g.HookScript = v
 	}
@@ -342,7 +342,7 @@ func (p *parser) nicAddress(n *yaml.Node, path, network string) netip.Prefix {
 	if err != nil {
 		a, err := netip.ParseAddr(s)
 		if err != nil || a.Zone() != "" {
-			p.fault(n, path, "%s is neither an address (as 192.0.2.212/24) nor dhcp", show(s))
+			p.fault(n, path, "%s is neither an address (e.g. 192.0.2.212/24) nor dhcp", show(s))
 			return netip.Prefix{}
 		}
 		if !subnet.IsValid() {
@@ -377,11 +377,11 @@ func (p *parser) mac(n *yaml.Node, path string) string {
 	mac := strings.ToUpper(strings.ReplaceAll(s, "-", ":"))
 	switch {
 	case !macPattern.MatchString(mac):
-		p.fault(n, path, "%s is not a MAC (as BC:24:11:00:00:01)", show(s))
+		p.fault(n, path, "%s is not a MAC (e.g. BC:24:11:00:00:01)", show(s))
 	case strings.IndexByte("13579BDF", mac[1]) >= 0:
 		p.fault(n, path, "%s is a multicast MAC: the second digit must be even", show(s))
 	case mac == "00:00:00:00:00:00":
-		p.fault(n, path, "%s is nobody's MAC", show(s))
+		p.fault(n, path, "%s is not a usable MAC", show(s))
 	default:
 		return mac
 	}

@@ -96,7 +96,7 @@ func exampleAt(path string) string {
 	if form.Each == "[]" {
 		value = "[" + value + "]"
 	}
-	return fmt.Sprintf(" (as %s: %s)", path[strings.LastIndexByte(path, '.')+1:], value)
+	return fmt.Sprintf(" (e.g. %s: %s)", path[strings.LastIndexByte(path, '.')+1:], value)
 }
 
 // keysHere says which keys there are, to somebody who wrote none of them.

@@ -54,7 +54,7 @@ func (p *parser) image(e entry, path string) {
 	if n := m.value("checksums"); n != nil {
 		image.Checksums = p.url(n, m.at("checksums"))
 		if strings.HasPrefix(strings.ToLower(image.Checksums), "http://") {
-			p.warn(n, m.at("checksums"), "checksums over http prove nothing: anyone on the way can change both")
+			p.warn(n, m.at("checksums"), "checksums over http prove nothing, because others can change both files: use https")
 		}
 	}
 	p.oneProof(m, e)
@@ -72,7 +72,7 @@ func (p *parser) oneProof(m *mapping, e entry) {
 		case first == "":
 			first = key
 		default:
-			p.fault(m.by[key].key, m.at(key), "stands beside %s (line %d): one of sha256, sha512 and checksums is wanted", first, m.by[first].key.Line)
+			p.fault(m.by[key].key, m.at(key), "conflicts with %s (line %d): keep only one of sha256, sha512 and checksums", first, m.by[first].key.Line)
 		}
 	}
 	if first == "" && m.node.Kind == yaml.MappingNode {

@@ -42,11 +42,11 @@ func (p *parser) k3sFiles(m *mapping, c *K3s) {
 			switch u, err := url.Parse(value); {
 			case !ok:
 			case !envPattern.MatchString(key):
-				p.fault(at.key, env.at(key), "is no name of a variable")
+				p.fault(at.key, env.at(key), "is not a valid variable name")
 			case strings.HasPrefix(key, "K3S_"):
 				p.fault(at.key, env.at(key), "is a setting of k3s: k3s.config has those")
 			case err == nil && u.User != nil:
-				p.fault(at.value, env.at(key), "holds a password: a Spec is stored and shown")
+				p.fault(at.value, env.at(key), "contains a password, which others could read in the stored Spec")
 			case strings.ContainsAny(value, "\n\r"):
 				p.fault(at.value, env.at(key), "has several lines")
 			}
@@ -69,7 +69,7 @@ func (p *parser) k3sImages(n *yaml.Node, at string, c *K3s) {
 		case i == 0:
 			c.Source.Images = from
 		case from != "" && !imagePattern.MatchString(path.Base(from)):
-			p.fault(item, index(at, i), "%s is no name for an archive of images (as kube-vip.tar.zst)", show(path.Base(from)))
+			p.fault(item, index(at, i), "%s is not a valid name for an archive of images (e.g. kube-vip.tar.zst)", show(path.Base(from)))
 		default:
 			c.Images = append(c.Images, from)
 		}
@@ -95,7 +95,7 @@ func (p *parser) endpoint(n *yaml.Node, at string, c *K3s) {
 		if s, ok := m.text("interface"); ok {
 			c.Interface = s
 			if !interfacePattern.MatchString(s) {
-				p.fault(m.by["interface"].value, m.at("interface"), "%s is no name of an interface", show(s))
+				p.fault(m.by["interface"].value, m.at("interface"), "%s is not a valid interface name", show(s))
 			}
 		}
 		m.end()
@@ -201,7 +201,7 @@ func (p *parser) manifests(n *yaml.Node, at string, c *K3s) {
 			case twice:
 				p.fault(m.by[name].key, m.at(name), "there are two manifests of that name")
 			case !manifestPattern.MatchString(name) || name == "kube-vip":
-				p.fault(m.by[name].key, m.at(name), "is no name for a manifest (as cert-manager)")
+				p.fault(m.by[name].key, m.at(name), "is not a valid name for a manifest (e.g. cert-manager)")
 			case err != nil:
 				p.fault(m.by[name].value, m.at(name), "%s", err)
 			}
@@ -216,7 +216,7 @@ const maxManifest = 1 << 20
 // checkManifest says what is wrong with a manifest, as far as it can be known without the cluster.
 func checkManifest(text string) error {
 	if len(text) > maxManifest {
-		return fmt.Errorf("%d bytes are more than a manifest may have (%d)", len(text), maxManifest)
+		return fmt.Errorf("%d bytes are too much for a manifest (at most %d)", len(text), maxManifest)
 	}
 	objects := 0
 	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
@@ -297,7 +297,7 @@ func (in *inliner) manifest(file string) (map[string]string, error) {
 		}
 		base, _, _ := strings.Cut(path.Base(name), ".")
 		if !manifestPattern.MatchString(base) {
-			return nil, fmt.Errorf("%s: its name must be as cert-manager.yaml: small letters, digits and -", name)
+			return nil, fmt.Errorf("%s: its name must be as cert-manager.yaml: lower-case letters, digits and -", name)
 		}
 		if err := checkManifest(string(data)); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)

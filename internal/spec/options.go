@@ -22,7 +22,7 @@ func own(name, instead string) ownOption {
 	return ownOption{regexp.MustCompile(`^(?:` + name + `)$`), instead}
 }
 
-const noKey = "the product needs it as it is"
+const noKey = "leave it out"
 
 // The settings of a VM, a disk and an interface that options cannot give.
 var (
@@ -72,7 +72,7 @@ func (p *parser) options(m *mapping, owned []ownOption, part bool) Options {
 	for _, name := range list.order {
 		e, at := list.by[name], list.at(name)
 		if instead := belongs(name, owned); instead != "" {
-			p.fault(e.key, at, "belongs to the product: %s", instead)
+			p.fault(e.key, at, "is managed by homelab: %s", instead)
 			continue
 		}
 		if !optionName.MatchString(name) {

@@ -168,7 +168,7 @@ func (p *parser) vmidRange(n *yaml.Node, path string) (VMIDRange, bool) {
 		return VMIDRange{}, false
 	}
 	if !rangePattern.MatchString(s) {
-		p.fault(n, path, "%s is neither a VMID nor a range (as 200-299)", show(s))
+		p.fault(n, path, "%s is neither a VMID nor a range (e.g. 200-299)", show(s))
 		return VMIDRange{}, false
 	}
 	r := readRange(s)
@@ -204,7 +204,7 @@ func (p *parser) network(e entry, path string) {
 	if n := m.value("subnet"); n != nil {
 		net.Subnet = p.subnet(n, m.at("subnet"))
 	} else if !m.has("subnet") {
-		m.missing(e.key, "subnet", " (as 192.0.2.0/24)")
+		m.missing(e.key, "subnet", " (e.g. 192.0.2.0/24)")
 	}
 	if a, ok := m.address("gateway"); ok {
 		net.Gateway = a
@@ -228,7 +228,7 @@ func (p *parser) network(e entry, path string) {
 			case domainPattern.MatchString(domain):
 				net.Search = append(net.Search, domain)
 			default:
-				p.fault(item, path, "%s is not a domain (as home.example.org)", show(domain))
+				p.fault(item, path, "%s is not a domain (e.g. home.example.org)", show(domain))
 			}
 		}
 	}
@@ -269,7 +269,7 @@ func (p *parser) host(e entry, path string) {
 			h.Bridges[network] = "" // named, whatever is wrong with it
 			if v, ok := b.text(network); ok {
 				if !bridgePattern.MatchString(v) {
-					p.fault(b.by[network].value, b.at(network), "%s is not the name of a bridge (as vmbr0)", show(v))
+					p.fault(b.by[network].value, b.at(network), "%s is not the name of a bridge (e.g. vmbr0)", show(v))
 				}
 				h.Bridges[network] = v
 			}
@@ -280,11 +280,11 @@ func (p *parser) host(e entry, path string) {
 		for _, k := range s.order {
 			h.Storages[k] = ""
 			if !kindPattern.MatchString(k) {
-				p.fault(s.by[k].key, s.at(k), "%s is not the name of a kind of storage (as disks, images, iso or snippets)", show(k))
+				p.fault(s.by[k].key, s.at(k), "%s is not the name of a kind of storage (e.g. disks, images, iso or snippets)", show(k))
 			}
 			if v, ok := s.text(k); ok {
 				if !storagePattern.MatchString(v) {
-					p.fault(s.by[k].value, s.at(k), "%s is not the name of a Proxmox storage (as local-zfs)", show(v))
+					p.fault(s.by[k].value, s.at(k), "%s is not the name of a Proxmox storage (e.g. local-zfs)", show(v))
 				}
 				h.Storages[k] = v
 			}

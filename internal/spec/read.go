@@ -275,7 +275,7 @@ func (m *mapping) whole(key string) (int, bool) {
 		return 0, false
 	}
 	if strings.HasPrefix(strings.TrimLeft(s, "+-"), "0") && v != 0 {
-		r.fault(n, path, "%s is not plain decimal", s)
+		r.fault(n, path, "%s begins with a zero: write it without", s)
 		return 0, false
 	}
 	if v < int64(form.Least) || v > int64(form.Most) {

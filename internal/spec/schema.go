@@ -17,7 +17,7 @@ type schema = map[string]any
 func JSONSchema() []byte {
 	s := objectSchema("", false)
 	s["$schema"], s["title"] = "http://json-schema.org/draft-07/schema#", "Spec of a homelab"
-	s["patternProperties"] = schema{"^x-": schema{"description": "yours, as a place for anchors"}}
+	s["patternProperties"] = schema{"^x-": schema{"description": "free for your own use, such as YAML anchors"}}
 	var here []schema
 	for _, k := range Keys {
 		if key, ok := strings.CutPrefix(k.Path, "guests.*."); ok && k.Form.Required && !strings.Contains(key, ".") && !ofOneGuest(k.Path) {

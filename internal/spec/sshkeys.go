@@ -27,7 +27,7 @@ func isKeyFile(s string) bool {
 // mistake may be a private one.
 func checkKeys(text string) (keys []string, err error) {
 	if strings.Contains(text, "PRIVATE KEY") || strings.Contains(text, "PuTTY-User-Key-File") {
-		return nil, errors.New("is a private key: name its public half (.pub)")
+		return nil, errors.New("is a private key: name the public key (.pub)")
 	}
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
@@ -35,7 +35,7 @@ func checkKeys(text string) (keys []string, err error) {
 			continue
 		}
 		if _, _, _, _, err := ssh.ParseAuthorizedKey([]byte(line)); err != nil {
-			return nil, errors.New("is not a public SSH key (as ssh-ed25519 AAAA…)")
+			return nil, errors.New("is not a public SSH key (e.g. ssh-ed25519 AAAA…)")
 		}
 		keys = append(keys, line)
 	}
@@ -141,7 +141,7 @@ func (in *inliner) file(path string) (text string, err error) {
 		return "", err
 	}
 	if len(data) > maxKeyFile {
-		return "", fmt.Errorf("%d bytes are more than a file of keys has", len(data))
+		return "", fmt.Errorf("%d bytes are too much for a key file", len(data))
 	}
 	keys, err := checkKeys(string(data))
 	if err != nil {

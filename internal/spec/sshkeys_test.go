@@ -87,11 +87,11 @@ func TestAPrivateKeyIsNeverPutIntoTheText(t *testing.T) {
 	if string(got) != string(text) || len(missing) > 0 {
 		t.Error(string(got), missing)
 	}
-	want := `homelab.yaml:2:17: guests.a.sshKeys[0]: ~/.ssh/id_ed25519: is a private key: name its public half (.pub)
+	want := `homelab.yaml:2:17: guests.a.sshKeys[0]: ~/.ssh/id_ed25519: is a private key: name the public key (.pub)
 homelab.yaml:2:36: guests.a.sshKeys[1]: /denied: permission denied
-homelab.yaml:2:45: guests.a.sshKeys[2]: /words: is not a public SSH key (as ssh-ed25519 AAAA…)
+homelab.yaml:2:45: guests.a.sshKeys[2]: /words: is not a public SSH key (e.g. ssh-ed25519 AAAA…)
 homelab.yaml:2:53: guests.a.sshKeys[3]: /empty: holds no key
-homelab.yaml:2:61: guests.a.sshKeys[4]: /huge: 65537 bytes are more than a file of keys has
+homelab.yaml:2:61: guests.a.sshKeys[4]: /huge: 65537 bytes are too much for a key file
 5 errors.`
 	if diff := cmp.Diff(want, faults.String()); diff != "" {
 		t.Error(diff)

@@ -98,7 +98,7 @@ func parseRate(s string) (int64, error) {
 	case err != nil || !second:
 		return 0, fmt.Errorf("%s is not a rate (try %s/s)", show(s), suggestRate(s))
 	case bytes == 0:
-		return 0, fmt.Errorf("%s lets nothing through (leave it out for no limit)", show(s))
+		return 0, fmt.Errorf("%s would stop all transfers (leave it out for no limit)", show(s))
 	}
 	return bytes, nil
 }
@@ -138,7 +138,7 @@ func parseMemory(s string) (Memory, error) {
 		return Memory{}, fmt.Errorf("%s is not a whole number of MiB", show(s))
 	}
 	if bytes < minMemory {
-		return Memory{}, fmt.Errorf("%s is less than a guest can run with (%s)", show(s), FormatSize(minMemory))
+		return Memory{}, fmt.Errorf("%s is too little for a guest (at least %s)", show(s), FormatSize(minMemory))
 	}
 	return Memory{Bytes: bytes}, nil
 }
@@ -159,7 +159,7 @@ func parseWait(s string, zero bool) (time.Duration, error) {
 	case d < 0:
 		return 0, fmt.Errorf("%s is negative", show(s))
 	case d == 0 && !zero:
-		return 0, fmt.Errorf("%s leaves no time", show(s))
+		return 0, fmt.Errorf("%s is too short", show(s))
 	case d > maxWait:
 		return 0, fmt.Errorf("%s is longer than a day", show(s))
 	}

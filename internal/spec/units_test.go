@@ -42,7 +42,7 @@ func TestRates(t *testing.T) {
 		"fast":         `"fast" is not a rate (try 50MiB/s)`,
 		"":             `"" is not a rate (try 50MiB/s)`,
 		"-1MiB/s":      `"-1MiB/s" is not a rate (try 50MiB/s)`,
-		"0MiB/s":       `"0MiB/s" lets nothing through (leave it out for no limit)`,
+		"0MiB/s":       `"0MiB/s" would stop all transfers (leave it out for no limit)`,
 		"9999999TiB/s": `"9999999TiB/s" is not a rate: "9999999TiB" is too large`,
 	} {
 		if got, err := parseRate(text); got != 0 || err == nil || err.Error() != want {

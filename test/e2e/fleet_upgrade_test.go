@@ -326,7 +326,7 @@ func (s *site) removesSilent() {
 	t, m := s.t, s.machines[2]
 	m.powerOff()
 	r := s.hlctl("hosts", "remove", m.name, "--yes")
-	for _, want := range []string{"pve3 is only locked out, and everything on it keeps running: ", "(as they were seen last):\n    k3s-3 (VM 203), running\n", "Its agent was not stopped. When the host answers again: hlctl hosts remove pve3 --ssh root@HOST"} {
+	for _, want := range []string{"pve3 is only locked out, and everything on it keeps running: ", "(last known state):\n    k3s-3 (VM 203), running\n", "Its agent was not stopped. When the host answers again: hlctl hosts remove pve3 --ssh root@HOST"} {
 		if r.exit != 0 || !strings.Contains(r.stdout, want) {
 			t.Errorf("it does not say %q: %s", want, r)
 		}

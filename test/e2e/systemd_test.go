@@ -386,7 +386,7 @@ func (m *machine) comesBack() {
 		if m.unit(unit)["MainPID"] == before {
 			m.s.t.Errorf("%s is the one that was killed", unit)
 		}
-		if said := m.journal(unit + ".service"); !strings.Contains(said, `because="the last one ended without a word`) {
+		if said := m.journal(unit + ".service"); !strings.Contains(said, `because="the previous process ended unexpectedly`) {
 			m.s.t.Errorf("the journal of %s does not say why it was started:\n%s", unit, said)
 		}
 	}
@@ -448,7 +448,7 @@ func (m *machine) packageLife() {
 	}
 	for _, unit := range []string{"hl-agent", "hl-controller"} {
 		said := m.journal(unit + ".service")
-		for _, want := range []string{`msg=stopping`, `reason="terminated signal received"`, `the last one was ended: terminated signal received`} {
+		for _, want := range []string{`msg=stopping`, `reason="terminated signal received"`, `the previous process was stopped: terminated signal received`} {
 			if !strings.Contains(said, want) {
 				t.Errorf("the journal of %s has no %q:\n%s", unit, want, said)
 			}

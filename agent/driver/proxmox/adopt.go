@@ -23,7 +23,7 @@ import (
 func (d *Driver) Adopt(ctx context.Context, req *driverv1.AdoptRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	id := req.GetIdentity()
 	if id.GetVmid() < 100 || !args.Mark(id.GetMark()) {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the identity is not whole: VMID %d, uuid %q, mark %q", id.GetVmid(), id.GetUuid(), id.GetMark())
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the identity is incomplete: VMID %d, uuid %q, mark %q", id.GetVmid(), id.GetUuid(), id.GetMark())
 	}
 	return d.alone(ctx, []int32{id.GetVmid()}, req.GetDeadline().AsDuration(), func(ctx context.Context) (*homelabv1.VirtualMachine, error) {
 		s := &session{d: d, id: id, phase: "adopting", report: report}
@@ -69,11 +69,11 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 	case c.UUID() == strings.ToLower(s.id.GetUuid()) && c.Mark() == text && (want == "" || c.Main.Description == want):
 		return nil
 	case errors.Is(err, errdefs.ErrBusy) && c.Digest != digest:
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d changed since it was looked at: %v; look at it and try again (qm config %d)", vmid, err, vmid)
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d changed since it was checked: %v; check it and try again (qm config %d)", vmid, err, vmid)
 	case err != nil:
 		return err
 	}
-	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d has not the mark in its description as it was written (qm config %d)", vmid, vmid)
+	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d does not have the mark that was written into its notes (qm config %d)", vmid, vmid)
 }
 
 // described appends the mark to a description, on a line of its own.
@@ -100,22 +100,22 @@ func (s *session) adoptable(digest, replaces string) (*pveparse.Config, error) {
 	case c.HalfBuilt():
 		return nil, s.halfBuilt()
 	case c.UUID() == "":
-		return nil, refuse("it has no uuid by which it could be known again; give it one and look at it again (qm set %d --smbios1 %s)", vmid, s.smbios(c))
+		return nil, refuse("it has no uuid, so homelab could not recognise it later; give it one and try again (qm set %d --smbios1 %s)", vmid, s.smbios(c))
 	case uuid == "":
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the identity of VM %d has no uuid", vmid)
 	case c.UUID() != uuid:
-		return nil, refuse("its uuid is %s, not %s: it is another VM than the one that was looked at (qm config %d)", c.UUID(), uuid, vmid)
+		return nil, refuse("its uuid is %s, not %s: it is not the VM that was checked (qm config %d)", c.UUID(), uuid, vmid)
 	}
 	marks := c.Marks()
 	if i := slices.IndexFunc(marks, func(m string) bool { return m != s.id.GetMark() && m != replaces }); i >= 0 {
-		return nil, refuse("%s; if it is nobody's, take that line out of its description first", s.otherMark(marks[i]))
+		return nil, refuse("%s; if no fleet manages it, first remove that line from its notes", s.otherMark(marks[i]))
 	}
 	if slices.Contains(marks, s.id.GetMark()) {
 		return c, nil // adopted already
 	}
 	switch {
 	case digest != "" && c.Digest != digest:
-		return nil, refuse("it changed since it was looked at (qm config %d)", vmid)
+		return nil, refuse("it changed since it was checked (qm config %d)", vmid)
 	case c.Lock() != "":
 		return nil, refuse("it is locked (%s)", c.Lock())
 	case !utf8.ValidString(c.Main.Description):
@@ -141,11 +141,11 @@ func (s *session) otherMark(text string) string {
 	m, err := mark.Parse(text)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("it bears something like a mark (%v): %q", err, text)
+		return fmt.Sprintf("its notes contain a damaged mark (%v): %q", err, text)
 	case m.Fleet != s.id.GetFleet():
-		return fmt.Sprintf("it bears the mark of guest %s of another fleet, %s", m.Guest, m.Fleet)
+		return fmt.Sprintf("it has the mark of guest %s of another fleet, %s", m.Guest, m.Fleet)
 	}
-	return fmt.Sprintf("it bears a mark of guest %s, generation %d, that is not its own: a stale copy, as a clone takes the description along", m.Guest, m.Generation)
+	return fmt.Sprintf("it has a copy of the mark of guest %s, generation %d, probably because it is a clone", m.Guest, m.Generation)
 }
 
 // Config implements driver.Optional.

@@ -73,8 +73,8 @@ func TestWhatIsNotAdopted(t *testing.T) {
 			h.write(h.conf(201), strings.Replace(h.read(h.conf(201)), "smbios1: uuid="+adoptee().GetUuid(), "smbios1: serial=x", 1))
 		}, []string{"no uuid", "qm set 201 --smbios1 serial=x,uuid="}},
 		"of another fleet":  {func(h *host) { h.theirs("hl1:work:g-9:1:00112233445566778899aabbccddeeff") }, []string{"g-9", "another fleet, work"}},
-		"a clone of ours":   {func(h *host) { h.theirs("hl1:home:g-201:3:00112233445566778899aabbccddeeff") }, []string{"g-201", "generation 3", "stale copy"}},
-		"with a torn mark":  {func(h *host) { h.theirs("hl1:home:g") }, []string{"something like a mark"}},
+		"a clone of ours":   {func(h *host) { h.theirs("hl1:home:g-201:3:00112233445566778899aabbccddeeff") }, []string{"g-201", "generation 3", "a copy of the mark"}},
+		"with a torn mark":  {func(h *host) { h.theirs("hl1:home:g") }, []string{"a damaged mark"}},
 		"with two marks":    {func(h *host) { h.theirs(adoptee().GetMark() + "\nhl1:work:g-9:1:00112233445566778899aabbccddeeff") }, []string{"work"}},
 		"under HA":          {func(h *host) { h.theirs(); h.write("etc/pve/ha/resources.cfg", "vm: 201\n") }, []string{"HA"}},
 		"locked":            {func(h *host) { h.theirs(); h.qm("set", "201", "--lock", "backup") }, []string{"locked (backup)"}},
@@ -107,7 +107,7 @@ func TestAVMThatChangesWhileItIsAdoptedIsRefused(t *testing.T) {
 	h.theirs("keep")
 	h.wrap("qm", fmt.Sprintf(`if [ "$1" = set ]; then echo "onboot: 1" >> %s; fi`, h.path(h.conf(201))))
 	err := adopt(t, h.driver())
-	wantRefused(t, err, "changed since it was looked at")
+	wantRefused(t, err, "changed since it was checked")
 	if text := h.read(h.conf(201)); strings.Contains(text, "hl1") || !strings.Contains(text, "onboot: 1") {
 		t.Errorf("%s", text)
 	}
@@ -158,7 +158,7 @@ func TestAMoveIsJudgedByBothConfigurations(t *testing.T) {
 		"a VM that changed in between":  {`if [ "$2" = move ] && [ ! -e $HOST/once ]; then touch $HOST/once; echo "onboot: 1" >> $HOST/root/etc/pve/qemu-server/201.conf; fi`, "", ""},
 		"a snapshot that uses the disk": {`: snapshot`, errdefs.ErrRefused, "its snapshot a uses it"},
 		"a change that waits":           {`: pending`, errdefs.ErrRefused, "waits for the next start"},
-		"a volume of another VM":        {`: foreign`, errdefs.ErrRefused, "not that VM's own"},
+		"a volume of another VM":        {`: foreign`, errdefs.ErrRefused, "belongs to another VM"},
 	} {
 		h := newHost(t)
 		d := h.driver()

@@ -49,11 +49,11 @@ func (d *Driver) unmovable(vmid int32, c *pveparse.Config, disk pveparse.Drive) 
 	case waits || slices.Contains(c.Deleting(), disk.Slot):
 		return fmt.Sprintf("a change of it waits for the next start (qm pending %d)", vmid), nil
 	case !disk.Disk():
-		return disk.Volid + " is no disk of a storage", nil
+		return disk.Volid + " is not a disk on a storage", nil
 	case pveparse.Owner(disk.Volid) != vmid:
-		return fmt.Sprintf("its volume %s is not that VM's own", disk.Volid), nil
+		return fmt.Sprintf("its volume %s belongs to another VM", disk.Volid), nil
 	case disk.SizeBytes == 0:
-		return fmt.Sprintf("the configuration does not tell its size (qm disk rescan --vmid %d)", vmid), nil
+		return fmt.Sprintf("the configuration does not state its size (qm disk rescan --vmid %d)", vmid), nil
 	}
 	for _, snapshot := range c.Snapshots {
 		for _, other := range snapshot.Drives() {

@@ -75,7 +75,7 @@ func (s *session) configure(ctx context.Context, req *driverv1.CreateRequest, be
 		c, err := s.d.host.Config(vmid)
 		switch {
 		case errors.Is(err, errdefs.ErrNotFound):
-			return args.Call{}, true, errdefs.Errorf(errdefs.ErrUnavailable, "qm clone said that it was done, but there is no VM %d", vmid)
+			return args.Call{}, true, errdefs.Errorf(errdefs.ErrUnavailable, "qm clone reported success, but there is no VM %d", vmid)
 		case err != nil:
 			return args.Call{}, true, err
 		case ours(s.id, c) == nil:
@@ -99,7 +99,7 @@ func (s *session) configure(ctx context.Context, req *driverv1.CreateRequest, be
 		return nil
 	case lookErr == nil && begun && halfCloned(s.id, c):
 		// Not Refused, whatever it was: the clone is there.
-		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d was cloned, but its settings were not taken: %w", vmid, err)
+		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d was cloned, but its settings were not applied: %w", vmid, err)
 	}
 	return err
 }
@@ -135,7 +135,7 @@ func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []pveparse
 	case !c.Template():
 		return []string{fmt.Sprintf("VM %d is no template", id.GetVmid())}, nil
 	case !ok || !isBase(drive.Volid):
-		return []string{fmt.Sprintf("template %d has no disk %s that clones can be made of", id.GetVmid(), system.GetSlot())}, nil
+		return []string{fmt.Sprintf("template %d has no disk %s that can be cloned", id.GetVmid(), system.GetSlot())}, nil
 	}
 	var faults []string
 	for _, other := range c.Main.Drives() {
@@ -144,7 +144,7 @@ func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []pveparse
 		}
 	}
 	if drive.SizeBytes > system.GetSizeBytes() {
-		faults = append(faults, fmt.Sprintf("the system disk is to have %s, but that of template %d has %s",
+		faults = append(faults, fmt.Sprintf("the system disk needs %s, but that of template %d has %s",
 			human.Size(system.GetSizeBytes()), id.GetVmid(), human.Size(drive.SizeBytes)))
 	}
 	if !req.GetLinked() {
@@ -154,7 +154,7 @@ func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []pveparse
 	i := slices.IndexFunc(storages, func(s pveparse.StorageConfig) bool { return s.Name == on })
 	switch {
 	case on != system.GetStorage():
-		faults = append(faults, fmt.Sprintf("the system disk is to be on storage %s, but a linked clone of template %d is on %s", system.GetStorage(), id.GetVmid(), on))
+		faults = append(faults, fmt.Sprintf("the system disk must be on storage %s, but a linked clone of template %d is on %s", system.GetStorage(), id.GetVmid(), on))
 	case i >= 0 && !storages[i].Templates():
 		faults = append(faults, fmt.Sprintf("storage %s, of type %s, has no linked clones", on, storages[i].Type))
 	}

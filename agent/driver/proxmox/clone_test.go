@@ -177,7 +177,7 @@ func TestARollBackOfACloneLeavesWhatMayNotBeOurs(t *testing.T) {
 		}, "was there before"},
 		"a volume that others name": {func(w *templated) {
 			w.write(w.conf(300), w.read(w.conf(300))+"scsi7: local:201/vm-201-disk-1.raw,size=64M\n")
-		}, "name it"},
+		}, "other VMs use"},
 		"a lock of another kind": {func(w *templated) { w.qm("set", "201", "--lock", "backup") }, "locked (backup)"},
 	} {
 		t.Run(strings.ReplaceAll(name, " ", "-"), func(t *testing.T) {

@@ -53,7 +53,7 @@ func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) err
 			return args.Call{}, true, err
 		}
 		if !slices.Equal(c.Volumes(), claimed.Volumes()) || len(c.Snapshots) != len(claimed.Snapshots) {
-			return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "VM %d changed while it was to be destroyed; look at it and try again (qm config %d)", vmid, vmid)
+			return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "VM %d changed just before it would have been destroyed; check it and try again (qm config %d)", vmid, vmid)
 		}
 		own = nil
 		for _, v := range c.Volumes() {
@@ -79,7 +79,7 @@ func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) err
 		case lookErr != nil:
 			return lookErr
 		}
-		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is still there after its destroy: %s", vmid, pveparse.Reason(out.Stdout, out.Stderr))
+		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d still exists after qm destroy: %s", vmid, pveparse.Reason(out.Stdout, out.Stderr))
 	}
 	return s.freed(ctx, own, pveparse.Warnings(out.Stdout))
 }
@@ -165,7 +165,7 @@ func (s *session) expendable(c *pveparse.Config, req *driverv1.DestroyRequest) e
 		}
 	}
 	if kept := keeps(c, req); kept != "" {
-		return refuse("it still holds %s, which is to be kept", kept)
+		return refuse("it still holds %s, which must be kept", kept)
 	}
 	if holds(s.id, c) && len(c.Volumes()) > 0 && !(req.GetNamed() && req.GetPurge()) {
 		return refuse("it is a holder VM and still holds %s", strings.Join(c.Volumes(), ", "))
@@ -175,7 +175,7 @@ func (s *session) expendable(c *pveparse.Config, req *driverv1.DestroyRequest) e
 		return err
 	}
 	if len(clones) > 0 {
-		return refuse("other VMs stand on its disks: %s", strings.Join(clones, ", "))
+		return refuse("other VMs are linked clones of its disks: %s", strings.Join(clones, ", "))
 	}
 	switch {
 	case c.Template() && !req.GetTemplate():

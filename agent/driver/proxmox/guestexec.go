@@ -87,14 +87,14 @@ func (d *Driver) outcome(ctx context.Context, vmid int32, pid int64, deadline ti
 		if left := time.Until(deadline); pid == 0 || left <= 0 {
 			break
 		} else if !sleep.For(ctx, min(every, left)) {
-			return pveparse.GuestResult{}, errdefs.Errorf(errdefs.ErrUnavailable, "the command in VM %d was not waited for and goes on (process %d there): %w", vmid, pid, ctx.Err())
+			return pveparse.GuestResult{}, errdefs.Errorf(errdefs.ErrUnavailable, "the command in VM %d was cancelled, but still runs (process %d there): %w", vmid, pid, ctx.Err())
 		}
 		out, err := d.programs.Run(ctx, args.GuestExecStatus(vmid, pid), nil, func(*homelabv1.Event) {})
 		last = err
 		switch {
 		case err != nil && !errors.Is(err, errdefs.ErrUnavailable):
 			// The guest agent or the VM was restarted, and has forgotten the command.
-			return pveparse.GuestResult{}, errdefs.Errorf(errdefs.ErrUnavailable, "what became of the command in VM %d cannot be known (process %d there): %v", vmid, pid, err)
+			return pveparse.GuestResult{}, errdefs.Errorf(errdefs.ErrUnavailable, "the result of the command in VM %d is unknown (process %d there): %v", vmid, pid, err)
 		case err != nil:
 			continue
 		}
@@ -105,7 +105,7 @@ func (d *Driver) outcome(ctx context.Context, vmid int32, pid int64, deadline ti
 	}
 	err := errdefs.Errorf(errdefs.ErrUnavailable, "the command in VM %d did not end in time and still runs (process %d there)", vmid, pid)
 	if last != nil {
-		err = errdefs.Errorf(errdefs.ErrUnavailable, "the command in VM %d was not seen to end in time (process %d there): %w", vmid, pid, last)
+		err = errdefs.Errorf(errdefs.ErrUnavailable, "the command in VM %d did not report its end in time (process %d there): %w", vmid, pid, last)
 	}
 	return pveparse.GuestResult{}, err
 }

@@ -30,7 +30,7 @@ func (d *Driver) CreateHolder(ctx context.Context, req *driverv1.CreateHolderReq
 				return nil, err
 			}
 			if _, err := s.mine(); errors.Is(err, errdefs.ErrNotFound) {
-				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm create said that it was done, but there is no VM %d", vmid)
+				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm create reported success, but there is no VM %d", vmid)
 			} else if err != nil {
 				return nil, err
 			}
@@ -167,7 +167,7 @@ func (m *move) ready() (source, target *pveparse.Config, done bool, err error) {
 	case taken:
 		return refuse("both have one there, %s and %s", m.disk.Volid, there.Volid)
 	case comes:
-		return refuse("one is to come there at the next start of VM %d (qm pending %d)", to, to)
+		return refuse("a pending change adds one there at the next start of VM %d (qm pending %d)", to, to)
 	}
 	switch why, err := m.from.d.unmovable(from, source, m.disk); {
 	case err != nil:
@@ -213,5 +213,5 @@ func (m *move) arrived(out programs.Output, failed error) error {
 	default:
 		why = append(why, fmt.Sprintf("VM %d has %s of %s there instead of %s", to, there.Volid, human.Size(there.SizeBytes), human.Size(m.disk.SizeBytes)))
 	}
-	return errdefs.Errorf(errdefs.ErrUnavailable, "disk %s of VM %d is not seen to be moved to VM %d: %s", m.slot, from, to, strings.Join(why, "; "))
+	return errdefs.Errorf(errdefs.ErrUnavailable, "disk %s of VM %d may not have been moved to VM %d: %s", m.slot, from, to, strings.Join(why, "; "))
 }

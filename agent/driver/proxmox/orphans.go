@@ -46,7 +46,7 @@ func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 	}
 	seen := &driverv1.OrphansResponse{Known: fact.Yes("")}
 	if len(unlisted) > 0 {
-		seen.Known = fact.Unknownf("%s (if this host has not got the storage: pvesm set %s --nodes NODE,...)", reasons(unlisted), slices.Sorted(maps.Keys(unlisted))[0])
+		seen.Known = fact.Unknownf("%s (if this host does not have the storage: pvesm set %s --nodes NODE,...)", reasons(unlisted), slices.Sorted(maps.Keys(unlisted))[0])
 	}
 	for _, v := range listed {
 		if named.Has(v.Volid) || len(atWork[v.VMID].Names) > 0 || d.unfinished(v.VMID) {

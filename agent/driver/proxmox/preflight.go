@@ -130,7 +130,7 @@ func names(storages []pveparse.StorageConfig) string {
 func (d *Driver) imageFault(req *driverv1.CreateRequest) string {
 	size, fault := d.importable(req.GetImagePath())
 	if want := req.GetHardware().GetSystemDisk().GetSizeBytes(); fault == "" && size > want {
-		return fmt.Sprintf("the system disk is to have %s, but the image %s has %s", human.Size(want), req.GetImagePath(), human.Size(size))
+		return fmt.Sprintf("the system disk needs %s, but the image %s has %s", human.Size(want), req.GetImagePath(), human.Size(size))
 	}
 	return fault
 }
@@ -198,7 +198,7 @@ func (d *Driver) cloudInitFault(req *driverv1.CreateRequest, storages []pveparse
 		}
 		all, err := d.host.Visible(s, req.GetIdentity().GetVmid())
 		if err != nil {
-			return fmt.Sprintf("storage %s cannot be looked at: %v", s.Name, err)
+			return fmt.Sprintf("storage %s cannot be checked: %v", s.Name, err)
 		}
 		for _, v := range all {
 			if strings.HasPrefix(pveparse.VolumeName(v.Volid), fmt.Sprintf("vm-%d-cloudinit", v.VMID)) {

@@ -27,7 +27,7 @@ func (d *Driver) Reset(ctx context.Context, req *driverv1.ResetRequest, report d
 				case err != nil:
 					return args.Call{}, true, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %w", vmid, err)
 				case pid == 0:
-					return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "VM %d is stopped and has nothing to reset (qm start %d)", vmid, vmid)
+					return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "VM %d is stopped, so it cannot be reset (qm start %d)", vmid, vmid)
 				}
 				s.report(programs.Progress(s.phase, fmt.Sprintf("resetting VM %d", vmid), remaining(ctx)))
 				return args.Reset(vmid), false, nil

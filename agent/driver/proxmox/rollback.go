@@ -56,7 +56,7 @@ func (s *session) rollback(ctx context.Context, req *driverv1.DestroyRequest) er
 	case c != nil && err != nil:
 		return err
 	case c != nil:
-		return errdefs.Errorf(errdefs.ErrUnavailable, "half-built VM %d is still there after its destroy", vmid)
+		return errdefs.Errorf(errdefs.ErrUnavailable, "half-built VM %d still exists after qm destroy", vmid)
 	}
 	return s.freeNew(ctx, req)
 }
@@ -73,7 +73,7 @@ func (s *session) remains(req *driverv1.DestroyRequest) (*pveparse.Config, error
 			return nil, err
 		}
 		if who != "" {
-			return nil, errdefs.Errorf(errdefs.ErrRefused, "VMID %d is taken by %s: its volumes are not ours to free", vmid, who)
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "VMID %d is taken by %s: its volumes are not freed", vmid, who)
 		}
 		return nil, nil
 	case err != nil:
@@ -86,7 +86,7 @@ func (s *session) remains(req *driverv1.DestroyRequest) (*pveparse.Config, error
 	if err := ours(s.id, c); err != nil {
 		return nil, err
 	}
-	return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is whole, not half-built: it is finished by creating it again, not rolled back", vmid)
+	return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is whole and not half-built, so it is not rolled back; creating it again finishes it", vmid)
 }
 
 // torn tells whether a VM is what a killed qm template leaves: marked as a template, while its
@@ -117,7 +117,7 @@ func (s *session) removable(c *pveparse.Config, req *driverv1.DestroyRequest) er
 		case slices.Contains(req.GetVolumesBefore(), v), slices.Contains(req.GetKeep(), v):
 			return s.refuse(c, "its %s was there before it (qm config %d)", v, vmid)
 		case isBase(v), others.Has(v):
-			return s.refuse(c, "others stand on its %s, or name it", v)
+			return s.refuse(c, "other VMs use its %s", v)
 		}
 	}
 	return nil

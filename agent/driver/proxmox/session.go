@@ -66,9 +66,9 @@ func (d *Driver) alone(ctx context.Context, vmids []int32, deadline time.Duratio
 			defer func() { <-turn }()
 		case <-ctx.Done():
 			if cause := context.Cause(ctx); errors.Is(cause, programs.ErrEnding) {
-				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d was not begun with: %w", vmid, cause)
+				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d was not changed: %w", vmid, cause)
 			}
-			return nil, errdefs.Errorf(errdefs.ErrBusy, "VM %d: another call of this agent is at work on it: %w", vmid, ctx.Err())
+			return nil, errdefs.Errorf(errdefs.ErrBusy, "VM %d: this agent is already working on it: %w", vmid, ctx.Err())
 		}
 	}
 	return call(ctx)
@@ -77,7 +77,7 @@ func (d *Driver) alone(ctx context.Context, vmids []int32, deadline time.Duratio
 // checkIdentity refuses an identity with a missing part, which could match another VM.
 func checkIdentity(id *homelabv1.Identity) error {
 	if id.GetVmid() < 100 || id.GetUuid() == "" || !args.Mark(id.GetMark()) {
-		return errdefs.Errorf(errdefs.ErrInvalid, "the identity is not whole: VMID %d, uuid %q, mark %q", id.GetVmid(), id.GetUuid(), id.GetMark())
+		return errdefs.Errorf(errdefs.ErrInvalid, "the identity is incomplete: VMID %d, uuid %q, mark %q", id.GetVmid(), id.GetUuid(), id.GetMark())
 	}
 	return nil
 }

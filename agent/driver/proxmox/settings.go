@@ -41,14 +41,14 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 		if _, err := s.d.programs.Run(ctx, args.Revert(vmid, stuck, c.Digest), nil, s.report); err != nil {
 			return err
 		}
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d cannot change %s while it runs: %s; that was taken back", vmid, strings.Join(stuck, ", "), why)
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d cannot change %s while it runs: %s; the change was reverted", vmid, strings.Join(stuck, ", "), why)
 	}
 	left, err := set(c)
 	if err != nil {
 		return err
 	}
 	if len(left.Args) > 0 {
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not take %s: %s", vmid, strings.Join(left.Keys(), ", "), why)
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s", vmid, strings.Join(left.Keys(), ", "), why)
 	}
 	for _, disk := range append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...) {
 		if slices.Contains(req.GetSettings(), disk.GetSlot()) {

@@ -148,7 +148,7 @@ func (s *session) restore(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return err
 			}
-			s.tell("VM %d did not get back what its predecessor had: %v; on its host: %s %s", vmid, err, call.Program, strings.Join(call.Args, " "))
+			s.tell("VM %d did not get the settings of the VM that it replaces: %v; on its host: %s %s", vmid, err, call.Program, strings.Join(call.Args, " "))
 		}
 	}
 	if kept.Rules != "" {

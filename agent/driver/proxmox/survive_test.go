@@ -55,7 +55,7 @@ func aCancelledCallLeavesQMAlone(t *testing.T, h *host) {
 	pid := held()
 	cancel()
 	err := <-ended
-	if !errors.Is(err, errdefs.ErrUnavailable) || !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "still at work") {
+	if !errors.Is(err, errdefs.ErrUnavailable) || !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "is still running") {
 		t.Errorf("the cancelled call: %v", err)
 	}
 	last := events[len(events)-1].GetCall()

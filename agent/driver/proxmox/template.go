@@ -57,7 +57,7 @@ func (s *session) convert(ctx context.Context) error {
 	c, err := s.mine()
 	switch {
 	case errors.Is(err, errdefs.ErrNotFound):
-		return errdefs.Errorf(errdefs.ErrUnavailable, "qm create said that it was done, but there is no VM %d", vmid)
+		return errdefs.Errorf(errdefs.ErrUnavailable, "qm create reported success, but there is no VM %d", vmid)
 	case err != nil:
 		return err
 	case c.Template() && based(c):
@@ -65,7 +65,7 @@ func (s *session) convert(ctx context.Context) error {
 	case failed != nil:
 		return failed
 	}
-	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is no template after qm template: %s", vmid, pveparse.Reason(out.Stdout, out.Stderr))
+	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is not a template after qm template: %s", vmid, pveparse.Reason(out.Stdout, out.Stderr))
 }
 
 // convertible reads the VM and refuses what is not to become a template.
@@ -82,7 +82,7 @@ func (s *session) convertible() (*pveparse.Config, error) {
 	case err != nil:
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %w", vmid, err)
 	case pid != 0:
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d runs (process %d), so it is made no template; stop it first", vmid, pid)
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d runs (process %d), so it cannot become a template; stop it first", vmid, pid)
 	}
 	return c, nil
 }
@@ -144,7 +144,7 @@ func (d *Driver) Storages(ctx context.Context) ([]*homelabv1.Storage, error) {
 		i := slices.IndexFunc(status, func(s pveparse.StorageStatus) bool { return s.Name == c.Name })
 		switch {
 		case i < 0:
-			st.Active, st.SpaceKnown = fact.Unknownf("pvesm status does not tell of it"), fact.Unknownf("pvesm status does not tell of it")
+			st.Active, st.SpaceKnown = fact.Unknownf("pvesm status does not list it"), fact.Unknownf("pvesm status does not list it")
 		case status[i].Status != "active":
 			why := status[i].Status
 			if said := pveparse.Reason("", out.Stderr); said != "" {

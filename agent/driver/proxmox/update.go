@@ -87,8 +87,8 @@ func unchangeable(c *pveparse.Config, hw *homelabv1.Hardware) string {
 		}
 	}
 	next := c.AtNextStart()
-	add(hw.GetCpus() < next.CPUs(), "%d cores are not taken away down to %d", next.CPUs(), hw.GetCpus())
-	add(hw.GetMemoryBytes() < next.MemoryBytes(), "memory is not made smaller, from %s to %s", human.Size(next.MemoryBytes()), human.Size(hw.GetMemoryBytes()))
+	add(hw.GetCpus() < next.CPUs(), "cores are not reduced, from %d to %d", next.CPUs(), hw.GetCpus())
+	add(hw.GetMemoryBytes() < next.MemoryBytes(), "memory is not reduced, from %s to %s", human.Size(next.MemoryBytes()), human.Size(hw.GetMemoryBytes()))
 	for _, disk := range append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...) {
 		drive, ok := c.Drive(disk.GetSlot())
 		switch {
@@ -97,11 +97,11 @@ func unchangeable(c *pveparse.Config, hw *homelabv1.Hardware) string {
 		case pveparse.Storage(drive.Volid) != disk.GetStorage():
 			add(true, "disk %s is not moved from %s to %s", disk.GetSlot(), pveparse.Storage(drive.Volid), disk.GetStorage())
 		default:
-			add(disk.GetSizeBytes() < drive.SizeBytes, "disk %s is not made smaller, from %s to %s", disk.GetSlot(), human.Size(drive.SizeBytes), human.Size(disk.GetSizeBytes()))
+			add(disk.GetSizeBytes() < drive.SizeBytes, "disk %s is not reduced, from %s to %s", disk.GetSlot(), human.Size(drive.SizeBytes), human.Size(disk.GetSizeBytes()))
 		}
 	}
 	nics := c.NICs()
-	add(len(nics) != len(hw.GetNics()), "%d network interfaces are not made %d", len(nics), len(hw.GetNics()))
+	add(len(nics) != len(hw.GetNics()), "the number of network interfaces is not changed, from %d to %d", len(nics), len(hw.GetNics()))
 	for i, want := range hw.GetNics() {
 		if i < len(nics) {
 			add(nics[i].MAC != want.GetMac() || nics[i].Bridge != want.GetBridge(), "net%d is not changed from %s on %s to %s on %s",

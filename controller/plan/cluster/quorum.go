@@ -92,7 +92,7 @@ func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Lea
 	case c.Lost != "":
 		return Leaving{}, block.Refused(c.Lost)
 	case fact.IsNo(c.Etcd):
-		return Leaving{}, block.Refused(c.Etcd.GetReason() + "; without it nobody can leave")
+		return Leaving{}, block.Refused(c.Etcd.GetReason() + "; without a quorum no member can be removed")
 	case !fact.IsYes(c.API):
 		return Leaving{}, block.Skipped("the k3s API does not answer" + block.Because(c.API))
 	case !fact.IsYes(c.Etcd) && (g.Server || c.Voters > 0):
@@ -106,7 +106,7 @@ func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Lea
 	if !l.Votes() {
 		l.Needed = c.Quorum
 		if l.Any() && c.Voters > 0 && c.Healthy < c.Quorum { // etcd must write the removal down
-			return l, block.Refused(fmt.Sprintf("no quorum: %s; without it nobody can leave", c.Arithmetic()))
+			return l, block.Refused(fmt.Sprintf("no quorum: %s; without a quorum no member can be removed", c.Arithmetic()))
 		}
 		return l, block.Reason{}
 	}
@@ -125,7 +125,7 @@ func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Lea
 	}
 	switch {
 	case c.Healthy < c.Quorum:
-		return l, block.Refused(fmt.Sprintf("no quorum: %s; without it nobody can leave", c.Arithmetic()))
+		return l, block.Refused(fmt.Sprintf("no quorum: %s; without a quorum no member can be removed", c.Arithmetic()))
 	case l.Healthy < l.Needed:
 		return l, block.Refused("that would cost the cluster its quorum: " + l.Arithmetic)
 	}

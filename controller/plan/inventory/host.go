@@ -88,15 +88,15 @@ func (h *Host) block(paused string) block.Reason {
 	case fact.IsNo(o.GetPveCluster()):
 		return block.Refused("/etc/pve of " + h.Name + " is missing" + block.Because(o.GetPveCluster()))
 	case !fact.IsYes(o.GetPveCluster()):
-		return block.Skipped("whether /etc/pve of " + h.Name + " is there is not known" + block.Because(o.GetPveCluster()))
+		return block.Skipped("it is unknown whether /etc/pve of " + h.Name + " is mounted" + block.Because(o.GetPveCluster()))
 	case fact.IsNo(o.GetQuorate()):
 		return block.Refused("the PVE cluster of " + h.Name + " has no quorum" + block.Because(o.GetQuorate()) + "\nProxmox starts no VM until more of its hosts run: hlctl hosts")
 	case !fact.IsYes(o.GetQuorate()):
-		return block.Skipped("whether " + h.Name + " is quorate is not known" + block.Because(o.GetQuorate()))
+		return block.Skipped("it is unknown whether " + h.Name + " is quorate" + block.Because(o.GetQuorate()))
 	case fact.IsNo(o.GetDriver()):
 		return block.Refused("the driver on " + h.Name + " does not work" + block.Because(o.GetDriver()))
 	case !fact.IsYes(o.GetDriver()):
-		return block.Skipped("whether the driver on " + h.Name + " works is not known" + block.Because(o.GetDriver()))
+		return block.Skipped("it is unknown whether the driver on " + h.Name + " works" + block.Because(o.GetDriver()))
 	case o.GetRootUsedPercent() > maxRootPercent:
 		return block.Refused(fmt.Sprintf("the root file system of %s is %.0f %% full, more than %.0f %%", h.Name, o.GetRootUsedPercent(), maxRootPercent))
 	}

@@ -127,7 +127,7 @@ func (f *Fleet) unseenOn(h *Host) string {
 		if fact.IsYes(h.Obs.GetClusterVmidsKnown()) || f.throughPVE(h) {
 			return ""
 		}
-		return "the VMIDs on " + h.Name + " are not known" + block.Because(h.Obs.GetClusterVmidsKnown())
+		return "the VMIDs on " + h.Name + " are unknown" + block.Because(h.Obs.GetClusterVmidsKnown())
 	}
 	if f.throughPVE(h) {
 		return ""

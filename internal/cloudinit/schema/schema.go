@@ -104,7 +104,7 @@ func (r *report) alternatives(e *jsonschema.ValidationError) {
 	case len(wanted) > 0:
 		r.faults.Add(node, path, "%s", wrongType(node, wanted))
 	default:
-		r.faults.Add(node, path, "has not the form that cloud-init wants")
+		r.faults.Add(node, path, "does not have the form that cloud-init expects")
 	}
 }
 
@@ -155,7 +155,7 @@ func (r *report) say(e *jsonschema.ValidationError) {
 	case *kind.Format:
 		r.faults.Add(node, path, "is not a valid %s", k.Want)
 	default:
-		r.faults.Add(node, path, "has not the form that cloud-init wants")
+		r.faults.Add(node, path, "does not have the form that cloud-init expects")
 	}
 }
 
@@ -195,7 +195,7 @@ func wrongType(n *yaml.Node, want []string) string {
 			names = append(names, name)
 		}
 	}
-	return fmt.Sprintf("%s stands where %s is wanted", yamlnode.KindOf(n), either(names))
+	return fmt.Sprintf("must be %s, not %s", either(names), yamlnode.KindOf(n))
 }
 
 // either lists words as a, b or c.

@@ -95,7 +95,7 @@ var nodeName = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?$
 // Migrate moves a VM with its local disks to another node, while it runs if it does.
 func Migrate(vmid int32, to *homelabv1.Destination) (Call, error) {
 	if !nodeName.MatchString(to.GetNode()) {
-		return Call{}, errdefs.Errorf(errdefs.ErrInvalid, "%q is no name of a node", to.GetNode())
+		return Call{}, errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid node name", to.GetNode())
 	}
 	var storages []string
 	for _, from := range slices.Sorted(maps.Keys(to.GetStorages())) {
@@ -122,7 +122,7 @@ func Describe(vmid int32, description, digest string) Call {
 // Rename is Describe with another name for the VM.
 func Rename(vmid int32, name, description, digest string) (Call, error) {
 	if !nodeName.MatchString(name) {
-		return Call{}, errdefs.Errorf(errdefs.ErrInvalid, "%q is no name of a VM", name)
+		return Call{}, errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid VM name", name)
 	}
 	return qm(vmid, "set", "--name", name, "--description", description, "--digest", digest), nil
 }

@@ -267,7 +267,7 @@ var (
 
 func checkOption(name, value string) error {
 	if !optionName.MatchString(name) || identifying.MatchString(name) || strings.ContainsAny(value, "\r\n\x00") {
-		return errdefs.Errorf(errdefs.ErrInvalid, "%s=%q is no setting that can be changed", name, value)
+		return errdefs.Errorf(errdefs.ErrInvalid, "%s=%q cannot be changed", name, value)
 	}
 	return nil
 }

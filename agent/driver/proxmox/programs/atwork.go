@@ -53,10 +53,10 @@ func (r *Runner) Worker(vmid int32) (Worker, error) {
 	p := r.working[vmid]
 	r.mu.Unlock()
 	if p != nil {
-		return Worker{fmt.Sprintf("%s (process %d) is at work", p.call.Command(), p.pid), shutsDown(p.call.Command())}, nil
+		return Worker{fmt.Sprintf("%s (process %d) is running", p.call.Command(), p.pid), shutsDown(p.call.Command())}, nil
 	}
 	if rec := r.records(vmid); len(rec) > 0 {
-		return Worker{fmt.Sprintf("%s (process %d) is at work", rec[0].Call, rec[0].PID), shutsDown(rec[0].Call)}, nil
+		return Worker{fmt.Sprintf("%s (process %d) is running", rec[0].Call, rec[0].PID), shutsDown(rec[0].Call)}, nil
 	}
 	tasks, err := r.host.Tasks()
 	if err != nil {
@@ -64,7 +64,7 @@ func (r *Runner) Worker(vmid int32) (Worker, error) {
 	}
 	for _, t := range tasks {
 		if slices.Contains(t.VMIDs(), vmid) {
-			return Worker{fmt.Sprintf("a task of Proxmox is at work (%s since %s, process %d)", t.Type, t.Start.UTC().Format(time.TimeOnly), t.PID),
+			return Worker{fmt.Sprintf("a Proxmox task is running (%s since %s, process %d)", t.Type, t.Start.UTC().Format(time.TimeOnly), t.PID),
 				t.Type == "qmshutdown"}, nil
 		}
 	}

@@ -121,11 +121,11 @@ type Output struct {
 func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report func(*homelabv1.Event)) (Output, error) {
 	select {
 	case <-r.ending:
-		return Output{}, errdefs.Errorf(errdefs.ErrUnavailable, "%s was not begun: %w", call.Command(), ErrEnding)
+		return Output{}, errdefs.Errorf(errdefs.ErrUnavailable, "%s was not started: %w", call.Command(), ErrEnding)
 	default:
 	}
 	if ctx.Err() != nil {
-		return Output{}, errdefs.Errorf(errdefs.ErrUnavailable, "%s was not begun: %w", call.Command(), context.Cause(ctx))
+		return Output{}, errdefs.Errorf(errdefs.ErrUnavailable, "%s was not started: %w", call.Command(), context.Cause(ctx))
 	}
 	began := time.Now()
 	p, err := r.launch(call, stdin)
@@ -152,7 +152,7 @@ func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report f
 				over = nil // how long it is waited for is the agent's to bound
 				continue
 			}
-			err := errdefs.Errorf(errdefs.ErrUnavailable, "%s is still at work (process %d) and goes on: %w", call.Command(), p.pid, ctx.Err())
+			err := errdefs.Errorf(errdefs.ErrUnavailable, "%s is still running (process %d): %w", call.Command(), p.pid, ctx.Err())
 			reportCall(call, Output{Exit: -1, took: time.Since(began)}, err, report)
 			return Output{}, err
 		case <-tail.C:
@@ -225,7 +225,7 @@ func (r *Runner) launch(call args.Call, stdin []byte) (*process, error) {
 		switch {
 		case err != nil:
 			p.out.Exit = -1
-			p.out.Stderr += fmt.Sprintf("its exit code is not known: %v\n", err)
+			p.out.Stderr += fmt.Sprintf("its exit code is unknown: %v\n", err)
 		case status.Signaled():
 			p.out.Stderr += fmt.Sprintf("killed by signal %d (%s)\n", status.Signal(), status.Signal())
 		}
@@ -264,7 +264,7 @@ func (r *Runner) start(p *process, program string, std [3]*os.File) (wait func()
 		_ = cmd.Wait() // the status tells the same
 		status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus)
 		if !ok {
-			return 0, errors.New("the system does not tell")
+			return 0, errors.New("the system does not report it")
 		}
 		return status, nil
 	}, nil
@@ -308,7 +308,7 @@ func errorText(out Output) slog.Value {
 func failure(call args.Call, out Output) error {
 	reason := pveparse.Reason(out.Stdout, out.Stderr)
 	if reason == "" {
-		reason = fmt.Sprintf("exit code %d without a word", out.Exit)
+		reason = fmt.Sprintf("exit code %d without a message", out.Exit)
 	}
 	if kind := pveparse.Kind(out.Stdout, out.Stderr); kind != "" {
 		return errdefs.Errorf(kind, "%s: %s", call.Command(), reason)

@@ -126,14 +126,14 @@ func (v *VMs) AnyPID(vmid int32) (pid int, stray bool, err error) {
 func (v *VMs) State(ctx context.Context, vmid int32) State {
 	pid, err := v.PID(vmid)
 	if err != nil {
-		return State{Reason: fmt.Sprintf("its process cannot be looked at: %v", err), Process: fact.Unknownf("%v", err)}
+		return State{Reason: fmt.Sprintf("its process cannot be checked: %v", err), Process: fact.Unknownf("%v", err)}
 	}
 	if pid == 0 {
 		return State{Power: homelabv1.Power_POWER_STOPPED, Process: fact.Nof("it has no process")}
 	}
 	status, err := queryStatus(ctx, v.host.Run(vmid, "qmp"))
 	if err != nil {
-		return State{PID: pid, Process: fact.Yes(""), Reason: fmt.Sprintf("process %d lives, but QEMU does not say how it is: %v", pid, err)}
+		return State{PID: pid, Process: fact.Yes(""), Reason: fmt.Sprintf("process %d runs, but QEMU does not report its state: %v", pid, err)}
 	}
 	if status == "running" {
 		return State{PID: pid, Process: fact.Yes(""), Status: status, Power: homelabv1.Power_POWER_RUNNING}
