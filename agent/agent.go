@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -118,7 +119,13 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	defer end()
 	g.Go(func() error { return proc.Run(base) })
 	g.Go(func() error { defer end(); return service.Work(ctx) })
-	g.Go(func() error { return server.Run(base) })
+	g.Go(func() error {
+		// A call that comes before the driver is up waits, or the host would be reported as broken.
+		launch, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_ = proc.WaitUp(launch) // observations report a driver that does not start
+		return server.Run(base)
+	})
 	g.Go(func() error { return peers.Run(base) })
 	g.Go(func() error { return scrapes.Run(base) })
 	g.Go(func() error { return trust.follow(base, peers) })
