@@ -65,6 +65,22 @@ func TestK3sGetsItsOtherFiles(t *testing.T) {
 	l.eventually(10*time.Second, "the manifests follow the Spec", func() (bool, string) { return there("mail") && !there("db"), "" })
 	l.mustChangeNothing(spec)
 
+	// A host without power closes no socket. Whichever server has the address, one of these takes it away.
+	for _, host := range l.hostNames() {
+		l.fault("host-off", host)
+		l.eventually(30*time.Second, "the shared address answers without "+host, func() (bool, string) {
+			for range 10 { // not by luck
+				client.CloseIdleConnections()
+				if ok, why := answers(); !ok {
+					return false, why
+				}
+			}
+			return true, ""
+		})
+		l.fault("host-on", host, "20m", "0s")
+		l.awaitState(host, "online", time.Minute)
+		l.completesWhatCameBack(spec)
+	}
 	l.qm("pve1", "stop", "201")
 	l.eventually(30*time.Second, "another server has the shared address", answers)
 }

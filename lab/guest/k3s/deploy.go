@@ -7,9 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
-	"net/http"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -27,14 +24,12 @@ const (
 	annoOwner = "objectset.rio.cattle.io/owner-name"
 )
 
-// deployer is k3s's deploy controller with the objects that the lab has: Namespaces. It also does what
-// kube-vip does where a manifest holds it.
+// deployer is k3s's deploy controller with the objects that the lab has: Namespaces. It also runs
+// kube-vip (vip.go) where a manifest holds it.
 type deployer struct {
 	*server
-	api  *http.Server
 	done map[string]string // by file: what was deployed
-	vip  net.Listener
-	at   string // of vip
+	vip  sharedAddress
 }
 
 // object is what a manifest holds, as far as the lab knows it.
@@ -57,7 +52,7 @@ type object struct {
 
 // run looks at the files again and again: every 15 s in life.
 func (d *deployer) run(ctx context.Context) {
-	defer d.serveAt("")
+	defer d.vip.release()
 	for sleep.For(ctx, controllerTick) {
 		files, err := d.v.ReadDir(manifestsDir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -94,42 +89,8 @@ func (d *deployer) run(ctx context.Context) {
 		if err != nil || !leads {
 			vip = ""
 		}
-		d.serveAt(vip)
+		d.vip.serveAt(ctx, vip)
 	}
-}
-
-// address is the virtual address that a manifest of kube-vip names.
-func address(objects []object) string {
-	for _, o := range objects {
-		for _, c := range o.Spec.Template.Spec.Containers {
-			for _, e := range c.Env {
-				if c.Name == "kube-vip" && e.Name == "address" {
-					return e.Value
-				}
-			}
-		}
-	}
-	return ""
-}
-
-// serveAt has the API answer at another address too, in loopback only.
-func (d *deployer) serveAt(vip string) {
-	if vip == d.at {
-		return
-	}
-	if d.vip != nil {
-		d.vip.Close()
-	}
-	d.vip, d.at = nil, ""
-	if a, err := netip.ParseAddr(vip); err != nil || !a.IsLoopback() {
-		return
-	}
-	l, err := net.Listen("tcp", net.JoinHostPort(vip, fmt.Sprint(portAPI)))
-	if err != nil {
-		return // another server has it still
-	}
-	d.vip, d.at = l, vip
-	go func() { _ = d.api.ServeTLS(l, "", "") }()
 }
 
 // deploy makes the Namespaces of a manifest, and takes away those that it had before.

@@ -94,7 +94,7 @@ func (p *process) serve(ctx context.Context) error {
 		return err
 	}
 	s.setReady(true)
-	wg.Go(func() { (&deployer{server: s, api: api, done: map[string]string{}}).run(run) })
+	wg.Go(func() { (&deployer{server: s, vip: sharedAddress{api: api}, done: map[string]string{}}).run(run) })
 	p.info("Running kube-apiserver --advertise-address=%s", p.addr)
 	wg.Go(func() {
 		k := &kubelet{process: p, member: name, servers: []string{p.addr}, token: secret{hash: hashCA(s.caPEM), user: "node", pass: s.pass}, own: true}

@@ -1,0 +1,121 @@
+package k3s
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// address is the virtual address that a manifest of kube-vip names.
+func address(objects []object) string {
+	for _, o := range objects {
+		for _, c := range o.Spec.Template.Spec.Containers {
+			for _, e := range c.Env {
+				if c.Name == "kube-vip" && e.Name == "address" {
+					return e.Value
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// sharedAddress does what kube-vip does: the server that holds the lease answers at one more address.
+//
+// A server that hangs, is paused or lost its power is a stopped process, and still has its socket there. So all
+// servers share the port (SO_REUSEPORT), and the latest has the kernel give it all new connections.
+type sharedAddress struct {
+	api      *http.Server
+	at       netip.AddrPort
+	listener net.Listener // nil while this server does not hold the address
+	stale    int          // sockets of other servers that were there first
+}
+
+// serveAt has the API answer at the address, in loopback only. An empty one gives the address up.
+func (s *sharedAddress) serveAt(ctx context.Context, vip string) {
+	a, err := netip.ParseAddr(vip)
+	if err != nil || !a.Is4() || !a.IsLoopback() {
+		s.release()
+		return
+	}
+	at := netip.AddrPortFrom(a, portAPI)
+	// The kernel numbers the sockets again when one of them is closed.
+	if s.listener != nil && s.at == at && (s.stale == 0 || socketsAt(at) == s.stale+1) {
+		return
+	}
+	s.release()
+	stale := socketsAt(at)
+	l, err := listenLast(ctx, at, stale)
+	if err != nil {
+		return // the next tick tries again
+	}
+	s.at, s.listener, s.stale = at, l, stale
+	go func() { _ = s.api.ServeTLS(l, "", "") }()
+}
+
+func (s *sharedAddress) release() {
+	if s.listener != nil {
+		s.listener.Close()
+		s.listener = nil
+	}
+}
+
+// listenLast listens beside so many other sockets, and gets all new connections.
+func listenLast(ctx context.Context, at netip.AddrPort, others int) (net.Listener, error) {
+	config := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
+		return control(c, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
+	}}
+	config.SetMultipathTCP(false) // such a socket takes no filter
+	l, err := config.Listen(ctx, "tcp4", at.String())
+	if err != nil || others == 0 {
+		return l, err
+	}
+	c, err := l.(syscall.Conn).SyscallConn() //nolint:forcetypeassert // a TCP listener
+	if err == nil {
+		// The filter returns the index of the socket that gets a connection.
+		last := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: uint32(others)}} //nolint:gosec // a few servers
+		err = control(c, func(fd int) error {
+			return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF, &last)
+		})
+	}
+	if err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
+}
+
+func control(c syscall.RawConn, do func(fd int) error) (err error) {
+	if failed := c.Control(func(fd uintptr) { err = do(int(fd)) }); failed != nil {
+		return failed
+	}
+	return err
+}
+
+// socketsAt counts the sockets that listen at an IPv4 address.
+func socketsAt(at netip.AddrPort) (n int) {
+	table, err := os.Open("/proc/net/tcp")
+	if err != nil {
+		return 0
+	}
+	defer table.Close()
+	local := fmt.Sprintf("%08X:%04X", binary.NativeEndian.Uint32(at.Addr().AsSlice()), at.Port())
+	lines := bufio.NewScanner(table)
+	lines.Scan() // the header
+	// Listening sockets (state 0A) come first, and thousands of connections may follow.
+	for lines.Scan() && strings.Contains(lines.Text(), " 00000000:0000 0A ") {
+		if strings.Contains(lines.Text(), ": "+local) {
+			n++
+		}
+	}
+	return n
+}
