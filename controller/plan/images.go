@@ -83,7 +83,7 @@ func (m *model) planFetchTo(h *inventory.Host, c *choice, newest bool) {
 	case s == nil && fact.IsYes(h.Obs.GetStoragesKnown()):
 		v = block.Refused(fmt.Sprintf("storage %s does not exist on %s; it has %s\n  %s", storage, h.Name, storageList(h.Obs.GetStorages()), m.correct(key)))
 	case fact.IsNo(s.GetActive()):
-		v = block.Refused(fmt.Sprintf("storage %s of %s is not active%s\n  activate it in Proxmox, or %s", storage, h.Name, block.Because(s.GetActive()), m.correct(key)))
+		v = block.Refused(fmt.Sprintf("storage %s of %s is not active%s\n  %s", storage, h.Name, block.Because(s.GetActive()), m.activate(h, key)))
 	case !fact.IsYes(s.GetActive()):
 		v = block.Skipped(fmt.Sprintf("it is unknown whether storage %s of %s is active%s", storage, h.Name, block.Because(s.GetActive())))
 	case !newest && holds(h, c):

@@ -120,6 +120,7 @@ func (m *model) planMove(g *guestView) {
 func (m *model) staysWhereItIs(g *guestView, v block.Reason) {
 	m.explain(g, v.After(fmt.Sprintf("it stays on %s, although the Spec has it on %s\n", g.host.Name, g.target.Name)))
 	if g.toRecreate = false; v.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED {
+		g.moveRefused = true
 		m.planChange(g)
 	}
 }

@@ -215,7 +215,7 @@ func (m *model) storages(g *guestView, c *claim, f *block.Reasons) {
 		case s == nil:
 			f.Refuse("storage %s (%s) does not exist on %s; it has %s\n  %s", name, kind, h.Name, storageList(h.Obs.GetStorages()), m.correct(key))
 		case fact.IsNo(s.GetActive()):
-			f.Refuse("storage %s (%s) of %s is not active%s\n  activate it in Proxmox, or %s", name, kind, h.Name, block.Because(s.GetActive()), m.correct(key))
+			f.Refuse("storage %s (%s) of %s is not active%s\n  %s", name, kind, h.Name, block.Because(s.GetActive()), m.activate(h, key))
 		case !fact.IsYes(s.GetActive()):
 			f.Unknown("it is unknown whether storage %s (%s) of %s is active%s", name, kind, h.Name, block.Because(s.GetActive()))
 		default:
@@ -261,10 +261,21 @@ func (m *model) storage(h *inventory.Host, s *homelabv1.Storage, kind, key strin
 	}
 }
 
+// activate is the last line of the refusal of a storage that is not active.
+func (m *model) activate(h *inventory.Host, key string) string {
+	return fmt.Sprintf("%s has %s; activate it in Proxmox, or correct %s in %s, then hlctl plan", h.Name, storageList(h.Obs.GetStorages()), key, m.at(key))
+}
+
+// storageList names the storages of a host, without those that are not active there.
 func storageList(storages []*homelabv1.Storage) string {
-	words := make([]string, len(storages))
-	for i, s := range storages {
-		words[i] = s.GetName()
+	var words []string
+	for _, s := range storages {
+		if !fact.IsNo(s.GetActive()) {
+			words = append(words, s.GetName())
+		}
+	}
+	if len(words) == 0 {
+		return "no active storage"
 	}
 	slices.Sort(words)
 	return block.FewReasons(words, 6)

@@ -328,7 +328,7 @@ func (m *model) planUpgrade() {
 // cannot give itself a role, so a member that joins in this plan gets it then.
 func (m *model) planLabels(g *guestView) {
 	want := m.spec.Guests[g.name]
-	if m.spec.K3s == nil || want == nil || !want.IsMember() || g.noted && g.last == "" {
+	if m.spec.K3s == nil || want == nil || !want.IsMember() || g.noted && g.last == "" && !g.moveRefused {
 		return
 	}
 	node := m.cluster.Node(g.want.NodeName())

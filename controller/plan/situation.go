@@ -79,6 +79,7 @@ type guestView struct {
 	uncordoned   bool             // a step of this plan lets its Node take pods again
 	k3s          []*homelabv1.Change
 	noted        bool   // a note says why nothing is done for it
+	moveRefused  bool   // and that note is only about its move to another host
 	follows      string // why a step of this plan has its k3s use another address
 }
 
