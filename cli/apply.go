@@ -33,6 +33,14 @@ type applyOptions struct {
 	snapshot string // that the run restores
 }
 
+// withConfirm adds the name of --confirm to those of --destroy: the controller has one list of confirmed names.
+func (o applyOptions) withConfirm() applyOptions {
+	if o.confirm != "" {
+		o.destroy = append(slices.Clone(o.destroy), o.confirm)
+	}
+	return o
+}
+
 // runFlags adds to a command what every run can be told.
 func runFlags(cmd *cobra.Command, o *applyOptions) {
 	f := cmd.Flags()
@@ -122,9 +130,7 @@ func (a *app) giveUpCluster(ctx context.Context, q asked, op *controllerv1.Opera
 	q.again = "the same command without --yes"
 	o.loses = "give up the old cluster"
 	o.flag = "--confirm"
-	if o.confirm != "" {
-		o.destroy = append(slices.Clone(o.destroy), o.confirm)
-	}
+	o = o.withConfirm()
 	first, next := "end the old cluster", "start a new, empty cluster"
 	if op.GetSnapshot() != "" {
 		o.loses = "go back to snapshot " + op.GetSnapshot()

@@ -95,12 +95,16 @@ func (a *app) examine(ctx context.Context) ([]checkDoc, error) {
 	}
 	check("storages", "all are active and have free space", each(enabled, func(h *homelabv1.HostStatus) string { return badStorages(h, used) }))
 	check("guests", terminal.Plural(len(resp.GetGuests()), "guest has", "guests have")+" no problem", each(resp.GetGuests(), func(g *controllerv1.GuestStatus) string {
-		if h := healthText(g); stoppedOnPurpose(g) {
+		switch h := healthText(g); {
+		case stoppedOnPurpose(g):
 			return g.GetName() + " is stopped " + reasonText(g)
-		} else if h != "healthy" && h != "standby" {
+		case h == "healthy" || h == "standby":
+			return ""
+		case slices.ContainsFunc(enabled, func(on *homelabv1.HostStatus) bool { return on.GetName() == g.GetHost() && !hosts.Answers(on) }):
+			return fmt.Sprintf("%s cannot be checked, because its host %s does not answer; when that is back: hlctl apply", g.GetName(), g.GetHost())
+		default:
 			return fmt.Sprintf("%s is %s%s; to repair it: hlctl apply; to see why: hlctl why %[1]s", g.GetName(), h, bracketed(g.GetReason()))
 		}
-		return ""
 	}))
 	if cluster := resp.GetCluster(); cluster != nil {
 		check("cluster", votersText(cluster), clusterProblems(cluster))

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	facts "github.com/homeiac/homelab/internal/fact"
 )
@@ -17,8 +18,10 @@ func TestDoctorSaysWhatToTypeForEachProblem(t *testing.T) {
 		{Name: "pve2", State: online, ClockOffsetMs: 5000, Version: "old"},
 		{Name: "pve3", State: homelabv1.HostState_HOST_STATE_SILENT},
 	}
+	r.Fleet.Guests = append(r.Fleet.Guests, &controllerv1.GuestStatus{Name: "k3s-3", Host: "pve3"})
 	got := r.Run("doctor")
 	for _, want := range []string{
+		"! guests k3s-3 cannot be checked, because its host pve3 does not answer; when that is back: hlctl apply",
 		"! firewall pve1: add the rule IN ACCEPT", "! clocks the clock of pve2 is wrong by 5.0 s; on the host: timedatectl",
 		"! versions the agent of pve2 has old", "! hosts pve3 is silent; if it is on, run there: systemctl status hl-agent", "+ storages",
 	} {

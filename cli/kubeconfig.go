@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -46,7 +47,7 @@ the old file is kept beside it.`,
 				if err != nil {
 					return err
 				}
-				return a.mergeKubeconfig(resp.GetKubeconfig(), cmp.Or(status.GetFleet(), "homelab"))
+				return a.mergeKubeconfig(resp.GetKubeconfig(), status)
 			}
 			if a.Format == "json" {
 				v, err := readKubeconfig(resp.GetKubeconfig())
@@ -83,7 +84,8 @@ func kubeconfigFile() (string, error) {
 
 var serverLine = regexp.MustCompile(`(?m)^\s*server: (https://\S+)`)
 
-func (a *app) mergeKubeconfig(text []byte, name string) error {
+func (a *app) mergeKubeconfig(text []byte, status *controllerv1.StatusResponse) error {
+	name := cmp.Or(status.GetFleet(), "homelab")
 	file, err := kubeconfigFile()
 	if err != nil {
 		return err
@@ -124,9 +126,22 @@ func (a *app) mergeKubeconfig(text []byte, name string) error {
 	}
 	fmt.Fprintf(a.Out, "%s now has the context %s. To try it:\n  kubectl --context %[2]s get nodes\n", file, name)
 	if server := serverLine.FindSubmatch(text); server != nil {
-		fmt.Fprintf(a.Out, "It uses %s. If that stops answering, run this again.\n", server[1])
+		fmt.Fprintln(a.Out, a.Wrap(serverText(string(server[1]), status), 0))
 	}
 	return nil
+}
+
+// serverText names the address in a kubeconfig. A new kubeconfig only helps if that is one server, and not the
+// endpoint of the Spec.
+func serverText(server string, status *controllerv1.StatusResponse) string {
+	if u, err := url.Parse(server); err == nil {
+		for _, n := range status.GetCluster().GetNodes() {
+			if n.GetAddress() == u.Hostname() {
+				return fmt.Sprintf("It uses the server %s (%s). If that one is off, run this again.", n.GetName(), server)
+			}
+		}
+	}
+	return "It uses " + server + "."
 }
 
 // entryOf is the cluster, user or context of a kubeconfig with that name, or the first one if the name is empty.

@@ -72,3 +72,18 @@ func TestWhatPeopleTypeFirst(t *testing.T) {
 	clitest.Wants(t, r.Run("plan", "homelab.yaml"), 0, "nothing to do")
 	clitest.Wants(t, r.Run("plan", "homelab.yaml", "-f", "homelab.yaml"), 1, "hlctl plan --help")
 }
+
+// With an endpoint in the Spec, another kubeconfig would have the same address.
+func TestOnlyAKubeconfigOfOneServerIsWorthRepeating(t *testing.T) {
+	status := well()
+	node := status.GetCluster().GetNodes()[0]
+	node.Name, node.Address = "k3s-1", "192.0.2.21"
+	for server, want := range map[string]string{
+		"https://192.0.2.21:6443": "It uses the server k3s-1 (https://192.0.2.21:6443). If that one is off, run this again.",
+		"https://192.0.2.50:6443": "It uses https://192.0.2.50:6443.",
+	} {
+		if got := serverText(server, status); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}

@@ -265,6 +265,7 @@ func (a *app) operationCommand(kind controllerv1.OperationKind, text operationTe
 			} else {
 				op.Guests = args
 			}
+			o = o.withConfirm()
 			q := askedByName(op, o)
 			if err := q.of(file); err != nil {
 				return err
@@ -291,6 +292,7 @@ func (a *app) operationCommand(kind controllerv1.OperationKind, text operationTe
 		_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 	case controllerv1.OperationKind_OPERATION_KIND_DESTROY:
 		o.loses = "destroy all guests of the Spec"
+		cmd.Flags().StringVar(&o.confirm, "confirm", "", "the name of the Spec; the same as --destroy NAME")
 		cmd.Flags().BoolVar(&op.DataDisks, "data-disks", false, "delete data disks too, also those of guests that were deleted earlier")
 	}
 	return cmd

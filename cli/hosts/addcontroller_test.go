@@ -261,12 +261,12 @@ func TestAFurtherControllerIsRefusedBeforeAnythingOfItIsThere(t *testing.T) {
 		change func(*adder, *hostsAdd)
 		says   string
 	}{
-		"no etcd":        {func(_ *adder, o *hostsAdd) { o.etcd = etcdFlags{} }, "name it with --etcd-endpoints"},
-		"half an etcd":   {func(_ *adder, o *hostsAdd) { o.etcd.key = "" }, "another controller needs"},
-		"no such etcd":   {func(_ *adder, o *hostsAdd) { o.etcd.endpoints = []string{"http://192.0.2.1:2379"} }, "is not https://IP:PORT"},
+		"no etcd":           {func(_ *adder, o *hostsAdd) { o.etcd = etcdFlags{} }, "name it with --etcd-endpoints"},
+		"half an etcd":      {func(_ *adder, o *hostsAdd) { o.etcd.key = "" }, "another controller needs"},
+		"no such etcd":      {func(_ *adder, o *hostsAdd) { o.etcd.endpoints = []string{"http://192.0.2.1:2379"} }, "is not https://IP:PORT"},
 		"without a message": {func(_ *adder, o *hostsAdd) { o.wantController = false }, "need --controller"},
-		"embedded store": {func(a *adder, _ *hostsAdd) { a.Registry.Alone = true }, "an etcd of its own"},
-		"no root":        {func(a *adder, _ *hostsAdd) { _ = os.Remove(a.Path(trust.RootKeyFile)) }, "signing its issuing CA needs the root key"},
+		"embedded store":    {func(a *adder, _ *hostsAdd) { a.Registry.Alone = true }, "an etcd of its own"},
+		"no root":           {func(a *adder, _ *hostsAdd) { _ = os.Remove(a.Path(trust.RootKeyFile)) }, "signing its issuing CA needs the root key"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, h := newSecond(t)

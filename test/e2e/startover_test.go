@@ -61,7 +61,7 @@ func TestAClusterIsStartedOverAndTornDown(t *testing.T) {
 	l.mustApply(spec, 0)
 	l.awaitHealthy(30*time.Second, names(4)...)
 	l.mustHoldData("k3s-4")
-	l.mustDo(0, "destroy", "--data-disks", "--destroy", "homelab")
+	l.mustDo(0, "destroy", "--data-disks", "--confirm", "homelab")
 	l.mustHoldNoHolder()
 	l.mustBeAsBefore(before, "destroy --data-disks", stranger)
 }
