@@ -123,7 +123,7 @@ test-long: $(GOTESTSUM)
 	@$(call race_tests,grep -rlE --include '*_test.go' '^func $(long)\b' . | sed 's|/[^/]*$$||' | sort -u,-run '^$(long)$$')
 
 test-takes:
-	@echo "The tests take about 5 minutes on 2 cores, and 2 more if Go must first compile the libraries. Longer ones: make e2e"
+	@echo "The tests take about 4 minutes on 2 cores, and 3 more if Go must first compile the libraries. Longer ones: make e2e"
 
 # What strangers send, looked for a short while for what was not thought of; what was
 # found before is tried in every test. So many inputs instead of so many seconds: where
