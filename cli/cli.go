@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	"github.com/homeiac/homelab/cli/trust"
 	"github.com/homeiac/homelab/internal/manual"
+	"github.com/homeiac/homelab/internal/version"
 )
 
 // app holds the commands that are in this package, and that Env for which they are made.
@@ -33,7 +34,7 @@ func Main(ctx context.Context, args []string, in, out, errw *os.File) int {
 func rootCommand(env *command.Env) *cobra.Command {
 	a := &app{env}
 	root := &cobra.Command{
-		Use:   "hlctl",
+		Use: "hlctl", Version: version.String(),
 		Short: "Create and repair a k3s cluster on Proxmox hosts, as one file describes it",
 		Long: `hlctl creates the VMs that your Spec (homelab.yaml) describes on your Proxmox hosts, and
 joins them to one k3s cluster. If nothing differs, it changes nothing.
@@ -47,6 +48,7 @@ something was skipped, refused or failed, and something else was done or is heal
   hlctl why k3s-2                   show what happened to this guest`,
 	}
 	a.Prepare(root)
+	root.Flags().Bool("version", false, "show the version of hlctl") // without cobra's -v, which people mean as --verbose
 	hostsCommand := hosts.Command(env)
 	hostsCommand.AddCommand(a.maintenanceCommands()...)
 	root.AddCommand(
@@ -72,7 +74,7 @@ var otherNames = map[string][]string{
 	"apply":   {"up", "create", "deploy", "install", "run", "sync", "repair", "fix", "heal"},
 	"destroy": {"down", "uninstall", "teardown"},
 	"guests":  {"get", "vms", "vm", "list", "ls", "machines"},
-	"k3s":     {"nodes", "cluster", "kubernetes"},
+	"k3s":     {"nodes", "cluster", "kubernetes", "backup", "etcd"},
 	"status":  {"ps", "top", "show", "health", "info"},
 	"ssh":     {"login", "shell", "console", "connect"},
 	"why":     {"describe", "events", "history"},

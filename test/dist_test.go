@@ -270,3 +270,26 @@ func TestDistHlctlKnowsTheChecksumsOfThePackages(t *testing.T) {
 		}
 	}
 }
+
+// make install builds dist/ again, so it gets a checkout of its own.
+func TestDistMakeInstallAndUninstall(t *testing.T) {
+	checkout, prefix := os.Getenv("HOMELAB_CHECKOUT"), t.TempDir()
+	if checkout == "" {
+		t.Skip("HOMELAB_CHECKOUT names no checkout; make dist-check does")
+	}
+	files := func() []string { return strings.Fields(says(t, "find", prefix, "!", "-type", "d")) }
+	said := says(t, "make", "-C", checkout, "install", "PREFIX="+prefix)
+	if !strings.Contains(said, "installed: "+prefix+"/bin/hlctl") || !strings.Contains(said, "next: hlctl init") {
+		t.Errorf("make install does not say where hlctl is and what comes next:\n%s", said)
+	}
+	if got := says(t, prefix+"/bin/hlctl", "--version"); !strings.HasPrefix(got, "hlctl version ") {
+		t.Errorf("hlctl --version: %s", got)
+	}
+	if debs, _ := filepath.Glob(prefix + "/lib/homelab/homelab_*_amd64.deb"); len(debs) != 1 {
+		t.Errorf("the package for the hosts is not beside hlctl: %v", files())
+	}
+	says(t, "make", "-C", checkout, "uninstall", "PREFIX="+prefix)
+	if left := files(); len(left) > 0 {
+		t.Errorf("make uninstall left %v", left)
+	}
+}

@@ -211,7 +211,7 @@ func showFleetSetup(env *command.Env, f *fleetSetup, d *firstspec.Dotenv, envFil
 		}
 		fmt.Fprintln(env.Out)
 	}
-	if envFile != "" {
+	if envFile != "" && len(d.Unread)+d.Unknown() > 0 {
 		for _, line := range d.Unread {
 			fmt.Fprintf(env.Out, "%s:%d ignored: not KEY=VALUE\n", envFile, line)
 		}

@@ -16,4 +16,4 @@ for folder in one the-other/further-down; do
 done
 diff -r "$work/one/dist" "$work/the-other/further-down/dist"
 echo "both are the same"
-HOMELAB_DIST=$work/one/dist go test -tags dist -count 1 -v ./test -run "^TestDist"
+HOMELAB_DIST=$work/one/dist HOMELAB_CHECKOUT=$work/the-other/further-down go test -tags dist -count 1 -v ./test -run "^TestDist"

@@ -21,6 +21,7 @@ import (
 
 // notTyped are the commands of the manual that a lab cannot take, and what runs them instead.
 var notTyped = []struct{ command, by string }{
+	{`^make (un)?install`, "test.TestDistMakeInstallAndUninstall"},
 	{`^make `, ".ci/run"},
 	{`hosts (add|upgrade)|hosts remove pve\d( --(ssh|purge|yes)|$)`, "TestThreeEmptyHostsBecomeACluster, TestAnEmptyHostIsAddedWithOneCommand"},
 	{`--from-hosts`, "cli/setup.TestAFleetIsBegunFromTheHostsThatAreThere"},
