@@ -291,7 +291,7 @@ func (a *app) operationCommand(kind controllerv1.OperationKind, text operationTe
 		cmd.Flags().StringVarP(&file, "file", "f", "", "the Spec with the guest (default the one that was applied last)")
 		_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 	case controllerv1.OperationKind_OPERATION_KIND_DESTROY:
-		o.loses = "destroy all guests of the Spec"
+		o.loses, o.flag = "destroy all guests of the Spec", "--confirm"
 		cmd.Flags().StringVar(&o.confirm, "confirm", "", "the name of the Spec; the same as --destroy NAME")
 		cmd.Flags().BoolVar(&op.DataDisks, "data-disks", false, "delete data disks too, also those of guests that were deleted earlier")
 	}

@@ -32,6 +32,9 @@ hlctl exec needs no key: it goes through the guest's host.`,
 	return cmd
 }
 
+// sshFailed is the exit code of ssh for its own failures.
+const sshFailed = 255
+
 // ssh runs the ssh of this machine.
 func (a *app) ssh(ctx context.Context, guest string, args []string) error {
 	g, err := a.oneGuest(ctx, guest)
@@ -75,6 +78,9 @@ func (a *app) ssh(ctx context.Context, guest string, args []string) error {
 	case errors.Is(err, exec.ErrNotFound):
 		return fmt.Errorf("ssh is not installed on this machine; without it: hlctl exec %s -- CMD", guest)
 	case errors.As(err, &ended) && ended.Exited():
+		if ended.ExitCode() == sshFailed {
+			fmt.Fprintf(a.ErrOut, "If ssh did not find your key, name it: hlctl ssh %s -i KEYFILE\nWithout a key: hlctl exec %[1]s -- CMD\n", guest)
+		}
 		return &exit.Error{Code: ended.ExitCode()}
 	}
 	return err

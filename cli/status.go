@@ -257,7 +257,7 @@ func (a *app) showTroubles(resp *controllerv1.StatusResponse) {
 		switch {
 		case h == "healthy" || h == "standby" || h == "unknown" && dark[g.GetHost()] || off(resp, g.GetHost()):
 		case g.GetPower() == homelabv1.Power_POWER_ABSENT:
-			a.trouble(g.GetName()+" absent", "does not exist yet; to create it: hlctl apply")
+			a.trouble(g.GetName()+" absent", "has no VM; to create it: hlctl apply")
 		case stoppedOnPurpose(g):
 			a.remark(a.Paint(terminal.Yellow, "-"), g.GetName()+" stopped since "+terminal.Ago(terminal.Time(g.GetSince()), a.Now()), reasonText(g))
 		case h == "unhealthy" && g.GetSince() != nil:

@@ -390,12 +390,15 @@ func (m *model) noteClosed(g *guestView) {
 		"homelab cannot run commands in it, so it only starts and stops it\nto change that, install and start qemu-guest-agent in it, then: hlctl guests adopt %s", g.name)})
 }
 
-func (m *model) boot(g *guestView) {
+func (m *model) boot(g *guestView) { m.bootUntil(g, "until it answers and cloud-init has finished") }
+
+// bootUntil is boot with another reason.
+func (m *model) bootUntil(g *guestView, reason string) {
 	if g.closed() {
 		m.noteClosed(g)
 		return
 	}
-	g.booted = m.step(g, homelabv1.Action_ACTION_BOOT, nil, "until it answers and cloud-init has finished").GetId()
+	g.booted = m.step(g, homelabv1.Action_ACTION_BOOT, nil, reason).GetId()
 }
 
 // planBoot plans to wait for a VM that runs and has not booted yet. Nothing is reset or

@@ -177,7 +177,7 @@ func (m *model) planMigration(g *guestView, why string) {
 	g.host = g.target
 	if g.situation != Stopped {
 		g.started = true
-		m.boot(g) // the guest agent tells
+		m.bootUntil(g, "no reboot: only waits until it answers on "+g.host.Name) // the guest agent tells
 	}
 	m.adopt(g, "the agent of "+g.host.Name+" gets access to it")
 	m.back(g)

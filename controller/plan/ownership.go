@@ -210,7 +210,7 @@ func (m *model) droppedText(name string) string {
 	if slices.ContainsFunc(m.voters(), func(g *guestView) bool { return g.name == name }) {
 		return "no longer in the Spec, but still a server of the cluster, so it is not deleted; to remove and delete it: hlctl guests delete " + name
 	}
-	return "no longer in the Spec, but not deleted; to delete it: hlctl guests delete " + name + "\nif you only renamed it, and the new name has no VM yet, add there: was: " + name
+	return "no longer in the Spec, but not deleted; to delete it: hlctl guests delete " + name + "\nif you only renamed it, add \"was: " + name + "\" to the new guest before that gets a VM"
 }
 
 // Dropped tells which guests of ours the Spec no longer names, by name. Nobody looks into them, so

@@ -118,7 +118,7 @@ func (p *parser) checkVIP() {
 		return
 	}
 	if k := p.spec.K3s; k.Source.Binary != "" && len(k.Images) == 0 {
-		p.warn(n, "k3s.endpoint.vip", "the servers download the image "+k3s.VIPImage+"; only if they have no internet, add an archive with it to k3s.source.images")
+		p.warn(n, "k3s.endpoint.vip", "nothing to do, unless your servers have no internet: then add an archive with "+k3s.VIPImage+" to k3s.source.images")
 	}
 	for _, name := range p.spec.GuestNames() {
 		for _, nic := range p.spec.Guests[name].NICs {

@@ -23,4 +23,7 @@ func TestTheRealSSHLogsIn(t *testing.T) {
 			t.Errorf("%s: %s", line, r)
 		}
 	}
+	if r := l.hlctl("ssh", "k3s-1", "-o", "PubkeyAuthentication=no", "-o", "BatchMode=yes"); r.exit != 255 || !strings.Contains(r.stderr, "hlctl ssh k3s-1 -i KEYFILE") {
+		t.Errorf("a refused login names no way in: %s", r)
+	}
 }
