@@ -79,6 +79,12 @@ var scenes = map[string]func(*clitest.Fake){
 		f.Planned = deleted()
 		f.Planned.ByName, f.Planned.Notes, f.Planned.ForgetsCluster = []string{"homelab"}, nil, true
 	},
+	"destroy data": func(f *clitest.Fake) {
+		f.Planned = deleted()
+		free := step("free/pve2/k3s-2", "its data disks (scsi1, scsi2) are destroyed with VM 9002, for good", "destroy/pve2/k3s-2")
+		free.HolderVmid, free.Destroys = 9002, true
+		f.Planned.Steps, f.Planned.ByName, f.Planned.Notes = append(f.Planned.Steps, free), []string{"homelab"}, nil
+	},
 	"changes":  func(f *clitest.Fake) { f.Planned = changes() },
 	"restart":  func(f *clitest.Fake) { f.Planned = restarted() },
 	"remove":   func(f *clitest.Fake) { f.Planned = removed() },

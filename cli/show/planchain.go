@@ -19,7 +19,7 @@ import (
 type chainLine struct{ text, why string }
 
 func chainLines(g *group, d *Deed) []chainLine {
-	var lines []chainLine
+	lines, after := unlinked(g.steps)
 	told := leading(g.steps, d)
 	for _, link := range links {
 		var line chainLine
@@ -29,7 +29,7 @@ func chainLines(g *group, d *Deed) []chainLine {
 				if s.GetAction() != do {
 					continue
 				}
-				text := phrase(s, d)
+				text := phrase(s, d == deletion && !losesData(g.steps))
 				if len(texts) > 0 && d != undoing && comesBack(s) {
 					text = "and back to the new VM"
 				}
@@ -45,7 +45,22 @@ func chainLines(g *group, d *Deed) []chainLine {
 			lines = append(lines, line)
 		}
 	}
-	return lines
+	return append(lines, after...)
+}
+
+// unlinked gives each step that belongs to no link a line of its own, before the chain or after it. A plan must not
+// hide a step: it may be the one that destroys data.
+func unlinked(steps []*homelabv1.Step) (before, after []chainLine) {
+	lines := &before
+	for _, s := range steps {
+		switch {
+		case linked(s.GetAction()):
+			lines = &after
+		case !goesWithoutSaying(s.GetAction()):
+			*lines = append(*lines, chainLine{action.Name(s.GetAction()), s.GetReason()})
+		}
+	}
+	return before, after
 }
 
 // chainLoss is what is lost by it; empty for nothing.
@@ -71,6 +86,9 @@ func chainLoss(g *group, d *Deed) string {
 		}
 	default:
 		return ""
+	}
+	if losesData(g.steps) {
+		text += "; destroys its data disks"
 	}
 	if g.byName {
 		text += "; confirm it by name"

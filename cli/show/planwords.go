@@ -146,7 +146,7 @@ var Notes = map[homelabv1.NoteKind]noteStyle{
 }
 
 // links are the lines of a chain: the actions on each, in their order. The reason
-// is that of the last of them that is named in tells. SAVE goes without saying.
+// is that of the last of them that is named in tells.
 var links = []struct{ actions, tells []homelabv1.Action }{
 	{
 		of(homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_HALT, homelabv1.Action_ACTION_STOP,
@@ -163,8 +163,28 @@ var links = []struct{ actions, tells []homelabv1.Action }{
 	{of(homelabv1.Action_ACTION_SOAK), of(homelabv1.Action_ACTION_SOAK)},
 }
 
-// phrase is what a step does, as a part of a sentence.
-func phrase(s *homelabv1.Step, d *Deed) string {
+// linked says whether an action is on one of the lines of a chain.
+func linked(a homelabv1.Action) bool {
+	for _, link := range links {
+		if slices.Contains(link.actions, a) {
+			return true
+		}
+	}
+	return false
+}
+
+// goesWithoutSaying says whether a chain leaves an action out.
+func goesWithoutSaying(a homelabv1.Action) bool { return a == homelabv1.Action_ACTION_SAVE }
+
+// losesData says whether the steps of a guest destroy its data disks.
+func losesData(steps []*homelabv1.Step) bool {
+	return slices.ContainsFunc(steps, func(s *homelabv1.Step) bool {
+		return s.GetAction() == homelabv1.Action_ACTION_FREE && s.GetKept() == nil
+	})
+}
+
+// phrase is what a step does, as a part of a sentence. staysHeld says that the data disks remain in their holder.
+func phrase(s *homelabv1.Step, staysHeld bool) string {
 	if s.GetKept() != nil {
 		return keptPhrase(s)
 	}
@@ -178,7 +198,7 @@ func phrase(s *homelabv1.Step, d *Deed) string {
 	case homelabv1.Action_ACTION_DETACH:
 		text := fmt.Sprintf("move %s to holder VM %d", Enumerate(s.GetSlots()), s.GetHolderVmid())
 		switch {
-		case d != deletion:
+		case !staysHeld:
 			return text
 		case len(s.GetSlots()) == 1:
 			return text + ", where it stays"

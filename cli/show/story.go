@@ -437,6 +437,8 @@ func (g *Progress) outcome() (word, colour, text string) {
 		return g.note, terminal.Yellow, g.noteText
 	case deeds == "":
 		return "done", terminal.Green, ""
+	case deeds == deletion.Did && losesData(g.Steps):
+		return deeds, terminal.Green, "with its data disks"
 	case deeds == deletion.Did && g.kept != "":
 		return deeds, terminal.Green, g.kept
 	}
