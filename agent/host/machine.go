@@ -52,7 +52,7 @@ func (h *Host) uptime(now time.Time) int64 {
 		if err != nil || boot > now.Unix() {
 			return 0
 		}
-		return max(now.Unix() - boot, 1)
+		return max(now.Unix()-boot, 1)
 	}
 	return 0
 }

@@ -166,10 +166,13 @@ func (m *model) operate(g *guestView, op Operation) block.Reason {
 		return block.Refused(fmt.Sprintf("its host %s is not in the Spec", g.want.Host))
 	}
 	if op.Kind == OpRemove && g.host.Obs == nil {
-		return m.planRemoveSilent(g)
+		return m.planRemoveSilent(g, g.host.Silence(m.now))
 	}
 	if g.why.Blocks() {
 		return g.why
+	}
+	if op.Kind == OpRemove && g.situation == Absent {
+		return m.planRemoveSilent(g, "it has no VM")
 	}
 	switch op.Kind {
 	case OpDelete:
@@ -481,9 +484,9 @@ func (m *model) warnMember(g *guestView) {
 	}
 }
 
-// planRemoveSilent plans the removal of a member whose host does not answer. Its Node and etcd
-// member must be silent too.
-func (m *model) planRemoveSilent(g *guestView) block.Reason {
+// planRemoveSilent plans the removal of a member that cannot be reached, and why: its host does not answer, or
+// its VM is gone. Its Node and etcd member must be silent too.
+func (m *model) planRemoveSilent(g *guestView, why string) block.Reason {
 	if g.want.K3s == nil || m.spec.K3s == nil {
 		return block.Refused("the Spec does not have it in the cluster")
 	}
@@ -494,7 +497,7 @@ func (m *model) planRemoveSilent(g *guestView) block.Reason {
 	case !l.Any():
 		return block.Reason{}
 	case !l.Dead():
-		return block.Refused(g.host.Silence(m.now) + "; it is not removed from the cluster, because its Node or etcd member is still healthy there")
+		return block.Refused(why + "; it is not removed from the cluster, because its Node or etcd member is still healthy there\nif it has only just stopped, run this again in a minute")
 	}
 	server, v := m.healthyServer(g)
 	if v.Blocks() {
@@ -506,7 +509,9 @@ func (m *model) planRemoveSilent(g *guestView) block.Reason {
 	g.stays = true
 	m.warnTolerance(g, l)
 	m.warnMember(g)
-	m.note(homelabv1.NoteKind_NOTE_KIND_WARNING, g.name, g.host.Name, g.host.Silence(m.now)+"; its k3s may still run, and may try to join again as a new member when its host is back")
+	if g.host.Obs == nil {
+		m.note(homelabv1.NoteKind_NOTE_KIND_WARNING, g.name, g.host.Name, why+"; its k3s may still run, and may try to join again as a new member when its host is back")
+	}
 	if g.want.IsServer() {
 		m.planSnapshot(g, server, nil)
 	}

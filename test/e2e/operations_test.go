@@ -109,6 +109,26 @@ func TestServersStopLeaveAndJoinByName(t *testing.T) {
 	l.mustChangeNothing(fewer)
 }
 
+// The Node of a VM that somebody destroyed is reported, and can be removed without a new VM.
+func TestAMemberWithoutAVMIsRemoved(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 2})
+	l.mustApply(l.spec, 0)
+	l.qm("pve2", "stop", "202")
+	l.qm("pve2", "destroy", "202")
+	fewer := l.edited(l.spec, func(d doc) { delete(at(d, "guests"), "k3s-2") })
+	l.mustApply(fewer, 0)
+	l.eventually(30*time.Second, "status names the Node and the command", func() (bool, string) {
+		r := l.hlctl("status")
+		return strings.Contains(strings.Join(strings.Fields(r.stdout), " "), "kubectl delete node k3s-2"), r.String()
+	})
+	l.mustDo(0, "k3s", "remove", "k3s-2")
+	l.mustBeClean("k3s-1")
+	if r := l.hlctl("exec", "k3s-1", "--", "k3s", "kubectl", "get", "nodes"); r.exit != 0 || strings.Contains(r.stdout, "k3s-2") {
+		t.Error(r)
+	}
+}
+
 // orphansDoc is what is read of hlctl orphans -o json.
 type orphansDoc struct {
 	Orphans []struct {

@@ -154,7 +154,7 @@ func (f *finder) nodes() {
 	for _, n := range f.cluster.Nodes {
 		g := byNode[n.GetName()]
 		if g == nil {
-			f.add("ghost-node", "", n.GetName(), fact.IsNo(n.GetReady()), "Node %s belongs to no guest of the Spec", n.GetName())
+			f.add("ghost-node", "", n.GetName(), !fact.IsYes(n.GetReady()), "Node %s belongs to no guest of the Spec%s", n.GetName(), ghostAdvice(n))
 			continue
 		}
 		switch {
@@ -260,4 +260,13 @@ func (f *finder) certificate(g plan.GuestState, has []string) {
 	if len(missing) > 0 {
 		f.add("certificate", g.Name, "", true, "the certificate of its API lacks %s (k3s.config.tls-san, k3s.endpoint)", strings.Join(missing, ", "))
 	}
+}
+
+// ghostAdvice says how a Node without a machine is removed, as after the restore of an older snapshot. k3s then
+// removes its etcd member too.
+func ghostAdvice(n *homelabv1.Node) string {
+	if fact.IsYes(n.GetReady()) {
+		return ""
+	}
+	return ", and is not Ready; if its machine is gone: kubectl delete node " + n.GetName()
 }
