@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -40,7 +41,7 @@ func (s *server) objects(mux *http.ServeMux) {
 			switch {
 			case !may(w, r, ""):
 			case asTable(r):
-				replyTable(w)
+				reply(w, table())
 			default:
 				reply(w, listOf(kind, []any{}, 1))
 			}
@@ -58,31 +59,44 @@ func (s *server) listNodes(w http.ResponseWriter, r *http.Request) {
 	// The node authorizer lets a kubelet list its own Node, and only when it asks
 	// for no other.
 	only, byName := strings.CutPrefix(r.URL.Query().Get("fieldSelector"), "metadata.name=")
+	if !byName {
+		only = ""
+	}
 	if !may(w, r, only) {
 		return
 	}
+	if watch, _ := strconv.ParseBool(r.URL.Query().Get("watch")); watch {
+		s.watchNodes(w, r, only)
+		return
+	}
+	nodes, rev, err := s.selectedNodes(r, only)
+	switch {
+	case err != nil:
+		failed(w, "nodes", "", err)
+	case asTable(r):
+		reply(w, table(nodes...))
+	default:
+		reply(w, listOf("NodeList", nodes, rev))
+	}
+}
+
+// selectedNodes are the Nodes with the request's labels; with a name, only that one.
+func (s *server) selectedNodes(r *http.Request, only string) ([]node, int64, error) {
 	nodes, rev, err := s.store().nodes(r.Context())
 	if err != nil {
-		failed(w, "nodes", "", err)
-		return
+		return nil, 0, err
 	}
 	leases, err := s.store().leases(r.Context())
 	if err != nil {
-		failed(w, "nodes", "", err)
-		return
+		return nil, 0, err
 	}
 	out := []node{}
 	for _, n := range nodes {
-		if !selected(n.Meta.Labels, r.URL.Query().Get("labelSelector")) || byName && n.Meta.Name != only {
-			continue
+		if selected(n.Meta.Labels, r.URL.Query().Get("labelSelector")) && (only == "" || n.Meta.Name == only) {
+			out = append(out, withReady(n, leases[n.Meta.Name], time.Now(), s.grace()))
 		}
-		out = append(out, withReady(n, leases[n.Meta.Name], time.Now(), s.grace()))
 	}
-	if asTable(r) {
-		replyTable(w, out...)
-		return
-	}
-	reply(w, listOf("NodeList", out, rev))
+	return out, rev, nil
 }
 
 // selected answers a label selector of "key", "key=value", "key!=value" and
@@ -131,7 +145,7 @@ func (s *server) getNode(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if asTable(r) {
-		replyTable(w, n)
+		reply(w, table(n))
 		return
 	}
 	reply(w, n)

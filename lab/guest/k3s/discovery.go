@@ -32,8 +32,8 @@ func (s *server) discovery(mux *http.ServeMux) {
 // asTable says whether kubectl wants an answer as the table that it prints.
 func asTable(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "as=Table") }
 
-// replyTable answers with the table that kubectl get nodes prints. Without Nodes, it is that of any empty list.
-func replyTable(w http.ResponseWriter, nodes ...node) {
+// table is what kubectl get nodes prints. Without Nodes, it is that of any empty list.
+func table(nodes ...node) map[string]any {
 	columns, rows := []any{}, []any{}
 	for _, c := range []string{"Name", "Status", "Roles", "Age", "Version"} {
 		columns = append(columns, map[string]any{"name": c, "type": "string", "format": "", "priority": 0})
@@ -44,7 +44,7 @@ func replyTable(w http.ResponseWriter, nodes ...node) {
 			"object": map[string]any{"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": n.Meta},
 		})
 	}
-	reply(w, map[string]any{"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": map[string]any{}, "columnDefinitions": columns, "rows": rows})
+	return map[string]any{"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": map[string]any{}, "columnDefinitions": columns, "rows": rows}
 }
 
 // nodeState is a Node's status in a word.
