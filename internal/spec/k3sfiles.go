@@ -117,8 +117,8 @@ func (p *parser) checkVIP() {
 	if !vip.IsValid() {
 		return
 	}
-	if k := p.spec.K3s; k.Source.Binary != "" && len(k.Images) == 0 {
-		p.warn(n, "k3s.endpoint.vip", "nothing to do, unless your servers have no internet: then add an archive with "+k3s.VIPImage+" to k3s.source.images")
+	if k := p.spec.K3s; k.Source.Images != "" && len(k.Images) == 0 { // servers without internet, and only k3s's own archive
+		p.warn(n, "k3s.endpoint.vip", "servers without internet need the image "+k3s.VIPImage+": add an archive with it to k3s.source.images")
 	}
 	for _, name := range p.spec.GuestNames() {
 		for _, nic := range p.spec.Guests[name].NICs {
