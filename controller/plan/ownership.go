@@ -124,11 +124,16 @@ func (m *model) planAccess(g *guestView) bool {
 	return true
 }
 
+// awaitsRename says whether the guest's VM still has its old name.
+func (m *model) awaitsRename(g *guestView) bool {
+	was := g.want.Was
+	return was != "" && !m.want.OfOthers[was] && len(m.fleet.Ours[was]) == 1 && len(m.fleet.Ours[g.name]) == 0 && m.spec.Guests[was] == nil
+}
+
 // planRename gives the VM of a guest that the Spec has under another name its new one. All else
 // follows in the next plan.
 func (m *model) planRename(g *guestView) bool {
-	was := m.fleet.Ours[g.want.Was]
-	if g.want.Was == "" || m.want.OfOthers[g.want.Was] || len(was) != 1 || len(m.fleet.Ours[g.name]) > 0 || m.spec.Guests[g.want.Was] != nil {
+	if !m.awaitsRename(g) {
 		return false
 	}
 	g.noted = true
@@ -213,16 +218,25 @@ func (m *model) droppedText(name string) string {
 	return "no longer in the Spec, but not deleted; to delete it: hlctl guests delete " + name + "\nif you only renamed it, add \"was: " + name + "\" to the new guest before that gets a VM"
 }
 
-// Dropped tells which guests of ours the Spec no longer names, by name. Nobody looks into them, so
-// their health is unknown.
+// Dropped tells which guests of ours the Spec no longer names, by name, also those that still wait for their new
+// name. Nobody looks into them, so their health is unknown.
 func Dropped(want Want, seen Seen, now time.Time) []GuestState {
 	m := newModel(want, seen, now)
+	reasons := map[string]string{}
+	for name := range m.dropped() {
+		reasons[name] = m.droppedText(name)
+	}
+	for _, g := range m.guests {
+		if m.awaitsRename(g) {
+			reasons[g.want.Was] = "the Spec renames it to " + g.name + ", which is not done yet; see: hlctl plan"
+		}
+	}
 	var states []GuestState
-	for _, name := range slices.Sorted(maps.Keys(m.dropped())) {
+	for _, name := range slices.Sorted(maps.Keys(reasons)) {
 		g := m.view(name)
 		s := GuestState{
 			Name: name, Want: g.want, Situation: g.situation, VM: g.vm, Generation: g.record.Generation,
-			Health: Unknown, Reason: m.droppedText(name), Policy: g.policy(), Adopted: g.adopted(),
+			Health: Unknown, Reason: reasons[name], Policy: g.policy(), Adopted: g.adopted(),
 		}
 		if g.vm != nil {
 			s.Generation = g.owner.Generation

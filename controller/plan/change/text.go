@@ -31,7 +31,7 @@ func WhenRecreated(all []*homelabv1.Change, guest string) string {
 	for _, c := range all {
 		texts = append(texts, recreateText(c))
 	}
-	return strings.Join(texts, "\n") + "\nthis takes effect when it is recreated; once this Spec is applied: hlctl guests recreate " + guest
+	return strings.Join(texts, "\n") + "\nthis needs a new system disk; if you want that, apply, then: hlctl guests recreate " + guest
 }
 
 func recreateText(c *homelabv1.Change) string {
