@@ -37,6 +37,10 @@ func (s *creation) create(ctx context.Context, req *agentv1.RunRequest, e step.E
 	if err != nil {
 		return nil, err
 	}
+	snip, err := s.snippetOf(id, snippets)
+	if err != nil {
+		return nil, err
+	}
 	key, err := s.guests.Keys.MakeHostKey(id.GetFleet(), id.GetGuest(), id.GetGeneration())
 	if err != nil {
 		return nil, err
@@ -46,7 +50,7 @@ func (s *creation) create(ctx context.Context, req *agentv1.RunRequest, e step.E
 	if err != nil {
 		return nil, err
 	}
-	snip, err := s.writeUserData(want, snippets, key, there, e)
+	snip, err = s.writeUserData(want, snip, key, there, e)
 	if err != nil {
 		return nil, err
 	}

@@ -61,6 +61,7 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 		}
 		moved = append(moved, kept.GetSlot())
 	}
+	used, _ := s.snippetInUse(ctx, o, req.GetWant()) // if unknown, that of its present name is still removed
 	intent, err := s.beginDestroy(ctx, id, req.GetStep().GetId(), open)
 	if err != nil {
 		return nil, err
@@ -78,7 +79,10 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 	if err := s.checkGone(ctx, intent); err != nil {
 		return nil, err
 	}
-	if err := s.removeUserData(req.GetWant(), e); err != nil {
+	if used != nil && used.belongsTo(req.GetWant()) {
+		err = used.remove(e)
+	}
+	if err := errors.Join(err, s.removeUserData(req.GetWant(), e)); err != nil {
 		return nil, err
 	}
 	return step.Done(true, "destroyed VM %d", id.GetVmid()), s.intents.Close(id.GetVmid())

@@ -264,7 +264,7 @@ func (s *holders) attach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		return nil, err
 	}
 	if req.GetStep().GetKept() != nil {
-		if err := s.writeDataOfDisk(req.GetWant(), req.GetHolder(), e); err != nil {
+		if err := s.writeDataOfDisk(ctx, req.GetWant(), req.GetHolder(), e); err != nil {
 			return nil, err
 		}
 	}

@@ -1,13 +1,13 @@
 package vm
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -43,29 +43,63 @@ func metaData(want *homelabv1.GuestWant) string {
 	return fmt.Sprintf("instance-id: %s-%d\n", cmp.Or(want.GetDiskUuid(), id.GetUuid()), cmp.Or(want.GetDiskGeneration(), id.GetGeneration()))
 }
 
+// belongsTo says whether the meta-data proves that the snippet was written for this very guest.
+func (s snippet) belongsTo(want *homelabv1.GuestWant) bool {
+	text, err := os.ReadFile(s.meta().local)
+	return err == nil && string(text) == metaData(want)
+}
+
 // snippetsIn is the folder of a storage for snippets.
 func snippetsIn(st *homelabv1.Storage) string {
 	return cmp.Or(st.GetFolders()["snippets"], filepath.Join(st.GetPath(), "snippets"))
 }
 
+func snippetName(id *homelabv1.Identity) string {
+	return fmt.Sprintf("hl-%s-%s-%d.yaml", id.GetFleet(), id.GetGuest(), id.GetGeneration())
+}
+
 func (s *site) snippetOf(id *homelabv1.Identity, st *homelabv1.Storage) (snippet, error) {
-	name := fmt.Sprintf("hl-%s-%s-%d.yaml", id.GetFleet(), id.GetGuest(), id.GetGeneration())
+	name := snippetName(id)
 	if !filepath.IsLocal(name) || strings.ContainsRune(name, filepath.Separator) {
 		return snippet{}, errdefs.Errorf(errdefs.ErrInvalid, "fleet %q, guest %q", id.GetFleet(), id.GetGuest())
 	}
+	return s.snippetOn(st, name), nil
+}
+
+func (s *site) snippetOn(st *homelabv1.Storage, name string) snippet {
 	host := filepath.Join(snippetsIn(st), name)
-	return snippet{volume: st.GetName() + ":snippets/" + name, host: host, local: s.host.Path(host)}, nil
+	return snippet{volume: st.GetName() + ":snippets/" + name, host: host, local: s.host.Path(host)}
+}
+
+// snippetInUse returns the snippet that a VM's configuration names, or nil if it names none of ours that this host
+// can hold. It can differ from snippetOf: a VM keeps its snippet when the guest is renamed, or gets a host with
+// another storage for snippets.
+func (s *site) snippetInUse(ctx context.Context, o *homelabv1.Observation, want *homelabv1.GuestWant) (*snippet, error) {
+	id := want.GetIdentity()
+	config, err := s.driver.Config(ctx, id)
+	if errors.Is(err, errdefs.ErrUnsupported) { // then only its present name is known
+		config, err = []byte(want.GetSnippetsStorage()+":snippets/"+snippetName(id)), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	ours := fmt.Sprintf(`([\w.-]+):snippets/(hl-%s-[a-z0-9-]+-%d\.yaml)`, regexp.QuoteMeta(id.GetFleet()), id.GetGeneration())
+	named := regexp.MustCompile(ours).FindStringSubmatch(string(config))
+	if named == nil {
+		return nil, nil
+	}
+	st, err := host.UsableStorage(o, named[1], "snippets")
+	if err != nil {
+		return nil, nil //nolint:nilerr // nothing of ours can be there
+	}
+	snip := s.snippetOn(st, named[2])
+	return &snip, nil
 }
 
 // writeUserData writes the snippet and its meta-data, once per generation: a VM without
 // meta-data of ours would run everything again at its next boot if the user-data changed.
 // While there is no VM that could have read it, one left by an earlier attempt is replaced.
-func (s *site) writeUserData(want *homelabv1.GuestWant, st *homelabv1.Storage, key guest.HostKey, vmThere bool, e step.Emit) (snippet, error) {
-	id := want.GetIdentity()
-	snip, err := s.snippetOf(id, st)
-	if err != nil {
-		return snippet{}, err
-	}
+func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.HostKey, vmThere bool, e step.Emit) (_ snippet, err error) {
 	var custom *cloudinit.Config
 	if want.GetCloudInit() != "" {
 		if custom, err = cloudinit.Received(want.GetCloudInit(), want.GetUser()); err != nil {
@@ -104,13 +138,13 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, st *homelabv1.Storage, k
 // writeDataOfDisk writes the meta-data for an earlier system disk that a VM gets back: with the
 // instance-id that it knows, cloud-init runs nothing again. On the disk of a cluster member, k3s must
 // not start by itself. A VM without meta-data of ours gets none.
-func (s *site) writeDataOfDisk(want *homelabv1.GuestWant, keeper *homelabv1.Identity, e step.Emit) error {
-	st, err := host.UsableStorage(s.observe(), want.GetSnippetsStorage(), "snippets")
-	if err != nil {
+func (s *site) writeDataOfDisk(ctx context.Context, want *homelabv1.GuestWant, keeper *homelabv1.Identity, e step.Emit) error {
+	o := s.observe()
+	if _, err := host.UsableStorage(o, want.GetSnippetsStorage(), "snippets"); err != nil {
 		return err
 	}
-	snip, err := s.snippetOf(want.GetIdentity(), st)
-	if err != nil {
+	snip, err := s.snippetInUse(ctx, o, want)
+	if snip == nil {
 		return err
 	}
 	meta, text := snip.meta(), metaData(want)
@@ -118,7 +152,7 @@ func (s *site) writeDataOfDisk(want *homelabv1.GuestWant, keeper *homelabv1.Iden
 		return nil //nolint:nilerr // there is none
 	}
 	if kept, _ := mark.KeptOf(keeper.GetGuest()); kept.Member {
-		if err := holdK3s(snip, keeper.GetUuid(), e); err != nil {
+		if err := holdK3s(*snip, keeper.GetUuid(), e); err != nil {
 			return err
 		}
 	}
@@ -143,29 +177,25 @@ func holdK3s(snip snippet, id string, e step.Emit) error {
 // its instance-id is the same, so it keeps the SSH host key that it has.
 func (s *site) restoreUserData(ctx context.Context, o *homelabv1.Observation, want *homelabv1.GuestWant, e step.Emit) error {
 	id := want.GetIdentity()
-	st, err := host.UsableStorage(o, want.GetSnippetsStorage(), "snippets")
-	if err != nil {
-		return nil //nolint:nilerr // nothing of ours can be there
-	}
-	snip, err := s.snippetOf(id, st)
-	if err != nil {
+	snip, err := s.snippetInUse(ctx, o, want)
+	if snip == nil {
 		return err
 	}
 	if _, err := os.Stat(snip.local); !os.IsNotExist(err) {
 		return err
 	}
-	config, err := s.driver.Config(ctx, id)
-	if err != nil || !bytes.Contains(config, []byte(snip.volume)) {
-		return err
-	}
 	key, err := s.guests.Keys.MakeHostKey(id.GetFleet(), id.GetGuest(), id.GetGeneration())
 	if err == nil {
-		_, err = s.writeUserData(want, st, key, true, e)
+		_, err = s.writeUserData(want, *snip, key, true, e)
 	}
 	return err
 }
 
+// remove removes the snippet and its meta-data, if it exists.
 func (s snippet) remove(e step.Emit) error {
+	if _, err := os.Stat(s.local); os.IsNotExist(err) {
+		return nil
+	}
 	return e.Call(step.CallSnippet, []string{"remove", s.host}, func() (int, error) {
 		return 0, errors.Join(durable.Remove(s.meta().local), durable.Remove(s.local))
 	})
@@ -182,9 +212,6 @@ func (s *site) removeUserData(want *homelabv1.GuestWant, e step.Emit) error {
 	snip, err := s.snippetOf(want.GetIdentity(), st)
 	if err != nil {
 		return err
-	}
-	if _, err := os.Stat(snip.local); os.IsNotExist(err) {
-		return nil
 	}
 	return snip.remove(e)
 }

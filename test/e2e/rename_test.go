@@ -2,7 +2,11 @@
 
 package e2e
 
-import "testing"
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+)
 
 // A guest outside the cluster keeps its hostname when it is renamed, and gets the new one when it is recreated.
 func TestAGuestWithoutK3sIsRenamed(t *testing.T) {
@@ -30,4 +34,38 @@ func TestAGuestWithoutK3sIsRenamed(t *testing.T) {
 	named("k3s-2")
 	l.mustDo(0, "guests", "recreate", "files", "--destroy", "files")
 	named("files")
+}
+
+// The VM of a renamed guest still names the user-data of its old name, and Proxmox does not migrate that file.
+func TestARenamedGuestMovesAndStartsAgain(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 2})
+	spec := l.hasty(l.spec, func(d doc) { delete(at(d, "guests", "k3s-2"), "k3s") })
+	l.mustApply(spec, 0)
+	on := func(host string) string {
+		return l.edited(spec, func(d doc) {
+			guests := at(d, "guests")
+			guests["files"], at(guests, "k3s-2")["was"], at(guests, "k3s-2")["host"] = guests["k3s-2"], "k3s-2", host
+			delete(guests, "k3s-2")
+		})
+	}
+	l.mustTell(l.mustApply(on("pve1"), 3), "cannot be renamed and moved at once")
+	if r := l.hlctl("status"); !strings.Contains(strings.Join(strings.Fields(r.stdout), " "), "the Spec renames it to files") {
+		t.Errorf("the VM that runs is not shown: %s", r)
+	}
+	l.mustApply(on("pve2"), 0)
+	l.mustApply(on("pve1"), 0)
+	l.mustDo(0, "guests", "restart", "files")
+	l.mustBeHealthy("k3s-1", "files")
+	userData := func() []string {
+		found, _ := filepath.Glob(l.path("hosts", "pve1", "root/var/lib/vz/snippets/hl-homelab-k3s-2-*"))
+		return found
+	}
+	if len(userData()) != 2 {
+		t.Errorf("user-data and meta-data on the new host: %v", userData())
+	}
+	l.mustDo(0, "guests", "delete", "files", "--destroy", "files")
+	if left := userData(); len(left) > 0 {
+		t.Errorf("left after the deletion, with a private host key: %v", left)
+	}
 }
