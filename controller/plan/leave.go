@@ -66,6 +66,9 @@ func (m *model) leave(g *guestView) (cluster.Leaving, block.Reason) {
 		return cluster.Leaving{}, block.Reason{}
 	}
 	l, v := m.cluster.MayLeave(g.member(), m.guestsMember)
+	if m.demoted != nil && m.demoted != g && l.Votes() && !v.Blocks() {
+		return l, block.Skipped(m.demoted.name + " stops being a server in this plan, which changes the quorum; run it again afterwards")
+	}
 	if op := m.want.Operation; l.First && op.Names(g.name) && (op.Kind == OpRemove || op.Kind == OpDelete) {
 		return l, block.Reason{}
 	}

@@ -58,6 +58,8 @@ type model struct {
 	presents      map[string]records.Image // by name; caches Want.Present
 	perHost       map[[2]string]int        // by host and image: guests that are wanted
 	claims        map[string]*claim        // by host
+	// demoted is a voter that this plan recreates as something else. The counts of the cluster do not hold after that.
+	demoted *guestView
 	// byNameOnly are guests whose destruction must be confirmed by name.
 	byNameOnly []string
 	forgets    bool // the cluster is forgotten when all steps have succeeded

@@ -403,6 +403,9 @@ func (m *model) recreateAfter(last, g *guestView, l cluster.Leaving, reason stri
 	}
 	g.remedied = true
 	m.planRecreate(g, l, after, reason)
+	if l.Votes() && !g.want.IsServer() {
+		m.demoted = g
+	}
 	if g.want.IsMember() && m.existing() {
 		role := "as agent"
 		if g.want.IsServer() {
