@@ -247,6 +247,11 @@ that was applied last, and changes nothing else.
 
 Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`
 
+// confirmedByName are the operations for which --yes may not be enough.
+var confirmedByName = []controllerv1.OperationKind{
+	controllerv1.OperationKind_OPERATION_KIND_DELETE, controllerv1.OperationKind_OPERATION_KIND_RECREATE, controllerv1.OperationKind_OPERATION_KIND_DESTROY,
+}
+
 // operationCommand is a command that asks for one thing by the name of a guest, or
 // without one.
 func (a *app) operationCommand(kind controllerv1.OperationKind, text operationText, args cobra.PositionalArgs) *cobra.Command {
@@ -274,6 +279,9 @@ func (a *app) operationCommand(kind controllerv1.OperationKind, text operationTe
 		},
 	}
 	applyFlags(cmd, &o)
+	if slices.Contains(confirmedByName, kind) {
+		cmd.Flags().StringVar(&o.confirm, "confirm", "", "the same as --destroy NAME")
+	}
 	switch kind {
 	case controllerv1.OperationKind_OPERATION_KIND_RECREATE:
 		cmd.Flags().BoolVar(&outdated, "outdated", false, "recreate the guests that were created from an older image")
@@ -292,7 +300,6 @@ func (a *app) operationCommand(kind controllerv1.OperationKind, text operationTe
 		_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 	case controllerv1.OperationKind_OPERATION_KIND_DESTROY:
 		o.loses, o.flag = "destroy all guests of the Spec", "--confirm"
-		cmd.Flags().StringVar(&o.confirm, "confirm", "", "the name of the Spec; the same as --destroy NAME")
 		cmd.Flags().BoolVar(&op.DataDisks, "data-disks", false, "delete data disks too, also those of guests that were deleted earlier")
 	}
 	return cmd

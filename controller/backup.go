@@ -198,9 +198,12 @@ func (c *Controller) findSnapshot(ctx context.Context, sp *spec.Spec, op *plan.O
 	if op.Snapshot != nil {
 		return nil
 	}
-	unseen := ""
+	more := ""
 	if n := len(all.GetUnknown()); n > 0 {
-		unseen = fmt.Sprintf(" on the hosts that answer (%d did not)", n)
+		more = fmt.Sprintf(" on the hosts that answer (%d did not)", n)
 	}
-	return errdefs.Errorf(errdefs.ErrNotFound, "there is no snapshot %q%s; see: hlctl k3s snapshot ls", name, unseen)
+	if i := slices.IndexFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return strings.HasPrefix(s.GetName(), name) }); i >= 0 {
+		more += " (did you mean " + all.GetSnapshots()[i].GetName() + "?)"
+	}
+	return errdefs.Errorf(errdefs.ErrNotFound, "there is no snapshot %q%s; see: hlctl k3s snapshot ls", name, more)
 }

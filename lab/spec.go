@@ -47,6 +47,7 @@ defaults:
   disk: 8GiB
   onboot: true
   onUnhealthy: recreate
+  # Shorter than the defaults, which are for real hosts.
   timeouts: {boot: 1m, cloudInit: 1m, join: 2m, unwellAfter: 10s, soak: 2s}
 
 guests:

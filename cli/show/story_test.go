@@ -26,7 +26,7 @@ func TestOneStateIsOneLine(t *testing.T) {
 }
 
 func TestARunThatFailsInACheckSaysThatNothingWasChanged(t *testing.T) {
-	for do, want := range map[homelabv1.Action]string{homelabv1.Action_ACTION_CHECK: "Nothing was changed.", homelabv1.Action_ACTION_UPDATE: "Partial:"} {
+	for do, want := range map[homelabv1.Action]string{homelabv1.Action_ACTION_CHECK: "No VM was changed.", homelabv1.Action_ACTION_UPDATE: "Partial:"} {
 		s := NewStory(&homelabv1.Plan{Steps: []*homelabv1.Step{{Id: "step", Action: do, Guest: "k3s-1", Host: "pve1"}}})
 		for _, kind := range []homelabv1.EventKind{homelabv1.EventKind_EVENT_KIND_STEP_STARTED, homelabv1.EventKind_EVENT_KIND_STEP_FAILED} {
 			s.Event(&homelabv1.Event{Kind: kind, Step: "step", Guest: "k3s-1", Host: "pve1", Text: "no space"}, time.Now())

@@ -197,7 +197,7 @@ func verdict(s *Story, sum *homelabv1.Summary) string {
 	case len(hosts) > 0 && only:
 		return text + ": run it again when " + Enumerate(hosts) + " " + IsAre(len(hosts)) + " back."
 	case s.failedAtCheck(sum), s.Named && len(s.steps) == 0 && sum.GetRefused() > 0:
-		return "Nothing was changed. Fix what is listed above, then run the same command again."
+		return "No VM was changed. Fix what is listed above, then run the same command again."
 	case s.onlyWaits():
 		return text + ": run it again later."
 	case len(s.guests) > 0 && sum.GetFailed()+sum.GetSkipped()+sum.GetRefused() > 0:

@@ -64,7 +64,7 @@ func TestARenamedGuestMovesAndStartsAgain(t *testing.T) {
 	if len(userData()) != 2 {
 		t.Errorf("user-data and meta-data on the new host: %v", userData())
 	}
-	l.mustDo(0, "guests", "delete", "files", "--destroy", "files")
+	l.mustDo(0, "guests", "delete", "files", "--confirm", "files")
 	if left := userData(); len(left) > 0 {
 		t.Errorf("left after the deletion, with a private host key: %v", left)
 	}

@@ -22,6 +22,9 @@ func TestAClusterComesBackFromASnapshot(t *testing.T) {
 	if r := l.hlctl("k3s", "snapshot", "--name", "before", "--yes"); r.exit != 1 || !strings.Contains(r.stderr, "snapshot before already exists") {
 		t.Error(r)
 	}
+	if r := l.hlctl("k3s", "restore", "bef", "-f", spec); r.exit != 1 || !strings.Contains(r.stderr, "did you mean before?") {
+		t.Error(r)
+	}
 	l.tellEtcd("photos", "none")
 	for host, vmid := range map[string]string{"pve1": "201", "pve2": "202", "pve3": "203"} {
 		l.qm(host, "stop", vmid)
