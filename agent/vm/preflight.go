@@ -134,7 +134,7 @@ func memoryFor(o *homelabv1.Observation, want *homelabv1.GuestWant, others int64
 	free := o.GetMemoryBytes() - want.GetReserveMemoryBytes() - others
 	if need := want.GetHardware().GetMemoryBytes(); need > free {
 		return errdefs.Errorf(errdefs.ErrRefused, "memory: %s needed, %s available (%s in all, %s reserved, %s for other guests)",
-			human.Size(need), human.Size(max(free, 0)), human.Size(o.GetMemoryBytes()), human.Size(want.GetReserveMemoryBytes()), human.Size(others))
+			human.Size(need), human.Less(free, need), human.Size(o.GetMemoryBytes()), human.Size(want.GetReserveMemoryBytes()), human.Size(others))
 	}
 	return nil
 }

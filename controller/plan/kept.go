@@ -89,7 +89,7 @@ func KeptDisks(want Want, seen Seen) []*homelabv1.KeptDisk {
 // none, since an undo was cut off, it is the last but that of this undo. It is nil when none is kept.
 func (m *model) oldDisk(g *guestView) *keptDisk {
 	all := slices.DeleteFunc(m.kept(g.name), func(k keptDisk) bool { return !diskIn(k.VM.GetDisks(), change.SystemSlot) })
-	if n := len(all); n > 1 && !g.record.Recreating && !diskIn(g.vm.GetDisks(), change.SystemSlot) && all[n-1].VM.GetUuid() == g.record.Keeper.UUID {
+	if n := len(all); n > 1 && g.vm != nil && !g.record.Recreating && !diskIn(g.vm.GetDisks(), change.SystemSlot) && all[n-1].VM.GetUuid() == g.record.Keeper.UUID {
 		all = all[:n-1]
 	}
 	if len(all) == 0 {
@@ -169,7 +169,7 @@ func (m *model) noRoomBeside(g *guestView, old *homelabv1.Disk) string {
 	free := g.host.Storages[name].GetFreeBytes() - c.storage[name] - old.GetSizeBytes()
 	need := m.room(g, c)[name]
 	if need > free {
-		return fmt.Sprintf("storage %s has no room for both: %s free, %s needed", name, human.Size(max(free, 0)), human.Size(need))
+		return fmt.Sprintf("storage %s has no room for both: %s free, %s needed", name, human.Less(free, need), human.Size(need))
 	}
 	all.storage[name] += old.GetSizeBytes()
 	return ""

@@ -231,9 +231,6 @@ func (g *guestView) reusing(c *claim) *claim {
 	for _, d := range g.vm.GetDisks() { // its data disks stay, and are not asked for again
 		r.storage[d.GetStorage()] -= d.GetSizeBytes()
 	}
-	for _, d := range g.disksInHolder() {
-		r.storage[d.GetStorage()] -= d.GetSizeBytes()
-	}
 	return r
 }
 

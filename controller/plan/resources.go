@@ -144,7 +144,7 @@ func (m *model) fits(g *guestView, c *claim, memory int64, f *block.Reasons) {
 		others, planned = max(others+planned, 0), 0
 	}
 	if there := free(h, c); memory > there {
-		f.Refuse("memory: %s needed, %s has %s free (of %s%s)\n  %s", human.Size(memory), h.Name, human.Size(max(there, 0)), human.Size(h.Obs.GetMemoryBytes()),
+		f.Refuse("memory: %s needed, %s has %s free (of %s%s)\n  %s", human.Size(memory), h.Name, human.Less(there, memory), human.Size(h.Obs.GetMemoryBytes()),
 			less("reserve", h.Want.Reserve.Memory, "other guests", others, "guests of this plan", planned), m.correct("guests."+g.name+".memory"))
 	}
 }
@@ -156,14 +156,14 @@ func (m *model) cloudInit(g *guestView, f *block.Reasons) {
 	}
 }
 
-// disks is how much the guest needs of each storage, in bytes.
+// disks is how much the guest needs of each storage, in bytes. Data disks that wait in its holder have their room.
 func (m *model) disks(g *guestView) map[string]int64 {
 	need := map[string]int64{}
 	if name, ok := g.host.Want.Storage(kindDisks); ok {
 		need[name] += g.want.Disk
 	}
 	for _, d := range g.want.DataDisks {
-		if name, ok := g.host.Want.Storage(d.Storage); ok {
+		if name, ok := g.host.Want.Storage(d.Storage); ok && !diskIn(g.disksInHolder(), d.Slot) {
 			need[name] += d.Size
 		}
 	}
@@ -233,7 +233,7 @@ func (m *model) storages(g *guestView, c *claim, f *block.Reasons) {
 		if !fact.IsYes(s.GetSpaceKnown()) {
 			f.Unknown("the free space of storage %s of %s is unknown%s", name, h.Name, block.Because(s.GetSpaceKnown()))
 		} else if there := s.GetFreeBytes() - c.storage[name]; need[name] > there {
-			f.Refuse("storage %s of %s: %s needed, %s free%s\n  %s", name, h.Name, human.Size(need[name]), human.Size(max(there, 0)),
+			f.Refuse("storage %s of %s: %s needed, %s free%s\n  %s", name, h.Name, human.Size(need[name]), human.Less(there, need[name]),
 				less("guests of this plan", c.storage[name]), m.correct("guests."+g.name+".disk"))
 		}
 	}

@@ -23,6 +23,15 @@ func Size(bytes int64) string {
 	return strings.TrimSuffix(strconv.FormatFloat(value, 'f', 1, 64), ".0") + " " + unit
 }
 
+// Less formats a size that is less than the needed one, so that the two never read the same. A negative size is 0.
+func Less(bytes, needed int64) string {
+	text := Size(max(bytes, 0))
+	if text == Size(needed) {
+		return "just under " + text
+	}
+	return text
+}
+
 // Span formats a duration in one unit, rounded down: 12 s, 4 min, 5 h, 3 days. A negative duration,
 // from two different clocks, is 0 s.
 func Span(d time.Duration) string {

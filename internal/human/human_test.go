@@ -18,6 +18,14 @@ func TestSize(t *testing.T) {
 	}
 }
 
+func TestLess(t *testing.T) {
+	for bytes, want := range map[int64]string{-1: "0 B", 40 << 30: "40 GiB", 90<<30 - 1<<20: "just under 90 GiB"} {
+		if got := human.Less(bytes, 90<<30); got != want {
+			t.Errorf("%d bytes: %q, want %q", bytes, got, want)
+		}
+	}
+}
+
 func TestSpan(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		-time.Second: "0 s", 59*time.Second + 900*time.Millisecond: "59 s", 4 * time.Minute: "4 min", 90 * time.Minute: "1 h",
