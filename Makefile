@@ -172,7 +172,7 @@ soak: build
 	go test -count 1 -timeout 60m ./controller/plan -run 'EveryChangeOfTheSpec' -rapid.checks 50000
 	go test -tags soak -count 1 -timeout 90m -v -run '^TestSoak' ./test/... ./internal/gossip
 
-# All texts that the programs print, by file, for review.
+# All texts that the programs print, by package, for review.
 words:
 	@go test ./test -count 1 -run PlainWords -v -words
 
