@@ -290,9 +290,11 @@ func findingText(f *controllerv1.ClusterFinding) string {
 }
 
 // told says whether another line tells the same as a finding: that of its guest,
-// or that of what did not answer.
+// that of what did not answer, or that of the run.
 func told(resp *controllerv1.StatusResponse, f *controllerv1.ClusterFinding) bool {
 	switch f.GetKind() {
+	case "restore": // it was not interrupted
+		return resp.GetRun() != 0
 	case "unknown", "not-ready", "not-member":
 	default:
 		return false

@@ -151,7 +151,7 @@ func (m *model) planRename(g *guestView) bool {
 	}
 	m.add(&homelabv1.Step{
 		Id: "adopt/" + old.host.Name + "/" + g.name, Action: homelabv1.Action_ACTION_ADOPT, Guest: g.name, Host: old.host.Name, Was: old.name,
-		Reason: "it was " + old.name + " until now; its other changes follow in a second plan", Vmid: old.vmid, Uuid: old.vm.GetUuid(), Generation: old.owner.Generation,
+		Reason: "it was " + old.name + " until now; if it has other changes, a second plan follows", Vmid: old.vmid, Uuid: old.vm.GetUuid(), Generation: old.owner.Generation,
 	})
 	return true
 }

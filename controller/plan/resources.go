@@ -263,7 +263,7 @@ func (m *model) storage(h *inventory.Host, s *homelabv1.Storage, kind, key strin
 
 // activate is the last line of the refusal of a storage that is not active.
 func (m *model) activate(h *inventory.Host, key string) string {
-	return fmt.Sprintf("%s has %s; activate it in Proxmox, or correct %s in %s, then hlctl plan", h.Name, storageList(h.Obs.GetStorages()), key, m.at(key))
+	return fmt.Sprintf("activate it in Proxmox, or correct %s in %s (%s has %s), then hlctl plan", key, m.at(key), h.Name, storageList(h.Obs.GetStorages()))
 }
 
 // storageList names the storages of a host, without those that are not active there.

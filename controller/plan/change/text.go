@@ -31,7 +31,7 @@ func WhenRecreated(all []*homelabv1.Change, guest string) string {
 	for _, c := range all {
 		texts = append(texts, recreateText(c))
 	}
-	return strings.Join(texts, "\n") + "\nthis can wait, since it costs the system disk; with this Spec applied: hlctl guests recreate " + guest
+	return strings.Join(texts, "\n") + "\nthis is optional, because it replaces the system disk; with this Spec applied: hlctl guests recreate " + guest
 }
 
 func recreateText(c *homelabv1.Change) string {
