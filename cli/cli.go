@@ -6,7 +6,7 @@ package cli
 import (
 	"context"
 	"os"
-	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -60,14 +60,16 @@ something was skipped, refused or failed, and something else was done or is heal
 	for _, c := range root.Commands() {
 		c.SuggestFor = otherNames[c.Name()]
 	}
-	for _, list := range root.Commands() {
-		if slices.Contains([]string{"hosts", "guests", "images", "runs", "orphans", "audit"}, list.Name()) {
-			list.AddCommand(alsoAsLs(list))
-		}
+	for _, path := range lists {
+		list, _, _ := root.Find(strings.Fields(path))
+		list.AddCommand(alsoAsLs(list, path))
 	}
 	manual.Add(root, "1")
 	return root
 }
+
+// lists are the commands that list something without being named ls.
+var lists = []string{"hosts", "guests", "images", "runs", "orphans", "audit", "trust", "k3s members", "dashboard sessions"}
 
 // otherNames are what people type who know other tools.
 var otherNames = map[string][]string{
@@ -82,10 +84,10 @@ var otherNames = map[string][]string{
 }
 
 // alsoAsLs is a command that lists, under the name that people try first.
-func alsoAsLs(list *cobra.Command) *cobra.Command {
+func alsoAsLs(list *cobra.Command, path string) *cobra.Command {
 	ls := &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "The same as hlctl " + list.Name(), Args: list.Args, RunE: list.RunE,
-		Long: "ls is another name for hlctl " + list.Name() + ".", Example: "  hlctl " + list.Name() + " ls",
+		Use: "ls", Aliases: []string{"list"}, Short: "The same as hlctl " + path, Args: list.Args, RunE: list.RunE,
+		Long: "ls is another name for hlctl " + path + ".", Example: "  hlctl " + path + " ls",
 	}
 	ls.Flags().AddFlagSet(list.Flags())
 	return ls

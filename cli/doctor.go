@@ -102,12 +102,14 @@ func (a *app) examine(ctx context.Context) ([]checkDoc, error) {
 			return ""
 		case slices.ContainsFunc(enabled, func(on *homelabv1.HostStatus) bool { return on.GetName() == g.GetHost() && !hosts.Answers(on) }):
 			return fmt.Sprintf("%s cannot be checked, because its host %s does not answer; when that is back: hlctl apply", g.GetName(), g.GetHost())
+		case strings.Contains(g.GetReason(), "hlctl "):
+			return fmt.Sprintf("%s is %s: %s", g.GetName(), h, g.GetReason())
 		default:
 			return fmt.Sprintf("%s is %s%s; to repair it: hlctl apply; to see why: hlctl why %[1]s", g.GetName(), h, bracketed(g.GetReason()))
 		}
 	}))
 	if cluster := resp.GetCluster(); cluster != nil {
-		check("cluster", votersText(cluster), clusterProblems(cluster))
+		check("cluster", votersText(cluster), clusterProblems(resp))
 	}
 	check("certificates", "all are valid, and renewed in time", each(resp.GetEnding(), func(s *controllerv1.CertificateStatus) string {
 		return fmt.Sprintf("the certificate of %s@%s expires %s; see: hlctl trust", s.GetRole(), s.GetName(), terminal.Day(terminal.Time(s.GetNotAfter()), false))
@@ -166,14 +168,15 @@ func badStorages(h *homelabv1.HostStatus, used map[[2]string]bool) string {
 	return fmt.Sprintf("%s: %s; on the host: pvesm status; to free space: hlctl images prune, hlctl orphans", h.GetName(), strings.Join(wrong, ", "))
 }
 
-func clusterProblems(c *controllerv1.ClusterStatus) []string {
+func clusterProblems(resp *controllerv1.StatusResponse) []string {
+	c := resp.GetCluster()
 	var problems []string
 	if !facts.IsYes(c.GetApi()) {
 		why, next := silentAPI(c)
 		problems = append(problems, withNext(why, next))
 	}
 	return append(problems, each(c.GetFindings(), func(f *controllerv1.ClusterFinding) string {
-		if f.GetBad() && !noAnswer(f) {
+		if f.GetBad() && !told(resp, f) {
 			return findingText(f)
 		}
 		return ""

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/cli/trust"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	facts "github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/sleep"
@@ -252,10 +253,13 @@ func (a *app) showTroubles(resp *controllerv1.StatusResponse) {
 		}
 		a.trouble(text, strings.Join(more, "; "))
 	}
+	var coming []string
 	for _, g := range resp.GetGuests() {
 		h := healthText(g)
 		switch {
 		case h == "healthy" || h == "standby" || h == "unknown" && dark[g.GetHost()] || off(resp, g.GetHost()):
+		case underWay(resp, g):
+			coming = append(coming, g.GetName())
 		case g.GetPower() == homelabv1.Power_POWER_ABSENT:
 			a.trouble(g.GetName()+" absent", "has no VM; to create it: hlctl apply")
 		case stoppedOnPurpose(g):
@@ -269,7 +273,12 @@ func (a *app) showTroubles(resp *controllerv1.StatusResponse) {
 			a.trouble(g.GetName()+" parked", parkedText(g))
 		}
 	}
-	a.showClusterTroubles(resp)
+	if len(coming) > 0 {
+		a.remark(a.Paint(terminal.Yellow, "-"), "not ready yet: "+strings.Join(coming, ", "), "")
+	}
+	if len(coming) == 0 || facts.IsYes(resp.GetCluster().GetApi()) { // else the run is starting its servers
+		a.showClusterTroubles(resp)
+	}
 	if c := resp.GetCluster(); c != nil {
 		for _, f := range c.GetFindings() {
 			if f.GetBad() && !told(resp, f) {
@@ -277,6 +286,14 @@ func (a *app) showTroubles(resp *controllerv1.StatusResponse) {
 			}
 		}
 	}
+}
+
+// underWay says whether a run is running, and the guest is in a state that every new one passes through.
+func underWay(resp *controllerv1.StatusResponse, g *controllerv1.GuestStatus) bool {
+	toJoin := slices.ContainsFunc(resp.GetCluster().GetFindings(), func(f *controllerv1.ClusterFinding) bool {
+		return f.GetKind() == "not-member" && f.GetGuest() == g.GetName()
+	})
+	return resp.GetRun() != 0 && (g.GetHealth() != controllerv1.Health_HEALTH_UNWELL || toJoin)
 }
 
 // findingText is a finding's sentence with the guest that it is about. What is said of a Node

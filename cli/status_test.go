@@ -18,3 +18,17 @@ func TestARestoreIsOnlyAProblemWhenNoRunCarriesItOut(t *testing.T) {
 		}
 	}
 }
+
+// New guests boot, and their API does not answer yet. That is only a problem when no run is at work on it.
+func TestAFirstApplyIsNoAlarm(t *testing.T) {
+	r := newRig(t)
+	r.Fleet = mute()
+	r.Fleet.Guests[0].Health = controllerv1.Health_HEALTH_BOOTING
+	if got := r.Run("status"); strings.Count(got.Out, "\n! ") != 2 {
+		t.Errorf("without a run: %s", got.Out)
+	}
+	r.Fleet.Run = 1
+	if got := r.Run("status"); strings.Contains(got.Out, "\n! ") || !strings.Contains(got.Out, "- not ready yet: k3s-1") {
+		t.Errorf("during a run: %s", got.Out)
+	}
+}
