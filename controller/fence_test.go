@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/fleettest"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -98,6 +99,28 @@ func TestTheLockOfADeadControllerIsWaitedForAndThatOfALiveOneIsNot(t *testing.T)
 	// For another one the holder is nobody in the gossip.
 	time.AfterFunc(20*time.Millisecond, lock.Unlock)
 	taken, err := asks("controller-2").takeLock(t.Context(), "admin@admin-1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	taken.Unlock()
+}
+
+// Nobody knows when the controller takes a snapshot, so that must not fail a command.
+func TestTheLockOfAnAutomaticSnapshotIsWaitedFor(t *testing.T) {
+	c := newFleet(t, "pve1").up()
+	lock, err := c.Store.Lock(t.Context(), backedUpBy, fleettest.Noon)
+	if err != nil {
+		t.Fatal(err)
+	}
+	looks := 0
+	now := func() time.Time {
+		if looks++; looks == 3 { // after the first attempt
+			lock.Unlock()
+		}
+		return fleettest.Noon
+	}
+	asking := &Controller{Fleet: &fleet.Fleet{Store: c.Store, Now: now}, cfg: c.cfg, gossip: c.gossip, pace: c.pace}
+	taken, err := asking.takeLock(t.Context(), "admin@laptop")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -99,7 +99,7 @@ func (c *Controller) apply(call context.Context, req request, send func(*control
 }
 
 // takeLock takes the run lock. One that a dead controller left ends by itself
-// within seconds and is waited for; any other is ErrBusy at once.
+// within seconds and is waited for, and so is that of an automatic snapshot. Any other is ErrBusy at once.
 func (c *Controller) takeLock(ctx context.Context, by string) (*store.Lock, error) {
 	until := c.Now().Add(c.pace.lock)
 	for {
@@ -111,7 +111,8 @@ func (c *Controller) takeLock(ctx context.Context, by string) (*store.Lock, erro
 		if heldErr != nil {
 			return nil, heldErr
 		}
-		if held && c.lives(ctx, holder.Controller) || c.Now().After(until) || !sleep.For(ctx, c.pace.poll) {
+		brief := holder.By == backedUpBy && by != backedUpBy
+		if held && !brief && c.lives(ctx, holder.Controller) || c.Now().After(until) || !sleep.For(ctx, c.pace.poll) {
 			return nil, err
 		}
 	}
