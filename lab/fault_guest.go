@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"slices"
 	"strconv"
@@ -146,11 +147,20 @@ func still(pids ...int) error {
 		return err
 	}
 	for _, address := range listening {
+		if isShared(address, listening) {
+			continue // another server takes it over, and accepts all that was meant to fill it
+		}
 		if err := fillQueue(address); err != nil {
 			return fmt.Errorf("fill the accept queue of %s: %w", address, err)
 		}
 	}
 	return nil
+}
+
+// isShared says whether a socket is that of kube-vip: the k3s API at an address where nothing else listens.
+func isShared(socket netip.AddrPort, all []netip.AddrPort) bool {
+	const apiPort = 6443
+	return !slices.ContainsFunc(all, func(a netip.AddrPort) bool { return a.Addr() == socket.Addr() && a.Port() != apiPort })
 }
 
 func (l *Lab) faultGuestHang(target string, values []string) error {

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -44,19 +43,8 @@ func (l *Lab) hostOff(name string) error {
 	if pid, ok := l.machineProcess(name); ok {
 		list = append(list, process{pid: pid})
 	}
-	for _, p := range list {
-		if err := syscall.Kill(p.pid, syscall.SIGSTOP); err != nil && !errors.Is(err, syscall.ESRCH) {
-			return fmt.Errorf("stop process %d: %w", p.pid, err)
-		}
-	}
-	listening, err := listeners(pids(list))
-	if err != nil {
+	if err := still(pids(list)...); err != nil {
 		return err
-	}
-	for _, address := range listening {
-		if err := fillQueue(address); err != nil {
-			return fmt.Errorf("fill the accept queue of %s: %w", address, err)
-		}
 	}
 	return l.refreshMembers()
 }
