@@ -176,7 +176,11 @@ func clusterProblems(resp *controllerv1.StatusResponse) []string {
 		problems = append(problems, withNext(why, next))
 	}
 	return append(problems, each(c.GetFindings(), func(f *controllerv1.ClusterFinding) string {
-		if f.GetBad() && !told(resp, f) {
+		// The check of the guests says nothing about a standby.
+		standby := slices.ContainsFunc(resp.GetGuests(), func(g *controllerv1.GuestStatus) bool {
+			return g.GetName() == f.GetGuest() && g.GetHealth() == controllerv1.Health_HEALTH_STANDBY
+		})
+		if f.GetBad() && (standby || !told(resp, f)) {
 			return findingText(f)
 		}
 		return ""

@@ -30,3 +30,13 @@ func TestDoctorSaysWhatToTypeForEachProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestDoctorReportsTheNodeOfAStandby(t *testing.T) {
+	r := newRig(t)
+	r.Fleet = well()
+	r.Fleet.Guests[0].Health = controllerv1.Health_HEALTH_STANDBY
+	r.Fleet.Cluster.Findings = []*controllerv1.ClusterFinding{{Kind: "not-ready", Guest: "k3s-1", Bad: true, Text: "Node k3s-1 is not Ready"}}
+	if got := r.Run("doctor"); got.Code != 3 || !strings.Contains(got.Out, "Node k3s-1 is not Ready") {
+		t.Errorf("%+v", got)
+	}
+}

@@ -290,10 +290,23 @@ func (a *app) showTroubles(resp *controllerv1.StatusResponse) {
 
 // underWay says whether a run is running, and the guest is in a state that every new one passes through.
 func underWay(resp *controllerv1.StatusResponse, g *controllerv1.GuestStatus) bool {
-	toJoin := slices.ContainsFunc(resp.GetCluster().GetFindings(), func(f *controllerv1.ClusterFinding) bool {
+	booting := func(g *controllerv1.GuestStatus) bool { return g.GetHealth() == controllerv1.Health_HEALTH_BOOTING }
+	cluster := resp.GetCluster()
+	switch {
+	case resp.GetRun() == 0:
+		return false
+	case booting(g), g.GetPower() == homelabv1.Power_POWER_ABSENT:
+		return true
+	case g.GetHealth() != controllerv1.Health_HEALTH_UNWELL: // unknown, until the first server answers
+		// A silent API is only a finding once the cluster exists.
+		noClusterYet := cluster != nil && !facts.IsYes(cluster.GetApi()) && !slices.ContainsFunc(cluster.GetFindings(), noAnswer)
+		return noClusterYet || slices.ContainsFunc(resp.GetGuests(), booting)
+	case slices.ContainsFunc(cluster.GetMembers(), func(m *controllerv1.MemberStatus) bool { return m.GetGuest() == g.GetName() }):
+		return false // it has joined
+	}
+	return slices.ContainsFunc(cluster.GetFindings(), func(f *controllerv1.ClusterFinding) bool {
 		return f.GetKind() == "not-member" && f.GetGuest() == g.GetName()
 	})
-	return resp.GetRun() != 0 && (g.GetHealth() != controllerv1.Health_HEALTH_UNWELL || toJoin)
 }
 
 // findingText is a finding's sentence with the guest that it is about. What is said of a Node

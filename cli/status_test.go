@@ -32,3 +32,23 @@ func TestAFirstApplyIsNoAlarm(t *testing.T) {
 		t.Errorf("during a run: %s", got.Out)
 	}
 }
+
+// A run that creates nothing, such as a snapshot, hides no problem.
+func TestARunHidesNoBrokenServer(t *testing.T) {
+	r := newRig(t)
+	r.Fleet = well()
+	r.Fleet.Run, r.Fleet.Guests[0].Health = 1, controllerv1.Health_HEALTH_UNWELL
+	r.Fleet.Cluster.Findings = []*controllerv1.ClusterFinding{{Kind: "not-member", Guest: "k3s-1", Bad: true, Text: "its etcd member is unhealthy"}}
+	if got := r.Run("status"); !strings.Contains(got.Out, "! k3s-1 unhealthy") {
+		t.Errorf("an unhealthy etcd member: %s", got.Out)
+	}
+	r.Fleet = mute()
+	r.Fleet.Run, r.Fleet.Guests[0].Health = 1, controllerv1.Health_HEALTH_UNKNOWN
+	if got := r.Run("status"); strings.Contains(got.Out, "\n! ") {
+		t.Errorf("before there is a cluster: %s", got.Out)
+	}
+	r.Fleet.Cluster.Findings = []*controllerv1.ClusterFinding{{Kind: "unknown", Bad: true, Text: "the k3s API does not answer"}}
+	if got := r.Run("status"); !strings.Contains(got.Out, "! the k3s API did not answer") {
+		t.Errorf("a silent API: %s", got.Out)
+	}
+}
