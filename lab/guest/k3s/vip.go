@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/homeiac/homelab/lab/guest/system"
 )
 
 // address is the virtual address that a manifest of kube-vip names.
@@ -73,7 +75,7 @@ func (s *sharedAddress) release() {
 // listenLast listens beside so many other sockets, and gets all new connections.
 func listenLast(ctx context.Context, at netip.AddrPort, others int) (net.Listener, error) {
 	config := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
-		return control(c, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
+		return system.OnSocket(c, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
 	}}
 	config.SetMultipathTCP(false) // such a socket takes no filter
 	l, err := config.Listen(ctx, "tcp4", at.String())
@@ -84,7 +86,7 @@ func listenLast(ctx context.Context, at netip.AddrPort, others int) (net.Listene
 	if err == nil {
 		// The filter returns the index of the socket that gets a connection.
 		last := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: uint32(others)}} //nolint:gosec // a few servers
-		err = control(c, func(fd int) error {
+		err = system.OnSocket(c, func(fd int) error {
 			return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF, &last)
 		})
 	}
@@ -92,13 +94,6 @@ func listenLast(ctx context.Context, at netip.AddrPort, others int) (net.Listene
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
-}
-
-func control(c syscall.RawConn, do func(fd int) error) (err error) {
-	if failed := c.Control(func(fd uintptr) { err = do(int(fd)) }); failed != nil {
-		return failed
-	}
-	return err
 }
 
 // socketsAt counts the sockets that listen at an IPv4 address.

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -76,9 +77,14 @@ func backlog(l *net.TCPListener, n int) error {
 	if err != nil {
 		return err
 	}
-	var lerr error
-	err = raw.Control(func(fd uintptr) { lerr = unix.Listen(int(fd), n) })
-	return errors.Join(err, lerr)
+	return OnSocket(raw, func(fd int) error { return unix.Listen(fd, n) })
+}
+
+// OnSocket calls do with the descriptor of a socket.
+func OnSocket(raw syscall.RawConn, do func(fd int) error) error {
+	var failed error
+	err := raw.Control(func(fd uintptr) { failed = do(int(fd)) })
+	return errors.Join(err, failed)
 }
 
 // follow applies what becomes of the port until the gate is closed.
