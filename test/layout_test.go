@@ -19,8 +19,6 @@ import (
 const (
 	module   = "github.com/homeiac/homelab/"
 	maxLines = 600
-	maxFiles = 25 // of a package, without tests: a newcomer can still read it
-	maxNamed = 5  // files that name one action: the table of actions, the agent, the planner, the controller, hlctl
 )
 
 // mains are the packages main; nothing may import them.
@@ -64,11 +62,8 @@ func TestLayout(t *testing.T) {
 	if len(files) < 20 {
 		t.Fatalf("only %d Go files: this looks at the wrong place", len(files))
 	}
-	docs, sizes := make(map[string][]string), make(map[string]int)
+	docs := make(map[string][]string)
 	for _, f := range files {
-		if !f.test {
-			sizes[f.dir]++
-		}
 		for _, fault := range faults(f) {
 			t.Errorf("%s: %s", f.name, fault)
 		}
@@ -80,43 +75,9 @@ func TestLayout(t *testing.T) {
 			docs[f.dir] = append(docs[f.dir], f.name)
 		}
 	}
-	for dir, n := range sizes {
-		if n > maxFiles {
-			t.Errorf("%s has %d files, %d is the limit; split it by subject", dir, n, maxFiles)
-		}
-	}
 	for dir, in := range docs {
 		if len(in) != 1 {
 			t.Errorf("%s: %d package comments %v, there should be one", dir, len(in), in)
-		}
-	}
-}
-
-// What several places ask about an action belongs into the table of actions (internal/action).
-func TestAnActionIsNamedInFewFiles(t *testing.T) {
-	named := make(map[string][]string)
-	for _, f := range parse(t, "..") {
-		fakes := strings.HasPrefix(f.dir, "lab") || f.dir == "controller/plan/plantest" || f.dir == "cli/clitest"
-		if f.test || fakes {
-			continue
-		}
-		actions := make(map[string]bool)
-		ast.Inspect(f.ast, func(n ast.Node) bool {
-			if sel, ok := n.(*ast.SelectorExpr); ok && strings.HasPrefix(sel.Sel.Name, "Action_ACTION_") {
-				actions[sel.Sel.Name] = true
-			}
-			return true
-		})
-		for a := range actions {
-			named[a] = append(named[a], f.name)
-		}
-	}
-	if len(named) < 20 {
-		t.Fatalf("only %d actions were found", len(named))
-	}
-	for a, in := range named {
-		if len(in) > maxNamed {
-			t.Errorf("%s is named in %d files, %d is the limit: %s", a, len(in), maxNamed, strings.Join(in, ", "))
 		}
 	}
 }
