@@ -102,7 +102,9 @@ type Node struct {
 	// Its labels, key=value, sorted. Every Node has some: empty is not known.
 	Labels []string `protobuf:"bytes,10,rep,name=labels,proto3" json:"labels,omitempty"`
 	// Its taints, key=value:effect or key:effect, sorted. Not known when labels is empty.
-	Taints        []string `protobuf:"bytes,11,rep,name=taints,proto3" json:"taints,omitempty"`
+	Taints []string `protobuf:"bytes,11,rep,name=taints,proto3" json:"taints,omitempty"`
+	// Whether homelab cordoned it, by the field manager of spec.unschedulable. An older agent never sets it.
+	OwnCordon     bool `protobuf:"varint,80,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -214,6 +216,124 @@ func (x *Node) GetTaints() []string {
 	return nil
 }
 
+func (x *Node) GetOwnCordon() bool {
+	if x != nil {
+		return x.OwnCordon
+	}
+	return false
+}
+
+// Manifest is a file that homelab put into the folder from which the k3s of a server deploys.
+type Manifest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Where it is in the guest.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The objects that are deleted when they leave it, sorted: KIND[.GROUP]/[NAMESPACE/]NAME, the kind in lower case.
+	// The namespace default is left out.
+	Objects       []string `protobuf:"bytes,2,rep,name=objects,proto3" json:"objects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Manifest) Reset() {
+	*x = Manifest{}
+	mi := &file_homelab_v1_cluster_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Manifest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Manifest) ProtoMessage() {}
+
+func (x *Manifest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_cluster_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Manifest.ProtoReflect.Descriptor instead.
+func (*Manifest) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Manifest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *Manifest) GetObjects() []string {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+// ManifestsView is the list of those files on one server.
+type ManifestsView struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether they could be read.
+	Known *Fact `protobuf:"bytes,1,opt,name=known,proto3" json:"known,omitempty"`
+	// The files that hold objects, sorted.
+	Files         []*Manifest `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ManifestsView) Reset() {
+	*x = ManifestsView{}
+	mi := &file_homelab_v1_cluster_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ManifestsView) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ManifestsView) ProtoMessage() {}
+
+func (x *ManifestsView) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_cluster_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ManifestsView.ProtoReflect.Descriptor instead.
+func (*ManifestsView) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ManifestsView) GetKnown() *Fact {
+	if x != nil {
+		return x.Known
+	}
+	return nil
+}
+
+func (x *ManifestsView) GetFiles() []*Manifest {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
 // NodesView is the list of Nodes from the API of one server.
 type NodesView struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -229,7 +349,7 @@ type NodesView struct {
 
 func (x *NodesView) Reset() {
 	*x = NodesView{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[1]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -241,7 +361,7 @@ func (x *NodesView) String() string {
 func (*NodesView) ProtoMessage() {}
 
 func (x *NodesView) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[1]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -254,7 +374,7 @@ func (x *NodesView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesView.ProtoReflect.Descriptor instead.
 func (*NodesView) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{1}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *NodesView) GetKnown() *Fact {
@@ -298,7 +418,7 @@ type EtcdMember struct {
 
 func (x *EtcdMember) Reset() {
 	*x = EtcdMember{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[2]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -310,7 +430,7 @@ func (x *EtcdMember) String() string {
 func (*EtcdMember) ProtoMessage() {}
 
 func (x *EtcdMember) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[2]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -323,7 +443,7 @@ func (x *EtcdMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EtcdMember.ProtoReflect.Descriptor instead.
 func (*EtcdMember) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *EtcdMember) GetId() string {
@@ -380,7 +500,7 @@ type EtcdView struct {
 
 func (x *EtcdView) Reset() {
 	*x = EtcdView{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[3]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -392,7 +512,7 @@ func (x *EtcdView) String() string {
 func (*EtcdView) ProtoMessage() {}
 
 func (x *EtcdView) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[3]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -405,7 +525,7 @@ func (x *EtcdView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EtcdView.ProtoReflect.Descriptor instead.
 func (*EtcdView) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *EtcdView) GetKnown() *Fact {
@@ -464,7 +584,7 @@ type MemberRef struct {
 
 func (x *MemberRef) Reset() {
 	*x = MemberRef{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[4]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -476,7 +596,7 @@ func (x *MemberRef) String() string {
 func (*MemberRef) ProtoMessage() {}
 
 func (x *MemberRef) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[4]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -489,7 +609,7 @@ func (x *MemberRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRef.ProtoReflect.Descriptor instead.
 func (*MemberRef) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MemberRef) GetNode() string {
@@ -563,7 +683,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[5]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -575,7 +695,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[5]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -588,7 +708,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Snapshot) GetName() string {
@@ -676,7 +796,7 @@ type Restoration struct {
 
 func (x *Restoration) Reset() {
 	*x = Restoration{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[6]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +808,7 @@ func (x *Restoration) String() string {
 func (*Restoration) ProtoMessage() {}
 
 func (x *Restoration) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[6]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +821,7 @@ func (x *Restoration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restoration.ProtoReflect.Descriptor instead.
 func (*Restoration) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Restoration) GetId() string {
@@ -748,7 +868,7 @@ type ClusterRecord struct {
 
 func (x *ClusterRecord) Reset() {
 	*x = ClusterRecord{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[7]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -760,7 +880,7 @@ func (x *ClusterRecord) String() string {
 func (*ClusterRecord) ProtoMessage() {}
 
 func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[7]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -773,7 +893,7 @@ func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRecord.ProtoReflect.Descriptor instead.
 func (*ClusterRecord) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClusterRecord) GetCaHash() string {
@@ -865,7 +985,7 @@ type K3SWant struct {
 
 func (x *K3SWant) Reset() {
 	*x = K3SWant{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[8]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +997,7 @@ func (x *K3SWant) String() string {
 func (*K3SWant) ProtoMessage() {}
 
 func (x *K3SWant) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[8]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1010,7 @@ func (x *K3SWant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use K3SWant.ProtoReflect.Descriptor instead.
 func (*K3SWant) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *K3SWant) GetRole() Role {
@@ -1013,7 +1133,7 @@ type K3SFile struct {
 
 func (x *K3SFile) Reset() {
 	*x = K3SFile{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[9]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1025,7 +1145,7 @@ func (x *K3SFile) String() string {
 func (*K3SFile) ProtoMessage() {}
 
 func (x *K3SFile) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[9]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1038,7 +1158,7 @@ func (x *K3SFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use K3SFile.ProtoReflect.Descriptor instead.
 func (*K3SFile) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *K3SFile) GetPath() string {
@@ -1067,7 +1187,7 @@ var File_homelab_v1_cluster_proto protoreflect.FileDescriptor
 const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18homelab/v1/cluster.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xac\x02\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xcb\x02\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x12&\n" +
@@ -1080,7 +1200,15 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\flocal_claims\x18\t \x03(\tR\vlocalClaims\x12\x16\n" +
 	"\x06labels\x18\n" +
 	" \x03(\tR\x06labels\x12\x16\n" +
-	"\x06taints\x18\v \x03(\tR\x06taints\"\x92\x01\n" +
+	"\x06taints\x18\v \x03(\tR\x06taints\x12\x1d\n" +
+	"\n" +
+	"own_cordon\x18P \x01(\bR\townCordon\"8\n" +
+	"\bManifest\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
+	"\aobjects\x18\x02 \x03(\tR\aobjects\"c\n" +
+	"\rManifestsView\x12&\n" +
+	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12*\n" +
+	"\x05files\x18\x02 \x03(\v2\x14.homelab.v1.ManifestR\x05files\"\x92\x01\n" +
 	"\tNodesView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x125\n" +
@@ -1175,40 +1303,44 @@ func file_homelab_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_homelab_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_homelab_v1_cluster_proto_goTypes = []any{
 	(Role)(0),                     // 0: homelab.v1.Role
 	(*Node)(nil),                  // 1: homelab.v1.Node
-	(*NodesView)(nil),             // 2: homelab.v1.NodesView
-	(*EtcdMember)(nil),            // 3: homelab.v1.EtcdMember
-	(*EtcdView)(nil),              // 4: homelab.v1.EtcdView
-	(*MemberRef)(nil),             // 5: homelab.v1.MemberRef
-	(*Snapshot)(nil),              // 6: homelab.v1.Snapshot
-	(*Restoration)(nil),           // 7: homelab.v1.Restoration
-	(*ClusterRecord)(nil),         // 8: homelab.v1.ClusterRecord
-	(*K3SWant)(nil),               // 9: homelab.v1.K3sWant
-	(*K3SFile)(nil),               // 10: homelab.v1.K3sFile
-	(*Fact)(nil),                  // 11: homelab.v1.Fact
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
+	(*Manifest)(nil),              // 2: homelab.v1.Manifest
+	(*ManifestsView)(nil),         // 3: homelab.v1.ManifestsView
+	(*NodesView)(nil),             // 4: homelab.v1.NodesView
+	(*EtcdMember)(nil),            // 5: homelab.v1.EtcdMember
+	(*EtcdView)(nil),              // 6: homelab.v1.EtcdView
+	(*MemberRef)(nil),             // 7: homelab.v1.MemberRef
+	(*Snapshot)(nil),              // 8: homelab.v1.Snapshot
+	(*Restoration)(nil),           // 9: homelab.v1.Restoration
+	(*ClusterRecord)(nil),         // 10: homelab.v1.ClusterRecord
+	(*K3SWant)(nil),               // 11: homelab.v1.K3sWant
+	(*K3SFile)(nil),               // 12: homelab.v1.K3sFile
+	(*Fact)(nil),                  // 13: homelab.v1.Fact
+	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
 }
 var file_homelab_v1_cluster_proto_depIdxs = []int32{
-	11, // 0: homelab.v1.Node.ready:type_name -> homelab.v1.Fact
-	11, // 1: homelab.v1.NodesView.known:type_name -> homelab.v1.Fact
-	1,  // 2: homelab.v1.NodesView.nodes:type_name -> homelab.v1.Node
-	11, // 3: homelab.v1.NodesView.volumes_known:type_name -> homelab.v1.Fact
-	11, // 4: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
-	11, // 5: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
-	3,  // 6: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
-	12, // 7: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
-	6,  // 8: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
-	7,  // 9: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
-	0,  // 10: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
-	10, // 11: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	13, // 0: homelab.v1.Node.ready:type_name -> homelab.v1.Fact
+	13, // 1: homelab.v1.ManifestsView.known:type_name -> homelab.v1.Fact
+	2,  // 2: homelab.v1.ManifestsView.files:type_name -> homelab.v1.Manifest
+	13, // 3: homelab.v1.NodesView.known:type_name -> homelab.v1.Fact
+	1,  // 4: homelab.v1.NodesView.nodes:type_name -> homelab.v1.Node
+	13, // 5: homelab.v1.NodesView.volumes_known:type_name -> homelab.v1.Fact
+	13, // 6: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
+	13, // 7: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
+	5,  // 8: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
+	14, // 9: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
+	8,  // 10: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
+	9,  // 11: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
+	0,  // 12: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
+	12, // 13: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_cluster_proto_init() }
@@ -1223,7 +1355,7 @@ func file_homelab_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_cluster_proto_rawDesc), len(file_homelab_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

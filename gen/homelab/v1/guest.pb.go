@@ -2004,7 +2004,9 @@ type K3SLook struct {
 	ConfigYaml string `protobuf:"bytes,10,opt,name=config_yaml,json=configYaml,proto3" json:"config_yaml,omitempty"`
 	// Whether k3s has what it needs of the guest: room on its disk, the right time, valid certificates. If not, the cause
 	// says what is missing. A yes can have a reason too: what will soon be missing.
-	Provided      *Fact `protobuf:"bytes,11,opt,name=provided,proto3" json:"provided,omitempty"`
+	Provided *Fact `protobuf:"bytes,11,opt,name=provided,proto3" json:"provided,omitempty"`
+	// The manifests on this server; unset when it was not asked, or when the agent is older than this field.
+	Manifests     *ManifestsView `protobuf:"bytes,80,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2112,6 +2114,13 @@ func (x *K3SLook) GetConfigYaml() string {
 func (x *K3SLook) GetProvided() *Fact {
 	if x != nil {
 		return x.Provided
+	}
+	return nil
+}
+
+func (x *K3SLook) GetManifests() *ManifestsView {
+	if x != nil {
+		return x.Manifests
 	}
 	return nil
 }
@@ -2306,7 +2315,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x03k3s\x18\n" +
 	" \x01(\v2\x13.homelab.v1.K3sLookR\x03k3s\x12\x17\n" +
 	"\assh_why\x18\v \x01(\tR\x06sshWhy\x12A\n" +
-	"\x0fextra_boot_time\x18\f \x01(\v2\x19.google.protobuf.DurationR\rextraBootTime\"\xe8\x03\n" +
+	"\x0fextra_boot_time\x18\f \x01(\v2\x19.google.protobuf.DurationR\rextraBootTime\"\xa1\x04\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -2322,7 +2331,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\vconfig_yaml\x18\n" +
 	" \x01(\tR\n" +
 	"configYaml\x12,\n" +
-	"\bprovided\x18\v \x01(\v2\x10.homelab.v1.FactR\bprovided*M\n" +
+	"\bprovided\x18\v \x01(\v2\x10.homelab.v1.FactR\bprovided\x127\n" +
+	"\tmanifests\x18P \x01(\v2\x19.homelab.v1.ManifestsViewR\tmanifests*M\n" +
 	"\bFirmware\x12\x18\n" +
 	"\x14FIRMWARE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FIRMWARE_SEABIOS\x10\x01\x12\x11\n" +
@@ -2390,6 +2400,7 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	(*Fact)(nil),                  // 24: homelab.v1.Fact
 	(*NodesView)(nil),             // 25: homelab.v1.NodesView
 	(*EtcdView)(nil),              // 26: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 27: homelab.v1.ManifestsView
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
 	18, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
@@ -2438,11 +2449,12 @@ var file_homelab_v1_guest_proto_depIdxs = []int32{
 	25, // 43: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
 	26, // 44: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
 	24, // 45: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	46, // [46:46] is the sub-list for method output_type
-	46, // [46:46] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	27, // 46: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }

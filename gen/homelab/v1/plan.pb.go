@@ -50,7 +50,8 @@ const (
 	Action_ACTION_SAVE Action = 9
 	// Take an etcd snapshot through a healthy server. The host of that server stores it, with the server token.
 	Action_ACTION_SNAPSHOT Action = 10
-	// Cordon and drain the guest's Node through a healthy server, as far as possible.
+	// Cordon and drain the guest's Node through a healthy server. It is refused if pods stay on a Node that is Ready,
+	// unless the step says restarts or ignores_budgets.
 	Action_ACTION_DRAIN Action = 11
 	// Stop and disable k3s in the guest, and check that it has stopped.
 	Action_ACTION_HALT Action = 12
@@ -588,7 +589,11 @@ type Step struct {
 	// would have no quorum to do that.
 	LeavesFirst bool `protobuf:"varint,70,opt,name=leaves_first,json=leavesFirst,proto3" json:"leaves_first,omitempty"`
 	// Whether the guest keeps the data of its k3s server in another folder; for clean.
-	KeepsData     bool `protobuf:"varint,71,opt,name=keeps_data,json=keepsData,proto3" json:"keeps_data,omitempty"`
+	KeepsData bool `protobuf:"varint,71,opt,name=keeps_data,json=keepsData,proto3" json:"keeps_data,omitempty"`
+	// Whether a person asked to go on although pods stay on the Node; for drain.
+	IgnoresBudgets bool `protobuf:"varint,80,opt,name=ignores_budgets,json=ignoresBudgets,proto3" json:"ignores_budgets,omitempty"`
+	// The Kubernetes objects that are deleted because no manifest holds them any more, named as in Manifest; for update.
+	Deletes       []string `protobuf:"bytes,81,rep,name=deletes,proto3" json:"deletes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -847,6 +852,20 @@ func (x *Step) GetKeepsData() bool {
 	return false
 }
 
+func (x *Step) GetIgnoresBudgets() bool {
+	if x != nil {
+		return x.IgnoresBudgets
+	}
+	return false
+}
+
+func (x *Step) GetDeletes() []string {
+	if x != nil {
+		return x.Deletes
+	}
+	return nil
+}
+
 // Note says what the plan leaves unchanged, and why.
 type Note struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -949,7 +968,7 @@ type Plan struct {
 	// measured values.
 	Digest string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	// Guests that must be confirmed by name before they are destroyed; --yes is not enough. The name of the Spec stands
-	// for all its guests, or for their cluster.
+	// for all its guests, or for their cluster. A name with a slash is a Kubernetes object that holds data.
 	ByName []string `protobuf:"bytes,4,rep,name=by_name,json=byName,proto3" json:"by_name,omitempty"`
 	// How this Spec differs from the one that the fleet follows; unset for not at all.
 	SpecChange *SpecChange `protobuf:"bytes,5,opt,name=spec_change,json=specChange,proto3" json:"spec_change,omitempty"`
@@ -1124,7 +1143,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\astorage\x18\x05 \x01(\tR\astorage\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
-	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xb7\a\n" +
+	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xfa\a\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -1164,7 +1183,9 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x03was\x18\x1e \x01(\tR\x03was\x12!\n" +
 	"\fleaves_first\x18F \x01(\bR\vleavesFirst\x12\x1d\n" +
 	"\n" +
-	"keeps_data\x18G \x01(\bR\tkeepsData\"\xc9\x01\n" +
+	"keeps_data\x18G \x01(\bR\tkeepsData\x12'\n" +
+	"\x0fignores_budgets\x18P \x01(\bR\x0eignoresBudgets\x12\x18\n" +
+	"\adeletes\x18Q \x03(\tR\adeletes\"\xc9\x01\n" +
 	"\x04Note\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.homelab.v1.NoteKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +

@@ -306,7 +306,14 @@ type RunRequest struct {
 	// How many snapshots this host keeps; 0 is 10. For snapshot.
 	KeepSnapshots int32 `protobuf:"varint,41,opt,name=keep_snapshots,json=keepSnapshots,proto3" json:"keep_snapshots,omitempty"`
 	// The id of the restoration; for restore. A second attempt with the same id continues the first.
-	Restoration   string `protobuf:"bytes,42,opt,name=restoration,proto3" json:"restoration,omitempty"`
+	Restoration string `protobuf:"bytes,42,opt,name=restoration,proto3" json:"restoration,omitempty"`
+	// How long the pods can take to leave the Node; for drain. Unset is a minute.
+	DrainTimeout *durationpb.Duration `protobuf:"bytes,80,opt,name=drain_timeout,json=drainTimeout,proto3" json:"drain_timeout,omitempty"`
+	// Whether a cordon stays unless the Node says that homelab set it; for uncordon.
+	OwnCordonOnly bool `protobuf:"varint,81,opt,name=own_cordon_only,json=ownCordonOnly,proto3" json:"own_cordon_only,omitempty"`
+	// Whether Step.deletes is complete, so that the step is refused if any other object would be deleted; for update. An
+	// older controller does not set it.
+	ListsDeletes  bool `protobuf:"varint,82,opt,name=lists_deletes,json=listsDeletes,proto3" json:"lists_deletes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -523,6 +530,27 @@ func (x *RunRequest) GetRestoration() string {
 	return ""
 }
 
+func (x *RunRequest) GetDrainTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.DrainTimeout
+	}
+	return nil
+}
+
+func (x *RunRequest) GetOwnCordonOnly() bool {
+	if x != nil {
+		return x.OwnCordonOnly
+	}
+	return false
+}
+
+func (x *RunRequest) GetListsDeletes() bool {
+	if x != nil {
+		return x.ListsDeletes
+	}
+	return false
+}
+
 // ImagePeer is an agent that can send an image or a snapshot.
 type ImagePeer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -670,7 +698,9 @@ type Learned struct {
 	// The image file on the host; set by fetch.
 	Image *v1.ImageCopy `protobuf:"bytes,12,opt,name=image,proto3" json:"image,omitempty"`
 	// SHA-256 of the ISO file in the guest's CD drive; set by create.
-	CdromSha256   string `protobuf:"bytes,13,opt,name=cdrom_sha256,json=cdromSha256,proto3" json:"cdrom_sha256,omitempty"`
+	CdromSha256 string `protobuf:"bytes,13,opt,name=cdrom_sha256,json=cdromSha256,proto3" json:"cdrom_sha256,omitempty"`
+	// Whether the agent is one that refuses a blocked drain, and whose cordons the Node tells from others; set by drain.
+	DrainJudged   bool `protobuf:"varint,80,opt,name=drain_judged,json=drainJudged,proto3" json:"drain_judged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -794,6 +824,13 @@ func (x *Learned) GetCdromSha256() string {
 		return x.CdromSha256
 	}
 	return ""
+}
+
+func (x *Learned) GetDrainJudged() bool {
+	if x != nil {
+		return x.DrainJudged
+	}
+	return false
 }
 
 // StepResult is the result of a successful step. When a step fails, the call returns an error.
@@ -1735,7 +1772,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\vimages_rate\x18\x03 \x01(\x03R\n" +
 	"imagesRate\"L\n" +
 	"\x0fObserveResponse\x129\n" +
-	"\vobservation\x18\x01 \x01(\v2\x17.homelab.v1.ObservationR\vobservation\"\xaf\b\n" +
+	"\vobservation\x18\x01 \x01(\v2\x17.homelab.v1.ObservationR\vobservation\"\xbc\t\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -1767,14 +1804,17 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\arenamed\x18\x17 \x01(\v2\x14.homelab.v1.IdentityR\arenamed\x120\n" +
 	"\bsnapshot\x18( \x01(\v2\x14.homelab.v1.SnapshotR\bsnapshot\x12%\n" +
 	"\x0ekeep_snapshots\x18) \x01(\x05R\rkeepSnapshots\x12 \n" +
-	"\vrestoration\x18* \x01(\tR\vrestoration\"9\n" +
+	"\vrestoration\x18* \x01(\tR\vrestoration\x12>\n" +
+	"\rdrain_timeout\x18P \x01(\v2\x19.google.protobuf.DurationR\fdrainTimeout\x12&\n" +
+	"\x0fown_cordon_only\x18Q \x01(\bR\rownCordonOnly\x12#\n" +
+	"\rlists_deletes\x18R \x01(\bR\flistsDeletes\"9\n" +
 	"\tImagePeer\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"Q\n" +
 	"\vStorageNeed\x12\x18\n" +
 	"\astorage\x18\x01 \x01(\tR\astorage\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04what\x18\x03 \x01(\tR\x04what\"\xb5\x03\n" +
+	"\x04what\x18\x03 \x01(\tR\x04what\"\xd8\x03\n" +
 	"\aLearned\x12\x12\n" +
 	"\x04macs\x18\x01 \x03(\tR\x04macs\x12\x1b\n" +
 	"\thost_keys\x18\x02 \x03(\tR\bhostKeys\x12\x1d\n" +
@@ -1790,7 +1830,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	" \x03(\v2\x10.homelab.v1.DiskR\x04held\x12\x12\n" +
 	"\x04user\x18\v \x01(\tR\x04user\x12+\n" +
 	"\x05image\x18\f \x01(\v2\x15.homelab.v1.ImageCopyR\x05image\x12!\n" +
-	"\fcdrom_sha256\x18\r \x01(\tR\vcdromSha256\"o\n" +
+	"\fcdrom_sha256\x18\r \x01(\tR\vcdromSha256\x12!\n" +
+	"\fdrain_judged\x18P \x01(\bR\vdrainJudged\"o\n" +
 	"\n" +
 	"StepResult\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x12\n" +
@@ -1934,49 +1975,50 @@ var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	34, // 16: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
 	31, // 17: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
 	35, // 18: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
-	36, // 19: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
-	35, // 20: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
-	32, // 21: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
-	37, // 22: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
-	7,  // 23: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
-	38, // 24: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
-	8,  // 25: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
-	24, // 26: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
-	24, // 27: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
-	0,  // 28: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
-	39, // 29: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
-	40, // 30: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
-	24, // 31: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
-	30, // 32: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
-	41, // 33: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
-	42, // 34: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	41, // 35: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	28, // 36: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
-	35, // 37: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	43, // 38: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
-	2,  // 39: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	4,  // 40: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	10, // 41: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	12, // 42: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	14, // 43: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	16, // 44: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	20, // 45: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	18, // 46: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	22, // 47: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	3,  // 48: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	9,  // 49: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	11, // 50: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	13, // 51: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	15, // 52: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	17, // 53: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	21, // 54: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	19, // 55: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	23, // 56: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	48, // [48:57] is the sub-list for method output_type
-	39, // [39:48] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	33, // 19: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
+	36, // 20: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
+	35, // 21: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
+	32, // 22: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
+	37, // 23: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
+	7,  // 24: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
+	38, // 25: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
+	8,  // 26: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
+	24, // 27: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
+	24, // 28: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
+	0,  // 29: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
+	39, // 30: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
+	40, // 31: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
+	24, // 32: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
+	30, // 33: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
+	41, // 34: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
+	42, // 35: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	41, // 36: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	28, // 37: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
+	35, // 38: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	43, // 39: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
+	2,  // 40: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	4,  // 41: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	10, // 42: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	12, // 43: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	14, // 44: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	16, // 45: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	20, // 46: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	18, // 47: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	22, // 48: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	3,  // 49: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	9,  // 50: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	11, // 51: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	13, // 52: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	15, // 53: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	17, // 54: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	21, // 55: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	19, // 56: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	23, // 57: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	49, // [49:58] is the sub-list for method output_type
+	40, // [40:49] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }

@@ -452,7 +452,9 @@ type PlanRequest struct {
 	// Guests whose destruction a person confirmed by name.
 	Destroy []string `protobuf:"bytes,4,rep,name=destroy,proto3" json:"destroy,omitempty"`
 	// Whether to postpone changes that need a restart.
-	NoRestart     bool `protobuf:"varint,5,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
+	NoRestart bool `protobuf:"varint,5,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
+	// Guests that can lose their disk or their place in the cluster although pods stay on their Nodes.
+	IgnoreBudgets []string `protobuf:"bytes,80,rep,name=ignore_budgets,json=ignoreBudgets,proto3" json:"ignore_budgets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -520,6 +522,13 @@ func (x *PlanRequest) GetNoRestart() bool {
 		return x.NoRestart
 	}
 	return false
+}
+
+func (x *PlanRequest) GetIgnoreBudgets() []string {
+	if x != nil {
+		return x.IgnoreBudgets
+	}
+	return nil
 }
 
 // PlanResponse holds the plan.
@@ -605,7 +614,9 @@ type ApplyRequest struct {
 	// Whether to postpone changes that need a restart.
 	NoRestart bool `protobuf:"varint,7,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
 	// The name of the Spec, if a person confirmed that the fleet follows it instead of one with another name.
-	NewSpec       string `protobuf:"bytes,8,opt,name=new_spec,json=newSpec,proto3" json:"new_spec,omitempty"`
+	NewSpec string `protobuf:"bytes,8,opt,name=new_spec,json=newSpec,proto3" json:"new_spec,omitempty"`
+	// Guests that can lose their disk or their place in the cluster although pods stay on their Nodes.
+	IgnoreBudgets []string `protobuf:"bytes,80,rep,name=ignore_budgets,json=ignoreBudgets,proto3" json:"ignore_budgets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -694,6 +705,13 @@ func (x *ApplyRequest) GetNewSpec() string {
 		return x.NewSpec
 	}
 	return ""
+}
+
+func (x *ApplyRequest) GetIgnoreBudgets() []string {
+	if x != nil {
+		return x.IgnoreBudgets
+	}
+	return nil
 }
 
 // ApplyResponse is one message of a run.
@@ -5159,18 +5177,19 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	" \x01(\bR\amigrate\x12%\n" +
 	"\x0ewithout_quorum\x18\v \x01(\bR\rwithoutQuorum\x12\x1d\n" +
 	"\n" +
-	"data_disks\x18F \x01(\bR\tdataDisks\"\xb7\x01\n" +
+	"data_disks\x18F \x01(\bR\tdataDisks\"\xde\x01\n" +
 	"\vPlanRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12>\n" +
 	"\toperation\x18\x03 \x01(\v2 .homelab.controller.v1.OperationR\toperation\x12\x18\n" +
 	"\adestroy\x18\x04 \x03(\tR\adestroy\x12\x1d\n" +
 	"\n" +
-	"no_restart\x18\x05 \x01(\bR\tnoRestart\"\x9e\x01\n" +
+	"no_restart\x18\x05 \x01(\bR\tnoRestart\x12%\n" +
+	"\x0eignore_budgets\x18P \x03(\tR\rignoreBudgets\"\x9e\x01\n" +
 	"\fPlanResponse\x12$\n" +
 	"\x04plan\x18\x01 \x01(\v2\x10.homelab.v1.PlanR\x04plan\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
-	"\x06guests\x18\x03 \x03(\v2\".homelab.controller.v1.GuestStatusR\x06guests\"\xfd\x01\n" +
+	"\x06guests\x18\x03 \x03(\v2\".homelab.controller.v1.GuestStatusR\x06guests\"\xa4\x02\n" +
 	"\fApplyRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12\x16\n" +
@@ -5180,7 +5199,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\toperation\x18\x06 \x01(\v2 .homelab.controller.v1.OperationR\toperation\x12\x1d\n" +
 	"\n" +
 	"no_restart\x18\a \x01(\bR\tnoRestart\x12\x19\n" +
-	"\bnew_spec\x18\b \x01(\tR\anewSpec\"\xd2\x01\n" +
+	"\bnew_spec\x18\b \x01(\tR\anewSpec\x12%\n" +
+	"\x0eignore_budgets\x18P \x03(\tR\rignoreBudgets\"\xd2\x01\n" +
 	"\rApplyResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x125\n" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
