@@ -104,7 +104,9 @@ type Node struct {
 	// Its taints, key=value:effect or key:effect, sorted. Not known when labels is empty.
 	Taints []string `protobuf:"bytes,11,rep,name=taints,proto3" json:"taints,omitempty"`
 	// Whether homelab cordoned it, by the field manager of spec.unschedulable. An older agent never sets it.
-	OwnCordon     bool `protobuf:"varint,80,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
+	OwnCordon bool `protobuf:"varint,80,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
+	// The machine-id of the machine that reported its status; empty when not known.
+	MachineId     string `protobuf:"bytes,50,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -221,6 +223,13 @@ func (x *Node) GetOwnCordon() bool {
 		return x.OwnCordon
 	}
 	return false
+}
+
+func (x *Node) GetMachineId() string {
+	if x != nil {
+		return x.MachineId
+	}
+	return ""
 }
 
 // Manifest is a file that homelab put into the folder from which the k3s of a server deploys.
@@ -494,8 +503,11 @@ type EtcdView struct {
 	ClusterId string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// How many voters the server knows of while etcd has no quorum; 0 for unknown, or with a quorum.
 	VotersWithoutQuorum int32 `protobuf:"varint,60,opt,name=voters_without_quorum,json=votersWithoutQuorum,proto3" json:"voters_without_quorum,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Identifies the server token with which the cluster's keys are encrypted: the first 6 hex digits of the SHA-256 of
+	// its password. Empty when not known.
+	TokenId       string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EtcdView) Reset() {
@@ -561,6 +573,13 @@ func (x *EtcdView) GetVotersWithoutQuorum() int32 {
 		return x.VotersWithoutQuorum
 	}
 	return 0
+}
+
+func (x *EtcdView) GetTokenId() string {
+	if x != nil {
+		return x.TokenId
+	}
+	return ""
 }
 
 // MemberRef names the Node and the etcd member of a guest, so that they can be removed.
@@ -978,7 +997,9 @@ type K3SWant struct {
 	Vip string `protobuf:"bytes,14,opt,name=vip,proto3" json:"vip,omitempty"`
 	// The present addresses of all servers. A member whose configuration names another one is corrected. Empty when not
 	// known.
-	Servers       []string `protobuf:"bytes,15,rep,name=servers,proto3" json:"servers,omitempty"`
+	Servers []string `protobuf:"bytes,15,rep,name=servers,proto3" json:"servers,omitempty"`
+	// EtcdView.token_id of the cluster. A member whose file holds another token gets this one. Empty when not known.
+	TokenId       string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1118,6 +1139,13 @@ func (x *K3SWant) GetServers() []string {
 	return nil
 }
 
+func (x *K3SWant) GetTokenId() string {
+	if x != nil {
+		return x.TokenId
+	}
+	return ""
+}
+
 // K3sFile is a file that k3s reads.
 type K3SFile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1187,7 +1215,7 @@ var File_homelab_v1_cluster_proto protoreflect.FileDescriptor
 const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18homelab/v1/cluster.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xcb\x02\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xea\x02\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x12&\n" +
@@ -1202,7 +1230,9 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	" \x03(\tR\x06labels\x12\x16\n" +
 	"\x06taints\x18\v \x03(\tR\x06taints\x12\x1d\n" +
 	"\n" +
-	"own_cordon\x18P \x01(\bR\townCordon\"8\n" +
+	"own_cordon\x18P \x01(\bR\townCordon\x12\x1d\n" +
+	"\n" +
+	"machine_id\x182 \x01(\tR\tmachineId\"8\n" +
 	"\bManifest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\aobjects\x18\x02 \x03(\tR\aobjects\"c\n" +
@@ -1219,14 +1249,15 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
 	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\x12\x18\n" +
 	"\alearner\x18\x04 \x01(\bR\alearner\x12*\n" +
-	"\ahealthy\x18\x05 \x01(\v2\x10.homelab.v1.FactR\ahealthy\"\xd0\x01\n" +
+	"\ahealthy\x18\x05 \x01(\v2\x10.homelab.v1.FactR\ahealthy\"\xeb\x01\n" +
 	"\bEtcdView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x120\n" +
 	"\amembers\x18\x02 \x03(\v2\x16.homelab.v1.EtcdMemberR\amembers\x12\x17\n" +
 	"\aself_id\x18\x03 \x01(\tR\x06selfId\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x122\n" +
-	"\x15voters_without_quorum\x18< \x01(\x05R\x13votersWithoutQuorum\"\xa6\x01\n" +
+	"\x15voters_without_quorum\x18< \x01(\x05R\x13votersWithoutQuorum\x12\x19\n" +
+	"\btoken_id\x182 \x01(\tR\atokenId\"\xa6\x01\n" +
 	"\tMemberRef\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x19\n" +
 	"\bnode_uid\x18\x02 \x01(\tR\anodeUid\x12\x17\n" +
@@ -1260,7 +1291,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\x03uid\x18\x05 \x01(\tR\x03uid\x129\n" +
 	"\vrestoration\x18\n" +
 	" \x01(\v2\x17.homelab.v1.RestorationR\vrestoration\x12\x1c\n" +
-	"\trestoring\x18\v \x01(\tR\trestoring\"\xaf\x03\n" +
+	"\trestoring\x18\v \x01(\tR\trestoring\"\xca\x03\n" +
 	"\aK3sWant\x12$\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x10.homelab.v1.RoleR\x04role\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12!\n" +
@@ -1279,7 +1310,8 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\x06taints\x18\f \x03(\tR\x06taints\x12)\n" +
 	"\x05files\x18\r \x03(\v2\x13.homelab.v1.K3sFileR\x05files\x12\x10\n" +
 	"\x03vip\x18\x0e \x01(\tR\x03vip\x12\x18\n" +
-	"\aservers\x18\x0f \x03(\tR\aservers\"I\n" +
+	"\aservers\x18\x0f \x03(\tR\aservers\x12\x19\n" +
+	"\btoken_id\x182 \x01(\tR\atokenId\"I\n" +
 	"\aK3sFile\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x16\n" +

@@ -2006,7 +2006,9 @@ type K3SLook struct {
 	// says what is missing. A yes can have a reason too: what will soon be missing.
 	Provided *Fact `protobuf:"bytes,11,opt,name=provided,proto3" json:"provided,omitempty"`
 	// The manifests on this server; unset when it was not asked, or when the agent is older than this field.
-	Manifests     *ManifestsView `protobuf:"bytes,80,opt,name=manifests,proto3" json:"manifests,omitempty"`
+	Manifests *ManifestsView `protobuf:"bytes,80,opt,name=manifests,proto3" json:"manifests,omitempty"`
+	// Identifies the token with which k3s starts here, as EtcdView.token_id does; empty when not known.
+	TokenId       string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2123,6 +2125,13 @@ func (x *K3SLook) GetManifests() *ManifestsView {
 		return x.Manifests
 	}
 	return nil
+}
+
+func (x *K3SLook) GetTokenId() string {
+	if x != nil {
+		return x.TokenId
+	}
+	return ""
 }
 
 var File_homelab_v1_guest_proto protoreflect.FileDescriptor
@@ -2315,7 +2324,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x03k3s\x18\n" +
 	" \x01(\v2\x13.homelab.v1.K3sLookR\x03k3s\x12\x17\n" +
 	"\assh_why\x18\v \x01(\tR\x06sshWhy\x12A\n" +
-	"\x0fextra_boot_time\x18\f \x01(\v2\x19.google.protobuf.DurationR\rextraBootTime\"\xa1\x04\n" +
+	"\x0fextra_boot_time\x18\f \x01(\v2\x19.google.protobuf.DurationR\rextraBootTime\"\xbc\x04\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -2332,7 +2341,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	" \x01(\tR\n" +
 	"configYaml\x12,\n" +
 	"\bprovided\x18\v \x01(\v2\x10.homelab.v1.FactR\bprovided\x127\n" +
-	"\tmanifests\x18P \x01(\v2\x19.homelab.v1.ManifestsViewR\tmanifests*M\n" +
+	"\tmanifests\x18P \x01(\v2\x19.homelab.v1.ManifestsViewR\tmanifests\x12\x19\n" +
+	"\btoken_id\x182 \x01(\tR\atokenId*M\n" +
 	"\bFirmware\x12\x18\n" +
 	"\x14FIRMWARE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FIRMWARE_SEABIOS\x10\x01\x12\x11\n" +

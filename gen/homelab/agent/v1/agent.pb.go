@@ -263,7 +263,8 @@ type RunRequest struct {
 	// How the guest joins; for init and join. With ACTION_ROLLBACK, the step only removes what a join of its guest left
 	// in etcd: a learner, or a member that never started. It finds them by name and peer address.
 	K3S *v1.K3SWant `protobuf:"bytes,6,opt,name=k3s,proto3" json:"k3s,omitempty"`
-	// The join token; for join. Secret: it is never logged. It is written only into a file in the guest that root alone
+	// The join token; for join, and after a rotation for update and snapshot.
+	// Secret: it is never logged. It is written only into a file in the guest that root alone
 	// can read.
 	Token []byte `protobuf:"bytes,7,opt,name=token,proto3" json:"token,omitempty"`
 	// The healthy server guest on this host that the step works through; for snapshot, drain and leave.
@@ -280,7 +281,7 @@ type RunRequest struct {
 	Named bool `protobuf:"varint,12,opt,name=named,proto3" json:"named,omitempty"`
 	// Whether the guest is deleted for good, so that it is removed from backup jobs and the like; for destroy.
 	Purge bool `protobuf:"varint,13,opt,name=purge,proto3" json:"purge,omitempty"`
-	// How long the guest must stay healthy; for soak.
+	// How long the guest must stay healthy; for soak and update.
 	Soak *durationpb.Duration `protobuf:"bytes,14,opt,name=soak,proto3" json:"soak,omitempty"`
 	// Whether to stop the VM without a shutdown of the guest; for stop.
 	Force bool `protobuf:"varint,15,opt,name=force,proto3" json:"force,omitempty"`
@@ -301,7 +302,8 @@ type RunRequest struct {
 	// The identity that the guest had under its earlier name; for adopt of a guest that is renamed.
 	Renamed *v1.Identity `protobuf:"bytes,23,opt,name=renamed,proto3" json:"renamed,omitempty"`
 	// For snapshot: one that another host has, to be copied from there (image_peers); with only a name, the name that the
-	// new snapshot gets. For restore: the snapshot; image_peers are the hosts that have it.
+	// new snapshot gets. For restore and the check before it: the snapshot;
+	// image_peers are the hosts that have it.
 	Snapshot *v1.Snapshot `protobuf:"bytes,40,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	// How many snapshots this host keeps; 0 is 10. For snapshot.
 	KeepSnapshots int32 `protobuf:"varint,41,opt,name=keep_snapshots,json=keepSnapshots,proto3" json:"keep_snapshots,omitempty"`
@@ -313,7 +315,9 @@ type RunRequest struct {
 	OwnCordonOnly bool `protobuf:"varint,81,opt,name=own_cordon_only,json=ownCordonOnly,proto3" json:"own_cordon_only,omitempty"`
 	// Whether Step.deletes is complete, so that the step is refused if any other object would be deleted; for update. An
 	// older controller does not set it.
-	ListsDeletes  bool `protobuf:"varint,82,opt,name=lists_deletes,json=listsDeletes,proto3" json:"lists_deletes,omitempty"`
+	ListsDeletes bool `protobuf:"varint,82,opt,name=lists_deletes,json=listsDeletes,proto3" json:"lists_deletes,omitempty"`
+	// Whether k3s is removed and installed again afterwards, and not upgraded; for check.
+	Reinstalls    bool `protobuf:"varint,50,opt,name=reinstalls,proto3" json:"reinstalls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -551,6 +555,13 @@ func (x *RunRequest) GetListsDeletes() bool {
 	return false
 }
 
+func (x *RunRequest) GetReinstalls() bool {
+	if x != nil {
+		return x.Reinstalls
+	}
+	return false
+}
+
 // ImagePeer is an agent that can send an image or a snapshot.
 type ImagePeer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -700,7 +711,9 @@ type Learned struct {
 	// SHA-256 of the ISO file in the guest's CD drive; set by create.
 	CdromSha256 string `protobuf:"bytes,13,opt,name=cdrom_sha256,json=cdromSha256,proto3" json:"cdrom_sha256,omitempty"`
 	// Whether the agent is one that refuses a blocked drain, and whose cordons the Node tells from others; set by drain.
-	DrainJudged   bool `protobuf:"varint,80,opt,name=drain_judged,json=drainJudged,proto3" json:"drain_judged,omitempty"`
+	DrainJudged bool `protobuf:"varint,80,opt,name=drain_judged,json=drainJudged,proto3" json:"drain_judged,omitempty"`
+	// Whether the guest has stayed healthy for the request's soak time; set by update.
+	Soaked        bool `protobuf:"varint,50,opt,name=soaked,proto3" json:"soaked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -829,6 +842,13 @@ func (x *Learned) GetCdromSha256() string {
 func (x *Learned) GetDrainJudged() bool {
 	if x != nil {
 		return x.DrainJudged
+	}
+	return false
+}
+
+func (x *Learned) GetSoaked() bool {
+	if x != nil {
+		return x.Soaked
 	}
 	return false
 }
@@ -1585,7 +1605,9 @@ func (x *ResolveImageResponse) GetSha512() string {
 
 // ListSnapshotsRequest asks for the etcd snapshots on this host.
 type ListSnapshotsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of a snapshot to read back and compare with its checksum and its token; empty for none.
+	Verify        string `protobuf:"bytes,50,opt,name=verify,proto3" json:"verify,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1620,11 +1642,20 @@ func (*ListSnapshotsRequest) Descriptor() ([]byte, []int) {
 	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{19}
 }
 
+func (x *ListSnapshotsRequest) GetVerify() string {
+	if x != nil {
+		return x.Verify
+	}
+	return ""
+}
+
 // ListSnapshotsResponse holds the snapshots.
 type ListSnapshotsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The snapshots, newest first.
-	Snapshots     []*v1.Snapshot `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
+	Snapshots []*v1.Snapshot `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
+	// Why this host's copy of the snapshot to verify cannot be restored; empty when it can, or was not verified.
+	Unusable      string `protobuf:"bytes,50,opt,name=unusable,proto3" json:"unusable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1664,6 +1695,13 @@ func (x *ListSnapshotsResponse) GetSnapshots() []*v1.Snapshot {
 		return x.Snapshots
 	}
 	return nil
+}
+
+func (x *ListSnapshotsResponse) GetUnusable() string {
+	if x != nil {
+		return x.Unusable
+	}
+	return ""
 }
 
 // SetTrustRequest sets the trust of this agent.
@@ -1772,7 +1810,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\vimages_rate\x18\x03 \x01(\x03R\n" +
 	"imagesRate\"L\n" +
 	"\x0fObserveResponse\x129\n" +
-	"\vobservation\x18\x01 \x01(\v2\x17.homelab.v1.ObservationR\vobservation\"\xbc\t\n" +
+	"\vobservation\x18\x01 \x01(\v2\x17.homelab.v1.ObservationR\vobservation\"\xdc\t\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -1807,14 +1845,17 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\vrestoration\x18* \x01(\tR\vrestoration\x12>\n" +
 	"\rdrain_timeout\x18P \x01(\v2\x19.google.protobuf.DurationR\fdrainTimeout\x12&\n" +
 	"\x0fown_cordon_only\x18Q \x01(\bR\rownCordonOnly\x12#\n" +
-	"\rlists_deletes\x18R \x01(\bR\flistsDeletes\"9\n" +
+	"\rlists_deletes\x18R \x01(\bR\flistsDeletes\x12\x1e\n" +
+	"\n" +
+	"reinstalls\x182 \x01(\bR\n" +
+	"reinstalls\"9\n" +
 	"\tImagePeer\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"Q\n" +
 	"\vStorageNeed\x12\x18\n" +
 	"\astorage\x18\x01 \x01(\tR\astorage\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04what\x18\x03 \x01(\tR\x04what\"\xd8\x03\n" +
+	"\x04what\x18\x03 \x01(\tR\x04what\"\xf0\x03\n" +
 	"\aLearned\x12\x12\n" +
 	"\x04macs\x18\x01 \x03(\tR\x04macs\x12\x1b\n" +
 	"\thost_keys\x18\x02 \x03(\tR\bhostKeys\x12\x1d\n" +
@@ -1831,7 +1872,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x04user\x18\v \x01(\tR\x04user\x12+\n" +
 	"\x05image\x18\f \x01(\v2\x15.homelab.v1.ImageCopyR\x05image\x12!\n" +
 	"\fcdrom_sha256\x18\r \x01(\tR\vcdromSha256\x12!\n" +
-	"\fdrain_judged\x18P \x01(\bR\vdrainJudged\"o\n" +
+	"\fdrain_judged\x18P \x01(\bR\vdrainJudged\x12\x16\n" +
+	"\x06soaked\x182 \x01(\bR\x06soaked\"o\n" +
 	"\n" +
 	"StepResult\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x12\n" +
@@ -1872,10 +1914,12 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x05image\x18\x01 \x01(\v2\x17.homelab.v1.ImageSourceR\x05image\"F\n" +
 	"\x14ResolveImageResponse\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\tR\x06sha256\x12\x16\n" +
-	"\x06sha512\x18\x02 \x01(\tR\x06sha512\"\x16\n" +
-	"\x14ListSnapshotsRequest\"K\n" +
+	"\x06sha512\x18\x02 \x01(\tR\x06sha512\".\n" +
+	"\x14ListSnapshotsRequest\x12\x16\n" +
+	"\x06verify\x182 \x01(\tR\x06verify\"g\n" +
 	"\x15ListSnapshotsResponse\x122\n" +
-	"\tsnapshots\x18\x01 \x03(\v2\x14.homelab.v1.SnapshotR\tsnapshots\"@\n" +
+	"\tsnapshots\x18\x01 \x03(\v2\x14.homelab.v1.SnapshotR\tsnapshots\x12\x1a\n" +
+	"\bunusable\x182 \x01(\tR\bunusable\"@\n" +
 	"\x0fSetTrustRequest\x12-\n" +
 	"\x05trust\x18\x01 \x01(\v2\x17.homelab.trust.v1.TrustR\x05trust\"4\n" +
 	"\x10SetTrustResponse\x12 \n" +
