@@ -1360,7 +1360,8 @@ type Volume struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Proxmox's volume id (local-zfs:vm-201-disk-0).
 	Volid string `protobuf:"bytes,1,opt,name=volid,proto3" json:"volid,omitempty"`
-	// Where it is attached (scsi0, unused0, ide2); empty when no configuration names it.
+	// Where it is attached (scsi0, unused0, ide2), or will be at the VM's next start (pending:scsi1); empty when no
+	// configuration names it.
 	Slot string `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
 	// Size in bytes; 0 when not known.
 	SizeBytes     int64 `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
@@ -1419,6 +1420,80 @@ func (x *Volume) GetSizeBytes() int64 {
 	return 0
 }
 
+// Loss is all that the destruction of one VM may take with it. A VM that holds anything else is not destroyed.
+type Loss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The volumes that Proxmox frees.
+	Volumes []*Volume `protobuf:"bytes,1,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// Disks that an earlier step of the plan moves into the VM. Proxmox renames them on the way, so they are known by
+	// slot, storage and size.
+	Incoming []*Disk `protobuf:"bytes,2,rep,name=incoming,proto3" json:"incoming,omitempty"`
+	// Names of the VM's snapshots.
+	Snapshots []string `protobuf:"bytes,3,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
+	// Claims (namespace/name) of pods whose volumes are on the system disk, if that is among the volumes.
+	Claims        []string `protobuf:"bytes,4,rep,name=claims,proto3" json:"claims,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Loss) Reset() {
+	*x = Loss{}
+	mi := &file_homelab_v1_guest_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Loss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Loss) ProtoMessage() {}
+
+func (x *Loss) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_guest_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Loss.ProtoReflect.Descriptor instead.
+func (*Loss) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Loss) GetVolumes() []*Volume {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+func (x *Loss) GetIncoming() []*Disk {
+	if x != nil {
+		return x.Incoming
+	}
+	return nil
+}
+
+func (x *Loss) GetSnapshots() []string {
+	if x != nil {
+		return x.Snapshots
+	}
+	return nil
+}
+
+func (x *Loss) GetClaims() []string {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
 // Destination is where a VM goes inside its PVE cluster.
 type Destination struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1432,7 +1507,7 @@ type Destination struct {
 
 func (x *Destination) Reset() {
 	*x = Destination{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[9]
+	mi := &file_homelab_v1_guest_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1519,7 @@ func (x *Destination) String() string {
 func (*Destination) ProtoMessage() {}
 
 func (x *Destination) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[9]
+	mi := &file_homelab_v1_guest_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1532,7 @@ func (x *Destination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Destination.ProtoReflect.Descriptor instead.
 func (*Destination) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{9}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Destination) GetNode() string {
@@ -1529,7 +1604,7 @@ type VirtualMachine struct {
 	Tags []string `protobuf:"bytes,24,rep,name=tags,proto3" json:"tags,omitempty"`
 	// Whether the configuration could be read. If not, only the VMID is set.
 	Readable *Fact `protobuf:"bytes,25,opt,name=readable,proto3" json:"readable,omitempty"`
-	// The slots and sizes of the disks in the configuration.
+	// The slots and sizes of the disks in the configuration. Volumes of other VMIDs are left out, except at scsi0.
 	Disks []*Disk `protobuf:"bytes,26,rep,name=disks,proto3" json:"disks,omitempty"`
 	// Whether one of its disks is a linked clone, or the base volume of a template.
 	LinkedClone bool `protobuf:"varint,27,opt,name=linked_clone,json=linkedClone,proto3" json:"linked_clone,omitempty"`
@@ -1559,7 +1634,7 @@ type VirtualMachine struct {
 
 func (x *VirtualMachine) Reset() {
 	*x = VirtualMachine{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[10]
+	mi := &file_homelab_v1_guest_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1571,7 +1646,7 @@ func (x *VirtualMachine) String() string {
 func (*VirtualMachine) ProtoMessage() {}
 
 func (x *VirtualMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[10]
+	mi := &file_homelab_v1_guest_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1584,7 +1659,7 @@ func (x *VirtualMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualMachine.ProtoReflect.Descriptor instead.
 func (*VirtualMachine) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{10}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *VirtualMachine) GetVmid() int32 {
@@ -1867,7 +1942,7 @@ type GuestLook struct {
 
 func (x *GuestLook) Reset() {
 	*x = GuestLook{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[11]
+	mi := &file_homelab_v1_guest_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1879,7 +1954,7 @@ func (x *GuestLook) String() string {
 func (*GuestLook) ProtoMessage() {}
 
 func (x *GuestLook) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[11]
+	mi := &file_homelab_v1_guest_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1892,7 +1967,7 @@ func (x *GuestLook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuestLook.ProtoReflect.Descriptor instead.
 func (*GuestLook) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{11}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GuestLook) GetIdentity() *Identity {
@@ -2015,7 +2090,7 @@ type K3SLook struct {
 
 func (x *K3SLook) Reset() {
 	*x = K3SLook{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[12]
+	mi := &file_homelab_v1_guest_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2027,7 +2102,7 @@ func (x *K3SLook) String() string {
 func (*K3SLook) ProtoMessage() {}
 
 func (x *K3SLook) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[12]
+	mi := &file_homelab_v1_guest_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2040,7 +2115,7 @@ func (x *K3SLook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use K3SLook.ProtoReflect.Descriptor instead.
 func (*K3SLook) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{12}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *K3SLook) GetLooked() *Fact {
@@ -2258,7 +2333,12 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x05volid\x18\x01 \x01(\tR\x05volid\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\tR\x04slot\x12\x1d\n" +
 	"\n" +
-	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\"\xa1\x01\n" +
+	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\"\x98\x01\n" +
+	"\x04Loss\x12,\n" +
+	"\avolumes\x18\x01 \x03(\v2\x12.homelab.v1.VolumeR\avolumes\x12,\n" +
+	"\bincoming\x18\x02 \x03(\v2\x10.homelab.v1.DiskR\bincoming\x12\x1c\n" +
+	"\tsnapshots\x18\x03 \x03(\tR\tsnapshots\x12\x16\n" +
+	"\x06claims\x18\x04 \x03(\tR\x06claims\"\xa1\x01\n" +
 	"\vDestination\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12A\n" +
 	"\bstorages\x18\x02 \x03(\v2%.homelab.v1.Destination.StoragesEntryR\bstorages\x1a;\n" +
@@ -2381,7 +2461,7 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
 	(ImageType)(0),                // 1: homelab.v1.ImageType
@@ -2397,74 +2477,77 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	(*GuestWant)(nil),             // 11: homelab.v1.GuestWant
 	(*Task)(nil),                  // 12: homelab.v1.Task
 	(*Volume)(nil),                // 13: homelab.v1.Volume
-	(*Destination)(nil),           // 14: homelab.v1.Destination
-	(*VirtualMachine)(nil),        // 15: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 16: homelab.v1.GuestLook
-	(*K3SLook)(nil),               // 17: homelab.v1.K3sLook
-	nil,                           // 18: homelab.v1.Disk.OptionsEntry
-	nil,                           // 19: homelab.v1.Nic.OptionsEntry
-	nil,                           // 20: homelab.v1.Hardware.OptionsEntry
-	nil,                           // 21: homelab.v1.Destination.StoragesEntry
-	(*durationpb.Duration)(nil),   // 22: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 24: homelab.v1.Fact
-	(*NodesView)(nil),             // 25: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 26: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 27: homelab.v1.ManifestsView
+	(*Loss)(nil),                  // 14: homelab.v1.Loss
+	(*Destination)(nil),           // 15: homelab.v1.Destination
+	(*VirtualMachine)(nil),        // 16: homelab.v1.VirtualMachine
+	(*GuestLook)(nil),             // 17: homelab.v1.GuestLook
+	(*K3SLook)(nil),               // 18: homelab.v1.K3sLook
+	nil,                           // 19: homelab.v1.Disk.OptionsEntry
+	nil,                           // 20: homelab.v1.Nic.OptionsEntry
+	nil,                           // 21: homelab.v1.Hardware.OptionsEntry
+	nil,                           // 22: homelab.v1.Destination.StoragesEntry
+	(*durationpb.Duration)(nil),   // 23: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 25: homelab.v1.Fact
+	(*NodesView)(nil),             // 26: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 27: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 28: homelab.v1.ManifestsView
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
-	18, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
-	19, // 1: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
+	19, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
+	20, // 1: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
 	0,  // 2: homelab.v1.Hardware.firmware:type_name -> homelab.v1.Firmware
 	6,  // 3: homelab.v1.Hardware.system_disk:type_name -> homelab.v1.Disk
 	6,  // 4: homelab.v1.Hardware.data_disks:type_name -> homelab.v1.Disk
 	7,  // 5: homelab.v1.Hardware.nics:type_name -> homelab.v1.Nic
 	8,  // 6: homelab.v1.Hardware.startup:type_name -> homelab.v1.Startup
-	20, // 7: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
+	21, // 7: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
 	1,  // 8: homelab.v1.ImageSource.type:type_name -> homelab.v1.ImageType
 	2,  // 9: homelab.v1.ImageSource.verification:type_name -> homelab.v1.Verification
 	5,  // 10: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
 	9,  // 11: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
 	10, // 12: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	22, // 13: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	22, // 14: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	22, // 15: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	23, // 13: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	23, // 14: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	23, // 15: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
 	3,  // 16: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
 	5,  // 17: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
 	10, // 18: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	23, // 19: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
-	21, // 20: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
-	4,  // 21: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
-	13, // 22: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	24, // 23: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	24, // 24: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
-	6,  // 25: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	24, // 26: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	23, // 27: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
-	12, // 28: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
-	9,  // 29: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
-	5,  // 30: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	23, // 31: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	24, // 32: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	24, // 33: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	24, // 34: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	24, // 35: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
-	17, // 36: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	22, // 37: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
-	24, // 38: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	24, // 39: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	24, // 40: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	24, // 41: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	24, // 42: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	25, // 43: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	26, // 44: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	24, // 45: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	27, // 46: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	24, // 19: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	13, // 20: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
+	6,  // 21: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
+	22, // 22: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
+	4,  // 23: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
+	13, // 24: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
+	25, // 25: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	25, // 26: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	6,  // 27: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
+	25, // 28: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	24, // 29: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	12, // 30: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
+	9,  // 31: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
+	5,  // 32: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
+	24, // 33: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	25, // 34: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	25, // 35: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	25, // 36: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	25, // 37: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	18, // 38: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
+	23, // 39: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	25, // 40: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	25, // 41: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	25, // 42: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	25, // 43: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	25, // 44: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	26, // 45: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	27, // 46: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	25, // 47: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	28, // 48: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -2480,7 +2563,7 @@ func file_homelab_v1_guest_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -24,6 +24,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Provisioning is when a disk takes its space on a storage.
+type Provisioning int32
+
+const (
+	// Not known: the agent is older than this field.
+	Provisioning_PROVISIONING_UNSPECIFIED Provisioning = 0
+	// All of it when the disk is created.
+	Provisioning_PROVISIONING_THICK Provisioning = 1
+	// As the guest writes.
+	Provisioning_PROVISIONING_THIN Provisioning = 2
+)
+
+// Enum value maps for Provisioning.
+var (
+	Provisioning_name = map[int32]string{
+		0: "PROVISIONING_UNSPECIFIED",
+		1: "PROVISIONING_THICK",
+		2: "PROVISIONING_THIN",
+	}
+	Provisioning_value = map[string]int32{
+		"PROVISIONING_UNSPECIFIED": 0,
+		"PROVISIONING_THICK":       1,
+		"PROVISIONING_THIN":        2,
+	}
+)
+
+func (x Provisioning) Enum() *Provisioning {
+	p := new(Provisioning)
+	*p = x
+	return p
+}
+
+func (x Provisioning) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Provisioning) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_host_proto_enumTypes[0].Descriptor()
+}
+
+func (Provisioning) Type() protoreflect.EnumType {
+	return &file_homelab_v1_host_proto_enumTypes[0]
+}
+
+func (x Provisioning) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Provisioning.Descriptor instead.
+func (Provisioning) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{0}
+}
+
 // HostState is the state of a host, for people.
 type HostState int32
 
@@ -77,11 +130,11 @@ func (x HostState) String() string {
 }
 
 func (HostState) Descriptor() protoreflect.EnumDescriptor {
-	return file_homelab_v1_host_proto_enumTypes[0].Descriptor()
+	return file_homelab_v1_host_proto_enumTypes[1].Descriptor()
 }
 
 func (HostState) Type() protoreflect.EnumType {
-	return &file_homelab_v1_host_proto_enumTypes[0]
+	return &file_homelab_v1_host_proto_enumTypes[1]
 }
 
 func (x HostState) Number() protoreflect.EnumNumber {
@@ -90,7 +143,7 @@ func (x HostState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HostState.Descriptor instead.
 func (HostState) EnumDescriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{0}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{1}
 }
 
 // Bridge is one Linux bridge of a host.
@@ -203,8 +256,10 @@ type Storage struct {
 	HookScripts []string `protobuf:"bytes,11,rep,name=hook_scripts,json=hookScripts,proto3" json:"hook_scripts,omitempty"`
 	// Whether its snippets could be listed; unset for storages in the network, which may hang, and by older agents.
 	HookScriptsKnown *Fact `protobuf:"bytes,12,opt,name=hook_scripts_known,json=hookScriptsKnown,proto3" json:"hook_scripts_known,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// When a disk takes its space.
+	Provisioning  Provisioning `protobuf:"varint,13,opt,name=provisioning,proto3,enum=homelab.v1.Provisioning" json:"provisioning,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Storage) Reset() {
@@ -319,6 +374,13 @@ func (x *Storage) GetHookScriptsKnown() *Fact {
 		return x.HookScriptsKnown
 	}
 	return nil
+}
+
+func (x *Storage) GetProvisioning() Provisioning {
+	if x != nil {
+		return x.Provisioning
+	}
+	return Provisioning_PROVISIONING_UNSPECIFIED
 }
 
 // ClusterVmid is a VMID that is in use in the PVE cluster, from .vmlist.
@@ -940,6 +1002,61 @@ func (x *ImagePart) GetType() ImageType {
 	return ImageType_IMAGE_TYPE_UNSPECIFIED
 }
 
+// Processor is what a VM with the CPU type host sees of its host's CPU.
+type Processor struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The model's name, for people.
+	Model string `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
+	// SHA-256 in hex of its vendor, family, model and flags.
+	Features      string `protobuf:"bytes,2,opt,name=features,proto3" json:"features,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Processor) Reset() {
+	*x = Processor{}
+	mi := &file_homelab_v1_host_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Processor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Processor) ProtoMessage() {}
+
+func (x *Processor) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_host_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Processor.ProtoReflect.Descriptor instead.
+func (*Processor) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Processor) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *Processor) GetFeatures() string {
+	if x != nil {
+		return x.Features
+	}
+	return ""
+}
+
 // Observation is the state of one host at one time.
 type Observation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1022,14 +1139,18 @@ type Observation struct {
 	// Whether the agent adds GuestWant.cloud_init to the user-data of new guests. Older agents ignore that field.
 	TakesCloudInit bool `protobuf:"varint,39,opt,name=takes_cloud_init,json=takesCloudInit,proto3" json:"takes_cloud_init,omitempty"`
 	// Whether the agent can keep the system disk of a guest that is destroyed. Older agents destroy it.
-	KeepsDisks    bool `protobuf:"varint,40,opt,name=keeps_disks,json=keepsDisks,proto3" json:"keeps_disks,omitempty"`
+	KeepsDisks bool `protobuf:"varint,40,opt,name=keeps_disks,json=keepsDisks,proto3" json:"keeps_disks,omitempty"`
+	// Whether the agent can move a detached disk (unused0) to a holder VM.
+	MovesUnusedDisks bool `protobuf:"varint,41,opt,name=moves_unused_disks,json=movesUnusedDisks,proto3" json:"moves_unused_disks,omitempty"`
+	// The host's processor; unset when not known.
+	Processor     *Processor `protobuf:"bytes,42,opt,name=processor,proto3" json:"processor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Observation) Reset() {
 	*x = Observation{}
-	mi := &file_homelab_v1_host_proto_msgTypes[8]
+	mi := &file_homelab_v1_host_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1162,7 @@ func (x *Observation) String() string {
 func (*Observation) ProtoMessage() {}
 
 func (x *Observation) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[8]
+	mi := &file_homelab_v1_host_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1175,7 @@ func (x *Observation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Observation.ProtoReflect.Descriptor instead.
 func (*Observation) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{8}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Observation) GetHost() string {
@@ -1337,6 +1458,20 @@ func (x *Observation) GetKeepsDisks() bool {
 	return false
 }
 
+func (x *Observation) GetMovesUnusedDisks() bool {
+	if x != nil {
+		return x.MovesUnusedDisks
+	}
+	return false
+}
+
+func (x *Observation) GetProcessor() *Processor {
+	if x != nil {
+		return x.Processor
+	}
+	return nil
+}
+
 // Fence orders runs. An agent refuses steps with an older fence, so that the run of a killed controller never
 // continues beside a new one.
 type Fence struct {
@@ -1353,7 +1488,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_homelab_v1_host_proto_msgTypes[9]
+	mi := &file_homelab_v1_host_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1500,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[9]
+	mi := &file_homelab_v1_host_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1513,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{9}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Fence) GetFleet() string {
@@ -1431,7 +1566,7 @@ type HostStatus struct {
 
 func (x *HostStatus) Reset() {
 	*x = HostStatus{}
-	mi := &file_homelab_v1_host_proto_msgTypes[10]
+	mi := &file_homelab_v1_host_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1578,7 @@ func (x *HostStatus) String() string {
 func (*HostStatus) ProtoMessage() {}
 
 func (x *HostStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[10]
+	mi := &file_homelab_v1_host_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1591,7 @@ func (x *HostStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStatus.ProtoReflect.Descriptor instead.
 func (*HostStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{10}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HostStatus) GetName() string {
@@ -1548,7 +1683,7 @@ type HostDrain struct {
 
 func (x *HostDrain) Reset() {
 	*x = HostDrain{}
-	mi := &file_homelab_v1_host_proto_msgTypes[11]
+	mi := &file_homelab_v1_host_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +1695,7 @@ func (x *HostDrain) String() string {
 func (*HostDrain) ProtoMessage() {}
 
 func (x *HostDrain) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[11]
+	mi := &file_homelab_v1_host_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +1708,7 @@ func (x *HostDrain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostDrain.ProtoReflect.Descriptor instead.
 func (*HostDrain) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{11}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HostDrain) GetHost() string {
@@ -1635,7 +1770,7 @@ type Orphan struct {
 
 func (x *Orphan) Reset() {
 	*x = Orphan{}
-	mi := &file_homelab_v1_host_proto_msgTypes[12]
+	mi := &file_homelab_v1_host_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1782,7 @@ func (x *Orphan) String() string {
 func (*Orphan) ProtoMessage() {}
 
 func (x *Orphan) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[12]
+	mi := &file_homelab_v1_host_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1795,7 @@ func (x *Orphan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orphan.ProtoReflect.Descriptor instead.
 func (*Orphan) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{12}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Orphan) GetHost() string {
@@ -1724,7 +1859,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\acarrier\x18\x03 \x01(\v2\x10.homelab.v1.FactR\acarrier\x12/\n" +
 	"\n" +
 	"vlan_aware\x18\x04 \x01(\v2\x10.homelab.v1.FactR\tvlanAware\x12\x10\n" +
-	"\x03mtu\x18\x05 \x01(\x05R\x03mtu\"\xef\x03\n" +
+	"\x03mtu\x18\x05 \x01(\x05R\x03mtu\"\xad\x04\n" +
 	"\aStorage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x18\n" +
@@ -1741,7 +1876,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\afolders\x18\n" +
 	" \x03(\v2 .homelab.v1.Storage.FoldersEntryR\afolders\x12!\n" +
 	"\fhook_scripts\x18\v \x03(\tR\vhookScripts\x12>\n" +
-	"\x12hook_scripts_known\x18\f \x01(\v2\x10.homelab.v1.FactR\x10hookScriptsKnown\x1a:\n" +
+	"\x12hook_scripts_known\x18\f \x01(\v2\x10.homelab.v1.FactR\x10hookScriptsKnown\x12<\n" +
+	"\fprovisioning\x18\r \x01(\x0e2\x18.homelab.v1.ProvisioningR\fprovisioning\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x01\n" +
@@ -1798,7 +1934,10 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"done_bytes\x18\x05 \x01(\x03R\tdoneBytes\x12\x14\n" +
 	"\x05bytes\x18\x06 \x01(\x03R\x05bytes\x12\x16\n" +
 	"\x06active\x18\a \x01(\bR\x06active\x12)\n" +
-	"\x04type\x18\b \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\"\xb0\r\n" +
+	"\x04type\x18\b \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\"=\n" +
+	"\tProcessor\x12\x14\n" +
+	"\x05model\x18\x01 \x01(\tR\x05model\x12\x1a\n" +
+	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\x93\x0e\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -1848,7 +1987,9 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"file_roots\x18& \x03(\tR\tfileRoots\x12(\n" +
 	"\x10takes_cloud_init\x18' \x01(\bR\x0etakesCloudInit\x12\x1f\n" +
 	"\vkeeps_disks\x18( \x01(\bR\n" +
-	"keepsDisks\"E\n" +
+	"keepsDisks\x12,\n" +
+	"\x12moves_unused_disks\x18) \x01(\bR\x10movesUnusedDisks\x123\n" +
+	"\tprocessor\x18* \x01(\v2\x15.homelab.v1.ProcessorR\tprocessor\"E\n" +
 	"\x05Fence\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x10\n" +
@@ -1880,7 +2021,11 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"size_bytes\x18\x05 \x01(\x03R\tsizeBytes\x12$\n" +
 	"\x04ours\x18\x06 \x01(\v2\x10.homelab.v1.FactR\x04ours\x12\x14\n" +
-	"\x05guest\x18\a \x01(\tR\x05guest*\xba\x01\n" +
+	"\x05guest\x18\a \x01(\tR\x05guest*[\n" +
+	"\fProvisioning\x12\x1c\n" +
+	"\x18PROVISIONING_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12PROVISIONING_THICK\x10\x01\x12\x15\n" +
+	"\x11PROVISIONING_THIN\x10\x02*\xba\x01\n" +
 	"\tHostState\x12\x1a\n" +
 	"\x16HOST_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11HOST_STATE_ONLINE\x10\x01\x12\x15\n" +
@@ -1902,81 +2047,85 @@ func file_homelab_v1_host_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_host_proto_rawDescData
 }
 
-var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_homelab_v1_host_proto_goTypes = []any{
-	(HostState)(0),                // 0: homelab.v1.HostState
-	(*Bridge)(nil),                // 1: homelab.v1.Bridge
-	(*Storage)(nil),               // 2: homelab.v1.Storage
-	(*ClusterVmid)(nil),           // 3: homelab.v1.ClusterVmid
-	(*PveNode)(nil),               // 4: homelab.v1.PveNode
-	(*Intent)(nil),                // 5: homelab.v1.Intent
-	(*StepInFlight)(nil),          // 6: homelab.v1.StepInFlight
-	(*ImageCopy)(nil),             // 7: homelab.v1.ImageCopy
-	(*ImagePart)(nil),             // 8: homelab.v1.ImagePart
-	(*Observation)(nil),           // 9: homelab.v1.Observation
-	(*Fence)(nil),                 // 10: homelab.v1.Fence
-	(*HostStatus)(nil),            // 11: homelab.v1.HostStatus
-	(*HostDrain)(nil),             // 12: homelab.v1.HostDrain
-	(*Orphan)(nil),                // 13: homelab.v1.Orphan
-	nil,                           // 14: homelab.v1.Storage.FoldersEntry
-	(*Fact)(nil),                  // 15: homelab.v1.Fact
-	(*Identity)(nil),              // 16: homelab.v1.Identity
-	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
-	(Verification)(0),             // 18: homelab.v1.Verification
-	(ImageType)(0),                // 19: homelab.v1.ImageType
-	(*VirtualMachine)(nil),        // 20: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 21: homelab.v1.GuestLook
+	(Provisioning)(0),             // 0: homelab.v1.Provisioning
+	(HostState)(0),                // 1: homelab.v1.HostState
+	(*Bridge)(nil),                // 2: homelab.v1.Bridge
+	(*Storage)(nil),               // 3: homelab.v1.Storage
+	(*ClusterVmid)(nil),           // 4: homelab.v1.ClusterVmid
+	(*PveNode)(nil),               // 5: homelab.v1.PveNode
+	(*Intent)(nil),                // 6: homelab.v1.Intent
+	(*StepInFlight)(nil),          // 7: homelab.v1.StepInFlight
+	(*ImageCopy)(nil),             // 8: homelab.v1.ImageCopy
+	(*ImagePart)(nil),             // 9: homelab.v1.ImagePart
+	(*Processor)(nil),             // 10: homelab.v1.Processor
+	(*Observation)(nil),           // 11: homelab.v1.Observation
+	(*Fence)(nil),                 // 12: homelab.v1.Fence
+	(*HostStatus)(nil),            // 13: homelab.v1.HostStatus
+	(*HostDrain)(nil),             // 14: homelab.v1.HostDrain
+	(*Orphan)(nil),                // 15: homelab.v1.Orphan
+	nil,                           // 16: homelab.v1.Storage.FoldersEntry
+	(*Fact)(nil),                  // 17: homelab.v1.Fact
+	(*Identity)(nil),              // 18: homelab.v1.Identity
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(Verification)(0),             // 20: homelab.v1.Verification
+	(ImageType)(0),                // 21: homelab.v1.ImageType
+	(*VirtualMachine)(nil),        // 22: homelab.v1.VirtualMachine
+	(*GuestLook)(nil),             // 23: homelab.v1.GuestLook
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
-	15, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
-	15, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
-	15, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
-	15, // 3: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
-	15, // 4: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
-	14, // 5: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
-	15, // 6: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
-	16, // 7: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
-	15, // 8: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
-	17, // 9: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
-	16, // 10: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
-	17, // 11: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
-	18, // 12: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
-	19, // 13: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
-	19, // 14: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
-	17, // 15: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
-	15, // 16: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
-	15, // 17: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
-	4,  // 18: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
-	15, // 19: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
-	1,  // 20: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
-	15, // 21: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
-	2,  // 22: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
-	15, // 23: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
-	20, // 24: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
-	15, // 25: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
-	3,  // 26: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	15, // 27: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
-	5,  // 28: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
-	6,  // 29: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
-	7,  // 30: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
-	21, // 31: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
-	15, // 32: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
-	10, // 33: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
-	8,  // 34: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
-	15, // 35: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
-	0,  // 36: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	17, // 37: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
-	9,  // 38: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	17, // 39: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
-	12, // 40: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	17, // 41: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	15, // 42: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	17, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
+	17, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
+	17, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
+	17, // 3: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
+	17, // 4: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
+	16, // 5: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
+	17, // 6: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
+	0,  // 7: homelab.v1.Storage.provisioning:type_name -> homelab.v1.Provisioning
+	18, // 8: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
+	17, // 9: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
+	19, // 10: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
+	18, // 11: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
+	19, // 12: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
+	20, // 13: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
+	21, // 14: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
+	21, // 15: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
+	19, // 16: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
+	17, // 17: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
+	17, // 18: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
+	5,  // 19: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
+	17, // 20: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
+	2,  // 21: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
+	17, // 22: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
+	3,  // 23: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
+	17, // 24: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
+	22, // 25: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
+	17, // 26: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
+	4,  // 27: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	17, // 28: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
+	6,  // 29: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
+	7,  // 30: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
+	8,  // 31: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
+	23, // 32: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
+	17, // 33: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
+	12, // 34: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
+	9,  // 35: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
+	17, // 36: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
+	10, // 37: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
+	1,  // 38: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
+	19, // 39: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	11, // 40: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
+	19, // 41: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	14, // 42: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
+	19, // 43: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	17, // 44: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }
@@ -1991,8 +2140,8 @@ func file_homelab_v1_host_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_host_proto_rawDesc), len(file_homelab_v1_host_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   14,
+			NumEnums:      2,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -576,7 +576,7 @@ type Step struct {
 	Missing bool `protobuf:"varint,25,opt,name=missing,proto3" json:"missing,omitempty"`
 	// The settings to change; for change.
 	Changes []*Change `protobuf:"bytes,26,rep,name=changes,proto3" json:"changes,omitempty"`
-	// Whether the VM only restarts, with all that it holds; for drain and stop.
+	// Whether the VM only restarts, and is not destroyed afterwards; for drain, stop and detach.
 	Restarts bool `protobuf:"varint,27,opt,name=restarts,proto3" json:"restarts,omitempty"`
 	// The system disk that is kept when the VM is destroyed; for save and destroy. For detach, attach and free: the disk
 	// that is put away, brought back or freed.
@@ -585,6 +585,9 @@ type Step struct {
 	Target string `protobuf:"bytes,29,opt,name=target,proto3" json:"target,omitempty"`
 	// The guest's earlier name; for adopt of a guest that is renamed.
 	Was string `protobuf:"bytes,30,opt,name=was,proto3" json:"was,omitempty"`
+	// What the step destroys; for destroy, free and prune of a template. For save: what the destroy after it destroys.
+	// Unset from older controllers.
+	Loss *Loss `protobuf:"bytes,31,opt,name=loss,proto3" json:"loss,omitempty"`
 	// Whether the server removes its own etcd member right before its k3s stops; for halt. Of two servers, the other one
 	// would have no quorum to do that.
 	LeavesFirst bool `protobuf:"varint,70,opt,name=leaves_first,json=leavesFirst,proto3" json:"leaves_first,omitempty"`
@@ -836,6 +839,13 @@ func (x *Step) GetWas() string {
 		return x.Was
 	}
 	return ""
+}
+
+func (x *Step) GetLoss() *Loss {
+	if x != nil {
+		return x.Loss
+	}
+	return nil
 }
 
 func (x *Step) GetLeavesFirst() bool {
@@ -1143,7 +1153,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\astorage\x18\x05 \x01(\tR\astorage\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
-	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xfa\a\n" +
+	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xa0\b\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -1180,7 +1190,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\brestarts\x18\x1b \x01(\bR\brestarts\x12(\n" +
 	"\x04kept\x18\x1c \x01(\v2\x14.homelab.v1.KeptDiskR\x04kept\x12\x16\n" +
 	"\x06target\x18\x1d \x01(\tR\x06target\x12\x10\n" +
-	"\x03was\x18\x1e \x01(\tR\x03was\x12!\n" +
+	"\x03was\x18\x1e \x01(\tR\x03was\x12$\n" +
+	"\x04loss\x18\x1f \x01(\v2\x10.homelab.v1.LossR\x04loss\x12!\n" +
 	"\fleaves_first\x18F \x01(\bR\vleavesFirst\x12\x1d\n" +
 	"\n" +
 	"keeps_data\x18G \x01(\bR\tkeepsData\x12'\n" +
@@ -1288,8 +1299,9 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
 	(CloneKind)(0),                // 10: homelab.v1.CloneKind
 	(ImageType)(0),                // 11: homelab.v1.ImageType
-	(Cause)(0),                    // 12: homelab.v1.Cause
-	(*HostDrain)(nil),             // 13: homelab.v1.HostDrain
+	(*Loss)(nil),                  // 12: homelab.v1.Loss
+	(Cause)(0),                    // 13: homelab.v1.Cause
+	(*HostDrain)(nil),             // 14: homelab.v1.HostDrain
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
@@ -1299,18 +1311,19 @@ var file_homelab_v1_plan_proto_depIdxs = []int32{
 	11, // 4: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
 	3,  // 5: homelab.v1.Step.changes:type_name -> homelab.v1.Change
 	4,  // 6: homelab.v1.Step.kept:type_name -> homelab.v1.KeptDisk
-	2,  // 7: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	9,  // 8: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	12, // 9: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	5,  // 10: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	6,  // 11: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	8,  // 12: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	13, // 13: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	12, // 7: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
+	2,  // 8: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
+	9,  // 9: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	13, // 10: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	5,  // 11: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	6,  // 12: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	8,  // 13: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	14, // 14: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }

@@ -996,7 +996,10 @@ type DestroyRequest struct {
 	Template bool `protobuf:"varint,10,opt,name=template,proto3" json:"template,omitempty"`
 	// With half_built: the storages on which volumes are freed. Other storages need not be available. Empty is all
 	// storages.
-	Storages      []string `protobuf:"bytes,11,rep,name=storages,proto3" json:"storages,omitempty"`
+	Storages []string `protobuf:"bytes,11,rep,name=storages,proto3" json:"storages,omitempty"`
+	// All that may be destroyed with a complete VM. If it holds anything else, the call returns Refused. Unset is no
+	// such limit.
+	Loss          *v1.Loss `protobuf:"bytes,12,opt,name=loss,proto3" json:"loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1104,6 +1107,13 @@ func (x *DestroyRequest) GetTemplate() bool {
 func (x *DestroyRequest) GetStorages() []string {
 	if x != nil {
 		return x.Storages
+	}
+	return nil
+}
+
+func (x *DestroyRequest) GetLoss() *v1.Loss {
+	if x != nil {
+		return x.Loss
 	}
 	return nil
 }
@@ -1811,7 +1821,7 @@ type MoveDiskRequest struct {
 	From *v1.Identity `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
 	// The VM that gets the disk.
 	To *v1.Identity `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
-	// Its slot in both (scsi1).
+	// Its slot in both (scsi1). A detached disk (unused0) goes to the first free place for such disks.
 	Slot string `protobuf:"bytes,3,opt,name=slot,proto3" json:"slot,omitempty"`
 	// How long to wait for busy locks.
 	Deadline *durationpb.Duration `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
@@ -2736,7 +2746,7 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\fStopResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part\"\x8d\x03\n" +
+	"\x04part\"\xb3\x03\n" +
 	"\x0eDestroyRequest\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x125\n" +
 	"\bdeadline\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bdeadline\x12\x1d\n" +
@@ -2752,7 +2762,8 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"clonedFrom\x12\x1a\n" +
 	"\btemplate\x18\n" +
 	" \x01(\bR\btemplate\x12\x1a\n" +
-	"\bstorages\x18\v \x03(\tR\bstorages\"r\n" +
+	"\bstorages\x18\v \x03(\tR\bstorages\x12$\n" +
+	"\x04loss\x18\f \x01(\v2\x10.homelab.v1.LossR\x04loss\"r\n" +
 	"\x0fDestroyResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
@@ -2918,9 +2929,10 @@ var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*v1.Hardware)(nil),            // 42: homelab.v1.Hardware
 	(*durationpb.Duration)(nil),    // 43: google.protobuf.Duration
 	(*v1.Event)(nil),               // 44: homelab.v1.Event
-	(*v1.Orphan)(nil),              // 45: homelab.v1.Orphan
-	(*v1.Storage)(nil),             // 46: homelab.v1.Storage
-	(*v1.Destination)(nil),         // 47: homelab.v1.Destination
+	(*v1.Loss)(nil),                // 45: homelab.v1.Loss
+	(*v1.Orphan)(nil),              // 46: homelab.v1.Orphan
+	(*v1.Storage)(nil),             // 47: homelab.v1.Storage
+	(*v1.Destination)(nil),         // 48: homelab.v1.Destination
 }
 var file_homelab_driver_v1_driver_proto_depIdxs = []int32{
 	37, // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
@@ -2953,82 +2965,83 @@ var file_homelab_driver_v1_driver_proto_depIdxs = []int32{
 	41, // 27: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
 	43, // 28: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
 	41, // 29: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
-	44, // 30: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
-	37, // 31: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 32: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
-	43, // 33: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
-	41, // 34: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
-	43, // 35: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 36: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
-	37, // 37: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 38: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
-	43, // 39: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 40: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
-	37, // 41: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 42: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
-	43, // 43: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 44: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
-	37, // 45: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 46: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
-	41, // 47: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
-	43, // 48: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 49: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
-	37, // 50: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
-	45, // 51: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	38, // 52: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	41, // 53: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
-	41, // 54: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
-	43, // 55: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 56: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
-	37, // 57: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	46, // 58: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
-	41, // 59: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
-	41, // 60: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
-	47, // 61: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
-	43, // 62: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 63: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
-	37, // 64: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	0,  // 65: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
-	2,  // 66: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
-	4,  // 67: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
-	6,  // 68: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
-	8,  // 69: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
-	10, // 70: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
-	12, // 71: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
-	14, // 72: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
-	16, // 73: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
-	18, // 74: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
-	20, // 75: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
-	22, // 76: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
-	24, // 77: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
-	26, // 78: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
-	28, // 79: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
-	30, // 80: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
-	32, // 81: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
-	34, // 82: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
-	1,  // 83: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
-	3,  // 84: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
-	5,  // 85: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
-	7,  // 86: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
-	9,  // 87: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
-	11, // 88: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
-	13, // 89: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
-	15, // 90: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
-	17, // 91: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
-	19, // 92: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
-	21, // 93: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
-	23, // 94: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
-	25, // 95: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
-	27, // 96: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
-	29, // 97: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
-	31, // 98: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
-	33, // 99: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
-	35, // 100: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
-	83, // [83:101] is the sub-list for method output_type
-	65, // [65:83] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	45, // 30: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
+	44, // 31: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
+	37, // 32: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
+	41, // 33: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
+	43, // 34: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
+	41, // 35: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
+	43, // 36: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
+	44, // 37: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
+	37, // 38: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
+	41, // 39: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
+	43, // 40: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
+	44, // 41: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
+	37, // 42: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
+	41, // 43: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
+	43, // 44: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
+	44, // 45: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
+	37, // 46: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
+	41, // 47: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
+	41, // 48: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
+	43, // 49: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
+	44, // 50: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
+	37, // 51: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
+	46, // 52: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	38, // 53: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	41, // 54: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
+	41, // 55: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
+	43, // 56: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
+	44, // 57: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
+	37, // 58: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	47, // 59: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
+	41, // 60: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
+	41, // 61: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
+	48, // 62: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
+	43, // 63: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
+	44, // 64: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
+	37, // 65: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	0,  // 66: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
+	2,  // 67: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
+	4,  // 68: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
+	6,  // 69: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
+	8,  // 70: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
+	10, // 71: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
+	12, // 72: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
+	14, // 73: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
+	16, // 74: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
+	18, // 75: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
+	20, // 76: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
+	22, // 77: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
+	24, // 78: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
+	26, // 79: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
+	28, // 80: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
+	30, // 81: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
+	32, // 82: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
+	34, // 83: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
+	1,  // 84: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
+	3,  // 85: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
+	5,  // 86: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
+	7,  // 87: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
+	9,  // 88: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
+	11, // 89: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
+	13, // 90: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
+	15, // 91: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
+	17, // 92: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
+	19, // 93: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
+	21, // 94: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
+	23, // 95: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
+	25, // 96: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
+	27, // 97: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
+	29, // 98: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
+	31, // 99: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
+	33, // 100: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
+	35, // 101: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
+	84, // [84:102] is the sub-list for method output_type
+	66, // [66:84] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_homelab_driver_v1_driver_proto_init() }
