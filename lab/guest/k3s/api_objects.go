@@ -32,6 +32,7 @@ func (s *server) objects(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/secrets/{name}", s.authorized(s.getSecret))
 	mux.HandleFunc("DELETE /api/v1/namespaces/{ns}/secrets/{name}", s.authorized(s.deleteSecret))
 	mux.HandleFunc("PUT /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}", s.authorized(s.renewLease))
+	mux.HandleFunc("GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}", s.authorized(s.getLease))
 	s.discovery(mux)
 	s.volumes(mux)
 	s.budgets(mux)

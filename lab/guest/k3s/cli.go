@@ -36,6 +36,8 @@ func command(ctx context.Context, c *shell.Call, o *system.OS) int {
 		return daemon(ctx, c, o, args[0], args[1:])
 	case "kubectl":
 		return kubectl(ctx, c, o, args[1:])
+	case "token":
+		return rotateToken(ctx, c, o, args[1:])
 	case "etcd-snapshot":
 		return snapshot(ctx, c, o, args[1:])
 	}

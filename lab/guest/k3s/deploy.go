@@ -24,12 +24,10 @@ const (
 	annoOwner = "objectset.rio.cattle.io/owner-name"
 )
 
-// deployer is k3s's deploy controller with the objects that the lab has: Namespaces. It also runs
-// kube-vip (vip.go) where a manifest holds it.
+// deployer is k3s's deploy controller with the objects that the lab has: Namespaces.
 type deployer struct {
 	*server
 	done map[string]string // by file: what was deployed
-	vip  sharedAddress
 }
 
 // object is what a manifest holds, as far as the lab knows it.
@@ -38,27 +36,15 @@ type object struct {
 	Meta struct {
 		Name string `yaml:"name"`
 	} `yaml:"metadata"`
-	Spec struct {
-		Template struct {
-			Spec struct {
-				Containers []struct {
-					Name string `yaml:"name"`
-					Env  []struct{ Name, Value string }
-				} `yaml:"containers"`
-			} `yaml:"spec"`
-		} `yaml:"template"`
-	} `yaml:"spec"`
 }
 
 // run looks at the files again and again: every 15 s in life.
 func (d *deployer) run(ctx context.Context) {
-	defer d.vip.release()
 	for sleep.For(ctx, controllerTick) {
 		files, err := d.v.ReadDir(manifestsDir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			d.logf("error", "Failed to process config: %v", err)
 		}
-		vip := ""
 		for _, f := range files {
 			text, err := d.v.ReadFile(manifestsDir + "/" + f.Name())
 			if err != nil || !strings.HasSuffix(f.Name(), ".yaml") {
@@ -72,9 +58,6 @@ func (d *deployer) run(ctx context.Context) {
 				}
 				objects = append(objects, o)
 			}
-			if a := address(objects); a != "" {
-				vip = a
-			}
 			if old, known := d.done[f.Name()]; known && old == string(text) {
 				continue
 			}
@@ -85,11 +68,6 @@ func (d *deployer) run(ctx context.Context) {
 			}
 			d.done[f.Name()] = string(text)
 		}
-		leads, err := d.store().leads(ctx, d.name, ms(d.o.Settings().NodeGraceMs))
-		if err != nil || !leads {
-			vip = ""
-		}
-		d.vip.serveAt(ctx, vip)
 	}
 }
 

@@ -174,6 +174,7 @@ create_killall() {
 for service in /etc/systemd/system/k3s*.service; do
     [ -s $service ] && systemctl stop $(basename $service)
 done
+pkill -KILL -x kube-vip
 rm -rf /run/k3s
 exit 0
 EOF

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/homeiac/homelab/internal/sleep"
@@ -171,6 +172,10 @@ func (k *kubelet) run(ctx context.Context, ready func()) error {
 		if !sleep.For(ctx, retry) {
 			return ctx.Err()
 		}
+	}
+	ready = sync.OnceFunc(ready)
+	if err := k.start(ctx, ready); err != nil {
+		return err
 	}
 	for {
 		err := k.register(ctx)

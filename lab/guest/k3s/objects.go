@@ -94,6 +94,8 @@ const (
 type lease struct {
 	Renew time.Time `json:"renewTime"`
 	Since time.Time `json:"since"` // since when it has come without a gap
+	// Restored is when it came back with a snapshot. Its grace period begins again then.
+	Restored time.Time `json:"restored,omitzero"`
 }
 
 // withReady gives the node with the conditions that follow from its heartbeat.
@@ -103,7 +105,7 @@ func withReady(n node, l *lease, now time.Time, grace time.Duration) node {
 	if l != nil {
 		c.Heartbeat = l.Renew
 		c.Transition = l.Renew.Add(grace)
-		if now.Sub(l.Renew) <= grace {
+		if now.Sub(l.Renew) <= grace || now.Sub(l.Restored) <= grace {
 			c.Status, c.Reason, c.Message, c.Transition = "True", "KubeletReady", "kubelet is posting ready status", l.Since
 		}
 	}

@@ -31,6 +31,8 @@ func (p *process) reset(ctx context.Context) error {
 		return errors.New("cannot perform cluster-reset while server URL is set - remove server from configuration before resetting")
 	case p.cfg.get("token") == "" && !exists(p.v, tokenFile): // a token-file is not looked at
 		return errors.New(tokenFile + " does not exist, please pass --token to complete the restoration")
+	case p.cfg.on("etcd-s3"): // the path is taken for the name of an object in the bucket
+		return errors.New("starting kubernetes: preparing server: start managed database: failed to initialize S3 client")
 	case !exists(p.v, file):
 		return fmt.Errorf("starting kubernetes: preparing server: start managed database: etcd: snapshot path does not exist: %s", file)
 	}
@@ -113,7 +115,7 @@ func (s *server) afterReset(ctx context.Context) error {
 	if err := s.store().dropSecret(ctx, "kube-system", passwordSecret(s.name)); err != nil && !errors.Is(err, errMissing) {
 		return err
 	}
-	return s.v.Remove(resetFlag)
+	return errors.Join(s.store().restoreLeases(ctx), s.v.Remove(resetFlag))
 }
 
 func (s *server) bootstrapKey() string { return bootstrapKey + hashCA([]byte(s.pass))[:12] }
@@ -144,7 +146,7 @@ func (s *server) loadBootstrap(ctx context.Context) error {
 		return err
 	}
 	if len(r.Kvs) == 0 {
-		return errors.New("starting kubernetes: preparing server: bootstrap data already found and encrypted with different token")
+		return errOtherToken
 	}
 	data, err := decode[map[string][]byte](r.Kvs[0].Value)
 	if err != nil {

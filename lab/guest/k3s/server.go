@@ -84,6 +84,9 @@ func (p *process) serve(ctx context.Context) error {
 		return err
 	}
 	defer s.client.Close()
+	if err := s.checkToken(ctx); err != nil {
+		return err
+	}
 	run, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -94,15 +97,17 @@ func (p *process) serve(ctx context.Context) error {
 		return err
 	}
 	s.setReady(true)
-	wg.Go(func() { (&deployer{server: s, vip: sharedAddress{api: api}, done: map[string]string{}}).run(run) })
+	wg.Go(func() { (&deployer{server: s, done: map[string]string{}}).run(run) })
+	wg.Go(func() { s.shareAddress(run, api) })
 	p.info("Running kube-apiserver --advertise-address=%s", p.addr)
+	exited := make(chan error, 1)
 	wg.Go(func() {
 		k := &kubelet{process: p, member: name, servers: []string{p.addr}, token: secret{hash: hashCA(s.caPEM), user: "node", pass: s.pass}, own: true}
 		if err := k.run(run, func() {
 			p.info("k3s is up and running")
 			system.Notify(ctx)
 		}); err != nil && run.Err() == nil {
-			p.logf("error", "kubelet: %v", err)
+			exited <- err
 		}
 	})
 	select {
@@ -111,6 +116,8 @@ func (p *process) serve(ctx context.Context) error {
 		s.setReady(false)
 		return nil
 	case err := <-failed:
+		return err
+	case err := <-exited:
 		return err
 	case err := <-s.etcd.Err():
 		if !s.etcd.removed() {
@@ -231,9 +238,7 @@ func (s *server) known(text string) error {
 		if err != nil {
 			return err
 		}
-		if t.pass != s.pass {
-			return errors.New("starting kubernetes: preparing server: bootstrap data already found and encrypted with different token")
-		}
+		s.pass = t.pass // see checkToken
 	}
 	s.caPEM, err = s.v.ReadFile(caFiles["ServerCA"])
 	return err

@@ -227,14 +227,14 @@ func (s *store) namespace(ctx context.Context, name string) (namespaceObject, er
 	return decode[namespaceObject](r.Kvs[0].Value)
 }
 
-// leads says whether a server holds the lease of k3s's controllers, taking it when it
+// holds says whether a server holds a lease, taking it when it
 // is over: one that is stopped does not give it back.
-func (s *store) leads(ctx context.Context, name string, lasts time.Duration) (bool, error) {
+func (s *store) holds(ctx context.Context, key, name string, lasts time.Duration) (bool, error) {
 	type holder struct {
 		Name  string    `json:"holderIdentity"`
 		Renew time.Time `json:"renewTime"`
 	}
-	r, err := s.c.Get(ctx, leaderKey)
+	r, err := s.c.Get(ctx, key)
 	if err != nil {
 		return false, err
 	}
@@ -252,9 +252,9 @@ func (s *store) leads(ctx context.Context, name string, lasts time.Duration) (bo
 	if err != nil {
 		return false, err
 	}
-	got, err := s.c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(leaderKey), "=", rev)).Then(clientv3.OpPut(leaderKey, string(b))).Commit()
+	got, err := s.c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", rev)).Then(clientv3.OpPut(key, string(b))).Commit()
 	if err == nil && !got.Succeeded {
-		return s.leads(ctx, name, lasts) // another controller of this server may have renewed it
+		return s.holds(ctx, key, name, lasts) // somebody was faster
 	}
 	return err == nil, err
 }

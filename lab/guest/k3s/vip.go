@@ -18,21 +18,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/system"
 )
 
-// address is the virtual address that a manifest of kube-vip names.
-func address(objects []object) string {
-	for _, o := range objects {
-		for _, c := range o.Spec.Template.Spec.Containers {
-			for _, e := range c.Env {
-				if c.Name == "kube-vip" && e.Name == "address" {
-					return e.Value
-				}
-			}
-		}
-	}
-	return ""
-}
-
-// sharedAddress does what kube-vip does: the server that holds the lease answers at one more address.
+// sharedAddress has the API answer at the address that kube-vip gave its guest.
 //
 // A server that hangs, is paused or lost its power is a stopped process, and still has its socket there. So all
 // servers share the port (SO_REUSEPORT), and the latest has the kernel give it all new connections.
@@ -43,10 +29,9 @@ type sharedAddress struct {
 	stale    int          // sockets of other servers that were there first
 }
 
-// serveAt has the API answer at the address, in loopback only. An empty one gives the address up.
-func (s *sharedAddress) serveAt(ctx context.Context, vip string) {
-	a, err := netip.ParseAddr(vip)
-	if err != nil || !a.Is4() || !a.IsLoopback() {
+// serveAt has the API answer at the address, in loopback only. A zero one gives the address up.
+func (s *sharedAddress) serveAt(ctx context.Context, a netip.Addr) {
+	if !a.Is4() || !a.IsLoopback() {
 		s.release()
 		return
 	}

@@ -35,6 +35,9 @@ func (o *OS) Interfaces() []NetIface {
 		for _, a := range i.addrs {
 			n.Addresses = append(n.Addresses, a.String())
 		}
+		if len(out) == 1 && o.shared.IsValid() {
+			n.Addresses = append(n.Addresses, o.shared.String())
+		}
 		out = append(out, n)
 	}
 	return out
@@ -68,6 +71,9 @@ func (o *OS) ip(_ context.Context, c *shell.Call) int {
 	}
 	switch args[0] {
 	case "a", "addr", "address", "l", "link":
+		if len(args) > 2 && args[1] == "del" {
+			return o.ipAddrDel(c, args[2])
+		}
 		return o.ipAddr(c, only, asJSON, oneline)
 	case "r", "route":
 		return o.ipRoute(c, asJSON)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/homeiac/homelab/lab/guest/shell"
 )
@@ -21,7 +22,7 @@ func (o *OS) addCommands() {
 		"ip": o.ip, "ss": o.ss, "curl": o.curl, "sudo": o.sudo, "apt-get": o.apt, "apt": o.apt, "dpkg": o.dpkg,
 		"dpkg-query": o.dpkg, "modprobe": o.modprobe, "lsmod": o.lsmod, "sysctl": o.sysctl, "swapoff": swapoff,
 		"cloud-init": o.cloudInitCommand, "sshd": o.sshd, "qemu-ga": o.qemuGA, "useradd": o.useradd,
-		"getent": o.getent, "pgrep": o.pgrep, "mountpoint": o.mountpoint, "mount": o.mount, "umount": o.umount,
+		"getent": o.getent, "pgrep": o.pgrep, "pkill": o.pkill, "mountpoint": o.mountpoint, "mount": o.mount, "umount": o.umount,
 	})
 }
 
@@ -312,7 +313,7 @@ func (o *OS) unitShow(c *shell.Call, name string, missing bool, props []string, 
 		{"Id", name}, {"LoadState", load}, {"ActiveState", st.state}, {"SubState", st.sub}, {"Result", st.result},
 		{"ExecMainStatus", strconv.Itoa(st.exit)}, {"MainPID", strconv.Itoa(st.pid)}, {"NRestarts", strconv.Itoa(st.restarts)},
 		{"UnitFileState", o.units.enabled(name)},
-		{"StateChangeTimestamp", st.since.UTC().Format("Mon 2006-01-02 15:04:05 UTC")},
+		{"StateChangeTimestamp", timestamp(st.since)}, {"ExecMainStartTimestamp", timestamp(st.started)}, {"ActiveEnterTimestamp", timestamp(st.activeAt)},
 	}
 	for _, kv := range all {
 		if len(props) > 0 && !slices.Contains(props, kv[0]) {
@@ -324,6 +325,14 @@ func (o *OS) unitShow(c *shell.Call, name string, missing bool, props []string, 
 			c.Printf("%s=%s\n", kv[0], kv[1])
 		}
 	}
+}
+
+// timestamp is a time as systemctl shows it; empty for never.
+func timestamp(t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return t.UTC().Format("Mon 2006-01-02 15:04:05 UTC")
 }
 
 // pgrep tells whether a service's program runs, which is what scripts ask.

@@ -30,6 +30,8 @@ type OS struct {
 	mu       sync.Mutex
 	hostname string
 	ifaces   []iface
+	shared   netip.Prefix
+	pods     map[string]*pod
 	agentUp  bool
 	ci       ciStatus
 	ciDone   chan struct{} // closed when cloud-init has ended
@@ -53,7 +55,7 @@ func New(m Machine, programs func(*OS)) (*OS, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := &OS{m: m, tree: t, Shell: shell.New(t), wire: newWire(), ciDone: make(chan struct{}), hostname: "ubuntu"}
+	o := &OS{m: m, tree: t, Shell: shell.New(t), wire: newWire(), ciDone: make(chan struct{}), hostname: "ubuntu", pods: map[string]*pod{}}
 	o.addCommands()
 	if programs != nil {
 		programs(o)

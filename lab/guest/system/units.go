@@ -23,6 +23,8 @@ type unit struct {
 	result   string // success, exit-code
 	exit     int
 	since    time.Time
+	started  time.Time // of its latest process
+	activeAt time.Time // when it last became active
 	pid      int
 	restarts int
 	run      *serviceRun
@@ -305,6 +307,7 @@ func (us *units) attempt(ctx context.Context, u *unit, run *serviceRun) (up bool
 	us.pid += 7
 	pid := us.pid
 	u.state, u.sub, u.since, u.pid = "activating", "start", time.Now(), pid
+	u.started = u.since
 	us.mu.Unlock()
 	us.log(u.name, "Starting "+what+"...")
 	env, err := f.environment(us.o.FS())
@@ -327,7 +330,7 @@ func (us *units) attempt(ctx context.Context, u *unit, run *serviceRun) (up bool
 		once.Do(func() {
 			us.mu.Lock()
 			u.state, u.sub, u.since = "active", "running", time.Now()
-			up = true
+			u.activeAt, up = u.since, true
 			us.finishLocked(run, nil)
 			us.mu.Unlock()
 			us.log(u.name, "Started "+what+".")

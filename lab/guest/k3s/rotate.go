@@ -1,0 +1,64 @@
+package k3s
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/homeiac/homelab/lab/guest/shell"
+	"github.com/homeiac/homelab/lab/guest/system"
+)
+
+var errOtherToken = errors.New("starting kubernetes: preparing server: bootstrap data already found and encrypted with different token")
+
+// checkToken ends a server whose token does not open the cluster's keys. Otherwise the token is written
+// to the server's own files.
+func (s *server) checkToken(ctx context.Context) error {
+	r, err := s.client.Get(ctx, bootstrapKey, clientv3.WithPrefix(), clientv3.WithKeysOnly())
+	if err != nil {
+		return err
+	}
+	if len(r.Kvs) > 0 && string(r.Kvs[0].Key) != s.bootstrapKey() {
+		return errOtherToken
+	}
+	return s.writeTokens()
+}
+
+// rotateToken is "k3s token rotate". It changes etcd and this server's own files. No configuration
+// changes, and all servers that run go on with the old token.
+func rotateToken(ctx context.Context, c *shell.Call, o *system.OS, args []string) int {
+	if len(args) != 2 || args[0] != "rotate" || !strings.HasPrefix(args[1], "--new-token=") {
+		return c.Refuse("token " + strings.Join(args, " "))
+	}
+	s := &server{process: local(c, o)}
+	if err := s.rotate(ctx, strings.TrimPrefix(args[1], "--new-token=")); err != nil {
+		s.logf("fatal", "Error: %v", err)
+		return 1
+	}
+	c.Printf("Token rotated, restart k3s nodes with new token\n")
+	return 0
+}
+
+func (s *server) rotate(ctx context.Context, to string) error {
+	err := s.known("")
+	if err != nil {
+		return err
+	}
+	if s.client, err = etcdClient(s.v, clientURL(s.addr)); err != nil {
+		return err
+	}
+	defer s.client.Close()
+	ctx, cancel := context.WithTimeout(ctx, requestLimit)
+	defer cancel()
+	r, err := s.client.Delete(ctx, s.bootstrapKey())
+	if err != nil {
+		return err
+	}
+	if r.Deleted == 0 {
+		return errOtherToken
+	}
+	s.pass = to
+	return errors.Join(s.saveBootstrap(ctx), s.writeTokens())
+}

@@ -1,0 +1,87 @@
+package system
+
+import (
+	"context"
+	"net/netip"
+
+	"github.com/homeiac/homelab/lab/guest/shell"
+)
+
+// pod is a process that belongs to no unit, so it outlives the k3s that started it.
+type pod struct {
+	config string
+	stop   context.CancelCauseFunc
+	done   chan struct{}
+}
+
+// RunPod has a process of that name run with a configuration. One with another configuration is ended
+// first. shell.Signal tells run how it is ended.
+func (o *OS) RunPod(name, config string, run func(context.Context)) {
+	o.mu.Lock()
+	old := o.pods[name]
+	o.mu.Unlock()
+	if old != nil && old.config == config {
+		return
+	}
+	o.StopPod(name, 15)
+	ctx, stop := context.WithCancelCause(o.units.ctx)
+	p := &pod{config: config, stop: stop, done: make(chan struct{})}
+	o.mu.Lock()
+	o.pods[name] = p
+	o.mu.Unlock()
+	o.units.wg.Go(func() {
+		defer close(p.done)
+		run(ctx)
+	})
+}
+
+// StopPod sends a pod a signal and waits for its end. It returns whether there was one.
+func (o *OS) StopPod(name string, signal shell.Killed) bool {
+	o.mu.Lock()
+	p := o.pods[name]
+	delete(o.pods, name)
+	o.mu.Unlock()
+	if p != nil {
+		p.stop(signal)
+		<-p.done
+	}
+	return p != nil
+}
+
+// pkill is "pkill [-KILL] -x NAME", for pods.
+func (o *OS) pkill(_ context.Context, c *shell.Call) int {
+	args, signal := c.Argv[1:], shell.Killed(15)
+	if len(args) > 0 && args[0] == "-KILL" {
+		args, signal = args[1:], 9
+	}
+	switch {
+	case len(args) != 2 || args[0] != "-x":
+		return c.Refuse("these arguments")
+	case !o.StopPod(args[1], signal):
+		return 1
+	}
+	return 0
+}
+
+// SharedAddress is the one that a pod has added to the first interface; zero for none.
+func (o *OS) SharedAddress() netip.Prefix {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.shared
+}
+
+// SetSharedAddress adds it; zero takes it away.
+func (o *OS) SetSharedAddress(a netip.Prefix) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.shared = a
+}
+
+// ipAddrDel is "ip addr del ADDRESS", for the shared address.
+func (o *OS) ipAddrDel(c *shell.Call, address string) int {
+	if o.SharedAddress().String() != address {
+		return c.Fail("ipv4: Address not found.")
+	}
+	o.SetSharedAddress(netip.Prefix{})
+	return 0
+}
