@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -34,13 +35,14 @@ type k3sCluster struct {
 	pki    etcdtest.CA
 	etcd   []*etcdtest.Node
 
-	mu      sync.Mutex
-	nodes   map[string]string // uid by name
-	secrets map[string]bool
-	token   string
-	silent  bool                   // the API does not answer
-	fails   func(line string) bool // commands that do not succeed
-	ran     []string               // changing commands
+	mu                sync.Mutex
+	nodes             map[string]string // uid by name
+	secrets           map[string]bool
+	token             string
+	ready, cordonedBy string                 // of every Node
+	silent            bool                   // the API does not answer
+	fails             func(line string) bool // commands that do not succeed
+	ran               []string               // changing commands
 }
 
 var kubectlLine = regexp.MustCompile(`k3s kubectl (.*)`)
@@ -78,7 +80,8 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 	case strings.HasPrefix(line, "get nodes"):
 		var items []string
 		for name, uid := range c.nodes {
-			items = append(items, fmt.Sprintf(`{"kind":"Node","metadata":{"name":%q,"uid":%q}}`, name, uid))
+			items = append(items, fmt.Sprintf(`{"kind":"Node","metadata":{"name":%q,"uid":%q,"managedFields":[{"manager":%q,"fieldsV1":{"f:spec":{"f:unschedulable":{}}}}]},
+				"spec":{"unschedulable":%t},"status":{"conditions":[{"type":"Ready","status":%q}]}}`, name, uid, c.cordonedBy, c.cordonedBy != "", c.ready))
 		}
 		_, _ = io.WriteString(cmd.Stdout, `{"kind":"List","items":[`+strings.Join(items, ",")+`]}`)
 	case strings.HasPrefix(line, "-n kube-system get secret "):
@@ -89,7 +92,11 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 		delete(c.secrets, words[4])
 	case strings.HasPrefix(line, "delete node "):
 		delete(c.nodes, words[2])
-	case words[0] == "cordon", words[0] == "drain":
+	case words[0] == "patch":
+		c.cordonedBy = cmp.Or(c.cordonedBy, k3s.FieldManager)
+	case words[0] == "uncordon":
+		c.cordonedBy = ""
+	case words[0] == "drain":
 	default:
 		return 127
 	}
@@ -193,7 +200,7 @@ func TestAServerLeavesWithAllThatTheClusterHasOfIt(t *testing.T) {
 	}
 }
 
-func TestADrainHoldsNothingUp(t *testing.T) {
+func TestTheDrainOfADeadNodeHoldsNothingUp(t *testing.T) {
 	w := newWorld(t)
 	c := newCluster(t, w, 1)
 	c.nodes["k3s-2"] = "uid-k3s-2"
@@ -202,7 +209,7 @@ func TestADrainHoldsNothingUp(t *testing.T) {
 	if err != nil || !slices.Equal(s.calls(), []string{"node cordon", "node drain"}) || !s.result.GetChanged() || s.result.GetText() != "drained Node k3s-2" {
 		t.Errorf("%v %v %v", s.result, s.calls(), err)
 	}
-	want := []string{"cordon k3s-2", "drain k3s-2 --ignore-daemonsets --delete-emptydir-data --force --timeout=60s"}
+	want := []string{`patch node k3s-2 --type=merge --field-manager=homelab -p {"spec":{"unschedulable":true}}`, "drain k3s-2 --ignore-daemonsets --delete-emptydir-data --force --timeout=60s"}
 	if !slices.Equal(c.ran, want) {
 		t.Errorf("ran %q", c.ran)
 	}

@@ -19,15 +19,16 @@ import (
 
 // applyOptions are what apply and every operation can be told.
 type applyOptions struct {
-	yes     bool
-	verbose bool
-	destroy []string
-	newSpec string // confirmed by its name: the fleet follows it instead of one with another name
-	found   string // the Spec's file in this folder, where -f names none
-	loses   string // what the name of the Spec confirms
-	confirm string // the name of the Spec, which confirms that its cluster is given up
-	flag    string // that confirms by name; empty is --destroy
-	next    string // what follows the plan, shown after its sum
+	yes           bool
+	verbose       bool
+	destroy       []string
+	ignoreBudgets []string // guests that go although pods stay on their Nodes
+	newSpec       string   // confirmed by its name: the fleet follows it instead of one with another name
+	found         string   // the Spec's file in this folder, where -f names none
+	loses         string   // what the name of the Spec confirms
+	confirm       string   // the name of the Spec, which confirms that its cluster is given up
+	flag          string   // that confirms by name; empty is --destroy
+	next          string   // what follows the plan, shown after its sum
 	// restores: the first part of a restore was confirmed, and with it that the members join again.
 	restores bool
 	snapshot string // that the run restores
@@ -54,6 +55,11 @@ func applyFlags(cmd *cobra.Command, o *applyOptions) {
 	cmd.Flags().StringSliceVar(&o.destroy, "destroy", nil, "confirm by name what is destroyed: a guest, or the whole Spec")
 }
 
+// budgetsFlag adds the way past a refused drain to a command that can take a member's disk or its place in the cluster.
+func budgetsFlag(cmd *cobra.Command, guests *[]string) {
+	cmd.Flags().StringSliceVar(guests, "ignore-budgets", nil, "go on with this guest although pods stay on its Node")
+}
+
 func (a *app) applyCommand() *cobra.Command {
 	var file string
 	var o applyOptions
@@ -71,6 +77,10 @@ problems must last for a while first. apply waits for that, and says so.
 
 Changed settings are applied at once if the running VM allows it. Otherwise the guest
 restarts, one guest after another. --no-restart leaves those changes for later.
+
+A Node is drained first. If pods stay, for example because of a PodDisruptionBudget, a
+restart goes on after timeouts.drain. A recreation is refused then, since the guest may
+have the last copy of some data, unless you add --ignore-budgets NAME.
 
 After a power cut, one apply starts everything, the cluster's servers first.
 
@@ -105,6 +115,7 @@ or failed, and something else was done or is healthy, or the k3s API is silent.`
 			if err != nil {
 				return err
 			}
+			q.ignoreBudgets = o.ignoreBudgets
 			if newCluster {
 				op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER}
 				if _, err := a.giveUpCluster(cmd.Context(), *q, op, o); err != nil {
@@ -117,6 +128,7 @@ or failed, and something else was done or is healthy, or the k3s API is silent.`
 	specFlag(cmd, &file)
 	applyFlags(cmd, &o)
 	noRestartFlag(cmd, &noRestart)
+	budgetsFlag(cmd, &o.ignoreBudgets)
 	cmd.Flags().BoolVar(&newCluster, "new-cluster", false, "give up a cluster that is lost, and start a new, empty one")
 	cmd.Flags().StringVar(&o.confirm, "confirm", "", "the name of the Spec, to confirm --new-cluster")
 	cmd.Flags().StringVar(&o.newSpec, "new-spec", "", "confirm the name of a new Spec, which replaces the present one")

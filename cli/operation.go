@@ -21,14 +21,15 @@ import (
 // asked is what a person wants carried out: a Spec, or one thing by its name. Both
 // go the same way: plan, show, confirm, carry out, tell.
 type asked struct {
-	warnings  []spec.Fault // of the Spec; shown once, before a plan that creates a VM
-	spec      []byte
-	specName  string
-	operation *controllerv1.Operation // nil: the Spec is to be made so
-	destroy   []string                // confirmed by name on the command line
-	noRestart bool                    // changes that need a restart are left for later
-	again     string                  // how its plan can be looked at
-	continued bool                    // an interrupted run or a renaming came first, and this is the rest
+	warnings      []spec.Fault // of the Spec; shown once, before a plan that creates a VM
+	spec          []byte
+	specName      string
+	operation     *controllerv1.Operation // nil: the Spec is to be made so
+	destroy       []string                // confirmed by name on the command line
+	ignoreBudgets []string                // guests that go although pods stay on their Nodes
+	noRestart     bool                    // changes that need a restart are left for later
+	again         string                  // how its plan can be looked at
+	continued     bool                    // an interrupted run or a renaming came first, and this is the rest
 }
 
 func askedBySpec(file string, destroy []string, noRestart bool) (*asked, error) {
@@ -50,7 +51,7 @@ func noRestartFlag(cmd *cobra.Command, noRestart *bool) {
 func (q *asked) applyRequest(p *homelabv1.Plan, o applyOptions) *controllerv1.ApplyRequest {
 	return &controllerv1.ApplyRequest{
 		Spec: q.spec, SpecName: q.specName, Operation: q.operation, Digest: p.GetDigest(), Yes: o.yes, Destroy: o.destroy, NoRestart: q.noRestart,
-		NewSpec: o.newSpec,
+		NewSpec: o.newSpec, IgnoreBudgets: q.ignoreBudgets,
 	}
 }
 
@@ -61,7 +62,9 @@ func (a *app) askPlan(ctx context.Context, q *asked) (*client.Controller, *contr
 	if err != nil {
 		return nil, nil, err
 	}
-	resp, err := client.Ask(ctx, c.Plan, &controllerv1.PlanRequest{Spec: q.spec, SpecName: q.specName, Operation: q.operation, Destroy: q.destroy, NoRestart: q.noRestart})
+	resp, err := client.Ask(ctx, c.Plan, &controllerv1.PlanRequest{
+		Spec: q.spec, SpecName: q.specName, Operation: q.operation, Destroy: q.destroy, NoRestart: q.noRestart, IgnoreBudgets: q.ignoreBudgets,
+	})
 	if err != nil {
 		c.Close()
 		if len(q.operation.GetGuests()) > 0 && errors.Is(err, errdefs.ErrInvalid) {
@@ -139,11 +142,11 @@ func (a *app) carry(ctx context.Context, q *asked, o applyOptions) error {
 	}
 }
 
-// confirm shows a plan with steps and asks; a plan without steps needs neither. It
+// confirm shows a plan with steps and asks; a plan that changes nothing needs neither. It
 // gives the guests whose destruction is confirmed by name: those of the command
 // line, and those that the person typed.
 func (a *app) confirm(ctx context.Context, p *homelabv1.Plan, o applyOptions) ([]string, error) {
-	if len(p.GetSteps()) == 0 && !p.GetForgetsCluster() {
+	if len(p.GetSteps()) == 0 && !p.GetForgetsCluster() && p.GetDrain() == nil {
 		return o.destroy, nil
 	}
 	if a.Format == "table" {
@@ -252,6 +255,12 @@ var confirmedByName = []controllerv1.OperationKind{
 	controllerv1.OperationKind_OPERATION_KIND_DELETE, controllerv1.OperationKind_OPERATION_KIND_RECREATE, controllerv1.OperationKind_OPERATION_KIND_DESTROY,
 }
 
+// needEmptyNode are the operations that are refused when pods stay on the guest's Node.
+var needEmptyNode = []controllerv1.OperationKind{
+	controllerv1.OperationKind_OPERATION_KIND_DELETE, controllerv1.OperationKind_OPERATION_KIND_RECREATE, controllerv1.OperationKind_OPERATION_KIND_UNDO,
+	controllerv1.OperationKind_OPERATION_KIND_REMOVE, controllerv1.OperationKind_OPERATION_KIND_REJOIN,
+}
+
 // operationCommand is a command that asks for one thing by the name of a guest, or
 // without one.
 func (a *app) operationCommand(kind controllerv1.OperationKind, text operationText, args cobra.PositionalArgs) *cobra.Command {
@@ -282,6 +291,9 @@ func (a *app) operationCommand(kind controllerv1.OperationKind, text operationTe
 	if slices.Contains(confirmedByName, kind) {
 		cmd.Flags().StringVar(&o.confirm, "confirm", "", "the same as --destroy NAME")
 	}
+	if slices.Contains(needEmptyNode, kind) {
+		budgetsFlag(cmd, &o.ignoreBudgets)
+	}
 	switch kind {
 	case controllerv1.OperationKind_OPERATION_KIND_RECREATE:
 		cmd.Flags().BoolVar(&outdated, "outdated", false, "recreate the guests that were created from an older image")
@@ -306,7 +318,7 @@ func (a *app) operationCommand(kind controllerv1.OperationKind, text operationTe
 }
 
 func askedByName(op *controllerv1.Operation, o applyOptions) *asked {
-	return &asked{operation: op, destroy: o.destroy, again: "the same command without --yes"}
+	return &asked{operation: op, destroy: o.destroy, ignoreBudgets: o.ignoreBudgets, again: "the same command without --yes"}
 }
 
 // of has an operation work with the Spec of a file, and not with the last one that was applied.
@@ -336,6 +348,9 @@ func (a *app) guestOperations() []*cobra.Command {
 devices, and a new system disk from its image. Data disks are kept. A cluster member
 leaves the cluster first and joins it again. The old system disk is kept for a week
 (keep: in the Spec) if the storage has room. To get it back: hlctl guests undo GUEST
+
+The Node of a member is drained first. If pods stay there, for example because of a
+PodDisruptionBudget, nothing is recreated unless you add --ignore-budgets GUEST.
 
 If the policy is report, or more than the system disk would be lost, you must type the
 name of the guest, or add --destroy GUEST.

@@ -15,7 +15,7 @@ import (
 
 func (a *app) planCommand() *cobra.Command {
 	var file string
-	var destroy []string
+	var destroy, ignoreBudgets []string
 	var noRestart bool
 	cmd := &cobra.Command{
 		Use: "plan -f homelab.yaml", Short: "Show what apply would change, and why", Args: cobra.NoArgs,
@@ -32,19 +32,23 @@ The plan says so at each guest, and the last line counts them.
 Exit codes: 0 nothing to do, 2 there are steps, 3 something cannot be done now and the
 rest is healthy, 1 failed.`,
 		Example: "  hlctl plan -f homelab.yaml\n  hlctl plan -f homelab.yaml -o json | jq -r '.steps[] | select(.destroys) | .id'",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.plan(cmd.Context(), file, destroy, noRestart) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.plan(cmd.Context(), file, destroy, ignoreBudgets, noRestart)
+		},
 	}
 	specFlag(cmd, &file)
 	cmd.Flags().StringSliceVar(&destroy, "destroy", nil, "plan as if this guest's destruction were confirmed")
 	noRestartFlag(cmd, &noRestart)
+	budgetsFlag(cmd, &ignoreBudgets)
 	return cmd
 }
 
-func (a *app) plan(ctx context.Context, file string, destroy []string, noRestart bool) error {
+func (a *app) plan(ctx context.Context, file string, destroy, ignoreBudgets []string, noRestart bool) error {
 	q, err := askedBySpec(file, destroy, noRestart)
 	if err != nil {
 		return err
 	}
+	q.ignoreBudgets = ignoreBudgets
 	c, resp, err := a.askPlan(ctx, q)
 	if err != nil {
 		return err

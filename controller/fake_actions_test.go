@@ -50,7 +50,7 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 		return true, nil
 	}
 	switch s.GetAction() {
-	case homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_LEAVE:
+	case homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_LEAVE:
 		through := a.vms[req.GetThrough().GetIdentity().GetVmid()]
 		if through == nil || same(through, req.GetThrough().GetIdentity()) != nil || f.members[through.k3s] == nil {
 			return true, errdefs.Errorf(errdefs.ErrRefused, "%s is no server here", s.GetThrough())
@@ -63,7 +63,11 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 			result.Learned.Snapshot = snapshot
 		case homelabv1.Action_ACTION_LEAVE:
 			return true, f.leave(req.GetMember(), change)
-		default:
+		default: // as the agent of an earlier release: it lifts every cordon, and no drain fails
+			node := f.nodes[req.GetMember().GetNode()]
+			if node.Cordoned = s.GetAction() == homelabv1.Action_ACTION_DRAIN; node.GetCordoned() && f.budget {
+				result.Text = "Node " + node.GetName() + " takes no new pods, but was not drained completely: PodDisruptionBudget home/web prevents the eviction of home/web-0"
+			}
 		}
 		return true, nil
 	case homelabv1.Action_ACTION_ADOPT:

@@ -61,6 +61,7 @@ type fakeFleet struct {
 	kubeSystem   string // the uid of its namespace; empty: it is not told
 	kubeSystemAt time.Time
 	keeps        bool // VMs have system disks, and agents keep them
+	budget       bool // pods stay on every Node that is drained
 }
 
 // joinToken is called with the mutex held.

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -79,10 +80,7 @@ func (c *Controller) wanted(ctx context.Context, name string, text []byte, op *c
 	if ask.Op, err = operation(op); err != nil {
 		return nil, ask, false, err
 	}
-	ask.Destroy = make(map[string]bool, len(destroy))
-	for _, guest := range destroy {
-		ask.Destroy[guest] = true
-	}
+	ask.Destroy = setOf(destroy)
 	if last = len(text) == 0; last {
 		sp, err = c.LastSpec(ctx)
 	} else {
@@ -103,6 +101,14 @@ func (c *Controller) wanted(ctx context.Context, name string, text []byte, op *c
 		err = c.checkSnapshotName(ctx, sp, op.GetSnapshot())
 	}
 	return sp, ask, last, err
+}
+
+func setOf(names []string) map[string]bool {
+	set := make(map[string]bool, len(names))
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
 }
 
 // withVersion is a Spec with the version of k3s that a person asks for. The file stays as it is.
@@ -128,7 +134,8 @@ func known(sp *spec.Spec, w fleet.State) error {
 	case op != nil && op.Kind == plan.OpForgetCluster && w.Replaced(sp) != nil:
 		return errdefs.Errorf(errdefs.ErrRefused, "the cluster that would be given up is of Spec %s, and this is %s; apply this one first: hlctl apply --new-spec %[2]s", w.Last.Name, sp.Name)
 	}
-	i := slices.IndexFunc(op.On(), func(name string) bool {
+	named := slices.Concat(op.On(), slices.Sorted(maps.Keys(w.Request.IgnoreBudgets)))
+	i := slices.IndexFunc(named, func(name string) bool {
 		_, remembered := w.Guests[name]
 		return sp.Guests[name] == nil && !remembered
 	})
@@ -142,10 +149,10 @@ func known(sp *spec.Spec, w fleet.State) error {
 		}
 	}
 	slices.Sort(names)
-	if op.Kind == plan.OpAdopt {
-		return errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no guest %s; to add the VM to it: hlctl import VMID -f homelab.yaml --write, then the same command with -f homelab.yaml", op.On()[i])
+	if op != nil && op.Kind == plan.OpAdopt {
+		return errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no guest %s; to add the VM to it: hlctl import VMID -f homelab.yaml --write, then the same command with -f homelab.yaml", named[i])
 	}
-	return errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s (there are %s); see: hlctl guests", op.On()[i], strings.Join(names, ", "))
+	return errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s (there are %s); see: hlctl guests", named[i], strings.Join(names, ", "))
 }
 
 // knownImages says whether the images and the host of an operation are in the Spec.

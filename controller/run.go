@@ -70,7 +70,8 @@ type run struct {
 
 	mu   sync.Mutex
 	sum  homelabv1.Summary
-	left []string // what goes on without the run
+	left []string          // what goes on without the run
+	done []*homelabv1.Step // that succeeded
 }
 
 // apply carries out what makes seen equal wanted, when it is what was shown.
@@ -173,6 +174,9 @@ func (r *run) carryOut(ctx context.Context) error {
 	q := &schedule{do: r.step, skip: r.skipped, stop: r.paused, crowd: newCrowd(p.GetSteps(), func(host string) crowdLimits { return newAtOnce(r.req.sp.Hosts[host], w.Hosts[host]) })}
 	if len(p.GetSteps()) > 0 {
 		r.timed(func() { q.carryOut(ctx, p.GetSteps()) })
+	}
+	if ctx.Err() == nil && !r.clean() {
+		r.takeBack(w, p)
 	}
 	r.c.SetBusy(nil)
 	if p.GetForgetsCluster() && r.clean() {
@@ -301,16 +305,8 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 	if err != nil {
 		return err
 	}
-	if len(r.req.text) > 0 && r.req.asked.Op == nil { // else it is the one that was applied last
-		text := store.Spec{Name: r.req.name, Text: r.req.text, By: r.req.by, At: c.Now().UTC()}
-		if last := w.Replaced(r.req.sp); last != nil {
-			err = c.Store.SwitchSpec(ctx, r.lock, text, last.Name, r.req.sp.Name, last.GuestNames())
-		} else {
-			err = c.Store.PutSpec(ctx, r.lock, text)
-		}
-		if err != nil {
-			return err
-		}
+	if err := r.rememberSpec(ctx, w, p); err != nil {
+		return err
 	}
 	for _, name := range w.Learned {
 		rec := w.Guests[name]
@@ -331,12 +327,35 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 			return err
 		}
 	}
+	if err := r.forgetEndedCordons(ctx, w); err != nil {
+		return err
+	}
 	if err := r.rememberDrain(ctx, w, p.GetDrain()); err != nil {
 		return err
 	}
 	r.dispatch = dispatch.New(c.Fleet, r.req.sp, r.lock, fence, w, p, c.pace.poll, c.pace.gone)
 	r.dispatch.Emit, r.dispatch.Stopped = r.pass, ctx.Done()
 	return nil
+}
+
+// rememberSpec stores the Spec of an apply, unless the plan refuses it. Then the plan gets a note that says so.
+func (r *run) rememberSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan) error {
+	c, sp := r.c, r.req.sp
+	if len(r.req.text) == 0 || r.req.asked.Op != nil { // it is the one that was applied last
+		return nil
+	}
+	if p.GetSpecChange() != nil && plan.RefusesSpec(p, c.Want(sp, w), w.Last, fleet.Seen(sp, w), c.Now()) {
+		p.Notes = append(p.Notes, &homelabv1.Note{
+			Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Cause: homelabv1.Cause_CAUSE_OTHER,
+			Text: "this Spec is not stored, because it is refused: homelab still follows the one that was applied last",
+		})
+		return nil
+	}
+	text := store.Spec{Name: r.req.name, Text: r.req.text, By: r.req.by, At: c.Now().UTC()}
+	if last := w.Replaced(sp); last != nil {
+		return c.Store.SwitchSpec(ctx, r.lock, text, last.Name, sp.Name, last.GuestNames())
+	}
+	return c.Store.PutSpec(ctx, r.lock, text)
 }
 
 func (r *run) tellPlan(p *homelabv1.Plan) {

@@ -43,7 +43,7 @@ func (s *service) Plan(ctx context.Context, req *controllerv1.PlanRequest) (*con
 	if err != nil {
 		return nil, err
 	}
-	ask.NoRestart = req.GetNoRestart()
+	ask.NoRestart, ask.IgnoreBudgets = req.GetNoRestart(), setOf(req.GetIgnoreBudgets())
 	w, err := s.c.Observe(ctx, sp, ask, last)
 	if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (s *service) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Cont
 	if err != nil {
 		return err
 	}
-	ask.NoRestart = req.GetNoRestart()
+	ask.NoRestart, ask.IgnoreBudgets = req.GetNoRestart(), setOf(req.GetIgnoreBudgets())
 	s.c.runs.Add(1)
 	defer s.c.runs.Done()
 	what, _ := operationText(req)

@@ -67,6 +67,9 @@ func (r *run) step(s *homelabv1.Step) verdict {
 		v.err = err
 	}
 	if v.err == nil {
+		v.err = r.dispatch.Drained(r.c.life, s, result)
+	}
+	if v.err == nil {
 		v.err = r.dispatch.Learned(r.c.life, s, result.GetLearned())
 	}
 	r.dispatch.ImageEnded(s)
@@ -84,7 +87,10 @@ func (r *run) step(s *homelabv1.Step) verdict {
 		}
 		r.c.metrics.StepEnded(s.GetAction(), gauges.Done, lasted)
 		r.times.add(s, lasted)
-		r.count(func(sum *homelabv1.Summary) { sum.Done++ })
+		r.count(func(sum *homelabv1.Summary) {
+			sum.Done++
+			r.done = append(r.done, s)
+		})
 		r.tell(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Phase: phase, Text: text, Took: took})
 		return v
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
@@ -27,78 +26,6 @@ const (
 	// server has the lease: up to 46 s were seen.
 	deleteNodeLimit = 2 * time.Minute
 )
-
-// drain moves the Node's pods away as far as possible. A drain that does not end (the
-// kubelet there is dead) is reported, and holds nothing up.
-func (s *Steps) drain(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	ref := req.GetMember()
-	sh, err := s.Guests.Open(ctx, req.GetThrough())
-	if err != nil {
-		return nil, err
-	}
-	defer sh.Close()
-	node, err := nodeOf(ctx, sh, ref)
-	if err != nil {
-		return nil, err
-	}
-	if node == nil {
-		return step.Done(false, "Node %s does not exist, so no pods run on it", ref.GetNode()), nil
-	}
-	e.Progress("draining", "no new pods for Node "+ref.GetNode())
-	if _, err := runOnNode(ctx, sh, e, "cordon", ref.GetNode(), k3s.CordonScript(ref.GetNode())); err != nil {
-		return nil, err
-	}
-	e.Progress("draining", "moving the pods of Node "+ref.GetNode()+" away")
-	ctx, cancel := context.WithTimeout(ctx, action.DrainLimit+20*time.Second)
-	defer cancel()
-	if said, err := runOnNode(ctx, sh, e, "drain", ref.GetNode(), k3s.DrainScript(ref.GetNode(), action.DrainLimit)); err != nil {
-		why := err.Error()
-		if kept := keptPods(ctx, sh, said); kept != "" {
-			why = kept
-			e.Warn("Node " + ref.GetNode() + " was not drained completely: " + why)
-		}
-		return step.Done(true, "Node %s takes no new pods, but was not drained completely: %s", ref.GetNode(), why), nil
-	}
-	return step.Done(true, "drained Node %s", ref.GetNode()), nil
-}
-
-// keptPods names the PodDisruptionBudgets that kept pods on a Node, empty for none. said is what kubectl
-// drain said.
-func keptPods(ctx context.Context, sh *guest.Shell, said []byte) string {
-	if pods, _ := k3s.KeptPods(said, nil); len(pods) == 0 {
-		return ""
-	}
-	res, _ := sh.Run(ctx, k3s.BudgetsScript, nil) // without it, the pods are known
-	pods, by := k3s.KeptPods(said, res.Stdout)
-	if len(by) == 0 {
-		return "a PodDisruptionBudget prevents the eviction of " + strings.Join(pods, ", ") + "\nsee: kubectl get pdb -A"
-	}
-	ns, name, _ := strings.Cut(by[0], "/")
-	return fmt.Sprintf("PodDisruptionBudget %s prevents the eviction of %s\nto see what it allows: kubectl -n %s describe pdb %s", strings.Join(by, ", "), strings.Join(pods, ", "), ns, name)
-}
-
-// uncordon lets new pods onto a Node that was drained for a restart.
-func (s *Steps) uncordon(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	ref := req.GetMember()
-	sh, err := s.Guests.Open(ctx, req.GetThrough())
-	if err != nil {
-		return nil, err
-	}
-	defer sh.Close()
-	node, err := nodeOf(ctx, sh, ref)
-	switch {
-	case err != nil:
-		return nil, err
-	case node == nil:
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "Node %s does not exist", ref.GetNode())
-	case !node.Cordoned:
-		return step.Done(false, "Node %s takes pods", ref.GetNode()), nil
-	}
-	if _, err := runOnNode(ctx, sh, e, "uncordon", ref.GetNode(), k3s.UncordonScript(ref.GetNode())); err != nil {
-		return nil, err
-	}
-	return step.Done(true, "Node %s takes pods again", ref.GetNode()), nil
-}
 
 // runOnNode runs a script that changes something of a Node, and returns its errors too.
 func runOnNode(ctx context.Context, sh *guest.Shell, e step.Emit, verb, name, script string) (stderr []byte, err error) {

@@ -115,7 +115,7 @@ func (a Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		a.showGroup(g)
 	}
 	c := CountNotes(p)
-	if len(p.GetSteps()) == 0 && !p.GetForgetsCluster() && c.Skipped+c.Refused+c.Waiting == 0 {
+	if len(p.GetSteps()) == 0 && !p.GetForgetsCluster() && p.GetDrain() == nil && c.Skipped+c.Refused+c.Waiting == 0 {
 		fmt.Fprintf(a.Out, "%s, nothing to do.\n", allHealthy(c.Unchanged))
 		return
 	}
@@ -136,9 +136,12 @@ func (a Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		sum = append(sum, Parts(Part{n, d.sum()})...)
 	}
 	sum = append(sum, had...)
-	if p.GetForgetsCluster() {
+	switch {
+	case p.GetForgetsCluster():
 		sum = append(sum, "the present cluster ends")
-	} else if len(p.GetSteps()) == 0 {
+	case len(p.GetSteps()) == 0 && p.GetDrain() != nil:
+		sum = append(sum, "the guests of "+p.GetDrain().GetHost()+" stay off from now on")
+	case len(p.GetSteps()) == 0:
 		sum = append(sum, "nothing to do now")
 	}
 	sum = append(sum, Parts(

@@ -153,14 +153,12 @@ func (d *Dispatcher) Learned(ctx context.Context, s *homelabv1.Step, l *agentv1.
 	case action.VM, action.Cluster, action.Etcd:
 	}
 	switch s.GetAction() {
-	case homelabv1.Action_ACTION_ROLLBACK, homelabv1.Action_ACTION_CHECK:
+	case homelabv1.Action_ACTION_ROLLBACK, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_DRAIN:
 		return nil
 	case homelabv1.Action_ACTION_SOAK:
 		return d.remember(ctx, guest, func(rec *records.Guest) { rec.BackAt = time.Time{} })
 	case homelabv1.Action_ACTION_UNCORDON:
-		return d.remember(ctx, guest, func(rec *records.Guest) { rec.Cordoned, rec.BackAt = false, d.fleet.Now() })
-	case homelabv1.Action_ACTION_DRAIN:
-		return d.remember(ctx, guest, func(rec *records.Guest) { rec.Cordoned = s.GetRestarts() })
+		return d.remember(ctx, guest, func(rec *records.Guest) { rec.Cordoned, rec.CordonManaged, rec.BackAt = false, false, d.fleet.Now() })
 	case homelabv1.Action_ACTION_LABEL:
 		return d.remember(ctx, guest, func(rec *records.Guest) {
 			rec.NodeLabels, rec.NodeTaints = d.sp.Guests[guest].K3s.LabelList(), d.sp.Guests[guest].K3s.Taints
@@ -311,7 +309,7 @@ func learn(rec *records.Guest, a homelabv1.Action, l *agentv1.Learned, member bo
 			rec.Volumes = append(rec.Volumes, v.GetVolid())
 		}
 	case homelabv1.Action_ACTION_LEAVE:
-		rec.Joined = false
+		rec.Joined, rec.Cordoned, rec.CordonManaged = false, false, false
 	case homelabv1.Action_ACTION_ATTACH:
 		rec.Holder = records.Holder{}
 	case homelabv1.Action_ACTION_ADOPT:

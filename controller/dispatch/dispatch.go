@@ -62,6 +62,7 @@ type Dispatcher struct {
 	learnerRemoved map[string]bool                 // servers whose earlier join's remains were taken back in this run
 	mayInit        bool                            // it was looked once more whether a cluster may be started
 	allowed        map[string]bool                 // steps of which it was looked once more whether they may be carried out
+	cordons        map[string]bool                 // guests that this run began to drain, and whether the cordon is ours
 	members        map[string]*homelabv1.MemberRef // what the cluster held of a guest before the step, by step
 }
 
@@ -81,7 +82,7 @@ func New(f *fleet.Fleet, sp *spec.Spec, lock *store.Lock, fence *homelabv1.Fence
 		guests: maps.Clone(w.Guests), cluster: w.Cluster, images: make(map[string]string),
 		known: known, templates: make(map[string]*homelabv1.Identity), transfers: newTransfers(),
 		away: make(map[string]bool), made: make(map[string]bool), started: make(map[string]bool), anew: make(map[string]string), learnerRemoved: make(map[string]bool),
-		allowed: make(map[string]bool), members: make(map[string]*homelabv1.MemberRef),
+		allowed: make(map[string]bool), cordons: make(map[string]bool), members: make(map[string]*homelabv1.MemberRef),
 	}
 }
 
@@ -114,6 +115,7 @@ func (d *Dispatcher) Request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 		return nil, err
 	}
 	if action.Of(s.GetAction()).ThroughServer() {
+		d.cordonStep(s, w, req)
 		return req, d.through(s, w, req)
 	}
 	return req, d.fill(ctx, s, w, rec, req)

@@ -51,6 +51,8 @@ type Request struct {
 	Heal    bool            // the controller acts by itself
 	// NoRestart leaves changes for later that need a restart of the guest.
 	NoRestart bool
+	// IgnoreBudgets are the guests that may lose their disk although pods stay on their Nodes.
+	IgnoreBudgets map[string]bool
 }
 
 // Paused is why all changes are paused, with who and since when; empty when they

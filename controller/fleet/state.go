@@ -292,7 +292,7 @@ func (f *Fleet) Want(sp *spec.Spec, w State) plan.Want {
 		Spec: sp, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, LastVMIDs: vmids,
 		OfOthers: w.ofOthers(sp), Paused: w.Paused, Drained: w.Drained, History: w.histories,
 		Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
-		VerifyMark: plan.VerifyWith(f.Signer.Key, f.Name),
+		IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: plan.VerifyWith(f.Signer.Key, f.Name),
 	}
 }
 

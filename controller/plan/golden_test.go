@@ -321,16 +321,18 @@ func (s *story) at(t *testing.T, text string) time.Time {
 func (s *story) asked(t *testing.T, asked, history []byte) {
 	t.Helper()
 	var a struct {
-		Destroy   []string
-		Operation *plan.Operation
-		Snapshot  struct{ Name, At, Version string } // for restore
-		Heal      bool
-		NoRestart bool `yaml:"noRestart"`
+		Destroy       []string
+		Operation     *plan.Operation
+		Snapshot      struct{ Name, At, Version string } // for restore
+		Heal          bool
+		NoRestart     bool            `yaml:"noRestart"`
+		IgnoreBudgets map[string]bool `yaml:"ignoreBudgets"`
 		// VolumesUnknown says that the cluster never told which volumes there are.
 		VolumesUnknown bool `yaml:"volumesUnknown"`
 	}
 	read(t, asked, &a)
 	s.want.Operation, s.want.HealOnly, s.want.NoRestart, s.want.Destroy = a.Operation, a.Heal, a.NoRestart, map[string]bool{}
+	s.want.IgnoreBudgets = a.IgnoreBudgets
 	if a.Snapshot.Name != "" {
 		s.want.Operation.Snapshot = &homelabv1.Snapshot{Name: a.Snapshot.Name, At: timestamppb.New(s.at(t, a.Snapshot.At)), K3SVersion: a.Snapshot.Version}
 	}

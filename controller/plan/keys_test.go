@@ -103,6 +103,7 @@ var changedKeys = map[string]string{
 // guest's was is read when the guest has no VM yet (testdata holds a rename).
 var atOnce = []string{
 	"was", "clone", "keep", "verify", "onUnhealthy", "timeouts", "timeouts.boot", "timeouts.cloudInit", "timeouts.join", "timeouts.unwellAfter", "timeouts.soak",
+	"timeouts.drain",
 }
 
 // TestThePlanTellsOfEveryChangedKey of a guest that exists: what the Spec's reference says of a

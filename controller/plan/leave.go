@@ -164,16 +164,6 @@ func (m *model) planSnapshot(g, server *guestView, after []string) {
 	s.Through = server.name
 }
 
-// planDrain plans to drain a Node that is Ready and whose guest runs. Without a kubelet it
-// cannot be drained.
-func (m *model) planDrain(g *guestView, l cluster.Leaving, server *guestView) {
-	if !fact.IsYes(l.Node.GetReady()) || g.situation == Stopped || g.situation == Paused {
-		return
-	}
-	s := m.stepOn(server.host, g, homelabv1.Action_ACTION_DRAIN, nil, "its pods move to other nodes first")
-	s.Through = server.name
-}
-
 // mayRemoveStale judges whether to remove the Node and etcd member of an earlier VM, which block
 // the join of the new one. If they still answer, another machine may have the guest's name, and
 // nothing is removed.

@@ -92,6 +92,10 @@ func (m *model) planDrainHost(op Operation) {
 		return
 	}
 	stop := m.runningOn(h)
+	stays := slices.ContainsFunc(m.guests, func(g *guestView) bool { return g.host == h && g.noted })
+	if stays && len(stop) == 0 {
+		return // the host is not drained: all its guests would run on
+	}
 	var move []*guestView
 	if op.Migrate {
 		stop, move = m.findRefuge(stop)
@@ -236,12 +240,7 @@ func (m *model) noteOthers(h *inventory.Host) {
 func (m *model) stopInOrder(h *inventory.Host, guests []*guestView) {
 	var before, group []string
 	for _, g := range guests {
-		l, _ := m.leave(g)
-		if server, v := m.healthyServer(g); m.inCluster(g) && l.Any() && !v.Blocks() {
-			m.planDrain(g, l, server)
-		}
-		if g.last != "" {
-			m.steps[len(m.steps)-1].Restarts = true // it stays a member, and takes pods again when it is back
+		if m.planDrainForRestart(g) != nil {
 			before = append(before, g.last)
 		}
 	}

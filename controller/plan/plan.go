@@ -90,6 +90,8 @@ type Want struct {
 	History map[string]History
 	// Destroy are the guests whose destruction was confirmed by name.
 	Destroy map[string]bool
+	// IgnoreBudgets are the guests that may lose their disk although pods stay on their Nodes.
+	IgnoreBudgets map[string]bool
 	// Operation is what a person asked for by name; nil: the Spec is made so.
 	Operation *Operation
 	// NoRestart leaves changes for later that need a guest's restart.

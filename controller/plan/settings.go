@@ -235,7 +235,7 @@ func (m *model) planRestarts() {
 func (m *model) finishRestarts() (soaking []*guestView) {
 	for _, g := range m.guests {
 		fresh := g.record.BackAt.Add(g.want.Timeouts.Soak).After(m.now)
-		if !fresh && !g.record.Cordoned || !m.keepsRunning(g) {
+		if !fresh && !m.ownCordon(g) || !m.keepsRunning(g) {
 			continue
 		}
 		if m.uncordonLeft(g) || fresh {
@@ -256,7 +256,7 @@ func (m *model) keepsRunning(g *guestView) bool {
 
 // uncordonLeft plans to uncordon a Node that an earlier run drained, and says whether it did.
 func (m *model) uncordonLeft(g *guestView) bool {
-	if !g.record.Cordoned || g.uncordoned || !m.cluster.Node(g.want.NodeName()).GetCordoned() {
+	if g.uncordoned || !m.ownCordon(g) {
 		return false
 	}
 	if server, v := m.healthyServer(g); !v.Blocks() && server != nil {
@@ -270,16 +270,7 @@ func (m *model) planRestartNow(g *guestView, after []string) {
 	after = append(after, m.checkFirst(g)...)
 	first := len(m.steps)
 	m.snapshotFirst(g)
-	drained := false
-	l, _ := m.leave(g)
-	server, v := m.healthyServer(g)
-	if m.inCluster(g) && l.Any() && !v.Blocks() {
-		before := len(m.steps)
-		m.planDrain(g, l, server)
-		for _, s := range m.steps[before:] {
-			s.Restarts, drained = true, true
-		}
-	}
+	server := m.planDrainForRestart(g)
 	if g.updates != "" {
 		m.update(g)
 	}
@@ -288,8 +279,8 @@ func (m *model) planRestartNow(g *guestView, after []string) {
 		m.start(g, "with its new settings")
 		m.back(g)
 	}
-	if drained {
-		m.planUncordon(g, server)
+	if server != nil {
+		m.planUncordonAfterRestart(g, server)
 	}
 	m.wait(m.steps[first], after)
 }

@@ -140,7 +140,7 @@ var table = []struct {
 		Limit: time.Hour, // a compressed image is unpacked to its end
 	}},
 	{homelabv1.Action_ACTION_DRAIN, Info{
-		Subject: Cluster, Mark: "~", Minor: true, Sentence: "drain %s", Phase: "draining", Done: "drained", Check: MayStop, Limit: DrainLimit + Slack,
+		Subject: Cluster, Mark: "~", Minor: true, Sentence: "drain %s", Phase: "draining", Done: "drained", Check: MayStop, Limit: Slack, ExtraTime: DrainTimeout,
 	}},
 	{homelabv1.Action_ACTION_HALT, Info{
 		Mark: "~", Sentence: "stop k3s in %s", Phase: "stopping k3s", ShortPhase: "stopping", PlanName: "stop k3s", Done: "k3s stopped",

@@ -12,12 +12,11 @@ const (
 	DefaultBoot      = 5 * time.Minute
 	DefaultCloudInit = 10 * time.Minute
 	DefaultJoin      = 10 * time.Minute
+	DefaultDrain     = time.Minute
 )
 
 // Timeouts within a step that are the same for every guest.
 const (
-	// DrainLimit is how long the workloads of a Node can take to move.
-	DrainLimit = time.Minute
 	// GracefulStopLimit is how long k3s can take to stop before its VM does.
 	GracefulStopLimit = 45 * time.Second
 	// ShutdownLimit is how long a VM can take to shut down: a minute, and the time of qm and of our
@@ -49,6 +48,15 @@ func CloudInitTimeout(w *homelabv1.GuestWant) time.Duration {
 func JoinTimeout(w *homelabv1.GuestWant) time.Duration {
 	return orDefault(w.GetJoinTimeout().AsDuration(), DefaultJoin)
 }
+
+// DrainTimeout returns how long the pods of a Node can take to move.
+func DrainTimeout(req *agentv1.RunRequest) time.Duration {
+	return orDefault(req.GetDrainTimeout().AsDuration(), DefaultDrain)
+}
+
+// NeedsEmptyNode says whether a drain fails when pods stay on a Node that is Ready: its guest is about to lose
+// its disk or its place in the cluster, and a budget may guard the last copy of some data.
+func NeedsEmptyNode(s *homelabv1.Step) bool { return !s.GetRestarts() && !s.GetIgnoresBudgets() }
 
 func orDefault(d, otherwise time.Duration) time.Duration {
 	if d <= 0 {

@@ -3,6 +3,7 @@ package k3s
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -39,4 +40,15 @@ func Relabel(config []byte, from, to string) ([]byte, error) {
 	}
 	text, err := yaml.Marshal(all)
 	return append([]byte(header), text...), err
+}
+
+// withoutValue is what Kubernetes knows a label or a taint by: a label by its key, a taint by its key and its
+// effect. A Node can have one key with several effects.
+func withoutValue(s string) string {
+	rest, effect, taint := strings.Cut(s, ":")
+	key, _, _ := strings.Cut(rest, "=")
+	if taint {
+		return key + ":" + effect
+	}
+	return key
 }

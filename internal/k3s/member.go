@@ -1,12 +1,9 @@
 package k3s
 
 import (
-	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -16,7 +13,7 @@ import (
 const kubectl = "export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin\n"
 
 // NodesScript lists all Nodes on a server; see ParseNodes.
-const NodesScript = kubectl + "timeout -k 1 8 k3s kubectl get nodes -o json --request-timeout=6s\n"
+const NodesScript = kubectl + "timeout -k 1 8 k3s kubectl get nodes -o json --show-managed-fields --request-timeout=6s\n"
 
 // VersionScript prints the version of the k3s binary; see ParseVersionOutput.
 const VersionScript = kubectl + "timeout -k 1 3 k3s --version\n"
@@ -33,56 +30,6 @@ func SecretScript(node string) string {
 // DeleteSecretScript deletes that Secret. It succeeds when the Secret is gone already.
 func DeleteSecretScript(node string) string {
 	return kubectl + "timeout -k 1 12 k3s kubectl -n kube-system delete secret " + quote(NodePasswordSecret(node)) + " --ignore-not-found --timeout=10s\n"
-}
-
-// CordonScript prevents new pods on a Node.
-func CordonScript(node string) string {
-	return kubectl + "timeout -k 1 10 k3s kubectl cordon " + quote(node) + "\n"
-}
-
-// UncordonScript lets new pods onto a Node again.
-func UncordonScript(node string) string {
-	return kubectl + "timeout -k 1 10 k3s kubectl uncordon " + quote(node) + "\n"
-}
-
-// DrainScript moves the pods away from a Node, as far as possible within the deadline. A Node whose
-// kubelet is dead never reports that its pods have ended.
-func DrainScript(node string, deadline time.Duration) string {
-	seconds := max(1, int(deadline/time.Second))
-	return kubectl + fmt.Sprintf("timeout -k 1 %d k3s kubectl drain %s --ignore-daemonsets --delete-emptydir-data --force --timeout=%ds\n",
-		seconds+5, quote(node), seconds)
-}
-
-// BudgetsScript lists the PodDisruptionBudgets.
-const BudgetsScript = kubectl + "timeout -k 1 10 k3s kubectl get poddisruptionbudgets -A -o json\n"
-
-// keptPod is a line of kubectl drain about a pod that the API does not evict.
-var keptPod = regexp.MustCompile(`error when evicting pods/"([^"]+)" -n "([^"]+)".*disruption budget`)
-
-// KeptPods names the pods that a PodDisruptionBudget kept on a Node, and those budgets, each as
-// NAMESPACE/NAME. drained is what kubectl drain said, which names no budget; budgets is the output of
-// BudgetsScript.
-func KeptPods(drained, budgets []byte) (pods, by []string) {
-	in := map[string]bool{}
-	for _, m := range keptPod.FindAllSubmatch(drained, -1) {
-		ns := string(m[2])
-		in[ns], pods = true, append(pods, ns+"/"+string(m[1]))
-	}
-	var list struct {
-		Items []struct {
-			Metadata struct{ Namespace, Name string }
-			Status   struct{ DisruptionsAllowed int }
-		}
-	}
-	if json.Unmarshal(budgets, &list) == nil {
-		for _, b := range list.Items {
-			if in[b.Metadata.Namespace] && b.Status.DisruptionsAllowed == 0 {
-				by = append(by, b.Metadata.Namespace+"/"+b.Metadata.Name)
-			}
-		}
-	}
-	slices.Sort(pods)
-	return slices.Compact(pods), by
 }
 
 // EtcdMemberOf says whether an etcd member belongs to a Node. k3s names the member after the Node,

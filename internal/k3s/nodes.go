@@ -35,7 +35,8 @@ type Node struct {
 	InternalIP  string
 	Hostname    string
 	Cordoned    bool
-	Deleting    bool // deleted and held by a finalizer
+	CordonedBy  string // the field manager of its cordon; empty when that is not recorded
+	Deleting    bool   // deleted and held by a finalizer
 	Created     time.Time
 	Labels      []string // key=value, sorted
 	Taints      []string // key=value:effect or key:effect, sorted
@@ -63,6 +64,7 @@ func ParseNodes(data []byte) ([]Node, error) {
 				Deleted     *time.Time        `json:"deletionTimestamp"`
 				Labels      map[string]string `json:"labels"`
 				Annotations map[string]string `json:"annotations"`
+				Managed     managedFields     `json:"managedFields"`
 			} `json:"metadata"`
 			Spec struct {
 				Unschedulable bool    `json:"unschedulable"`
@@ -103,7 +105,7 @@ func ParseNodes(data []byte) ([]Node, error) {
 		n := Node{
 			Name: item.Metadata.Name, UID: item.Metadata.UID, Created: item.Metadata.Created,
 			Ready: Unknown, ReadyReason: "it has no Ready condition",
-			Version: item.Status.Info.Kubelet, Cordoned: item.Spec.Unschedulable,
+			Version: item.Status.Info.Kubelet, Cordoned: item.Spec.Unschedulable, CordonedBy: item.Metadata.Managed.cordonedBy(),
 			Deleting: item.Metadata.Deleted != nil,
 			Server:   isSet(labels, labelControlPlane) || isSet(labels, labelMaster), Etcd: isSet(labels, labelEtcd),
 			EtcdName: annotations[etcdAnnotation+"node-name"], EtcdAddress: annotations[etcdAnnotation+"node-address"],

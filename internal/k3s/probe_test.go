@@ -33,7 +33,7 @@ func server(t *testing.T) *guest {
 		"ls": {BinaryPath + "\n" + EtcdMember + "\n" + AgentData + "\n" + NodePass + "\n/usr/local/bin/k3s-uninstall.sh\n" +
 			"ls: cannot access '/var/lib/rancher/k3s/server/db/state.db': No such file or directory\n" +
 			"ls: /usr/local/bin/k3s-agent-uninstall.sh: No such file or directory\n", 2},
-		"k3s kubectl get nodes,persistentvolumes -o json --request-timeout=8s": {"Warning: unavailable\n" + data(t, "nodes.json"), 0},
+		"k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields --request-timeout=8s": {"Warning: unavailable\n" + data(t, "nodes.json"), 0},
 	}}
 }
 
@@ -76,7 +76,7 @@ func TestAHealthyServerIsSeenWhole(t *testing.T) {
 func TestAFreshGuestIsKnownToHoldNothing(t *testing.T) {
 	g := server(t)
 	delete(g.commands, "k3s --version")
-	delete(g.commands, "k3s kubectl get nodes,persistentvolumes -o json --request-timeout=8s")
+	delete(g.commands, "k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields --request-timeout=8s")
 	g.commands["systemctl is-active k3s"] = reply{"inactive\n", 4}
 	g.commands["ls"] = reply{gone, 2}
 	got := probe(t, g)
@@ -137,8 +137,8 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 		"I/O error":       {"ls", reply{ioError, 2}, func(p Probe) string { return p.ServerData.Reason }, "files: ls: cannot access '/var/lib/rancher/k3s/server/db/etcd/member': Input/output error"},
 		"ls hangs":        {"ls", reply{"", 124}, func(p Probe) string { return p.ServerData.Reason }, "files: no answer in time"},
 		"ls says nothing": {"ls", reply{"", 2}, func(p Probe) string { return p.AgentData.Reason }, "files: ls does not list " + AgentData},
-		"API silent":      {"k3s kubectl get nodes,persistentvolumes -o json --request-timeout=8s", reply{"error: timed out\n", 1}, func(p Probe) string { return p.Nodes.Reason }, "nodes: exit 1: error: timed out"},
-		"API says other":  {"k3s kubectl get nodes,persistentvolumes -o json --request-timeout=8s", reply{"{}\n", 0}, func(p Probe) string { return p.Nodes.Reason }, "nodes: list of nodes: it is none"},
+		"API silent":      {"k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields --request-timeout=8s", reply{"error: timed out\n", 1}, func(p Probe) string { return p.Nodes.Reason }, "nodes: exit 1: error: timed out"},
+		"API says other":  {"k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields --request-timeout=8s", reply{"{}\n", 0}, func(p Probe) string { return p.Nodes.Reason }, "nodes: list of nodes: it is none"},
 	} {
 		g := server(t)
 		g.commands[c.command] = c.reply

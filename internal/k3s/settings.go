@@ -110,7 +110,7 @@ func AmendConfig(present []byte, r Role, user map[string]any, drop []string) ([]
 // from us: of the others, what somebody else set stays.
 func DifferLists(have, want, had []string) []Setting {
 	var all []Setting
-	key := func(s string) string { return strings.SplitN(strings.SplitN(s, ":", 2)[0], "=", 2)[0] }
+	key := withoutValue
 	for _, w := range want {
 		if slices.Contains(have, w) {
 			continue
@@ -158,13 +158,8 @@ func LabelScript(verb, node string, changes []Setting) string {
 	b.WriteString(kubectl + "timeout -k 1 20 k3s kubectl " + verb + " node " + quote(node) + " --overwrite")
 	for _, c := range changes {
 		word := c.To
-		if word == "" { // a taint is removed by key and effect, a label by its key
-			key, effect, _ := strings.Cut(c.From, ":")
-			word, _, _ = strings.Cut(key, "=")
-			if effect != "" {
-				word += ":" + effect
-			}
-			word += "-"
+		if word == "" {
+			word = withoutValue(c.From) + "-"
 		}
 		b.WriteString(" " + quote(word))
 	}

@@ -9,7 +9,7 @@ import (
 // NodesAndVolumes is the kubectl call that lists Nodes and persistent volumes together, for
 // ParseNodes and ParseLocalClaims. A second call would cost a small guest another half second of
 // CPU time.
-const NodesAndVolumes = "k3s kubectl get nodes,persistentvolumes -o json"
+const NodesAndVolumes = "k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields"
 
 // object holds the parts of a Node or a PersistentVolume that we need.
 type object struct {

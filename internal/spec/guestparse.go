@@ -40,7 +40,7 @@ func (p *parser) defaults(top *mapping) guestEntry {
 	base := guestEntry{have: map[string]bool{}, path: "defaults", guest: &Guest{
 		User: "ubuntu", Clone: CloneAuto, Firmware: FirmwareSeaBIOS, State: StateRunning, OnUnhealthy: PolicyRecreate, Backup: true, Keep: DefaultKeep,
 		Timeouts: Timeouts{Boot: 5 * time.Minute, CloudInit: 10 * time.Minute, Join: 10 * time.Minute,
-			UnwellAfter: 60 * time.Second, Soak: 30 * time.Second},
+			UnwellAfter: 60 * time.Second, Soak: 30 * time.Second, Drain: time.Minute},
 	}}
 	n := top.value("defaults")
 	if n == nil {
@@ -216,6 +216,7 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 		t.wait("join", &g.Timeouts.Join, false)
 		t.wait("unwellAfter", &g.Timeouts.UnwellAfter, false)
 		t.wait("soak", &g.Timeouts.Soak, true)
+		t.wait("drain", &g.Timeouts.Drain, false)
 		t.end()
 	}
 }

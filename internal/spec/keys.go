@@ -119,6 +119,7 @@ var Keys = []Key{
 	{"guests.*.timeouts.join", period("20m").unless("10m"), "until it is in the cluster", Live, ""},
 	{"guests.*.timeouts.unwellAfter", period("2m").unless("60s"), "until a guest that does not answer counts as unhealthy", Live, ""},
 	{"guests.*.timeouts.soak", period("1m").unless("30s"), "how long it must stay healthy before the next one is changed", Live, ""},
+	{"guests.*.timeouts.drain", period("10m").unless("60s"), "until its pods have moved to other Nodes; then a restart goes on, and what would take its disk is refused", Live, ""},
 	{"guests.*.k3s", section, "its part in the cluster", Recreate, ""},
 	{"guests.*.k3s.role", oneOf(RoleServer, RoleAgent).required(), "`server` runs the control plane and etcd", Recreate, ""},
 	{"guests.*.k3s.name", text("name", "k3s-1", labelPattern), "name of its Node; the guest's unless stated", Recreate, ""},

@@ -172,7 +172,7 @@ type Source struct {
 
 // Timeouts of a guest. Soak may be zero, the others are positive.
 type Timeouts struct {
-	Boot, CloudInit, Join, UnwellAfter, Soak time.Duration
+	Boot, CloudInit, Join, UnwellAfter, Soak, Drain time.Duration
 }
 
 // Contains says whether id lies in the range.

@@ -57,3 +57,37 @@ func (l *lab) mustBeOff(host string) {
 		l.t.Errorf("the guest of %s, which is drained: %s", host, out)
 	}
 }
+
+// A budget that keeps a pod on a live Node stops all that would take the guest's disk, and leaves nothing behind.
+// A restart goes on, and lifts no cordon of somebody else.
+func TestARefusedDrainIsARefusal(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 2})
+	spec := l.hasty(l.spec)
+	l.mustApply(spec, 0)
+	kubectl := func(line string) string {
+		t.Helper()
+		r := l.hlctl("exec", "k3s-1", "--", "sudo", "sh", "-c", line)
+		if r.exit != 0 {
+			t.Fatal(r)
+		}
+		return r.stdout
+	}
+	cordoned := func() bool { return strings.Contains(kubectl("k3s kubectl get node k3s-2"), "SchedulingDisabled") }
+	kubectl("echo '{kind: PodDisruptionBudget, metadata: {name: instance-manager, namespace: longhorn-system}}' | k3s kubectl create -f -")
+	for _, command := range []string{"guests recreate k3s-2", "guests delete k3s-2 --destroy k3s-2", "k3s remove k3s-2"} {
+		a := l.mustDo(3, strings.Fields(command)...)
+		if steps := a.steps(); !strings.HasPrefix(steps[len(steps)-1], "drain/") || cordoned() {
+			t.Fatalf("%s: steps %q, cordoned %t\n%s", command, steps, cordoned(), a)
+		}
+		l.mustTell(a, "PodDisruptionBudget longhorn-system/instance-manager", "--ignore-budgets k3s-2")
+	}
+	l.mustChangeNothing(spec)
+
+	kubectl("k3s kubectl cordon k3s-2")
+	l.mustTell(l.mustApply(l.edited(spec, func(d doc) { at(d, "guests", "k3s-2")["memory"] = "5GiB" }), 0), "timeouts.drain", "its Node stays cordoned")
+	if !cordoned() {
+		t.Error("a restart has lifted the cordon of a person")
+	}
+	l.mustDo(0, "guests", "delete", "k3s-2", "--destroy", "k3s-2", "--ignore-budgets", "k3s-2")
+}

@@ -131,7 +131,8 @@ func TestChangedLabelsSurviveARestart(t *testing.T) {
 	l.mustChangeNothing(changed)
 }
 
-// A taint of a role reaches the members that run, and no others. It goes again with its key.
+// A taint of a role reaches the members that run, and no others. It goes again with its key, also
+// after its effect has changed.
 func TestTaintsFollowTheSpec(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 2})
@@ -144,6 +145,7 @@ func TestTaintsFollowTheSpec(t *testing.T) {
 		t.Errorf("tainted: the server %t, the agent %t", tainted("k3s-1"), tainted("k3s-2"))
 	}
 	l.mustChangeNothing(spec)
+	l.mustApply(l.edited(l.spec, func(d doc) { at(d, "k3s")["servers"] = doc{"taints": []string{"CriticalAddonsOnly=true:NoSchedule"}} }), 0)
 	if l.mustApply(l.spec, 0); tainted("k3s-1") {
 		t.Error("the taint has stayed")
 	}

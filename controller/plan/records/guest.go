@@ -97,8 +97,10 @@ type Guest struct {
 	NodeLabels []string          `json:"nodeLabels,omitempty"`
 	NodeTaints []string          `json:"nodeTaints,omitempty"`
 	Updating   bool              `json:"updating,omitempty"`
-	// Cordoned says that its Node was drained for a restart, and takes no new pods since.
-	Cordoned bool `json:"cordoned,omitempty"`
+	// Cordoned says that a drain cordoned its Node. CordonManaged says that the Node itself can tell whether
+	// a cordon is still that one; it cannot after the drain of an older agent.
+	Cordoned      bool `json:"cordoned,omitempty"`
+	CordonManaged bool `json:"cordonManaged,omitempty"`
 	// BackAt is when it came back from a restart or an update; zero after its soak.
 	BackAt time.Time `json:"backAt,omitzero"`
 	// SavedConfig is the VM's configuration as it was before its last destruction,

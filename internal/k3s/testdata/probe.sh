@@ -33,7 +33,7 @@ section cloud-init-result 5 cat /run/cloud-init/result.json
 section cloud-init-files 5 ls -d /run/cloud-init/disabled /etc/cloud/cloud-init.disabled /etc/cloud /usr/bin/cloud-init /var/lib/cloud/instance/sem/config_ssh_authkey_fingerprints
 state=$(timeout -k 1 5 systemctl is-active k3s)
 if [ "$state" = active ]; then
-	section nodes 10 k3s kubectl get nodes,persistentvolumes -o json --request-timeout=8s
+	section nodes 10 k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields --request-timeout=8s
 else
 	printf '@@hl skip nodes k3s is not active here (%s)\n' "$state"
 fi

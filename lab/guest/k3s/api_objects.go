@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -200,6 +201,7 @@ func (s *server) patchNode(w http.ResponseWriter, r *http.Request) {
 		if err := json.Unmarshal(b, &out); err != nil {
 			return err
 		}
+		out.manageCordon(n.Spec.Unschedulable, cmp.Or(r.URL.Query().Get("fieldManager"), "kubectl"))
 		*n = out
 		n.Meta.Name, n.Meta.Version, n.Meta.UID, n.Meta.Created, n.Meta.Deleted = name, rev, uid, created, deleted
 		return nil

@@ -28,6 +28,7 @@ type budget struct {
 func (s *server) budgets(mux *http.ServeMux) {
 	mux.HandleFunc("GET /apis/policy/v1/poddisruptionbudgets", s.authorized(s.listBudgets))
 	mux.HandleFunc("POST /apis/policy/v1/poddisruptionbudgets", s.authorized(s.createBudget))
+	mux.HandleFunc("DELETE /apis/policy/v1/namespaces/{ns}/poddisruptionbudgets/{name}", s.authorized(s.deleteBudget))
 	mux.HandleFunc("POST /api/v1/namespaces/{ns}/pods/{name}/eviction", s.authorized(func(w http.ResponseWriter, r *http.Request) {
 		if may(w, r, "") {
 			refuse(w, http.StatusTooManyRequests, "TooManyRequests", "Cannot evict pod as it would violate the pod's disruption budget.")
@@ -74,6 +75,21 @@ func (s *server) createBudget(w http.ResponseWriter, r *http.Request) {
 	}
 	w.WriteHeader(http.StatusCreated)
 	reply(w, b)
+}
+
+func (s *server) deleteBudget(w http.ResponseWriter, r *http.Request) {
+	if !may(w, r, "") {
+		return
+	}
+	gone, err := s.client.Delete(r.Context(), budgetsKey+r.PathValue("ns")+"/"+r.PathValue("name"))
+	if err == nil && gone.Deleted == 0 {
+		err = errMissing
+	}
+	if err != nil {
+		failed(w, "poddisruptionbudgets.policy", r.PathValue("name"), err)
+		return
+	}
+	reply(w, status{"v1", "Status", "Success", "", "", http.StatusOK})
 }
 
 // evict is what kubectl drain does after it has cordoned the Node. It tries once, and not until its timeout.

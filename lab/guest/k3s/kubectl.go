@@ -38,6 +38,8 @@ type kube struct {
 	raw                         string
 	until                       string // --for
 	file                        string
+	patch, patchType, manager   string
+	showManaged                 bool
 }
 
 // apiError is what the API answered; refused tells that nobody did.
@@ -108,6 +110,14 @@ func kubectl(ctx context.Context, c *shell.Call, o *system.OS, args []string) in
 			k.raw = val()
 		case name == "-f" || name == "--filename":
 			k.file = val()
+		case name == "-p" || name == "--patch":
+			k.patch = val()
+		case name == "--type":
+			k.patchType = val()
+		case name == "--field-manager":
+			k.manager = val()
+		case a == "--show-managed-fields":
+			k.showManaged = true
 		case name == "--grace-period":
 			val()
 		case a == "--ignore-daemonsets", a == "--ignore-daemonsets=true", a == "--delete-emptydir-data", a == "--delete-emptydir-data=true",
@@ -261,6 +271,8 @@ func (k *kube) run(ctx context.Context, w []string) error {
 		return k.delete(ctx, w[1:])
 	case "label", "annotate":
 		return k.label(ctx, w[0], w[1:])
+	case "patch":
+		return k.patchNode(ctx, w[1:])
 	case "taint":
 		return k.taint(ctx, w[1:])
 	case "cordon", "uncordon", "drain":
@@ -402,10 +414,13 @@ func (k *kube) awaitReady(ctx context.Context, w []string) error {
 
 func (k *kube) delete(ctx context.Context, w []string) error {
 	res, names := kind(w)
-	if res != "nodes" && res != "secrets" || len(names) == 0 {
+	if res != "nodes" && res != "secrets" && res != "poddisruptionbudgets" || len(names) == 0 {
 		return errUnsupported
 	}
 	path := k.path(res)
+	if res == "poddisruptionbudgets" {
+		path, k.wait = "/apis/policy/v1/namespaces/"+k.namespace+"/"+res, false
+	}
 	deadline := time.Now().Add(365 * 24 * time.Hour)
 	if k.timeout > 0 {
 		deadline = time.Now().Add(k.timeout)
@@ -479,69 +494,5 @@ func (k *kube) label(ctx context.Context, verb string, w []string) error {
 		return err
 	}
 	k.c.Printf("node/%s %sed\n", rest[0], strings.TrimSuffix(verb, "e"))
-	return nil
-}
-
-// taint sets (key=value:effect) and removes (key:effect-) taints of a Node.
-func (k *kube) taint(ctx context.Context, w []string) error {
-	res, rest := kind(w)
-	if res != "nodes" || len(rest) < 2 {
-		return errUnsupported
-	}
-	b, err := k.call(ctx, http.MethodGet, "/api/v1/nodes/"+rest[0], nil)
-	if err != nil {
-		return err
-	}
-	n, err := decode[node](b)
-	if err != nil {
-		return err
-	}
-	for _, a := range rest[1:] {
-		word, removed := strings.CutSuffix(a, "-")
-		key, effect, ok := strings.Cut(word, ":")
-		if !ok {
-			return errUnsupported
-		}
-		key, value, _ := strings.Cut(key, "=")
-		same := func(t taint) bool { return t.Key == key && t.Effect == effect }
-		if removed && !slices.ContainsFunc(n.Spec.Taints, same) {
-			return fmt.Errorf("taint %q not found", word)
-		}
-		n.Spec.Taints = slices.DeleteFunc(n.Spec.Taints, same)
-		if !removed {
-			n.Spec.Taints = append(n.Spec.Taints, taint{Key: key, Value: value, Effect: effect})
-		}
-	}
-	if _, err := k.call(ctx, http.MethodPatch, "/api/v1/nodes/"+rest[0], map[string]any{"spec": map[string]any{"taints": n.Spec.Taints}}); err != nil {
-		return err
-	}
-	k.c.Printf("node/%s tainted\n", rest[0])
-	return nil
-}
-
-func (k *kube) cordon(ctx context.Context, verb string, names []string) error {
-	if len(names) == 0 {
-		return errUnsupported
-	}
-	for _, name := range names {
-		_, name, _ = strings.Cut("/"+strings.TrimPrefix(name, "node/"), "/")
-		patch := map[string]any{"spec": map[string]any{"unschedulable": true}}
-		if verb == "uncordon" {
-			patch = map[string]any{"spec": map[string]any{"unschedulable": nil}}
-		}
-		if _, err := k.call(ctx, http.MethodPatch, "/api/v1/nodes/"+name, patch); err != nil {
-			return err
-		}
-		if verb == "uncordon" {
-			k.c.Printf("node/%s uncordoned\n", name)
-			continue
-		}
-		k.c.Printf("node/%s cordoned\n", name)
-		if verb == "drain" {
-			if err := k.evict(ctx, name); err != nil {
-				return err
-			}
-		}
-	}
 	return nil
 }

@@ -13,7 +13,12 @@ import (
 )
 
 // show prints what the API answered in the form that was asked for.
-func (k *kube) show(res string, b []byte, many bool) error {
+func (k *kube) show(res string, b []byte, many bool) (err error) {
+	if !k.showManaged && bytes.Contains(b, []byte(`"managedFields"`)) {
+		if b, err = withoutManagers(b); err != nil {
+			return err
+		}
+	}
 	switch {
 	case k.output == "json":
 		var out bytes.Buffer

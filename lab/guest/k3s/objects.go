@@ -21,6 +21,26 @@ type meta struct {
 	Labels      map[string]string `json:"labels,omitempty"`
 	Annotations map[string]string `json:"annotations,omitempty"`
 	Finalizers  []string          `json:"finalizers,omitempty"`
+	Managed     []managedFields   `json:"managedFields,omitempty"`
+}
+
+// managedFields says who set some fields. Only the cordon of a Node has a manager here.
+type managedFields struct {
+	Manager    string          `json:"manager"`
+	Operation  string          `json:"operation"`
+	APIVersion string          `json:"apiVersion"`
+	Type       string          `json:"fieldsType"`
+	Fields     json.RawMessage `json:"fieldsV1"`
+}
+
+// manageCordon notes who has just cordoned a Node, or forgets that when the cordon has ended.
+func (n *node) manageCordon(was bool, manager string) {
+	switch {
+	case !n.Spec.Unschedulable:
+		n.Meta.Managed = nil
+	case !was:
+		n.Meta.Managed = []managedFields{{manager, "Update", "v1", "FieldsV1", json.RawMessage(`{"f:spec":{"f:unschedulable":{}}}`)}}
+	}
 }
 
 type taint struct {

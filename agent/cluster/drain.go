@@ -1,0 +1,113 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// drain cordons a Node and moves its pods away. If some stay on a Node that is Ready, and the guest is to lose
+// its disk, the step is refused and the cordon is taken back. A dead kubelet never reports that its pods have
+// ended, so that holds nothing up.
+func (s *Steps) drain(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	result, err := s.drainNode(ctx, req, e)
+	if err == nil {
+		result.Learned = &agentv1.Learned{DrainJudged: true}
+	}
+	return result, err
+}
+
+func (s *Steps) drainNode(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	name := req.GetMember().GetNode()
+	sh, err := s.Guests.Open(ctx, req.GetThrough())
+	if err != nil {
+		return nil, err
+	}
+	defer sh.Close()
+	before, err := nodeOf(ctx, sh, req.GetMember())
+	if err != nil {
+		return nil, err
+	}
+	if before == nil {
+		return step.Done(false, "Node %s does not exist, so no pods run on it", name), nil
+	}
+	e.Progress("draining", "no new pods for Node "+name)
+	if _, err := runOnNode(ctx, sh, e, "cordon", name, k3s.CordonScript(name)); err != nil {
+		return nil, err
+	}
+	e.Progress("draining", "moving the pods of Node "+name+" away")
+	limit := action.DrainTimeout(req)
+	waiting, cancel := context.WithTimeout(ctx, limit+20*time.Second)
+	said, err := runOnNode(waiting, sh, e, "drain", name, k3s.DrainScript(name, limit))
+	cancel()
+	if err == nil {
+		return step.Done(true, "drained Node %s", name), nil
+	}
+	kept := keptPods(ctx, sh, said)
+	why := cmp.Or(kept, err.Error())
+	if action.NeedsEmptyNode(req.GetStep()) {
+		now, err := nodeOf(ctx, sh, req.GetMember())
+		if err != nil {
+			return nil, err
+		}
+		if now != nil && now.Ready == k3s.True {
+			if !before.Cordoned || before.CordonedBy == k3s.FieldManager {
+				_, _ = runOnNode(ctx, sh, e, "uncordon", name, k3s.UncordonScript(name)) // the controller tries once more
+			}
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", k3s.DrainRefusal(req.GetStep().GetGuest(), why))
+		}
+	}
+	if kept != "" {
+		e.Warn("Node " + name + " was not drained completely: " + why)
+	}
+	return step.Done(true, "Node %s takes no new pods, but was not drained completely: %s", name, why), nil
+}
+
+// keptPods names the PodDisruptionBudgets that kept pods on a Node, empty for none. said is what kubectl
+// drain said.
+func keptPods(ctx context.Context, sh *guest.Shell, said []byte) string {
+	if pods, _ := k3s.KeptPods(said, nil); len(pods) == 0 {
+		return ""
+	}
+	res, _ := sh.Run(ctx, k3s.BudgetsScript, nil) // without it, the pods are known
+	pods, by := k3s.KeptPods(said, res.Stdout)
+	if len(by) == 0 {
+		return "a PodDisruptionBudget prevents the eviction of " + strings.Join(pods, ", ") + "\nsee: kubectl get pdb -A"
+	}
+	ns, name, _ := strings.Cut(by[0], "/")
+	return fmt.Sprintf("PodDisruptionBudget %s prevents the eviction of %s\nto see what it allows: kubectl -n %s describe pdb %s", strings.Join(by, ", "), strings.Join(pods, ", "), ns, name)
+}
+
+// uncordon lets new pods onto a Node that we drained.
+func (s *Steps) uncordon(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	ref := req.GetMember()
+	sh, err := s.Guests.Open(ctx, req.GetThrough())
+	if err != nil {
+		return nil, err
+	}
+	defer sh.Close()
+	node, err := nodeOf(ctx, sh, ref)
+	switch {
+	case err != nil:
+		return nil, err
+	case node == nil:
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "Node %s does not exist", ref.GetNode())
+	case !node.Cordoned:
+		return step.Done(false, "Node %s takes pods", node.Name), nil
+	case req.GetOwnCordonOnly() && node.CordonedBy != "" && node.CordonedBy != k3s.FieldManager:
+		return step.Done(false, "Node %s stays cordoned, because %s cordoned it and not homelab", node.Name, node.CordonedBy), nil
+	}
+	if _, err := runOnNode(ctx, sh, e, "uncordon", node.Name, k3s.UncordonScript(node.Name)); err != nil {
+		return nil, err
+	}
+	return step.Done(true, "Node %s takes pods again", node.Name), nil
+}

@@ -1,0 +1,67 @@
+package agent
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+func TestPodsThatStayOnALiveNodeRefuseWhatTakesItsDisk(t *testing.T) {
+	w := newWorld(t)
+	c := newCluster(t, w, 1)
+	c.nodes["k3s-2"], c.ready = "uid-k3s-2", "True"
+	c.etcd = append(c.etcd, c.etcd[0]) // its etcd does not matter
+	c.fails = func(line string) bool { return strings.HasPrefix(line, "drain") }
+	for _, tc := range []struct {
+		name              string
+		restarts, ignores bool
+		before, after     string // who has cordoned it
+		want              error
+	}{
+		{name: "a recreation", want: errdefs.ErrRefused},
+		{name: "a recreation that was cut off before", before: "homelab", want: errdefs.ErrRefused},
+		{name: "a recreation of a Node that kured cordoned", before: "kured", after: "kured", want: errdefs.ErrRefused},
+		{name: "a restart", restarts: true, after: "homelab"},
+		{name: "a guest that a person named", ignores: true, after: "homelab"},
+	} {
+		c.cordonedBy, c.ran = tc.before, nil
+		req := w.through(drainStep, 2, c)
+		req.Step.Restarts, req.Step.IgnoresBudgets, req.DrainTimeout = tc.restarts, tc.ignores, durationpb.New(5*time.Minute)
+		_, err := w.do(req)
+		if !errors.Is(err, tc.want) || err != nil && !strings.Contains(err.Error(), "--ignore-budgets k3s-2") || c.cordonedBy != tc.after {
+			t.Errorf("%s: %v; cordoned by %q", tc.name, err, c.cordonedBy)
+		}
+		if !strings.HasSuffix(c.ran[1], "--timeout=300s") {
+			t.Errorf("%s: ran %q", tc.name, c.ran)
+		}
+	}
+}
+
+func TestOnlyOurOwnCordonIsLifted(t *testing.T) {
+	w := newWorld(t)
+	c := newCluster(t, w, 1)
+	c.nodes["k3s-2"] = "uid-k3s-2"
+	c.etcd = append(c.etcd, c.etcd[0]) // its etcd does not matter
+	for _, tc := range []struct {
+		by      string
+		ownOnly bool
+		stays   bool
+	}{
+		{"homelab", true, false},
+		{"kured", true, true},
+		{"kubectl", false, false}, // the controller remembers that an older agent set it
+	} {
+		c.cordonedBy = tc.by
+		req := w.through(homelabv1.Action_ACTION_UNCORDON, 2, c)
+		req.OwnCordonOnly = tc.ownOnly
+		if s, err := w.do(req); err != nil || (c.cordonedBy != "") != tc.stays {
+			t.Errorf("%+v: %v, %v", tc, s.result, err)
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package controller
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+func TestADrainOfAHostThatStopsNoGuestIsNotRecorded(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	c := whole(t, f)
+	drain := &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DRAIN, Host: "pve2"}, Yes: true}
+	f.fail = func(s *homelabv1.Step) error {
+		if s.GetAction() == homelabv1.Action_ACTION_STOP {
+			return errdefs.Errorf(errdefs.ErrRefused, "it is locked")
+		}
+		return nil
+	}
+	o := c.ask(t.Context(), drain)
+	if drains := must(c.Store.Drains(t.Context())); o.summary.GetFailed() != 1 || len(drains) != 0 || f.cordoned("k3s-2") {
+		t.Errorf("%v, %v: recorded %v, cordoned %t", o.err, o.summary, drains, f.cordoned("k3s-2"))
+	}
+	f.fail = nil
+	c.ask(t.Context(), drain).did(t)
+	if drains := must(c.Store.Drains(t.Context())); len(drains) != 1 || !f.cordoned("k3s-2") {
+		t.Errorf("recorded %v, cordoned %t", drains, f.cordoned("k3s-2"))
+	}
+}
+
+func TestASpecThatIsRefusedIsNotStored(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	c := whole(t, f)
+	stored := func(text []byte) bool {
+		t.Helper()
+		o := c.apply(t.Context(), text, "", true)
+		if o.err != nil || o.summary.GetRefused() == 0 || o.summary.GetDone() != 0 {
+			t.Fatalf("%v, %v", o.err, o.summary)
+		}
+		last := must(c.LastSpec(t.Context()))
+		is := last.Guests["k3s-3"].VMID == 299 || last.Guests["k3s-3"].Timeouts.Soak == 0
+		if told := strings.Contains(o.texts(homelabv1.EventKind_EVENT_KIND_NOTE), "is not stored"); told == is {
+			t.Errorf("stored: %t, and told: %s", is, o.texts(homelabv1.EventKind_EVENT_KIND_NOTE))
+		}
+		return is
+	}
+	if stored(bytes.Replace(withDisk(), []byte("vmid: 203"), []byte("vmid: 299"), 1)) {
+		t.Fatal("a Spec with another VMID is stored")
+	}
+
+	// A guest that waits for a person's decision does not keep the Spec as it is.
+	reported := bytes.Replace(withDisk(), []byte("onUnhealthy: recreate"), []byte("onUnhealthy: report"), 1)
+	c.apply(t.Context(), reported, "", true)
+	f.stopped()
+	if !stored(bytes.Replace(reported, []byte("defaults:\n"), []byte("defaults:\n  timeouts: {soak: 0s}\n"), 1)) {
+		t.Error("a Spec is not stored because of a guest that is stopped")
+	}
+}

@@ -1,0 +1,21 @@
+package k3s
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestATaintIsItsKeyAndItsEffect(t *testing.T) {
+	const hard, soft = "gpu=yes:NoSchedule", "gpu=yes:PreferNoSchedule"
+	for name, tc := range map[string]struct{ have, want, had, words string }{
+		"another effect":           {hard, soft, hard, "gpu=yes:PreferNoSchedule gpu:NoSchedule-"},
+		"another value":            {hard, "gpu=no:NoSchedule", hard, "gpu=no:NoSchedule"},
+		"one of two effects goes":  {hard + " " + soft, soft, hard + " " + soft, "gpu:NoSchedule-"},
+		"somebody else's stays on": {hard, soft, "", soft},
+	} {
+		script := LabelScript("taint", "k3s-1", DifferLists(strings.Fields(tc.have), strings.Fields(tc.want), strings.Fields(tc.had)))
+		if _, got, _ := strings.Cut(strings.ReplaceAll(script, "'", ""), "--overwrite"); strings.TrimSpace(got) != tc.words {
+			t.Errorf("%s: %q, and not %q", name, strings.TrimSpace(got), tc.words)
+		}
+	}
+}
