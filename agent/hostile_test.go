@@ -215,6 +215,10 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 			_, err := w.svc.ResolveImage(t.Context(), m.(*agentv1.ResolveImageRequest))
 			return err
 		},
+		"ListSnapshots": func(m proto.Message) error {
+			_, err := w.svc.ListSnapshots(t.Context(), m.(*agentv1.ListSnapshotsRequest))
+			return err
+		},
 		"SetTrust": func(m proto.Message) error {
 			_, err := w.svc.SetTrust(t.Context(), m.(*agentv1.SetTrustRequest))
 			return err

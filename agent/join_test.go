@@ -49,6 +49,8 @@ type k3sGuest struct {
 	journal  string // of the unit
 	node     string // the Node's Ready condition, "" when it is not registered
 	nodeVers string
+	restarts int      // of k3s since its Node reported
+	crashes  bool     // it starts again between any two checks
 	scripts  []string // the changing ones, in order
 	// install is what the install script does; it gives what InstallScript's
 	// install section prints, and its exit code.
@@ -113,6 +115,8 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 		s.Add("install", output, exit)
 		s.Add("unit", g.unit, "0")
 		_, _ = c.Stdout.Write(s.Bytes())
+	case script == k3s.LifeScript(k3s.Server), script == k3s.LifeScript(k3s.Agent):
+		g.life(c.Stdout)
 	case script == k3s.JournalScript(k3s.Server):
 		_, _ = io.WriteString(c.Stdout, g.journal)
 	case strings.Contains(script, "kubectl get nodes"):
@@ -131,7 +135,20 @@ func (g *k3sGuest) nodes() string {
 	if g.node == "" {
 		return `{"kind":"List","items":[]}`
 	}
-	return fmt.Sprintf(`{"kind":"List","items":[{"kind":"Node","metadata":{"name":"k3s-1"},"status":{"conditions":[{"type":"Ready","status":%q,"reason":"KubeletNotReady"}],"nodeInfo":{"kubeletVersion":%q}}}]}`, g.node, g.nodeVers)
+	return fmt.Sprintf(`{"kind":"List","items":[{"kind":"Node","metadata":{"name":"k3s-1"},"status":{"conditions":[{"type":"Ready","status":%q,"reason":"KubeletNotReady","lastHeartbeatTime":"2020-01-01T12:00:30Z"}],"nodeInfo":{"bootID":"b1","kubeletVersion":%q}}}]}`, g.node, g.nodeVers)
+}
+
+// life tells since when k3s runs, by a clock that is years behind the host's.
+func (g *k3sGuest) life(w io.Writer) {
+	started := fmt.Sprintf("Wed 2020-01-01 12:%02d:00 UTC", g.restarts)
+	if g.crashes {
+		g.restarts++
+	}
+	var s guesttest.Sections
+	s.Add("life", "ActiveState="+g.unit+"\nExecMainStartTimestamp="+started+"\nActiveEnterTimestamp="+started, "0")
+	s.Add("boot-id", "b1", "0")
+	s.Add("time", "1577883600", "0") // 13:00
+	_, _ = w.Write(s.Bytes())
 }
 
 func (g *k3sGuest) probe(w io.Writer) {

@@ -163,12 +163,19 @@ func (s *Service) MayLeave(ctx context.Context, req *agentv1.MayLeaveRequest) (*
 }
 
 // ListSnapshots lists the etcd snapshots that this host keeps.
-func (s *Service) ListSnapshots(context.Context, *agentv1.ListSnapshotsRequest) (*agentv1.ListSnapshotsResponse, error) {
+func (s *Service) ListSnapshots(_ context.Context, req *agentv1.ListSnapshotsRequest) (*agentv1.ListSnapshotsResponse, error) {
+	if err := checkFields(req); err != nil {
+		return nil, err
+	}
 	list, err := s.cluster.Snapshots.List()
 	if err != nil {
 		return nil, err
 	}
-	return &agentv1.ListSnapshotsResponse{Snapshots: list}, nil
+	resp := &agentv1.ListSnapshotsResponse{Snapshots: list}
+	if err := s.cluster.Snapshots.Verify(req.GetVerify()); err != nil {
+		resp.Unusable = err.Error()
+	}
+	return resp, nil
 }
 
 // ResolveImage reads the list of checksums of an image's source.

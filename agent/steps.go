@@ -29,6 +29,11 @@ func (s *Service) handle(call, ctx context.Context, req *agentv1.RunRequest, e s
 	case handler == nil:
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this agent does not know the action %s", a)
 	}
+	if req.GetReinstalls() && !action.Of(a).OnlyWaits { // the first step of a recreation
+		if err := s.cluster.CheckSources(ctx, req); err != nil {
+			return nil, err
+		}
+	}
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	emit := step.Emit(func(ev *homelabv1.Event) {

@@ -27,6 +27,9 @@ func (a *app) k3sRestoreCommand() *cobra.Command {
 		Long: `restore takes the cluster back to an etcd snapshot, also when all servers are lost. To
 list the snapshots: hlctl k3s snapshot ls
 
+Nothing is stopped before a copy of the snapshot has been read back and compared with
+its checksum and its token, and the members that run have been checked.
+
 It has two parts, and shows a plan for each. Part 1 removes k3s from the remaining
 members, and keeps their data in them. If the cluster still answers, it takes a new
 snapshot before that. Part 2 works as apply --no-restart does: it creates missing

@@ -139,19 +139,23 @@ func (s *service) ListSnapshots(ctx context.Context, _ *controllerv1.ListSnapsho
 	if err != nil {
 		return nil, err
 	}
-	return s.c.snapshots(ctx, sp)
+	all, _, err := s.c.snapshots(ctx, sp, "")
+	return all, err
 }
 
-func (c *Controller) snapshots(ctx context.Context, sp *spec.Spec) (*controllerv1.ListSnapshotsResponse, error) {
-	resp := new(controllerv1.ListSnapshotsResponse)
+// snapshots lists them. Each host reads its copy of the snapshot verify back; unusable says, by host, why
+// that cannot be restored.
+func (c *Controller) snapshots(ctx context.Context, sp *spec.Spec, verify string) (resp *controllerv1.ListSnapshotsResponse, unusable map[string]string, err error) {
+	resp, unusable = new(controllerv1.ListSnapshotsResponse), map[string]string{}
 	var mu sync.Mutex
 	resp.Unknown = c.askAll(ctx, c.Observer.Observe(ctx, c.targets(ctx, sp)), func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
-		got, err := client.ListSnapshots(ctx, &agentv1.ListSnapshotsRequest{})
+		got, err := client.ListSnapshots(ctx, &agentv1.ListSnapshotsRequest{Verify: verify})
 		if err != nil {
 			return err
 		}
 		mu.Lock()
 		defer mu.Unlock()
+		unusable[host] = got.GetUnusable()
 		for _, snapshot := range got.GetSnapshots() {
 			snapshot.Host = host
 			resp.Snapshots = append(resp.Snapshots, snapshot)
@@ -159,34 +163,42 @@ func (c *Controller) snapshots(ctx context.Context, sp *spec.Spec) (*controllerv
 		return nil
 	})
 	if err := ctx.Err(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	slices.SortFunc(resp.GetSnapshots(), func(a, b *homelabv1.Snapshot) int {
 		return cmp.Or(b.GetAt().AsTime().Compare(a.GetAt().AsTime()), cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetName(), b.GetName()))
 	})
-	return resp, nil
+	return resp, unusable, nil
 }
 
 // checkSnapshotName refuses a name that a snapshot on any host has: a restore could not tell the two apart.
 func (c *Controller) checkSnapshotName(ctx context.Context, sp *spec.Spec, name string) error {
-	all, err := c.snapshots(ctx, sp)
+	all, _, err := c.snapshots(ctx, sp, "")
 	if slices.ContainsFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return s.GetName() == name }) {
 		return errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; see: hlctl k3s snapshot ls", name)
 	}
 	return err
 }
 
-// findSnapshot completes an operation that names a snapshot: what it is, and which hosts have it.
+// findSnapshot completes an operation that names a snapshot: what it is, and which hosts have a copy
+// that can be restored.
 func (c *Controller) findSnapshot(ctx context.Context, sp *spec.Spec, op *plan.Operation) error {
 	name := op.Snapshot.GetName()
-	all, err := c.snapshots(ctx, sp)
+	all, unusable, err := c.snapshots(ctx, sp, "")
+	if slices.ContainsFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return s.GetName() == name }) {
+		all, unusable, err = c.snapshots(ctx, sp, name)
+	}
 	if err != nil {
 		return err
 	}
 	op.Snapshot = nil
+	var faults []string
 	for _, snapshot := range all.GetSnapshots() {
 		switch {
 		case snapshot.GetName() != name:
+			continue
+		case unusable[snapshot.GetHost()] != "":
+			faults = append(faults, "on "+snapshot.GetHost()+": "+unusable[snapshot.GetHost()])
 			continue
 		case op.Snapshot == nil:
 			op.Snapshot = snapshot
@@ -201,6 +213,9 @@ func (c *Controller) findSnapshot(ctx context.Context, sp *spec.Spec, op *plan.O
 	more := ""
 	if n := len(all.GetUnknown()); n > 0 {
 		more = fmt.Sprintf(" on the hosts that answer (%d did not)", n)
+	}
+	if len(faults) > 0 {
+		return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: no copy of snapshot %s%s can be restored\n  %s\n  to choose another one: hlctl k3s snapshot ls", name, more, strings.Join(faults, "\n  "))
 	}
 	if i := slices.IndexFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return strings.HasPrefix(s.GetName(), name) }); i >= 0 {
 		more += " (did you mean " + all.GetSnapshots()[i].GetName() + "?)"

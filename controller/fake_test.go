@@ -380,7 +380,7 @@ func (a *fakeAgent) carry(req *agentv1.RunRequest) (*agentv1.StepResult, []*home
 			return nil, events, err
 		}
 		result.Learned.CaHash = f.joinToken()[3:][:len(caOfToken)]
-	case homelabv1.Action_ACTION_VERIFY:
+	case homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_CHECK:
 	default:
 		return nil, nil, errdefs.Errorf(errdefs.ErrUnsupported, "%s", s.GetAction())
 	}

@@ -12,10 +12,13 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// follow has a member's k3s use the guest's present addresses, and the present address of the server
-// through which it joined. k3s does not start with an address that the guest no longer has. A server
-// then waits until etcd knows its new address (movePeer), also after an attempt that was cut off.
+// follow has a member's k3s use the present token, the guest's present addresses, and the present address
+// of the server through which it joined. k3s does not start with an address that the guest no longer has. A
+// server then waits until etcd knows its new address (movePeer), also after an attempt that was cut off.
 func (j *joining) follow(ctx context.Context, p k3s.Probe) error {
+	if err := j.startWithToken(ctx, p); err != nil {
+		return err
+	}
 	used, server := k3s.Uses(p.Config.Value)
 	own, lost := j.presentOf(used, p)
 	if j.role == k3s.Server && len(own) > 0 {

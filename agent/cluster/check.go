@@ -26,22 +26,16 @@ func sourcesOf(want *homelabv1.K3SWant) []source {
 }
 
 // check finds out, before any member changes, whether this one can get the wanted k3s: whether its host has
-// the files, and the guest the space. It changes nothing.
+// the files and the snapshot to restore, and the guest the space and the addresses. It changes no guest.
 func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	j, err := s.newJoining(req, e, false)
 	if err != nil {
 		return nil, err
 	}
-	var faults []string
-	need := int64(k3s.UpgradeSpace)
-	sources := sourcesOf(j.k3s)
-	for _, f := range j.k3s.GetFiles() {
-		sources = append(sources, source{"for " + f.GetPath(), f.GetSource()})
-	}
-	for _, src := range sources {
-		size, fault := s.find(ctx, src, j.k3s.GetVersion(), req.GetStep().GetHost())
-		if need += size; fault != "" {
-			faults = append(faults, fault)
+	need, faults := j.findSources(ctx, req.GetStep().GetHost())
+	if req.GetSnapshot() != nil {
+		if _, _, err := s.Snapshots.forRestore(ctx, req); err != nil {
+			faults = append(faults, err.Error())
 		}
 	}
 	sh, err := s.Guests.Open(ctx, j.want)
@@ -49,6 +43,19 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 	defer sh.Close()
+	j.sh, need = sh, need+k3s.UpgradeSpace
+	if req.GetReinstalls() {
+		p, err := j.probe(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if _, _, err := j.settings(p); err != nil {
+			faults = append(faults, err.Error())
+		}
+		if req.GetSnapshot() == nil || !active(p, j.role) {
+			need = 0 // the old k3s makes room, and its removal may be the cure for a full disk
+		}
+	}
 	download := ""
 	if j.k3s.GetBinary() == "" && j.k3s.GetScript() == k3s.OfficialScript {
 		download = j.k3s.GetVersion()
@@ -63,7 +70,7 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	case err != nil:
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "free space of %s: %w", guest, err)
 	case room.Free < need:
-		faults = append(faults, fmt.Sprintf("%s has %s free at %s, and an upgrade needs %s\nremove images that no pod uses: hlctl exec %[1]s -- sudo k3s crictl rmi --prune", guest, human.Size(room.Free), room.At, human.Size(need)))
+		faults = append(faults, fmt.Sprintf("%s has %s free at %s, and the new k3s needs %s\nremove images that no pod uses: hlctl exec %[1]s -- sudo k3s crictl rmi --prune", guest, human.Size(room.Free), room.At, human.Size(need)))
 	}
 	if room.Missing {
 		faults = append(faults, fmt.Sprintf("%s cannot download k3s %s: %s does not answer, or does not have this release\nsee: hlctl exec %[1]s -- curl -LI %[3]s", guest, download, k3s.ReleaseURL(download)))
@@ -72,6 +79,39 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", strings.Join(faults, "\n"))
 	}
 	return step.Done(false, "k3s %s is available, and %s are free", j.k3s.GetVersion(), human.Size(room.Free)), nil
+}
+
+// CheckSources refuses when this host cannot give the wanted k3s to a guest that is created again.
+func (s *Steps) CheckSources(ctx context.Context, req *agentv1.RunRequest) error {
+	j, err := s.newJoining(req, nil, false)
+	if err != nil {
+		return err
+	}
+	if _, faults := j.findSources(ctx, req.GetStep().GetHost()); len(faults) > 0 {
+		return errdefs.Errorf(errdefs.ErrRefused, "it could not join again: %s", strings.Join(faults, "\n"))
+	}
+	return nil
+}
+
+// findSources returns the size of the files that the host copies into the guest in bytes, and what is wrong
+// with them.
+func (j *joining) findSources(ctx context.Context, host string) (bytes int64, faults []string) {
+	sources := sourcesOf(j.k3s)
+	for _, f := range j.k3s.GetFiles() {
+		sources = append(sources, source{"for " + f.GetPath(), f.GetSource()})
+	}
+	for _, src := range sources {
+		size, fault := j.s.find(ctx, src, j.k3s.GetVersion(), host)
+		if bytes += size; fault != "" {
+			faults = append(faults, fault)
+		}
+	}
+	if len(faults) == 0 {
+		if _, err := j.script(ctx); err != nil {
+			faults = append(faults, err.Error())
+		}
+	}
+	return bytes, faults
 }
 
 // find returns the size of a file of the release in bytes, 0 for unknown, or what is wrong with it.

@@ -249,7 +249,11 @@ func etcdView(ctx context.Context, sh *guest.Shell) *homelabv1.EtcdView {
 		return &homelabv1.EtcdView{Known: fact.Unknown(err.Error())}
 	}
 	defer m.close()
-	return m.view(ctx)
+	v := m.view(ctx)
+	if fact.IsYes(v.GetKnown()) {
+		v.TokenId = m.tokenID(ctx)
+	}
+	return v
 }
 
 // view lists the members and reads the status of each. It never fails. Without a quorum

@@ -13,7 +13,7 @@ import (
 )
 
 // halt stops and disables k3s in the guest, and checks that it is stopped. One of two servers leaves
-// etcd first.
+// etcd first. A server gives up the shared address.
 func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	sh, err := s.Guests.Open(ctx, req.GetWant())
 	if err != nil {
@@ -44,6 +44,9 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s did not stop: %s; to see why: hlctl exec %s -- sudo systemctl status %s",
 				role.Unit(), stopped.Reason, req.GetStep().GetGuest(), role.Unit())
 		}
+	}
+	if err := releaseVIP(ctx, sh, e); err != nil {
+		return nil, err
 	}
 	if len(running) == 0 {
 		return step.Done(false, "k3s is stopped and disabled"), nil

@@ -19,7 +19,6 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/sh"
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
@@ -352,116 +351,18 @@ func (j *joining) stage(ctx context.Context, m **etcdMember) string {
 	return "waiting for the k3s API"
 }
 
-// nodesScript lists the Nodes: all of them on a server; on an agent only its
-// own, which is all that the kubelet's certificate may see. With wait, it first waits for up to
-// 5 s until the guest's Node is Ready. Without a Node or an API it does not wait.
-func (j *joining) nodesScript(wait bool) string {
-	node, config, only := sh.Quote(j.want.GetNodeName()), "", ""
-	if j.role == k3s.Agent {
-		config = " --kubeconfig=/var/lib/rancher/k3s/agent/kubelet.kubeconfig"
-		only = " --field-selector=metadata.name=" + node
-	}
-	script := "export LC_ALL=C PATH=/usr/local/bin:/usr/bin:/bin:/opt/bin\n"
-	if wait {
-		script += "timeout -k 1 6 k3s kubectl wait --for=condition=Ready --timeout=5s node/" + node + config + " >/dev/null 2>&1\n"
-	}
-	return script + "timeout -k 1 5 k3s kubectl get nodes -o json --request-timeout=4s" + config + only
-}
-
-// member returns what the guest lacks to be a healthy member, "" for nothing. An
-// Unavailable error is a check that did not succeed. With wait, it gives a Node that is not Ready a
-// few seconds.
-func (j *joining) member(ctx context.Context, wait bool) (missing string, err error) {
-	res, err := j.sh.Run(ctx, j.nodesScript(wait), nil)
-	if err != nil {
-		return "", err
-	}
-	if res.Exit != 0 {
-		return j.whySilent(ctx, guest.Tail(res.Stderr, 1)), nil
-	}
-	nodes, err := k3s.ParseNodes(res.Stdout)
-	if err != nil {
-		return j.whySilent(ctx, err.Error()), nil
-	}
-	missing = "its Node is not registered yet"
-	for _, n := range nodes {
-		switch {
-		case n.Name != j.want.GetNodeName():
-			continue
-		case n.Ready != k3s.True:
-			missing = "its Node is not Ready: " + n.ReadyReason
-		case j.updating && n.Version != j.k3s.GetVersion():
-			missing = "its Node still reports k3s " + n.Version
-		case j.k3s.GetVersion() != "" && n.Version != j.k3s.GetVersion():
-			return "", errdefs.Errorf(errdefs.ErrRefused, "it runs k3s %s and should run %s", n.Version, j.k3s.GetVersion())
-		default:
-			missing = ""
-		}
-	}
-	if missing != "" || j.role != k3s.Server {
-		return missing, nil
-	}
-	if j.sh.Conn() == nil {
-		return "", errdefs.Errorf(errdefs.ErrUnavailable, "it is unknown whether its etcd member has a vote, without SSH: %w", j.sh.SSHError())
-	}
-	m, err := openEtcd(ctx, j.sh)
-	if err != nil {
-		return err.Error(), nil
-	}
-	defer m.close()
-	voter, err := m.self(ctx)
-	switch {
-	case err != nil:
-		return err.Error(), nil
-	case !voter:
-		return "waiting to be promoted from learner", nil
-	}
-	return "", nil
-}
-
-// whySilent is why the API does not answer. Without a quorum it cannot, and other servers
-// are needed. Nor does it before etcd has learned a new address of this server (movePeer).
-func (j *joining) whySilent(ctx context.Context, said string) string {
-	if j.role == k3s.Server && j.sh.Conn() != nil {
-		if m, err := openEtcd(ctx, j.sh); err == nil {
-			defer m.close()
-			if missing := m.movePeer(ctx, j.peer, j.k3s.GetServers(), j.e); missing != "" {
-				return missing
-			}
-			known := m.localMembers(ctx)
-			if why, _ := quorumLost(known, m.askAll(ctx, known)); why != "" {
-				return "k3s waits for other servers: " + why
-			}
-		}
-	}
-	if strings.Contains(said, "was refused") { // usual while k3s starts
-		said = ""
-	}
-	return strings.TrimSuffix("the k3s API does not answer yet: "+said, ": ")
-}
-
-func (j *joining) awaitMember(ctx context.Context, limit time.Duration) error {
-	again := false
-	return j.e.Wait(ctx, step.Waiting{
-		Phase: j.phase, Limit: limit,
-		Check: func(ctx context.Context) (bool, string, error) {
-			missing, err := j.member(ctx, again)
-			again = true
-			return err == nil && missing == "", missing, err
-		},
-		Overdue: func(text string) error {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "it did not join within %s: %s", limit.Round(time.Second), text)
-		},
-	})
-}
-
 // reconnect opens a new shell after a wait that reached its limit: the command that was
-// given up may have broken the connection.
-func (j *joining) reconnect(ctx context.Context) {
-	if sh, err := j.s.Guests.Open(ctx, j.want); err == nil {
-		_ = j.sh.Close()
-		j.sh = sh
+// given up may have broken the connection. After an error the old shell stays.
+func (j *joining) reconnect(ctx context.Context) error {
+	sh, err := j.s.Guests.Open(ctx, j.want)
+	if err != nil {
+		return err
 	}
+	if j.sh != nil {
+		_ = j.sh.Close()
+	}
+	j.sh = sh
+	return nil
 }
 
 // giveUp stops the unit of a join that failed, and returns the failure. It leaves a server
@@ -473,7 +374,7 @@ func (j *joining) giveUp(ctx context.Context, cause error) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), action.Slack)
 	defer cancel()
-	j.reconnect(ctx)
+	_ = j.reconnect(ctx)
 	voter, known := j.votes(ctx)
 	if voter {
 		return fmt.Errorf("%w; its etcd member has a vote, so k3s is left running", cause)

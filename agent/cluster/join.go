@@ -49,6 +49,9 @@ type joining struct {
 	moved bool
 	// peer is where etcd is to know this server; zero for one that joins.
 	peer netip.Addr
+	// started is the latest start of k3s that was seen, and starts counts them.
+	started time.Time
+	starts  int
 }
 
 // join installs k3s and has the guest start or join the cluster, until its Node is Ready
@@ -322,7 +325,7 @@ func (j *joining) awaitReturn(ctx context.Context) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	j.reconnect(ctx)
+	_ = j.reconnect(ctx)
 	if why, known := j.explain(ctx); known {
 		return fmt.Errorf("%w\n%w", err, why)
 	}
@@ -347,7 +350,10 @@ func (j *joining) where() k3s.FailureContext {
 // vote: the cluster would lose a voter for a while.
 func (j *joining) awaitRecovery(ctx context.Context) (in bool, err error) {
 	if voter, _ := j.votes(ctx); voter {
-		return true, j.awaitMember(ctx, time.Until(j.until))
+		if err := j.awaitMember(ctx, time.Until(j.until)); !errors.Is(err, errKeepsEnding) {
+			return true, err
+		}
+		return false, nil // its join did not end, and the Spec may be corrected by now
 	}
 	return j.awaitMember(ctx, min(time.Minute, action.JoinTimeout(j.want)/3)) == nil, ctx.Err()
 }
@@ -459,6 +465,23 @@ func (j *joining) addresses(p k3s.Probe) []netip.Addr {
 	return has
 }
 
+// settings are those of the Spec, and the addresses of the Node that follow from them. A server that is
+// a member already keeps its critical ones: only an update changes them, where that is possible.
+func (j *joining) settings(p k3s.Probe) (user map[string]any, nodeIPs []netip.Addr, err error) {
+	user = map[string]any{}
+	if err := yaml.Unmarshal([]byte(j.k3s.GetConfigYaml()), &user); err != nil {
+		return nil, nil, errdefs.Errorf(errdefs.ErrInvalid, "k3s.config: %w", err)
+	}
+	var present map[string]any
+	if j.joined && p.ServerData.Value && yaml.Unmarshal([]byte(p.Config.Value), &present) == nil && present != nil {
+		k3s.KeepCritical(user, present)
+	}
+	if nodeIPs, err = k3s.NodeIPs(user, j.addresses(p)); err != nil {
+		return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "%w", err)
+	}
+	return user, nodeIPs, nil
+}
+
 // config is the member's config.yaml.
 func (j *joining) config(ctx context.Context, p k3s.Probe) ([]byte, error) {
 	c := k3s.Config{Role: j.role, Init: j.init, NodeName: j.want.GetNodeName(), Labels: map[string]string{}, Taints: j.k3s.GetTaints()}
@@ -472,18 +495,12 @@ func (j *joining) config(ctx context.Context, p k3s.Probe) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if err := yaml.Unmarshal([]byte(j.k3s.GetConfigYaml()), &c.User); err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "k3s.config: %w", err)
-	}
 	var err error
-	if c.NodeIPs, err = k3s.NodeIPs(c.User, j.addresses(p)); err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "%w", err)
+	if c.User, c.NodeIPs, err = j.settings(p); err != nil {
+		return nil, err
 	}
 	// All names are in tls_sans, also those of k3s.config: the same on every server.
 	if names := j.k3s.GetTlsSans(); len(names) > 0 {
-		if c.User == nil {
-			c.User = map[string]any{}
-		}
 		c.User["tls-san"] = names
 	}
 	text, err := k3s.ConfigYAML(c)

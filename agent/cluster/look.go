@@ -278,6 +278,7 @@ func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
 		ServerData:   readingFact(p.ServerData),
 		AgentData:    readingFact(p.AgentData),
 		ConfigYaml:   p.Config.Value,
+		TokenId:      p.TokenID,
 		Provided:     provided(p.Needs, l.GetAt().AsTime()),
 	}
 	if !p.Version.Known {
@@ -306,7 +307,7 @@ func nodesView(r k3s.Reading[[]k3s.Node]) *homelabv1.NodesView {
 			ready.Cause = homelabv1.Cause_CAUSE_KUBELET_SILENT
 		}
 		v.Nodes = append(v.Nodes, &homelabv1.Node{
-			Name: n.Name, Uid: n.UID, Ready: ready, Version: n.Version,
+			Name: n.Name, Uid: n.UID, MachineId: n.MachineID, Ready: ready, Version: n.Version,
 			Server: n.Server, Address: n.InternalIP, EtcdName: n.EtcdName, Cordoned: n.Cordoned, OwnCordon: n.CordonedBy == k3s.FieldManager,
 			Labels: n.Labels, Taints: n.Taints,
 		})

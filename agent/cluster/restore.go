@@ -29,21 +29,24 @@ func (s *Steps) restore(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 	if err != nil {
 		return nil, err
 	}
-	// None makes room for it: the next attempt may need another one.
-	snap, err := s.Snapshots.get(ctx, req.GetSnapshot(), req.GetImagePeers(), math.MaxInt32)
+	snap, t, err := s.Snapshots.forRestore(ctx, req)
 	if err != nil {
 		return nil, err
-	}
-	token, err := s.Snapshots.token(snap)
-	if err != nil {
-		return nil, err
-	}
-	t, err := k3s.ParseToken(token)
-	if err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the token of snapshot %s: %w", snap.GetName(), err)
 	}
 	j.token, j.from = t.Password, &restoration{id: req.GetRestoration(), snap: snap}
 	return j.enter(ctx)
+}
+
+// forRestore returns this host's copy of the snapshot to restore, and the token that opens it. It copies
+// it from another host if necessary.
+func (k *Snapshots) forRestore(ctx context.Context, req *agentv1.RunRequest) (*homelabv1.Snapshot, k3s.Token, error) {
+	// None makes room for it: the next attempt may need another one.
+	snap, err := k.get(ctx, req.GetSnapshot(), req.GetImagePeers(), math.MaxInt32)
+	if err != nil {
+		return nil, k3s.Token{}, err
+	}
+	token, err := k.usable(snap)
+	return snap, token, err
 }
 
 // restoreData gives k3s the data of the snapshot before it first starts, once.

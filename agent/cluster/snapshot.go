@@ -42,11 +42,17 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	if _, err := m.self(ctx); err != nil {
 		return nil, err
 	}
-	token, err := serverToken(ctx, sh)
-	if err != nil {
+	token, err := currentToken(ctx, sh, m.tokenID(ctx), k3s.NewSecret(string(req.GetToken())))
+	if before := req.GetSnapshot().GetBefore(); errors.Is(err, errTokenRotated) && (before == "restore" || before == "destroy") {
+		// These are the ways out of a cluster whose token is lost.
+		e.Warn("this snapshot is stored with a token that does not open it: " + err.Error())
+	} else if err != nil {
 		return nil, err
 	}
-	snap := &homelabv1.Snapshot{Host: s.Snapshots.Host, Guest: through.GetIdentity().GetGuest(), At: timestamppb.New(s.Now()), K3SVersion: versionIn(ctx, sh)}
+	snap := &homelabv1.Snapshot{Host: s.Snapshots.Host, Guest: through.GetIdentity().GetGuest(), At: timestamppb.New(s.Now())}
+	if v, err := versionOf(ctx, sh, k3s.VersionScript); err == nil {
+		snap.K3SVersion = v.String()
+	}
 	if snap.Name, snap.Named = name, name != ""; !snap.GetNamed() {
 		prefix := "etcd-" + s.Fleet + "-" + snap.GetGuest()
 		if before := req.GetSnapshot().GetBefore(); before != "" {
@@ -83,35 +89,20 @@ func (s *Steps) copySnapshot(ctx context.Context, req *agentv1.RunRequest, e ste
 	return r, nil
 }
 
-// serverToken reads the full token, without which a snapshot cannot be restored:
-// etcd holds the cluster's keys encrypted with it.
-func serverToken(ctx context.Context, sh *guest.Shell) (k3s.Secret, error) {
-	res, err := sh.Run(ctx, k3s.ReadFileScript(k3s.ServerToken), nil)
-	if err != nil {
-		return k3s.Secret{}, err
-	}
-	if res.Exit != 0 {
-		return k3s.Secret{}, errdefs.Errorf(errdefs.ErrUnavailable, "the server token cannot be read, and a snapshot cannot be restored without it: exit %d: %s", res.Exit, guest.Tail(res.Stderr, 1))
-	}
-	t, err := k3s.ParseToken(k3s.NewSecret(string(res.Stdout)))
-	if err == nil && t.CAHash == "" {
-		err = errors.New("it is a short one")
-	}
-	if err != nil {
-		return k3s.Secret{}, errdefs.Errorf(errdefs.ErrUnavailable, "the server token: %w", err)
-	}
-	return t.Full(), nil
-}
+var errNoVersion = errors.New("k3s does not tell its version")
 
-// versionIn is the guest's k3s version, "" when it is not told.
-func versionIn(ctx context.Context, sh *guest.Shell) string {
-	res, err := sh.Run(ctx, k3s.VersionScript, nil)
-	if err != nil || res.Exit != 0 {
-		return ""
+// versionOf runs a script that prints a version of k3s.
+func versionOf(ctx context.Context, sh *guest.Shell, script string) (k3s.Version, error) {
+	res, err := sh.Run(ctx, script, nil)
+	if err == nil && res.Exit == 124 {
+		err = context.DeadlineExceeded
+	}
+	if err != nil {
+		return k3s.Version{}, err
 	}
 	v, err := k3s.ParseVersionOutput(string(res.Stdout))
 	if err != nil {
-		return ""
+		return v, errNoVersion
 	}
-	return v.String()
+	return v, nil
 }

@@ -21,8 +21,9 @@ import (
 )
 
 // whole is a snapshot of some content, its sum at its end.
-func whole(content string) string {
-	body := content + strings.Repeat("x", page-len(content))
+func whole(content string) string { return summed(content + strings.Repeat("x", page-len(content))) }
+
+func summed(body string) string {
 	sum := sha256.Sum256([]byte(body))
 	return body + string(sum[:])
 }
@@ -83,7 +84,8 @@ func TestASnapshotIsCopiedWholeAndWithItsToken(t *testing.T) {
 	token := k3s.NewSecret("K10" + strings.Repeat("ab", 32) + "::server:hunter2")
 	from, to := &Snapshots{Dir: t.TempDir(), Host: "pve1"}, &Snapshots{Dir: t.TempDir(), Host: "pve2"}
 	snap := &homelabv1.Snapshot{Name: "a", At: timestamppb.Now()}
-	if err := from.keep(snap, strings.NewReader(whole("a")), token, 0); err != nil {
+	data := rotatedTo(t, "hunter2")
+	if err := from.keep(snap, strings.NewReader(data), token, 0); err != nil {
 		t.Fatal(err)
 	}
 	pulls := 0
@@ -98,7 +100,7 @@ func TestASnapshotIsCopiedWholeAndWithItsToken(t *testing.T) {
 	if _, err := to.get(t.Context(), snap, peers, 0); !errors.Is(err, errdefs.ErrUnavailable) || to.find("a") != nil {
 		t.Errorf("a file that was cut: %v", err)
 	}
-	if err := os.WriteFile(snap.GetPath(), []byte(whole("a")), 0o600); err != nil {
+	if err := os.WriteFile(snap.GetPath(), []byte(data), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {

@@ -71,7 +71,7 @@ func (k *Snapshots) keep(snap *homelabv1.Snapshot, from io.Reader, token k3s.Sec
 	if err != nil {
 		return err
 	}
-	if err := durable.Write(filepath.Join(k.Dir, snap.GetName()+".token"), []byte(token.Reveal()+"\n")); err != nil {
+	if err := durable.Write(k.tokenPath(snap), []byte(token.Reveal()+"\n")); err != nil {
 		return err
 	}
 	if err := os.Rename(tmp.Name(), snap.GetPath()); err != nil {
@@ -110,15 +110,15 @@ func (k *Snapshots) find(key string) *homelabv1.Snapshot {
 // get returns a snapshot that this host has, whole, after it has copied it from one of the peers
 // if necessary.
 func (k *Snapshots) get(ctx context.Context, want *homelabv1.Snapshot, peers []*agentv1.ImagePeer, most int) (*homelabv1.Snapshot, error) {
+	err := errdefs.Errorf(errdefs.ErrNotFound, "snapshot %s is not on host %s, and no other host has it; see: hlctl k3s snapshot ls", want.GetName(), k.Host)
 	if have := k.find(want.GetSha256()); have != nil {
-		if _, sum, err := readBack(have.GetPath()); err == nil && sum == want.GetSha256() {
+		if _, err = k.usable(have); err == nil {
 			return have, nil
 		}
 	}
 	if other := k.find(want.GetName()); other != nil && other.GetSha256() != want.GetSha256() {
 		return nil, errdefs.Errorf(errdefs.ErrExists, "there is another snapshot %s on host %s; see: hlctl k3s snapshot ls", want.GetName(), k.Host)
 	}
-	err := errdefs.Errorf(errdefs.ErrNotFound, "snapshot %s is not on host %s, and no other host has it; see: hlctl k3s snapshot ls", want.GetName(), k.Host)
 	for _, peer := range peers {
 		if peer.GetHost() == k.Host || k.Pull == nil {
 			continue
@@ -162,8 +162,12 @@ func (k *Snapshots) Open(sha256 string) (*os.File, k3s.Secret, error) {
 
 // token is the server token that a restore of the snapshot needs.
 func (k *Snapshots) token(snap *homelabv1.Snapshot) (k3s.Secret, error) {
-	text, err := os.ReadFile(filepath.Join(k.Dir, snap.GetName()+".token"))
+	text, err := os.ReadFile(k.tokenPath(snap))
 	return k3s.NewSecret(strings.TrimSpace(string(text))), err
+}
+
+func (k *Snapshots) tokenPath(snap *homelabv1.Snapshot) string {
+	return filepath.Join(k.Dir, snap.GetName()+".token")
 }
 
 // List gives the snapshots, newest first. The description is believed as far as

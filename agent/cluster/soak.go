@@ -27,13 +27,27 @@ func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 			_ = j.sh.Close()
 		}
 	}()
+	if err := j.stay(ctx, need); err != nil {
+		return nil, err
+	}
+	if need == 0 {
+		return step.Done(false, "is healthy"), nil
+	}
+	return step.Done(false, "stayed healthy for %s", need), nil
+}
+
+// stay waits until the guest has been healthy for that long.
+func (j *joining) stay(ctx context.Context, need time.Duration) error {
 	var healthySince, unhealthySince time.Time
-	err := e.Wait(ctx, step.Waiting{Phase: "soaking", Limit: need + action.Slack/2, Check: func(ctx context.Context) (bool, string, error) {
-		why, err := s.unhealthy(ctx, j)
+	j.started, j.starts = time.Time{}, 0
+	return j.e.Wait(ctx, step.Waiting{Phase: "soaking", Limit: need + action.Slack/2, Check: func(ctx context.Context) (bool, string, error) {
+		why, err := j.s.unhealthy(ctx, j)
 		now := time.Now()
 		switch {
 		case err != nil:
 			return false, "", err
+		case j.starts > 1:
+			return false, "", errdefs.Errorf(errdefs.ErrRefused, "it did not stay healthy: k3s ended: %w", j.whyEnded(ctx))
 		case why == "":
 			unhealthySince = time.Time{}
 			if healthySince.IsZero() {
@@ -42,17 +56,13 @@ func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 			return now.Sub(healthySince) >= need, fmt.Sprintf("healthy for %s of %s", now.Sub(healthySince).Round(time.Second), need), nil
 		case unhealthySince.IsZero():
 			healthySince, unhealthySince = time.Time{}, now
-		case now.Sub(unhealthySince) > s.SoakGrace:
-			return false, "", errdefs.Errorf(errdefs.ErrRefused, "it did not stay healthy: %s; see hlctl why %s", why, want.GetIdentity().GetGuest())
+		case now.Sub(unhealthySince) > j.s.SoakGrace:
+			return false, "", errdefs.Errorf(errdefs.ErrRefused, "it did not stay healthy: %s; see hlctl why %s", why, j.want.GetIdentity().GetGuest())
 		}
 		return false, why, nil
 	}, Overdue: func(text string) error {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "it was not healthy for %s without a break: %s", need, text)
 	}})
-	if err != nil {
-		return nil, err
-	}
-	return step.Done(false, "stayed healthy for %s", need), nil
 }
 
 // unhealthy returns what a guest lacks to be healthy, "" for nothing. A guest that cannot
@@ -70,18 +80,15 @@ func (s *Steps) unhealthy(ctx context.Context, j *joining) (why string, err erro
 	case vm.GetPower() != homelabv1.Power_POWER_RUNNING:
 		return "VM " + fmt.Sprint(vm.GetVmid()) + " is " + guest.PowerText(vm), nil
 	}
-	if j.sh != nil {
-		if _, err := j.sh.Run(ctx, ":", nil); err != nil {
-			_ = j.sh.Close()
-			j.sh = nil
-		}
+	broken := j.sh == nil
+	if !broken {
+		_, err := j.sh.Run(ctx, ":", nil)
+		broken = err != nil
 	}
-	if j.sh == nil {
-		var sh *guest.Shell
-		if sh, err = s.Guests.Open(ctx, j.want); err != nil {
+	if broken {
+		if err := j.reconnect(ctx); err != nil {
 			return err.Error(), nil
 		}
-		j.sh = sh
 	}
 	if j.role == "" {
 		return "", nil

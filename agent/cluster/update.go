@@ -20,8 +20,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// update brings k3s in a member to the wanted version and settings. What it had is kept until the member is
-// well again, and comes back when k3s does not start. Pods go on running meanwhile.
+// update brings k3s in a member to the wanted version and settings. What it had is kept until the member
+// has stayed healthy for its soak time, and comes back when it does not. Pods go on running meanwhile.
 func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	j, err := s.newJoining(req, e, false)
 	if err != nil {
@@ -51,7 +51,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		}
 		return step.Done(true, "k3s has its new files"), nil
 	}
-	u := &k3sUpdate{joining: j, had: p.Version.Value}
+	u := &k3sUpdate{joining: j, has: p.Version.Value}
 	if err := u.prepare(ctx, req); err != nil {
 		return nil, err
 	}
@@ -63,13 +63,30 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if err := s.ready(); err != nil {
 		return nil, err
 	}
-	if err := u.install(ctx); err != nil {
+	script, err := u.script(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := u.renewToken(ctx, p); err != nil {
+		return nil, err
+	}
+	if !u.begun {
+		if err := u.run(ctx, "keep", k3s.KeepScript(u.role)); err != nil {
+			return nil, err
+		}
+	}
+	if err = u.install(ctx, script); err == nil {
+		err = u.stay(ctx, req.GetSoak().AsDuration())
+	}
+	if err != nil {
 		return nil, u.revert(ctx, err)
 	}
 	if err := j.run(ctx, "forget", k3s.ForgetScript); err != nil {
 		return nil, err
 	}
-	return step.Done(true, "runs k3s %s: Ready", j.k3s.GetVersion()), nil
+	r := step.Done(true, "runs k3s %s: Ready", j.k3s.GetVersion())
+	r.Learned.Soaked = req.GetSoak() != nil
+	return r, nil
 }
 
 // relabel changes the labels in config.yaml. The Node gets them in a step of its own.
@@ -95,7 +112,7 @@ func (j *joining) relabel(ctx context.Context, changes []*homelabv1.Change) erro
 // k3sUpdate is the update of one member.
 type k3sUpdate struct {
 	*joining
-	had     string // the version before
+	has     string // the version of its binary
 	config  []byte // the new config.yaml
 	differs bool
 	begun   bool // by an attempt that was cut off
@@ -129,25 +146,18 @@ func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error 
 	if err := errors.Join(err1, err2); err != nil {
 		return errdefs.Errorf(errdefs.ErrRefused, "%w", err)
 	}
-	files := slices.ContainsFunc(req.GetStep().GetChanges(), func(c *homelabv1.Change) bool { return k3s.IsFile(c.GetSetting()) })
-	u.config, u.differs = config, files || u.had != u.k3s.GetVersion() || !bytes.Equal(same, config)
+	files := slices.ContainsFunc(req.GetStep().GetChanges(), func(c *homelabv1.Change) bool {
+		return k3s.IsFile(c.GetSetting()) || c.GetSetting() == k3s.TokenSetting
+	})
+	u.config, u.differs = config, files || u.has != u.k3s.GetVersion() || !bytes.Equal(same, config)
 	res, err := u.sh.Run(ctx, k3s.IsKeptScript, nil)
 	u.begun = res.Exit == 0
 	return err
 }
 
 // install puts the new files in place, and restarts k3s.
-func (u *k3sUpdate) install(ctx context.Context) error {
-	script, err := u.script(ctx)
-	if err != nil {
-		return err
-	}
-	if !u.begun {
-		if err := u.run(ctx, "keep", k3s.KeepScript); err != nil {
-			return err
-		}
-	}
-	if u.installed = u.had == u.k3s.GetVersion(); !u.installed {
+func (u *k3sUpdate) install(ctx context.Context, script []byte) error {
+	if u.installed = u.has == u.k3s.GetVersion(); !u.installed {
 		if err := u.copyFiles(ctx); err != nil {
 			return err
 		}
@@ -170,29 +180,31 @@ func (u *k3sUpdate) install(ctx context.Context) error {
 // revertLimit bounds the return to what k3s was before.
 const revertLimit = 3 * time.Minute
 
-// revert gives k3s back what it had, and returns the failure. Another minor version may have changed the
-// data already, so that one stays.
+// revert gives k3s back what it had, and returns the failure. A release that stores its data in another
+// way may have changed them already, so that one stays.
 func (u *k3sUpdate) revert(ctx context.Context, cause error) error {
-	had, err := k3s.ParseVersion(u.had)
-	want, err2 := k3s.ParseVersion(u.k3s.GetVersion())
-	if errors.Is(ctx.Err(), context.Canceled) || err != nil || err2 != nil || !had.SameMinor(want) {
+	if errors.Is(ctx.Err(), context.Canceled) {
 		return cause
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revertLimit)
 	defer cancel()
-	u.reconnect(ctx)
+	_ = u.reconnect(ctx)
+	had, err1 := versionOf(ctx, u.sh, k3s.KeptVersionScript)
+	has, err2 := versionOf(ctx, u.sh, k3s.VersionScript)
+	// A binary that does not even tell its version has touched no data.
+	release := err1 == nil && (errors.Is(err2, errNoVersion) || err2 == nil && had.SameData(has))
+	back := "it has its earlier version and settings again"
+	if u.k3s.Version = had.String(); !release {
+		back, u.k3s.Version = "it has its earlier settings again (the new k3s may have changed its data, so that stays)", ""
+	}
 	u.e.Progress(u.phase, "restoring the earlier k3s")
-	if err := u.run(ctx, "revert", k3s.RevertScript(u.role)); err != nil {
-		return fmt.Errorf("%w; its earlier k3s could not be restored: %w", cause, err)
+	if err := u.run(ctx, "revert", k3s.RevertScript(u.role, release)); err != nil {
+		return fmt.Errorf("%w\nits earlier k3s could not be restored: %w", cause, err)
 	}
-	u.k3s.Version = u.had
 	if err := u.awaitMember(ctx, revertLimit/2); err != nil {
-		return fmt.Errorf("%w; it has its earlier version and settings again, but does not work with them either: %w", cause, err)
+		return fmt.Errorf("%w\n%s, but does not work with them either: %w", cause, back, err)
 	}
-	if err := u.run(ctx, "forget", k3s.ForgetScript); err != nil {
-		return errors.Join(cause, err)
-	}
-	return errdefs.Errorf(errdefs.ErrRefused, "%w; it has its earlier version and settings again, and is healthy", cause)
+	return errdefs.Errorf(errdefs.ErrRefused, "%w\n%s, and is healthy", cause, back)
 }
 
 // run runs a script that changes something in the guest.

@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/step"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
@@ -38,4 +40,27 @@ func (j *joining) answersAt(ctx context.Context, vip netip.Addr) bool {
 	defer resp.Body.Close()
 	ca, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
 	return err == nil && resp.StatusCode == http.StatusOK && k3s.CAHash(ca) == j.k3s.GetCaHash()
+}
+
+// releaseVIP has a server whose k3s is stopped give up the shared address. Its kube-vip still runs, and
+// would leave the address on the interface when k3s's uninstall script kills it.
+func releaseVIP(ctx context.Context, sh *guest.Shell, e step.Emit) error {
+	res, err := sh.Run(ctx, k3s.VIPManifestScript, nil)
+	vip := k3s.VIPIn(string(res.Stdout))
+	if err != nil || !vip.IsValid() {
+		return err
+	}
+	if err := change(ctx, sh, e, k3s.EndVIPScript, "stop kube-vip", "stop", "kube-vip"); err != nil {
+		return err
+	}
+	p, err := k3s.ParseProbe(check(ctx, sh, k3s.IdentityScript, time.Minute))
+	if err != nil {
+		return err
+	}
+	for _, a := range p.Addresses.Value {
+		if a.Prefix.Addr() == vip && a.Prefix.IsSingleIP() { // with its subnet it would be the guest's own
+			return change(ctx, sh, e, k3s.DropAddressScript(a), "give up "+vip.String(), "change", "address")
+		}
+	}
+	return nil
 }

@@ -99,7 +99,7 @@ func (d *Dispatcher) fill(ctx context.Context, s *homelabv1.Step, w fleet.State,
 		// It changes nothing in the VM; the agent checks what the later steps need.
 		req.DataDisks = d.dataDisks(s.GetGuest(), append(slotsOf(rec.DataDisks), s.GetSlots()...))
 		req.Named, req.Purge = d.named(s.GetGuest()), d.state.Request.Op.Deletes()
-		err = d.remadeOf(s, rec, req.GetWant())
+		err = errors.Join(d.remadeOf(s, rec, req.GetWant()), d.rejoins(s, req))
 	case homelabv1.Action_ACTION_ROLLBACK:
 		// Asked for by name, also what a person left of it when he removed the VM.
 		req.Named = d.state.Request.Op != nil && d.state.Request.Op.Kind == plan.OpClearOrphans
@@ -164,6 +164,7 @@ func (d *Dispatcher) Learned(ctx context.Context, s *homelabv1.Step, l *agentv1.
 			rec.NodeLabels, rec.NodeTaints = d.sp.Guests[guest].K3s.LabelList(), d.sp.Guests[guest].K3s.Taints
 		})
 	case homelabv1.Action_ACTION_UPDATE:
+		d.soaked[guest] = l.GetSoaked()
 		return d.remember(ctx, guest, func(rec *records.Guest) {
 			if d.updated(rec, d.sp.Guests[guest]); s.GetRestarts() {
 				rec.BackAt = d.fleet.Now()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/cluster"
 	"github.com/homeiac/homelab/controller/plan/records"
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -39,6 +40,7 @@ type Dispatcher struct {
 	lock       *store.Lock
 	fence      *homelabv1.Fence
 	state      fleet.State      // when the run began
+	seen       *cluster.State   // the cluster then
 	observed   time.Time        // when that was
 	sizes      map[string]int64 // memory in bytes of guests that the plan creates
 
@@ -57,6 +59,7 @@ type Dispatcher struct {
 	away           map[string]bool                 // guests that this run has stopped or taken out, and not brought back
 	made           map[string]bool                 // guests whose VMs were made in this run
 	started        map[string]bool                 // guests that this run has started
+	soaked         map[string]bool                 // guests that have stayed healthy within their update
 	anew           map[string]string               // uuids given to new guests in this run
 	macsSeen       map[string]bool                 // hardware addresses that no new guest may get
 	learnerRemoved map[string]bool                 // servers whose earlier join's remains were taken back in this run
@@ -78,7 +81,8 @@ func New(f *fleet.Fleet, sp *spec.Spec, lock *store.Lock, fence *homelabv1.Fence
 	}
 	return &Dispatcher{
 		fleet: f, poll: poll, gone: gone, remade: remaking(p), steps: p.GetSteps(), sp: sp, lock: lock, fence: fence, state: w, observed: f.Now(),
-		sizes:  plan.MemorySizes(f.Want(sp, w), fleet.Seen(sp, w), f.Now()),
+		sizes: plan.MemorySizes(f.Want(sp, w), fleet.Seen(sp, w), f.Now()),
+		seen:  plan.ClusterOf(f.Want(sp, w), fleet.Seen(sp, w)), soaked: make(map[string]bool),
 		guests: maps.Clone(w.Guests), cluster: w.Cluster, images: make(map[string]string),
 		known: known, templates: make(map[string]*homelabv1.Identity), transfers: newTransfers(),
 		away: make(map[string]bool), made: make(map[string]bool), started: make(map[string]bool), anew: make(map[string]string), learnerRemoved: make(map[string]bool),
@@ -116,6 +120,7 @@ func (d *Dispatcher) Request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 	}
 	if action.Of(s.GetAction()).ThroughServer() {
 		d.cordonStep(s, w, req)
+		d.addToken(ctx, req)
 		return req, d.through(s, w, req)
 	}
 	return req, d.fill(ctx, s, w, rec, req)

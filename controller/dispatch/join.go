@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/records"
@@ -31,6 +33,9 @@ func (d *Dispatcher) join(ctx context.Context, s *homelabv1.Step, req *agentv1.R
 	want, err := d.k3sWant(s.GetGuest(), cluster)
 	if err != nil {
 		return err
+	}
+	if want.GetRole() == homelabv1.Role_ROLE_SERVER || !d.seen.Rotated { // no server accepts it before its restart
+		want.TokenId = d.seen.TokenID
 	}
 	token, through, err := d.token(ctx, s)
 	if errors.Is(err, errdefs.ErrUnavailable) && d.comesBack(s.GetGuest()) {
@@ -90,13 +95,39 @@ func (d *Dispatcher) update(ctx context.Context, s *homelabv1.Step, req *agentv1
 		return err
 	}
 	req.K3S = want
-	if action.LiveOnly(s.GetChanges()) || action.Of(s.GetAction()).OnlyWaits {
+	if action.Of(s.GetAction()).OnlyWaits {
+		d.check(s, req)
 		return nil
 	}
+	if action.LiveOnly(s.GetChanges()) {
+		return nil
+	}
+	req.Soak = durationpb.New(d.sp.Guests[s.GetGuest()].Timeouts.Soak)
+	d.addToken(ctx, req)
 	_, err = d.change(ctx, s.GetGuest(), func(rec *records.Guest) error {
 		rec.Updating = true
 		return nil
 	})
+	return err
+}
+
+// check fills in what follows the check. Before a restore, the host of the first server gets the snapshot.
+func (d *Dispatcher) check(s *homelabv1.Step, req *agentv1.RunRequest) {
+	req.Reinstalls = !d.upgrades(s.GetGuest())
+	first := slices.IndexFunc(d.steps, func(o *homelabv1.Step) bool {
+		return o.GetAction() == s.GetAction() && d.sp.Guests[o.GetGuest()].IsServer()
+	})
+	if op := d.state.Request.Op; op != nil && op.Kind == plan.OpRestore && first >= 0 && d.steps[first].GetId() == s.GetId() {
+		req.Snapshot, req.ImagePeers = reference(op.Snapshot), d.peers(op.SnapshotOn)
+	}
+}
+
+// rejoins has the first step of a recreation check that the guest's host can give it k3s again.
+func (d *Dispatcher) rejoins(s *homelabv1.Step, req *agentv1.RunRequest) (err error) {
+	if g := d.sp.Guests[s.GetGuest()]; d.remade[s.GetGuest()] && d.sp.K3s != nil && g != nil && g.IsMember() && g.Host == s.GetHost() {
+		req.K3S, err = fleet.K3sWant(d.sp, g, nil)
+		req.Reinstalls = true
+	}
 	return err
 }
 
@@ -113,10 +144,10 @@ func (d *Dispatcher) comesBack(guest string) bool {
 func (d *Dispatcher) token(ctx context.Context, s *homelabv1.Step) (k3s.Secret, fleet.Server, error) {
 	until := d.fleet.Now().Add(d.gone)
 	for {
-		token, through, err := d.askToken(ctx, s)
+		token, through, err := d.askToken(ctx, s.GetGuest())
 		if errors.Is(err, errNoServer) && !d.comesBack(s.GetGuest()) {
 			d.lookForServers(ctx)
-			token, through, err = d.askToken(ctx, s)
+			token, through, err = d.askToken(ctx, s.GetGuest())
 		}
 		if err == nil || !errors.Is(err, errdefs.ErrUnavailable) || d.comesBack(s.GetGuest()) || d.fleet.Now().After(until) || !sleep.For(ctx, d.poll) {
 			return token, through, err
@@ -125,11 +156,11 @@ func (d *Dispatcher) token(ctx context.Context, s *homelabv1.Step) (k3s.Secret, 
 }
 
 // askToken reads the join token from the first healthy server that gives it, or
-// from the existing cluster's.
-func (d *Dispatcher) askToken(ctx context.Context, s *homelabv1.Step) (k3s.Secret, fleet.Server, error) {
+// from the existing cluster's. It does not ask the guest that joins.
+func (d *Dispatcher) askToken(ctx context.Context, joining string) (k3s.Secret, fleet.Server, error) {
 	var last error
-	for _, sv := range d.healthyServers(s.GetGuest()) {
-		secret, err := d.fleet.Credentials(ctx, d.sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN)
+	for _, sv := range d.healthyServers(joining) {
+		secret, err := d.serverToken(ctx, sv)
 		if err == nil {
 			return secret, sv, nil
 		}
@@ -190,7 +221,7 @@ func (d *Dispatcher) leftBehind(guest string) bool {
 	rec := d.guests[guest]
 	g := rec.AsCreated(d.sp.Guests[guest])
 	all := fleet.Seen(d.sp, d.state)
-	member := plan.ClusterOf(d.fleet.Want(d.sp, d.state), all).Member(g.NodeName(), fleet.Addresses(d.sp, g, rec))
+	member := d.seen.Member(g.NodeName(), fleet.Addresses(d.sp, g, rec))
 	if member == nil || !member.GetLearner() && member.GetName() != "" {
 		return false
 	}

@@ -330,6 +330,9 @@ func (d *Dispatcher) soak(s *homelabv1.Step, req *agentv1.RunRequest) error {
 	}
 	d.mu.Lock()
 	cluster := d.cluster
+	if d.soaked[g.Name] && !d.started[g.Name] {
+		req.Soak = nil
+	}
 	d.mu.Unlock()
 	var err error
 	req.K3S, err = d.k3sWant(g.Name, cluster)

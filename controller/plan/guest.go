@@ -52,7 +52,7 @@ func (m *model) planPresent(g *guestView) {
 	if m.planAccess(g) {
 		return
 	}
-	if m.planFollow(g) {
+	if m.planFollow(g) || m.planRepair(g) {
 		return
 	}
 	r, v := m.remedy(g)

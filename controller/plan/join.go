@@ -273,7 +273,7 @@ func (m *model) mayJoin(g *guestView) block.Reason {
 func (m *model) planJoins(members []*guestView, first *guestView, previous string) {
 	var servers, agents []*guestView
 	for _, g := range members {
-		if g == first || g.recreated || g.follows != "" || first == nil && m.awaitReturn(g) {
+		if g == first || g.recreated || g.follows != "" || g.repaired || first == nil && m.awaitReturn(g) {
 			continue
 		}
 		if m.wantsJoin(g, first) {
@@ -421,7 +421,11 @@ func (m *model) wantsJoin(g *guestView, first *guestView) bool {
 	if !v.Blocks() {
 		f.Add(m.cluster.MayJoin())
 		if !f.Reason().Blocks() {
-			f.Add(m.version(g))
+			if g.record.Joined && g.stale == nil { // it only comes back, with its own settings
+				f.Add(m.version(g))
+			} else {
+				f.Add(m.joinable(g))
+			}
 		}
 	}
 	if v := f.Reason(); v.Blocks() {
@@ -469,20 +473,4 @@ func (m *model) learnersFirst(servers []*guestView) []*guestView {
 	}
 	slices.SortStableFunc(servers, func(a, b *guestView) int { return owner[a.name] - owner[b.name] })
 	return servers
-}
-
-// version is why a guest may not join with the Spec's version of k3s: another server runs another one, and
-// this plan does not change that.
-func (m *model) version(g *guestView) block.Reason {
-	for _, n := range m.cluster.Nodes {
-		if !n.GetServer() || n.GetVersion() == "" || n.GetVersion() == m.spec.K3s.Version {
-			continue
-		}
-		if other := m.byNode[n.GetName()]; other != nil && (other == g || other.updates != "") {
-			continue
-		}
-		return block.Refused(fmt.Sprintf("server %s runs k3s %s, the Spec says %s: a join with another version than the cluster's is refused\nhlctl apply upgrades the cluster first; if the version is wrong, correct k3s.version in %s",
-			n.GetName(), n.GetVersion(), m.spec.K3s.Version, m.at("k3s.version")))
-	}
-	return block.Reason{}
 }

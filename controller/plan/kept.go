@@ -257,6 +257,9 @@ func (m *model) planUndoNamed(g *guestView) block.Reason {
 			return block.Refused("its present system disk cannot be kept: " + why)
 		}
 	}
+	if g.want.IsMember() && m.inCluster(g) && g.situation == Booted {
+		m.check(g, true)
+	}
 	m.planOff(g, l)
 	if !without {
 		m.detach(g, g.keeps.GetVmid(), "", []string{change.SystemSlot}, "its present system disk is kept in "+keptText(g.keeps)).Kept = g.keeps
@@ -360,7 +363,7 @@ func (m *model) mayUndoMember(g *guestView, back *keptDisk) (cluster.Leaving, bl
 		f.Add(m.cluster.OtherLearner(g.member()))
 		f.Add(g.host.ClockOff())
 	}
-	f.Add(m.version(g))
+	f.Add(m.joinable(g))
 	return l, f.Reason()
 }
 

@@ -390,7 +390,7 @@ func (m *model) planRestart(g *guestView) block.Reason {
 // without quorum.
 func (m *model) mayRestart(g *guestView) block.Reason {
 	idle := m.uses(g).old != "" && m.healthyVoter(g) == nil // its k3s waits for another address
-	if !m.inCluster(g) || m.quorumLost() || idle {
+	if !m.inCluster(g) || m.quorumLost() || idle || g.k3sDead() && fact.IsNo(g.k3sActive()) {
 		return block.Reason{}
 	}
 	l, v := m.leave(g)
@@ -446,7 +446,9 @@ func (m *model) planRemove(g *guestView, again bool) block.Reason {
 	}
 	if again {
 		f.Add(g.host.ClockOff())
-		f.Add(m.version(g))
+		f.Add(m.joinable(g))
+	} else if l.Votes() {
+		f.Add(m.tokenSpread(g))
 	}
 	if v := f.Reason(); v.Blocks() {
 		return v
@@ -454,6 +456,8 @@ func (m *model) planRemove(g *guestView, again bool) block.Reason {
 	if !again {
 		m.warnTolerance(g, l)
 		m.warnMember(g)
+	} else {
+		m.check(g, true)
 	}
 	if server != nil && g.want.IsServer() {
 		m.planSnapshot(g, server, nil)

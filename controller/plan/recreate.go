@@ -51,6 +51,9 @@ func (m *model) mayDestroy(g *guestView, what purpose, named bool) (cluster.Leav
 		if joins := what == forRecreation && next.IsServer() && next.IsMember(); joins || l.Votes() {
 			f.Add(m.cluster.OtherLearner(g.member()))
 		}
+		if what == forDeletion && l.Votes() {
+			f.Add(m.tokenSpread(g))
+		}
 		if l.Any() {
 			_, v := m.healthyServer(g)
 			f.Add(v)
@@ -62,7 +65,7 @@ func (m *model) mayDestroy(g *guestView, what purpose, named bool) (cluster.Leav
 		}
 		m.remaking(g, &f)
 		if m.inCluster(g) {
-			f.Add(m.version(g))
+			f.Add(m.joinable(g))
 			if g.want.IsServer() {
 				f.Add(g.host.ClockOff())
 			}

@@ -27,12 +27,16 @@ const settingOf = "k3s.config."
 // k3sChanges are the settings in which the k3s of a member differs from the Spec.
 func (m *model) k3sChanges(g *guestView) []*homelabv1.Change {
 	want, node := m.spec.Guests[g.name], m.cluster.Node(g.want.NodeName())
-	if m.spec.K3s == nil || want == nil || want.K3s == nil || g.vm == nil || !g.record.Joined || g.adopted() || node == nil {
+	if m.spec.K3s == nil || want == nil || want.K3s == nil || g.vm == nil || !g.record.Joined || g.adopted() || node == nil && !g.k3sDead() {
 		return nil
 	}
 	var all []*homelabv1.Change
 	if v := node.GetVersion(); v != "" && v != m.spec.K3s.Version {
 		all = append(all, &homelabv1.Change{Setting: "k3s.version", From: v, To: m.spec.K3s.Version, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
+	}
+	// An agent that is not well would not start with a token that its servers do not accept yet.
+	if m.oldToken(g) && (g.want.IsServer() || !m.cluster.Rotated || !m.condition(g).ofK3s()) {
+		all = append(all, &homelabv1.Change{Setting: k3s.TokenSetting, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
 	}
 	all = append(all, filesChanged(m.spec.K3s.FilesOf(want.K3s), g.record.K3sFiles)...)
 	all = append(all, g.staleLabels(want.K3s.LabelList())...)
@@ -104,6 +108,23 @@ func (m *model) missingNames(g *guestView, config map[string]any) string {
 	}
 	names := k3s.Config{Endpoint: m.spec.K3s.Endpoint, User: config}.TLSSAN()
 	return strings.Join(slices.DeleteFunc(names, func(name string) bool { return name == "" || slices.Contains(has, name) }), " ")
+}
+
+// planRepair says whether a member's k3s is not well, and the Spec has other settings for it. They may be
+// the cure, so they come before every remedy, and wait for no other member. A version is no such cure.
+func (m *model) planRepair(g *guestView) bool {
+	if m.want.HealOnly || m.want.NoRestart || m.want.Destroy[g.name] || g.situation != Booted || g.target != nil || g.record.Recreating ||
+		!m.condition(g).ofK3s() || m.k3sStarts(g) || fact.IsNo(g.look.GetK3S().GetProvided()) {
+		return false
+	}
+	changes := m.k3sChanges(g)
+	g.repaired = g.look.GetK3S().GetVersion() == m.spec.K3s.Version && slices.ContainsFunc(changes, func(c *homelabv1.Change) bool {
+		return c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_K3S && c.GetSetting() != "k3s.version"
+	})
+	if g.repaired && m.planHeld(g) {
+		m.planChange(g)
+	}
+	return g.repaired
 }
 
 // planK3s decides which differences of a member's k3s are done away with, and notes why others stay.
@@ -186,6 +207,9 @@ func (m *model) hasVIP(g *guestView) bool {
 
 // mayUpdate is why a member's k3s must not be changed now.
 func (m *model) mayUpdate(g *guestView) block.Reason {
+	if g.repaired {
+		return block.Reason{}
+	}
 	for _, c := range g.k3s {
 		if c.GetSetting() == "k3s.version" {
 			if v := m.mayUpgrade(c.GetFrom()); v.Blocks() {
@@ -196,6 +220,9 @@ func (m *model) mayUpdate(g *guestView) block.Reason {
 	for _, other := range m.unwellMembers() {
 		if other != g || !g.record.Updating {
 			c := m.condition(other)
+			if other.repaired {
+				return block.Skipped(other.name + " is repaired first; then run hlctl apply again")
+			}
 			return block.Skipped(fmt.Sprintf("k3s changes only while all members are healthy, and %s is not: %s", other.name, cmp.Or(m.conditionText(c), string(c.health))))
 		}
 	}
@@ -227,20 +254,31 @@ func (m *model) mayUpgrade(from string) block.Reason {
 	switch {
 	case want.Compare(have) < 0 && !want.SameMinor(have):
 		return block.Refused(fmt.Sprintf("k3s cannot go back to an earlier minor version: its data are those of %s\ncorrect k3s.version (%s); to go back with the data of then: hlctl k3s restore", from, at))
+	case want.Compare(have) < 0 && !want.SameData(have):
+		return block.Refused(fmt.Sprintf("%s has etcd 3.5, which cannot read the data of etcd 3.6 in %s\ncorrect k3s.version (%s); to go back with the data of then: hlctl k3s restore", want, from, at))
 	case want.Compare(have) < 0 && !back:
 		return block.Refused(fmt.Sprintf("the cluster runs a newer k3s, and an apply does not go back\ncorrect k3s.version (%s), or go back: hlctl k3s upgrade %s --back", at, want))
 	}
-	for _, n := range m.cluster.Nodes {
+	var early block.Reason
+	begun := false // a server has etcd 3.6 already, so that going on is the only way
+	for _, n := range m.cluster.Servers() {
 		v, err := k3s.ParseVersion(n.GetVersion())
+		begun = begun || v.HasEtcd36()
 		switch {
-		case err != nil || !n.GetServer():
+		case err != nil:
 		case want.Major != v.Major || want.Minor > v.Minor+1:
 			return block.Refused(fmt.Sprintf("server %s runs %s, and k3s cannot skip a minor version: first write a release of v%d.%d into k3s.version (%s)", n.GetName(), v, v.Major, v.Minor+1, at))
 		case m.byNode[n.GetName()] == nil && v.Compare(want) < 0:
 			return block.Refused(fmt.Sprintf("server %s runs %s and is not a guest of the Spec: upgrade it first, since no member may be newer than a server", n.GetName(), v))
+		case want.HasEtcd36() && !v.ReadyForEtcd36() && !early.Blocks():
+			early = block.Refused(fmt.Sprintf("%s has etcd 3.6, which needs etcd 3.5.26 first, or removed members can come back and cost the quorum; server %s runs %s\nfirst write a release from %s to %s into k3s.version (%s), and apply that",
+				want, n.GetName(), v, k3s.EtcdBridge, k3s.LastEtcd35, at))
 		}
 	}
-	return block.Reason{}
+	if begun {
+		return block.Reason{}
+	}
+	return early
 }
 
 // upgrades says whether a member gets another version of k3s.
@@ -253,18 +291,26 @@ func (m *model) checkFirst(g *guestView) []string {
 	if !g.upgrades() || m.lastUpdate != "" {
 		return nil
 	}
-	return m.planChecks((*guestView).upgrades)
+	return m.planChecks((*guestView).upgrades, false)
 }
 
 // planChecks plans to check whether these guests can get the k3s of the Spec.
-func (m *model) planChecks(which func(*guestView) bool) (checks []string) {
+func (m *model) planChecks(which func(*guestView) bool, anew bool) (checks []string) {
 	for _, o := range m.guests {
 		if which(o) {
-			s := m.step(o, homelabv1.Action_ACTION_CHECK, nil, "that k3s "+m.spec.K3s.Version+" is available, and fits on its disk")
-			checks = append(checks, s.GetId())
+			checks = append(checks, m.check(o, anew))
 		}
 	}
 	return checks
+}
+
+// check plans that for one guest. With anew, its present k3s is removed first.
+func (m *model) check(g *guestView, anew bool) string {
+	reason := " is available, and fits on its disk"
+	if anew {
+		reason = " can be installed again"
+	}
+	return m.step(g, homelabv1.Action_ACTION_CHECK, nil, "that k3s "+m.spec.K3s.Version+reason).GetId()
 }
 
 // snapshotFirst plans a snapshot of etcd before the first server changes its version.

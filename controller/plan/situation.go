@@ -76,6 +76,7 @@ type guestView struct {
 	stays        bool             // this plan creates no next generation of it
 	restart      string           // why it has to be restarted: settings that wait for it
 	updates      string           // what changes in its k3s; empty for nothing
+	repaired     bool             // its k3s is not well, and this plan changes its settings
 	uncordoned   bool             // a step of this plan lets its Node take pods again
 	k3s          []*homelabv1.Change
 	noted        bool   // a note says why nothing is done for it

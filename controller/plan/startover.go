@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/cluster"
@@ -96,7 +97,7 @@ func (m *model) mayGiveUp(command string) block.Reason {
 		return block.Refused(fmt.Sprintf("the cluster can come back: %d of its %d servers exist, %d are needed, and these are off: %s\nstart them: hlctl guests start %s\nif they do not start, give them up with their disks: %s",
 			len(left), had, k3s.Quorum(had), strings.Join(off, ", "), strings.Join(off, " "), named+strings.Join(off, " --destroy ")))
 	}
-	return block.Reason{}
+	return m.mayStartOver()
 }
 
 // oldCluster says whether there is a cluster, or data of one, that keeps a new one from starting.
@@ -126,7 +127,7 @@ func (m *model) planForgetCluster() {
 	if left = slices.DeleteFunc(left, m.givenUp); len(left) >= k3s.Quorum(had) {
 		m.note(homelabv1.NoteKind_NOTE_KIND_WARNING, "", "", fmt.Sprintf("%d of its %d servers still run, so it may only need a fix: %s", len(left), had, cmp.Or(m.apart(), "hlctl k3s status")))
 	}
-	m.giveUpCluster("")
+	m.giveUpCluster(m.checkMembers())
 }
 
 // planRestore gives up the cluster as it is. The next one starts with the data of an etcd snapshot.
@@ -140,17 +141,15 @@ func (m *model) planRestore(snap *homelabv1.Snapshot) {
 		m.note(v.Kind, "", "", v.Text)
 		return
 	}
-	after := ""
 	if m.answers() {
 		if m.planSnapshotAlone(); len(m.steps) == 0 {
 			return // why is noted
 		}
-		after = m.steps[0].GetId()
-		m.steps[0].Reason = "of the cluster as it is now, so that you can undo the restore"
-		// A cluster that runs is only taken apart if k3s can be installed again.
-		m.wait(m.steps[0], m.planChecks(func(g *guestView) bool {
-			return g.want.IsMember() && g.situation == Booted && !m.givenUp(g) && !m.allowed(g).Blocks()
-		}))
+	}
+	after := m.checkMembers()
+	if m.answers() {
+		m.wait(m.steps[0], after)
+		m.steps[0].Reason, after = "of the cluster as it is now, so that you can undo the restore", []string{m.steps[0].GetId()}
 	}
 	at := snap.GetAt().AsTime()
 	m.note(homelabv1.NoteKind_NOTE_KIND_WARNING, "", "", fmt.Sprintf("the cluster goes back to etcd snapshot %s of %s, %s ago: changes in Kubernetes since then are lost; the VMs and the volumes of pods stay as they are",
@@ -169,23 +168,56 @@ func (m *model) mayRestore(snap *homelabv1.Snapshot) block.Reason {
 	}
 	had, err := k3s.ParseVersion(snap.GetK3SVersion())
 	want, err2 := k3s.ParseVersion(m.spec.K3s.Version)
-	if err == nil && err2 == nil && (had.Major != want.Major || want.Minor < had.Minor || want.Minor > had.Minor+1) {
+	if err == nil && err2 == nil && (had.Major != want.Major || want.Minor < had.Minor || want.Minor > had.Minor+1 || had.HasEtcd36() && !want.HasEtcd36()) {
 		return block.Refused(fmt.Sprintf("the snapshot is of k3s %s, and %s cannot read its data: first write k3s.version: %[1]s (%[3]s)", had, want, m.at("k3s.version")))
+	}
+	if v := m.sameAsSnapshot(snap); v.Blocks() {
+		return v
 	}
 	return m.mayGiveUp("hlctl k3s restore " + snap.GetName())
 }
 
+// sameAsSnapshot refuses settings that the data of a snapshot do not fit: those that no cluster can change.
+// The servers tell what they were, unless the snapshot is older than their cluster.
+func (m *model) sameAsSnapshot(snap *homelabv1.Snapshot) (v block.Reason) {
+	if created, err := time.Parse(time.RFC3339, m.want.Cluster.GetCreated()); err == nil && snap.GetAt().AsTime().Before(created) {
+		return v
+	}
+	for _, s := range m.servers {
+		differ, known := m.criticalDiffer(s, m.spec.K3s.ConfigOf(s.want.K3s))
+		switch i := slices.IndexFunc(differ, func(d k3s.Setting) bool { return k3s.WhyFixed(d.Key) != "" }); {
+		case !known:
+		case i < 0:
+			return block.Reason{}
+		default:
+			v = m.otherSetting(s, differ[i])
+		}
+	}
+	return v
+}
+
+// checkMembers plans to check that k3s can be installed again in the members that run.
+func (m *model) checkMembers() []string {
+	return m.planChecks(func(g *guestView) bool {
+		return g.want.IsMember() && g.situation == Booted && !m.givenUp(g) && !m.allowed(g).Blocks()
+	}, true)
+}
+
 // giveUpCluster removes k3s from all members: what they have of the cluster would keep another one from
 // starting.
-func (m *model) giveUpCluster(after string) {
+func (m *model) giveUpCluster(after []string) {
 	m.forgets, m.byNameOnly = true, append(m.byNameOnly, m.spec.Name)
 	for _, g := range m.guests {
 		if g.vm == nil || g.want.K3s == nil {
 			continue
 		}
-		g.last = after
+		g.last = ""
+		first := len(m.steps)
 		if v := m.planForgetIn(g); v.Blocks() {
 			m.note(homelabv1.NoteKind_NOTE_KIND_WARNING, g.name, g.host.Name, "it keeps the k3s of the old cluster: "+v.Text+"\nafterwards: hlctl guests recreate "+g.name)
+		}
+		if len(m.steps) > first {
+			m.wait(m.steps[first], after)
 		}
 	}
 }

@@ -148,7 +148,8 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_UPDATE, Info{
 		Mark: "~", Sentence: "update k3s in %s", Phase: "updating k3s", ShortPhase: "updating", PlanName: "update k3s", Done: "k3s updated",
-		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 4 * Slack, ExtraTime: joinTime,
+		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 5 * Slack,
+		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinTime(req) + req.GetSoak().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_STOP, Info{
 		Mark: "~", Sentence: "stop %s", Phase: "stopping", Done: "stopped",

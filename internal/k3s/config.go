@@ -116,6 +116,12 @@ func Texts(value any) []string {
 		return strings.Split(v, ",")
 	case []string:
 		return slices.Clone(v)
+	case []any: // as YAML is read
+		texts := make([]string, len(v))
+		for i, one := range v {
+			texts[i] = fmt.Sprint(one)
+		}
+		return texts
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ const (
 	FailureLearners      FailureKind = "learners"       // another server is joining
 	FailureUnhealthy     FailureKind = "unhealthy"      // the cluster's etcd has no quorum
 	FailureRemoved       FailureKind = "removed"        // its own member was removed
-	FailureConfig        FailureKind = "config"         // its settings are not the other servers'
+	FailureConfig        FailureKind = "config"         // its settings are wrong, or not the other servers'
 	FailurePeers         FailureKind = "peers"          // the other servers' etcd does not answer it
 	FailureUnreachable   FailureKind = "unreachable"    // the server does not answer
 	FailureClock         FailureKind = "clock"          // a certificate that is not yet valid
@@ -72,6 +72,10 @@ var rules = []rule{
 		"a setting differs from the other servers': all of them need the same (k3s.config in the Spec)", nextStatus},
 	{[]string{"critical configuration value mismatch"}, FailureConfig,
 		"a setting differs from the other servers': all of them need the same (k3s.config in the Spec)", nextStatus},
+	{[]string{"failed to parse kubelet flag"}, FailureConfig,
+		"its kubelet does not accept a flag: correct kubelet-arg in the Spec", "hlctl apply"},
+	{[]string{"encrypted with different token"}, FailureToken,
+		"it has an old token: after k3s token rotate, " + TokenPath + " needs the one from " + ServerToken + " on the server where that ran", nextStatus},
 	{[]string{"token ca hash does not match the cluster ca certificate hash"}, FailureCA,
 		"the token belongs to another cluster than the one that answered", nextStatus},
 	{[]string{"node password rejected"}, FailureNodePassword,

@@ -24,8 +24,11 @@ type Node struct {
 	Name        string
 	UID         string
 	Ready       Truth
-	ReadyReason string // of the Ready condition; why it is unknown when it is
-	Silent      bool   // its kubelet has told nothing for its grace period
+	ReadyReason string    // of the Ready condition; why it is unknown when it is
+	Silent      bool      // its kubelet has told nothing for its grace period
+	Heartbeat   time.Time // when its kubelet wrote the status, by the clock there; see Life.Reported
+	BootID      string
+	MachineID   string
 	Version     string // of the kubelet, v1.35.0+k3s1
 	Server      bool   // by its control-plane label, never by the ROLES text
 	Etcd        bool   // by its etcd label
@@ -72,17 +75,20 @@ func ParseNodes(data []byte) ([]Node, error) {
 			} `json:"spec"`
 			Status struct {
 				Conditions []struct {
-					Type    string `json:"type"`
-					Status  string `json:"status"`
-					Reason  string `json:"reason"`
-					Message string `json:"message"`
+					Type      string    `json:"type"`
+					Status    string    `json:"status"`
+					Reason    string    `json:"reason"`
+					Message   string    `json:"message"`
+					Heartbeat time.Time `json:"lastHeartbeatTime"`
 				} `json:"conditions"`
 				Addresses []struct {
 					Type    string `json:"type"`
 					Address string `json:"address"`
 				} `json:"addresses"`
 				Info struct {
-					Kubelet string `json:"kubeletVersion"`
+					Kubelet   string `json:"kubeletVersion"`
+					BootID    string `json:"bootID"`
+					MachineID string `json:"machineID"`
 				} `json:"nodeInfo"`
 			} `json:"status"`
 		} `json:"items"`
@@ -106,6 +112,7 @@ func ParseNodes(data []byte) ([]Node, error) {
 			Name: item.Metadata.Name, UID: item.Metadata.UID, Created: item.Metadata.Created,
 			Ready: Unknown, ReadyReason: "it has no Ready condition",
 			Version: item.Status.Info.Kubelet, Cordoned: item.Spec.Unschedulable, CordonedBy: item.Metadata.Managed.cordonedBy(),
+			BootID: item.Status.Info.BootID, MachineID: item.Status.Info.MachineID,
 			Deleting: item.Metadata.Deleted != nil,
 			Server:   isSet(labels, labelControlPlane) || isSet(labels, labelMaster), Etcd: isSet(labels, labelEtcd),
 			EtcdName: annotations[etcdAnnotation+"node-name"], EtcdAddress: annotations[etcdAnnotation+"node-address"],
@@ -123,6 +130,7 @@ func ParseNodes(data []byte) ([]Node, error) {
 			default:
 				n.Ready = Unknown
 			}
+			n.Heartbeat = c.Heartbeat
 			n.ReadyReason, n.Silent = strings.TrimSuffix(c.Reason+": "+c.Message, ": "), c.Reason == "NodeStatusUnknown"
 		}
 		for _, a := range item.Status.Addresses {

@@ -21,7 +21,7 @@ var (
 	k3sChecks = `section unit-server 5 systemctl is-active k3s
 section unit-agent 5 systemctl is-active k3s-agent
 ` + lookForFiles + `section version 10 k3s --version
-` + configSection
+` + tokenSection + configSection
 	nodesCheck = `state=$(timeout -k 1 5 systemctl is-active k3s)
 if [ "$state" = active ]; then
 	section nodes 10 ` + NodesAndVolumes + ` --request-timeout=8s
@@ -92,6 +92,8 @@ type Probe struct {
 	Needs Needs
 	// Config is config.yaml without secrets; "" when nothing else is in it.
 	Config Reading[string]
+	// TokenID identifies the token in TokenPath; "" when it was not read.
+	TokenID string
 	// Nodes is the list from the API on this guest; unknown when no server runs there.
 	Nodes Reading[[]Node]
 	// LocalClaims are the claims whose volumes exist only on one Node, by the Node's name.
@@ -127,6 +129,8 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.ServerUninstall = found[Server.Uninstall()]
 	p.AgentUninstall = found[Agent.Uninstall()]
 	p.Config = readConfig(sections)
+	sum, _ := read(sections, "token-sum", 0)
+	p.TokenID = tokenIDOfSum(sum)
 	p.Needs = readNeeds(sections)
 	p.Nodes, p.LocalClaims = readNodes(sections)
 	if _, reason := read(sections, "no-k3s", 0); reason == "" {

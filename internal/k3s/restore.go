@@ -16,12 +16,12 @@ func IsRestoredScript(id string) string {
 // RestoreScript makes the data of k3s from the snapshot at SnapshotPath. k3s is installed and does not run.
 // It opens the data only with the token of the cluster that the snapshot is of, and only from the
 // environment. It refuses a second reset before its next start, so an attempt that was cut off after the
-// reset counts as done.
+// reset counts as done. With etcd-s3 in its configuration it would look for the file in the bucket.
 func RestoreScript(id string) string {
 	return kubectl + fmt.Sprintf(`if [ ! -e /var/lib/rancher/k3s/server/db/reset-flag ]; then
 	K3S_TOKEN=$(cat %[1]s) || exit 1
 	export K3S_TOKEN
-	timeout -k 5 600 k3s server --cluster-reset --cluster-reset-restore-path=%[2]s || exit 1
+	timeout -k 5 600 k3s server --cluster-reset --etcd-s3=false --cluster-reset-restore-path=%[2]s || exit 1
 fi
 printf %%s %[3]s >%[4]s && rm -f %[2]s
 `, TokenPath, SnapshotPath, quote(id), restoredPath)

@@ -131,27 +131,6 @@ func DifferLists(have, want, had []string) []Setting {
 	return all
 }
 
-// keptDir holds the configuration and the binary of a member while its k3s changes.
-const keptDir = "/var/lib/hl/k3s-before"
-
-// Scripts around an update of k3s. KeepScript keeps what a member has, and the folder gets its name last.
-const (
-	KeepScript = "export LC_ALL=C\nset -e\nrm -rf " + keptDir + ".new\nmkdir -p " + keptDir + ".new\n" +
-		"cp -p " + ConfigPath + " " + BinaryPath + " " + keptDir + ".new/\n" +
-		"[ ! -e " + RegistriesPath + " ] || cp -p " + RegistriesPath + " " + keptDir + ".new/\nmv -T " + keptDir + ".new " + keptDir + "\n"
-	IsKeptScript = "test -d " + keptDir
-	ForgetScript = "rm -rf " + keptDir
-)
-
-// RevertScript gives a member back what KeepScript kept, and starts it with that.
-func RevertScript(r Role) string {
-	return "export LC_ALL=C\nset -e\n" +
-		"cp -p " + keptDir + "/config.yaml " + ConfigPath + ".hl-new\nmv -f " + ConfigPath + ".hl-new " + ConfigPath + "\n" +
-		"cp -p " + keptDir + "/k3s " + BinaryPath + ".hl-new\nmv -f " + BinaryPath + ".hl-new " + BinaryPath + "\n" +
-		"rm -f " + RegistriesPath + "\n[ ! -e " + keptDir + "/registries.yaml ] || cp -p " + keptDir + "/registries.yaml " + RegistriesPath + "\n" +
-		"timeout -k 1 90 systemctl restart " + r.Unit() + "\n"
-}
-
 // LabelScript sets and removes labels or taints of a Node through its server. verb is label or taint.
 func LabelScript(verb, node string, changes []Setting) string {
 	var b strings.Builder

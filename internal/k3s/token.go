@@ -60,6 +60,50 @@ func (t Token) Full() Secret {
 	return NewSecret("K10" + t.CAHash + "::" + t.User + ":" + t.Password.Reveal())
 }
 
+// BootstrapPrefix is the start of the key in etcd that holds the cluster's own keys, encrypted with the
+// server token. The first 12 hexadecimal digits of the SHA-256 of the token's password follow.
+const BootstrapPrefix = "/bootstrap/"
+
+// tokenIDLength tells two tokens apart, and is too short to confirm a guess at a weak one.
+const tokenIDLength = 6
+
+// TokenID identifies a token without revealing it; empty for what is no token.
+func TokenID(s Secret) string {
+	t, err := ParseToken(s)
+	if err != nil {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(t.Password.Reveal()))
+	return tokenIDOfSum(hex.EncodeToString(sum[:]))
+}
+
+// TokenIDOfKey is the TokenID of the token that a key of etcd names; empty when it names none.
+func TokenIDOfKey(key string) string {
+	if sum, ok := strings.CutPrefix(key, BootstrapPrefix); ok {
+		return tokenIDOfSum(sum)
+	}
+	return ""
+}
+
+func tokenIDOfSum(sum string) string {
+	if len(sum) < tokenIDLength || strings.Trim(sum[:tokenIDLength], "0123456789abcdef") != "" {
+		return ""
+	}
+	return sum[:tokenIDLength]
+}
+
+// TokenOutdated says whether a member is known to have another token than its cluster, by their ids.
+func TokenOutdated(member, cluster string) bool {
+	return member != "" && cluster != "" && member != cluster
+}
+
+// TokenSetting is the name of the change that gives a member the cluster's present token.
+const TokenSetting = "k3s.token"
+
+// tokenSection prints the SHA-256 of the password with which k3s starts.
+const tokenSection = `section token-sum 2 sh -c 'read -r t <` + TokenPath + `; [ -n "$t" ] && printf %s "${t#K10*::*:}" | sha256sum'
+`
+
 // CAHash returns the hash that a token contains for a cluster, by k3s's own rule: the SHA-256 of
 // the CA file that /cacerts serves, in hexadecimal. If the file contains several certificates (with
 // a custom CA, or after a rotation), it is the hash of the first one's root, in DER.

@@ -10,12 +10,32 @@ import (
 const VIPImage = "ghcr.io/kube-vip/kube-vip:v0.9.2"
 
 // vipManifest has the servers share an address for the API: one of them answers there, and another one
-// within seconds when it is gone.
+// within seconds when it is gone. kube-vip talks to its own server only. Pods outlive k3s, and through
+// another server it would renew its lease while nothing answers at the address.
 func vipManifest(vip netip.Addr, iface string) string {
 	if iface != "" {
 		iface = fmt.Sprintf("\n        - {name: vip_interface, value: %q}", iface)
 	}
 	return strings.NewReplacer("ADDRESS", vip.String(), "BITS", fmt.Sprint(vip.BitLen()), "IMAGE", VIPImage, "INTERFACE", iface).Replace(vipText)
+}
+
+// VIPManifestScript prints the manifest of kube-vip that a server has, or nothing; see VIPIn.
+const VIPManifestScript = "cat " + ManifestsDir + "hl-kube-vip.yaml 2>/dev/null || :\n"
+
+// VIPIn is the address in that manifest; zero for none.
+func VIPIn(manifest string) netip.Addr {
+	_, rest, _ := strings.Cut(manifest, `{name: address, value: "`)
+	text, _, _ := strings.Cut(rest, `"`)
+	vip, _ := netip.ParseAddr(text)
+	return vip
+}
+
+// EndVIPScript ends kube-vip in a server whose k3s is stopped.
+const EndVIPScript = kubectl + "pkill -x kube-vip || :\n"
+
+// DropAddressScript takes an address from its interface. It succeeds when the address is gone already.
+func DropAddressScript(a Address) string {
+	return kubectl + fmt.Sprintf("ip addr del %s dev %s || ! ip -o addr | grep -qF ' %[1]s '\n", a.Prefix, quote(a.Interface))
 }
 
 const vipText = `apiVersion: v1
@@ -57,6 +77,8 @@ spec:
         imagePullPolicy: IfNotPresent
         args: [manager]
         env:
+        - {name: KUBERNETES_SERVICE_HOST, value: 127.0.0.1}
+        - {name: KUBERNETES_SERVICE_PORT, value: "6443"}
         - {name: address, value: "ADDRESS"}
         - {name: port, value: "6443"}
         - {name: vip_subnet, value: "BITS"}INTERFACE

@@ -6,6 +6,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -35,6 +36,9 @@ type State struct {
 	Split string
 	// Found are the guests on which k3s data or an answering server was seen: then there is a cluster.
 	Found []string
+	// TokenID identifies the server token; empty when not known. Rotated says that a server starts with another.
+	TokenID string
+	Rotated bool
 
 	nodes map[string]*homelabv1.Node
 	// claims are the claims whose volumes exist on one Node only, by Node. volumes says that a
@@ -65,6 +69,9 @@ func Of(looks map[string][]*homelabv1.GuestLook, existing *homelabv1.K3SLook) *S
 		c.guess(existing.GetNodes().GetNodes(), members)
 	}
 	c.finish(members, ids)
+	for _, l := range slices.Concat(slices.Collect(maps.Values(looks))...) {
+		c.Rotated = c.Rotated || fact.IsYes(l.GetK3S().GetServerData()) && k3s.TokenOutdated(l.GetK3S().GetTokenId(), c.TokenID)
+	}
 	return c
 }
 
@@ -87,6 +94,7 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 		c.Had = max(c.Had, int(k.GetEtcd().GetVotersWithoutQuorum()))
 		return
 	}
+	c.TokenID = cmp.Or(c.TokenID, k.GetEtcd().GetTokenId())
 	if id := k.GetEtcd().GetClusterId(); id != "" {
 		ids[id] = true
 	}
@@ -164,12 +172,30 @@ func (c *State) finish(members map[string]*homelabv1.EtcdMember, ids map[string]
 	}
 	c.Quorum = k3s.Quorum(c.Voters)
 	if len(ids) > 1 {
+		c.TokenID = ""
 		c.Split = "the servers belong to " + fmt.Sprint(len(ids)) + " etcd clusters (" + strings.Join(slices.Sorted(maps.Keys(ids)), ", ") + ")"
 	}
 }
 
 // Node is the Node of that name, nil when there is none.
 func (c *State) Node(name string) *homelabv1.Node { return c.nodes[name] }
+
+// Servers are the Nodes of servers, without old records.
+func (c *State) Servers() []*homelabv1.Node {
+	var all []*homelabv1.Node
+	for _, n := range c.Nodes {
+		if n.GetServer() && !c.oldRecord(n) {
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
+// oldRecord says whether a Node is that of a server which etcd no longer has, as in a restored snapshot.
+// Such a Node keeps its version, and is Ready for a minute.
+func (c *State) oldRecord(n *homelabv1.Node) bool {
+	return n.GetEtcdName() != "" && fact.IsYes(c.Etcd) && c.Member(n.GetName(), nil) == nil
+}
 
 // Member is the etcd member of the Node of that name; nil when there is none. A member that never
 // started has no name yet. It is recognized by its peer address, which must be one of addresses.

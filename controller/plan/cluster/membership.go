@@ -18,6 +18,8 @@ type Guest struct {
 	// HoldsK3s says that its VM may be the one that the cluster knows by this name. A VM that does
 	// not exist yet, or was seen to hold no k3s data, cannot be.
 	HoldsK3s bool
+	// MachineID is that of its VM as it was seen; empty when not known.
+	MachineID string
 	// Joining says that it is known that no join of this VM has ended.
 	Joining bool
 }

@@ -50,6 +50,8 @@ type Leaving struct {
 	// First says that the guest is one of two healthy servers. Stopped, it would take the quorum along
 	// that has to let it go, so its member is removed before its k3s stops.
 	First bool
+	// old says that no kubelet runs for the Node, whatever its status is.
+	old bool
 }
 
 // Any says whether the cluster has anything of the guest.
@@ -61,7 +63,7 @@ func (l Leaving) Votes() bool { return l.Member != nil && !l.Member.GetLearner()
 // Dead says whether neither the guest's Node nor its etcd member answers. What is not known counts
 // as an answer.
 func (l Leaving) Dead() bool {
-	silent := l.Node == nil || fact.IsNo(l.Node.GetReady()) || block.CauseOf(l.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
+	silent := l.Node == nil || l.old || fact.IsNo(l.Node.GetReady()) || block.CauseOf(l.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
 	return silent && (l.Member == nil || fact.IsNo(l.Member.GetHealthy()))
 }
 
@@ -100,6 +102,7 @@ func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Lea
 	}
 	var l Leaving
 	l.Node, l.Member = c.Held(g)
+	l.old = c.oldRecord(l.Node) || !g.HoldsK3s && g.MachineID != "" && g.MachineID == l.Node.GetMachineId()
 	if why := c.ambiguous(g, ofGuest); why != "" {
 		return l, block.Refused(why + "\nsee: hlctl k3s members")
 	}

@@ -206,6 +206,9 @@ func (f *finder) servers() {
 			continue
 		}
 		k := g.Look.GetK3S()
+		if k3s.TokenOutdated(k.GetTokenId(), f.cluster.TokenID) {
+			f.add("config", g.Name, "", true, "it has the token from before k3s token rotate, and would not start again with it; to give it the new one: hlctl apply")
+		}
 		if flags := k3s.Settings(k.GetConfigYaml()); flags != nil && k.GetConfigYaml() != "" {
 			configs[g.Name] = flags
 		}

@@ -1,0 +1,166 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/step"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sh"
+)
+
+// All steps that start k3s judge their success here.
+
+// nodesScript lists the Nodes: all of them on a server; on an agent only its
+// own, which is all that the kubelet's certificate may see. With wait, it first waits for up to
+// 5 s until the guest's Node is Ready. Without a Node or an API it does not wait.
+func (j *joining) nodesScript(wait bool) string {
+	node, config, only := sh.Quote(j.want.GetNodeName()), "", ""
+	if j.role == k3s.Agent {
+		config = " --kubeconfig=" + k3s.KubeletConfig
+		only = " --field-selector=metadata.name=" + node
+	}
+	script := "export LC_ALL=C PATH=/usr/local/bin:/usr/bin:/bin:/opt/bin\n"
+	if wait {
+		script += "timeout -k 1 6 k3s kubectl wait --for=condition=Ready --timeout=5s node/" + node + config + " >/dev/null 2>&1\n"
+	}
+	return script + "timeout -k 1 5 k3s kubectl get nodes -o json --request-timeout=4s" + config + only
+}
+
+// member returns what the guest lacks to be a healthy member, "" for nothing. An
+// Unavailable error is a check that did not succeed. With wait, it gives a Node that is not Ready a
+// few seconds.
+func (j *joining) member(ctx context.Context, wait bool) (missing string, err error) {
+	if missing, err := j.node(ctx, wait); err != nil || missing != "" || j.role != k3s.Server {
+		return missing, err
+	}
+	if j.sh.Conn() == nil {
+		return "", errdefs.Errorf(errdefs.ErrUnavailable, "it is unknown whether its etcd member has a vote, without SSH: %w", j.sh.SSHError())
+	}
+	m, err := openEtcd(ctx, j.sh)
+	if err != nil {
+		return err.Error(), nil
+	}
+	defer m.close()
+	voter, err := m.self(ctx)
+	switch {
+	case err != nil:
+		return err.Error(), nil
+	case !voter:
+		return "waiting to be promoted from learner", nil
+	}
+	return "", nil
+}
+
+// node returns what the guest's Node lacks, "" for nothing.
+func (j *joining) node(ctx context.Context, wait bool) (missing string, err error) {
+	listed, err := j.sh.Run(ctx, j.nodesScript(wait), nil)
+	if err != nil {
+		return "", err
+	}
+	// This comes second: a k3s that starts again in between has then reported nothing.
+	res, err := j.sh.Run(ctx, k3s.LifeScript(j.role), nil)
+	if err != nil {
+		return "", err
+	}
+	life, unknown := k3s.ParseLife(res.Stdout)
+	if life.Started.After(j.started) {
+		j.started, j.starts = life.Started, j.starts+1
+	}
+	if listed.Exit != 0 {
+		return j.whySilent(ctx, guest.Tail(listed.Stderr, 1)), nil
+	}
+	nodes, err := k3s.ParseNodes(listed.Stdout)
+	if err != nil {
+		return j.whySilent(ctx, err.Error()), nil
+	}
+	i := slices.IndexFunc(nodes, func(n k3s.Node) bool { return n.Name == j.want.GetNodeName() })
+	if i < 0 {
+		return "its Node is not registered yet", nil
+	}
+	switch n := nodes[i]; {
+	case n.Ready != k3s.True:
+		return "its Node is not Ready: " + n.ReadyReason, nil
+	case unknown != nil:
+		return "it is unknown since when its k3s runs: " + unknown.Error(), nil
+	case !j.reported(ctx, n, life):
+		return "its Node has an old status: the kubelet has not reported since k3s started", nil
+	case j.k3s.GetVersion() == "" || n.Version == j.k3s.GetVersion():
+		return "", nil
+	case j.updating:
+		return "its Node still reports k3s " + n.Version, nil
+	default:
+		return "", errdefs.Errorf(errdefs.ErrRefused, "it runs k3s %s and should run %s", n.Version, j.k3s.GetVersion())
+	}
+}
+
+// reported says whether the Node's status is that of the k3s that runs now. It reads the lease only
+// when the status does not tell.
+func (j *joining) reported(ctx context.Context, n k3s.Node, life k3s.Life) bool {
+	if !life.Reported(n) && life.Active {
+		began := time.Now()
+		res, _ := j.sh.Run(ctx, k3s.LeaseScript(j.role, n.Name), nil)
+		life.LeaseRenewed, _ = k3s.ParseLease(res.Stdout) // a lease that cannot be read shows nothing
+		life.Now = life.Now.Add(time.Since(began))
+	}
+	return life.Reported(n)
+}
+
+// whySilent is why the API does not answer. Without a quorum it cannot, and other servers
+// are needed. Nor does it before etcd has learned a new address of this server (movePeer).
+func (j *joining) whySilent(ctx context.Context, said string) string {
+	if j.role == k3s.Server && j.sh.Conn() != nil {
+		if m, err := openEtcd(ctx, j.sh); err == nil {
+			defer m.close()
+			if missing := m.movePeer(ctx, j.peer, j.k3s.GetServers(), j.e); missing != "" {
+				return missing
+			}
+			known := m.localMembers(ctx)
+			if why, _ := quorumLost(known, m.askAll(ctx, known)); why != "" {
+				return "k3s waits for other servers: " + why
+			}
+		}
+	}
+	if strings.Contains(said, "was refused") { // usual while k3s starts
+		said = ""
+	}
+	return strings.TrimSuffix("the k3s API does not answer yet: "+said, ": ")
+}
+
+var errKeepsEnding = errors.New("k3s ends again and again")
+
+// awaitMember waits until the guest is a healthy member. It does not wait for a k3s that ends again and
+// again, unless the member only comes back: that may be for want of the other servers.
+func (j *joining) awaitMember(ctx context.Context, limit time.Duration) error {
+	again, patient := false, j.joined || j.returns && !j.updating
+	j.started, j.starts = time.Time{}, 0
+	return j.e.Wait(ctx, step.Waiting{
+		Phase: j.phase, Limit: limit,
+		Check: func(ctx context.Context) (bool, string, error) {
+			missing, err := j.member(ctx, again)
+			again = true
+			if missing != "" && j.starts > crashes && !patient {
+				err = errdefs.Errorf(errdefs.ErrRefused, "%w: %w", errKeepsEnding, j.whyEnded(ctx))
+			}
+			return err == nil && missing == "", missing, err
+		},
+		Overdue: func(text string) error {
+			return errdefs.Errorf(errdefs.ErrUnavailable, "it did not join within %s: %s", limit.Round(time.Second), text)
+		},
+	})
+}
+
+// whyEnded is what k3s logged when it ended last.
+func (j *joining) whyEnded(ctx context.Context) error {
+	res, err := j.sh.Run(ctx, k3s.JournalScript(j.role), nil)
+	if err != nil {
+		return fmt.Errorf("its log cannot be read: %w", err)
+	}
+	return k3s.Classify(string(res.Stdout), j.where())
+}

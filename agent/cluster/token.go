@@ -1,0 +1,94 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// k3s token rotate changes the token in etcd, and in k3s's own file on the server where it runs. All
+// other files keep the old one, with which k3s does not start and no snapshot opens.
+
+// tokenID identifies the cluster's present token; empty when that is not known.
+func (m *etcdMember) tokenID(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
+	defer cancel()
+	r, err := m.client.Get(ctx, k3s.BootstrapPrefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
+	if err != nil || len(r.Kvs) != 1 {
+		return ""
+	}
+	return k3s.TokenIDOfKey(string(r.Kvs[0].Key))
+}
+
+var errTokenRotated = errors.New("the cluster's token was rotated, and no server that answers has the new one\n" +
+	"it is in " + k3s.ServerToken + " on the server where k3s token rotate ran; to see which servers answer: hlctl k3s status")
+
+// currentToken is the token with that id: the server's own, or the one that the controller gave. An
+// empty id stands for any.
+func currentToken(ctx context.Context, sh *guest.Shell, id string, given k3s.Secret) (k3s.Secret, error) {
+	if t, err := k3s.ParseToken(given); err == nil && k3s.TokenID(given) == id {
+		return t.Full(), nil
+	}
+	own, err := serverToken(ctx, sh)
+	if id != "" && k3s.TokenID(own) != id && err == nil {
+		err = errdefs.Errorf(errdefs.ErrRefused, "%w", errTokenRotated)
+	}
+	return own, err
+}
+
+// serverToken reads the full token, without which a snapshot cannot be restored:
+// etcd holds the cluster's keys encrypted with it.
+func serverToken(ctx context.Context, sh *guest.Shell) (k3s.Secret, error) {
+	res, err := sh.Run(ctx, k3s.ReadFileScript(k3s.ServerToken), nil)
+	if err != nil {
+		return k3s.Secret{}, err
+	}
+	if res.Exit != 0 {
+		return k3s.Secret{}, errdefs.Errorf(errdefs.ErrUnavailable, "the server token cannot be read, and a snapshot cannot be restored without it: exit %d: %s", res.Exit, guest.Tail(res.Stderr, 1))
+	}
+	t, err := k3s.ParseToken(k3s.NewSecret(string(res.Stdout)))
+	if err == nil && t.CAHash == "" {
+		err = errors.New("it is a short one")
+	}
+	if err != nil {
+		return k3s.Secret{}, errdefs.Errorf(errdefs.ErrUnavailable, "the server token: %w", err)
+	}
+	return t.Full(), nil
+}
+
+// renewToken writes the cluster's present token into a member's file that holds another one, and says
+// whether it did.
+func (j *joining) renewToken(ctx context.Context, p k3s.Probe) (renewed bool, err error) {
+	if !k3s.TokenOutdated(p.TokenID, j.k3s.GetTokenId()) {
+		return false, nil
+	}
+	if j.role == k3s.Agent && j.token.IsZero() {
+		return false, errdefs.Errorf(errdefs.ErrRefused, "%w", errTokenRotated)
+	}
+	token, err := currentToken(ctx, j.sh, j.k3s.GetTokenId(), j.token)
+	if err != nil {
+		return false, err
+	}
+	j.e.Progress(j.phase, "writing the cluster's new token")
+	return true, j.write(ctx, "token", k3s.TokenPath, 0o600, strings.NewReader(token.Reveal()+"\n"))
+}
+
+// startWithToken helps a member whose k3s does not come up with the token from before a rotation.
+func (j *joining) startWithToken(ctx context.Context, p k3s.Probe) error {
+	if active(p, j.role) {
+		return nil // the next apply restarts it in its turn
+	}
+	switch renewed, err := j.renewToken(ctx, p); {
+	case errors.Is(err, errTokenRotated):
+		return nil // k3s says itself whether it needs it
+	case err != nil || !renewed:
+		return err
+	}
+	return j.run(ctx, "restart", k3s.RestartScript)
+}

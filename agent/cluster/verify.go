@@ -1,0 +1,86 @@
+package cluster
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// Verify returns why this host's copy of a snapshot cannot be restored; nil when it can, or is not here.
+func (k *Snapshots) Verify(name string) error {
+	if snap := k.find(name); snap != nil && name != "" {
+		_, err := k.usable(snap)
+		return err
+	}
+	return nil
+}
+
+// usable reads a snapshot back, and returns the token that opens it.
+func (k *Snapshots) usable(snap *homelabv1.Snapshot) (k3s.Token, error) {
+	_, sum, err := readBack(snap.GetPath())
+	if err == nil && sum != snap.GetSha256() {
+		err = fmt.Errorf("it has the SHA-256 %s, and not %s", sum, snap.GetSha256())
+	}
+	if err != nil {
+		return k3s.Token{}, errdefs.Errorf(errdefs.ErrRefused, "%s is damaged: %v", snap.GetPath(), err)
+	}
+	secret, err := k.token(snap)
+	var token k3s.Token
+	if err == nil {
+		token, err = k3s.ParseToken(secret)
+	}
+	if err != nil {
+		return token, errdefs.Errorf(errdefs.ErrRefused, "its token cannot be read: %v", err)
+	}
+	ids, err := tokenIDsIn(snap.GetPath())
+	switch {
+	case err != nil:
+		return token, errdefs.Errorf(errdefs.ErrRefused, "%s holds no data of etcd: %v", snap.GetPath(), err)
+	case len(ids) > 0 && !slices.Contains(ids, k3s.TokenID(secret)):
+		return token, errdefs.Errorf(errdefs.ErrRefused, "the token in %s does not open it; after k3s token rotate, write the new token into that file", k.tokenPath(snap))
+	}
+	return token, nil
+}
+
+// tokenIDsIn identifies the tokens with which the cluster's keys in a snapshot are encrypted.
+func tokenIDsIn(file string) ([]string, error) {
+	db, err := bbolt.Open(file, 0o600, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
+	if err != nil {
+		return nil, err
+	}
+	defer db.Close()
+	ids := map[string]bool{}
+	err = db.View(func(tx *bbolt.Tx) error {
+		revisions := tx.Bucket([]byte("key"))
+		if revisions == nil {
+			return nil
+		}
+		// etcd stores all writes in order. The revision of a deletion has a t after its 17 bytes.
+		return revisions.ForEach(func(revision, value []byte) error {
+			if !bytes.Contains(value[:min(len(value), 32)], []byte(k3s.BootstrapPrefix)) {
+				return nil
+			}
+			var kv mvccpb.KeyValue
+			if err := proto.Unmarshal(value, &kv); err != nil {
+				return err
+			}
+			if id := k3s.TokenIDOfKey(string(kv.GetKey())); len(revision) > 17 {
+				delete(ids, id)
+			} else if id != "" {
+				ids[id] = true
+			}
+			return nil
+		})
+	})
+	return slices.Collect(maps.Keys(ids)), err
+}

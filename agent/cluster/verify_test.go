@@ -1,0 +1,67 @@
+package cluster
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// rotatedTo is a snapshot of a cluster whose token was "old" before it got this password.
+func rotatedTo(t *testing.T, password string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "db")
+	db, err := bbolt.Open(file, 0o600, &bbolt.Options{NoSync: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = db.Update(func(tx *bbolt.Tx) error {
+		b, err := tx.CreateBucket([]byte("key"))
+		for i, write := range [][2]string{{"old", ""}, {password, ""}, {"old", "t"}} {
+			value, _ := proto.Marshal(&mvccpb.KeyValue{Key: fmt.Appendf(nil, "/bootstrap/%.6x", sha256.Sum256([]byte(write[0])))})
+			if err == nil {
+				err = b.Put(fmt.Appendf(nil, "%017d%s", i, write[1]), value)
+			}
+		}
+		return err
+	})
+	if err != nil || db.Close() != nil {
+		t.Fatal(err)
+	}
+	data, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return summed(string(data))
+}
+
+func TestASnapshotIsVerifiedWithItsChecksumAndItsToken(t *testing.T) {
+	k := &Snapshots{Dir: t.TempDir()}
+	data := rotatedTo(t, "new")
+	for name, tc := range map[string]struct{ password, data, want string }{
+		"good":    {"new", data, ""},
+		"rotated": {"old", data, "does not open it"},
+		"damaged": {"new", "\xff" + data[1:], "is damaged"},
+	} {
+		snap := &homelabv1.Snapshot{Name: name, At: timestamppb.Now()}
+		if err := k.keep(snap, strings.NewReader(data), k3s.NewSecret("K10"+strings.Repeat("ab", 32)+"::server:"+tc.password), 0); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(snap.GetPath(), []byte(tc.data), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := k.Verify(name); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package agent
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// A restored Node is Ready, with the version of its snapshot, before its kubelet has said anything.
+func TestAnOldStatusIsNeitherASuccessNorAWrongVersion(t *testing.T) {
+	w := newWorld(t)
+	g := newK3sGuest(t, w)
+	for _, version := range []string{release, "v1.34.0+k3s1"} {
+		g.unit = ""
+		g.install = func(g *k3sGuest) (string, string) {
+			comesUp(g)
+			g.restarts, g.nodeVers = 1, version
+			return "", "0"
+		}
+		req := w.joinRequest(joinStep)
+		req.Want.JoinTimeout = durationpb.New(1500 * time.Millisecond)
+		if _, err := w.do(req); err == nil || !strings.Contains(err.Error(), "its Node has an old status") {
+			t.Errorf("%s: %v", version, err)
+		}
+	}
+}
+
+func TestAK3sThatEndsAgainAndAgainIsNotWaitedFor(t *testing.T) {
+	w := newWorld(t)
+	g := newK3sGuest(t, w)
+	g.restarts, g.crashes = 1, true
+	g.journal = `level=fatal msg="kubelet exited: failed to parse kubelet flag: unknown flag: --max-pod"`
+	for _, a := range []homelabv1.Action{joinStep, homelabv1.Action_ACTION_SOAK} {
+		if _, err := w.do(w.joinRequest(a)); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "correct kubelet-arg") {
+			t.Errorf("%s: %v", a, err)
+		}
+	}
+}
+
+// A join also heals a member whose k3s has failed. That gives it no setting that an apply refuses.
+func TestAServerThatIsInstalledAgainKeepsItsCriticalSettings(t *testing.T) {
+	w := newWorld(t)
+	g := newK3sGuest(t, w)
+	g.data, g.version, g.unit = true, release, "failed"
+	g.files[ownPath] = w.want().GetIdentity().GetMark() + " server member\n"
+	g.files[k3s.ConfigPath] = "cluster-domain: home.arpa\n"
+	req := w.joinRequest(joinStep)
+	req.K3S.ConfigYaml = "secrets-encryption: true\n"
+	_, err := w.do(req)
+	if config := g.files[k3s.ConfigPath]; err != nil || strings.Contains(config, "secrets-encryption") || !strings.Contains(config, "cluster-domain: home.arpa") {
+		t.Errorf("%v:\n%s", err, config)
+	}
+}
+
+func TestARecreationDoesNotBeginWithoutTheFilesOfK3s(t *testing.T) {
+	w := newWorld(t)
+	newBareGuest(t, w)
+	req := w.joinRequest(homelabv1.Action_ACTION_SAVE)
+	req.Reinstalls = true
+	if _, err := w.do(req); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "is not k3s "+release) {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,52 @@
+package k3s
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// critical are the settings that k3s compares when a server joins (CriticalControlArgs in its source), with
+// their defaults. Of disable it compares only servicelb.
+var critical = map[string]string{
+	"cluster-cidr": "10.42.0.0/16", "service-cidr": "10.43.0.0/16", "cluster-dns": "10.43.0.10", "cluster-domain": "cluster.local",
+	"secrets-encryption": "false", "secrets-encryption-provider": "aescbc",
+	"flannel-backend": "vxlan", "flannel-ipv6-masq": "false", "flannel-external-ip": "false", "egress-selector-mode": "agent",
+	"embedded-registry": "false", "supervisor-metrics": "false", "disable": "",
+	"disable-cloud-controller": "false", "disable-helm-controller": "false", "disable-network-policy": "false",
+}
+
+// criticalValue is what k3s makes of a critical setting, from the result of Comparable.
+func criticalValue(settings map[string]string, key string) string {
+	words := strings.FieldsFunc(settings[key]+" "+settings[key+"+"], func(r rune) bool { return strings.ContainsRune("[], ", r) })
+	if key == "disable" {
+		words = slices.DeleteFunc(words, func(w string) bool { return w != "servicelb" })
+	}
+	if len(words) == 0 {
+		return critical[key]
+	}
+	return strings.Join(slices.Compact(words), ",")
+}
+
+// CriticalDiffer lists the settings for which k3s refuses a server with want beside one with have. Both
+// are results of Comparable.
+func CriticalDiffer(have, want map[string]string) []Setting {
+	var all []Setting
+	for _, key := range slices.Sorted(maps.Keys(critical)) {
+		if criticalValue(have, key) != criticalValue(want, key) {
+			all = append(all, Setting{key, have[key] + have[key+"+"], want[key] + want[key+"+"]})
+		}
+	}
+	return all
+}
+
+// KeepCritical gives the settings of a member the critical values of its present config.yaml.
+func KeepCritical(user, present map[string]any) {
+	for _, s := range CriticalDiffer(Comparable(present), Comparable(user)) {
+		for _, key := range []string{s.Key, s.Key + "+"} {
+			if delete(user, key); present[key] != nil {
+				user[key] = present[key]
+			}
+		}
+	}
+}

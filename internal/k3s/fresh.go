@@ -1,0 +1,104 @@
+package k3s
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A Node keeps its last status, Ready and with its version, for up to a minute without a kubelet. It also
+// keeps it in a snapshot. This file decides whether a status is that of the k3s that runs in a guest now.
+// A kubelet stamps its reports with the clock of its guest, so only times of that clock are compared.
+
+// Life is the present process of k3s in a guest, by the guest's clock.
+type Life struct {
+	Active       bool
+	Started      time.Time // zero when it never ran since the boot
+	ActiveAt     time.Time // when it told systemd that it is ready; its kubelet starts about then
+	Now          time.Time
+	BootID       string
+	LeaseRenewed time.Time // when a kubelet last renewed the Node's lease; zero when that was not read
+}
+
+// LifeScript prints the Life of the role's unit, without the lease; see ParseLife.
+func LifeScript(r Role) string {
+	return prologue + "export TZ=UTC\n" +
+		"section life 5 systemctl show -p ActiveState -p ExecMainStartTimestamp -p ActiveEnterTimestamp " + r.Unit() + "\n" +
+		"section boot-id 2 cat /proc/sys/kernel/random/boot_id\nsection time 2 date +%s\nexit 0\n"
+}
+
+// ParseLife reads the output of LifeScript.
+func ParseLife(out []byte) (Life, error) {
+	sections := ParseSections(out)
+	var texts []string
+	for _, name := range []string{"life", "boot-id", "time"} {
+		text, reason := read(sections, name, 0)
+		if reason != "" {
+			return Life{}, errors.New(reason)
+		}
+		texts = append(texts, text)
+	}
+	seconds, err := strconv.ParseInt(texts[2], 10, 64)
+	if err != nil {
+		return Life{}, errors.New("unexpected output of date" + lastLine(texts[2]))
+	}
+	l := Life{BootID: texts[1], Now: time.Unix(seconds, 0)}
+	for line := range strings.SplitSeq(texts[0], "\n") {
+		key, value, _ := strings.Cut(line, "=")
+		at, _ := time.Parse("Mon 2006-01-02 15:04:05 UTC", value) // it is empty for never
+		switch key {
+		case "ActiveState":
+			l.Active = value == "active"
+		case "ExecMainStartTimestamp":
+			l.Started = at
+		case "ActiveEnterTimestamp":
+			l.ActiveAt = at
+		}
+	}
+	if l.Active && (l.Started.IsZero() || l.ActiveAt.IsZero()) {
+		return Life{}, errors.New("unexpected output of systemctl" + lastLine(texts[0]))
+	}
+	return l, nil
+}
+
+// KubeletConfig is the kubeconfig with which an agent may read its own Node and lease.
+const KubeletConfig = "/var/lib/rancher/k3s/agent/kubelet.kubeconfig"
+
+// LeaseScript prints the lease of a member's own Node; see ParseLease.
+func LeaseScript(r Role, node string) string {
+	script := kubectl + "timeout -k 1 5 k3s kubectl get --raw " + quote("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/"+node) + " --request-timeout=4s"
+	if r == Agent {
+		script += " --kubeconfig=" + KubeletConfig
+	}
+	return script + "\n"
+}
+
+// ParseLease reads the output of LeaseScript, and returns when the lease was renewed.
+func ParseLease(out []byte) (time.Time, error) {
+	var lease struct{ Spec struct{ RenewTime time.Time } }
+	if err := decodeJSON(string(out), &lease); err != nil {
+		return time.Time{}, fmt.Errorf("lease: %w", err)
+	}
+	return lease.Spec.RenewTime, nil
+}
+
+// statusPeriod is how often a kubelet compares its Node's status with the truth, and renews its lease.
+const statusPeriod = 10 * time.Second
+
+// Reported says whether the status of a Node is that of this process: its kubelet wrote it, or has run
+// for long enough to correct it. Some kubelets do not write a status that is unchanged since before their
+// start, so that only their lease shows that they run.
+func (l Life) Reported(n Node) bool {
+	if !l.Active || n.BootID != l.BootID {
+		return false
+	}
+	started, settled := l.Started, l.ActiveAt.Add(statusPeriod)
+	if l.ActiveAt.After(l.Now) { // the clock was set back since
+		started, settled = l.Now.Add(-statusPeriod), l.Now.Add(-statusPeriod)
+	}
+	// A time in the future is of a clock that was set back, or of another machine. Now has whole seconds.
+	since := func(at, from time.Time) bool { return at.After(from) && at.Before(l.Now.Add(time.Second)) }
+	return since(n.Heartbeat, started) || since(l.LeaseRenewed, settled)
+}
