@@ -42,6 +42,7 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Step.id":                line,
 	"homelab.v1.Step.after":             line,
 	"homelab.v1.Step.reason":            line,
+	"homelab.v1.Step.deletes":           line,
 	"homelab.v1.Step.quorum":            line,
 	"homelab.agent.v1.StorageNeed.what": line,
 	"homelab.v1.Change.from":            line,

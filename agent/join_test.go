@@ -83,7 +83,11 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 		g.scripts = append(g.scripts, "write "+file)
 	case script == "cat "+ownPath+" 2>/dev/null || :":
 		_, _ = io.WriteString(c.Stdout, g.files[ownPath])
-	case script == k3s.FilesScript(nil):
+	case script == k3s.FilesScript(nil), script == k3s.FilesScript([]string{manifestPath}):
+	case script == k3s.ManifestsScript:
+		fmt.Fprintf(c.Stdout, "\n@@hl file %s\n%s", manifestPath, g.files[manifestPath])
+	case script == k3s.UnprotectScript:
+		g.scripts = append(g.scripts, "unprotect")
 	case addressed.MatchString(script):
 		g.files[k3s.ConfigPath] = addressed.FindStringSubmatch(script)[1]
 		g.scripts = append(g.scripts, "address")

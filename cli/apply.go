@@ -52,7 +52,7 @@ func runFlags(cmd *cobra.Command, o *applyOptions) {
 // applyFlags adds them, and what can be told where guests may be destroyed.
 func applyFlags(cmd *cobra.Command, o *applyOptions) {
 	runFlags(cmd, o)
-	cmd.Flags().StringSliceVar(&o.destroy, "destroy", nil, "confirm by name what is destroyed: a guest, or the whole Spec")
+	cmd.Flags().StringSliceVar(&o.destroy, "destroy", nil, "confirm by name what is destroyed: a guest, an object, or the whole Spec")
 }
 
 // budgetsFlag adds the way past a refused drain to a command that can take a member's disk or its place in the cluster.
@@ -85,7 +85,8 @@ have the last copy of some data, unless you add --ignore-budgets NAME.
 After a power cut, one apply starts everything, the cluster's servers first.
 
 --yes confirms the plan, but not the destruction of guests whose policy is report. Add
---destroy NAME for each of them. On a terminal without --yes, apply asks for the names.
+--destroy NAME for each of them. The same holds for an object that leaves k3s.manifests and
+holds data: --destroy namespace/db. On a terminal without --yes, apply asks for the names.
 
 homelab manages one Spec: the one that was applied last. If yours has another name,
 apply asks for that name, or needs --new-spec NAME with --yes. It gets its own cluster.

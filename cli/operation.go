@@ -21,7 +21,7 @@ import (
 // asked is what a person wants carried out: a Spec, or one thing by its name. Both
 // go the same way: plan, show, confirm, carry out, tell.
 type asked struct {
-	warnings      []spec.Fault // of the Spec; shown once, before a plan that creates a VM
+	warnings      []spec.Fault // of the Spec; shown once, before a plan that creates a VM or changes manifests
 	spec          []byte
 	specName      string
 	operation     *controllerv1.Operation // nil: the Spec is to be made so
@@ -72,7 +72,7 @@ func (a *app) askPlan(ctx context.Context, q *asked) (*client.Controller, *contr
 		}
 		return nil, nil, err
 	}
-	if a.Format == "table" && q.operation == nil && show.Creates(resp.GetPlan()) {
+	if a.Format == "table" && q.operation == nil && (show.Creates(resp.GetPlan()) || show.ChangesManifests(resp.GetPlan())) {
 		a.warn(q.warnings)
 		q.warnings = nil
 	}

@@ -123,6 +123,8 @@ type stepDoc struct {
 	TemplateVMID *int32 `json:"templateVmid"`
 	// Changes are the settings to change; only in a step that changes any.
 	Changes []changeDoc `json:"changes,omitempty"`
+	// Deletes are the Kubernetes objects that go with their manifests; only in a step that deletes any.
+	Deletes []string `json:"deletes,omitempty"`
 	// Kept is the old system disk that the step keeps, brings back or frees; only in such a step.
 	Kept *keptDoc `json:"kept,omitempty"`
 }
@@ -171,6 +173,7 @@ func planJSON(p *homelabv1.Plan) planDoc {
 			Through: s.GetThrough(), Destroys: show.Destroys(s), HolderVMID: numberOrNull(s.GetHolderVmid()), Slots: terminal.List(s.GetSlots()),
 			ImageSHA256: s.GetImageSha256(), Storage: s.GetStorage(), Clone: cloneWord(s.GetClone()), TemplateVMID: numberOrNull(s.GetTemplateVmid()),
 		}
+		step.Deletes = s.GetDeletes()
 		for _, c := range s.GetChanges() {
 			step.Changes = append(step.Changes, changeDoc{c.GetSetting(), c.GetFrom(), c.GetTo(), human.Word(c.GetCost(), "CHANGE_COST_")})
 		}

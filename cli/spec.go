@@ -54,7 +54,7 @@ func readSpec(path string) (*specFile, error) {
 	case err != nil:
 		return nil, err
 	}
-	inlined, missing, faults := spec.InlineFiles(path, data, func(name string) ([]byte, error) {
+	inlined, missing, leftOut, faults := spec.InlineFiles(path, data, func(name string) ([]byte, error) {
 		return textfile.Read(client.BesideFile(path, name))
 	}, func(name string) ([]string, error) {
 		entries, err := os.ReadDir(client.BesideFile(path, name))
@@ -75,6 +75,9 @@ func readSpec(path string) (*specFile, error) {
 		if !said[[2]int{fault.Line, fault.Column}] {
 			faults = append(faults, fault)
 		}
+	}
+	if s != nil {
+		s.Warnings = append(s.Warnings, leftOut...)
 	}
 	f.text, f.spec, f.missing, f.faults = inlined, s, missing, sorted(faults)
 	return f, nil

@@ -60,8 +60,9 @@ type fakeFleet struct {
 	token        string // the cluster's; empty: k3sToken
 	kubeSystem   string // the uid of its namespace; empty: it is not told
 	kubeSystemAt time.Time
-	keeps        bool // VMs have system disks, and agents keep them
-	budget       bool // pods stay on every Node that is drained
+	keeps        bool                  // VMs have system disks, and agents keep them
+	manifests    []*homelabv1.Manifest // on every server
+	budget       bool                  // pods stay on every Node that is drained
 }
 
 // joinToken is called with the mutex held.
@@ -251,6 +252,7 @@ func (f *fakeFleet) look(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 	if server && cluster {
 		l.K3S.Nodes = &homelabv1.NodesView{Known: yesFact(), VolumesKnown: yesFact(), Nodes: copies(f.nodes)}
 		l.K3S.Etcd = &homelabv1.EtcdView{Known: yesFact(), Members: copies(f.members), ClusterId: "c1"}
+		l.K3S.Manifests = &homelabv1.ManifestsView{Known: yesFact(), Files: f.manifests}
 	}
 	return l
 }

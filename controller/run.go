@@ -344,7 +344,7 @@ func (r *run) rememberSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan
 	if len(r.req.text) == 0 || r.req.asked.Op != nil { // it is the one that was applied last
 		return nil
 	}
-	if p.GetSpecChange() != nil && plan.RefusesSpec(p, c.Want(sp, w), w.Last, fleet.Seen(sp, w), c.Now()) {
+	if p.GetSpecChange() != nil && plan.RefusesSpec(p, c.Want(sp, w), fleet.Seen(sp, w), c.Now()) {
 		p.Notes = append(p.Notes, &homelabv1.Note{
 			Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Cause: homelabv1.Cause_CAUSE_OTHER,
 			Text: "this Spec is not stored, because it is refused: homelab still follows the one that was applied last",

@@ -125,10 +125,10 @@ func (r *run) announce(p *homelabv1.Plan, w fleet.State) {
 }
 
 // surprising is a guest that another plan than the one that was confirmed
-// destroys, and of which nothing was said; empty for none.
+// destroys, and of which nothing was said, or through which it deletes objects; empty for none.
 func (r *run) surprising(p *homelabv1.Plan) string {
 	for _, s := range p.GetSteps() {
-		if s.GetDestroys() && !r.announced[s.GetGuest()] {
+		if s.GetDestroys() && !r.announced[s.GetGuest()] || len(s.GetDeletes()) > 0 {
 			return s.GetGuest()
 		}
 	}

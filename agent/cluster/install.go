@@ -114,9 +114,11 @@ func (j *joining) copyFiles(ctx context.Context) error {
 
 // extraFiles writes what k3s reads beside its config.yaml, and takes away what an earlier Spec had.
 func (j *joining) extraFiles(ctx context.Context) error {
-	var paths []string
-	for _, f := range j.k3s.GetFiles() {
-		var err error
+	files, paths, err := j.filesToWrite(ctx)
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
 		if paths = append(paths, f.GetPath()); f.GetSource() != "" {
 			err = j.copyFile(ctx, "config", f.GetSource(), f.GetPath(), 0o600)
 		} else {

@@ -108,6 +108,8 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 		inK3s, nodes, outside []byte
 		etcd                  *homelabv1.EtcdView
 		names                 []string
+		manifests             *homelabv1.ManifestsView
+		placed                = known.manifests
 		k3sTook, systemTook   time.Duration
 	)
 	system := k3s.SystemScript
@@ -129,6 +131,11 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 			ctx, cancel := context.WithTimeout(ctx, limit)
 			defer cancel()
 			etcd = etcdView(ctx, sh)
+		})
+		asked.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, limit)
+			defer cancel()
+			manifests, placed = manifestsView(ctx, sh, placed)
 		})
 		asked.Go(func() { names = servingNames(ctx, sh) })
 	}
@@ -152,6 +159,7 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 	}
 	l.memory.change(want.GetIdentity(), func(m *remembered) {
 		m.took(max(k3sTook, systemTook)) // not the Nodes: an API that hangs is no slow guest
+		m.manifests = placed
 		if p.CloudInit.Known && p.CloudInit.Value.Done() {
 			m.cloudInit = &p.CloudInit.Value
 		}
@@ -165,7 +173,7 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 	if req.GetCluster() {
 		seen.K3S.Nodes = withClaims(nodesView(p.Nodes), p.LocalClaims)
 		seen.K3S.Etcd = etcd
-		seen.K3S.ServingNames = names
+		seen.K3S.ServingNames, seen.K3S.Manifests = names, manifests
 	}
 	return seen
 }

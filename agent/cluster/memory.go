@@ -31,6 +31,7 @@ type remembered struct {
 	boot time.Duration
 	// cloudInit is how cloud-init ended; nil until it has.
 	cloudInit *k3s.CloudInit
+	manifests seenManifests
 }
 
 func (m *memory) get(id *homelabv1.Identity) remembered {

@@ -42,6 +42,9 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if err := j.checkCluster(ctx); err != nil {
 		return nil, err
 	}
+	if err := j.prepareManifests(ctx, req); err != nil {
+		return nil, err
+	}
 	if err := j.relabel(ctx, req.GetStep().GetChanges()); err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ const (
 var mutatingCalls = map[Program][]string{
 	CallImage:   {"fetch", "remove"},
 	CallSnippet: {"write", "remove"},
-	CallGuest:   {"config", "token", "script", "binary", "images", "install", "stop", "clean", "authorize", "change", "grow"},
+	CallGuest:   {"config", "token", "script", "binary", "images", "install", "stop", "clean", "authorize", "change", "grow", "protect", "unprotect"},
 	CallEtcd:    {"promote", "remove-learner", "remove-member", "update-member"}, // a snapshot changes nothing there
 	CallNode:    {"cordon", "drain", "delete", "delete-password"},
 }

@@ -273,3 +273,10 @@ func Renames(p *homelabv1.Plan) bool {
 
 // Creates says whether a plan creates a VM.
 func Creates(p *homelabv1.Plan) bool { return stepOf(p.GetSteps(), creation.needs[0]) != nil }
+
+// ChangesManifests says whether a plan gives the servers other manifests.
+func ChangesManifests(p *homelabv1.Plan) bool {
+	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool {
+		return slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return strings.HasPrefix(c.GetSetting(), "k3s.manifests.") })
+	})
+}

@@ -76,9 +76,11 @@ func (d *Dispatcher) fill(ctx context.Context, s *homelabv1.Step, w fleet.State,
 		err = d.restore(ctx, s, req)
 	case homelabv1.Action_ACTION_JOIN:
 		err = d.join(ctx, s, req)
+		d.withholdManifests(s.GetGuest(), req.GetK3S())
 	case homelabv1.Action_ACTION_STOP:
 		req.Force = d.force(s, w)
 	case homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_CHECK:
+		req.ListsDeletes = true
 		err = d.update(ctx, s, req)
 	case homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_ATTACH:
 		switch {
@@ -165,6 +167,7 @@ func (d *Dispatcher) Learned(ctx context.Context, s *homelabv1.Step, l *agentv1.
 		})
 	case homelabv1.Action_ACTION_UPDATE:
 		d.soaked[guest] = l.GetSoaked()
+		d.serverUpdated = d.serverUpdated || d.guests[guest].Role == spec.RoleServer
 		return d.remember(ctx, guest, func(rec *records.Guest) {
 			if d.updated(rec, d.sp.Guests[guest]); s.GetRestarts() {
 				rec.BackAt = d.fleet.Now()

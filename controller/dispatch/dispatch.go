@@ -65,6 +65,8 @@ type Dispatcher struct {
 	learnerRemoved map[string]bool                 // servers whose earlier join's remains were taken back in this run
 	mayInit        bool                            // it was looked once more whether a cluster may be started
 	allowed        map[string]bool                 // steps of which it was looked once more whether they may be carried out
+	withheld       map[string][]string             // paths of the manifests that a server joins without
+	serverUpdated  bool                            // a server got the manifests of the Spec in this run
 	cordons        map[string]bool                 // guests that this run began to drain, and whether the cordon is ours
 	members        map[string]*homelabv1.MemberRef // what the cluster held of a guest before the step, by step
 }
@@ -86,7 +88,7 @@ func New(f *fleet.Fleet, sp *spec.Spec, lock *store.Lock, fence *homelabv1.Fence
 		guests: maps.Clone(w.Guests), cluster: w.Cluster, images: make(map[string]string),
 		known: known, templates: make(map[string]*homelabv1.Identity), transfers: newTransfers(),
 		away: make(map[string]bool), made: make(map[string]bool), started: make(map[string]bool), anew: make(map[string]string), learnerRemoved: make(map[string]bool),
-		allowed: make(map[string]bool), cordons: make(map[string]bool), members: make(map[string]*homelabv1.MemberRef),
+		allowed: make(map[string]bool), cordons: make(map[string]bool), withheld: make(map[string][]string), members: make(map[string]*homelabv1.MemberRef),
 	}
 }
 

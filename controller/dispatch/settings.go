@@ -101,6 +101,7 @@ func (d *Dispatcher) keepFound(s *homelabv1.Step, rec records.Guest, h *homelabv
 func (d *Dispatcher) joined(rec *records.Guest, g *spec.Guest) {
 	rec.Role = fleet.RoleOf(g)
 	d.updated(rec, g)
+	d.forgetWithheld(rec)
 	rec.NodeLabels, rec.NodeTaints = g.K3s.LabelList(), g.K3s.Taints
 	if rec.Inside == nil {
 		return

@@ -289,7 +289,7 @@ func (f *Fleet) Want(sp *spec.Spec, w State) plan.Want {
 		vmids[name] = s.VMIDs
 	}
 	return plan.Want{
-		Spec: sp, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, LastVMIDs: vmids,
+		Spec: sp, Last: w.Last, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, LastVMIDs: vmids,
 		OfOthers: w.ofOthers(sp), Paused: w.Paused, Drained: w.Drained, History: w.histories,
 		Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: plan.VerifyWith(f.Signer.Key, f.Name),

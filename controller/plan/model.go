@@ -42,6 +42,7 @@ type model struct {
 	lastUpdate   string               // id of the last step that changes k3s
 	vipTaken     string               // the host or guest whose own address is the shared one
 	drain        *homelabv1.HostDrain // the host that this plan drains; nil for none
+	manifests    k3s.Manifests        // of the Spec; nil until they are first needed
 	// quorumIsLost caches quorumLost; nil until it is first needed.
 	quorumIsLost *bool
 	voting       []*guestView      // caches voters; nil until it is first needed

@@ -68,6 +68,8 @@ import (
 // Want is what people want and what is remembered of earlier runs.
 type Want struct {
 	Spec *spec.Spec
+	// Last is the Spec that was applied last; nil for none.
+	Last *spec.Spec
 	// SpecDigest stands for the Spec in the plan's digest. Empty: it is
 	// computed from the Spec's content, without comments and places.
 	SpecDigest string
@@ -152,6 +154,7 @@ func Make(want Want, seen Seen, now time.Time) *homelabv1.Plan {
 	if want.HealOnly {
 		m.onlyHealing()
 	}
+	m.nameDeletes()
 	p := &homelabv1.Plan{Steps: order.Steps(m.steps, m.before), Notes: order.Notes(m.notes)}
 	p.Drain = m.drain
 	p.ForgetsCluster = m.forgets

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/spec"
 )
 
 // RefusesSpec says whether p, the plan of want, does nothing and refuses something that it would not refuse with
@@ -13,13 +12,13 @@ import (
 //
 // Two refusals are not the Spec's fault, and their way out needs it: that of a guest which is unhealthy with
 // either Spec, and that of a guest whose VM is still to be adopted.
-func RefusesSpec(p *homelabv1.Plan, want Want, last *spec.Spec, seen Seen, now time.Time) bool {
+func RefusesSpec(p *homelabv1.Plan, want Want, seen Seen, now time.Time) bool {
 	refused := refusals(p)
-	if last == nil || len(p.GetSteps()) > 0 || len(refused) == 0 {
+	if want.Last == nil || len(p.GetSteps()) > 0 || len(refused) == 0 {
 		return false
 	}
 	m := newModel(want, seen, now)
-	want.Spec, want.SpecDigest = last, ""
+	want.Spec, want.SpecDigest = want.Last, ""
 	before := refusals(Make(want, seen, now))
 	return slices.ContainsFunc(refused, func(guest string) bool {
 		g := m.byName[guest]

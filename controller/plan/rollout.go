@@ -152,6 +152,10 @@ func (m *model) planK3s(g *guestView) {
 		g.k3s = nil
 		return
 	}
+	if !m.mayReplaceManifests(g) {
+		g.k3s = nil
+		return
+	}
 	g.updates = strings.Join(texts, ", ")
 	if action.LiveOnly(g.k3s) && !g.record.Updating {
 		m.step(g, homelabv1.Action_ACTION_UPDATE, nil, g.updates).Changes = g.k3s

@@ -92,6 +92,8 @@ type Info struct {
 	Load  Load
 	// NeedsHolder says that the step names a VM without a guest that holds disks.
 	NeedsHolder bool
+	// WritesManifests says that a server has the manifests of the Spec after it, and that k3s deletes what has left them.
+	WritesManifests bool
 	// OnlyWaits says that it changes nothing and only waits.
 	OnlyWaits bool
 	// Limit is the longest time that it can take, in addition to ExtraTime.
@@ -148,7 +150,7 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_UPDATE, Info{
 		Mark: "~", Sentence: "update k3s in %s", Phase: "updating k3s", ShortPhase: "updating", PlanName: "update k3s", Done: "k3s updated",
-		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 5 * Slack,
+		Check: MayStop, Disruptive: true, StopsK3s: true, WritesManifests: true, Limit: 5 * Slack,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinTime(req) + req.GetSoak().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_STOP, Info{

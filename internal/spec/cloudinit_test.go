@@ -38,7 +38,7 @@ func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
 		t.Errorf("%q %q", a, b)
 	}
 	files := map[string]string{"~/.ssh/id_ed25519.pub": laptop, "common.yaml": "#cloud-config\npackages: [\"ñ\"]"}
-	inlined, missing, faults := InlineFiles("homelab.yaml", []byte(text), disk(files), noFolder)
+	inlined, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), disk(files), noFolder)
 	if len(faults) > 0 || len(missing) != 1 || !strings.HasSuffix(missing[0].String(), "guests.k3s-vm-still-fawn.cloudInit: the file ~/gone.yaml does not exist") {
 		t.Fatal(missing, faults)
 	}
@@ -46,7 +46,7 @@ func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
 		t.Errorf("%v %s", faults, inlined)
 	}
 	files["common.yaml"] = "#cloud-config\n\npackages: git\nruncmds: [a]\n"
-	_, _, faults = InlineFiles("homelab.yaml", []byte(text), disk(files), noFolder)
+	_, _, _, faults = InlineFiles("homelab.yaml", []byte(text), disk(files), noFolder)
 	var got []string
 	for _, f := range faults {
 		got = append(got, f.Path+": "+f.Message)

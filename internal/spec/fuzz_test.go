@@ -34,7 +34,7 @@ func checkParse(t interface{ Fatalf(string, ...any) }, data []byte) {
 		}
 		return []byte(laptop), nil
 	}
-	inlined, _, wrong := InlineFiles("f", data, read, noFolder)
+	inlined, _, _, wrong := InlineFiles("f", data, read, noFolder)
 	if len(yamlsyntax.Lines(inlined)) != lines {
 		t.Fatalf("lines have moved: %q", inlined)
 	}

@@ -20,11 +20,11 @@ import (
 // warning for validate, a fault for plan and apply. Everything else that is
 // wrong with a file, a private key above all, is in faults and is never put
 // into the text. Text that is no YAML comes back as it is: Parse says what is
-// wrong with it.
-func InlineFiles(name string, data []byte, read func(path string) ([]byte, error), list func(path string) ([]string, error)) (inlined []byte, missing []Fault, faults Faults) {
+// wrong with it. warnings name the files in folders of manifests that are left out.
+func InlineFiles(name string, data []byte, read func(path string) ([]byte, error), list func(path string) ([]string, error)) (inlined []byte, missing, warnings []Fault, faults Faults) {
 	root, bad := document(name, data)
 	if len(bad) > 0 {
-		return data, nil, nil
+		return data, nil, nil, nil
 	}
 	in := inliner{name: name, read: read, list: list, texts: map[string]string{}, errs: map[string]error{}, done: map[*yaml.Node]bool{}}
 	if _, n := child(root, "defaults"); n != nil {
@@ -41,12 +41,12 @@ func InlineFiles(name string, data []byte, read func(path string) ([]byte, error
 	in.missing.sort()
 	in.faults.sort()
 	if len(in.edits) == 0 {
-		return data, in.missing, in.faults
+		return data, in.missing, in.warnings, in.faults
 	}
 	out, unplaced := in.apply(data)
 	in.faults = append(in.faults, unplaced...)
 	in.faults.sort()
-	return out, in.missing, in.faults
+	return out, in.missing, in.warnings, in.faults
 }
 
 type edit struct {
@@ -56,15 +56,16 @@ type edit struct {
 }
 
 type inliner struct {
-	name    string
-	read    func(string) ([]byte, error)
-	list    func(string) ([]string, error)
-	texts   map[string]string // by file, so that none is read twice
-	errs    map[string]error
-	done    map[*yaml.Node]bool // an alias brings the same node again
-	edits   []edit
-	missing Faults
-	faults  Faults
+	name     string
+	read     func(string) ([]byte, error)
+	list     func(string) ([]string, error)
+	texts    map[string]string // by file, so that none is read twice
+	errs     map[string]error
+	done     map[*yaml.Node]bool // an alias brings the same node again
+	edits    []edit
+	missing  Faults
+	warnings []Fault
+	faults   Faults
 }
 
 // apply replaces each entry where it stands, last first so that the columns of

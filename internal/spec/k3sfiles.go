@@ -1,17 +1,10 @@
 package spec
 
 import (
-	"errors"
-	"fmt"
-	"io"
-	"io/fs"
-	"maps"
 	"net/netip"
 	"net/url"
 	"path"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -176,133 +169,4 @@ func (p *parser) noSecrets(n *yaml.Node, at string) {
 			p.noSecrets(e.value, join(at, e.key.Value))
 		}
 	}
-}
-
-var manifestPattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,100}[a-z0-9])?$`)
-
-// manifests reads what k3s deploys by itself. An entry is a file or folder that hlctl has still to read,
-// or texts by name.
-func (p *parser) manifests(n *yaml.Node, at string, c *K3s) {
-	c.Manifests = map[string]string{}
-	for i, item := range p.list(n, at) {
-		here := index(at, i)
-		if item.Kind != yaml.MappingNode {
-			if name, ok := p.text(item, here); ok {
-				c.ManifestFiles = append(c.ManifestFiles, name)
-			}
-			continue
-		}
-		m := p.mapping(item, here)
-		for _, name := range m.order {
-			text, ok := p.scalar(m.by[name].value, m.at(name))
-			_, twice := c.Manifests[name]
-			switch err := checkManifest(text); {
-			case !ok:
-			case twice:
-				p.fault(m.by[name].key, m.at(name), "there are two manifests of that name")
-			case !manifestPattern.MatchString(name) || name == "kube-vip":
-				p.fault(m.by[name].key, m.at(name), "is not a valid name for a manifest (e.g. cert-manager)")
-			case err != nil:
-				p.fault(m.by[name].value, m.at(name), "%s", err)
-			}
-			c.Manifests[name] = text
-		}
-	}
-}
-
-// maxManifest bounds a manifest, in bytes.
-const maxManifest = 1 << 20
-
-// checkManifest says what is wrong with a manifest, as far as it can be known without the cluster.
-func checkManifest(text string) error {
-	if len(text) > maxManifest {
-		return fmt.Errorf("%d bytes are too much for a manifest (at most %d)", len(text), maxManifest)
-	}
-	objects := 0
-	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
-		var doc yaml.Node
-		err := decoder.Decode(&doc)
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return fmt.Errorf("is not YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
-		}
-		if len(doc.Content) == 0 || doc.Content[0].Tag == "!!null" {
-			continue
-		}
-		for _, key := range []string{"apiVersion", "kind"} {
-			if _, v := child(doc.Content[0], key); v == nil || v.Value == "" {
-				return fmt.Errorf("line %d: the object has no %s", doc.Content[0].Line, key)
-			}
-		}
-		objects++
-	}
-	if objects == 0 {
-		return errors.New("holds no object")
-	}
-	return nil
-}
-
-// manifests puts the content of the files that k3s.manifests names in the place of their names.
-func (in *inliner) manifests(root *yaml.Node) {
-	_, k := child(root, "k3s")
-	if k == nil {
-		return
-	}
-	_, list := child(k, "manifests")
-	if list == nil || list.Kind != yaml.SequenceNode {
-		return
-	}
-	for i, item := range list.Content {
-		if item.Kind != yaml.ScalarNode || item.Tag != "!!str" || in.done[item] {
-			continue
-		}
-		in.done[item] = true
-		f := Fault{File: in.name, Line: item.Line, Column: item.Column, Path: index("k3s.manifests", i)}
-		texts, err := in.manifest(item.Value)
-		switch {
-		case errors.Is(err, fs.ErrNotExist):
-			f.Message = item.Value + " does not exist"
-			in.missing = append(in.missing, f)
-		case err != nil:
-			f.Message = err.Error()
-			in.faults = append(in.faults, f)
-		default:
-			var b strings.Builder
-			for _, name := range slices.Sorted(maps.Keys(texts)) {
-				fmt.Fprintf(&b, ", %s: %s", name, strconv.QuoteToGraphic(texts[name]))
-			}
-			in.edits = append(in.edits, edit{node: item, path: f.Path, text: "{" + strings.TrimPrefix(b.String(), ", ") + "}"})
-		}
-	}
-}
-
-// manifest reads a file, or the files of a folder, by name.
-func (in *inliner) manifest(file string) (map[string]string, error) {
-	names, err := in.list(file)
-	if err != nil {
-		names = []string{file}
-	} else {
-		names = slices.DeleteFunc(names, func(name string) bool { return !slices.Contains([]string{".yaml", ".yml", ".json"}, path.Ext(name)) })
-		if len(names) == 0 {
-			return nil, fmt.Errorf("%s holds no .yaml file", file)
-		}
-	}
-	texts := map[string]string{}
-	for _, name := range names {
-		data, err := in.read(name)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
-		}
-		base, _, _ := strings.Cut(path.Base(name), ".")
-		if !manifestPattern.MatchString(base) {
-			return nil, fmt.Errorf("%s: its name must be as cert-manager.yaml: lower-case letters, digits and -", name)
-		}
-		if err := checkManifest(string(data)); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
-		}
-		texts[base] = string(data)
-	}
-	return texts, nil
 }

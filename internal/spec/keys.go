@@ -139,7 +139,7 @@ var Keys = []Key{
 	{"k3s.registries.mirrors", anyKeys, "as k3s has them", Live, ""},
 	{"k3s.registries.configs", anyKeys, "as k3s has them, without passwords", Live, ""},
 	{"k3s.env", anyValue("HTTPS_PROXY: http://192.0.2.1:3128").byName(), "variables of the k3s process", Live, "k3s is restarted, one member at a time"},
-	{"k3s.manifests", orKeys(text("file or folder", "./manifests", nil)).list(), "files and folders that k3s deploys by itself", Live, "what leaves the Spec is removed from the cluster"},
+	{"k3s.manifests", orKeys(text("file or folder", "./manifests", nil)).list(), "files and folders, with their inner folders, that k3s deploys by itself", Live, "an object that is in no file any more is deleted; one that holds data only with `--destroy`"},
 	{"k3s.source", section, "where k3s comes from", "", ""},
 	{"k3s.source.script", source.unless(DefaultScript), "its install script", Live, "for new members"},
 	{"k3s.source.binary", source, "the program", Live, "for new members"},

@@ -53,7 +53,7 @@ guests:
       - ` + desk + `
       - *mine
 `
-	got, missing, faults := InlineFiles("homelab.yaml", []byte(text), disk(map[string]string{
+	got, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), disk(map[string]string{
 		"~/.ssh/me.pub":  laptop + "\n",
 		"/keys/it's.pub": desk,
 		"./both.pub":     "# mine\n" + laptop + "\n\n" + desk + "\n",
@@ -68,7 +68,7 @@ guests:
 
 func TestAKeyFileThatIsMissingIsNoFaultOfTheText(t *testing.T) {
 	text := []byte("defaults:\n  sshKeys: [~/.ssh/gone.pub]\n")
-	got, missing, faults := InlineFiles("homelab.yaml", text, disk(nil), noFolder)
+	got, missing, _, faults := InlineFiles("homelab.yaml", text, disk(nil), noFolder)
 	if string(got) != string(text) || len(faults) > 0 {
 		t.Error(string(got), faults)
 	}
@@ -81,7 +81,7 @@ func TestAKeyFileThatIsMissingIsNoFaultOfTheText(t *testing.T) {
 func TestAPrivateKeyIsNeverPutIntoTheText(t *testing.T) {
 	const private = "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1r\n-----END OPENSSH PRIVATE KEY-----\n"
 	text := []byte("guests:\n  a: {sshKeys: [~/.ssh/id_ed25519, /denied, /words, /empty, /huge]}\n")
-	got, missing, faults := InlineFiles("homelab.yaml", text, disk(map[string]string{
+	got, missing, _, faults := InlineFiles("homelab.yaml", text, disk(map[string]string{
 		"~/.ssh/id_ed25519": private, "/words": "hello world", "/empty": "# none\n", "/huge": strings.Repeat("x", maxKeyFile+1),
 	}), noFolder)
 	if string(got) != string(text) || len(missing) > 0 {
@@ -103,7 +103,7 @@ homelab.yaml:2:61: guests.a.sshKeys[4]: /huge: 65537 bytes are too much for a ke
 
 func TestWhatCannotBeReplacedIsSaid(t *testing.T) {
 	text := []byte("defaults:\n  sshKeys:\n    - >-\n      ~/.ssh/me.pub\n")
-	got, _, faults := InlineFiles("homelab.yaml", text, disk(map[string]string{"~/.ssh/me.pub": laptop}), noFolder)
+	got, _, _, faults := InlineFiles("homelab.yaml", text, disk(map[string]string{"~/.ssh/me.pub": laptop}), noFolder)
 	if string(got) != string(text) || len(faults) != 1 || faults[0].Line != 3 {
 		t.Error(string(got), faults)
 	}
@@ -112,7 +112,7 @@ func TestWhatCannotBeReplacedIsSaid(t *testing.T) {
 func TestTextThatIsNoYAMLIsLeftToParse(t *testing.T) {
 	read := func(string) ([]byte, error) { return nil, errors.New("nothing is to be read") }
 	for _, text := range []string{"", "{", "- a", "a: [", "guests: 3", "guests: {a: 3}", "defaults: {sshKeys: ~/x}", "guests: {a: {sshKeys: [{~/x: 1}, [~/x], 3, null]}}"} {
-		got, missing, faults := InlineFiles("homelab.yaml", []byte(text), read, noFolder)
+		got, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), read, noFolder)
 		if string(got) != text || len(missing) > 0 || len(faults) > 0 {
 			t.Errorf("%q: %q %v %v", text, got, missing, faults)
 		}
@@ -126,7 +126,7 @@ func TestTheExampleGetsItsKey(t *testing.T) {
 	if len(unread) != 1 || unread[0].Path != "defaults.sshKeys" || !strings.Contains(unread[0].Message, "~/.ssh/id_ed25519.pub") || unread[0].Line == 0 {
 		t.Error(unread)
 	}
-	inlined, missing, faults := InlineFiles("homelab.yaml", exampleText(t), disk(map[string]string{"~/.ssh/id_ed25519.pub": laptop}), noFolder)
+	inlined, missing, _, faults := InlineFiles("homelab.yaml", exampleText(t), disk(map[string]string{"~/.ssh/id_ed25519.pub": laptop}), noFolder)
 	if len(missing) > 0 || len(faults) > 0 {
 		t.Fatal(missing, faults)
 	}

@@ -60,7 +60,7 @@ func TestK3sGetsItsOtherFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	space("mail")
-	l.mustTell(l.mustApply(spec, 0), "has its new files")
+	l.mustTell(l.mustDo(0, "apply", "-f", spec, "--destroy", "namespace/db"), "has its new files")
 	l.mustBeHealthy(names(3)...)
 	l.eventually(10*time.Second, "the manifests follow the Spec", func() (bool, string) { return there("mail") && !there("db"), "" })
 	l.mustChangeNothing(spec)

@@ -26,6 +26,11 @@ func Of(steps []*homelabv1.Step, specDigest string) string {
 			s.GetHolderVmid(), s.GetHolderUuid(), s.GetMemberId(), strings.Join(s.GetSlots(), "\x01"),
 			s.GetImageSha256(), s.GetClone(), s.GetTemplateVmid(), s.GetTemplateUuid(), s.GetStorage(), s.GetNewest()))
 	}
+	for _, s := range steps {
+		for _, object := range s.GetDeletes() {
+			lines = append(lines, s.GetId()+"\x00deletes\x00"+object)
+		}
+	}
 	slices.Sort(lines)
 	h := sha256.New()
 	fmt.Fprintf(h, "plan 3\n%s\n", specDigest)

@@ -37,7 +37,7 @@ func (s *server) objects(mux *http.ServeMux) {
 	s.discovery(mux)
 	s.volumes(mux)
 	s.budgets(mux)
-	mux.HandleFunc("GET /api/v1/namespaces/{name}", s.authorized(s.getNamespace))
+	s.deployed(mux)
 	empty := func(kind string) http.HandlerFunc {
 		return s.authorized(func(w http.ResponseWriter, r *http.Request) {
 			switch {
@@ -286,18 +286,6 @@ func (s *server) deleteSecret(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	reply(w, status{"v1", "Status", "Success", "", "", http.StatusOK})
-}
-
-func (s *server) getNamespace(w http.ResponseWriter, r *http.Request) {
-	if !may(w, r, "") {
-		return
-	}
-	n, err := s.store().namespace(r.Context(), r.PathValue("name"))
-	if err != nil {
-		failed(w, "namespaces", r.PathValue("name"), err)
-		return
-	}
-	reply(w, n)
 }
 
 func (s *server) renewLease(w http.ResponseWriter, r *http.Request) {

@@ -3,28 +3,20 @@ package k3s
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/google/uuid"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-const (
-	manifestsDir = dataDir + "/server/manifests"
-	// annoOwner names, at an object, the manifest that it came from.
-	annoOwner = "objectset.rio.cattle.io/owner-name"
-)
+const manifestsDir = dataDir + "/server/manifests"
 
-// deployer is k3s's deploy controller with the objects that the lab has: Namespaces.
+// deployer is k3s's deploy controller with the objects that the lab has (deployed.go).
 type deployer struct {
 	*server
 	done map[string]string // by file: what was deployed
@@ -34,7 +26,9 @@ type deployer struct {
 type object struct {
 	Kind string `yaml:"kind"`
 	Meta struct {
-		Name string `yaml:"name"`
+		Name      string            `yaml:"name"`
+		Namespace string            `yaml:"namespace"`
+		Labels    map[string]string `yaml:"labels"`
 	} `yaml:"metadata"`
 }
 
@@ -69,42 +63,6 @@ func (d *deployer) run(ctx context.Context) {
 			d.done[f.Name()] = string(text)
 		}
 	}
-}
-
-// deploy makes the Namespaces of a manifest, and takes away those that it had before.
-func (s *store) deploy(ctx context.Context, addon string, objects []object) error {
-	r, err := s.c.Get(ctx, spacesKey, clientv3.WithPrefix())
-	if err != nil {
-		return err
-	}
-	for _, kv := range r.Kvs {
-		n, err := decode[namespaceObject](kv.Value)
-		if err != nil {
-			return err
-		}
-		wanted := slices.ContainsFunc(objects, func(o object) bool { return o.Kind == "Namespace" && o.Meta.Name == n.Meta.Name })
-		if n.Meta.Annotations[annoOwner] == addon && !wanted {
-			if _, err := s.c.Delete(ctx, string(kv.Key)); err != nil {
-				return err
-			}
-		}
-	}
-	for _, o := range objects {
-		if o.Kind != "Namespace" {
-			continue
-		}
-		n := namespaceObject{APIVersion: "v1", Kind: "Namespace"}
-		n.Meta = meta{Name: o.Meta.Name, UID: uuid.NewString(), Created: time.Now().UTC().Truncate(time.Second), Annotations: map[string]string{annoOwner: addon}}
-		b, err := json.Marshal(n)
-		if err != nil {
-			return err
-		}
-		key := spacesKey + n.Meta.Name
-		if _, err = s.c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", 0)).Then(clientv3.OpPut(key, string(b))).Commit(); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // families refuses addresses that do not fit to those of the pods.

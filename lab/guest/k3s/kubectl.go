@@ -149,6 +149,8 @@ func kubectl(ctx context.Context, c *shell.Call, o *system.OS, args []string) in
 	switch {
 	case err == nil:
 		return 0
+	case errors.Is(err, errTold):
+		return 1
 	case errors.Is(err, errUnsupported):
 		return c.Refuse(strings.Join(words, " "))
 	case ctx.Err() != nil:
@@ -270,6 +272,9 @@ func (k *kube) run(ctx context.Context, w []string) error {
 	case "delete":
 		return k.delete(ctx, w[1:])
 	case "label", "annotate":
+		if w[0] == "label" && k.file != "" {
+			return k.labelNamed(ctx, w[1:])
+		}
 		return k.label(ctx, w[0], w[1:])
 	case "patch":
 		return k.patchNode(ctx, w[1:])
@@ -321,6 +326,10 @@ func kind(w []string) (string, []string) {
 		return "persistentvolumes", names
 	case "poddisruptionbudget", "poddisruptionbudgets", "pdb":
 		return "poddisruptionbudgets", names
+	case "configmap", "configmaps", "cm":
+		return "configmaps", names
+	case "persistentvolumeclaim", "persistentvolumeclaims", "pvc":
+		return "persistentvolumeclaims", names
 	case "namespace", "namespaces", "ns":
 		return "namespaces", names
 	}

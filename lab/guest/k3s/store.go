@@ -216,17 +216,6 @@ func (s *store) found(ctx context.Context) error {
 	return err
 }
 
-func (s *store) namespace(ctx context.Context, name string) (namespaceObject, error) {
-	r, err := s.c.Get(ctx, spacesKey+name)
-	if err != nil {
-		return namespaceObject{}, err
-	}
-	if len(r.Kvs) == 0 {
-		return namespaceObject{}, errMissing
-	}
-	return decode[namespaceObject](r.Kvs[0].Value)
-}
-
 // holds says whether a server holds a lease, taking it when it
 // is over: one that is stopped does not give it back.
 func (s *store) holds(ctx context.Context, key, name string, lasts time.Duration) (bool, error) {

@@ -1,0 +1,134 @@
+package cluster
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// placedManifests reads the manifests that a server has from us.
+func placedManifests(ctx context.Context, sh *guest.Shell) (k3s.Placed, error) {
+	res, err := sh.Run(ctx, k3s.ManifestsScript, nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := res.Check("read the manifests"); err != nil {
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
+	}
+	placed, err := k3s.ParsePlaced(res.Stdout)
+	if err != nil {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "it is unknown which objects k3s has deployed, because somebody changed %w; correct or remove that file in the guest", err)
+	}
+	return placed, nil
+}
+
+// seenManifests are the manifests of a server as they were last read, with their checksums.
+type seenManifests struct {
+	sums  string
+	files k3s.Manifests
+}
+
+// manifestsView tells the manifests of a server. They can have megabytes, and are read only when they have changed.
+func manifestsView(ctx context.Context, sh *guest.Shell, seen seenManifests) (*homelabv1.ManifestsView, seenManifests) {
+	res, err := sh.Run(ctx, k3s.ManifestSumsScript, nil)
+	if err == nil {
+		err = res.Check("read the manifests")
+	}
+	if sums := string(res.Stdout); err == nil && sums != seen.sums {
+		var placed k3s.Placed
+		if placed, err = placedManifests(ctx, sh); err == nil {
+			seen = seenManifests{sums, placed.Manifests()}
+		}
+	}
+	if err != nil {
+		return &homelabv1.ManifestsView{Known: fact.Unknown(err.Error())}, seen
+	}
+	view := &homelabv1.ManifestsView{Known: fact.Yes("")}
+	for _, path := range slices.Sorted(maps.Keys(seen.files)) {
+		file := &homelabv1.Manifest{Path: path}
+		for _, object := range seen.files[path] {
+			file.Objects = append(file.Objects, string(object))
+		}
+		view.Files = append(view.Files, file)
+	}
+	return view, seen
+}
+
+// losses compares the manifests of the guest with those that it is to get.
+func (j *joining) losses(ctx context.Context) (k3s.Placed, k3s.Losses, error) {
+	if j.role != k3s.Server {
+		return nil, k3s.Losses{}, nil
+	}
+	placed, err := placedManifests(ctx, j.sh)
+	var files []k3s.File
+	for _, f := range j.k3s.GetFiles() {
+		files = append(files, k3s.File{Path: f.GetPath(), Text: f.GetText()})
+	}
+	return placed, placed.Manifests().Against(k3s.ManifestsOf(files)), err
+}
+
+// prepareManifests sees to it that the new manifests of an update delete exactly the objects that the plan named.
+// It comes before any file is written.
+func (j *joining) prepareManifests(ctx context.Context, req *agentv1.RunRequest) error {
+	placed, l, err := j.losses(ctx)
+	if err != nil {
+		return err
+	}
+	var unnamed []string
+	for _, id := range l.Gone {
+		if req.GetListsDeletes() && !slices.Contains(req.GetStep().GetDeletes(), string(id)) {
+			unnamed = append(unnamed, string(id))
+		}
+	}
+	if len(unnamed) > 0 {
+		return errdefs.Errorf(errdefs.ErrRefused, "its new manifests would delete %s, which the plan did not name; nothing was changed; see: hlctl plan", strings.Join(unnamed, ", "))
+	}
+	if err := j.labelObjects(ctx, "protect", k3s.ProtectScript, placed.Names(l.Moved)); err != nil {
+		return err
+	}
+	return j.labelObjects(ctx, "unprotect", k3s.UnprotectScript, placed.Names(l.Gone))
+}
+
+func (j *joining) labelObjects(ctx context.Context, verb, script, names string) error {
+	if names == "" {
+		return nil
+	}
+	return j.e.Call(step.CallGuest, []string{verb, "objects of manifests"}, func() (int, error) {
+		res, err := j.sh.Run(ctx, script, strings.NewReader(names))
+		if err == nil && res.Exit != 0 && !k3s.OnlyMissing(res.Exit, res.Stderr) {
+			return res.Exit, errdefs.Errorf(errdefs.ErrUnavailable, "%w", res.Check("label the objects that leave their manifests"))
+		}
+		return 0, err
+	})
+}
+
+// filesToWrite are the files of k3s as the guest gets them, and the paths of those that stay as they are. Only an
+// update takes an object out of a manifest: no other step has a list of what it deletes.
+func (j *joining) filesToWrite(ctx context.Context) (files []*homelabv1.K3SFile, stay []string, err error) {
+	if !j.updating {
+		_, l, err := j.losses(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
+		stay = l.Files
+	}
+	for _, f := range j.k3s.GetFiles() {
+		switch {
+		case slices.Contains(stay, f.GetPath()):
+		case k3s.IsManifest(f.GetPath()):
+			files = append(files, &homelabv1.K3SFile{Path: f.GetPath(), Text: k3s.Guarded(f.GetText())})
+		default:
+			files = append(files, f)
+		}
+	}
+	return files, stay, nil
+}

@@ -1,0 +1,45 @@
+package plan_test
+
+import (
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/txtar"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// An older agent does not tell what its manifests hold, and cannot keep an object that changes its file.
+func TestManifestsThroughAnOlderAgentAreJudgedByTheLastSpec(t *testing.T) {
+	archive, err := txtar.ParseFile("testdata/k3s-files.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	space := func(name string) string {
+		return "---\n{apiVersion: v1, kind: Namespace, metadata: {name: " + name + "}}\n"
+	}
+	for name, tc := range map[string]struct {
+		had      map[string]string
+		lastLost bool
+		want     string
+	}{
+		"another text":          {map[string]string{"db": space("db")}, false, "another k3s.manifests.db"},
+		"an object goes":        {map[string]string{"db": space("db") + space("mail")}, false, "to be confirmed by name: namespace/mail"},
+		"a rename":              {map[string]string{"old": space("db")}, false, "hlctl hosts upgrade"},
+		"what it had not known": {map[string]string{"db": space("db")}, true, "hlctl hosts upgrade"},
+	} {
+		s := tell(t, archive)
+		last := tell(t, archive).want.Spec
+		last.K3s.Manifests = tc.had
+		r := s.want.Guests["k3s-1"]
+		r.K3sFiles = k3s.Sums(last.K3s.Files(k3s.Server))
+		if s.want.Guests["k3s-1"] = r; !tc.lastLost {
+			s.want.Last = last
+		}
+		got := render(plan.Make(s.want, s.seen, s.now))
+		if refused := strings.Contains(got, "refused"); !strings.Contains(got, tc.want) || refused == strings.Contains(got, "update/pve1/k3s-1") {
+			t.Errorf("%s:\n%s", name, got)
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package spec
+
+import (
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+func TestManifestsAreReadWithTheSpec(t *testing.T) {
+	const space = "apiVersion: v1\nkind: Namespace\nmetadata: {name: db}\n"
+	files := map[string]string{"./db.yaml": space, "apps/a.yaml": space, "apps/b.yml": space, "apps/README.md": "no manifest", "sick.yaml": "kind: Namespace"}
+	list := func(folder string) ([]string, error) {
+		var names []string
+		for _, name := range slices.Sorted(maps.Keys(files)) {
+			if path.Dir(name) == folder {
+				names = append(names, name)
+			}
+		}
+		if len(names) == 0 {
+			return nil, fs.ErrInvalid
+		}
+		return names, nil
+	}
+	text := "apiVersion: homelab/v1\nname: lab\nk3s:\n  version: v1.35.0+k3s1\n  manifests: [./db.yaml, apps, gone.yaml, sick.yaml]\n"
+	inlined, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), disk(files), list)
+	if len(missing) != 1 || !strings.Contains(Faults(missing).Err().Error(), "5:32: k3s.manifests[2]: gone.yaml does not exist") {
+		t.Error(missing)
+	}
+	if len(faults) != 1 || !strings.Contains(faults.Err().Error(), "sick.yaml: line 1: the object has no apiVersion") {
+		t.Error(faults)
+	}
+	good, _, _ := strings.Cut(string(inlined), ", gone.yaml")
+	s, faults := Parse("homelab.yaml", []byte(good+"]\n"))
+	if s == nil {
+		t.Fatal(faults)
+	}
+	if len(s.K3s.Manifests) != 3 || s.K3s.Manifests["db"] != space || s.K3s.Manifests["a"] != space || len(s.K3s.ManifestFiles) > 0 {
+		t.Error(s.K3s.Manifests, s.K3s.ManifestFiles)
+	}
+	if s, _ := Parse("homelab.yaml", []byte(text)); s == nil || len(s.K3s.ManifestFiles) != 4 {
+		t.Error("files that were not read are not told")
+	}
+}
+
+func TestEveryManifestArrivesOrIsNamed(t *testing.T) {
+	inline := func(entries string, paths ...string) (names, said string) {
+		files := fstest.MapFS{}
+		for _, p := range paths {
+			text := "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
+			if path.Base(p) == "values.yaml" {
+				text = "replicas: 2\n"
+			}
+			files[p] = &fstest.MapFile{Data: []byte(text)}
+		}
+		list := func(folder string) (inner []string, err error) {
+			all, err := files.ReadDir(folder)
+			for _, e := range all {
+				inner = append(inner, path.Join(folder, e.Name()))
+			}
+			return inner, err
+		}
+		text := "apiVersion: homelab/v1\nname: lab\nk3s:\n  version: v1.35.0+k3s1\n  manifests: [" + entries + "]\n"
+		inlined, _, warnings, faults := InlineFiles("homelab.yaml", []byte(text), files.ReadFile, list)
+		s, more := Parse("homelab.yaml", inlined)
+		if s != nil {
+			names = strings.Join(slices.Sorted(maps.Keys(s.K3s.Manifests)), " ")
+		}
+		return names, slices.Concat(Faults(warnings), faults, more).String()
+	}
+	for _, tc := range []struct{ entries, files, names, said string }{
+		{"m", "m/app.deployment.yaml m/app.service.yaml m/monitoring/Grafana_UI.yml", "app-deployment app-service monitoring--grafana-ui", ""},
+		{"app.deployment.yaml, app.service.yaml", "app.deployment.yaml app.service.yaml", "app-deployment app-service", ""},
+		{"m", "m/db.v2.yaml m/x/db.yaml", "db x--db", ""}, // the name that it always had
+		{"m", "m/a.yaml m/README.md m/.git/config m/chart/values.yaml", "a", "no manifests: m/.git, m/README.md, m/chart/values.yaml"},
+		{"m", "m/a.yaml m/a.yml", "a", "m/a.yaml and m/a.yml would both be the manifest a"},
+	} {
+		names, said := inline(tc.entries, strings.Fields(tc.files)...)
+		if names != tc.names || !strings.Contains(said, tc.said) || tc.said == "" && said != "" {
+			t.Errorf("%s: manifests %q, and it says: %s", tc.files, names, said)
+		}
+	}
+}

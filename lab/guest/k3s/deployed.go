@@ -1,0 +1,227 @@
+package k3s
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const (
+	// annoOwner names, at an object, the manifest that it came from last, and annoApplied the labels that it had there.
+	annoOwner   = "objectset.rio.cattle.io/owner-name"
+	annoApplied = "objectset.rio.cattle.io/applied"
+	labelPrune  = "objectset.rio.cattle.io/prune"
+)
+
+// deployedKinds are the kinds that a manifest can make here, with their resources. Of an object only its
+// metadata are kept.
+var deployedKinds = map[string]string{"Namespace": "namespaces", "ConfigMap": "configmaps", "PersistentVolumeClaim": "persistentvolumeclaims"}
+
+// deployedKey is where an object is in etcd.
+func deployedKey(resource, namespace, name string) string {
+	if resource == "namespaces" {
+		return spacesKey + name
+	}
+	return "/registry/" + resource + "/" + cmp.Or(namespace, "default") + "/" + name
+}
+
+// changeDeployed changes one object. change gets one without a uid if there is none.
+func (s *store) changeDeployed(ctx context.Context, key string, change func(*namespaceObject) error) (namespaceObject, error) {
+	for {
+		var o namespaceObject
+		r, err := s.c.Get(ctx, key)
+		if err != nil {
+			return o, err
+		}
+		rev := int64(0)
+		for _, kv := range r.Kvs {
+			if rev = kv.ModRevision; json.Unmarshal(kv.Value, &o) != nil {
+				return o, fmt.Errorf("%s is damaged", key)
+			}
+		}
+		if o.Meta.Labels == nil {
+			o.Meta.Labels = map[string]string{}
+		}
+		if err := change(&o); err != nil {
+			return o, err
+		}
+		b, err := json.Marshal(o)
+		if err != nil {
+			return o, err
+		}
+		put, err := s.c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", rev)).Then(clientv3.OpPut(key, string(b))).Commit()
+		if err != nil || put.Succeeded {
+			return o, err
+		}
+	}
+}
+
+// deploy is what k3s does with one manifest. It takes over the objects that exist, from whichever manifest, and
+// keeps the labels that others gave them. It deletes those that came from this one and have left it, unless they
+// have labelPrune.
+func (s *store) deploy(ctx context.Context, addon string, objects []object) error {
+	var wanted []string
+	for _, o := range objects {
+		resource := deployedKinds[o.Kind]
+		if resource == "" {
+			continue
+		}
+		key := deployedKey(resource, o.Meta.Namespace, o.Meta.Name)
+		wanted = append(wanted, key)
+		_, err := s.changeDeployed(ctx, key, func(d *namespaceObject) error {
+			if d.Meta.UID == "" {
+				d.APIVersion, d.Kind, d.Meta.Name, d.Meta.Namespace = "v1", o.Kind, o.Meta.Name, o.Meta.Namespace
+				d.Meta.UID, d.Meta.Created = uuid.NewString(), time.Now().UTC().Truncate(time.Second)
+			}
+			for label := range strings.FieldsSeq(d.Meta.Annotations[annoApplied]) {
+				delete(d.Meta.Labels, label)
+			}
+			maps.Copy(d.Meta.Labels, o.Meta.Labels)
+			d.Meta.Annotations = map[string]string{annoOwner: addon, annoApplied: strings.Join(slices.Sorted(maps.Keys(o.Meta.Labels)), " ")}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for _, resource := range deployedKinds {
+		r, err := s.c.Get(ctx, "/registry/"+resource+"/", clientv3.WithPrefix())
+		if err != nil {
+			return err
+		}
+		for _, kv := range r.Kvs {
+			o, err := decode[namespaceObject](kv.Value)
+			if err == nil && o.Meta.Annotations[annoOwner] == addon && o.Meta.Labels[labelPrune] != "false" && !slices.Contains(wanted, string(kv.Key)) {
+				err = s.dropDeployed(ctx, string(kv.Key), o)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// dropDeployed deletes an object, and with a Namespace all that is in it.
+func (s *store) dropDeployed(ctx context.Context, key string, o namespaceObject) error {
+	ops := []clientv3.Op{clientv3.OpDelete(key)}
+	for _, resource := range deployedKinds {
+		if o.Kind == "Namespace" && resource != "namespaces" {
+			ops = append(ops, clientv3.OpDelete(deployedKey(resource, o.Meta.Name, ""), clientv3.WithPrefix()))
+		}
+	}
+	_, err := s.c.Txn(ctx).Then(ops...).Commit()
+	return err
+}
+
+// deployed lets those objects be read, and their labels be changed.
+func (s *server) deployed(mux *http.ServeMux) {
+	for _, resource := range deployedKinds {
+		path := deployedPath(resource, "{ns}", "{name}")
+		mux.HandleFunc("GET "+path, s.authorized(func(w http.ResponseWriter, r *http.Request) {
+			if !may(w, r, "") {
+				return
+			}
+			got, err := s.client.Get(r.Context(), deployedKey(resource, r.PathValue("ns"), r.PathValue("name")))
+			if err == nil && len(got.Kvs) == 0 {
+				err = errMissing
+			}
+			if err != nil {
+				failed(w, resource, r.PathValue("name"), err)
+				return
+			}
+			reply(w, json.RawMessage(got.Kvs[0].Value))
+		}))
+		mux.HandleFunc("PATCH "+path, s.authorized(func(w http.ResponseWriter, r *http.Request) { s.labelDeployed(w, r, resource) }))
+	}
+}
+
+func deployedPath(resource, namespace, name string) string {
+	if resource == "namespaces" {
+		return "/api/v1/namespaces/" + name
+	}
+	return "/api/v1/namespaces/" + namespace + "/" + resource + "/" + name
+}
+
+// labelPatch sets labels, and removes those without a value.
+type labelPatch struct {
+	Meta struct {
+		Labels map[string]*string `json:"labels"`
+	} `json:"metadata"`
+}
+
+func (s *server) labelDeployed(w http.ResponseWriter, r *http.Request, resource string) {
+	if !may(w, r, "") {
+		return
+	}
+	var patch labelPatch
+	if err := json.NewDecoder(r.Body).Decode(&patch); err != nil {
+		refuse(w, http.StatusBadRequest, "BadRequest", err.Error())
+		return
+	}
+	o, err := s.store().changeDeployed(r.Context(), deployedKey(resource, r.PathValue("ns"), r.PathValue("name")), func(o *namespaceObject) error {
+		if o.Meta.UID == "" {
+			return errMissing
+		}
+		for key, value := range patch.Meta.Labels {
+			if delete(o.Meta.Labels, key); value != nil {
+				o.Meta.Labels[key] = *value
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		failed(w, resource, r.PathValue("name"), err)
+		return
+	}
+	reply(w, o)
+}
+
+// errTold ends a command that has printed its errors itself.
+var errTold = errors.New("told already")
+
+// labelNamed is "label -f - LABEL", with JSON documents on its standard input. It goes on after an object that
+// is missing.
+func (k *kube) labelNamed(ctx context.Context, w []string) error {
+	if len(w) != 1 || k.file != "-" {
+		return errUnsupported
+	}
+	var patch labelPatch
+	if key, value, set := strings.Cut(w[0], "="); set {
+		patch.Meta.Labels = map[string]*string{key: &value}
+	} else {
+		patch.Meta.Labels = map[string]*string{strings.TrimSuffix(key, "-"): nil}
+	}
+	var result error
+	for in := json.NewDecoder(k.c.In(ctx)); ; {
+		var o namespaceObject
+		if err := in.Decode(&o); errors.Is(err, io.EOF) {
+			return result
+		} else if err != nil {
+			return fmt.Errorf("error parsing STDIN: %w", err)
+		}
+		resource := deployedKinds[o.Kind]
+		err := fmt.Errorf("resource mapping not found for name: %q namespace: %q from \"STDIN\": no matches for kind %q in version %q\nensure CRDs are installed first",
+			o.Meta.Name, o.Meta.Namespace, o.Kind, o.APIVersion)
+		if resource != "" {
+			_, err = k.call(ctx, http.MethodPatch, deployedPath(resource, cmp.Or(o.Meta.Namespace, k.namespace), o.Meta.Name), patch)
+		}
+		if err != nil {
+			fmt.Fprintln(k.c.Stderr, err)
+			result = errTold
+			continue
+		}
+		k.c.Printf("%s/%s labeled\n", strings.ToLower(o.Kind), o.Meta.Name)
+	}
+}
