@@ -48,6 +48,8 @@ var faults = map[string]fault{
 	"qm-hang":          {"HOST", "qm, pvesm and pvesh hang (off: they go on with what they were told)", (*Lab).faultQMHang},
 	"qm-fail":          {"HOST", "what of qm changes a VM fails at once, or one [VERB] of it (off: it works again)", (*Lab).faultQMFail},
 	"pve-cluster-down": {"HOST", "pmxcfs is gone: /etc/pve is empty (off: it is back)", (*Lab).faultPVEClusterDown},
+	"corosync-down":    {"HOST", "corosync is gone: the host knows of no cluster, and lists all its VMs (off: it is back)", (*Lab).faultCorosyncDown},
+	"other-cpu":        {"HOST", "its CPU is another: a guest with cpu host dies in a live migration (off: the same again)", (*Lab).faultOtherCPU},
 	"clock-skew":       {"HOST", "its clock is off by DURATION, as 3s or -1h (off: right again)", (*Lab).faultClockSkew},
 	"api-close":        {"HOST", "port 8006 is closed (off: open again)", (*Lab).faultAPIClose},
 }

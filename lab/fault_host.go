@@ -142,6 +142,25 @@ func (l *Lab) faultPVEClusterDown(target string, values []string) error {
 	return errors.Join(err, l.refreshMembers())
 }
 
+func (l *Lab) faultCorosyncDown(target string, values []string) error {
+	h, off, err := l.onHost(target, values)
+	if err != nil {
+		return err
+	}
+	if !l.Cluster {
+		return errors.New("the hosts of this lab are in no PVE cluster")
+	}
+	return errors.Join(h.SetCorosync(off), l.refreshMembers())
+}
+
+func (l *Lab) faultOtherCPU(target string, values []string) error {
+	h, off, err := l.onHost(target, values)
+	if err != nil {
+		return err
+	}
+	return h.Update(func(c *node.Config) { c.Trouble.OtherCPU = !off })
+}
+
 // clockFile holds how far a host's clock is ahead; its agent reads it.
 func (l *Lab) clockFile(host string) string { return filepath.Join(l.hostDir(host), "clock") }
 

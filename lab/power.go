@@ -116,13 +116,13 @@ func (l *Lab) refreshMembers() error {
 	}
 	online, up := map[string]bool{}, 0
 	for _, name := range l.HostNames() {
-		on := !l.isOff(name)
-		if on {
-			up++ // corosync votes also where pmxcfs is gone
-		}
 		h, err := pve.Open(l.hostDir(name))
 		if err != nil {
 			return err
+		}
+		on := !l.isOff(name) && h.Votes()
+		if on {
+			up++ // corosync votes also where pmxcfs is gone
 		}
 		online[name] = on && h.Mounted()
 	}

@@ -193,5 +193,11 @@ func (h *Node) joinPmxcfs() error {
 	if err := state.writeMembers(h.Pmxcfs()); err != nil {
 		return err
 	}
+	if state.Cluster != "" {
+		conf := fmt.Sprintf("totem {\n  cluster_name: %s\n  version: 2\n}\n", state.Cluster)
+		if err := ReplaceFile(filepath.Join(h.Pmxcfs(), "corosync.conf"), []byte(conf), 0o640); err != nil {
+			return err
+		}
+	}
 	return state.refresh(h.Pmxcfs())
 }

@@ -34,6 +34,8 @@ type clusterNode struct {
 	Name   string `json:"name"`
 	IP     string `json:"ip"`
 	Online bool   `json:"online"`
+	// NoCorosync says that pmxcfs runs on the node and corosync does not.
+	NoCorosync bool `json:"noCorosync,omitempty"`
 }
 
 // ClusterGuest is a VM or container of the cluster, as .vmlist has it.
@@ -66,6 +68,39 @@ func (s *ClusterState) write(dir string) error {
 // cluster's folder (DIR/pmxcfs). Nodes that online does not name keep their
 // state.
 func SetMembers(pmxcfsDir string, online map[string]bool, quorate bool) error {
+	return changeMembers(pmxcfsDir, func(s *ClusterState) {
+		for i, n := range s.Nodes {
+			if on, ok := online[n.Name]; ok {
+				s.Nodes[i].Online = on
+			}
+		}
+		s.Quorate = quorate
+	})
+}
+
+// SetCorosync stops or starts corosync on the host. Without it .members names no cluster, and .vmlist
+// still lists the guests of all nodes.
+func (h *Node) SetCorosync(runs bool) error {
+	return changeMembers(h.Pmxcfs(), func(s *ClusterState) {
+		for i, n := range s.Nodes {
+			if n.Name == h.cfg.NodeName {
+				s.Nodes[i].NoCorosync = !runs
+			}
+		}
+	})
+}
+
+// Votes says whether corosync runs on the host.
+func (h *Node) Votes() bool {
+	s, err := ReadClusterState(h.Pmxcfs())
+	return err == nil && s.votes(h.cfg.NodeName)
+}
+
+func (s *ClusterState) votes(node string) bool {
+	return !slices.ContainsFunc(s.Nodes, func(n clusterNode) bool { return n.Name == node && n.NoCorosync })
+}
+
+func changeMembers(pmxcfsDir string, change func(*ClusterState)) error {
 	unlock, err := LockFile(filepath.Join(pmxcfsDir, ".lab.lock"))
 	if err != nil {
 		return err
@@ -75,12 +110,7 @@ func SetMembers(pmxcfsDir string, online map[string]bool, quorate bool) error {
 	if err != nil {
 		return err
 	}
-	for i, n := range s.Nodes {
-		if on, ok := online[n.Name]; ok {
-			s.Nodes[i].Online = on
-		}
-	}
-	s.Quorate = quorate
+	change(s)
 	s.Config++
 	return errors.Join(s.write(pmxcfsDir), s.writeMembers(pmxcfsDir))
 }
@@ -90,7 +120,7 @@ func SetMembers(pmxcfsDir string, online map[string]bool, quorate bool) error {
 func (s *ClusterState) writeMembers(dir string) error {
 	for _, me := range s.Nodes {
 		var b strings.Builder
-		if s.Cluster == "" {
+		if s.Cluster == "" || me.NoCorosync {
 			fmt.Fprintf(&b, "{\n\"nodename\": %q,\n\"version\": 0\n}\n", me.Name)
 		} else {
 			quorate := 0
@@ -264,7 +294,7 @@ func (h *Node) Mounted() bool {
 // Quorate says whether the cluster has a quorum.
 func (h *Node) Quorate() bool {
 	s, err := ReadClusterState(h.Pmxcfs())
-	return err == nil && s.Quorate
+	return err == nil && s.Quorate && s.votes(h.cfg.NodeName)
 }
 
 // WhereIs tells the node and type of a guest anywhere in the cluster.

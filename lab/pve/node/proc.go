@@ -45,10 +45,14 @@ func (h *Node) WriteProc(now time.Time) error {
 		fmt.Fprintf(&stat, "%s %d 0 %d %d %d 0 0 0 0 0\n", name, up*n, up*n, up*98*n, up*n/10)
 	}
 	line("cpu", int64(h.cfg.CPUs))
+	vendor, model, virtualization := "GenuineIntel", "Example CPU", "vmx"
+	if h.cfg.Trouble.OtherCPU {
+		vendor, model, virtualization = "AuthenticAMD", "Other CPU", "svm"
+	}
 	for i := range h.cfg.CPUs {
 		line(fmt.Sprintf("cpu%d", i), 1)
-		fmt.Fprintf(&cpuinfo, "processor\t: %d\nvendor_id\t: GenuineIntel\nmodel name\t: Example CPU\ncpu MHz\t\t: 2596.134\nphysical id\t: 0\nsiblings\t: %d\ncore id\t\t: %d\ncpu cores\t: %d\nflags\t\t: fpu vme vmx sse4_2 aes hypervisor\n\n",
-			i, h.cfg.CPUs, i, h.cfg.CPUs)
+		fmt.Fprintf(&cpuinfo, "processor\t: %d\nvendor_id\t: %s\nmodel name\t: %s\ncpu MHz\t\t: 2596.134\nphysical id\t: 0\nsiblings\t: %d\ncore id\t\t: %d\ncpu cores\t: %d\nflags\t\t: fpu vme %s sse4_2 aes hypervisor\n\n",
+			i, vendor, model, h.cfg.CPUs, i, h.cfg.CPUs, virtualization)
 	}
 	fmt.Fprintf(&stat, "btime %d\nprocesses 4242\nprocs_running 1\nprocs_blocked 0\n", h.cfg.Boot.Add(h.cfg.Trouble.ClockSkew).Unix())
 	for name, text := range map[string]string{

@@ -170,6 +170,10 @@ func (r *VMs) moveTo(there *VMs, vmid string, storeThere func(string) string) er
 			r.Warnf("%v\n", err)
 		}
 	}
+	if running && strings.Contains(moved.main["cpu"], "host") && r.Config().Trouble.OtherCPU != there.Config().Trouble.OtherCPU {
+		r.Printf("ERROR: tunnel replied 'ERR: resume failed - VM %s not running' to command 'resume %[1]s'\nERROR: migration finished with problems\n", vmid)
+		return fail.With(255, "migration problems")
+	}
 	if running {
 		if err := there.boot(vmid, moved.main); err != nil {
 			return err

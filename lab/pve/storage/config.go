@@ -56,6 +56,7 @@ func newStorage(s node.StorageConfig) *Storage {
 		st.set("path", s.Path)
 	case "zfspool":
 		st.set("pool", s.Pool)
+		st.set("sparse", "1") // as the installer makes it
 	case "lvmthin":
 		st.set("thinpool", s.ThinPool)
 		st.set("vgname", s.VG)

@@ -138,6 +138,11 @@ func (u Usage) Free() int64 { return max(u.Total-u.Used-u.reserved, 0) }
 // an administrator added.
 const defaultTotal = 100 << 30
 
+// thick says whether a volume takes its whole size at once. On other storages it takes what is written.
+func (s *Storage) thick() bool {
+	return s.Type == "lvm" || s.Type == "zfspool" && s.get("sparse") != "1"
+}
+
 // usage counts what the volumes of a storage really take, and what others use.
 func (r *Storages) usage(s *Storage) Usage {
 	u := Usage{Total: defaultTotal}
@@ -156,7 +161,9 @@ func (r *Storages) usage(s *Storage) Usage {
 		case d.IsDir():
 			return nil
 		}
-		if info, err := d.Info(); err == nil {
+		if info, err := d.Info(); err == nil && s.thick() {
+			u.Used += info.Size()
+		} else if err == nil {
 			u.Used += allocated(info)
 		}
 		return nil

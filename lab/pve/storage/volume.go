@@ -95,6 +95,13 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 			v.Name, s.get("vgname"), s.get("vgname"), v.Name, v.Name, s.get("vgname"))
 	}
 	size = RoundUp(size, 512)
+	switch free := r.usage(s).Free(); {
+	case !s.thick() || size <= free:
+	case s.Type == "lvm":
+		return nil, fail.With(5, "lvcreate '%s/%s' error:   Volume group \"%[1]s\" has insufficient free space (%[3]d extents): %[4]d required.", s.get("vgname"), v.Name, free>>22, size>>22)
+	default:
+		return nil, fail.With(255, "zfs error: cannot create '%s/%s': out of space", s.get("pool"), v.Name)
+	}
 	r.Announce(s, v, size, "")
 	if format == "qcow2" && r.usage(s).Free() == 0 {
 		return nil, fail.With(2, "unable to create image: qemu-img: %s: Could not write qcow2 header: No space left on device", v.Path())
