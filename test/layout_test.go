@@ -29,7 +29,7 @@ var pure = []string{
 	"controller/plan", "controller/plan/block", "controller/plan/change", "controller/plan/cluster", "controller/plan/digest",
 	"controller/plan/findings", "controller/plan/inventory", "controller/plan/order", "controller/plan/records",
 	"agent/driver/proxmox/args", "internal/cloudinit", "internal/cloudinit/schema", "internal/cloudinit/yamlnode",
-	"internal/human", "internal/k3s", "internal/mark", "internal/pveparse", "internal/sh", "internal/spec", "internal/yamlsyntax",
+	"internal/human", "internal/k3s", "internal/loss", "internal/mark", "internal/pveparse", "internal/sh", "internal/space", "internal/spec", "internal/yamlsyntax",
 }
 
 // impure are imports that a pure package must not have, with all below them.

@@ -245,7 +245,7 @@ func (d Drive) Volume() bool { return Storage(d.Volid) != "" }
 
 // Disk tells whether it is attached and holds data: no CD, nothing unused.
 func (d Drive) Disk() bool {
-	return d.Volume() && !d.CDROM && !strings.HasPrefix(d.Slot, "unused")
+	return d.Volume() && !d.CDROM && !Unused(d.Slot)
 }
 
 // CloudInit tells whether it is the cloud-init drive, which Proxmox makes by itself. It

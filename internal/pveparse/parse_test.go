@@ -206,11 +206,11 @@ cephfs: ceph
 	path /mnt/pve/ceph
 `))
 	want := []pveparse.StorageConfig{
-		{Name: "local", Type: "dir", Path: "/var/lib/vz", Content: []string{"iso", "vztmpl", "images", "snippets"}},
-		{Name: "local-zfs", Type: "zfspool", Pool: "rpool/data", Content: []string{"images", "rootdir"}},
-		{Name: "local-lvm", Type: "lvmthin", VG: "pve", Content: []string{"images", "rootdir"}, Nodes: []string{"pve1", "pve2"}},
-		{Name: "backup", Type: "nfs", Path: "/mnt/pve/backup", Content: []string{"images"}, Disabled: true, Shared: true},
-		{Name: "usb", Type: "dir", Path: "/mnt/usb", MountPoint: "/mnt/usb", Content: []string{"images", "rootdir"}, Shared: true,
+		{Name: "local", Type: "dir", Thin: true, Path: "/var/lib/vz", Content: []string{"iso", "vztmpl", "images", "snippets"}},
+		{Name: "local-zfs", Type: "zfspool", Thin: true, Pool: "rpool/data", Content: []string{"images", "rootdir"}},
+		{Name: "local-lvm", Type: "lvmthin", Thin: true, VG: "pve", Content: []string{"images", "rootdir"}, Nodes: []string{"pve1", "pve2"}},
+		{Name: "backup", Type: "nfs", Thin: true, Path: "/mnt/pve/backup", Content: []string{"images"}, Disabled: true, Shared: true},
+		{Name: "usb", Type: "dir", Thin: true, Path: "/mnt/usb", MountPoint: "/mnt/usb", Content: []string{"images", "rootdir"}, Shared: true,
 			Folders: map[string]string{"images": "disks", "iso": "isos"}},
 		{Name: "thick", Type: "lvm", VG: "data", Content: []string{"images"}},
 		{Name: "ceph", Type: "cephfs", Path: "/mnt/pve/ceph", Content: []string{"backup"}, Shared: true},
@@ -268,7 +268,7 @@ func TestTheLatestLineOfAGuestCounts(t *testing.T) {
 func TestStorageStatus(t *testing.T) {
 	got := pveparse.PvesmStatus(recorded(t, "570").Stdout)
 	want := []pveparse.StorageStatus{
-		{Name: "local", Type: "dir", Status: "active", TotalBytes: 264212084 << 10, UsedBytes: 26022068 << 10, AvailableBytes: 69479196 << 10},
+		{Name: "local", Type: "dir", Thin: true, Status: "active", TotalBytes: 264212084 << 10, UsedBytes: 26022068 << 10, AvailableBytes: 69479196 << 10},
 		{Name: "offline", Type: "dir", Status: "inactive"},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -502,4 +502,23 @@ func FuzzOutputs(f *testing.F) {
 		_, _, _, _ = pveparse.Storage(s), pveparse.Owner(s), pveparse.Base(s), pveparse.BaseVolume(s)
 		_, _ = pveparse.Size(s)
 	})
+}
+
+func TestWhichStoragesAreThin(t *testing.T) {
+	for text, thin := range map[string]bool{
+		"dir: s\n\tpath /x\n":                       true,
+		"dir: s\n\tpath /x\n\tpreallocation full\n": false,
+		"nfs: s\n\tpreallocation metadata\n":        true,
+		"lvmthin: s\n":                              true,
+		"lvm: s\n":                                  false,
+		"zfspool: s\n":                              false,
+		"zfspool: s\n\tsparse\n":                    true,
+		"zfspool: s\n\tsparse 1\n":                  true,
+		"zfspool: s\n\tsparse 0\n":                  false,
+		"of-a-vendor: s\n":                          false,
+	} {
+		if got := pveparse.Storages([]byte(text))[0]; got.Name != "s" || got.Thin != thin {
+			t.Errorf("%q: %s is thin: %t", text, got.Name, got.Thin)
+		}
+	}
 }

@@ -34,6 +34,8 @@ type StorageConfig struct {
 	// MountPoint tells that Path must be a mount point to be active; it holds the
 	// mount point when that is another folder.
 	MountPoint string
+	// Thin tells that a disk takes space only as it is written.
+	Thin bool
 }
 
 var storageHead = regexp.MustCompile(`^(\S+):\s*(\S+)\s*$`)
@@ -48,19 +50,21 @@ type plugin struct {
 	templates bool
 	// renames tells that a disk can be given to another VM.
 	renames bool
+	// thin tells that disks are thin unless the storage says otherwise. On ZFS they need sparse.
+	thin bool
 }
 
 var plugins = map[string]plugin{
-	"dir":         {content: []string{"images", "rootdir"}, templates: true, renames: true},
-	"btrfs":       {content: []string{"images", "rootdir"}, templates: true, renames: true},
-	"nfs":         {content: []string{"images"}, shared: true, templates: true, renames: true},
-	"cifs":        {content: []string{"images"}, shared: true, templates: true, renames: true},
-	"glusterfs":   {content: []string{"images"}, shared: true, templates: true, renames: true}, // until PVE 8
+	"dir":         {content: []string{"images", "rootdir"}, templates: true, renames: true, thin: true},
+	"btrfs":       {content: []string{"images", "rootdir"}, templates: true, renames: true, thin: true},
+	"nfs":         {content: []string{"images"}, shared: true, templates: true, renames: true, thin: true},
+	"cifs":        {content: []string{"images"}, shared: true, templates: true, renames: true, thin: true},
+	"glusterfs":   {content: []string{"images"}, shared: true, templates: true, renames: true, thin: true}, // until PVE 8
 	"cephfs":      {content: []string{"backup"}, shared: true},
 	"zfspool":     {content: []string{"images", "rootdir"}, templates: true, renames: true},
-	"lvmthin":     {content: []string{"images", "rootdir"}, templates: true, renames: true},
+	"lvmthin":     {content: []string{"images", "rootdir"}, templates: true, renames: true, thin: true},
 	"lvm":         {content: []string{"images"}, renames: true},
-	"rbd":         {content: []string{"images"}, shared: true, templates: true, renames: true},
+	"rbd":         {content: []string{"images"}, shared: true, templates: true, renames: true, thin: true},
 	"zfs":         {content: []string{"images"}, shared: true, templates: true},
 	"iscsi":       {content: []string{"images"}, shared: true},
 	"iscsidirect": {content: []string{"images"}, shared: true},
@@ -86,7 +90,7 @@ func Storages(text []byte) []StorageConfig {
 		}
 		if m := storageHead.FindStringSubmatch(line); m != nil && line[0] != ' ' && line[0] != '\t' {
 			kind := strings.ToLower(m[1])
-			all = append(all, StorageConfig{Name: m[2], Type: kind, Shared: plugins[kind].shared})
+			all = append(all, StorageConfig{Name: m[2], Type: kind, Shared: plugins[kind].shared, Thin: plugins[kind].thin})
 			s = &all[len(all)-1]
 			continue
 		}
@@ -125,6 +129,10 @@ func (s *StorageConfig) set(key, value string) {
 		s.Disabled = value == "" || truth(value)
 	case "shared":
 		s.Shared = s.Shared || value == "" || truth(value)
+	case "sparse":
+		s.Thin = value == "" || truth(value)
+	case "preallocation":
+		s.Thin = value != "falloc" && value != "full"
 	case "is_mountpoint":
 		switch {
 		case truth(value):
@@ -160,7 +168,7 @@ func withLocal(all []StorageConfig) []StorageConfig {
 		return all
 	}
 	local := StorageConfig{
-		Name: "local", Type: "dir", Path: folder, Content: []string{"backup", "images", "iso", "rootdir", "snippets", "vztmpl"},
+		Name: "local", Type: "dir", Path: folder, Thin: true, Content: []string{"backup", "images", "iso", "rootdir", "snippets", "vztmpl"},
 	}
 	if i < 0 {
 		return append(all, local)

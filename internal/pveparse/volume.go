@@ -16,6 +16,7 @@ var (
 	inFolder  = regexp.MustCompile(`^(?:\d+/[^/\s]+/)?(\d+)/([^/\s]+\.(?:raw|qcow2|vmdk|subvol))$`)
 	snapshot  = regexp.MustCompile(`^snap-.*\.qcow2$`)
 	inPool    = regexp.MustCompile(`^(?:(?:base|basevol)-\d+-\S+/)?(?:vm|base|subvol|basevol)-(\d+)-[^/\s]+$`)
+	claimName = regexp.MustCompile(`^vm-\d+-pvc-`)
 	givenName = regexp.MustCompile(`^(?:vm|base|subvol|basevol)-(\d+)-(?:disk-\d+|cloudinit|state-[^/]+)(?:\.(?:raw|qcow2|vmdk|subvol))?$`)
 )
 
@@ -107,3 +108,17 @@ func Size(s string) (bytes int64, ok bool) {
 	}
 	return int64(n * float64(int64(1)<<map[string]int{"": 0, "K": 10, "M": 20, "G": 30, "T": 40}[m[2]])), true
 }
+
+// Foreign tells whether a volume in the configuration of a VM belongs to another VMID. Proxmox does not
+// free it with that VM.
+func Foreign(volid string, vmid int32) bool {
+	owner := Owner(volid)
+	return owner != 0 && owner != vmid
+}
+
+// OfKubernetes tells whether the Proxmox CSI plugin made a volume for a claim. No configuration names
+// such a volume while its pod does not run.
+func OfKubernetes(volid string) bool { return claimName.MatchString(VolumeName(volid)) }
+
+// Unused tells whether a slot is that of a disk that was detached from its VM (unused0).
+func Unused(slot string) bool { return strings.HasPrefix(slot, "unused") }

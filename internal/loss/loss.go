@@ -1,0 +1,79 @@
+// Package loss lists what the destruction of a VM takes with it. The planner writes that list into the
+// step, people confirm it, and the controller, the agent and the driver compare it with the VM before they
+// act. The package is pure, and leaves it to the planner which losses need a confirmation by name.
+package loss
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/pveparse"
+)
+
+// Of lists what Proxmox would free with a VM, once the disks in the slots of moved have left it.
+func Of(vm *homelabv1.VirtualMachine, moved ...string) *homelabv1.Loss {
+	l := &homelabv1.Loss{Snapshots: slices.Clone(vm.GetSnapshots())}
+	for _, v := range vm.GetVolumes() {
+		if !pveparse.Foreign(v.GetVolid(), vm.GetVmid()) && !slices.Contains(moved, v.GetSlot()) {
+			l.Volumes = append(l.Volumes, &homelabv1.Volume{Volid: v.GetVolid(), Slot: v.GetSlot(), SizeBytes: v.GetSizeBytes()})
+		}
+	}
+	return l
+}
+
+// Beyond describes what would be lost now and is not in the list; empty when there is nothing. A nil
+// list comes from an older controller, and limits nothing.
+func Beyond(listed, now *homelabv1.Loss) string {
+	if listed == nil {
+		return ""
+	}
+	more := &homelabv1.Loss{}
+	for _, v := range now.GetVolumes() {
+		named := slices.ContainsFunc(listed.GetVolumes(), func(l *homelabv1.Volume) bool { return l.GetVolid() == v.GetVolid() })
+		if !named && !incoming(listed, v.GetSlot(), pveparse.Storage(v.GetVolid()), v.GetSizeBytes()) {
+			more.Volumes = append(more.Volumes, v)
+		}
+	}
+	for _, d := range now.GetIncoming() {
+		if !incoming(listed, d.GetSlot(), d.GetStorage(), d.GetSizeBytes()) {
+			more.Incoming = append(more.Incoming, d)
+		}
+	}
+	more.Snapshots, more.Claims = without(now.GetSnapshots(), listed.GetSnapshots()), without(now.GetClaims(), listed.GetClaims())
+	return strings.Join(Lines(more), ", ")
+}
+
+func incoming(l *homelabv1.Loss, slot, storage string, bytes int64) bool {
+	return slices.ContainsFunc(l.GetIncoming(), func(d *homelabv1.Disk) bool {
+		return d.GetSlot() == slot && d.GetStorage() == storage && d.GetSizeBytes() == bytes
+	})
+}
+
+func without(all, some []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(some, name) })
+}
+
+// Lines describes each thing in a list for people.
+func Lines(l *homelabv1.Loss) []string {
+	var lines []string
+	for _, v := range l.GetVolumes() {
+		about := v.GetSlot()
+		if v.GetSizeBytes() > 0 {
+			about += ", " + human.Size(v.GetSizeBytes())
+		}
+		lines = append(lines, fmt.Sprintf("volume %s (%s)", v.GetVolid(), about))
+	}
+	for _, d := range l.GetIncoming() {
+		lines = append(lines, fmt.Sprintf("disk %s (%s on %s)", d.GetSlot(), human.Size(d.GetSizeBytes()), d.GetStorage()))
+	}
+	for _, name := range l.GetSnapshots() {
+		lines = append(lines, "snapshot "+name)
+	}
+	for _, claim := range l.GetClaims() {
+		lines = append(lines, "the data of claim "+claim)
+	}
+	return lines
+}
