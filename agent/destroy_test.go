@@ -37,6 +37,10 @@ func TestNothingIsDestroyedThatCouldNotBeMadeAgain(t *testing.T) {
 		{"its storage is gone", "volume tank:vm-201-disk-1: storage tank does not exist", true, func(w *world, _ *agentv1.RunRequest) {
 			w.hyp.vms[201].Volumes = append(w.hyp.vms[201].Volumes, &homelabv1.Volume{Volid: "tank:vm-201-disk-1", Slot: "scsi2"})
 		}},
+		{"a volume that the plan did not name", "what the plan did not name: volume local:201/vm-201-disk-0.raw", true, func(_ *world, r *agentv1.RunRequest) {
+			r.Step.Loss = &homelabv1.Loss{}
+		}},
+		{"no room", "storage local: ", false, func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware.SystemDisk.SizeBytes = 1 << 50 }},
 		{"protected", "is protected", true, func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Protection = true }},
 		{"VMs that cannot be listed", "cannot be listed", true, func(w *world, _ *agentv1.RunRequest) { w.hyp.unseen = true }},
 		{"no image", "image other is not on storage local", false, func(_ *world, r *agentv1.RunRequest) { r.Want.Image.Name = "other" }},

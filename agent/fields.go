@@ -45,6 +45,9 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Step.deletes":           line,
 	"homelab.v1.Step.quorum":            line,
 	"homelab.agent.v1.StorageNeed.what": line,
+	"homelab.v1.Volume.volid":           line,
+	"homelab.v1.Loss.snapshots":         line,
+	"homelab.v1.Loss.claims":            line,
 	"homelab.v1.Change.from":            line,
 	"homelab.v1.Change.to":              line,
 

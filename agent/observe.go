@@ -28,6 +28,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	o := s.host.Observe(s.now())
 	o.Host, o.AgentVersion, o.Steps, o.Fence = s.name, version.String(), steps, s.fence.seen()
 	o.Paused, o.FileRoots, o.PortsOpen, o.TakesCloudInit, o.KeepsDisks = s.paused() != "", s.files, s.ports(), true, true
+	o.MovesUnusedDisks = true
 	seen, err := s.driver.Observe(ctx, req.GetFresh())
 	if err != nil {
 		if ctx.Err() != nil {

@@ -9,6 +9,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pveparse"
 )
 
 // Orphans lists volumes that no configuration names, and whose they provably are.
@@ -37,6 +38,9 @@ func (s *Service) whose(o *homelabv1.Orphan, intents []*homelabv1.Intent, seen *
 	i := slices.IndexFunc(intents, func(i *homelabv1.Intent) bool {
 		return o.GetVmid() != 0 && i.GetIdentity().GetVmid() == o.GetVmid() && i.GetIdentity().GetFleet() == s.fleet
 	})
+	if pveparse.OfKubernetes(o.GetVolid()) {
+		return fact.No("a volume of Kubernetes (Proxmox CSI plugin) whose pod does not run now"), ""
+	}
 	if i < 0 {
 		return fact.No("no unfinished step of homelab used its VMID"), ""
 	}

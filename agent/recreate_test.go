@@ -326,7 +326,8 @@ func TestAHostThatIsNotSettledIsNotChanged(t *testing.T) {
 			vm.Mark = ""
 		case attachStep:
 			vm.Mark = w.reborn().GetMark()
-			w.hyp.vms[290] = &homelabv1.VirtualMachine{Vmid: 290, Uuid: w.holder().GetUuid(), Mark: w.holder().GetMark(), Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes(""), Volumes: vm.GetVolumes()[1:2]}
+			w.hyp.vms[290] = &homelabv1.VirtualMachine{Vmid: 290, Uuid: w.holder().GetUuid(), Mark: w.holder().GetMark(), Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes(""),
+				Volumes: []*homelabv1.Volume{{Volid: "local:290/vm-290-disk-0.raw", Slot: "scsi1"}}}
 			vm.Volumes = vm.GetVolumes()[:1]
 		case destroyStep:
 			vm.Volumes = vm.GetVolumes()[:1]

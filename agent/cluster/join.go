@@ -240,7 +240,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 		if err := j.findOlder(ctx, p, word); err != nil || j.older != "" {
 			return false, err
 		}
-		return false, errdefs.Errorf(errdefs.ErrRefused, "it has k3s in another role than %s; remove that first: hlctl exec %s -- sh -c 'k3s-uninstall.sh || k3s-agent-uninstall.sh'",
+		return false, errdefs.Errorf(errdefs.ErrRefused, "it has k3s in another role than %s; remove that first, which keeps the volumes of its pods: hlctl k3s remove %s",
 			j.role, j.want.GetIdentity().GetGuest())
 	}
 	if !present {
@@ -281,7 +281,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 		if err := j.findOlder(ctx, p, word); err != nil || j.older != "" {
 			return false, err
 		}
-		return false, errdefs.Errorf(errdefs.ErrRefused, "it has an older k3s (%s) from an earlier installation; remove that first: hlctl exec %s -- sh -c 'k3s-uninstall.sh || k3s-agent-uninstall.sh'",
+		return false, errdefs.Errorf(errdefs.ErrRefused, "it has an older k3s (%s) from an earlier installation; remove that first, which keeps the volumes of its pods: hlctl k3s remove %s",
 			orNone(p.Version.Value), j.want.GetIdentity().GetGuest())
 	}
 	if active(p, j.role) {

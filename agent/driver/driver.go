@@ -78,7 +78,8 @@ type Driver interface {
 	// with a volume to keep or a disk in a slot to keep (in snapshots and pending
 	// changes too), with a volume that another configuration names too or that lies
 	// on a storage that is not active, a holder VM with any volume, and, unless
-	// named, with snapshots or pending changes. Volumes that no configuration names
+	// named, with snapshots or pending changes; also one with an own volume or a snapshot
+	// that is not in the request's loss, if it has one. Volumes that no configuration names
 	// are never destroyed by it. With half_built it removes only a half-built VM,
 	// and, also when there is no VM any more, the volumes of that VMID that are not
 	// in volumes_before and that no configuration names; a VM that is whole is

@@ -27,7 +27,7 @@ type Optional interface {
 	// MoveDisk reassigns a disk from one stopped VM of ours to the same slot of
 	// another. A disk that the other has in that slot is moved already, also when
 	// the one is gone; one that neither has is NotFound, a slot that is taken in
-	// both is Refused.
+	// both is Refused. A detached disk (unused0) gets any free slot of that kind.
 	MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// Orphans lists volumes that no configuration of any VM or container of the
 	// PVE cluster names, in its main section, pending values or snapshots, whichever
@@ -49,7 +49,7 @@ type Optional interface {
 	CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyRequest) error
 	// Migrate moves a VM with its disks to another node of the PVE cluster, and does not
 	// stop one that runs. One that is not here any more was moved already. After a
-	// failure it is here as it was.
+	// failure it is here as it was, unless the error says that it is on the other node.
 	Migrate(ctx context.Context, req *driverv1.MigrateRequest, report Report) (*homelabv1.VirtualMachine, error)
 }
 

@@ -43,6 +43,7 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 		ShuttingDown:    h.shuttingDown(),
 		MemoryBytes:     h.memory(),
 		Cpus:            h.cpus(),
+		Processor:       h.processor(),
 		CpuLoad:         -1,
 		RootUsedPercent: h.rootUsed(),
 		PciDevices:      h.pciDevices(),

@@ -184,6 +184,7 @@ func TestAHostIsReadFromItsFiles(t *testing.T) {
 		t.Errorf("root %v %%", o.GetRootUsedPercent())
 	}
 	o.RootUsedPercent, o.At = 0, nil
+	const thin = homelabv1.Provisioning_PROVISIONING_THIN
 	want := &homelabv1.Observation{
 		NodeName: "pve1", PveVersion: "9.2.11", PveCluster: fact(yes, ""), Quorate: fact(yes, ""), PveClusterName: "home",
 		PveNodes:      []*homelabv1.PveNode{{Name: "pve1", Online: true, Address: "10.0.0.1"}, {Name: "pve2", Address: "10.0.0.2"}},
@@ -197,28 +198,28 @@ func TestAHostIsReadFromItsFiles(t *testing.T) {
 		BridgesKnown: fact(yes, ""),
 		Storages: []*homelabv1.Storage{
 			{
-				Name: "local", Type: "dir", Content: []string{"backup", "images", "iso", "snippets", "vztmpl"}, Active: fact(yes, ""),
+				Name: "local", Type: "dir", Provisioning: thin, Content: []string{"backup", "images", "iso", "snippets", "vztmpl"}, Active: fact(yes, ""),
 				TotalBytes: 300000000000, FreeBytes: 300000000000 - 27315736576, SpaceKnown: fact(yes, "7s old"), Path: "/var/lib/vz",
 				HookScripts: []string{"gpu.sh"}, HookScriptsKnown: fact(yes, ""),
 			},
 			{
-				Name: "local-zfs", Type: "zfspool", Content: []string{"images", "rootdir"},
+				Name: "local-zfs", Type: "zfspool", Provisioning: thin, Content: []string{"images", "rootdir"},
 				Active: fact(no, "pvestatd reports other storages, but not this one (pvesm status)"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 			{
-				Name: "gone", Type: "dir", Content: []string{"images"}, Path: "/mnt/gone",
+				Name: "gone", Type: "dir", Provisioning: thin, Content: []string{"images"}, Path: "/mnt/gone",
 				Active: fact(no, "its folder /mnt/gone is not there"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 			{
-				Name: "elsewhere", Type: "dir", Content: []string{"images", "rootdir"}, Path: "/var/lib/vz",
+				Name: "elsewhere", Type: "dir", Provisioning: thin, Content: []string{"images", "rootdir"}, Path: "/var/lib/vz",
 				Active: fact(no, "storage.cfg restricts it to pve2, pve3"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 			{
-				Name: "off", Type: "lvmthin", Content: []string{"images", "rootdir"},
+				Name: "off", Type: "lvmthin", Provisioning: thin, Content: []string{"images", "rootdir"},
 				Active: fact(no, "disabled in storage.cfg"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 			{
-				Name: "nas", Type: "nfs", Content: []string{"images"}, Shared: true, Path: "/var/lib/vz",
+				Name: "nas", Type: "nfs", Provisioning: thin, Content: []string{"images"}, Shared: true, Path: "/var/lib/vz",
 				Active: fact(no, "pvestatd reports other storages, but not this one (pvesm status)"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 		},
@@ -301,4 +302,15 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 			t.Errorf("%v", o.GetShuttingDown())
 		}
 	})
+}
+
+func TestProcessorsAreComparedByWhatTheyCanDo(t *testing.T) {
+	of := func(mhz, flags string) string {
+		h := lay(t, "-- proc/cpuinfo --\nvendor_id\t: GenuineIntel\nmodel name\t: Xeon\ncpu MHz\t: "+mhz+"\nflags\t: "+flags+"\n\nflags\t: of the second core\n")
+		return h.Observe(now).GetProcessor().GetFeatures()
+	}
+	one := of("800", "aes sse4_2")
+	if one == "" || one != of("3400", "sse4_2 aes") || one == of("800", "aes sse4_2 avx2") || of("800", "") != "" {
+		t.Errorf("the same: %q and %q; with avx2: %q; without flags: %q", one, of("3400", "sse4_2 aes"), of("800", "aes sse4_2 avx2"), of("800", ""))
+	}
 }

@@ -2,6 +2,8 @@ package host
 
 import (
 	"bufio"
+	"crypto/sha256"
+	"encoding/hex"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -39,6 +41,25 @@ func (h *Host) cpus() int32 {
 		}
 	}
 	return n
+}
+
+// processor describes the first CPU; nil when its flags could not be read.
+func (h *Host) processor() *homelabv1.Processor {
+	info := map[string]string{}
+	for line := range h.lines("proc/cpuinfo") {
+		key, value, ok := strings.Cut(line, ":")
+		if !ok {
+			break // the empty line after the first CPU
+		}
+		info[strings.TrimSpace(key)] = strings.TrimSpace(value)
+	}
+	flags := strings.Fields(info["flags"])
+	if len(flags) == 0 {
+		return nil
+	}
+	slices.Sort(flags)
+	sum := sha256.Sum256([]byte(strings.Join(append(flags, info["vendor_id"], info["cpu family"], info["model"]), " ")))
+	return &homelabv1.Processor{Model: info["model name"], Features: hex.EncodeToString(sum[:])}
 }
 
 // uptime is in seconds, 0 when the boot time could not be read.

@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/loss"
 )
 
 // destroy removes the VM and checks that its volumes are gone. Before that it checks that
@@ -68,7 +69,7 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 	}
 	e.Progress("destroying", fmt.Sprintf("removing VM %d and its volumes", id.GetVmid()))
 	_, err = step.ChangeVM(ctx, s.driver.Destroy, &driverv1.DestroyRequest{
-		Identity: id, KeepSlots: moved, Named: req.GetNamed(), Purge: req.GetPurge(), Deadline: step.Remaining(ctx),
+		Identity: id, KeepSlots: moved, Loss: req.GetStep().GetLoss(), Named: req.GetNamed(), Purge: req.GetPurge(), Deadline: step.Remaining(ctx),
 	}, e)
 	if err != nil {
 		if errors.Is(err, errdefs.ErrRefused) {
@@ -119,7 +120,19 @@ func (s *destruction) checkDestroy(o *homelabv1.Observation, seen *driverv1.Obse
 			return errdefs.Errorf(errdefs.ErrRefused, "data disk %s (%s) is still in VM %d; it must be moved first", d.GetSlot(), volid, vm.GetVmid())
 		}
 	}
+	if err := checkLoss(vm, req.GetStep().GetLoss(), req.GetStep().GetKept().GetSlot()); err != nil {
+		return err
+	}
 	return s.checkReplaceable(o, seen, vm, req)
+}
+
+// checkLoss refuses a VM whose destruction would take more than the plan listed. The disks in the slots
+// of moved leave it before.
+func checkLoss(vm *homelabv1.VirtualMachine, listed *homelabv1.Loss, moved ...string) error {
+	if more := loss.Beyond(listed, loss.Of(vm, moved...)); more != "" {
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not destroyed, because it holds what the plan did not name: %s; for a new plan, run the same hlctl command again", vm.GetVmid(), more)
+	}
+	return nil
 }
 
 // checkReplaceable checks what must hold before a VM is destroyed and, unless the guest is
@@ -151,6 +164,9 @@ func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunReque
 		return err // an earlier attempt got further
 	}
 	if err := guest.CheckIdentity(vm, id); err != nil {
+		return err
+	}
+	if err := checkLoss(vm, req.GetStep().GetLoss(), append(slots(req.GetDataDisks()), req.GetStep().GetKept().GetSlot())...); err != nil {
 		return err
 	}
 	again := want.GetClone() != homelabv1.CloneKind_CLONE_KIND_UNSPECIFIED && !req.GetPurge()
@@ -222,10 +238,15 @@ func (s *destruction) checkCreatable(o *homelabv1.Observation, seen *driverv1.Ob
 			}
 		}
 		// A template serves as well as the image; of the image it can be made.
-		if want.GetTemplate() == nil || templateOf(seen, want.GetTemplate()) == nil {
-			if _, err := s.images.find(o, want.GetImage(), want.GetImagesStorage()); err != nil {
-				return err
-			}
+		img, err := s.images.find(o, want.GetImage(), want.GetImagesStorage())
+		content := img.Record.Virtual
+		if t := templateOf(seen, want.GetTemplate()); want.GetTemplate() != nil && t != nil {
+			content = sizeOf(t, &homelabv1.Disk{Slot: want.GetHardware().GetSystemDisk().GetSlot()})
+		} else if err != nil {
+			return err
+		}
+		if err := spaceFor(o, vm, req, content); err != nil {
+			return err
 		}
 		others := seen.GetGuestsMemoryBytes()
 		if vm.GetOnboot() || vm.GetPower() != homelabv1.Power_POWER_STOPPED {

@@ -18,6 +18,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/pveparse"
 )
 
 // pair is a guest's VM and its holder as they are now, nil where there is none.
@@ -50,10 +51,10 @@ func (s *holders) seePair(ctx context.Context, req *agentv1.RunRequest) (pair, *
 	return p, seen, nil
 }
 
-// slotOf gives the volume that a VM has in a slot, "" when there is none.
+// slotOf gives the VM's own volume in a slot, "" when there is none.
 func slotOf(vm *homelabv1.VirtualMachine, slot string) string {
 	for _, v := range vm.GetVolumes() {
-		if v.GetSlot() == slot {
+		if v.GetSlot() == slot && !pveparse.Foreign(v.GetVolid(), vm.GetVmid()) {
 			return v.GetVolid()
 		}
 	}
@@ -77,8 +78,12 @@ func (p pair) toMove(disks []*homelabv1.Disk, from, to *homelabv1.VirtualMachine
 	for _, d := range disks {
 		here, there := slotOf(from, d.GetSlot()) != "", slotOf(to, d.GetSlot()) != ""
 		switch {
+		case pveparse.Unused(d.GetSlot()): // it gets any free place there
+			if here {
+				rest = append(rest, d)
+			}
 		case here && there:
-			return nil, errdefs.Errorf(errdefs.ErrRefused, "both VM %d and VM %d have a disk %s, so none is moved; remove the wrong one: qm disk unlink",
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "both VM %d and VM %d have a disk %s, so none is moved; give one of them another slot in Proxmox",
 				from.GetVmid(), to.GetVmid(), d.GetSlot())
 		case !here && !there:
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "data disk %s is neither in the guest nor in its holder VM, so nothing is done; look for it: qm config, pvesm list %s", d.GetSlot(), d.GetStorage())
@@ -150,6 +155,9 @@ func (s *holders) detach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		r.Text = fmt.Sprintf("the system disk is kept in VM %d", req.GetHolder().GetVmid())
 	}
 	for _, d := range req.GetDataDisks() {
+		if pveparse.Unused(d.GetSlot()) {
+			continue // the driver saw it arrive
+		}
 		volid := slotOf(p.holder, d.GetSlot())
 		if volid == "" {
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "data disk %s is missing from holder VM %d; see: qm config %d", d.GetSlot(), req.GetHolder().GetVmid(), req.GetHolder().GetVmid())
@@ -297,6 +305,9 @@ func (s *holders) attach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		r.Text = fmt.Sprintf("VM %d has its earlier system disk%s", p.vm.GetVmid(), left)
 	}
 	r.Learned.Volumes = p.vm.GetVolumes()
+	for _, d := range req.GetDataDisks() {
+		r.Learned.Held = append(r.Learned.Held, &homelabv1.Disk{Slot: d.GetSlot(), Storage: storageOf(slotOf(p.vm, d.GetSlot())), SizeBytes: sizeOf(p.vm, d)})
+	}
 	return r, nil
 }
 
@@ -310,7 +321,7 @@ func (s *holders) free(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if !data && (!ok || kept.Until.After(s.now())) {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d keeps a disk until %s, so it is not freed", id.GetVmid(), kept.Until.Format(time.DateTime))
 	}
-	return s.removeVM(ctx, req.GetStep().GetId(), "VM", &driverv1.DestroyRequest{Identity: id, Purge: true, Named: data}, e)
+	return s.removeVM(ctx, req.GetStep().GetId(), "VM", &driverv1.DestroyRequest{Identity: id, Purge: true, Named: data, Loss: req.GetStep().GetLoss()}, e)
 }
 
 // removeHolder removes an empty holder. One that has any volume stays, and so does one
@@ -351,9 +362,9 @@ func (s *holders) removeHolder(ctx context.Context, req *agentv1.RunRequest, p p
 	if err := s.intents.Write(&homelabv1.Intent{Identity: id, Step: req.GetStep().GetId(), At: timestamppb.New(s.now()), Destroying: true, Storages: storages}); err != nil {
 		return false, "", err
 	}
-	// What was seen is not what will be there: the slots are named, so that a disk
-	// which came into one since makes the driver refuse.
-	_, err = step.ChangeVM(ctx, s.driver.Destroy, &driverv1.DestroyRequest{Identity: id, KeepSlots: slots(req.GetDataDisks()), Purge: req.GetStep().GetKept() != nil, Deadline: step.Remaining(ctx)}, e)
+	// What was seen is not what will be there: the list is empty, so that a disk
+	// which came since makes the driver refuse.
+	_, err = step.ChangeVM(ctx, s.driver.Destroy, &driverv1.DestroyRequest{Identity: id, KeepSlots: slots(req.GetDataDisks()), Loss: &homelabv1.Loss{}, Purge: req.GetStep().GetKept() != nil, Deadline: step.Remaining(ctx)}, e)
 	if errors.Is(err, errdefs.ErrRefused) {
 		err = errors.Join(err, s.closeIntentIfIntact(ctx, id))
 	}

@@ -166,6 +166,9 @@ func (s *unfinished) removeVM(ctx context.Context, stepID, what string, destroy 
 	if err := checkRemovable(s.observe(), vm, id, what); err != nil {
 		return nil, err
 	}
+	if err := checkLoss(vm, destroy.GetLoss()); err != nil {
+		return nil, err
+	}
 	intent, err := s.beginDestroy(ctx, id, stepID, open)
 	if err != nil {
 		return nil, err

@@ -7,11 +7,13 @@ import (
 
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/host"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/space"
 )
 
 // checkCreate checks all that creating a guest needs, on values alone. there is
@@ -53,6 +55,27 @@ func roomFor(o *homelabv1.Observation, want *homelabv1.GuestWant, others int64) 
 		return errdefs.Errorf(errdefs.ErrRefused, "CPUs: %d needed, the host has %d", n, o.GetCpus())
 	}
 	return memoryFor(o, want, others)
+}
+
+// spaceFor checks that the storages can take the disks of the VM that replaces vm. image is the size of the
+// disk in its image.
+func spaceFor(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, req *agentv1.RunRequest, image int64) error {
+	// The data disks that exist travel through the holder, so only the system disk is sure to be new.
+	system := req.GetWant().GetHardware().GetSystemDisk()
+	st, err := host.UsableStorage(o, system.GetStorage(), "images")
+	if err != nil {
+		return err
+	}
+	need, free := space.SystemDisk(st.GetProvisioning(), system.GetSizeBytes(), image), st.GetFreeBytes()
+	for _, d := range vm.GetDisks() {
+		if d.GetSlot() == system.GetSlot() && d.GetStorage() == system.GetStorage() && req.GetStep().GetKept() == nil {
+			free += space.Freed(st, vm, d)
+		}
+	}
+	if fact.IsYes(st.GetSpaceKnown()) && need > free {
+		return errdefs.Errorf(errdefs.ErrRefused, "storage %s: %s needed, %s available", st.GetName(), human.Size(need), human.Less(free, need))
+	}
+	return nil
 }
 
 // freeOrOurs says whether the VMID is free, on this host and in its whole PVE

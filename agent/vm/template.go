@@ -130,5 +130,5 @@ func isoVolume(storage string, img image.Image) string {
 
 // remove removes a template that no VM depends on, which the driver checks in all configurations.
 func (s *templates) remove(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	return s.removeVM(ctx, req.GetStep().GetId(), "template", &driverv1.DestroyRequest{Identity: req.GetTemplate(), Template: true}, e)
+	return s.removeVM(ctx, req.GetStep().GetId(), "template", &driverv1.DestroyRequest{Identity: req.GetTemplate(), Template: true, Loss: req.GetStep().GetLoss()}, e)
 }

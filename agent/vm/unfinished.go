@@ -179,7 +179,7 @@ func (s *unfinished) removedByHand(ctx context.Context, intent *homelabv1.Intent
 	}
 	for _, v := range now.GetVolumes() {
 		if !slices.Contains(intent.GetVolumesBefore(), v.GetVolid()) {
-			left += "; " + v.GetVolid() + " is not removed (to remove it: pvesm free)"
+			left += "; " + v.GetVolid() + " is not removed (see: hlctl orphans)"
 		}
 	}
 	return left, true, nil

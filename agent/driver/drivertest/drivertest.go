@@ -51,6 +51,8 @@ type World struct {
 	Pause func(vmid int32)
 	// Snapshot makes a snapshot of the VM, which is stopped.
 	Snapshot func(vmid int32, name string)
+	// Fill leaves no room on Storage. Set it if disks are thin there, so that a huge one would fit.
+	Fill func()
 	// Blind makes it impossible to see VMs until see is called.
 	Blind func() (see func())
 	// Digest is a text that changes whenever the VM's configuration does.
@@ -313,9 +315,13 @@ func createOverHalfBuilt(c *caller) {
 
 func createTooLarge(c *caller) {
 	req := Request(c.w, vmid)
-	req.Hardware.DataDisks[0].SizeBytes = 1 << 50
+	if c.w.Fill != nil {
+		c.w.Fill()
+	} else {
+		req.Hardware.DataDisks[0].SizeBytes = 1 << 50
+	}
 	_, err := c.w.Driver.Create(c.context(), req, c.report)
-	wantKind(c.t, err, errdefs.ErrRefused, c.w.Storage, "needed", "available", "PiB")
+	wantKind(c.t, err, errdefs.ErrRefused, c.w.Storage, "needed", "available")
 	c.unchanged(c.w.Digest(vmid))
 }
 

@@ -48,11 +48,11 @@ func (d *Driver) unmovable(vmid int32, c *pveparse.Config, disk pveparse.Drive) 
 	switch {
 	case waits || slices.Contains(c.Deleting(), disk.Slot):
 		return fmt.Sprintf("a change of it waits for the next start (qm pending %d)", vmid), nil
-	case !disk.Disk():
+	case !disk.Volume() || disk.CDROM:
 		return disk.Volid + " is not a disk on a storage", nil
 	case pveparse.Owner(disk.Volid) != vmid:
 		return fmt.Sprintf("its volume %s belongs to another VM", disk.Volid), nil
-	case disk.SizeBytes == 0:
+	case disk.SizeBytes == 0 && !pveparse.Unused(disk.Slot):
 		return fmt.Sprintf("the configuration does not state its size (qm disk rescan --vmid %d)", vmid), nil
 	}
 	for _, snapshot := range c.Snapshots {

@@ -14,6 +14,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/loss"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/pveparse"
 )
@@ -164,11 +165,14 @@ func (s *session) expendable(c *pveparse.Config, req *driverv1.DestroyRequest) e
 			return refuse("%s", why)
 		}
 	}
-	if kept := keeps(c, req); kept != "" {
+	if kept := keeps(vmid, c, req); kept != "" {
 		return refuse("it still holds %s, which must be kept", kept)
 	}
 	if holds(s.id, c) && len(c.Volumes()) > 0 && !(req.GetNamed() && req.GetPurge()) {
 		return refuse("it is a holder VM and still holds %s", strings.Join(c.Volumes(), ", "))
+	}
+	if more := loss.Beyond(req.GetLoss(), loss.Of(&homelabv1.VirtualMachine{Vmid: vmid, Volumes: dataVolumes(c), Snapshots: c.SnapshotNames()})); more != "" {
+		return refuse("it holds what the plan did not name: %s", more)
 	}
 	clones, err := s.d.host.LinkedClones(vmid, c, false)
 	if err != nil {
@@ -199,7 +203,7 @@ func (s *session) expendable(c *pveparse.Config, req *driverv1.DestroyRequest) e
 
 // keeps returns a volume that the request wants to keep and that any part of the configuration
 // still names; empty when there is none.
-func keeps(c *pveparse.Config, req *driverv1.DestroyRequest) string {
+func keeps(vmid int32, c *pveparse.Config, req *driverv1.DestroyRequest) string {
 	for _, v := range c.Volumes() {
 		if slices.Contains(req.GetKeep(), v) {
 			return v
@@ -207,7 +211,7 @@ func keeps(c *pveparse.Config, req *driverv1.DestroyRequest) string {
 	}
 	for _, section := range c.Sections() {
 		for _, drive := range section.Drives() {
-			if slices.Contains(req.GetKeepSlots(), drive.Slot) && !drive.CDROM {
+			if slices.Contains(req.GetKeepSlots(), drive.Slot) && !drive.CDROM && !pveparse.Foreign(drive.Volid, vmid) {
 				return fmt.Sprintf("%s at %s", drive.Volid, drive.Slot)
 			}
 		}

@@ -21,7 +21,7 @@ var named = regexp.MustCompile(`^(name|description|cores|sockets|vcpus|memory|(s
 
 // hardware is a VM as its next start will have it. DNS is cloud-init's, and not in it. Addresses
 // are those that cloud-init gives.
-func hardware(c *pveparse.Config) *homelabv1.Hardware {
+func hardware(vmid int32, c *pveparse.Config) *homelabv1.Hardware {
 	next := c.AtNextStart()
 	keys := next.Main.Keys
 	hw := &homelabv1.Hardware{
@@ -34,7 +34,7 @@ func hardware(c *pveparse.Config) *homelabv1.Hardware {
 		hw.Firmware = homelabv1.Firmware_FIRMWARE_OVMF
 	}
 	for _, d := range next.Main.Drives() {
-		if !d.Disk() || strings.HasPrefix(d.Slot, "efidisk") || strings.HasPrefix(d.Slot, "tpmstate") {
+		if !ownDisk(vmid, d) || strings.HasPrefix(d.Slot, "efidisk") || strings.HasPrefix(d.Slot, "tpmstate") {
 			continue
 		}
 		options := pveparse.Options(keys[d.Slot], "file")

@@ -56,7 +56,7 @@ func (d *Driver) MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, re
 			return nil, err
 		}
 	}
-	if from.GetVmid() == to.GetVmid() || !args.Slot(slot) {
+	if from.GetVmid() == to.GetVmid() || !args.Slot(slot) && !args.UnusedSlot(slot) {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "disk %q of VM %d cannot be moved to VM %d", slot, from.GetVmid(), to.GetVmid())
 	}
 	return d.alone(ctx, []int32{from.GetVmid(), to.GetVmid()}, req.GetDeadline().AsDuration(),
@@ -78,10 +78,12 @@ func (d *Driver) MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, re
 		})
 }
 
-// move is one disk that goes from one VM to the same slot of another.
+// move is one disk that goes from one VM to the same slot of another. A detached disk goes to the first free
+// place for such disks.
 type move struct {
 	from, to *session
 	slot     string
+	toSlot   string
 	disk     pveparse.Drive // as it was seen at its old place
 }
 
@@ -98,7 +100,7 @@ func (m *move) do(ctx context.Context) error {
 		ran = true
 		m.from.report(programs.Progress("moving", fmt.Sprintf("moving disk %s (%s, %s) of VM %d to VM %d", m.slot, m.disk.Volid,
 			human.Size(m.disk.SizeBytes), m.from.id.GetVmid(), m.to.id.GetVmid()), remaining(ctx)))
-		return args.MoveDisk(m.from.id.GetVmid(), m.slot, source.Digest, m.to.id.GetVmid(), target.Digest), false, nil
+		return args.MoveDisk(m.from.id.GetVmid(), m.slot, source.Digest, m.to.id.GetVmid(), m.toSlot, target.Digest), false, nil
 	})
 	if !ran || ctx.Err() != nil && err != nil {
 		return err
@@ -124,13 +126,24 @@ func (s *session) bootFrom(ctx context.Context, slot string) error {
 	return err
 }
 
+// placeFor is the slot that a disk gets in the VM that it moves to.
+func placeFor(slot string, target *pveparse.Config) string {
+	for n := 0; pveparse.Unused(slot); n++ {
+		if free := fmt.Sprint("unused", n); target.Main.Keys[free] == "" {
+			return free
+		}
+	}
+	return slot
+}
+
 // ready reads both VMs and tells whether the disk may be moved, or is moved already.
 func (m *move) ready() (source, target *pveparse.Config, done bool, err error) {
 	from, to := m.from.id.GetVmid(), m.to.id.GetVmid()
 	if target, err = m.to.mine(); err != nil {
 		return nil, nil, false, err
 	}
-	there, taken := target.Drive(m.slot)
+	m.toSlot = placeFor(m.slot, target)
+	there, taken := target.Drive(m.toSlot)
 	source, err = m.from.mine()
 	gone := errors.Is(err, errdefs.ErrNotFound)
 	if err != nil && !gone {
@@ -141,7 +154,7 @@ func (m *move) ready() (source, target *pveparse.Config, done bool, err error) {
 		m.disk, has = source.Drive(m.slot)
 	}
 	switch {
-	case !has && taken && there.Disk():
+	case !has && (taken && there.Disk() || pveparse.Unused(m.slot)):
 		return nil, nil, true, nil
 	case !has && gone:
 		return nil, nil, false, err
@@ -190,10 +203,10 @@ func (m *move) arrived(out programs.Output, failed error) error {
 	if err != nil {
 		return err
 	}
-	there, taken := target.Drive(m.slot)
+	there, taken := target.Drive(m.toSlot)
 	left := !slices.Contains(source.Volumes(), m.disk.Volid)
 	switch {
-	case left && taken && there.Disk() && pveparse.Owner(there.Volid) == to &&
+	case left && taken && pveparse.Owner(there.Volid) == to &&
 		pveparse.Storage(there.Volid) == pveparse.Storage(m.disk.Volid) && there.SizeBytes == m.disk.SizeBytes:
 		return nil
 	case !left && failed != nil:

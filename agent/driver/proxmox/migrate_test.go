@@ -39,3 +39,18 @@ func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 		t.Errorf("to a node that does not exist: %v", err)
 	}
 }
+
+// Proxmox moves the configuration, and then resumes the guest. On another CPU that can fail.
+func TestAnErrorAfterTheConfigurationMovedIsReported(t *testing.T) {
+	h := newHost(t, func(c *node.Config) { c.Cluster = "home" })
+	other := newHost(t, func(c *node.Config) { c.Cluster, c.LabDir, c.Name, c.Trouble.OtherCPU = "home", h.lab, "pve2", true })
+	d := h.driver()
+	create(t, h, d)
+	h.qm("set", "201", "--cpu", "host")
+	h.qm("start", "201")
+	_, err := d.Migrate(t.Context(), &driverv1.MigrateRequest{Identity: request(h).GetIdentity(), Deadline: halfMinute, Destination: &homelabv1.Destination{Node: "pve2"}}, quiet)
+	wantRefused(t, err, "VM 201 is on pve2 now", "migration problems")
+	if conf := other.read(other.conf(201)); !strings.Contains(conf, "cpu: host") {
+		t.Errorf("its configuration there:\n%s", conf)
+	}
+}

@@ -18,13 +18,16 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/space"
 )
 
 // preflight refuses a create that would fail halfway, or only at the start of the VM, and lists
 // all reasons at once. qm checks neither space nor image nor snippet. preflight runs pvesm
 // status once.
 func (d *Driver) preflight(ctx context.Context, req *driverv1.CreateRequest, report driver.Report) error {
-	node, faults, storages, err := d.storageCheck(ctx, needed(req.GetHardware()), report)
+	node, faults, storages, err := d.storageCheck(ctx, func(of func(string) homelabv1.Provisioning) map[string]int64 {
+		return space.OfVM(req.GetHardware(), d.imageBytes(req), of)
+	}, report)
 	if err != nil {
 		return err
 	}
@@ -56,7 +59,7 @@ func (d *Driver) preflight(ctx context.Context, req *driverv1.CreateRequest, rep
 
 // storageCheck compares the needed bytes with the storages of this node, by one pvesm status,
 // and returns what is wrong.
-func (d *Driver) storageCheck(ctx context.Context, needed map[string]int64, report driver.Report) (
+func (d *Driver) storageCheck(ctx context.Context, needed func(of func(string) homelabv1.Provisioning) map[string]int64, report driver.Report) (
 	node string, faults []string, storages []pveparse.StorageConfig, err error,
 ) {
 	m, err := d.host.Members()
@@ -73,21 +76,25 @@ func (d *Driver) storageCheck(ctx context.Context, needed map[string]int64, repo
 	if err != nil {
 		return "", nil, nil, err
 	}
-	return m.NodeName, storageFaults(needed, storages, pveparse.PvesmStatus(out.Stdout), out.Stderr), storages, nil
+	need := needed(func(name string) homelabv1.Provisioning {
+		return space.Provisioning(slices.ContainsFunc(storages, func(s pveparse.StorageConfig) bool { return s.Name == name && s.Thin }))
+	})
+	return m.NodeName, storageFaults(need, storages, pveparse.PvesmStatus(out.Stdout), out.Stderr), storages, nil
 }
 
-// needed is how many bytes a new VM takes of each storage.
-func needed(hw *homelabv1.Hardware) map[string]int64 {
-	bytes := map[string]int64{}
-	system := hw.GetSystemDisk()
-	bytes[system.GetStorage()] += system.GetSizeBytes() + args.CloudInitBytes
-	if hw.GetFirmware() == homelabv1.Firmware_FIRMWARE_OVMF {
-		bytes[system.GetStorage()] += args.EFIBytes
+// imageBytes is the size of the disk that a new VM is made from; 0 when that cannot be read, which is a
+// fault of its own.
+func (d *Driver) imageBytes(req *driverv1.CreateRequest) int64 {
+	if req.GetTemplate() == nil {
+		size, _ := d.importable(req.GetImagePath())
+		return size
 	}
-	for _, disk := range hw.GetDataDisks() {
-		bytes[disk.GetStorage()] += (disk.GetSizeBytes() + 1<<30 - 1) >> 30 << 30
+	c, err := d.host.Config(req.GetTemplate().GetVmid())
+	if err != nil {
+		return 0
 	}
-	return bytes
+	drive, _ := c.Drive(systemSlot)
+	return drive.SizeBytes
 }
 
 // storageFaults lists the storages that cannot take the needed bytes, with the reasons.

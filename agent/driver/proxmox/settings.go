@@ -25,6 +25,12 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 		if err != nil {
 			return args.Call{}, true, err
 		}
+		for _, setting := range req.GetSettings() {
+			slot, _, _ := strings.Cut(setting, ".")
+			if d, ok := c.Drive(slot); ok && pveparse.Foreign(d.Volid, vmid) {
+				return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "%s of VM %d is not changed: its volume %s belongs to VMID %d", slot, vmid, d.Volid, pveparse.Owner(d.Volid))
+			}
+		}
 		call, err := set(c)
 		keys = call.Keys()
 		return call, len(call.Args) == 0, err

@@ -105,7 +105,9 @@ func isBase(volid string) bool {
 // templatePreflight is preflight for a template.
 func (d *Driver) templatePreflight(ctx context.Context, req *driverv1.CreateTemplateRequest, report driver.Report) error {
 	size, fault := d.importable(req.GetImagePath())
-	node, faults, storages, err := d.storageCheck(ctx, map[string]int64{req.GetStorage(): size}, report)
+	node, faults, storages, err := d.storageCheck(ctx, func(func(string) homelabv1.Provisioning) map[string]int64 {
+		return map[string]int64{req.GetStorage(): size}
+	}, report)
 	if err != nil {
 		return err
 	}

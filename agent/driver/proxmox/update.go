@@ -31,7 +31,7 @@ func (d *Driver) Update(ctx context.Context, req *driverv1.UpdateRequest, report
 				if err != nil {
 					return args.Call{}, true, err
 				}
-				if cannot := unchangeable(c, hw); cannot != "" {
+				if cannot := unchangeable(s.id.GetVmid(), c, hw); cannot != "" {
 					return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "VM %d is left as it is: %s", s.id.GetVmid(), cannot)
 				}
 				cpus, memory := more(c, hw)
@@ -79,7 +79,7 @@ func more(c *pveparse.Config, hw *homelabv1.Hardware) (cpus args.CPUs, memory in
 
 // unchangeable says what of the wanted hardware this driver does not change; empty
 // is nothing.
-func unchangeable(c *pveparse.Config, hw *homelabv1.Hardware) string {
+func unchangeable(vmid int32, c *pveparse.Config, hw *homelabv1.Hardware) string {
 	var cannot []string
 	add := func(bad bool, format string, a ...any) {
 		if bad {
@@ -94,6 +94,8 @@ func unchangeable(c *pveparse.Config, hw *homelabv1.Hardware) string {
 		switch {
 		case !ok || !drive.Disk():
 			add(true, "disk %s is not added", disk.GetSlot())
+		case pveparse.Foreign(drive.Volid, vmid):
+			add(true, "disk %s is not changed, because its volume %s belongs to another VMID", disk.GetSlot(), drive.Volid)
 		case pveparse.Storage(drive.Volid) != disk.GetStorage():
 			add(true, "disk %s is not moved from %s to %s", disk.GetSlot(), pveparse.Storage(drive.Volid), disk.GetStorage())
 		default:

@@ -3,6 +3,7 @@ package proxmox
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -27,7 +28,7 @@ func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha bool, tasks []str
 		Protection: c.Protection(), HaManaged: ha, MemoryBytes: c.MemoryBytes(), Cpus: c.CPUs(),
 		HalfBuilt: c.HalfBuilt() || c.CloneBegun(), PendingChanges: len(c.Pending.Keys) > 0, Snapshots: c.SnapshotNames(),
 		GuestAgent: p.Agent, Addresses: p.Addresses, Onboot: c.OnBoot(), Tags: c.Tags(), Tasks: tasks, Readable: fact.Yes(""),
-		QemuStatus: p.State.Status, Process: p.State.Process, Hardware: hardware(c), Pending: waiting(c),
+		QemuStatus: p.State.Status, Process: p.State.Process, Hardware: hardware(vmid, c), Pending: waiting(c),
 	}
 	if !p.Started.IsZero() {
 		vm.ProcessStarted = timestamppb.New(p.Started)
@@ -35,12 +36,9 @@ func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha bool, tasks []str
 	if vm.GuestAgent == nil {
 		vm.GuestAgent = fact.Unknownf("no guest agent configured") // one that is not there is not mute
 	}
+	vm.Volumes = dataVolumes(c)
 	for _, drive := range c.Main.Drives() {
-		if !drive.Volume() || pveparse.ISO(drive.Volid) || drive.CloudInit() {
-			continue // nobody's data
-		}
-		vm.Volumes = append(vm.Volumes, &homelabv1.Volume{Volid: drive.Volid, Slot: drive.Slot, SizeBytes: drive.SizeBytes})
-		if drive.Disk() {
+		if ownDisk(vmid, drive) {
 			vm.Disks = append(vm.Disks, &homelabv1.Disk{Slot: drive.Slot, Storage: pveparse.Storage(drive.Volid), SizeBytes: drive.SizeBytes})
 		}
 		if pveparse.Base(drive.Volid) != "" || strings.HasPrefix(pveparse.VolumeName(drive.Volid), "base-") {
@@ -52,6 +50,29 @@ func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha bool, tasks []str
 		vm.Bridges = append(vm.Bridges, n.Bridge)
 	}
 	return vm
+}
+
+// dataVolumes are the volumes that may hold data: all that a VM has or gets at its next start, but for ISO
+// files and the cloud-init drive.
+func dataVolumes(c *pveparse.Config) []*homelabv1.Volume {
+	var all []*homelabv1.Volume
+	add := func(prefix string, drives []pveparse.Drive) {
+		for _, d := range drives {
+			listed := prefix != "" && slices.ContainsFunc(all, func(v *homelabv1.Volume) bool { return v.GetVolid() == d.Volid })
+			if d.Volume() && !pveparse.ISO(d.Volid) && !d.CloudInit() && !listed {
+				all = append(all, &homelabv1.Volume{Volid: d.Volid, Slot: prefix + d.Slot, SizeBytes: d.SizeBytes})
+			}
+		}
+	}
+	add("", c.Main.Drives())
+	add("pending:", c.Pending.Drives())
+	return all
+}
+
+// ownDisk tells whether a drive is a disk of the VM. A volume of another VMID is only plugged into it,
+// unless the VM boots from that.
+func ownDisk(vmid int32, d pveparse.Drive) bool {
+	return d.Disk() && (d.Slot == systemSlot || !pveparse.Foreign(d.Volid, vmid))
 }
 
 // look reads one VM now, without the caches.

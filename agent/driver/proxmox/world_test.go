@@ -285,6 +285,16 @@ func (h *host) world(d driver.Full, storage string) drivertest.World {
 			// Raw images cannot have real ones.
 			h.write(h.conf(vmid), h.read(h.conf(vmid))+"\n["+name+"]\nmemory: 256\nsnaptime: 1795374472\n")
 		},
+		Fill: func() {
+			err := h.pve.Update(func(c *node.Config) {
+				for i := range c.Storages {
+					c.Storages[i].ForeignBytes = c.Storages[i].TotalBytes
+				}
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		},
 		Blind: func() func() {
 			if err := h.pve.UnmountPmxcfs(); err != nil {
 				t.Fatal(err)

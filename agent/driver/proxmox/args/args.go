@@ -132,10 +132,10 @@ func BootFrom(vmid int32, devices []string, digest string) Call {
 	return qm(vmid, "set", "--boot", "order="+strings.Join(devices, ";"), "--digest", digest)
 }
 
-// MoveDisk reassigns a disk to the same slot of another VM, if both configurations
+// MoveDisk reassigns a disk to a slot of another VM, if both configurations
 // still have their digests. The volume gets a name of that VM.
-func MoveDisk(from int32, slot, fromDigest string, to int32, toDigest string) Call {
-	c := qm(from, "disk move", slot, "--target-vmid", strconv.Itoa(int(to)), "--target-disk", slot,
+func MoveDisk(from int32, slot, fromDigest string, to int32, toSlot, toDigest string) Call {
+	c := qm(from, "disk move", slot, "--target-vmid", strconv.Itoa(int(to)), "--target-disk", toSlot,
 		"--digest", fromDigest, "--target-digest", toDigest)
 	c.Other = to
 	return c

@@ -170,7 +170,7 @@ func calls(t *rapid.T) []args.Call {
 	n := rapid.Int64Range(0, 1<<50).Draw(t, "n")
 	all := []args.Call{
 		args.Start(id), args.Stop(id), args.Shutdown(id, int(n%1000)), args.Unlock(id), args.Destroy(id, false),
-		args.StopOverruling(id), args.Reset(id), args.Resume(id), args.MoveDisk(id, "scsi1", "d", id+1, "e"),
+		args.StopOverruling(id), args.Reset(id), args.Resume(id), args.MoveDisk(id, "scsi1", "d", id+1, "scsi1", "e"),
 		args.GuestExecStatus(id, n), args.Volumes("local", 0), args.Describe(id, text, "d"), args.Resize(id, "scsi0", n), args.Set(id, args.CPUs{Cores: int32(n % 100)}, n, "d"),
 		args.Storages(), args.Volumes("local", id), args.Free("local:"+text, id), args.GuestExec(id, 5, true, []string{"sh", "-c", "x"}),
 	}
@@ -305,7 +305,7 @@ func TestAHolderVMHasNeitherDisksNorNetwork(t *testing.T) {
 }
 
 func TestAMoveNamesBothVMsAndTheirDigests(t *testing.T) {
-	call := args.MoveDisk(201, "scsi1", "aa", 203, "bb")
+	call := args.MoveDisk(201, "scsi1", "aa", 203, "scsi1", "bb")
 	if got := strings.Join(call.Args, " "); got != "disk move 201 scsi1 --target-vmid 203 --target-disk scsi1 --digest aa --target-digest bb" {
 		t.Error(got)
 	}

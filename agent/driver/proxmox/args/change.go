@@ -96,7 +96,7 @@ func (c *change) add(setting string) error {
 		c.put("onboot", map[bool]string{true: "1"}[hw.GetOnboot()])
 	case setting == "backup":
 		for _, d := range append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...) {
-			if err := c.disk(d.GetSlot(), ""); err != nil {
+			if err := c.disk(d.GetSlot(), "backup"); err != nil {
 				return err
 			}
 		}
@@ -207,7 +207,9 @@ func (c *change) nic(position int, part string) error {
 func (c *change) disk(slot, part string) error {
 	i := slices.IndexFunc(append([]*homelabv1.Disk{c.hw.GetSystemDisk()}, c.hw.GetDataDisks()...), func(d *homelabv1.Disk) bool { return d.GetSlot() == slot })
 	if i < 0 {
-		c.put(slot, "")
+		if part == "" {
+			c.put(slot, "")
+		}
 		return nil
 	}
 	want := append([]*homelabv1.Disk{c.hw.GetSystemDisk()}, c.hw.GetDataDisks()...)[i]
@@ -222,10 +224,13 @@ func (c *change) disk(slot, part string) error {
 		have = fmt.Sprintf("%s:%d%s", want.GetStorage(), gibibytes(want.GetSizeBytes()), drive(want, ""))
 	}
 	value := newProperties(have)
-	if part != "" {
-		value.put(part, want.GetOptions()[part])
-	} else {
+	switch {
+	case part == "backup" && there, part == "" && !there:
 		value.put("backup", map[bool]string{true: "0"}[c.hw.GetExcludeFromBackup()])
+	case !there:
+		return nil // a disk is added only by its own setting
+	case part != "":
+		value.put(part, want.GetOptions()[part])
 	}
 	c.put(slot, value.String())
 	return nil

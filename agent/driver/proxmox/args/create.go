@@ -39,15 +39,16 @@ const (
 )
 
 var (
-	diskSlot  = regexp.MustCompile(`^(scsi([0-9]|[12][0-9]|30)|virtio([0-9]|1[0-5])|sata[0-5])$`)
-	macText   = regexp.MustCompile(`^[0-9A-F]{2}(:[0-9A-F]{2}){5}$`)
-	guestName = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?)*$`)
-	uuidText  = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
-	storageID = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*$`)
-	bridgeID  = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*$`)
-	volumeID  = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*:(?:iso|snippets)/[A-Za-z0-9_][A-Za-z0-9_.+-]*$`)
-	userName  = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
-	tagName   = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_+.-]*$`)
+	diskSlot   = regexp.MustCompile(`^(scsi([0-9]|[12][0-9]|30)|virtio([0-9]|1[0-5])|sata[0-5])$`)
+	unusedSlot = regexp.MustCompile(`^unused\d{1,3}$`)
+	macText    = regexp.MustCompile(`^[0-9A-F]{2}(:[0-9A-F]{2}){5}$`)
+	guestName  = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?)*$`)
+	uuidText   = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+	storageID  = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*$`)
+	bridgeID   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*$`)
+	volumeID   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*:(?:iso|snippets)/[A-Za-z0-9_][A-Za-z0-9_.+-]*$`)
+	userName   = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
+	tagName    = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_+.-]*$`)
 	// A machine's and a device's properties are qm's to know, but for the file of a
 	// ROM, which is read below /usr/share/kvm and given to the guest.
 	machineText = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.+-]*(?:,[a-z0-9-]+=[A-Za-z0-9_.-]+)*$`)
@@ -209,6 +210,9 @@ func Mark(text string) bool {
 
 // Slot tells whether a text names a place for a disk.
 func Slot(text string) bool { return diskSlot.MatchString(text) }
+
+// UnusedSlot tells whether a text names the place of a disk that was detached.
+func UnusedSlot(text string) bool { return unusedSlot.MatchString(text) }
 
 func nic(n *homelabv1.Nic) string {
 	p := newProperties("virtio=" + n.GetMac() + ",bridge=" + n.GetBridge())

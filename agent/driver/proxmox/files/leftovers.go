@@ -18,8 +18,8 @@ type leftovers struct {
 // leftoverLimit is how long an observation waits for folders to be listed.
 const leftoverLimit = 500 * time.Millisecond
 
-// LeftoverVMIDs lists VMIDs with volumes here that no configuration names. The
-// folders may lie on a mount that hangs: then it tells what it knew before, and
+// LeftoverVMIDs lists VMIDs with volumes here that no configuration names, but for
+// those of Kubernetes. The folders may lie on a mount that hangs: then it tells what it knew before, and
 // does not look again until the hanging look ends.
 func (h *Host) LeftoverVMIDs(node string, configs map[int32]*pveparse.Config, guests []pveparse.ClusterGuest) []int32 {
 	named, err := h.references(0, h.configs.read, h.containers.read)
@@ -73,7 +73,7 @@ func (h *Host) findLeftovers(node string, named *References, unfinished, elsewhe
 			continue
 		}
 		for _, v := range all {
-			if unfinished[v.VMID] || s.Shared && elsewhere[v.VMID] || named.Has(v.Volid) {
+			if unfinished[v.VMID] || s.Shared && elsewhere[v.VMID] || named.Has(v.Volid) || pveparse.OfKubernetes(v.Volid) {
 				continue
 			}
 			ids = append(ids, v.VMID)

@@ -1,0 +1,123 @@
+package proxmox_test
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/homeiac/homelab/agent/driver/drivertest"
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/loss"
+	"github.com/homeiac/homelab/lab/pve/node"
+)
+
+var halfMinute = durationpb.New(30 * time.Second)
+
+func TestAVMThatGotADiskAfterThePlanIsNotDestroyed(t *testing.T) {
+	h := newHost(t)
+	d := h.driver()
+	vm, err := d.Create(t.Context(), request(h), quiet)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req := &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Named: true, Purge: true, Loss: loss.Of(vm), Deadline: halfMinute}
+	late := h.alloc("local", 201)
+	h.qm("set", "201", "--scsi7", late)
+	_, err = d.Destroy(t.Context(), req, quiet)
+	wantRefused(t, err, "the plan did not name", late)
+
+	req.Loss.Volumes = append(req.Loss.Volumes, &homelabv1.Volume{Volid: late})
+	if vm, err := d.Destroy(t.Context(), req, quiet); err != nil || vm.GetPower() != homelabv1.Power_POWER_ABSENT {
+		t.Errorf("with the disk in its list: %v, %v", vm, err)
+	}
+}
+
+// The Proxmox CSI plugin plugs volumes of VMID 9999 into guests.
+func TestAVolumeOfAnotherVMIDIsNeverChanged(t *testing.T) {
+	h := newHost(t)
+	d := h.driver()
+	create(t, h, d)
+	theirs := h.alloc("local", 9999)
+	h.qm("set", "201", "--scsi7", theirs)
+	seen, err := d.Inspect(t.Context(), 201)
+	if err != nil {
+		t.Fatal(err)
+	}
+	vm := seen.GetVm()
+	if slices.ContainsFunc(slices.Concat(vm.GetDisks(), vm.GetHardware().GetDataDisks()), func(d *homelabv1.Disk) bool { return d.GetSlot() == "scsi7" }) {
+		t.Errorf("it counts as a disk of the VM: %v", vm)
+	}
+	hw := request(h).GetHardware()
+	hw.DataDisks = append(hw.DataDisks, &homelabv1.Disk{Slot: "scsi7", Storage: "local", SizeBytes: 2 << 30})
+	_, err = d.Update(t.Context(), &driverv1.UpdateRequest{Identity: drivertest.Identity(201), Hardware: hw, Settings: []string{"scsi7"}}, quiet)
+	wantRefused(t, err, "belongs to VMID 9999")
+
+	if _, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Named: true, Loss: loss.Of(vm), Deadline: halfMinute}, quiet); err != nil {
+		t.Fatal(err)
+	}
+	if info, err := os.Stat(h.path("var/lib/vz/images", strings.TrimPrefix(theirs, "local:"))); err != nil || info.Size() != 64<<20 {
+		t.Errorf("%s afterwards: %v, %v", theirs, info, err)
+	}
+}
+
+func TestDetachedDisksGoToFreePlacesInTheHolder(t *testing.T) {
+	h := newHost(t)
+	d := h.driver()
+	create(t, h, d)
+	if _, err := d.CreateHolder(t.Context(), &driverv1.CreateHolderRequest{Identity: drivertest.Holder(), Name: "hl-holder-g-201", Deadline: halfMinute}, quiet); err != nil {
+		t.Fatal(err)
+	}
+	move := &driverv1.MoveDiskRequest{From: drivertest.Identity(201), To: drivertest.Holder(), Slot: "unused0", Deadline: halfMinute}
+	for range 2 { // both are unused0 in the guest's VM
+		h.qm("set", "201", "--scsi7", "local:1")
+		h.qm("set", "201", "--delete", "scsi7")
+		for range 2 { // again, it is there already
+			if _, err := d.MoveDisk(t.Context(), move, quiet); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	holder := h.read(h.conf(drivertest.Holder().GetVmid()))
+	if !strings.Contains(holder, "unused0: ") || !strings.Contains(holder, "unused1: ") || strings.Contains(h.read(h.conf(201)), "unused") {
+		t.Errorf("the holder:\n%s\nthe guest:\n%s", holder, h.read(h.conf(201)))
+	}
+}
+
+func TestADiskThatGrowsKeepsItsOtherProperties(t *testing.T) {
+	h := newHost(t)
+	d := h.driver()
+	create(t, h, d)
+	h.qm("set", "201", "--scsi7", "local:1,backup=0,mbps_rd=50,cache=writeback")
+	hw := request(h).GetHardware()
+	hw.ExcludeFromBackup = false
+	hw.DataDisks = append(hw.DataDisks, &homelabv1.Disk{Slot: "scsi7", Storage: "local", SizeBytes: 2 << 30})
+	if _, err := d.Update(t.Context(), &driverv1.UpdateRequest{Identity: drivertest.Identity(201), Hardware: hw, Settings: []string{"scsi7"}}, quiet); err != nil {
+		t.Fatal(err)
+	}
+	if conf := h.read(h.conf(201)); !strings.Contains(conf, ",backup=0,cache=writeback,mbps_rd=50,size=2G\n") {
+		t.Errorf("its configuration:\n%s", conf)
+	}
+}
+
+func TestOnlyAThickDiskNeedsItsSize(t *testing.T) {
+	h := newHost(t, func(c *node.Config) {
+		c.Storages = append(c.Storages, node.StorageConfig{Name: "thick", Type: "zfspool", Pool: "tank", Content: []string{"images"}, TotalBytes: freeBytes})
+	})
+	h.program("pvesm", "set", "thick", "--sparse", "0")
+	d := h.driver()
+	for i, storage := range []string{"local", "local-zfs", "local-lvm", "thick"} {
+		req := drivertest.Request(h.world(nil, storage), int32(201+i))
+		req.Hardware.SystemDisk.SizeBytes = 2 * freeBytes
+		_, err := d.Create(t.Context(), req, quiet)
+		if storage == "thick" {
+			wantRefused(t, err, "storage thick")
+		} else if err != nil {
+			t.Errorf("%s: %v", storage, err)
+		}
+	}
+}
