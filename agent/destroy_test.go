@@ -2,11 +2,13 @@ package agent
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -40,7 +42,9 @@ func TestNothingIsDestroyedThatCouldNotBeMadeAgain(t *testing.T) {
 		{"a volume that the plan did not name", "what the plan did not name: volume local:201/vm-201-disk-0.raw", true, func(_ *world, r *agentv1.RunRequest) {
 			r.Step.Loss = &homelabv1.Loss{}
 		}},
-		{"no room", "storage local: ", false, func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware.SystemDisk.SizeBytes = 1 << 50 }},
+		{"no room", "storage local: ", false, func(w *world, _ *agentv1.RunRequest) {
+			w.put("etc/pve/.rrd", fmt.Sprintf("pve-storage-9.0/pve1/local:%d:100000000000:99999999000\n", time.Now().Unix()))
+		}},
 		{"protected", "is protected", true, func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Protection = true }},
 		{"VMs that cannot be listed", "cannot be listed", true, func(w *world, _ *agentv1.RunRequest) { w.hyp.unseen = true }},
 		{"no image", "image other is not on storage local", false, func(_ *world, r *agentv1.RunRequest) { r.Want.Image.Name = "other" }},

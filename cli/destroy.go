@@ -21,6 +21,8 @@ What is kept:
 hlctl apply creates everything again, with the same VMIDs and MACs, and attaches the
 data disks. It starts a new, empty cluster.
 
+A disk that somebody attached by hand stops it, unless --destroy GUEST names its guest.
+
 You must type the name of the Spec, or give it with --confirm NAME; --yes is not enough.
 If destroy is interrupted, run the same command again.`,
 		"  hlctl destroy\n  hlctl destroy --yes --confirm homelab\n  hlctl destroy --data-disks",

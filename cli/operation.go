@@ -352,8 +352,9 @@ leaves the cluster first and joins it again. The old system disk is kept for a w
 The Node of a member is drained first. If pods stay there, for example because of a
 PodDisruptionBudget, nothing is recreated unless you add --ignore-budgets GUEST.
 
-If the policy is report, or more than the system disk would be lost, you must type the
-name of the guest, or add --destroy GUEST.
+The plan lists what is destroyed. If the policy is report, or if that is more than the
+system disk or includes volumes of pods, you must type the name of the guest, or add
+--destroy GUEST.
 
 The new disk comes from the same image as the old one, if a host still has it. With
 --outdated, it comes from the current image of that name. Without GUEST, all guests with

@@ -211,6 +211,14 @@ func TestDestroysMore(t *testing.T) {
 		s.Vmid = vmid
 		return s
 	}
+	holding := func(volids ...string) *homelabv1.Plan {
+		s := destroy("pve1", "a", 201)
+		s.Loss = &homelabv1.Loss{}
+		for _, volid := range volids {
+			s.Loss.Volumes = append(s.Loss.Volumes, &homelabv1.Volume{Volid: volid})
+		}
+		return named("", s)
+	}
 	forget := destroy("pve1", "gone", 0)
 	forget.Destroys = false
 	undo := step("rollback/pve1/a", "cut off")
@@ -225,6 +233,7 @@ func TestDestroysMore(t *testing.T) {
 		"the same":                {named("", destroy("pve1", "a", 201)), named("", destroy("pve1", "a", 201)), ""},
 		"less":                    {named("", destroy("pve1", "a", 201)), named(""), ""},
 		"the rest of the same VM": {named("", destroy("pve1", "a", 201)), named("", undo), ""},
+		"one more volume":         {holding("tank:vm-201-disk-0"), holding("tank:vm-201-disk-0", "tank:vm-201-disk-1"), "a"},
 		"one more":                {named("", destroy("pve1", "a", 201)), named("", destroy("pve1", "a", 201), destroy("pve1", "b", 202)), "b"},
 		"another instead":         {named("", destroy("pve1", "a", 201)), named("", destroy("pve1", "b", 202)), "b"},
 		"another VM of the guest": {named("", destroy("pve1", "a", 201)), named("", destroy("pve1", "a", 301)), "a"},

@@ -94,10 +94,11 @@ func (a *app) orphansCommand() *cobra.Command {
 		Use: "orphans [--delete]", Short: "Show volumes without a VM, and data disks of deleted guests", Args: cobra.NoArgs,
 		Long: `orphans lists the volumes on all hosts that answer which belong to no VM or container.
 It says which of them are certainly homelab's, from an interrupted creation or deletion.
-Below them, it lists the VMs that keep the data disks of deleted guests (holders).
+Below them, it lists the VMs that keep data disks of deleted guests, and data disks that
+left the Spec (holders).
 
 --delete deletes the volumes that are certainly homelab's, and empty holders. It shows
-the plan and asks first. For the others, it prints the command to delete them by hand.
+the plan and asks first. It never deletes the others: they may be somebody's data.
 
 Exit code 0, whatever it shows; with --delete those of apply.`,
 		Example: "  hlctl orphans\n  hlctl orphans -o json | jq '[.orphans[].bytes] | add'\n  hlctl orphans --delete",
@@ -158,7 +159,7 @@ func (a *app) showOrphans(resp *controllerv1.OrphansResponse) {
 
 func (a *app) showVolumes(orphans []*homelabv1.Orphan) {
 	var rows [][]terminal.Cell
-	ours, foreign := 0, []*homelabv1.Orphan{}
+	ours := 0
 	for _, o := range orphans {
 		size, vmid, whose := "-", "-", terminal.Cell{Text: "unknown", Colour: terminal.Yellow}
 		if o.GetSizeBytes() > 0 {
@@ -174,22 +175,14 @@ func (a *app) showVolumes(orphans []*homelabv1.Orphan) {
 		case homelabv1.Truth_TRUTH_NO:
 			whose = terminal.Plain("no")
 		}
-		// One that may be somebody's data is not to be freed by a line that is copied.
-		if o.GetOurs().GetTruth() != homelabv1.Truth_TRUTH_YES && o.GetGuest() == "" {
-			foreign = append(foreign, o)
-		}
 		rows = append(rows, []terminal.Cell{terminal.Plain(o.GetHost()), terminal.Plain(o.GetVolid()), terminal.Plain(size), terminal.Plain(vmid), whose, terminal.Plain(o.GetOurs().GetReason())})
 	}
 	a.Table([]string{"HOST", "VOLUME", "SIZE", "VMID", "OURS", "WHY"}, rows)
 	if ours > 0 {
 		fmt.Fprintf(a.Out, "\n%s certainly homelab's.   hlctl orphans --delete\n", terminal.Plural(ours, "volume is", "volumes are"))
 	}
-	if len(foreign) == 0 {
-		return
-	}
-	fmt.Fprintln(a.Out, "\nThe others may belong to somebody else. To delete one that nobody needs, on its host:")
-	for _, o := range foreign {
-		fmt.Fprintf(a.Out, "  %s  pvesm free %s\n", o.GetHost(), o.GetVolid())
+	if ours < len(orphans) {
+		fmt.Fprintln(a.Out, "\nVolumes that are not certainly homelab's are left alone: they may hold data.\nProxmox shows each at its storage, under VM Disks.")
 	}
 }
 

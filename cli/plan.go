@@ -127,6 +127,33 @@ type stepDoc struct {
 	Deletes []string `json:"deletes,omitempty"`
 	// Kept is the old system disk that the step keeps, brings back or frees; only in such a step.
 	Kept *keptDoc `json:"kept,omitempty"`
+	// Loss is all that the step may destroy; only in a step that destroys a VM.
+	Loss *lossDoc `json:"loss,omitempty"`
+}
+
+type lossDoc struct {
+	Volumes []volumeDoc `json:"volumes"`
+	// Incoming are disks that an earlier step moves into the VM, where they get new names.
+	Incoming  []diskDoc `json:"incoming"`
+	Snapshots []string  `json:"snapshots"`
+	Claims    []string  `json:"claims"`
+}
+
+type volumeDoc struct {
+	Volume string `json:"volume"`
+	Slot   string `json:"slot"`
+	Bytes  *int64 `json:"bytes"`
+}
+
+func lossJSON(l *homelabv1.Loss) *lossDoc {
+	doc := &lossDoc{Volumes: []volumeDoc{}, Incoming: []diskDoc{}, Snapshots: terminal.List(l.GetSnapshots()), Claims: terminal.List(l.GetClaims())}
+	for _, v := range l.GetVolumes() {
+		doc.Volumes = append(doc.Volumes, volumeDoc{v.GetVolid(), v.GetSlot(), numberOrNull(v.GetSizeBytes())})
+	}
+	for _, d := range l.GetIncoming() {
+		doc.Incoming = append(doc.Incoming, diskDoc{d.GetSlot(), d.GetStorage(), numberOrNull(d.GetSizeBytes())})
+	}
+	return doc
 }
 
 type changeDoc struct {
@@ -180,6 +207,9 @@ func planJSON(p *homelabv1.Plan) planDoc {
 		if k := s.GetKept(); k != nil {
 			kept := keptJSON(k)
 			step.Kept = &kept
+		}
+		if s.GetDestroys() && s.GetLoss() != nil {
+			step.Loss = lossJSON(s.GetLoss())
 		}
 		doc.Steps = append(doc.Steps, step)
 	}

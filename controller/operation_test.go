@@ -148,7 +148,7 @@ func TestAllGuestsAreDestroyedAndMadeAgain(t *testing.T) {
 	clear(f.nodes)
 	clear(f.members)
 	f.mu.Unlock()
-	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
+	c.apply(t.Context(), withDisk(), "", true).did(t)
 	f.anew(before, c.guest(t, "k3s-2"))
 }
 

@@ -342,3 +342,21 @@ func TestAPauseInTheMiddleBeginsNoNewStep(t *testing.T) {
 	}
 	f.well(3, 3)
 }
+
+func TestADiskThatComesAfterThePlanStopsTheRecreationBeforeTheDrain(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	c := whole(t, f)
+	f.at = func(when, _ string, s *homelabv1.Step) {
+		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_SAVE {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.agents["pve2"].vms[202].disks["scsi5"] = "the letters"
+		}
+	}
+	o := c.operate(t, opRecreate, "k3s-2")
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if failed := o.texts(homelabv1.EventKind_EVENT_KIND_STEP_FAILED); slices.Contains(f.steps, "drain/pve1/k3s-2") || !strings.Contains(failed, "what the plan did not name") {
+		t.Errorf("%v, did %v, failed: %s", o.err, f.steps, failed)
+	}
+}

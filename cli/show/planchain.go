@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	lost "github.com/homeiac/homelab/internal/loss"
 )
 
 // A recreation, a deletion and a leave are one entry of a plan, though of many
@@ -30,7 +31,7 @@ func chainLines(g *group, d *Deed) []chainLine {
 					continue
 				}
 				text := phrase(s, d == deletion && !losesData(g.steps))
-				if len(texts) > 0 && d != undoing && comesBack(s) {
+				if len(texts) > 0 && d != undoing && comesBack(s) && slices.Equal(s.GetSlots(), stepOf(g.steps, homelabv1.Action_ACTION_DETACH).GetSlots()) {
 					text = "and back to the new VM"
 				}
 				texts = append(texts, text)
@@ -112,7 +113,7 @@ func Destroyed(p *homelabv1.Plan) map[string]*homelabv1.Step {
 		case OnImage(s):
 			found[fmt.Sprint("image ", s.GetHost(), " ", s.GetVmid(), " ", s.GetStorage(), " ", s.GetImage(), " ", s.GetImageSha256())] = s
 		default:
-			found[fmt.Sprint(s.GetHost(), " ", s.GetVmid(), " ", s.GetGuest())] = s
+			found[fmt.Sprint(s.GetHost(), " ", s.GetVmid(), " ", s.GetGuest(), " ", s.GetAction() == homelabv1.Action_ACTION_FREE)] = s
 		}
 	}
 	return found
@@ -125,7 +126,8 @@ func DestroysMore(shown, now *homelabv1.Plan) string {
 	announced, waits := Destroyed(shown), Awaited(shown)
 	var names []string
 	for key, s := range Destroyed(now) {
-		if announced[key] == nil && !slices.Contains(waits, s.GetGuest()) {
+		more := announced[key] == nil || lost.Beyond(announced[key].GetLoss(), s.GetLoss()) != ""
+		if more && !slices.Contains(waits, s.GetGuest()) {
 			names = append(names, loses(s))
 		}
 	}

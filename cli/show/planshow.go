@@ -206,6 +206,7 @@ func (a Printer) showGroup(g *group) {
 		fmt.Fprintln(a.Out, "cluster")
 	}
 	a.showSteps(g)
+	a.showLosses(g.steps)
 	for _, n := range g.notes {
 		if style, ok := Notes[n.GetKind()]; ok {
 			a.sentence(style.mark, style.Word, style.colour, n.GetText()+a.until(n), "")
@@ -234,6 +235,17 @@ func (a Printer) showSteps(g *group) {
 			a.sentence(d.Mark, d.Word, d.colour(), g.reason(d), loss(first))
 		} else {
 			fmt.Fprintf(a.Out, "      %-11s %s\n", action.Name(s.GetAction()), a.Beside(s.GetReason(), loss(s), terminal.Red, 18, 18))
+		}
+	}
+}
+
+// showLosses prints all that the steps destroy, one thing a line.
+func (a Printer) showLosses(steps []*homelabv1.Step) {
+	mark, word := "!", "destroys"
+	for _, s := range steps {
+		for _, line := range action.Losses(s) {
+			a.sentence(mark, word, terminal.Red, line, "")
+			mark, word = " ", ""
 		}
 	}
 }

@@ -99,7 +99,7 @@ func (d *Dispatcher) fill(ctx context.Context, s *homelabv1.Step, w fleet.State,
 		}
 	case homelabv1.Action_ACTION_SAVE:
 		// It changes nothing in the VM; the agent checks what the later steps need.
-		req.DataDisks = d.dataDisks(s.GetGuest(), append(slotsOf(rec.DataDisks), s.GetSlots()...))
+		req.DataDisks = d.dataDisks(s.GetGuest(), append(slotsOf(rec.DataDisks), d.stepOf(s.GetGuest(), homelabv1.Action_ACTION_DETACH).GetSlots()...))
 		req.Named, req.Purge = d.named(s.GetGuest()), d.state.Request.Op.Deletes()
 		err = errors.Join(d.remadeOf(s, rec, req.GetWant()), d.rejoins(s, req))
 	case homelabv1.Action_ACTION_ROLLBACK:
@@ -221,6 +221,14 @@ func (d *Dispatcher) Learned(ctx context.Context, s *homelabv1.Step, l *agentv1.
 		switch s.GetAction() {
 		case homelabv1.Action_ACTION_CREATE, homelabv1.Action_ACTION_CHANGE:
 			d.applied(s, rec, false)
+		case homelabv1.Action_ACTION_DETACH:
+			if s.GetRestarts() {
+				rec.Release(s.GetSlots())
+			}
+		case homelabv1.Action_ACTION_ATTACH:
+			for _, disk := range l.GetHeld() {
+				rec.Hold(records.Disk{Slot: disk.GetSlot(), Storage: disk.GetStorage(), Size: disk.GetSizeBytes()})
+			}
 		case homelabv1.Action_ACTION_START:
 			d.started[guest] = true
 		case homelabv1.Action_ACTION_BOOT:

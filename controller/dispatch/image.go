@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/space"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -132,6 +133,10 @@ func (d *Dispatcher) readList(ctx context.Context, host string, image *spec.Imag
 func (d *Dispatcher) needs(s *homelabv1.Step, digest records.Image) (needs []*agentv1.StorageNeed, disk int64) {
 	host := d.sp.Hosts[s.GetHost()]
 	disks, _ := host.Storage("disks")
+	provisioning := map[string]homelabv1.Provisioning{}
+	for _, st := range d.state.Hosts[s.GetHost()].Observation.GetStorages() {
+		provisioning[st.GetName()] = st.GetProvisioning()
+	}
 	for _, step := range d.steps {
 		switch {
 		case step.GetHost() != s.GetHost():
@@ -142,10 +147,10 @@ func (d *Dispatcher) needs(s *homelabv1.Step, digest records.Image) (needs []*ag
 			if g == nil {
 				continue
 			}
-			needs = append(needs, &agentv1.StorageNeed{Storage: disks, Bytes: g.Disk, What: "guest " + g.Name})
+			needs = append(needs, &agentv1.StorageNeed{Storage: disks, Bytes: space.SystemDisk(provisioning[disks], g.Disk, digest.VirtualBytes), What: "guest " + g.Name})
 			for _, data := range g.DataDisks {
 				if storage, ok := host.Storage(data.Storage); ok && !slices.Contains(step.GetSlots(), data.Slot) {
-					needs = append(needs, &agentv1.StorageNeed{Storage: storage, Bytes: data.Size, What: data.Slot + " of guest " + g.Name})
+					needs = append(needs, &agentv1.StorageNeed{Storage: storage, Bytes: space.DataDisk(provisioning[storage], data.Size), What: data.Slot + " of guest " + g.Name})
 				}
 			}
 			if disk == 0 || g.Disk < disk {

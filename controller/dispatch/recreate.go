@@ -48,6 +48,9 @@ func (d *Dispatcher) guard(ctx context.Context, s *homelabv1.Step) (fleet.State,
 	if why := blocked(d.fleet.Want(d.sp, w), fleet.Seen(d.sp, w), s, d.fleet.Now()); why != "" {
 		return fleet.State{}, errdefs.Errorf(errdefs.ErrRefused, "%s", why)
 	}
+	if why := d.losesMore(s, w); why != "" {
+		return fleet.State{}, errdefs.Errorf(errdefs.ErrRefused, "%s\n  nothing of it was destroyed; run the same command again for a new plan", why)
+	}
 	if i.StopsK3s {
 		if err := d.mayLeave(ctx, s, w); err != nil {
 			return fleet.State{}, err
@@ -57,6 +60,27 @@ func (d *Dispatcher) guard(ctx context.Context, s *homelabv1.Step) (fleet.State,
 	defer d.mu.Unlock()
 	d.allowed[s.GetId()] = true
 	return w, nil
+}
+
+// losesMore is why a step must not lead to the destruction of its guest's VM: that would take more than the
+// plan named. It is empty when the plan destroys no VM of the guest.
+func (d *Dispatcher) losesMore(s *homelabv1.Step, w fleet.State) string {
+	destroy := d.stepOf(s.GetGuest(), homelabv1.Action_ACTION_DESTROY)
+	if destroy.GetLoss() == nil || destroy.GetGeneration() != s.GetGeneration() {
+		return ""
+	}
+	moved := d.stepOf(s.GetGuest(), homelabv1.Action_ACTION_DETACH).GetSlots()
+	return plan.LosesMore(d.fleet.Want(d.sp, w), fleet.Seen(d.sp, w), destroy, moved, d.fleet.Now())
+}
+
+// stepOf is the plan's step of an action for a guest; nil for none.
+func (d *Dispatcher) stepOf(guest string, a homelabv1.Action) *homelabv1.Step {
+	for _, s := range d.steps {
+		if s.GetGuest() == guest && s.GetAction() == a {
+			return s
+		}
+	}
+	return nil
 }
 
 // begun notes, before it is sent, that a step begins or carries on a recreation:
@@ -74,7 +98,7 @@ func (d *Dispatcher) begun(ctx context.Context, s *homelabv1.Step) error {
 	}
 	_, err := d.change(ctx, s.GetGuest(), func(g *records.Guest) error {
 		if rests {
-			g.Resting = true
+			g.Resting, g.Restarting = true, d.stepOf(s.GetGuest(), homelabv1.Action_ACTION_START) != nil
 		} else {
 			g.Recreating, g.Found = true, d.hardwareOf(s)
 		}
@@ -173,7 +197,10 @@ func (d *Dispatcher) holder(ctx context.Context, s *homelabv1.Step, req *agentv1
 	rec := d.guests[s.GetGuest()]
 	d.mu.Unlock()
 	have := rec.Holder
+	seen, err := mark.Parse(fleet.VMOf(d.state.Hosts[s.GetHost()], records.Guest{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid()}).GetMark())
 	switch {
+	case err == nil && seen.Guest == plan.HolderName(s.GetGuest()): // the record knows only one of a guest's holders
+		rec.Name, rec.Holder = s.GetGuest(), records.Holder{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid(), Generation: seen.Generation}
 	case s.GetHolderVmid() == 0:
 		return errdefs.Errorf(errdefs.ErrInvalid, "%s names no holder VM", s.GetId())
 	case have.UUID != "" && have.VMID == s.GetHolderVmid() && (s.GetHolderUuid() == "" || s.GetHolderUuid() == have.UUID):
@@ -181,7 +208,6 @@ func (d *Dispatcher) holder(ctx context.Context, s *homelabv1.Step, req *agentv1
 		return errdefs.Errorf(errdefs.ErrRefused, "the holder of %s is recorded as VM %d (%s), the step is for VM %d (%s)",
 			s.GetGuest(), have.VMID, have.UUID, s.GetHolderVmid(), s.GetHolderUuid())
 	default:
-		var err error
 		rec, err = d.change(ctx, s.GetGuest(), func(g *records.Guest) error {
 			g.Holder = records.Holder{VMID: s.GetHolderVmid(), UUID: uuid.NewString(), Generation: g.Generation}
 			return nil

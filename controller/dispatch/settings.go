@@ -135,7 +135,11 @@ func (d *Dispatcher) applied(s *homelabv1.Step, rec *records.Guest, adopts bool)
 	here := *g
 	here.Host = s.GetHost() // also when the Spec moves it
 	if want, err := change.Hardware(d.sp, d.sp.Hosts[here.Host], g, rec.MACs, rec.MemoryBytes); err == nil && (!adopts || has(d.hardwareOf(s), want, g)) {
-		rec.Applied, rec.DataDisks = want, fleet.DataDisks(d.sp, &here)
+		if len(s.GetChanges()) > 0 {
+			rec.Changed(want, d.hardwareOf(s), s.GetChanges())
+		} else {
+			rec.Applied, rec.DataDisks = want, fleet.DataDisks(d.sp, &here)
+		}
 	}
 	inside := change.Inside(d.sp, g)
 	for _, c := range s.GetChanges() {

@@ -22,7 +22,7 @@ func (f *Fleet) recover(sp *spec.Spec, w *State) map[string]bool {
 			continue
 		}
 		rec, known := w.Guests[g.Name]
-		if known && rec.UUID == g.VM.GetUuid() && rec.VMID == g.VM.GetVmid() && rec.Generation == g.Generation && rec.Host != g.Want.Host && rec.Holder.UUID == "" {
+		if known && rec.UUID == g.VM.GetUuid() && rec.VMID == g.VM.GetVmid() && rec.Generation == g.Generation && rec.Host != g.Want.Host {
 			rec.MovedFrom, rec.Host = rec.Host, g.Want.Host // by Proxmox, and the Spec follows
 			w.Guests[g.Name] = rec
 			w.Learned = append(w.Learned, g.Name)

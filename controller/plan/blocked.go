@@ -95,6 +95,8 @@ func (m *model) blocks(g *guestView, s *homelabv1.Step) block.Reason {
 		return m.allowed(g)
 	case check == action.MayMigrate && g.target != nil:
 		return m.mayMove(g, true) // it destroys nothing
+	case s.GetRestarts() && action.Of(s.GetAction()).NeedsHolder: // its VM is stopped
+		return m.allowed(g)
 	case s.GetRestarts():
 		return m.mayRestartNow(g)
 	}
@@ -140,15 +142,6 @@ func (m *model) blocksLeave(g *guestView, s *homelabv1.Step) block.Reason {
 	return m.cluster.OtherLearner(g.member())
 }
 
-// onlyHealing removes all steps from the plan but those for unhealthy guests, and the steps that
-// these wait for.
-func (m *model) onlyHealing() {
-	m.only(func(s *homelabv1.Step) bool {
-		g := m.byName[s.GetGuest()]
-		return g != nil && g.heals() || slices.ContainsFunc(m.voting, func(g *guestView) bool { return g.name == s.GetGuest() && g.started })
-	})
-}
-
 // only removes all steps from the plan but those that are wanted, and the steps that these wait
 // for.
 func (m *model) only(wanted func(*homelabv1.Step) bool) {
@@ -173,16 +166,4 @@ func (m *model) only(wanted func(*homelabv1.Step) bool) {
 		}
 	}
 	m.steps = slices.DeleteFunc(m.steps, func(s *homelabv1.Step) bool { return !needed[s.GetId()] })
-}
-
-// heals says whether the steps of a guest bring back one that was healthy before: by a remedy,
-// by a start, or by finishing a recreation.
-func (g *guestView) heals() bool {
-	switch g.situation {
-	case Absent, HalfBuilt, Unfinished:
-		return g.record.Recreating || len(g.held) > 0 && !g.record.Resting // else it was destroyed on purpose
-	case Stopped, Paused, Booting, Booted:
-		return g.remedied || g.wasHealthy() || g.record.Recreating
-	}
-	return false
 }

@@ -329,9 +329,25 @@ func TestADetachedDataDiskIsNotReplacedByAnEmptyOne(t *testing.T) {
 	disks := w.Spec.Guests["k3s-2"].DataDisks
 	w.Spec.Guests["k3s-2"].DataDisks = nil
 	w.Apply(w.Plan(), well)
+	w.Watch(time.Hour)
 	w.Spec.Guests["k3s-2"].DataDisks = disks
 	p := w.Plan()
-	if len(p.GetSteps()) > 0 || !strings.Contains(render(p), "to attach the old one, on pve2: qm set 202 --scsi1 local:") {
-		t.Errorf("its old disk is there:\n%s", render(p))
+	if got := render(p); !strings.Contains(got, "attach/pve2/k3s-2") || strings.Contains(got, "change/pve2/k3s-2") {
+		t.Errorf("its old disk is in the holder:\n%s", got)
+	}
+}
+
+// A node without corosync names no cluster, and still lists the VMs of all nodes.
+func TestANodeWithoutCorosyncIsTheOnlyOneAffected(t *testing.T) {
+	w := threeServers(t)
+	for _, h := range w.Hosts {
+		h.PVE = "home"
+	}
+	w.Hosts["pve3"].NoCorosync = true
+	p := w.Plan()
+	for _, n := range p.GetNotes() {
+		if strings.Contains(n.GetText(), "VMs of it") || n.GetHost() != "pve3" && n.GetKind() != homelabv1.NoteKind_NOTE_KIND_UNCHANGED {
+			t.Fatalf("only pve3 has no corosync:\n%s", render(p))
+		}
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 // moreChanges are further values of a guest's keys, beside those in changedKeys.
 var moreChanges = []string{
-	"host: pve1", "host: pve3", "cpus: 1", "cpus: 4", "memory: 2GiB", "memory: 6GiB", "memory: 500GiB", "memory: 20%", "disk: 10GiB", "disk: 40GiB",
+	"dataDisks: []", "options: {cpu: host}", "host: pve1", "host: pve3", "cpus: 1", "cpus: 4", "memory: 2GiB", "memory: 6GiB", "memory: 500GiB", "memory: 20%", "disk: 10GiB", "disk: 40GiB",
 	"dataDisks: [{slot: scsi1, storage: disks, size: 5GiB}]", "dataDisks: [{slot: scsi1, storage: disks, size: 10GiB}, {slot: scsi3, storage: bulk, size: 7GiB}]",
 	"networks: [lan]", "networks: [dmz, lan]", "networks: [{network: lan, ip: 192.0.2.31/24}]", "networks: [{network: lan, ip: 192.0.2.32/24}]", "tags: [gpu, fast]", "tags: []", "options: {balloon: 0, numa: 1}", "options: {}", "onboot: true",
 	`sshKeys: ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGJhc2U2NGJhc2U2NGJhc2U2NGJhc2U2NGJhc2U2NGJh me"]`, "backup: include", "state: running", "machine: pc", `hookscript: ""`, "k3s: {role: agent}",
@@ -60,6 +60,9 @@ func drawWritten(t *rapid.T) *written {
 		}
 		h.Bridges = append(h.Bridges, &homelabv1.Bridge{Name: "vmbr1", Up: plantest.Yes(), Carrier: plantest.Yes(), VlanAware: plantest.Yes(), Mtu: 1500})
 		h.Storages = append(h.Storages, &homelabv1.Storage{Name: "local-zfs", Type: "zfspool", Content: []string{"images"}, Active: plantest.Yes(), TotalBytes: 4 << 40, FreeBytes: 2 << 40, SpaceKnown: plantest.Yes()})
+	}
+	if rapid.Bool().Draw(t, "another CPU") {
+		world.Hosts["pve3"].Processor = "Other CPU"
 	}
 	w.people = &people{World: world, t: t}
 	w.Apply(w.Plan(), well)
@@ -230,7 +233,7 @@ func (w *written) apply(luck int) {
 			w.t.Fatalf("%s\nstep %s destroys something for a change:\n%s", strings.Join(w.story, "\n"), s.GetId(), render(p))
 		}
 	}
-	w.Apply(p, func(*homelabv1.Step) plantest.Outcome {
+	w.Apply(anyOrder(w.t, w.World, p), func(*homelabv1.Step) plantest.Outcome {
 		if luck == 0 || rapid.IntRange(0, 4).Draw(w.t, "goes") > 0 {
 			return plantest.Well
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/loss"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -117,7 +118,7 @@ func render(p *homelabv1.Plan) string {
 		}
 		fmt.Fprintf(&b, "\n    %s\n", s.GetReason())
 		if s.GetDestroys() {
-			b.WriteString("    destroys\n")
+			fmt.Fprintln(&b, strings.TrimRight("    destroys "+strings.Join(loss.Lines(s.GetLoss()), ", "), " "))
 		}
 		if s.GetImageSha256() != "" && s.GetAction() != homelabv1.Action_ACTION_CREATE {
 			fmt.Fprintf(&b, "    sha256 %s\n", s.GetImageSha256()[:12])

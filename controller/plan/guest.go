@@ -114,7 +114,13 @@ func (m *model) planRemedy(g *guestView, r remedy) {
 		return
 	}
 	g.remedied = true
+	first := len(m.steps)
 	m.wake(g, r, m.startReason(g))
+	if e := m.cluster.Member(g.want.NodeName(), g.addresses()); g.want.IsServer() && fact.IsYes(e.GetHealthy()) { // its vote counts
+		m.wait(m.steps[first], m.awaitTurn("interrupted"))
+		m.back(g)
+		m.endTurn(g, false)
+	}
 }
 
 // startReason is why a guest is started, resumed or reset, and not recreated.
@@ -273,7 +279,7 @@ func (m *model) planCreate(g *guestView) {
 	if k := m.oldDisk(g); k != nil && !g.record.Recreating {
 		m.note(homelabv1.NoteKind_NOTE_KIND_INFO, g.name, g.host.Name, fmt.Sprintf("its old system disk is kept in %s\nto bring that back afterwards: hlctl guests undo %s", keptText(k.disk()), g.name))
 	}
-	m.create(g, after, reason, tell, slotsOf(g.disksInHolder()))
+	m.create(g, after, reason, tell, g.waitingSlots())
 	if g.want.Standby() {
 		return
 	}
@@ -289,6 +295,7 @@ func (m *model) create(g *guestView, after []string, reason string, tell func(*h
 	s := m.step(g, homelabv1.Action_ACTION_CREATE, after, reason)
 	tell(s)
 	s.Slots = slots
+	m.noteThin(g)
 	m.planAttach(g, slots)
 }
 

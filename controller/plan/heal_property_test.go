@@ -71,7 +71,7 @@ func breaks(t *rapid.T, w *plantest.World) {
 		vm = h.VMs[rapid.SampledFrom(vmids).Draw(t, "vm")]
 	}
 	guest := vm != nil && w.Spec.Guests[vm.Guest] != nil && !w.Spec.Guests[vm.Guest].Standby()
-	kind := rapid.IntRange(0, 15).Draw(t, "breaks")
+	kind := rapid.IntRange(0, 17).Draw(t, "breaks")
 	switch {
 	case kind == 0:
 		h.Off = true
@@ -94,7 +94,11 @@ func breaks(t *rapid.T, w *plantest.World) {
 			}
 		}
 		h.VMs[free] = &plantest.VM{VMID: free, Name: "web", UUID: w.UUID(), Power: homelabv1.Power_POWER_RUNNING, Memory: 1 << 30}
+	case kind == 16 && vm != nil && !vm.Half:
+		w.Park(vm)
 	case !guest:
+	case kind == 17:
+		vm.Plugged = []string{"scsi9"}
 	case kind <= 9:
 		vm.Power, vm.Active, vm.Booted = homelabv1.Power_POWER_STOPPED, false, false
 	case kind == 10:

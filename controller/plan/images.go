@@ -13,6 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/loss"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -188,7 +189,7 @@ func (m *model) planPruneTemplates(h *inventory.Host, needed *neededImages) {
 			}
 			m.add(&homelabv1.Step{
 				Id: fmt.Sprintf("prune/%s/%s/%d", h.Name, name, p.VM.GetVmid()), Action: homelabv1.Action_ACTION_PRUNE, Host: h.Name,
-				Image: strings.TrimPrefix(p.VM.GetName(), "hl-template-"), ImageSha256: digits, Vmid: p.VM.GetVmid(), Uuid: p.VM.GetUuid(), Destroys: true,
+				Image: strings.TrimPrefix(p.VM.GetName(), "hl-template-"), ImageSha256: digits, Vmid: p.VM.GetVmid(), Uuid: p.VM.GetUuid(), Destroys: true, Loss: loss.Of(p.VM),
 				Generation: p.Owner.Generation, Reason: fmt.Sprintf("template %d: it has no clones, no guest uses its image, and the image is not in the Spec", p.VM.GetVmid()),
 			})
 		}
@@ -203,6 +204,8 @@ func (m *model) keepsTemplate(vm *homelabv1.VirtualMachine) string {
 		return "VMs are linked clones of it: " + strings.Join(vm.GetLinkedClones(), ", ")
 	case !fact.IsYes(vm.GetReadable()):
 		return "its configuration cannot be read" + block.Because(vm.GetReadable())
+	case besideSystemDisk(vm) != "":
+		return "it also holds " + besideSystemDisk(vm)
 	case m.spec.Protected(int(vm.GetVmid())):
 		return "it is in the Spec's protect list (" + m.at("protect") + ")"
 	case vm.GetProtection() || vm.GetHaManaged():
@@ -358,9 +361,6 @@ func (m *model) planRecreateOutdated(op Operation) {
 		if v.Blocks() {
 			m.explain(g, v.After("its image is outdated, but it is not recreated: "))
 			continue
-		}
-		for _, what := range g.destroyedWithIt() {
-			m.note(homelabv1.NoteKind_NOTE_KIND_WARNING, g.name, g.host.Name, what+"; that is destroyed too")
 		}
 		m.recreateAfter(last, g, l, m.outdatedText(g))
 		m.verify(g)

@@ -208,7 +208,7 @@ func (m *model) droppedMayHold(name string) string {
 		if r.Made && !r.Joined && r.UUID == p.VM.GetUuid() && r.Generation == p.Owner.Generation {
 			continue
 		}
-		return fmt.Sprintf("VM %d on %s is guest %s, which is no longer in the Spec but may be a server: put it back into the Spec, or delete it", p.VM.GetVmid(), p.Host, name)
+		return fmt.Sprintf("VM %d on %s is guest %s, which is no longer in the Spec but may be a server: put it back into the Spec", p.VM.GetVmid(), p.Host, name)
 	}
 	return ""
 }
@@ -273,7 +273,7 @@ func (m *model) mayJoin(g *guestView) block.Reason {
 func (m *model) planJoins(members []*guestView, first *guestView, previous string) {
 	var servers, agents []*guestView
 	for _, g := range members {
-		if g == first || g.recreated || g.follows != "" || g.repaired || first == nil && m.awaitReturn(g) {
+		if g == first || g.recreated || g.follows != "" || g.joins != "" || g.repaired || first == nil && m.awaitReturn(g) {
 			continue
 		}
 		if m.wantsJoin(g, first) {

@@ -16,8 +16,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/loss"
 	"github.com/homeiac/homelab/internal/mark"
-	"github.com/homeiac/homelab/internal/pveparse"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -121,7 +121,7 @@ func (m *model) planKeep(g *guestView, what purpose) {
 	onlyOne := m.want.HealOnly || g.record.ReadyAt.IsZero()
 	for _, k := range m.kept(g.name) {
 		if onlyOne && k.Until.After(m.now) && k.Owner.Generation < present.Generation && diskIn(k.VM.GetDisks(), change.SystemSlot) {
-			m.keepsNot(g, fmt.Sprintf("an older one is kept in %s\nto keep this one instead, first delete that one; on %s: qm destroy %d", keptText(k.disk()), k.Host, k.VM.GetVmid()))
+			m.keepsNot(g, "an older one is kept in "+keptText(k.disk()))
 			return
 		}
 	}
@@ -141,22 +141,26 @@ func (m *model) keepsNot(g *guestView, why string) {
 	m.note(homelabv1.NoteKind_NOTE_KIND_INFO, g.name, g.host.Name, "its old system disk is not kept: "+why)
 }
 
+// systemDisk is the VM's own disk at the system slot; nil for none.
+func (g *guestView) systemDisk() *homelabv1.Disk {
+	if g.foreignAt(change.SystemSlot) != nil {
+		return nil
+	}
+	return diskAt(g.vm.GetDisks(), change.SystemSlot)
+}
+
 // movable is the guest's system disk, or why it cannot be given to another VM.
 func (m *model) movable(g *guestView) (disk *homelabv1.Disk, why string) {
-	for _, d := range g.vm.GetDisks() {
-		if d.GetSlot() == change.SystemSlot {
-			disk = d
-		}
-	}
+	disk = g.systemDisk()
 	storage := g.host.Storages[disk.GetStorage()]
 	switch {
 	case disk == nil:
-		return nil, "it is not at " + change.SystemSlot
+		return nil, "it has no disk of its own at " + change.SystemSlot
 	case len(g.vm.GetSnapshots()) > 0:
 		return nil, "the VM has snapshots"
 	case g.vm.GetPendingChanges():
 		return nil, "changes of the VM wait for its next start"
-	case !pveparse.StorageConfig{Type: storage.GetType()}.Renames():
+	case !g.renames(disk.GetStorage()):
 		return nil, fmt.Sprintf("storage %s (%s) cannot give a disk to another VM", disk.GetStorage(), storage.GetType())
 	}
 	return disk, ""
@@ -164,14 +168,12 @@ func (m *model) movable(g *guestView) (disk *homelabv1.Disk, why string) {
 
 // noRoomBeside is why the storage has no room for the guest's new disk beside the old one.
 func (m *model) noRoomBeside(g *guestView, old *homelabv1.Disk) string {
-	name, all := old.GetStorage(), m.claims[g.host.Name]
-	c := g.reusing(all)
-	free := g.host.Storages[name].GetFreeBytes() - c.storage[name] - old.GetSizeBytes()
-	need := m.room(g, c)[name]
+	name, c := old.GetStorage(), m.claims[g.host.Name]
+	free, need := g.host.Storages[name].GetFreeBytes()-c.storage[name], m.room(g, c)[name]
 	if need > free {
 		return fmt.Sprintf("storage %s has no room for both: %s free, %s needed", name, human.Less(free, need), human.Size(need))
 	}
-	all.storage[name] += old.GetSizeBytes()
+	c.storage[name] += m.disks(g)[name]
 	return ""
 }
 
@@ -220,9 +222,14 @@ func (m *model) planFree() {
 		if g := m.view(k.Kept.Guest); g != nil && m.putAway(g) != nil {
 			continue // its VM has no other
 		}
+		if more := besideSystemDisk(vm); more != "" {
+			m.note(homelabv1.NoteKind_NOTE_KIND_INFO, "", k.Host, fmt.Sprintf("the old system disk of %s is not freed yet: VM %d, which keeps it, also holds %s\nmove that to another VM in Proxmox, then: hlctl apply",
+				k.Kept.Guest, vm.GetVmid(), more))
+			continue
+		}
 		m.add(&homelabv1.Step{
 			Id: fmt.Sprintf("free/%s/%s/%d", k.Host, k.Kept.Guest, vm.GetVmid()), Action: homelabv1.Action_ACTION_FREE, Guest: k.Kept.Guest, Host: k.Host,
-			Vmid: vm.GetVmid(), Uuid: vm.GetUuid(), Generation: k.Owner.Generation, HolderVmid: vm.GetVmid(), HolderUuid: vm.GetUuid(), Kept: k.disk(), Destroys: true,
+			Vmid: vm.GetVmid(), Uuid: vm.GetUuid(), Generation: k.Owner.Generation, HolderVmid: vm.GetVmid(), HolderUuid: vm.GetUuid(), Kept: k.disk(), Destroys: true, Loss: loss.Of(vm),
 			Reason: "its old system disk was kept in " + keptText(k.disk()),
 		})
 	}

@@ -159,17 +159,19 @@ func (g *guestView) startsAt() int32 {
 }
 
 // findRefuge finds for each guest the host with the most free memory to which Proxmox can migrate
-// it while it runs. The others stay, and are stopped.
+// it, if possible while it runs. The others stay, and are stopped.
 func (m *model) findRefuge(guests []*guestView) (stay, move []*guestView) {
 	for _, g := range guests {
 		var best *inventory.Host
+		bestLive := false
 		for _, h := range m.fleet.Order {
 			g.target = h
 			if h == g.host || !m.fleet.SamePVE(g.host, h) || m.mayMove(g, true).Blocks() {
 				continue
 			}
-			if best == nil || free(h, m.claims[h.Name]) > free(best, m.claims[best.Name]) {
-				best = h
+			live := g.otherCPU() == ""
+			if best == nil || live && !bestLive || live == bestLive && free(h, m.claims[h.Name]) > free(best, m.claims[best.Name]) {
+				best, bestLive = h, live
 			}
 		}
 		g.target = best
@@ -250,6 +252,9 @@ func (m *model) stopInOrder(h *inventory.Host, guests []*guestView) {
 		}
 		s := m.stop(g, h.Name+" is drained")
 		m.wait(s, before)
+		if back := m.serversBack(); back != "" && g.want.IsServer() {
+			m.wait(s, []string{back})
+		}
 		group = append(group, s.GetId())
 	}
 }
@@ -281,6 +286,7 @@ func (m *model) planUndrain(host string) {
 			m.planReturn(g)
 		}
 	}
+	m.planMigrations()
 	for _, g := range m.guests { // what is waited for depends on all that are started
 		if g.joins == "" {
 			m.back(g)

@@ -3,8 +3,10 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/cluster"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/records"
@@ -38,7 +40,7 @@ type model struct {
 	lastAt       map[int32][]string      // by VMID: guests that were recorded with it on a host that cannot be seen
 	cluster      *cluster.State
 	failures     failures
-	lastMove     string               // id of the last step of the last guest that moves
+	turn         turn
 	lastUpdate   string               // id of the last step that changes k3s
 	vipTaken     string               // the host or guest whose own address is the shared one
 	drain        *homelabv1.HostDrain // the host that this plan drains; nil for none
@@ -150,6 +152,15 @@ func (m *model) view(name string) *guestView {
 	g.host = m.fleet.Hosts[g.want.Host]
 	m.findHolder(g)
 	m.classify(g)
+	if !r.Made && !g.adopted() { // neither the Spec nor a record says which of its disks hold data
+		g.record.DataDisks = nil
+		for _, d := range g.vm.GetDisks() {
+			if strings.HasPrefix(d.GetSlot(), "scsi") && d.GetSlot() != change.SystemSlot {
+				g.record.DataDisks = append(g.record.DataDisks, records.Disk{Slot: d.GetSlot()})
+			}
+		}
+		g.record.DataDisks = append(g.record.DataDisks, r.DataDisks...)
+	}
 	return g
 }
 

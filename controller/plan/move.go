@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pveparse"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -32,8 +34,8 @@ func (m *model) settle(g *guestView) {
 		here := *g.want
 		here.Host = from.Name
 		g.want, g.host, g.target = &here, from, g.host
-		if g.target != nil && g.target.Drained {
-			g.target = nil // it goes back when that host is back
+		if g.target != nil && g.target.Drained || m.want.HealOnly {
+			g.target = nil // it goes when that host is back, or when a person applies the Spec
 		}
 	}
 }
@@ -110,7 +112,7 @@ func (m *model) planMove(g *guestView) {
 		m.staysWhereItIs(g, v)
 	case migrates:
 		m.planChange(g)
-		m.planMigration(g, "the Spec has it on "+g.target.Name)
+		g.moves = true
 	default:
 		g.toRecreate = true
 	}
@@ -138,6 +140,9 @@ func (m *model) mayMove(g *guestView, migrates bool) block.Reason {
 		if g.situation != Stopped { // a migration that fails may cost a server
 			f.Add(m.mayRestart(g))
 		}
+		if why := g.otherCPU(); why != "" && m.want.NoRestart {
+			return block.Reason{Kind: homelabv1.NoteKind_NOTE_KIND_INFO, Text: why + ", so it must stop for the move, which --no-restart leaves for later"}
+		}
 		next := m.arrived(g)
 		claimed := m.claims[next.host.Name]
 		m.bridges(next, &f)
@@ -146,12 +151,13 @@ func (m *model) mayMove(g *guestView, migrates bool) block.Reason {
 				f.Refuse("it is on bridge %s, which %s does not have", nic.GetBridge(), next.host.Name)
 			}
 		}
-		m.storages(next, claimed, &f)
+		m.storages(next, claimed, next.copyRoom(), &f)
 		m.size(next, claimed, &f)
 		return f.Reason()
 	}
-	carry := fmt.Sprintf("to take its disks along: on %s vzdump %d --mode stop, and copy the file to %s; there qmrestore FILE %[2]d; on %[1]s qm destroy %[2]d; then hlctl apply",
-		g.host.Name, g.vmid, g.target.Name)
+	// A backup leaves out disks with backup=0, and succeeds. So the old VM stays.
+	carry := fmt.Sprintf("to take its disks along: hlctl guests stop %[4]s; on %[1]s, set backup=1 on each of its disks, then: vzdump %[2]d\ncopy the file to %[3]s, and there: qmrestore FILE %[2]d\n%[5]s\nthen: hlctl apply",
+		g.host.Name, g.vmid, g.target.Name, g.name, retire("the VM on "+g.host.Name, fmt.Sprint(g.vmid), g.name))
 	switch why := m.keeps(g); {
 	case len(g.dataSlots()) > 0:
 		f.Refuse("its data disks cannot move with it, because %s and %s are not in the same Proxmox cluster\n%s", g.host.Name, g.target.Name, carry)
@@ -161,27 +167,63 @@ func (m *model) mayMove(g *guestView, migrates bool) block.Reason {
 	return f.Reason()
 }
 
-// planMigration has Proxmox migrate the VM, and the agent of its new host get access to it. Guests
-// move one after another. Whatever else the plan does with the guest follows on its new host.
+// planMigrations migrates the guests that the Spec has on other hosts. They come after all other
+// interruptions, so that a move that fails holds up no repair.
+func (m *model) planMigrations() {
+	for _, g := range m.guests {
+		if g.moves {
+			m.planMigration(g, "the Spec has it on "+g.target.Name)
+		}
+	}
+}
+
+// planMigration has Proxmox migrate the VM, and the agent of its new host get access to it. Whatever else
+// the plan does with the guest follows on its new host.
 func (m *model) planMigration(g *guestView, why string) {
+	after := m.awaitTurn("moved")
+	if g.running() && (g.otherCPU() != "" || len(g.whileOff) > 0) {
+		g.moves, g.restart = true, why+"; "+cmp.Or(g.otherCPU(), g.restart)
+		m.planRestartNow(g, after)
+		m.endTurn(g, true)
+		return
+	}
 	how := "while it runs"
 	if g.situation == Stopped {
 		how = "as it is stopped"
 	}
-	var after []string
-	if m.lastMove != "" {
-		after = append(after, m.lastMove)
-	}
-	s := m.step(g, homelabv1.Action_ACTION_MIGRATE, after, fmt.Sprintf("%s; Proxmox moves it to %s %s", why, g.target.Name, how))
-	s.Target = g.target.Name
-	g.host = g.target
+	m.wait(m.migrate(g, fmt.Sprintf("%s; Proxmox moves it to %s %s", why, g.target.Name, how)), after)
 	if g.situation != Stopped {
 		g.started = true
 		m.bootUntil(g, "no reboot: only waits until it answers on "+g.host.Name) // the guest agent tells
 	}
-	m.adopt(g, "the agent of "+g.host.Name+" gets access to it")
+	m.giveAccess(g)
 	m.back(g)
-	m.lastMove = g.last
+	m.endTurn(g, false)
+}
+
+func (m *model) migrate(g *guestView, reason string) *homelabv1.Step {
+	s := m.step(g, homelabv1.Action_ACTION_MIGRATE, nil, reason)
+	s.Target, g.host = g.target.Name, g.target
+	return s
+}
+
+func (m *model) giveAccess(g *guestView) {
+	m.adopt(g, "the agent of "+g.host.Name+" gets access to it")
+}
+
+// otherCPU is why the running guest may crash if it goes on running on its target: it uses all features of
+// its host's CPU. It is empty when the target has the same ones.
+func (g *guestView) otherCPU() string {
+	cpu := pveparse.Options(g.vm.GetHardware().GetOptions()["cpu"], "cputype")["cputype"]
+	from, to := g.host.Obs.GetProcessor(), g.target.Obs.GetProcessor()
+	switch {
+	case !g.running(), cpu != "host" && cpu != "max" && !g.waitsAt("cpu"):
+	case from == nil || to == nil:
+		return fmt.Sprintf("it uses its host's CPU type, and it is unknown whether %s has the same", g.target.Name)
+	case from.GetFeatures() != to.GetFeatures():
+		return fmt.Sprintf("it uses its host's CPU type (%s), and %s has another (%s)", from.GetModel(), g.target.Name, to.GetModel())
+	}
+	return ""
 }
 
 // moveReason is the reason for a recreation that moves a guest.
@@ -193,6 +235,6 @@ func (g *guestView) moveReason() string {
 func (m *model) movedTo(g *guestView, want *spec.Guest) {
 	g.want = want
 	if g.target != nil {
-		g.host = g.target
+		g.host, g.held = g.target, nil
 	}
 }

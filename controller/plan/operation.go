@@ -231,12 +231,8 @@ func (m *model) planRecreateNamed(g *guestView) block.Reason {
 	if v := last.unobserved(); v.Blocks() {
 		return v
 	}
-	along := g.destroyedWithIt()
-	if len(along) > 0 || g.policy() == spec.PolicyReport {
+	if g.policy() == spec.PolicyReport {
 		m.byNameOnly = append(m.byNameOnly, g.name)
-	}
-	for _, what := range along {
-		m.note(homelabv1.NoteKind_NOTE_KIND_WARNING, g.name, g.host.Name, what+"; that is destroyed too")
 	}
 	m.recreateAfter(last, g, l, "you asked for it")
 	m.verify(g)
@@ -278,12 +274,8 @@ func (m *model) planDelete(g *guestView) block.Reason {
 
 // planGone plans to destroy a guest that is not made again in this plan.
 func (m *model) planGone(g *guestView, l cluster.Leaving, after []string, reason string) {
-	for _, what := range g.destroyedWithIt() {
-		m.note(homelabv1.NoteKind_NOTE_KIND_WARNING, g.name, g.host.Name, what+"; that is destroyed too")
-	}
 	m.planKeep(g, forDeletion)
-	m.planAway(g, l, after, reason, "it leaves the cluster for good")
-	m.destroyed(g, false)
+	m.destroyed(g, m.planAway(g, l, after, reason, "it leaves the cluster for good"), false)
 }
 
 // warnTolerance says that a cluster bears less after a server has left.

@@ -141,8 +141,7 @@ func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 		for range rapid.IntRange(0, 5).Draw(t, "events") {
 			story = append(story, w.act())
 			if rapid.Bool().Draw(t, "apply") {
-				p := w.Plan()
-				w.Apply(p, well)
+				w.Apply(anyOrder(t, w.World, w.Plan()), well)
 				story = append(story, "apply")
 			}
 			w.later()

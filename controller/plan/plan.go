@@ -37,8 +37,7 @@
 //
 // The system disk of a guest that is recreated or deleted is kept for a while (kept.go). While an older
 // one is kept, two kinds are not: that of a guest that was never healthy, which has no data, and one that
-// the controller replaces by itself, which could fill the storage while nobody watches. The plan says how
-// to keep the present one instead. The disk that an undo puts away does not count.
+// the controller replaces by itself, which could fill the storage while nobody watches. The disk that an undo puts away does not count.
 //
 // # After a power cut
 //
@@ -167,12 +166,17 @@ func Make(want Want, seen Seen, now time.Time) *homelabv1.Plan {
 func (m *model) planSpec() {
 	m.planTemplateUndo()
 	for _, g := range m.guests {
+		if m.want.HealOnly && !m.needsHealing(g) {
+			g.noted = true
+			continue
+		}
 		m.planGuest(g)
 	}
 	previous := m.planRecreations()
 	m.planRestarts()
+	m.planMigrations()
 	m.planDropped()
-	m.planCluster(cmp.Or(m.lastUpdate, previous))
+	m.planCluster(cmp.Or(m.serversBack(), m.lastUpdate, previous))
 	for _, g := range m.guests {
 		m.planLabels(g)
 	}

@@ -125,10 +125,11 @@ func drawWorld(t *rapid.T, accidents bool) *plantest.World {
 	return w
 }
 
-// apply plans and carries out; with luck 0 all ends well.
+// apply plans and carries out; with luck 0 all ends well. Otherwise the run may be one of heal.
 func apply(t *rapid.T, w *plantest.World, luck int) bool {
 	w.Watch(rapid.SampledFrom([]time.Duration{0, 0, 2 * time.Minute, 11 * time.Minute}).Draw(t, "watched"))
-	return w.Apply(w.Plan(), func(*homelabv1.Step) plantest.Outcome {
+	heal := luck > 0 && rapid.IntRange(0, 3).Draw(t, "heal") == 3
+	return w.Apply(anyOrder(t, w, w.PlanWith(func(want *plan.Want) { want.HealOnly = heal })), func(*homelabv1.Step) plantest.Outcome {
 		if luck == 0 || rapid.IntRange(0, 4).Draw(t, "goes") > 0 {
 			return plantest.Well
 		}
@@ -154,7 +155,7 @@ func accident(t *rapid.T, w *plantest.World) {
 			free += 100
 		}
 	}
-	kind := rapid.IntRange(0, 20).Draw(t, "accident")
+	kind := rapid.IntRange(0, 23).Draw(t, "accident")
 	switch {
 	case kind == 0:
 		h.Off = !h.Off
@@ -182,6 +183,8 @@ func accident(t *rapid.T, w *plantest.World) {
 		w.Cluster = nil
 	case kind == 11:
 		h.Uptime = 2 * time.Minute
+	case kind == 23:
+		h.NoCorosync = h.PVE != ""
 	case vm == nil:
 	case kind == 12:
 		vm.Power, vm.Active, vm.Booted = homelabv1.Power_POWER_STOPPED, false, false
@@ -193,6 +196,10 @@ func accident(t *rapid.T, w *plantest.World) {
 		vm.Snapshots = append(vm.Snapshots, "before")
 	case kind == 20:
 		vm.Active = false
+	case kind == 21 && !vm.Half && !vm.Ours: // also in a holder, and in a VM that keeps an old system disk
+		w.Park(vm)
+	case kind == 22:
+		vm.Plugged = []string{"scsi9"}
 	case kind == 14:
 		vm.Lock = "backup"
 	case kind == 15:
@@ -249,6 +256,9 @@ func TestPlansAreWellFormed(t *testing.T) {
 		}
 		for _, n := range p.GetNotes() {
 			told[n.GetGuest()] = true
+			if strings.Contains(n.GetText(), "VMs of it") {
+				t.Fatalf("one VM counts as several: %v", n)
+			}
 			if n.GetText() == "" || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNSPECIFIED {
 				t.Fatalf("note %v says nothing", n)
 			}

@@ -8,14 +8,11 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/cluster"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/space"
 )
-
-// Slots that every VM of ours may have beside its data disks.
-var knownSlots = []string{change.SystemSlot, "ide2", "efidisk0", "tpmstate0"}
 
 // purpose is why a VM is destroyed.
 type purpose string
@@ -38,7 +35,7 @@ func (m *model) mayDestroy(g *guestView, what purpose, named bool) (cluster.Leav
 	f.Add(limit)
 	m.contents(g, named, &f)
 	f.Add(m.holderBlocked(g))
-	if !limit.Blocks() && len(g.movingSlots()) > 0 && m.chooseHolder(g) == 0 {
+	if !limit.Blocks() && len(g.heldAfterwards()) > 0 && m.chooseHolder(g) == 0 {
 		f.Refuse("its data disks need a holder VM, and no VMID is free in vmids: %d-%d (%s)", m.spec.VMIDs.First, m.spec.VMIDs.Last, m.at("vmids"))
 	}
 	var l cluster.Leaving
@@ -139,49 +136,6 @@ func (m *model) cannotRun(g *guestView) block.Reason {
 	return block.Reason{}
 }
 
-// destroyedWithIt lists what would be lost with the VM beside its system disk. Such a VM is
-// destroyed only by name.
-func (g *guestView) destroyedWithIt() []string {
-	var all []string
-	if s := g.vm.GetSnapshots(); len(s) > 0 {
-		all = append(all, "it has snapshots ("+strings.Join(s, ", ")+")")
-	}
-	if g.vm.GetPendingChanges() {
-		all = append(all, fmt.Sprintf("changes of it wait for its next start (qm pending %d)", g.vm.GetVmid()))
-	}
-	data := g.dataSlots()
-	own := g.ownDisk()
-	for _, v := range g.vm.GetVolumes() {
-		if g.adopted() && (v.GetSlot() == own || !diskIn(g.vm.GetDisks(), v.GetSlot()) && !strings.HasPrefix(v.GetSlot(), "unused")) {
-			continue
-		}
-		switch {
-		case slices.Contains(knownSlots, v.GetSlot()), slices.Contains(data, v.GetSlot()):
-		case strings.HasPrefix(v.GetSlot(), "unused"):
-			all = append(all, fmt.Sprintf("it holds disk %s (%s), which was detached (to keep it: qm disk move %d %s --target-vmid VMID)", v.GetVolid(), v.GetSlot(), g.vm.GetVmid(), v.GetSlot()))
-		default:
-			all = append(all, fmt.Sprintf("it holds volume %s (%s), which the Spec does not know", v.GetVolid(), v.GetSlot()))
-		}
-	}
-	return all
-}
-
-// ownDisk is the slot of the system disk of an adopted VM: its only disk, or scsi0. Others may
-// hold data.
-func (g *guestView) ownDisk() string {
-	var slots []string
-	data := g.dataSlots()
-	for _, d := range g.vm.GetDisks() {
-		if d.GetSlot() != "efidisk0" && d.GetSlot() != "tpmstate0" && !slices.Contains(data, d.GetSlot()) {
-			slots = append(slots, d.GetSlot())
-		}
-	}
-	if len(slots) == 1 {
-		return slots[0]
-	}
-	return change.SystemSlot
-}
-
 // volumeStorages are the storages of a VM's volumes.
 func (m *model) volumeStorages(vm *homelabv1.VirtualMachine) []string {
 	var names []string
@@ -209,6 +163,7 @@ func (m *model) remaking(g *guestView, f *block.Reasons) {
 	if why := g.missingDisks(); why != "" {
 		f.Refuse("%s", why)
 	}
+	f.Add(stays.heldElsewhere(g.wantedSlots()))
 	m.images(g, f)
 	if w := int32(g.want.VMID); w != 0 && w != g.vmid { //nolint:gosec // checked by the Spec
 		f.Refuse("it is VM %d, but the Spec says VMID %d. A VMID cannot change: correct guests.%s.vmid (%s)", g.vmid, w, g.name, m.at("guests."+g.name+".vmid"))
@@ -217,7 +172,7 @@ func (m *model) remaking(g *guestView, f *block.Reasons) {
 	m.devices(g, f)
 	m.cloudInit(g, f)
 	c := g.reusing(m.claims[g.host.Name])
-	m.storages(g, c, f)
+	m.storages(g, c, m.room(g, c), f)
 	m.size(g, c, f)
 	stays.memory = g.memory
 }
@@ -231,8 +186,8 @@ func (g *guestView) reusing(c *claim) *claim {
 	if g.vm.GetPower() == homelabv1.Power_POWER_RUNNING || g.vm.GetPower() == homelabv1.Power_POWER_PAUSED || g.vm.GetOnboot() {
 		r.memory -= g.vm.GetMemoryBytes()
 	}
-	for _, d := range g.vm.GetDisks() { // its data disks stay, and are not asked for again
-		r.storage[d.GetStorage()] -= d.GetSizeBytes()
+	if d := g.systemDisk(); d != nil {
+		r.storage[d.GetStorage()] -= space.Freed(g.host.Storages[d.GetStorage()], g.vm, d)
 	}
 	return r
 }
@@ -243,11 +198,10 @@ func (m *model) planRecreate(g *guestView, l cluster.Leaving, after []string, re
 	if g.target == nil { // what moves has nothing to lose
 		m.planKeep(g, forRecreation)
 	}
-	m.planAway(g, l, append(after, needed...), reason, "its "+l.What()+" must be gone before a new one joins")
-	m.destroyed(g, true)
+	m.destroyed(g, m.planAway(g, l, append(after, needed...), reason, "its "+l.What()+" must be gone before a new one joins"), true)
 	m.movedTo(g, cmp.Or(m.spec.Guests[g.name], g.want))
 	g.recreated = true
-	m.create(g, nil, "again, with the same "+g.kept()+": "+g.summary(), tell, g.movingSlots())
+	m.create(g, nil, "again, with the same "+g.kept()+": "+g.summary(), tell, g.returningSlots())
 	if g.want.Standby() {
 		return
 	}
@@ -263,8 +217,8 @@ func (g *guestView) kept() string {
 }
 
 // planAway plans what comes before a destruction: save everything, leave the cluster, stop the
-// VM, detach the data disks.
-func (m *model) planAway(g *guestView, l cluster.Leaving, after []string, reason, leaving string) {
+// VM, detach the data disks. It returns what the destruction will take with it.
+func (m *model) planAway(g *guestView, l cluster.Leaving, after []string, reason, leaving string) *homelabv1.Loss {
 	var server *guestView
 	if l.Any() {
 		server, _ = m.healthyServer(g)
@@ -273,7 +227,8 @@ func (m *model) planAway(g *guestView, l cluster.Leaving, after []string, reason
 		m.planSnapshot(g, server, after)
 		after = nil
 	}
-	m.step(g, homelabv1.Action_ACTION_SAVE, after, "its configuration is kept on "+g.host.Name).Kept = g.keeps
+	save := m.step(g, homelabv1.Action_ACTION_SAVE, after, "its configuration is kept on "+g.host.Name)
+	save.Kept, save.Loss = g.keeps, m.listLoss(g)
 	if server != nil {
 		m.planDrain(g, l, server)
 	}
@@ -285,23 +240,24 @@ func (m *model) planAway(g *guestView, l cluster.Leaving, after []string, reason
 		m.planLeave(g, l, server, nil, leaving)
 	}
 	m.planDetach(g)
+	return save.GetLoss()
 }
 
 // destroyed plans the destruction of the guest's VM without its data disks, and without its system
 // disk if that is kept.
-func (m *model) destroyed(g *guestView, again bool) {
+func (m *model) destroyed(g *guestView, lost *homelabv1.Loss, again bool) {
 	reason := fmt.Sprintf("destroys VM %d and its system disk", g.vmid)
 	if g.keeps != nil {
 		reason = fmt.Sprintf("destroys VM %d; its system disk is kept in %s", g.vmid, keptText(g.keeps))
 	}
-	if data := g.movingSlots(); len(data) > 0 {
+	if data := g.heldAfterwards(); len(data) > 0 {
 		reason += "; its data disks (" + strings.Join(data, ", ") + ") are kept in holder VM " + fmt.Sprint(g.holder.VMID)
 	}
 	if !again && g.keeps == nil {
 		reason += ", for good"
 	}
 	s := m.step(g, homelabv1.Action_ACTION_DESTROY, nil, reason)
-	s.Destroys, s.Slots = true, g.dataSlots()
+	s.Destroys, s.Loss, s.Slots = true, lost, g.dataSlots()
 	s.Kept, s.HolderVmid, s.HolderUuid = g.keeps, g.keeps.GetVmid(), g.keeperUUID
 }
 
@@ -394,15 +350,16 @@ func (m *model) electing(g *guestView, v block.Reason) time.Time {
 	return time.Time{}
 }
 
-// recreateAfter plans one recreation with its join, after the soak time of the last one, which
-// may be nil. It returns the last change of membership.
+// recreateAfter plans one recreation with its join. last is the guest that was recreated before, in this plan
+// or shortly before it; nil for none. It returns the last change of membership.
 func (m *model) recreateAfter(last, g *guestView, l cluster.Leaving, reason string) (previous string) {
-	var after []string
-	if last != nil {
+	after := m.awaitTurn("recreated")
+	if last != nil && !last.recreated {
 		after = append(after, m.soak(last, "recreated"))
 	}
 	g.remedied = true
 	m.planRecreate(g, l, after, reason)
+	m.endTurn(g, true)
 	if l.Votes() && !g.want.IsServer() {
 		m.demoted = g
 	}
@@ -420,6 +377,11 @@ func (m *model) recreateAfter(last, g *guestView, l cluster.Leaving, reason stri
 
 // soak plans to wait until a recreated guest has been healthy for its soak time.
 func (m *model) soak(g *guestView, next string) string {
+	if slices.ContainsFunc(m.steps, func(s *homelabv1.Step) bool {
+		return s.GetId() == g.last && s.GetAction() == homelabv1.Action_ACTION_SOAK
+	}) {
+		return g.last
+	}
 	reason := fmt.Sprintf("it must stay healthy for %s before the next guest is %s", g.want.Timeouts.Soak, next)
 	if g.last == "" {
 		reason = "an earlier run has only just started it, so " + reason

@@ -359,8 +359,8 @@ func (m *model) keeps(g *guestView) string {
 		return "" // there may be one where nobody can look, and nothing is recreated until then
 	case !m.existing():
 		return "there is no cluster yet that it could join again"
-	case g.fullyRecorded() && !g.record.Joined && g.record.ReadyAt.IsZero():
-		return "" // it never was in the cluster, so no pod ever ran on it
+	case g.neverJoined():
+		return ""
 	}
 	switch claims, known := m.localClaims(g); {
 	case !known:

@@ -64,7 +64,7 @@ func (m *model) claim(g *guestView) {
 		m.bridges(g, &f)
 		m.devices(g, &f)
 		m.cloudInit(g, &f)
-		m.storages(g, c, &f)
+		m.storages(g, c, m.room(g, c), &f)
 		m.size(g, c, &f)
 		memory = g.memory
 	case Stopped, Unfinished:
@@ -156,27 +156,6 @@ func (m *model) cloudInit(g *guestView, f *block.Reasons) {
 	}
 }
 
-// disks is how much the guest needs of each storage, in bytes. Data disks that wait in its holder have their room.
-func (m *model) disks(g *guestView) map[string]int64 {
-	need := map[string]int64{}
-	if name, ok := g.host.Want.Storage(kindDisks); ok {
-		need[name] += g.want.Disk
-	}
-	for _, d := range g.want.DataDisks {
-		if name, ok := g.host.Want.Storage(d.Storage); ok && !diskIn(g.disksInHolder(), d.Slot) {
-			need[name] += d.Size
-		}
-	}
-	return need
-}
-
-// room is how much the guest needs of each storage with what it is made of.
-func (m *model) room(g *guestView, c *claim) map[string]int64 {
-	need := m.disks(g)
-	m.imageRoom(g, c, need)
-	return need
-}
-
 // images are the preconditions of what the guest is made of.
 func (m *model) images(g *guestView, f *block.Reasons) {
 	if m.spec.Images[g.want.Image] == nil {
@@ -187,8 +166,8 @@ func (m *model) images(g *guestView, f *block.Reasons) {
 	}
 }
 
-// storages are the preconditions of everything that is stored for the guest.
-func (m *model) storages(g *guestView, c *claim, f *block.Reasons) {
+// storages are the preconditions of everything that is stored for the guest. need is in bytes, by storage.
+func (m *model) storages(g *guestView, c *claim, need map[string]int64, f *block.Reasons) {
 	h := g.host
 	if !fact.IsYes(h.Obs.GetStoragesKnown()) {
 		f.Unknown("the storages of %s are unknown%s", h.Name, block.Because(h.Obs.GetStoragesKnown()))
@@ -224,7 +203,6 @@ func (m *model) storages(g *guestView, c *claim, f *block.Reasons) {
 	}
 	m.cloning(g, f)
 	m.imageFits(g, f)
-	need := m.room(g, c)
 	for _, name := range slices.Sorted(maps.Keys(need)) {
 		s := h.Storages[name]
 		if s == nil || !fact.IsYes(s.GetActive()) {
@@ -233,8 +211,12 @@ func (m *model) storages(g *guestView, c *claim, f *block.Reasons) {
 		if !fact.IsYes(s.GetSpaceKnown()) {
 			f.Unknown("the free space of storage %s of %s is unknown%s", name, h.Name, block.Because(s.GetSpaceKnown()))
 		} else if there := s.GetFreeBytes() - c.storage[name]; need[name] > there {
+			way := m.correct("guests." + g.name + ".disk")
+			if s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN { // a smaller disk needs no less
+				way = "nothing was changed; make room there, then hlctl plan"
+			}
 			f.Refuse("storage %s of %s: %s needed, %s free%s\n  %s", name, h.Name, human.Size(need[name]), human.Less(there, need[name]),
-				less("guests of this plan", c.storage[name]), m.correct("guests."+g.name+".disk"))
+				less("guests of this plan", c.storage[name]), way)
 		}
 	}
 }

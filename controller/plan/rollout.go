@@ -129,7 +129,7 @@ func (m *model) planRepair(g *guestView) bool {
 
 // planK3s decides which differences of a member's k3s are done away with, and notes why others stay.
 func (m *model) planK3s(g *guestView) {
-	if m.want.HealOnly || g.want.Standby() || g.situation != Booted || g.recreated || g.toRecreate || g.started {
+	if m.want.HealOnly || g.want.Standby() || g.situation != Booted || g.recreated || g.toRecreate || g.started || g.moves {
 		return
 	}
 	var texts []string
@@ -378,7 +378,7 @@ func (m *model) planUpgrade() {
 // cannot give itself a role, so a member that joins in this plan gets it then.
 func (m *model) planLabels(g *guestView) {
 	want := m.spec.Guests[g.name]
-	if m.spec.K3s == nil || want == nil || !want.IsMember() || g.noted && g.last == "" && !g.moveRefused {
+	if m.spec.K3s == nil || want == nil || !want.IsMember() || m.want.HealOnly && !g.recreated || g.noted && g.last == "" && !g.moveRefused {
 		return
 	}
 	node := m.cluster.Node(g.want.NodeName())
@@ -410,11 +410,7 @@ func (m *model) planLabels(g *guestView) {
 		m.note(homelabv1.NoteKind_NOTE_KIND_SKIPPED, g.name, g.host.Name, "its labels and taints are left for later: no server answers")
 		return
 	}
-	texts := make([]string, len(changes))
-	for i, c := range changes {
-		texts[i] = action.ChangeText(c)
-	}
-	s := m.stepOn(server.host, g, homelabv1.Action_ACTION_LABEL, nil, strings.Join(texts, ", "))
+	s := m.stepOn(server.host, g, homelabv1.Action_ACTION_LABEL, nil, changeTexts(changes))
 	if server.last != "" && server != g {
 		s.After = append(s.After, server.last)
 	}
@@ -454,13 +450,9 @@ func (m *model) planFollow(g *guestView) bool {
 	case g.want.IsAgent():
 		m.planChange(g) // and tellAgents the rest
 	default:
-		var after []string
-		for _, s := range m.servers { // one at a time
-			if s != g && s.follows != "" && s.last != "" {
-				after = append(after, s.last)
-			}
+		if m.follow(g, m.awaitTurn("interrupted")); g.joins != "" {
+			m.endTurn(g, false)
 		}
-		m.follow(g, after)
 	}
 	return true
 }
@@ -610,7 +602,7 @@ func (m *model) tellAgents() {
 		}
 	}
 	for _, g := range m.guests {
-		if !g.want.IsAgent() || g.noted || g.started || g.recreated || g.toRecreate {
+		if !g.want.IsAgent() || g.noted || g.started || g.recreated || g.toRecreate || g.moves {
 			continue
 		}
 		if g.follows == "" && g.record.Joined && g.situation == Booted {

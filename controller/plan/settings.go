@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/pveparse"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -24,6 +25,7 @@ func (m *model) changes(g *guestView) []*homelabv1.Change {
 		return nil // the host lacks a storage or bridge, which is said elsewhere
 	}
 	all := change.Diff(change.Target(want, g.vm.GetHardware(), g.record.LastApplied()), g.vm.GetHardware())
+	all = slices.DeleteFunc(all, func(c *homelabv1.Change) bool { return change.Releases(c) && g.foreignAt(c.GetSetting()) != nil })
 	if g.adopted() {
 		// Somebody else created it: only what its own entry says is changed.
 		all = slices.DeleteFunc(all, func(c *homelabv1.Change) bool { return !g.want.Own[change.Key(c.GetSetting())] })
@@ -54,12 +56,21 @@ func (m *model) inside(g *guestView) []*homelabv1.Change {
 // planChange gives a guest's VM the settings of the Spec. It comes before a start, so that the
 // guest starts with them; a server without which the cluster has no quorum is started at once.
 func (m *model) planChange(g *guestView) {
-	var now, later []*homelabv1.Change
-	var texts, restarts []string
+	if m.want.HealOnly {
+		return
+	}
+	var now, whileOff, later []*homelabv1.Change
+	var restarts []string
 	for _, c := range append(m.changes(g), m.inside(g)...) {
 		if change.InGuest(c.GetSetting()) && c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RECREATE && !m.reached(g) {
 			m.note(homelabv1.NoteKind_NOTE_KIND_INFO, g.name, g.host.Name, action.ChangeText(c)+" is left for later: it has not booted")
 			continue
+		}
+		if diskIn(g.disksInHolder(), c.GetSetting()) && c.GetFrom() == "" {
+			if !g.running() {
+				continue // planHeld attaches it
+			}
+			c.Cost = homelabv1.ChangeCost_CHANGE_COST_RESTART
 		}
 		if v := m.mayHave(g, c); v.Blocks() {
 			m.note(v.Kind, g.name, g.host.Name, action.ChangeText(c)+": "+strings.TrimPrefix(v.Text, c.GetSetting()+": "))
@@ -82,9 +93,13 @@ func (m *model) planChange(g *guestView) {
 				continue
 			}
 			restarts = append(restarts, action.ChangeText(c))
+			if g.needsStop(c) {
+				whileOff = append(whileOff, c)
+				continue
+			}
 		case homelabv1.ChangeCost_CHANGE_COST_LIVE, homelabv1.ChangeCost_CHANGE_COST_UNSPECIFIED:
 		}
-		now, texts = append(now, c), append(texts, action.ChangeText(c))
+		now = append(now, c)
 	}
 	if len(later) > 0 {
 		m.note(homelabv1.NoteKind_NOTE_KIND_INFO, g.name, g.host.Name, change.WhenRecreated(later, g.name))
@@ -100,22 +115,45 @@ func (m *model) planChange(g *guestView) {
 			g.restart = ""
 		}
 	}
-	if len(now) == 0 || m.quorumLost() && g.holdsCluster() {
+	if len(now)+len(whileOff) == 0 || m.quorumLost() && g.holdsCluster() {
 		return
 	}
 	if v := m.allowed(g); v.Blocks() {
-		m.note(v.Kind, g.name, g.host.Name, strings.Join(texts, ", ")+" is left for later: "+v.Text)
+		m.note(v.Kind, g.name, g.host.Name, changeTexts(append(now, whileOff...))+" is left for later: "+v.Text)
 		return
 	}
-	m.step(g, homelabv1.Action_ACTION_CHANGE, nil, strings.Join(texts, ", ")).Changes = now
-	if len(restarts) > 0 && g.running() {
-		g.restart = strings.Join(restarts, ", ")
+	if len(now) > 0 {
+		m.step(g, homelabv1.Action_ACTION_CHANGE, nil, changeTexts(now)).Changes = now
 	}
+	switch g.whileOff = whileOff; {
+	case !g.running():
+		m.planWhileOff(g)
+	case len(restarts) > 0:
+		g.restart = strings.Join(append(restarts, g.restart), ", ")
+		g.restart = strings.TrimSuffix(g.restart, ", ")
+	}
+}
+
+func changeTexts(changes []*homelabv1.Change) string {
+	texts := make([]string, len(changes))
+	for i, c := range changes {
+		texts[i] = action.ChangeText(c)
+	}
+	return strings.Join(texts, ", ")
 }
 
 // mayHave is what the host lacks for a change: without it the guest would not start again.
 func (m *model) mayHave(g *guestView, c *homelabv1.Change) block.Reason {
 	var all block.Reasons
+	slot, _, _ := strings.Cut(c.GetSetting(), ".")
+	switch v := g.foreignAt(slot); {
+	case v != nil && slot == change.SystemSlot:
+		return block.Refused(foreignText(v) + ", so it is not changed")
+	case v != nil:
+		return block.Refused(fmt.Sprintf("%s, so it is not changed\nchoose another slot in guests.%s.dataDisks (%s)", foreignText(v), g.name, m.at("guests."+g.name+".dataDisks")))
+	case change.Releases(c):
+		return m.mayRelease(g, slot)
+	}
 	if c.GetTo() == "" || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
 		return block.Reason{}
 	}
@@ -132,8 +170,11 @@ func (m *model) mayHave(g *guestView, c *homelabv1.Change) block.Reason {
 	case "pci", "usb", "hookscript":
 		m.devices(g, &all)
 	case "dataDisks":
-		m.storages(g, g.reusing(m.claims[g.host.Name]), &all)
-		if v := g.detached(c); v != nil {
+		m.storages(g, m.claims[g.host.Name], g.dataRoom(), &all)
+		all.Add(g.heldElsewhere([]string{slot}))
+		if diskIn(g.disksInHolder(), slot) {
+			all.Add(m.holderBlocked(g))
+		} else if v := g.detached(c); v != nil {
 			all.Refuse("disk %s was detached from VM %d and is still there, so it gets no empty one\nto attach the old one, on %s: qm set %d --%s %s\nfor a new one, first give the old one to another VM: qm disk move %d %s --target-vmid VMID",
 				v.GetVolid(), g.vmid, g.host.Name, g.vmid, c.GetSetting(), v.GetVolid(), g.vmid, v.GetSlot())
 		}
@@ -150,7 +191,7 @@ func (g *guestView) detached(c *homelabv1.Change) *homelabv1.Volume {
 	}
 	storage, _ := g.host.Want.Storage(g.want.DataDisks[i].Storage)
 	for _, v := range g.vm.GetVolumes() {
-		if strings.HasPrefix(v.GetSlot(), "unused") && strings.HasPrefix(v.GetVolid(), storage+":") {
+		if pveparse.Unused(v.GetSlot()) && strings.HasPrefix(v.GetVolid(), storage+":") {
 			return v
 		}
 	}
@@ -196,19 +237,13 @@ func (m *model) waitsForStart(g *guestView) (ofSpec, others string) {
 // planRestarts restarts guests whose settings wait for it, one after the other: the one before
 // must have stayed well for its soak first.
 func (m *model) planRestarts() {
-	var last *guestView
-	for _, g := range m.guests {
-		if g.recreated {
-			last = g
-		}
-	}
 	m.checkVIP()
 	for _, g := range m.guests {
 		m.planK3s(g)
 	}
 	earlier := m.finishRestarts()
 	for _, g := range m.interruptions() {
-		if g.restart == "" && g.updates == "" || g.started || g.recreated || g.toRecreate {
+		if g.restart == "" && g.updates == "" || g.started || g.recreated || g.toRecreate || g.moves {
 			continue
 		}
 		if v := m.mayRestartNow(g); v.Blocks() {
@@ -217,15 +252,13 @@ func (m *model) planRestarts() {
 			g.updates = ""
 			continue
 		}
-		if last != nil {
-			g.last = m.soak(last, "interrupted")
-		}
-		var soaks []string
+		soaks := m.awaitTurn("interrupted")
 		for _, e := range earlier {
 			soaks = append(soaks, m.soak(e, "interrupted"))
 		}
 		m.planRestartNow(g, soaks)
-		last, earlier = g, nil
+		m.endTurn(g, true)
+		earlier = nil
 	}
 	m.tellAgents()
 }
@@ -276,7 +309,14 @@ func (m *model) planRestartNow(g *guestView, after []string) {
 	}
 	if g.restart != "" {
 		m.stop(g, g.restart).Restarts = true
-		m.start(g, "with its new settings")
+		m.planWhileOff(g)
+		if g.moves {
+			m.migrate(g, "Proxmox moves it to "+g.target.Name+" while it is stopped")
+			m.start(g, "on "+g.host.Name)
+			m.giveAccess(g)
+		} else {
+			m.start(g, "with its new settings")
+		}
 		m.back(g)
 	}
 	if server != nil {

@@ -59,25 +59,30 @@ type guestView struct {
 	cond   *condition        // caches model.condition
 	uses   *usedAddresses    // caches model.uses
 	holder records.Holder    // the VM for its data disks; zero when there is none
-	held   []inventory.Place // holder VMs of it that were seen
+	held   []inventory.Place // holder VMs of it that were seen on its host
+	// otherHolders are those on other hosts, and those with its earlier name.
+	otherHolders []inventory.Place
+	dropsUnused  bool // its detached disks are destroyed with its VM
 
 	keeps      *homelabv1.KeptDisk // its system disk, if that is kept when its VM is destroyed
 	keeperUUID string              // of the VM that has the disk already
 
-	last         string           // id of its latest step
-	booted       string           // id of its boot step
-	joins        string           // id of its JOIN step; empty for none
-	recreated    bool             // this plan recreates it
-	stale        *cluster.Leaving // Node and etcd member of an earlier VM, which are removed before it joins
-	toRecreate   bool             // its remedy is a recreation
-	remedied     bool             // a step of this plan is its remedy
-	notRecreated string           // why it is started, resumed or reset instead of recreated
-	started      bool             // a step of this plan starts it
-	stays        bool             // this plan creates no next generation of it
-	restart      string           // why it has to be restarted: settings that wait for it
-	updates      string           // what changes in its k3s; empty for nothing
-	repaired     bool             // its k3s is not well, and this plan changes its settings
-	uncordoned   bool             // a step of this plan lets its Node take pods again
+	last         string              // id of its latest step
+	booted       string              // id of its boot step
+	joins        string              // id of its JOIN step; empty for none
+	recreated    bool                // this plan recreates it
+	stale        *cluster.Leaving    // Node and etcd member of an earlier VM, which are removed before it joins
+	toRecreate   bool                // its remedy is a recreation
+	remedied     bool                // a step of this plan is its remedy
+	notRecreated string              // why it is started, resumed or reset instead of recreated
+	started      bool                // a step of this plan starts it
+	stays        bool                // this plan creates no next generation of it
+	whileOff     []*homelabv1.Change // changes that are made between its stop and its start
+	moves        bool                // this plan migrates it
+	restart      string              // why it has to be restarted: settings that wait for it
+	updates      string              // what changes in its k3s; empty for nothing
+	repaired     bool                // its k3s is not well, and this plan changes its settings
+	uncordoned   bool                // a step of this plan lets its Node take pods again
 	k3s          []*homelabv1.Change
 	noted        bool   // a note says why nothing is done for it
 	moveRefused  bool   // and that note is only about its move to another host
@@ -123,9 +128,9 @@ func (m *model) situation(g *guestView) (Situation, block.Reason) {
 	case s != "":
 		return InFlight, block.Busy(s)
 	case len(ours) > 1:
-		return Twice, block.Refused(fmt.Sprintf("there are %d VMs of it: %s; keep one of them", len(ours), places(ours)))
+		return Twice, block.Refused(fmt.Sprintf("there are %d VMs of it: %s; none is changed\n%s", len(ours), places(ours), retire("the one that it shall not use", "VMID", g.name)))
 	case len(ours) == 1 && g.vm == nil:
-		return Elsewhere, block.Refused(fmt.Sprintf("it already exists on %s as VM %d, so it is not created again: set guests.%s.host to %s, or delete that VM", ours[0].Host, ours[0].VM.GetVmid(), g.name, ours[0].Host))
+		return Elsewhere, block.Refused(fmt.Sprintf("it already exists on %s as VM %d, so it is not created again: set guests.%s.host to %s", ours[0].Host, ours[0].VM.GetVmid(), g.name, ours[0].Host))
 	}
 	switch {
 	case !fact.IsYes(h.Obs.GetVmsKnown()) && h.Blocked.Blocks():
@@ -143,7 +148,7 @@ func (m *model) situation(g *guestView) (Situation, block.Reason) {
 		return Absent, block.Reason{}
 	}
 	if g.record.UUID == g.vm.GetUuid() && g.record.Generation > g.owner.Generation {
-		return Foreign, block.Refused(fmt.Sprintf("VM %d is an older copy of it (generation %d, the present one is %d), probably restored from a backup, and is not changed\ncopy what you need out of it and delete it (qm destroy %[1]d); then hlctl apply creates the guest again",
+		return Foreign, block.Refused(fmt.Sprintf("VM %d is an older copy of it (generation %d, the present one is %d), probably restored from a backup, and is not changed\nit may have the only copy of the guest's data: to keep its disks, clone it to another VMID in Proxmox. Once VMID %[1]d is free, hlctl apply creates the guest again",
 			g.vm.GetVmid(), g.owner.Generation, g.record.Generation))
 	}
 	return power(g.vm)
@@ -244,7 +249,7 @@ func (m *model) foreign(g *guestView) block.Reason {
 	case vm == nil:
 		return block.Reason{}
 	case vm.GetHalfBuilt():
-		return block.Refused(fmt.Sprintf("VM %d on %s is half-created by somebody else\nit is not changed; delete it, or change guests.%s.vmid (%s)", vm.GetVmid(), g.host.Name, g.name, m.at("guests."+g.name+".vmid")))
+		return block.Refused(fmt.Sprintf("VM %d on %s is half-created by somebody else\nit is not changed; change guests.%s.vmid (%s)", vm.GetVmid(), g.host.Name, g.name, m.at("guests."+g.name+".vmid")))
 	}
 	p := m.fleet.Used[vm.GetVmid()][0]
 	for _, q := range m.fleet.Used[vm.GetVmid()] {
@@ -286,6 +291,11 @@ func power(vm *homelabv1.VirtualMachine) (Situation, block.Reason) {
 		}
 	}
 	return Unreadable, block.Skipped(fmt.Sprintf("it is unknown whether VM %d runs%s", vm.GetVmid(), reason))
+}
+
+// retire is how a VM stops being a guest, without the loss of a disk. The mark goes with the description.
+func retire(which, vmid, guest string) string {
+	return fmt.Sprintf("to retire %s and keep its disks, while it is stopped: qm set %s --onboot 0 --name old-%s --delete description", which, vmid, guest)
 }
 
 func places(list []inventory.Place) string {

@@ -263,6 +263,10 @@ func (m *model) planDestroy(op Operation) {
 		m.note(homelabv1.NoteKind_NOTE_KIND_REFUSED, "", "", why)
 		return
 	}
+	if v := m.destroysUnknownDisks(op); v.Blocks() {
+		m.note(v.Kind, "", "", v.Text)
+		return
+	}
 	var after []string
 	if _, v := m.healthyServer(nil); m.spec.K3s != nil && !v.Blocks() {
 		m.planSnapshotAlone()
@@ -321,7 +325,7 @@ func (m *model) planDestroyOne(g *guestView, after []string, data bool) block.Re
 	case m.staysAdopted(g):
 		return block.Reason{Kind: homelabv1.NoteKind_NOTE_KIND_INFO, Text: "it was adopted, so it is kept; to destroy it too: hlctl destroy --destroy " + g.name}
 	}
-	if g.vm != nil {
+	if g.dropsUnused = data; g.vm != nil {
 		if _, v := m.mayDestroy(g, withCluster, true); v.Blocks() {
 			return v
 		}

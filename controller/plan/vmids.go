@@ -86,7 +86,7 @@ func (m *model) conflict(g *guestView, vmid int32) string {
 	for _, host := range m.fleet.Leftover[vmid] {
 		// Elsewhere they are in nobody's way: a shared storage shows them here.
 		if host == g.want.Host && !own(host) {
-			return fmt.Sprintf("volumes of VMID %d on %s belong to no VM\nto see them, on %s: pvesm list STORAGE; to delete them: hlctl orphans --delete", vmid, host, host)
+			return fmt.Sprintf("volumes of VMID %d on %s belong to no VM\nto see whose they are: hlctl orphans; or give the guest another VMID", vmid, host)
 		}
 	}
 	if host := m.fleet.Last[vmid]; host != "" && (g.record.VMID != vmid || g.record.Host != host) {

@@ -268,7 +268,7 @@ func TestTheLatestLineOfAGuestCounts(t *testing.T) {
 func TestStorageStatus(t *testing.T) {
 	got := pveparse.PvesmStatus(recorded(t, "570").Stdout)
 	want := []pveparse.StorageStatus{
-		{Name: "local", Type: "dir", Thin: true, Status: "active", TotalBytes: 264212084 << 10, UsedBytes: 26022068 << 10, AvailableBytes: 69479196 << 10},
+		{Name: "local", Type: "dir", Status: "active", TotalBytes: 264212084 << 10, UsedBytes: 26022068 << 10, AvailableBytes: 69479196 << 10},
 		{Name: "offline", Type: "dir", Status: "inactive"},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {

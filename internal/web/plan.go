@@ -158,6 +158,9 @@ func newPlanView(a asked, p *homelabv1.Plan) *planView {
 		for _, c := range step.GetChanges() {
 			text += fmt.Sprintf("; %s: %s → %s", c.GetSetting(), orNone(firstLine(c.GetFrom())), orNone(firstLine(c.GetTo())))
 		}
+		if lost := action.Losses(step); len(lost) > 0 {
+			text += "; lost for good: " + strings.Join(lost, ", ")
+		}
 		g.Steps = append(g.Steps, planStep{action.Name(step.GetAction()), strings.TrimPrefix(text, "; "), destroys})
 		verbs[name] = append(verbs[name], action.Verb(step.GetAction()))
 	}

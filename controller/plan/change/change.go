@@ -73,10 +73,25 @@ func (l *list) nics(target, have []*homelabv1.Nic) {
 		case i >= len(target):
 			l.differ(setting, "networks", nic(have[i]), "")
 		default:
-			l.differ(setting, "networks", nic(have[i]), nic(target[i]))
+			if target[i].GetMtu() != have[i].GetMtu() {
+				l.add(setting, nic(have[i]), nic(target[i]), homelabv1.ChangeCost_CHANGE_COST_RESTART)
+			} else {
+				l.differ(setting, "networks", nic(have[i]), nic(target[i]))
+			}
 			l.options("networks[].options", setting+".", target[i].GetOptions(), have[i].GetOptions(), liveNIC)
 		}
 	}
+}
+
+// Replugs says whether Proxmox would unplug an interface for a change, as for another MTU or number of queues
+// (vmconfig_update_net). The guest's routes through it, and flannel, would stay broken.
+func Replugs(c *homelabv1.Change) bool {
+	return Key(c.GetSetting()) == "networks" && !IsAddress(c.GetSetting()) && c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART
+}
+
+// Releases says whether a change takes a data disk away from its guest.
+func Releases(c *homelabv1.Change) bool {
+	return Key(c.GetSetting()) == "dataDisks" && !strings.Contains(c.GetSetting(), ".") && c.GetTo() == ""
 }
 
 func nic(n *homelabv1.Nic) string {
@@ -103,7 +118,7 @@ func (l *list) dataDisks(target, have []*homelabv1.Disk) {
 	}
 	for _, d := range have {
 		if find(target, d.GetSlot()) == nil {
-			l.differ(d.GetSlot(), "dataDisks", disk(d), "")
+			l.add(d.GetSlot(), disk(d), "", homelabv1.ChangeCost_CHANGE_COST_RESTART)
 		}
 	}
 }
@@ -129,7 +144,7 @@ func gib(bytes int64) int64 { return (bytes + 1<<30 - 1) >> 30 }
 // Settings of qm that a running VM takes at once.
 var (
 	liveOptions = []string{"balloon", "migrate_downtime", "migrate_speed", "protection", "shares"}
-	liveNIC     = []string{"firewall", "link_down", "queues", "rate", "trunks"}
+	liveNIC     = []string{"firewall", "link_down", "rate", "trunks"}
 	liveDisk    = []string{"iops", "iops_max", "iops_rd", "iops_wr", "mbps", "mbps_max", "mbps_rd", "mbps_wr", "replicate"}
 )
 

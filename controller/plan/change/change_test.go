@@ -45,7 +45,7 @@ func TestDiff(t *testing.T) {
 		{"a disk more", func(h *homelabv1.Hardware) {
 			h.DataDisks = append(h.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "bulk", SizeBytes: gib})
 		}, nil, []string{"scsi2  -> 1 GiB on bulk LIVE"}},
-		{"a disk less", func(h *homelabv1.Hardware) { h.DataDisks = nil }, nil, []string{"scsi1 20 GiB on bulk ->  LIVE"}},
+		{"a disk less", func(h *homelabv1.Hardware) { h.DataDisks = nil }, nil, []string{"scsi1 20 GiB on bulk ->  RESTART"}},
 		{"another bridge and VLAN", func(h *homelabv1.Hardware) { h.Nics[0].Bridge, h.Nics[0].Vlan = "vmbr1", 5 }, nil,
 			[]string{"net0 vmbr0 -> vmbr1, VLAN 5 LIVE"}},
 		{"settings of qm", func(h *homelabv1.Hardware) {

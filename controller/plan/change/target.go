@@ -25,7 +25,10 @@ func Target(want, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	for i, n := range have.GetNics() {
 		switch {
 		case i < len(want.GetNics()):
-			t.Nics[i].Options = merge(want.GetNics()[i].GetOptions(), n.GetOptions(), nicOptions(applied, i))
+			t.Nics[i].Options = merge(want.GetNics()[i].GetOptions(), n.GetOptions(), appliedNIC(applied, i).GetOptions())
+			if t.Nics[i].GetMtu() == 0 && appliedNIC(applied, i).GetMtu() == 0 {
+				t.Nics[i].Mtu = n.GetMtu()
+			}
 			if t.Nics[i].GetMac() == "" {
 				t.Nics[i].Mac = n.GetMac()
 			}
@@ -92,9 +95,9 @@ func keep(want, have, applied []string) []string {
 	return all
 }
 
-func nicOptions(h *homelabv1.Hardware, i int) map[string]string {
+func appliedNIC(h *homelabv1.Hardware, i int) *homelabv1.Nic {
 	if i < len(h.GetNics()) {
-		return h.GetNics()[i].GetOptions()
+		return h.GetNics()[i]
 	}
 	return nil
 }

@@ -10,11 +10,12 @@ import (
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/loss"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Of is a SHA-256 in hex of what a person confirms: the actions, their targets, their order
-// and the Spec. Reasons, times and measured values change with every observation and are left
+// Of is a SHA-256 in hex of what a person confirms: the actions, their targets, what they destroy,
+// their order and the Spec. Reasons, times and measured values change with every observation and are left
 // out.
 func Of(steps []*homelabv1.Step, specDigest string) string {
 	lines := make([]string, 0, len(steps))
@@ -24,7 +25,7 @@ func Of(steps []*homelabv1.Step, specDigest string) string {
 		lines = append(lines, fmt.Sprintf("%s\x00%d\x00%s\x00%s\x00%d\x00%s\x00%s\x00%d\x00%s\x00%d\x00%s\x00%s\x00%s\x00%s\x00%d\x00%d\x00%s\x00%s\x00%t",
 			s.GetId(), s.GetAction(), s.GetGuest(), s.GetHost(), s.GetVmid(), s.GetUuid(), s.GetImage(), s.GetGeneration(), strings.Join(after, "\x01"),
 			s.GetHolderVmid(), s.GetHolderUuid(), s.GetMemberId(), strings.Join(s.GetSlots(), "\x01"),
-			s.GetImageSha256(), s.GetClone(), s.GetTemplateVmid(), s.GetTemplateUuid(), s.GetStorage(), s.GetNewest()))
+			s.GetImageSha256(), s.GetClone(), s.GetTemplateVmid(), s.GetTemplateUuid(), s.GetStorage(), s.GetNewest())+strings.Join(loss.Lines(s.GetLoss()), "\x01"))
 	}
 	for _, s := range steps {
 		for _, object := range s.GetDeletes() {

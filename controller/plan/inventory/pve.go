@@ -26,6 +26,26 @@ func pveKey(h *Host) string {
 	return "host/" + h.Name
 }
 
+// lacksCorosync says whether a node of a PVE cluster was seen while its corosync did not run, as for some
+// seconds of each boot. It names no cluster then, and still lists the VMs of all nodes.
+func lacksCorosync(o *homelabv1.Observation) bool {
+	return o.GetPveClusterName() == "" && fact.IsYes(o.GetPveCluster()) && fact.IsNo(o.GetQuorate())
+}
+
+// clusterOf is the key of a host's PVE cluster. A node without corosync is in the cluster that names it, or
+// else in one with all other such nodes.
+func (f *Fleet) clusterOf(h *Host) string {
+	if !lacksCorosync(h.Obs) {
+		return pveKey(h)
+	}
+	for _, other := range f.Order {
+		if slices.ContainsFunc(other.Obs.GetPveNodes(), func(n *homelabv1.PveNode) bool { return n.GetName() == nodeName(h) }) {
+			return pveKey(other)
+		}
+	}
+	return "without corosync"
+}
+
 // SamePVE says whether two hosts were seen in the same PVE cluster.
 func (f *Fleet) SamePVE(a, b *Host) bool {
 	return a.Obs != nil && b.Obs != nil && a.Obs.GetPveClusterName() != "" && pveKey(a) == pveKey(b)
@@ -39,12 +59,16 @@ func (f *Fleet) indexPVE() {
 		if h.Obs == nil {
 			continue
 		}
-		c := f.pve[pveKey(h)]
+		key := f.clusterOf(h)
+		c := f.pve[key]
 		if c == nil {
 			c = &pveCluster{seenNodes: map[string]*Host{}, nodes: map[string]bool{}, entries: map[string]map[int32]*homelabv1.ClusterVmid{}}
-			f.pve[pveKey(h)] = c
+			f.pve[key] = c
 		}
 		c.seenNodes[nodeName(h)] = h
+		if lacksCorosync(h.Obs) && strings.HasPrefix(key, "cluster/") {
+			continue // the other nodes' list is newer
+		}
 		// Without quorum what is there may be old: it still tells what may be
 		// in use, but no longer that nothing else is.
 		if fact.IsYes(h.Obs.GetPveCluster()) && fact.IsYes(h.Obs.GetQuorate()) && fact.IsYes(h.Obs.GetClusterVmidsKnown()) {
@@ -147,7 +171,7 @@ func (f *Fleet) throughPVE(h *Host) bool {
 		if !strings.HasPrefix(key, "cluster/") || !c.nodes[node] {
 			continue
 		}
-		if last := h.Seen.Observation; last != nil && "cluster/"+last.GetPveClusterName() != key {
+		if last := h.Seen.Observation; last != nil && !lacksCorosync(last) && "cluster/"+last.GetPveClusterName() != key {
 			continue // a node of the same name in another PVE cluster
 		}
 		if other := c.seenNodes[node]; other != nil && other != h {

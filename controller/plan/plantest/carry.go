@@ -56,7 +56,7 @@ func (w *World) Carry(s *homelabv1.Step, how Outcome) error {
 	case h == nil || h.Off || h.AgentGone || !w.Spec.Hosts[h.Name].Enabled:
 		w.violate("step %s on a host that does not answer", s.GetId())
 		return errStep
-	case h.PVEGone || h.Lost || h.Paused || h.RootPercent > 95:
+	case h.PVEGone || h.Lost || h.NoCorosync || h.Paused || h.RootPercent > 95:
 		w.violate("step %s on a host on which nothing may be done (rule 10)", s.GetId())
 		return errStep
 	}
@@ -207,7 +207,7 @@ func (w *World) mayMake(on *Host, s *homelabv1.Step) {
 
 // onStandby are the steps that a standby may get: none starts or stops it.
 var onStandby = []homelabv1.Action{
-	homelabv1.Action_ACTION_ATTACH, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_ADOPT, homelabv1.Action_ACTION_BOOT,
+	homelabv1.Action_ACTION_ATTACH, homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_ADOPT, homelabv1.Action_ACTION_BOOT,
 }
 
 // change is a step on a VM that is there.
@@ -256,6 +256,9 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 		vm.Power, vm.QEMU, vm.Mute = homelabv1.Power_POWER_RUNNING, "", false
 		r.Attempts = append(r.Attempts, records.Attempt{Action: s.GetAction(), At: w.Now})
 	case homelabv1.Action_ACTION_MIGRATE:
+		if vm.Power == homelabv1.Power_POWER_RUNNING && vm.Hardware.GetOptions()["cpu"] == "host" && h.Processor != w.Hosts[s.GetTarget()].Processor {
+			w.violate("step %s moves VM %d to another kind of CPU while it runs", s.GetId(), vm.VMID)
+		}
 		delete(h.VMs, vm.VMID)
 		w.Hosts[s.GetTarget()].VMs[vm.VMID] = vm
 		r.MovedFrom, r.Host = h.Name, s.GetTarget()
@@ -267,7 +270,7 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 	case homelabv1.Action_ACTION_STOP:
 		w.halt(s, vm, true)
 		if s.GetRestarts() {
-			r.Resting = true
+			r.Resting, r.Restarting = true, true
 		} else {
 			r.Recreating = true
 		}

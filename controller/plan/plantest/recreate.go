@@ -45,25 +45,54 @@ func (w *World) addDisk(vm *VM, d *homelabv1.Disk) {
 func (w *World) holds(volume string) bool {
 	for _, h := range w.Hosts {
 		for _, vm := range h.VMs {
-			for _, v := range vm.DataDisks {
-				if v == volume {
-					return true
-				}
+			if slices.Contains(slices.Collect(maps.Values(vm.DataDisks)), volume) || slices.Contains(slices.Collect(maps.Values(vm.Unused)), volume) {
+				return true
 			}
 		}
 	}
 	return false
 }
 
-// missingData is a data disk of the guest that its VM does not have although it
-// is there; empty when it has all.
+// missingData is a data disk of the Spec that the guest's VM does not have although its
+// holder on that host does; empty when it has all.
 func (w *World) missingData(vm *VM) string {
-	for slot, volume := range w.Data[vm.Guest] {
-		if vm.DataDisks[slot] != volume && w.holds(volume) {
-			return slot
+	for _, holder := range w.HostOf(vm).VMs {
+		for _, d := range w.guest(vm.Guest).DataDisks {
+			if holder.Guest == plan.HolderName(vm.Guest) && holder.DataDisks[d.Slot] != "" && vm.DataDisks[d.Slot] == "" {
+				return d.Slot
+			}
 		}
 	}
 	return ""
+}
+
+// Park gives a VM a detached disk with somebody's data, which must never be lost.
+func (w *World) Park(vm *VM) {
+	w.number++
+	volume := fmt.Sprintf("data-%d", w.number)
+	vm.addUnused(volume)
+	w.Data[volume] = map[string]string{"unused": volume}
+}
+
+func (vm *VM) addUnused(volume string) {
+	if vm.Unused == nil {
+		vm.Unused = map[string]string{}
+	}
+	n := 0
+	for vm.Unused[fmt.Sprint("unused", n)] != "" {
+		n++
+	}
+	vm.Unused[fmt.Sprint("unused", n)] = volume
+}
+
+// checkListed holds the list of a step against the volumes that go with a VM.
+func (w *World) checkListed(s *homelabv1.Step, vm *VM) {
+	for _, v := range show(vm).GetVolumes() {
+		listed := slices.ContainsFunc(s.GetLoss().GetVolumes(), func(l *homelabv1.Volume) bool { return l.GetVolid() == v.GetVolid() })
+		if stays := slices.Contains(vm.Plugged, v.GetSlot()); listed == stays {
+			w.violate("step %s: volume %s is in its list: %t; it is destroyed: %t", s.GetId(), v.GetVolid(), listed, !stays)
+		}
+	}
 }
 
 // lostData is a data volume that nothing holds any more; empty for none.
@@ -188,9 +217,6 @@ func (w *World) destroy(h *Host, s *homelabv1.Step, how Outcome) error {
 	case len(vm.DataDisks) > 0:
 		w.violate("step %s destroys VM %d with its data disks", s.GetId(), vm.VMID)
 		return errStep
-	case len(vm.Released) > 0 && !slices.Contains(w.named, vm.Guest):
-		w.violate("step %s destroys VM %d with its released data disks", s.GetId(), vm.VMID)
-		return errStep
 	case len(vm.Snapshots) > 0:
 		w.violate("step %s destroys VM %d with its snapshots", s.GetId(), vm.VMID)
 		return errStep
@@ -210,6 +236,7 @@ func (w *World) destroy(h *Host, s *homelabv1.Step, how Outcome) error {
 	if s.GetKept() != nil && vm.Hardware.GetSystemDisk() != nil {
 		w.keep(h, s, vm)
 	}
+	w.checkListed(s, vm)
 	intent := &homelabv1.Intent{
 		Identity: &homelabv1.Identity{Fleet: Fleet, Guest: vm.Guest, Generation: vm.Generation, Vmid: vm.VMID, Uuid: vm.UUID, Mark: vm.Mark},
 		Step:     s.GetId(), Worker: No(""), Destroying: true,
@@ -255,9 +282,11 @@ func (w *World) free(h *Host, s *homelabv1.Step, how Outcome) error {
 			return errStep
 		}
 	}
+	w.checkListed(s, vm)
 	if how != Fails {
 		delete(h.VMs, vm.VMID)
 	}
+	w.checkData(s)
 	return nil
 }
 
@@ -297,6 +326,10 @@ func (w *World) detach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	}
 	w.move(vm, holder, s.GetSlots(), how)
 	w.checkData(s)
+	if how == Well && s.GetRestarts() {
+		r.Release(s.GetSlots())
+		w.Memory[vm.Guest] = r
+	}
 	if how == Killed {
 		return errStep
 	}
@@ -306,6 +339,10 @@ func (w *World) detach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 // move moves disks; one that is killed has moved only the first.
 func (w *World) move(from, to *VM, slots []string, how Outcome) {
 	for _, slot := range slots {
+		if volume, ok := from.Unused[slot]; ok {
+			to.addUnused(volume)
+			delete(from.Unused, slot)
+		}
 		volume, ok := from.DataDisks[slot]
 		if !ok {
 			continue
@@ -334,7 +371,7 @@ func (w *World) attach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 			w.violate("step %s takes disks from VM %d, which is not our holder", s.GetId(), holder.VMID)
 			return errStep
 		}
-		if len(holder.DataDisks) > 0 && vm.Power != homelabv1.Power_POWER_STOPPED {
+		if len(s.GetSlots()) > 0 && vm.Power != homelabv1.Power_POWER_STOPPED {
 			w.violate("step %s gives disks to VM %d, which runs", s.GetId(), vm.VMID)
 			return errStep
 		}
@@ -342,7 +379,7 @@ func (w *World) attach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 		if how == Killed {
 			return errStep
 		}
-		if len(holder.DataDisks) == 0 {
+		if len(holder.DataDisks)+len(holder.Unused) == 0 {
 			delete(h.VMs, holder.VMID)
 		}
 	}

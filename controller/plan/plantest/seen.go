@@ -59,7 +59,8 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 		UptimeSeconds: int64(h.uptime(w.Now).Seconds()), ShuttingDown: No(""), MemoryBytes: h.MemoryBytes, Cpus: h.CPUs,
 		RootUsedPercent: h.RootPercent, Bridges: h.Bridges, BridgesKnown: Yes(), Storages: h.Storages, StoragesKnown: Yes(),
 		VmsKnown: Yes(), ClusterVmidsKnown: Yes(), LeftoverVmids: slices.Clone(h.Leftovers), Intents: h.Intents,
-		Images: h.Images, Driver: Yes(), Paused: h.Paused, Steps: h.Steps, TakesCloudInit: true, KeepsDisks: true,
+		Images: h.Images, Driver: Yes(), Paused: h.Paused, Steps: h.Steps, TakesCloudInit: true, KeepsDisks: true, MovesUnusedDisks: true,
+		Processor: &homelabv1.Processor{Model: h.Processor, Features: h.Processor},
 	}
 	if h.Lost {
 		o.Quorate = No("1 of 2 votes")
@@ -90,6 +91,9 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 			o.PveNodes = append(o.PveNodes, &homelabv1.PveNode{Name: other.Node, Online: !other.Off})
 			o.ClusterVmids = append(o.ClusterVmids, lines(other)...)
 		}
+	}
+	if h.NoCorosync {
+		o.PveClusterName, o.PveNodes, o.Quorate, o.ClusterVmidsKnown = "", nil, No("corosync does not run"), Unknown("corosync does not run")
 	}
 	return o
 }
@@ -130,8 +134,11 @@ func show(vm *VM) *homelabv1.VirtualMachine {
 	for _, d := range v.GetDisks() {
 		v.Volumes = append(v.Volumes, &homelabv1.Volume{Volid: fmt.Sprintf("%s:%d/vm-%d-%s.raw", d.GetStorage(), vm.VMID, vm.VMID, d.GetSlot()), Slot: d.GetSlot(), SizeBytes: d.GetSizeBytes()})
 	}
-	for i, volume := range vm.Released {
-		v.Volumes = append(v.Volumes, &homelabv1.Volume{Volid: fmt.Sprintf("local:%d/vm-%d-%s.raw", vm.VMID, vm.VMID, volume), Slot: fmt.Sprintf("unused%d", i)})
+	for _, slot := range slices.Sorted(maps.Keys(vm.Unused)) {
+		v.Volumes = append(v.Volumes, &homelabv1.Volume{Volid: fmt.Sprintf("local:%d/vm-%d-%s.raw", vm.VMID, vm.VMID, vm.Unused[slot]), Slot: slot})
+	}
+	for _, slot := range vm.Plugged {
+		v.Volumes = append(v.Volumes, &homelabv1.Volume{Volid: "local:9999/vm-9999-pvc-" + slot + ".raw", Slot: slot})
 	}
 	return v
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -64,7 +65,7 @@ func (w *World) settings(h *Host, s *homelabv1.Step, vm *VM, r *records.Guest, h
 	g := r.AsCreated(wanted)
 	w.draw(r, g)
 	now, applied, inside := w.hardware(g, h.Name, *r), r.LastApplied(), change.Inside(w.Spec, wanted)
-	target := change.Target(now, vm.Hardware, applied)
+	target, before := change.Target(now, vm.Hardware, applied), proto.CloneOf(vm.Hardware)
 	r.Applied = change.Target(now, applied, nil)
 	r.Inside = maps.Clone(r.Inside)
 	for _, c := range s.GetChanges() {
@@ -96,8 +97,7 @@ func (w *World) settings(h *Host, s *homelabv1.Step, vm *VM, r *records.Guest, h
 		}
 	}
 	if how == Well {
-		r.Applied = w.hardware(wanted, h.Name, *r)
-		r.DataDisks = dataDisks(r.Applied)
+		r.Changed(w.hardware(wanted, h.Name, *r), before, s.GetChanges())
 	}
 }
 
@@ -117,7 +117,7 @@ func (w *World) set(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *home
 	case strings.HasPrefix(name, "scsi"):
 		w.setDisk(s, vm, name, target)
 	case strings.HasPrefix(name, "net"):
-		hw.Nics = target.GetNics()
+		w.setNIC(s, vm, name, target)
 	case name == "options":
 		hw.Options = target.GetOptions()
 		name = part
@@ -152,12 +152,29 @@ func (w *World) set(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *home
 	}
 }
 
+// setNIC adds, changes or removes an interface. Proxmox unplugs it for another MTU or number of queues.
+func (w *World) setNIC(s *homelabv1.Step, vm *VM, name string, target *homelabv1.Hardware) {
+	i, _ := strconv.Atoi(strings.TrimPrefix(name, "net"))
+	have, want := vm.Hardware.GetNics(), target.GetNics()
+	switch {
+	case i >= len(want):
+		vm.Hardware.Nics = have[:min(i, len(have))]
+	case i >= len(have):
+		vm.Hardware.Nics = append(have, want[i])
+	default:
+		if replugs := have[i].GetMtu() != want[i].GetMtu() || have[i].GetOptions()["queues"] != want[i].GetOptions()["queues"]; replugs && vm.Power != homelabv1.Power_POWER_STOPPED &&
+			slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == name || c.GetSetting() == name+".queues" }) {
+			w.violate("step %s unplugs %s of VM %d while it runs", s.GetId(), name, vm.VMID)
+		}
+		have[i] = want[i]
+	}
+}
+
 func diskAt(disks []*homelabv1.Disk, slot string) int {
 	return slices.IndexFunc(disks, func(d *homelabv1.Disk) bool { return d.GetSlot() == slot })
 }
 
-// setDisk adds, grows or releases a disk, or changes its options. A volume that is released stays
-// with the VM as an unused one.
+// setDisk adds or grows a disk.
 func (w *World) setDisk(s *homelabv1.Step, vm *VM, slot string, target *homelabv1.Hardware) {
 	if slot == change.SystemSlot {
 		if target.GetSystemDisk().GetSizeBytes() < vm.Hardware.GetSystemDisk().GetSizeBytes() {
@@ -169,11 +186,9 @@ func (w *World) setDisk(s *homelabv1.Step, vm *VM, slot string, target *homelabv
 	have, want := diskAt(vm.Hardware.GetDataDisks(), slot), diskAt(target.GetDataDisks(), slot)
 	switch {
 	case want < 0:
-		vm.Released = append(vm.Released, vm.DataDisks[slot])
-		delete(vm.DataDisks, slot)
-		delete(w.Data[vm.Guest], slot)
-		vm.Pending = slices.DeleteFunc(vm.Pending, func(key string) bool { return key == slot })
-		vm.Hardware.DataDisks = slices.Delete(slices.Clone(vm.Hardware.GetDataDisks()), have, have+1)
+		w.violate("step %s unplugs disk %s of VM %d, and leaves it where the VM's destruction frees it", s.GetId(), slot, vm.VMID)
+	case slices.Contains(vm.Plugged, slot):
+		w.violate("step %s changes %s of VM %d, which belongs to another VMID", s.GetId(), slot, vm.VMID)
 	case have < 0:
 		w.addDisk(vm, target.GetDataDisks()[want])
 	default:

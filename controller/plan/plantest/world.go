@@ -54,6 +54,7 @@ type Host struct {
 	Name, Node, PVE string // PVE is its PVE cluster; empty for none
 	Off, AgentGone  bool
 	PVEGone, Lost   bool // Lost: without quorum
+	NoCorosync      bool // it is without quorum, and its .members names no cluster
 	Paused          bool
 	RootPercent     float64
 	Clock           time.Duration
@@ -61,6 +62,7 @@ type Host struct {
 	Since           time.Time // when it booted; zero: Uptime ago, at any time
 	MemoryBytes     int64
 	CPUs            int32
+	Processor       string
 	VMs             map[int32]*VM
 	Containers      []int32
 	Leftovers       []int32
@@ -105,8 +107,10 @@ type VM struct {
 	Inside map[string]string
 	// Network are its addresses and gateway since its last start. Inside has those for the next one.
 	Network map[string]string
-	// Released are data volumes that were detached from it and that it still holds.
-	Released []string
+	// Unused are data volumes that were detached from it and that it still holds, by slot (unused0).
+	Unused map[string]string
+	// Plugged are the slots with a volume of another VMID, as the Proxmox CSI plugin attaches them.
+	Plugged []string
 }
 
 // Member is what the cluster holds of one of its members.
@@ -139,7 +143,7 @@ func New(s *spec.Spec) *World {
 	for _, name := range s.HostNames() {
 		w.Hosts[name] = &Host{
 			Name: name, Node: name, PVE: "lab", RootPercent: 30, Uptime: 24 * time.Hour,
-			MemoryBytes: 64 << 30, CPUs: 16, VMs: map[int32]*VM{},
+			MemoryBytes: 64 << 30, CPUs: 16, Processor: "Example CPU", VMs: map[int32]*VM{},
 			Bridges: []*homelabv1.Bridge{{Name: "vmbr0", Up: Yes(), Carrier: Yes(), VlanAware: Yes(), Mtu: 1500}},
 			Storages: []*homelabv1.Storage{
 				{Name: "local", Type: "dir", Content: []string{"images", "snippets", "iso"}, Active: Yes(), TotalBytes: 4 << 40, FreeBytes: 2 << 40, SpaceKnown: Yes(), Path: "/var/lib/vz"},
@@ -198,10 +202,21 @@ func (w *World) Want() plan.Want {
 
 // Plan is what the planner makes of the world as it is seen now, what is seen
 // taken into the histories first.
-func (w *World) Plan() *homelabv1.Plan {
+func (w *World) Plan() *homelabv1.Plan { return w.PlanWith(func(*plan.Want) {}) }
+
+// PlanWith is Plan for another request, such as that of heal.
+func (w *World) PlanWith(ask func(*plan.Want)) *homelabv1.Plan {
 	seen := w.Seen()
 	w.History = plan.Track(w.Want(), seen, w.Now)
-	return plan.Make(w.Want(), seen, w.Now)
+	want := w.Want()
+	ask(&want)
+	return plan.Make(want, seen, w.Now)
+}
+
+// Votes says whether a guest is a voter whose k3s works.
+func (w *World) Votes(guest string) bool {
+	m := w.Members[w.nodeName(guest)]
+	return m != nil && m.Server && !m.Learner && w.up(m.VM)
 }
 
 // Watch lets time pass while somebody looks all the while and nothing changes.

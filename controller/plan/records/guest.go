@@ -68,7 +68,7 @@ type Guest struct {
 	// Inside is what the Spec wanted inside the guest when it was created, and what it got since
 	// (change.Inside); nil when not known.
 	Inside map[string]string `json:"inside,omitempty"`
-	// DataDisks are the disks that outlive it, as it was made with.
+	// DataDisks are the disks of the Spec that its VM got, until they are released.
 	DataDisks []Disk `json:"dataDisks,omitempty"`
 	// Holder is the VM that its data disks were to be moved to, remembered before
 	// they were; zero when they were seen back.
@@ -88,6 +88,8 @@ type Guest struct {
 	// Resting says that it was last stopped on purpose, by us or as a standby, and
 	// was not seen to run since.
 	Resting bool `json:"resting,omitempty"`
+	// Restarting says that the run that stopped it was to start it again. It counts only with Resting.
+	Restarting bool `json:"restarting,omitempty"`
 	// Recreating says that its recreation was begun and it was not well since.
 	Recreating bool `json:"recreating,omitempty"`
 	// K3s are the settings of k3s that it got from the Spec, K3sFiles digests of those in files of their own. NodeLabels and NodeTaints are those that its
@@ -108,19 +110,6 @@ type Guest struct {
 	SavedConfig string    `json:"savedConfig,omitempty"`
 	SavedAt     time.Time `json:"savedAt,omitzero"`
 	Volumes     []string  `json:"volumes,omitempty"`
-}
-
-// LastApplied is what the Spec wanted of the VM before. Of a VM from before that was recorded
-// only its data disks are known, so nothing else is taken away from it.
-func (r Guest) LastApplied() *homelabv1.Hardware {
-	if r.Applied != nil {
-		return r.Applied
-	}
-	old := &homelabv1.Hardware{}
-	for _, d := range r.DataDisks {
-		old.DataDisks = append(old.DataDisks, &homelabv1.Disk{Slot: d.Slot, Storage: d.Storage, SizeBytes: d.Size})
-	}
-	return old
 }
 
 // AsCreated is a guest of the Spec as its VM is: what only a recreation changes stays as it was

@@ -1,0 +1,125 @@
+package plan_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"pgregory.net/rapid"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/plantest"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+)
+
+// anyOrder checks the order that a plan demands, and returns the plan in a random one of the orders
+// in which a controller may run it.
+func anyOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) *homelabv1.Plan {
+	checkOrder(t, w, p)
+	mixed, left, done := proto.CloneOf(p), slices.Clone(p.GetSteps()), map[string]bool{}
+	for mixed.Steps = nil; len(left) > 0; {
+		var ready []int
+		for i, s := range left {
+			if !slices.ContainsFunc(s.GetAfter(), func(id string) bool { return !done[id] }) {
+				ready = append(ready, i)
+			}
+		}
+		i := rapid.SampledFrom(ready).Draw(t, "next")
+		mixed.Steps, done[left[i].GetId()] = append(mixed.Steps, left[i]), true
+		left = slices.Delete(left, i, i+1)
+	}
+	return mixed
+}
+
+// interrupts says whether a guest may be away from this step on.
+func interrupts(s *homelabv1.Step) bool {
+	return action.Of(s.GetAction()).Disruptive && !action.LiveOnly(s.GetChanges()) || s.GetAction() == homelabv1.Action_ACTION_MIGRATE
+}
+
+// checkOrder demands that the steps of a guest are totally ordered, and that a voter is back before the
+// next one is interrupted.
+func checkOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) {
+	waitsFor, last := map[string]map[string]bool{}, map[string]string{}
+	away, back := map[string]string{}, map[string]string{}
+	for _, s := range p.GetSteps() {
+		id, guest := s.GetId(), s.GetGuest()
+		if waitsFor[id] != nil {
+			t.Fatalf("step %s is there twice:\n%s", id, render(p))
+		}
+		waitsFor[id] = map[string]bool{}
+		for _, earlier := range s.GetAfter() {
+			waitsFor[id][earlier] = true
+			for before := range waitsFor[earlier] {
+				waitsFor[id][before] = true
+			}
+		}
+		if guest == "" || action.Of(s.GetAction()).Subject == action.OldDisk && s.GetKept() != nil {
+			continue
+		}
+		if last[guest] != "" && !waitsFor[id][last[guest]] {
+			t.Fatalf("%s does not wait for %s:\n%s", id, last[guest], render(p))
+		}
+		last[guest] = id
+		if interrupts(s) && away[guest] == "" && (w.Votes(guest) || s.GetMemberId() != "") {
+			away[guest] = id
+		}
+		if interrupts(s) || action.Of(s.GetAction()).Joins {
+			back[guest] = id
+		}
+	}
+	for a := range away {
+		for b := range away {
+			if a < b && !waitsFor[away[a]][back[b]] && !waitsFor[away[b]][back[a]] {
+				t.Fatalf("the voters %s and %s may be away at once:\n%s", a, b, render(p))
+			}
+		}
+	}
+}
+
+func healing(w *plan.Want) { w.HealOnly = true }
+
+// Heal does nothing that the Spec asks for, and nothing that --no-restart left for later.
+func TestHealPlansNothingForAHealthyFleet(t *testing.T) {
+	t.Parallel()
+	check(t, worlds/20, func(t *rapid.T) {
+		w := drawWritten(t)
+		for range rapid.IntRange(1, 4).Draw(t, "changes") {
+			w.edit()
+		}
+		if rapid.Bool().Draw(t, "--no-restart") {
+			w.Apply(anyOrder(t, w.World, w.PlanWith(func(want *plan.Want) { want.NoRestart = true })), well)
+			w.Watch(time.Hour)
+		}
+		if p := w.PlanWith(healing); len(p.GetSteps()) > 0 && w.ill() == "" {
+			t.Fatalf("%s\nheal plans:\n%s", strings.Join(w.story, "\n"), render(p))
+		}
+	})
+}
+
+// With one guest down and a Spec that asks for anything else, heal touches that guest alone, where it is.
+func TestHealRepairsOnlyWhatIsUnhealthy(t *testing.T) {
+	t.Parallel()
+	check(t, worlds/20, func(t *rapid.T) {
+		w := drawWritten(t)
+		for range rapid.IntRange(1, 4).Draw(t, "changes") {
+			w.edit()
+		}
+		down := rapid.SampledFrom(w.Spec.GuestNames()).Draw(t, "down")
+		home := w.HostOf(w.vm(down))
+		w.vm(down).ShutDown()
+		p := w.PlanWith(healing)
+		for _, s := range p.GetSteps() {
+			if s.GetGuest() != down && s.GetGuest() != "" && !strings.HasPrefix(s.GetReason(), "wait until") || len(s.GetChanges()) > 0 {
+				t.Fatalf("%s\n%s is down, and heal plans %s:\n%s", strings.Join(w.story, "\n"), down, s.GetId(), render(p))
+			}
+		}
+		w.Apply(anyOrder(t, w.World, p), well)
+		w.check(t, w.story)
+		if w.HostOf(w.vm(down)) != home {
+			t.Fatalf("%s\nheal moved %s:\n%s", strings.Join(w.story, "\n"), down, render(p))
+		}
+	})
+}
