@@ -41,18 +41,18 @@ func (s *Steps) drainNode(ctx context.Context, req *agentv1.RunRequest, e step.E
 		return step.Done(false, "Node %s does not exist, so no pods run on it", name), nil
 	}
 	e.Progress("draining", "no new pods for Node "+name)
-	if _, err := runOnNode(ctx, sh, e, "cordon", name, k3s.CordonScript(name)); err != nil {
+	if err := runOnNode(ctx, sh, e, "cordon", name, k3s.CordonScript(name)); err != nil {
 		return nil, err
 	}
 	e.Progress("draining", "moving the pods of Node "+name+" away")
 	limit := action.DrainTimeout(req)
 	waiting, cancel := context.WithTimeout(ctx, limit+20*time.Second)
-	said, err := runOnNode(waiting, sh, e, "drain", name, k3s.DrainScript(name, limit))
+	err = runOnNode(waiting, sh, e, "drain", name, k3s.DrainScript(name, limit))
 	cancel()
 	if err == nil {
 		return step.Done(true, "drained Node %s", name), nil
 	}
-	kept := keptPods(ctx, sh, said)
+	kept := keptPods(ctx, sh, name)
 	why := cmp.Or(kept, err.Error())
 	if action.NeedsEmptyNode(req.GetStep()) {
 		now, err := nodeOf(ctx, sh, req.GetMember())
@@ -61,7 +61,7 @@ func (s *Steps) drainNode(ctx context.Context, req *agentv1.RunRequest, e step.E
 		}
 		if now != nil && now.Ready == k3s.True {
 			if !before.Cordoned || before.CordonedBy == k3s.FieldManager {
-				_, _ = runOnNode(ctx, sh, e, "uncordon", name, k3s.UncordonScript(name)) // the controller tries once more
+				_ = runOnNode(ctx, sh, e, "uncordon", name, k3s.UncordonScript(name)) // the controller tries once more
 			}
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", k3s.DrainRefusal(req.GetStep().GetGuest(), why))
 		}
@@ -72,16 +72,13 @@ func (s *Steps) drainNode(ctx context.Context, req *agentv1.RunRequest, e step.E
 	return step.Done(true, "Node %s takes no new pods, but was not drained completely: %s", name, why), nil
 }
 
-// keptPods names the PodDisruptionBudgets that kept pods on a Node, empty for none. said is what kubectl
-// drain said.
-func keptPods(ctx context.Context, sh *guest.Shell, said []byte) string {
-	if pods, _ := k3s.KeptPods(said, nil); len(pods) == 0 {
-		return ""
-	}
-	res, _ := sh.Run(ctx, k3s.BudgetsScript, nil) // without it, the pods are known
-	pods, by := k3s.KeptPods(said, res.Stdout)
+// keptPods names the PodDisruptionBudgets that keep pods on a Node; empty for none, or when that cannot be read.
+func keptPods(ctx context.Context, sh *guest.Shell, node string) string {
+	onNode, _ := sh.Run(ctx, k3s.PodsScript(node), nil)
+	budgets, _ := sh.Run(ctx, k3s.BudgetsScript, nil)
+	pods, by := k3s.KeptPods(onNode.Stdout, budgets.Stdout)
 	if len(by) == 0 {
-		return "a PodDisruptionBudget prevents the eviction of " + strings.Join(pods, ", ") + "\nsee: kubectl get pdb -A"
+		return ""
 	}
 	ns, name, _ := strings.Cut(by[0], "/")
 	return fmt.Sprintf("PodDisruptionBudget %s prevents the eviction of %s\nto see what it allows: kubectl -n %s describe pdb %s", strings.Join(by, ", "), strings.Join(pods, ", "), ns, name)
@@ -106,7 +103,7 @@ func (s *Steps) uncordon(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	case req.GetOwnCordonOnly() && node.CordonedBy != "" && node.CordonedBy != k3s.FieldManager:
 		return step.Done(false, "Node %s stays cordoned, because %s cordoned it and not homelab", node.Name, node.CordonedBy), nil
 	}
-	if _, err := runOnNode(ctx, sh, e, "uncordon", node.Name, k3s.UncordonScript(node.Name)); err != nil {
+	if err := runOnNode(ctx, sh, e, "uncordon", node.Name, k3s.UncordonScript(node.Name)); err != nil {
 		return nil, err
 	}
 	return step.Done(true, "Node %s takes pods again", node.Name), nil

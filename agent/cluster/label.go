@@ -24,7 +24,7 @@ func (s *Steps) label(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		if len(changes[kind.setting]) == 0 {
 			continue
 		}
-		if _, err := runOnNode(ctx, sh, e, kind.verb, node, k3s.LabelScript(kind.verb, node, changes[kind.setting])); err != nil {
+		if err := runOnNode(ctx, sh, e, kind.verb, node, k3s.LabelScript(kind.verb, node, changes[kind.setting])); err != nil {
 			return nil, err
 		}
 	}

@@ -27,20 +27,18 @@ const (
 	deleteNodeLimit = 2 * time.Minute
 )
 
-// runOnNode runs a script that changes something of a Node, and returns its errors too.
-func runOnNode(ctx context.Context, sh *guest.Shell, e step.Emit, verb, name, script string) (stderr []byte, err error) {
-	err = e.Call(step.CallNode, []string{verb, name}, func() (int, error) {
+// runOnNode runs a script that changes something of a Node.
+func runOnNode(ctx context.Context, sh *guest.Shell, e step.Emit, verb, name, script string) error {
+	return e.Call(step.CallNode, []string{verb, name}, func() (int, error) {
 		res, err := sh.Run(ctx, script, nil)
 		if err != nil {
 			return 0, err
 		}
-		stderr = res.Stderr
 		if err := res.Check(verb + " " + name); err != nil {
 			return res.Exit, errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 		}
 		return 0, nil
 	})
-	return stderr, err
 }
 
 // nodeOf finds the planned Node, nil when it is not there. It is Refused when another Node
@@ -228,7 +226,7 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		e.Progress("leaving", "deleting Node "+node.Name)
 		// kubectl has its own limit; the finalizer may still end after it, so that
 		// only looking tells.
-		_, err := runOnNode(ctx, sh, e, "delete", node.Name, k3s.DeleteNodeScript(node.Name, deleteNodeLimit))
+		err := runOnNode(ctx, sh, e, "delete", node.Name, k3s.DeleteNodeScript(node.Name, deleteNodeLimit))
 		if now, lookErr := nodeOf(ctx, sh, ref); lookErr != nil || now != nil {
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "it is unknown whether Node %s was removed (%v); see hlctl k3s status", node.Name, cmp.Or(err, lookErr, errStillThere))
 		}
@@ -240,7 +238,7 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	}
 	if secret {
 		e.Progress("leaving", "deleting the Node's password")
-		if _, err := runOnNode(ctx, sh, e, "delete-password", ref.GetNode(), k3s.DeleteSecretScript(ref.GetNode())); err != nil {
+		if err := runOnNode(ctx, sh, e, "delete-password", ref.GetNode(), k3s.DeleteSecretScript(ref.GetNode())); err != nil {
 			return nil, err
 		}
 		removed = append(removed, "its password")

@@ -1,10 +1,7 @@
 package k3s
 
 import (
-	"encoding/json"
 	"fmt"
-	"regexp"
-	"slices"
 	"time"
 )
 
@@ -49,38 +46,6 @@ func DrainScript(node string, deadline time.Duration) string {
 	seconds := max(1, int(deadline/time.Second))
 	return kubectl + fmt.Sprintf("timeout -k 1 %d k3s kubectl drain %s --ignore-daemonsets --delete-emptydir-data --force --timeout=%ds\n",
 		seconds+5, quote(node), seconds)
-}
-
-// BudgetsScript lists the PodDisruptionBudgets.
-const BudgetsScript = kubectl + "timeout -k 1 10 k3s kubectl get poddisruptionbudgets -A -o json\n"
-
-// keptPod is a line of kubectl drain about a pod that the API does not evict.
-var keptPod = regexp.MustCompile(`error when evicting pods/"([^"]+)" -n "([^"]+)".*disruption budget`)
-
-// KeptPods names the pods that a PodDisruptionBudget kept on a Node, and those budgets, each as
-// NAMESPACE/NAME. drained is what kubectl drain said, which names no budget; budgets is the output of
-// BudgetsScript.
-func KeptPods(drained, budgets []byte) (pods, by []string) {
-	in := map[string]bool{}
-	for _, m := range keptPod.FindAllSubmatch(drained, -1) {
-		ns := string(m[2])
-		in[ns], pods = true, append(pods, ns+"/"+string(m[1]))
-	}
-	var list struct {
-		Items []struct {
-			Metadata struct{ Namespace, Name string }
-			Status   struct{ DisruptionsAllowed int }
-		}
-	}
-	if json.Unmarshal(budgets, &list) == nil {
-		for _, b := range list.Items {
-			if in[b.Metadata.Namespace] && b.Status.DisruptionsAllowed == 0 {
-				by = append(by, b.Metadata.Namespace+"/"+b.Metadata.Name)
-			}
-		}
-	}
-	slices.Sort(pods)
-	return slices.Compact(pods), by
 }
 
 // DrainRefusal tells a person that the pods of a guest's Node stay, and so does the guest. why is what kept them.

@@ -1,7 +1,6 @@
 package k3s
 
 import (
-	"slices"
 	"strings"
 	"testing"
 )
@@ -19,24 +18,5 @@ func TestTheLeastFreeSpaceCounts(t *testing.T) {
 	}
 	if _, err := ParseRoom([]byte("@@hl begin room\ndf: /var/lib/rancher/k3s: No such file or directory\n\n@@hl end room 1\n")); err == nil || !strings.Contains(err.Error(), "No such file") {
 		t.Errorf("unknown: %v", err)
-	}
-}
-
-func TestBudgetsThatKeepPodsAreNamed(t *testing.T) {
-	const drained = `Warning: ignoring DaemonSet-managed Pods: kube-system/svclb-traefik-1
-evicting pod home/photos-0
-error when evicting pods/"photos-0" -n "home" (will retry after 5s): Cannot evict pod as it would violate the pod's disruption budget.
-evicting pod home/photos-0
-error when evicting pods/"photos-0" -n "home" (will retry after 5s): Cannot evict pod as it would violate the pod's disruption budget.
-error when evicting pods/"slow-1" -n "other": global timeout reached: 1m0s
-`
-	const budgets = `{"items":[{"metadata":{"namespace":"home","name":"photos"},"status":{"disruptionsAllowed":0}},
-		{"metadata":{"namespace":"home","name":"wiki"},"status":{"disruptionsAllowed":1}},{"metadata":{"namespace":"other","name":"db"},"status":{"disruptionsAllowed":0}}]}`
-	pods, by := KeptPods([]byte(drained), []byte(budgets))
-	if !slices.Equal(pods, []string{"home/photos-0"}) || !slices.Equal(by, []string{"home/photos"}) {
-		t.Errorf("%v by %v", pods, by)
-	}
-	if pods, by := KeptPods([]byte("error: timed out"), []byte(budgets)); len(pods)+len(by) != 0 {
-		t.Errorf("a dead kubelet: %v by %v", pods, by)
 	}
 }

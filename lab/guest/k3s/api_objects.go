@@ -49,7 +49,7 @@ func (s *server) objects(mux *http.ServeMux) {
 			}
 		})
 	}
-	mux.HandleFunc("GET /api/v1/pods", empty("PodList"))
+	mux.HandleFunc("GET /api/v1/pods", s.authorized(s.listPods))
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/pods", empty("PodList"))
 	mux.HandleFunc("GET /api/v1/events", empty("EventList"))
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/events", empty("EventList"))

@@ -20,7 +20,12 @@ type budget struct {
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"`
 	Meta       meta   `json:"metadata"`
-	Status     struct {
+	Spec       struct {
+		Selector struct {
+			Labels map[string]string `json:"matchLabels"`
+		} `json:"selector"`
+	} `json:"spec"`
+	Status struct {
 		Allowed int `json:"disruptionsAllowed"`
 	} `json:"status"`
 }
@@ -52,6 +57,33 @@ func (s *server) listBudgets(w http.ResponseWriter, r *http.Request) {
 	reply(w, listOf("PodDisruptionBudgetList", out, got.Header.Revision))
 }
 
+// listPods lists the pods that the budgets stand for.
+func (s *server) listPods(w http.ResponseWriter, r *http.Request) {
+	if !may(w, r, "") {
+		return
+	}
+	got, err := s.client.Get(r.Context(), budgetsKey, clientv3.WithPrefix())
+	if err != nil {
+		failed(w, "pods", "", err)
+		return
+	}
+	pods := []namespaceObject{}
+	for _, kv := range got.Kvs {
+		b, err := decode[budget](kv.Value)
+		if err != nil {
+			failed(w, "pods", "", err)
+			return
+		}
+		b.Meta.Name, b.Meta.Labels = b.Meta.Name+"-0", b.Spec.Selector.Labels
+		pods = append(pods, namespaceObject{APIVersion: "v1", Kind: "Pod", Meta: b.Meta})
+	}
+	if asTable(r) && len(pods) == 0 {
+		reply(w, table())
+		return
+	}
+	reply(w, listOf("PodList", pods, got.Header.Revision))
+}
+
 func (s *server) createBudget(w http.ResponseWriter, r *http.Request) {
 	if !may(w, r, "") {
 		return
@@ -63,6 +95,9 @@ func (s *server) createBudget(w http.ResponseWriter, r *http.Request) {
 	}
 	if b.Meta.Namespace == "" {
 		b.Meta.Namespace = "default"
+	}
+	if b.Spec.Selector.Labels == nil {
+		b.Spec.Selector.Labels = map[string]string{"app": b.Meta.Name}
 	}
 	b.Meta.UID, b.Meta.Created = uuid.NewString(), time.Now().UTC().Truncate(time.Second)
 	text, err := json.Marshal(b)

@@ -1,0 +1,85 @@
+package k3s
+
+import (
+	"encoding/json"
+	"slices"
+)
+
+// BudgetsScript lists the PodDisruptionBudgets.
+const BudgetsScript = kubectl + "timeout -k 1 10 k3s kubectl get poddisruptionbudgets -A -o json\n"
+
+// PodsScript lists the pods on a Node.
+func PodsScript(node string) string {
+	return kubectl + "timeout -k 1 10 k3s kubectl get pods -A -o json --field-selector=spec.nodeName=" + quote(node) + "\n"
+}
+
+// pod holds the parts of a Pod that we need.
+type pod struct {
+	Metadata struct {
+		Namespace, Name, DeletionTimestamp string
+		Labels                             map[string]string
+		OwnerReferences                    []struct{ Kind string }
+	}
+}
+
+// awaitsEviction says whether a drain still has to evict the pod. Those of a DaemonSet or of the Node itself stay.
+func (p pod) awaitsEviction() bool {
+	return p.Metadata.DeletionTimestamp == "" &&
+		!slices.ContainsFunc(p.Metadata.OwnerReferences, func(o struct{ Kind string }) bool { return o.Kind == "DaemonSet" || o.Kind == "Node" })
+}
+
+// budget holds the parts of a PodDisruptionBudget that we need.
+type budget struct {
+	Metadata struct{ Namespace, Name string }
+	Spec     struct {
+		Selector *struct {
+			MatchLabels      map[string]string
+			MatchExpressions []requirement
+		}
+	}
+	Status struct{ DisruptionsAllowed int }
+}
+
+// keeps says whether the budget covers a pod, and lets none go.
+func (b budget) keeps(p pod) bool {
+	if b.Spec.Selector == nil || b.Metadata.Namespace != p.Metadata.Namespace || b.Status.DisruptionsAllowed > 0 {
+		return false
+	}
+	all := slices.Clone(b.Spec.Selector.MatchExpressions)
+	for key, value := range b.Spec.Selector.MatchLabels {
+		all = append(all, requirement{Key: key, Operator: "In", Values: []string{value}})
+	}
+	return !slices.ContainsFunc(all, func(r requirement) bool { return !r.holdsFor(p.Metadata.Labels) })
+}
+
+func (r requirement) holdsFor(labels map[string]string) bool {
+	value, has := labels[r.Key]
+	switch r.Operator {
+	case "In":
+		return has && slices.Contains(r.Values, value)
+	case "NotIn":
+		return !has || !slices.Contains(r.Values, value)
+	}
+	return has == (r.Operator == "Exists")
+}
+
+// KeptPods names the pods that a PodDisruptionBudget keeps on a Node, and those budgets, each as NAMESPACE/NAME.
+// It reads the outputs of PodsScript and BudgetsScript. kubectl drain names no budget, and while the API server
+// tells it to ask again later, not even the pod.
+func KeptPods(podList, budgetList []byte) (pods, by []string) {
+	var onNode struct{ Items []pod }
+	var budgets struct{ Items []budget }
+	if json.Unmarshal(podList, &onNode) != nil || json.Unmarshal(budgetList, &budgets) != nil {
+		return nil, nil
+	}
+	for _, p := range onNode.Items {
+		for _, b := range budgets.Items {
+			if p.awaitsEviction() && b.keeps(p) {
+				pods, by = append(pods, p.Metadata.Namespace+"/"+p.Metadata.Name), append(by, b.Metadata.Namespace+"/"+b.Metadata.Name)
+			}
+		}
+	}
+	slices.Sort(pods)
+	slices.Sort(by)
+	return slices.Compact(pods), slices.Compact(by)
+}
