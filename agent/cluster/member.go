@@ -12,26 +12,9 @@ import (
 	"github.com/homeiac/homelab/agent/step"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/sh"
 )
 
 // All steps that start k3s judge their success here.
-
-// nodesScript lists the Nodes: all of them on a server; on an agent only its
-// own, which is all that the kubelet's certificate may see. With wait, it first waits for up to
-// 5 s until the guest's Node is Ready. Without a Node or an API it does not wait.
-func (j *joining) nodesScript(wait bool) string {
-	node, config, only := sh.Quote(j.want.GetNodeName()), "", ""
-	if j.role == k3s.Agent {
-		config = " --kubeconfig=" + k3s.KubeletConfig
-		only = " --field-selector=metadata.name=" + node
-	}
-	script := "export LC_ALL=C PATH=/usr/local/bin:/usr/bin:/bin:/opt/bin\n"
-	if wait {
-		script += "timeout -k 1 6 k3s kubectl wait --for=condition=Ready --timeout=5s node/" + node + config + " >/dev/null 2>&1\n"
-	}
-	return script + "timeout -k 1 5 k3s kubectl get nodes -o json --request-timeout=4s" + config + only
-}
 
 // member returns what the guest lacks to be a healthy member, "" for nothing. An
 // Unavailable error is a check that did not succeed. With wait, it gives a Node that is not Ready a
@@ -60,7 +43,7 @@ func (j *joining) member(ctx context.Context, wait bool) (missing string, err er
 
 // node returns what the guest's Node lacks, "" for nothing.
 func (j *joining) node(ctx context.Context, wait bool) (missing string, err error) {
-	listed, err := j.sh.Run(ctx, j.nodesScript(wait), nil)
+	listed, err := j.sh.Run(ctx, k3s.OwnNodesScript(j.role, j.want.GetNodeName(), wait), nil)
 	if err != nil {
 		return "", err
 	}

@@ -15,6 +15,22 @@ const kubectl = "export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/
 // NodesScript lists all Nodes on a server; see ParseNodes.
 const NodesScript = kubectl + "timeout -k 1 8 k3s kubectl get nodes -o json --show-managed-fields --request-timeout=6s\n"
 
+// OwnNodesScript lists the Nodes in a member: all of them on a server; on an agent only its
+// own, which is all that the kubelet's certificate may see. With wait, it first waits for up to
+// 5 s until the guest's Node is Ready. Without a Node or an API it does not wait.
+func OwnNodesScript(r Role, name string, wait bool) string {
+	node, config, only := quote(name), "", ""
+	if r == Agent {
+		config = " --kubeconfig=" + KubeletConfig
+		only = " --field-selector=metadata.name=" + node
+	}
+	script := "export LC_ALL=C PATH=/usr/local/bin:/usr/bin:/bin:/opt/bin\n"
+	if wait {
+		script += "timeout -k 1 6 k3s kubectl wait --for=condition=Ready --timeout=5s node/" + node + config + " >/dev/null 2>&1\n"
+	}
+	return script + "timeout -k 1 5 k3s kubectl get nodes -o json --request-timeout=4s" + config + only
+}
+
 // VersionScript prints the version of the k3s binary; see ParseVersionOutput.
 const VersionScript = kubectl + "timeout -k 1 3 k3s --version\n"
 

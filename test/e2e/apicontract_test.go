@@ -1,0 +1,271 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sh"
+)
+
+// kubectlCall is one run of a script. All calls work on the same cluster, one after the other.
+type kubectlCall struct {
+	// of is the product's function or constant that has the kubectl command; empty for what a person types.
+	of     string
+	script string
+	stdin  string
+	agent  bool                // it runs in the agent k3s-2, and not in the server k3s-1
+	fails  bool                // its exit code is not 0
+	read   func(result) string // what the product takes from its output; nil for nothing
+	want   string              // a part of that
+}
+
+const (
+	contractManifest = "{apiVersion: v1, kind: Namespace, metadata: {name: db}}\n---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: web, namespace: db}}\n"
+	contractBudget   = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web, namespace: db}, spec: {minAvailable: 1, selector: {matchLabels: {app: web}}}}"
+	contractVolume   = `{apiVersion: v1, kind: PersistentVolume, metadata: {name: pvc-1}, spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce],
+  claimRef: {namespace: db, name: photos}, hostPath: {path: /data},
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [k3s-2]}]}]}}}}`
+)
+
+func kubectlCalls() []kubectlCall {
+	nodes := func(want string) kubectlCall {
+		return kubectlCall{of: "NodesScript", script: k3s.NodesScript, read: readNodes, want: want}
+	}
+	change := func(verb string, have, want []string) kubectlCall {
+		return kubectlCall{of: "LabelScript", script: k3s.LabelScript(verb, "k3s-2", k3s.DifferLists(have, want, have))}
+	}
+	pruned := func(want string) kubectlCall {
+		return kubectlCall{script: "k3s kubectl -n db get configmap web -o json", read: readPruneLabel, want: want}
+	}
+	secret := func(node, want string) kubectlCall {
+		return kubectlCall{of: "SecretScript", script: k3s.SecretScript(node), read: func(r result) string { return fmt.Sprintf("%q", r.stdout) }, want: want}
+	}
+	objects, _ := k3s.ObjectsIn(contractManifest + "---\n{apiVersion: v1, kind: Namespace, metadata: {name: gone}}\n---\n{apiVersion: example.org/v1, kind: Unknown, metadata: {name: a}}\n")
+	placed := k3s.Placed{"": objects}
+	all, present := placed.Names(placed.Manifests()[""]), placed.Names([]k3s.ObjectID{"configmap/db/web"})
+	onlyMissing := func(r result) string { return fmt.Sprint(k3s.OnlyMissing(r.exit, []byte(r.stderr))) }
+	hard, soft := []string{"gpu=yes:NoSchedule"}, []string{"gpu=yes:PreferNoSchedule"}
+	return []kubectlCall{
+		nodes("k3s-2"),
+		{of: "NodesAndVolumes", script: k3s.NodesCheckScript, read: readNodesAndClaims, want: "k3s-2:[db/photos]"},
+		{of: "OwnNodesScript", script: k3s.OwnNodesScript(k3s.Server, "k3s-1", true), read: readNodes, want: "k3s-1"},
+		{of: "OwnNodesScript", script: k3s.OwnNodesScript(k3s.Agent, "k3s-2", true), agent: true, read: readNodes, want: "k3s-2"},
+		{of: "LeaseScript", script: k3s.LeaseScript(k3s.Agent, "k3s-2"), agent: true, read: readLease, want: "renewed"},
+		{of: "LeaseScript", script: k3s.LeaseScript(k3s.Server, "nobody"), fails: true},
+		{of: "ClusterScript", script: k3s.ClusterScript, read: readClusterID, want: "<nil>"},
+
+		change("label", nil, []string{"rack=a", "tier=old"}),
+		change("label", []string{"rack=a", "tier=old"}, []string{"tier=new"}),
+		change("taint", nil, hard),
+		change("taint", nil, soft),
+		nodes("[gpu=yes:NoSchedule gpu=yes:PreferNoSchedule]"),
+		change("taint", slices.Concat(hard, soft), soft),
+		change("taint", soft, hard),
+		nodes("tier=new] [gpu=yes:NoSchedule]"),
+		{of: "LabelScript", script: change("taint", soft, nil).script, fails: true},
+
+		{of: "CordonScript", script: k3s.CordonScript("k3s-2")},
+		{of: "DrainScript", script: k3s.DrainScript("k3s-2", time.Second), fails: true},
+		{of: "PodsScript", script: k3s.PodsScript("k3s-2"), read: readKeptPods, want: "[db/web-0]"},
+		{of: "BudgetsScript", script: k3s.BudgetsScript, read: readBudgets, want: "[db/web]"},
+		nodes("cordoned by us"),
+		{of: "UncordonScript", script: k3s.UncordonScript("k3s-2")},
+		{script: "k3s kubectl cordon k3s-2"},
+		{of: "CordonScript", script: k3s.CordonScript("k3s-2")},
+		nodes("cordoned by another"),
+		{script: "k3s kubectl -n db delete pdb web"},
+		{of: "DrainScript", script: k3s.DrainScript("k3s-1", time.Second)},
+		{of: "CordonScript", script: k3s.CordonScript("nobody"), fails: true},
+
+		{of: "ProtectScript", script: k3s.ProtectScript, stdin: all, fails: true, read: onlyMissing, want: "true"},
+		pruned(`"false"`),
+		{of: "UnprotectScript", script: k3s.UnprotectScript, stdin: present},
+		{of: "UnprotectScript", script: k3s.UnprotectScript, stdin: present},
+		pruned(`""`),
+
+		secret("k3s-2", "secret/k3s-2"),
+		{of: "ForgetPasswordsScript", script: k3s.ForgetPasswordsScript("k3s-1")},
+		secret("k3s-2", `""`),
+		secret("k3s-1", "secret/k3s-1"),
+		{of: "DeleteSecretScript", script: k3s.DeleteSecretScript("k3s-1")},
+		{of: "DeleteSecretScript", script: k3s.DeleteSecretScript("k3s-1")},
+		{script: "systemctl stop k3s-agent", agent: true},
+		{of: "DeleteNodeScript", script: k3s.DeleteNodeScript("k3s-2", 20*time.Second)},
+		{of: "DeleteNodeScript", script: k3s.DeleteNodeScript("k3s-2", 20*time.Second)},
+		nodes("k3s-1"),
+	}
+}
+
+// Each kubectl command of the product does the same to a real API server and to the lab's, as far as the product
+// reads it. It is short, and runs however little time is left.
+func TestTheLabAnswersKubectlAsKubernetesDoes(t *testing.T) {
+	t.Parallel()
+	api := startAPIServer(t)
+	l := newLab(t, options{hosts: 2})
+	l.mustApply(l.edited(l.spec, func(d doc) { at(d, "k3s")["manifests"] = []doc{{"db": contractManifest}} }), 0)
+	inLab := func(c kubectlCall) result {
+		guest := map[bool]string{false: "k3s-1", true: "k3s-2"}[c.agent]
+		return l.hlctl("exec", guest, "--", "sudo", "sh", "-c", "printf %s "+sh.Quote(c.stdin)+" | sh -c "+sh.Quote(c.script))
+	}
+	l.eventually(2*time.Minute, "both have started", func() (bool, string) {
+		r, deployed := api.run("k3s kubectl get --raw /readyz", ""), inLab(kubectlCall{script: "k3s kubectl -n db get configmap web"})
+		return r.exit == 0 && deployed.exit == 0, r.String() + deployed.String()
+	})
+	for _, object := range []string{contractBudget, contractVolume} {
+		if r := inLab(kubectlCall{script: "k3s kubectl create -f -", stdin: object}); r.exit != 0 {
+			t.Fatal(r)
+		}
+	}
+	api.becomeLike(inLab(kubectlCall{script: k3s.NodesScript}).stdout)
+
+	for _, c := range kubectlCalls() {
+		got, want := inLab(c), api.run(c.script, c.stdin)
+		if (want.exit != 0) != c.fails || (got.exit != 0) != c.fails {
+			t.Fatalf("%s: it should fail: %t\nKubernetes: %s\nthe lab: %s", c.of, c.fails, want, got)
+		}
+		if c.read != nil && (c.read(got) != c.read(want) || !strings.Contains(c.read(want), c.want)) {
+			t.Errorf("%s: %q is expected in both\nKubernetes: %s\nthe lab:    %s", c.of, c.want, c.read(want), c.read(got))
+		}
+	}
+}
+
+// becomeLike gives the server the Nodes of a lab, and by hand what k3s, kubelets and controllers would make.
+func (a *apiServer) becomeLike(labNodes string) {
+	a.t.Helper()
+	var list struct{ Items []map[string]any }
+	if err := json.Unmarshal([]byte(labNodes), &list); err != nil {
+		a.t.Fatal(err)
+	}
+	objects := []string{
+		contractManifest, contractBudget, contractVolume,
+		"{apiVersion: v1, kind: Pod, metadata: {name: web-0, namespace: db, labels: {app: web}}, spec: {nodeName: k3s-2, containers: [{name: web, image: web}]}}",
+		"{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: k3s-2, namespace: kube-node-lease}, spec: {renewTime: '2026-01-01T00:00:00.000000Z'}}",
+	}
+	for _, node := range list.Items {
+		meta := node["metadata"].(map[string]any)
+		node["metadata"] = doc{"name": meta["name"], "labels": meta["labels"], "annotations": meta["annotations"]}
+		text, err := json.Marshal(node)
+		if err != nil {
+			a.t.Fatal(err)
+		}
+		secret := "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: " + k3s.NodePasswordSecret(meta["name"].(string)) + "}}"
+		objects = append(objects, string(text), secret)
+	}
+	a.must("k3s kubectl create --validate=false -f -", "---\n"+strings.Join(objects, "\n---\n"))
+	a.must(`set -e
+k3s kubectl patch pv pvc-1 --subresource=status --type=merge -p '{"status":{"phase":"Bound"}}'
+k3s kubectl -n db patch pod web-0 --subresource=status --type=merge -p '{"status":{"phase":"Running","conditions":[{"type":"Ready","status":"True"}]}}'`, "")
+}
+
+func readNodes(r result) string {
+	nodes, err := k3s.ParseNodes([]byte(r.stdout))
+	return nodesText(nodes) + fmt.Sprint(err)
+}
+
+// nodesText leaves out what differs between any two clusters: uids and times.
+func nodesText(nodes []k3s.Node) string {
+	var b strings.Builder
+	for _, n := range nodes {
+		cordon := ""
+		switch {
+		case n.CordonedBy == k3s.FieldManager:
+			cordon = "cordoned by us"
+		case n.CordonedBy != "":
+			cordon = "cordoned by another"
+		}
+		fmt.Fprintln(&b, n.Name, n.UID != "", n.Ready, n.Version, n.Server, n.EtcdName, n.InternalIP, n.BootID, n.Heartbeat.IsZero(), n.Cordoned, cordon, n.Labels, n.Taints)
+	}
+	return b.String()
+}
+
+func readNodesAndClaims(r result) string {
+	p, err := k3s.ParseProbe([]byte(r.stdout))
+	return fmt.Sprint(nodesText(p.Nodes.Value), p.Nodes.Reason, p.LocalClaims, err)
+}
+
+func readLease(r result) string {
+	if at, err := k3s.ParseLease([]byte(r.stdout)); err != nil || at.IsZero() {
+		return fmt.Sprint(at, err)
+	}
+	return "renewed"
+}
+
+func readClusterID(r result) string {
+	_, err := k3s.ParseClusterID([]byte(r.stdout))
+	return fmt.Sprint(err)
+}
+
+func readKeptPods(r result) string {
+	pods, _ := k3s.KeptPods([]byte(r.stdout), []byte(`{"items":[{"metadata":{"namespace":"db"},"spec":{"selector":{"matchLabels":{"app":"web"}}}}]}`))
+	return fmt.Sprint(pods)
+}
+
+func readBudgets(r result) string {
+	_, by := k3s.KeptPods([]byte(`{"items":[{"metadata":{"namespace":"db","labels":{"app":"web"}}}]}`), []byte(r.stdout))
+	return fmt.Sprint(by)
+}
+
+func readPruneLabel(r result) string {
+	objects, err := k3s.ObjectsIn(r.stdout)
+	if err != nil || len(objects) != 1 {
+		return fmt.Sprint(objects, err)
+	}
+	return map[bool]string{true: `"false"`, false: `""`}[objects[0].Stays]
+}
+
+// A kubectl command that is new in the product must be among kubectlCalls. Only agents run one. A text with hlctl
+// in it tells a person what to type.
+func TestNoKubectlCommandIsLeftOutOfTheContract(t *testing.T) {
+	calls, found := kubectlCalls(), 0
+	check := func(name string, decl ast.Node) {
+		ast.Inspect(decl, func(n ast.Node) bool {
+			if text, ok := n.(*ast.BasicLit); ok && strings.Contains(text.Value, "k3s kubectl") && !strings.Contains(text.Value, "hlctl ") {
+				if found++; !slices.ContainsFunc(calls, func(c kubectlCall) bool { return c.of == name }) {
+					t.Errorf("%s runs kubectl, and is not among kubectlCalls", name)
+				}
+			}
+			return true
+		})
+	}
+	for _, folder := range []string{"../../agent", "../../internal"} {
+		err := filepath.WalkDir(folder, func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") {
+				return err
+			}
+			file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+			if err != nil {
+				return err
+			}
+			ast.Inspect(file, func(n ast.Node) bool {
+				switch n := n.(type) {
+				case *ast.FuncDecl:
+					check(n.Name.Name, n)
+				case *ast.ValueSpec:
+					check(n.Names[0].Name, n)
+				default:
+					return true
+				}
+				return false
+			})
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if found == 0 {
+		t.Error("no kubectl command was found")
+	}
+}
