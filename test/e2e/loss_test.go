@@ -21,7 +21,7 @@ func TestADataDiskThatLeftTheSpecSurvivesItsGuest(t *testing.T) {
 	}
 	l.mustChangeNothing(without)
 	l.mustDo(0, "guests", "recreate", "k3s-2")
-	l.mustDo(0, "guests", "delete", "k3s-2")
+	l.mustDo(0, "guests", "delete", "k3s-2", "--destroy", "k3s-2")
 	l.mustApply(without, 0)
 	l.mustApply(with, 0)
 	l.mustHoldData("k3s-2")
