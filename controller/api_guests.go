@@ -180,7 +180,7 @@ func markData(orphans []*homelabv1.Orphan, guests map[string]records.Guest) {
 func (c *Controller) holders(sp *spec.Spec, w fleet.State) []*controllerv1.HolderStatus {
 	var list []*controllerv1.HolderStatus
 	for _, h := range plan.Holders(c.Want(sp, w), fleet.Seen(sp, w)) {
-		s := &controllerv1.HolderStatus{Host: h.Host, Vmid: h.VM.GetVmid(), Guest: h.Guest, Disks: h.VM.GetDisks()}
+		s := &controllerv1.HolderStatus{Host: h.Host, Vmid: h.VM.GetVmid(), Guest: h.Guest, Disks: h.Disks()}
 		list = append(list, s)
 	}
 	slices.SortFunc(list, func(a, b *controllerv1.HolderStatus) int {

@@ -25,6 +25,30 @@ type HolderState struct {
 	VM          *homelabv1.VirtualMachine
 }
 
+// Disks are all that the holder keeps, also disks that somebody had detached from the guest.
+func (h HolderState) Disks() []*homelabv1.Disk {
+	disks := slices.Clone(h.VM.GetDisks())
+	for _, v := range h.VM.GetVolumes() {
+		if pveparse.Unused(v.GetSlot()) {
+			disks = append(disks, &homelabv1.Disk{Slot: v.GetSlot(), Storage: pveparse.Storage(v.GetVolid()), SizeBytes: v.GetSizeBytes()})
+		}
+	}
+	return disks
+}
+
+// noteDetached warns that a new data disk is empty, while the guest's holder has a disk that may be its old one.
+// Nothing says in which slot that was.
+func (m *model) noteDetached(g *guestView, slot string) {
+	for _, p := range g.held {
+		for _, v := range p.VM.GetVolumes() {
+			if pveparse.Unused(v.GetSlot()) {
+				m.note(homelabv1.NoteKind_NOTE_KIND_WARNING, g.name, g.host.Name, fmt.Sprintf("%s is a new, empty disk, and holder VM %d keeps a detached one\nto get that one instead, first on %s: qm set %[2]d --%[1]s %[4]s",
+					slot, p.VM.GetVmid(), p.Host, v.GetVolid()))
+			}
+		}
+	}
+}
+
 // findHolder finds the guest's holder VM on its host: the one that was seen, else the one in its record.
 // Holders with disks that left the Spec stay behind when the guest moves or is renamed.
 func (m *model) findHolder(g *guestView) {

@@ -160,7 +160,7 @@ func (m *model) planRename(g *guestView) bool {
 func (m *model) noteDropped() {
 	for name, there := range m.fleet.Ours {
 		if guest, holder := HeldGuest(name); holder && m.spec.Guests[guest] == nil {
-			m.note(homelabv1.NoteKind_NOTE_KIND_INFO, guest, there[0].Host, fmt.Sprintf("holder VM %d keeps data disks of it (%s)", there[0].VM.GetVmid(), strings.Join(slotsOf(there[0].VM.GetDisks()), ", ")))
+			m.note(homelabv1.NoteKind_NOTE_KIND_INFO, guest, there[0].Host, fmt.Sprintf("holder VM %d keeps data disks of it (%s)", there[0].VM.GetVmid(), strings.Join(slotsOf(HolderState{VM: there[0].VM}.Disks()), ", ")))
 		}
 	}
 	for name, open := range m.intents {

@@ -99,6 +99,9 @@ func (m *model) planChange(g *guestView) {
 			}
 		case homelabv1.ChangeCost_CHANGE_COST_LIVE, homelabv1.ChangeCost_CHANGE_COST_UNSPECIFIED:
 		}
+		if change.Key(c.GetSetting()) == "dataDisks" && c.GetFrom() == "" && slices.Contains(g.wantedSlots(), c.GetSetting()) {
+			m.noteDetached(g, c.GetSetting())
+		}
 		now = append(now, c)
 	}
 	if len(later) > 0 {

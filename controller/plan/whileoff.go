@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // Most settings that need a restart wait in Proxmox for the VM's next start. Some would not wait: Proxmox
@@ -48,14 +49,12 @@ func (m *model) planWhileOff(g *guestView) {
 			released = append(released, c)
 		case diskIn(g.disksInHolder(), c.GetSetting()):
 			returned = append(returned, c)
+			if held, wanted := diskAt(g.disksInHolder(), c.GetSetting()).GetSizeBytes(), wantedDisk(g, c.GetSetting()); gib(wanted) > gib(held) {
+				others = append(others, &homelabv1.Change{Setting: c.GetSetting(), From: human.Size(held), To: human.Size(wanted), Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
+			}
 		default:
 			others = append(others, c)
 		}
-	}
-	if len(others) > 0 {
-		s := m.step(g, homelabv1.Action_ACTION_CHANGE, nil, changeTexts(others))
-		s.Id, s.Changes = s.GetId()+"/stopped", others // the guest may have a step change before its stop
-		g.last = s.GetId()
 	}
 	if slots := settingsOf(released); len(slots) > 0 {
 		s := m.detach(g, g.holder.VMID, g.holder.UUID, slots, fmt.Sprintf("%s to holder VM %d, until the Spec has it again", strings.Join(slots, ", "), g.holder.VMID))
@@ -65,6 +64,11 @@ func (m *model) planWhileOff(g *guestView) {
 	if slots := settingsOf(returned); len(slots) > 0 {
 		s := m.attach(g, g.holder.VMID, g.holder.UUID, slots, fmt.Sprintf("%s comes back from holder VM %d, with its data", strings.Join(slots, ", "), g.holder.VMID))
 		s.Changes, s.Restarts = returned, true
+	}
+	if len(others) > 0 {
+		s := m.step(g, homelabv1.Action_ACTION_CHANGE, nil, changeTexts(others))
+		s.Id, s.Changes = s.GetId()+"/stopped", others // the guest may have a step change before its stop
+		g.last = s.GetId()
 	}
 }
 
