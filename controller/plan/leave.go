@@ -93,7 +93,7 @@ func (m *model) membership(g *guestView) (cluster.Membership, string) {
 func (g *guestView) member() cluster.Guest {
 	return cluster.Guest{
 		Node: g.want.NodeName(), Server: g.want.IsServer(), Addresses: g.addresses(), HoldsK3s: g.holdsK3s(), Joining: g.joining(),
-		MachineID: g.look.GetMachineId(),
+		MachineID: g.look.GetMachineId(), Down: fact.IsNo(g.k3sActive()),
 	}
 }
 

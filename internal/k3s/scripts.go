@@ -143,7 +143,7 @@ exit 0
 // everything that would break a later join (the network, mounts, old CA files). It does not remove
 // the Node and the etcd member. The uninstall script would also remove the volumes of pods, so they are
 // put aside before, or unmounted if they are on a disk of their own. If that fails, nothing is removed.
-// InstallScript puts them back.
+// InstallScript puts them back. What an interrupted update kept goes too, since it is of that k3s.
 func CleanScript(r Role) string {
 	return strings.TrimSuffix(StopScript(r), "exit 0\n") + fmt.Sprintf(`code=0
 if mountpoint -q %[1]s; then
@@ -154,9 +154,10 @@ elif [ -d %[1]s ]; then
 fi
 if [ "$code" = 0 ]; then
 	section uninstall 120 %[3]s
+	rm -rf %[5]s
 fi
 %[4]sexit 0
-`, StorageDir, storageAside, r.Uninstall(), lookForFiles)
+`, StorageDir, storageAside, r.Uninstall(), lookForFiles, keptDir)
 }
 
 // storageAside is where StorageDir is while there is no k3s.

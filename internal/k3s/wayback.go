@@ -65,8 +65,8 @@ func RevertScript(r Role, release bool) string {
 	for _, f := range files {
 		fmt.Fprintf(&b, "if [ -e $old/%s ]; then\n\tcp -p $old/%[1]s %s.hl-new\n\tmv -f %[2]s.hl-new %[2]s\nelif [ -e $old/%[1]s.absent ]; then\n\trm -f %[2]s\nfi\n", f.name, f.path)
 	}
-	// The files that came back are ours again, and the new manifests stay ours.
-	fmt.Fprintf(&b, "[ ! -e $old/files ] || cat $old/files >>%s\n", filesList)
+	// The files that came back are ours again.
+	fmt.Fprintf(&b, "[ ! -e $old/files ] || grep -v '^%s' $old/files >>%s || :\n", ManifestsDir, filesList)
 	fmt.Fprintf(&b, "%ssystemctl daemon-reload\nsystemctl enable %s\ntimeout -k 1 90 systemctl restart %[2]s\n", ForgetScript, r.Unit())
 	return b.String()
 }

@@ -23,7 +23,9 @@ func (l *lab) killAtEachStep(args ...string) (verbs []string) {
 	verbOf := func(e eventDoc) string { return strings.Split(e.Step, "/")[0] }
 	for last := time.Now(); ; {
 		var at eventDoc
-		isNew := func(e eventDoc) bool { return e.Kind == "step-started" && !begun[verbOf(e)+" "+e.Guest] }
+		isNew := func(e eventDoc) bool { // a check changes no guest
+			return e.Kind == "step-started" && verbOf(e) != "check" && !begun[verbOf(e)+" "+e.Guest]
+		}
 		a, killed := l.killOnce(isNew, func(a *applying) func(eventDoc) {
 			kills := map[string][]func(){}
 			for host := range hosts {

@@ -20,6 +20,8 @@ type Guest struct {
 	HoldsK3s bool
 	// MachineID is that of its VM as it was seen; empty when not known.
 	MachineID string
+	// Down says that its k3s was seen not to run. Then the status of its Node is an old one.
+	Down bool
 	// Joining says that it is known that no join of this VM has ended.
 	Joining bool
 }
@@ -106,6 +108,10 @@ func health(g Guest, node *homelabv1.Node, etcd *homelabv1.EtcdMember) (Membersh
 		return Unhealthy, "Node " + name + " is not Ready" + block.Because(node.GetReady())
 	case !fact.IsYes(node.GetReady()):
 		return Unknown, "it is unknown whether Node " + name + " is Ready" + block.Because(node.GetReady())
+	case g.Down && g.Joining:
+		return None, "its join did not finish: its k3s does not run"
+	case g.Down:
+		return Unhealthy, "its k3s does not run, and Node " + name + " is still Ready from before"
 	case etcd == nil || fact.IsYes(etcd.GetHealthy()):
 		return Healthy, ""
 	case fact.IsNo(etcd.GetHealthy()):

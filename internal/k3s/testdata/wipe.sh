@@ -25,6 +25,7 @@ elif [ -d /var/lib/rancher/k3s/storage ]; then
 fi
 if [ "$code" = 0 ]; then
 	section uninstall 120 /usr/local/bin/k3s-uninstall.sh
+	rm -rf /var/lib/hl/k3s-before
 fi
 section password 3 rm -f /etc/rancher/node/password
 section files 5 ls -d /usr/local/bin/k3s /var/lib/rancher/k3s/server/db/etcd/member /var/lib/rancher/k3s/server/db/state.db /var/lib/rancher/k3s/agent/client-ca.crt /etc/rancher/node/password /usr/local/bin/k3s-uninstall.sh /usr/local/bin/k3s-agent-uninstall.sh

@@ -1,0 +1,90 @@
+package k3s
+
+import (
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// folder stands for a guest's root. Scripts run in it with this machine's shell, and without systemd.
+type folder struct {
+	*testing.T
+	root string
+}
+
+func (f folder) run(script string) {
+	f.Helper()
+	script = strings.NewReplacer("/etc/", f.root+"/etc/", "/var/", f.root+"/var/", "/usr/local/", f.root+"/usr/local/", "systemctl", "true").Replace(script)
+	if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
+		f.Fatalf("%v: %s", err, out)
+	}
+}
+
+// put replaces files, as WriteFileScript does. An empty text removes one.
+func (f folder) put(files map[string]string) {
+	f.Helper()
+	for path, text := range files {
+		err := os.RemoveAll(f.root + path)
+		if err == nil && text != "" {
+			_ = os.MkdirAll(filepath.Dir(f.root+path), 0o700) // WriteFile says so
+			err = os.WriteFile(f.root+path, []byte(text), 0o600)
+		}
+		if err != nil {
+			f.Fatal(err)
+		}
+	}
+}
+
+func (f folder) mustHold(want map[string]string) {
+	f.Helper()
+	got := map[string]string{}
+	_ = fs.WalkDir(os.DirFS(f.root), ".", func(path string, _ fs.DirEntry, _ error) error {
+		if text, err := os.ReadFile(f.root + "/" + path); err == nil {
+			got["/"+path] = string(text)
+		}
+		return nil
+	})
+	if diff := cmp.Diff(want, got); diff != "" {
+		f.Error(diff)
+	}
+}
+
+func TestEveryFileOfAnUpdateComesBack(t *testing.T) {
+	before := map[string]string{
+		ConfigPath: "old", BinaryPath: "old", "/etc/default/k3s": "old", kernelPath: "old", "/etc/systemd/system/k3s.service.env": "old",
+		ImagesDir + "/changed.tar": "old", ImagesDir + "/dropped.tar": "old",
+	}
+	update := map[string]string{
+		ConfigPath: "new", BinaryPath: "new", "/etc/default/k3s": "new", kernelPath: "", "/etc/systemd/system/k3s.service.env": "new", RegistriesPath: "new",
+		ImagesDir + "/changed.tar": "new", ImagesDir + "/dropped.tar": "", ImagesDir + "/added.tar": "new",
+	}
+	for _, release := range []bool{true, false} {
+		f := folder{t, t.TempDir()}
+		f.put(before)
+		f.run(KeepScript(Server))
+		f.put(update)
+		f.run(RevertScript(Server, release))
+		want := maps.Clone(before)
+		if !release {
+			want[BinaryPath], want[ImagesDir+"/changed.tar"], want[ImagesDir+"/added.tar"] = "new", "new", "new"
+			delete(want, ImagesDir+"/dropped.tar")
+		}
+		f.mustHold(want)
+	}
+}
+
+// An earlier release kept fewer files. What it did not look at is not taken for absent.
+func TestWhatAnEarlierReleaseKeptComesBack(t *testing.T) {
+	f := folder{t, t.TempDir()}
+	f.put(map[string]string{
+		keptDir + "/config.yaml": "old", keptDir + "/k3s": "old", ConfigPath: "new", BinaryPath: "new", "/etc/default/k3s": "same", ImagesDir + "/a.tar": "same",
+	})
+	f.run(RevertScript(Server, true))
+	f.mustHold(map[string]string{ConfigPath: "old", BinaryPath: "old", "/etc/default/k3s": "same", ImagesDir + "/a.tar": "same"})
+}
