@@ -201,13 +201,14 @@ func roleWord(server bool) string {
 func (f *finder) servers() {
 	configs := map[string]map[string]string{}
 	names := map[string]string{}
+	var oldToken []string
 	for _, g := range f.guests {
 		if !g.Want.IsServer() || g.Look == nil {
 			continue
 		}
 		k := g.Look.GetK3S()
 		if k3s.TokenOutdated(k.GetTokenId(), f.cluster.TokenID) {
-			f.add("config", g.Name, "", true, "it has the token from before k3s token rotate, and would not start again with it; to give it the new one: hlctl apply")
+			oldToken = append(oldToken, g.Name)
 		}
 		if flags := k3s.Settings(k.GetConfigYaml()); flags != nil && k.GetConfigYaml() != "" {
 			configs[g.Name] = flags
@@ -216,6 +217,9 @@ func (f *finder) servers() {
 			names[g.Name] = strings.Join(list, " ")
 			f.certificate(g, list)
 		}
+	}
+	if len(oldToken) > 0 {
+		f.add("config", "", "", true, "the cluster's token was rotated, and k3s would not start again with the old one in %s; to give them the new one: hlctl apply", strings.Join(oldToken, ", "))
 	}
 	keys := map[string]bool{}
 	for _, flags := range configs {
