@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -91,11 +92,19 @@ func (a *apiServer) start(program string, args ...string) {
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = a.dir, &log, &log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	started, ended := make(chan error), make(chan struct{})
+	go func() {
+		runtime.LockOSThread() // that signal comes when this thread ends, and other tests end threads
+		defer close(ended)
+		started <- cmd.Start()
+		_ = cmd.Wait() // it is killed
+	}()
+	if err := <-started; err != nil {
 		a.t.Fatal(err)
 	}
 	a.t.Cleanup(func() {
-		_, _ = cmd.Process.Kill(), cmd.Wait() // it ends by that signal
+		_ = cmd.Process.Kill() // it may have ended
+		<-ended
 		if a.t.Failed() {
 			a.t.Logf("the end of the log of %s:\n%s", program, log.Bytes()[max(0, log.Len()-1000):])
 		}
