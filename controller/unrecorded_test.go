@@ -51,11 +51,9 @@ func TestASpecThatIsRefusedIsNotStored(t *testing.T) {
 		t.Fatal("a Spec with another VMID is stored")
 	}
 
-	// A guest that waits for a person's decision does not keep the Spec as it is.
-	reported := bytes.Replace(withDisk(), []byte("onUnhealthy: recreate"), []byte("onUnhealthy: report"), 1)
-	c.apply(t.Context(), reported, "", true)
+	// This Spec causes the refusal on purpose. Without it, heal would recreate the guest.
 	f.stopped()
-	if !stored(bytes.Replace(reported, []byte("defaults:\n"), []byte("defaults:\n  timeouts: {soak: 0s}\n"), 1)) {
-		t.Error("a Spec is not stored because of a guest that is stopped")
+	if !stored(bytes.Replace(withDisk(), []byte("onUnhealthy: recreate"), []byte("onUnhealthy: report\n  timeouts: {soak: 0s}"), 1)) {
+		t.Error("a Spec that leaves a stopped guest to a person is not stored")
 	}
 }

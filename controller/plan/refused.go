@@ -10,20 +10,23 @@ import (
 // RefusesSpec says whether p, the plan of want, does nothing and refuses something that it would not refuse with
 // the last Spec. Such a Spec must not become the one that heal and other commands follow.
 //
-// Two refusals are not the Spec's fault, and their way out needs it: that of a guest which is unhealthy with
-// either Spec, and that of a guest whose VM is still to be adopted.
+// A Spec that holds homelab back is not refused, although refusals are its purpose: one that changes protect or
+// heal, that leaves an unhealthy guest alone, or that does less than the last one would do now. Nor is one with a
+// guest whose VM is still to be adopted. The way out of those refusals needs the Spec.
 func RefusesSpec(p *homelabv1.Plan, want Want, seen Seen, now time.Time) bool {
-	refused := refusals(p)
-	if want.Last == nil || len(p.GetSteps()) > 0 || len(refused) == 0 {
+	refused, last := refusals(p), want.Last
+	if last == nil || len(p.GetSteps()) > 0 || len(refused) == 0 || !slices.Equal(last.Protect, want.Spec.Protect) || last.Heal != want.Spec.Heal {
 		return false
 	}
 	m := newModel(want, seen, now)
-	want.Spec, want.SpecDigest = want.Last, ""
-	before := refusals(Make(want, seen, now))
-	return slices.ContainsFunc(refused, func(guest string) bool {
-		g := m.byName[guest]
-		adoptable := g != nil && g.vm == nil && g.host != nil && m.foreign(g).Blocks()
-		return !adoptable && !slices.Contains(before, guest)
+	want.Spec, want.SpecDigest = last, ""
+	before := Make(want, seen, now)
+	refusedBefore := refusals(before)
+	return len(before.GetSteps()) == 0 && slices.ContainsFunc(refused, func(guest string) bool {
+		if g := m.byName[guest]; g != nil && g.host != nil && (m.condition(g).health == Unwell || g.vm == nil && m.foreign(g).Blocks()) {
+			return false
+		}
+		return !slices.Contains(refusedBefore, guest)
 	})
 }
 
