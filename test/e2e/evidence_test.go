@@ -123,7 +123,9 @@ func TestTheSharedAddressLeavesAServerWithoutK3s(t *testing.T) {
 	l := newLab(t, options{hosts: 3})
 	vip := l.net + ".250"
 	l.mustApply(l.hasty(l.spec, func(d doc) { at(d, "k3s")["endpoint"] = doc{"vip": vip} }), 0)
-	has := func(guest string) bool { return strings.Contains(l.hlctl("exec", guest, "--", "ip", "addr").stdout, vip+"/") }
+	has := func(guest string) bool {
+		return strings.Contains(l.hlctl("exec", guest, "--", "ip", "addr").stdout, vip+"/")
+	}
 	holder := func(what string) (name string) {
 		client := http.Client{Timeout: time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} //nolint:gosec // only whether it answers
 		defer client.CloseIdleConnections()
