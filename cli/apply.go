@@ -85,8 +85,9 @@ have the last copy of some data, unless you add --ignore-budgets NAME.
 After a power cut, one apply starts everything, the cluster's servers first.
 
 --yes confirms the plan, but not the destruction of guests whose policy is report. Add
---destroy NAME for each of them. The same holds for an object that leaves k3s.manifests and
-holds data: --destroy namespace/db. On a terminal without --yes, apply asks for the names.
+--destroy NAME for each of them. The same holds for an object with data that leaves
+k3s.manifests: --destroy namespace/db. On a terminal without --yes, apply asks for the
+names.
 
 homelab manages one Spec: the one that was applied last. If yours has another name,
 apply asks for that name, or needs --new-spec NAME with --yes. It gets its own cluster.
