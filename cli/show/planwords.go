@@ -259,8 +259,14 @@ func KubectlAdvice(p *homelabv1.Plan) string {
 		if newCluster.in(of(s.GetAction())) {
 			return "To use the new cluster with kubectl: hlctl kubeconfig --merge"
 		}
-		if slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == "k3s.endpoint" }) {
-			return "The address of the API has changed. To update kubectl: hlctl kubeconfig --merge"
+		for _, c := range s.GetChanges() {
+			switch {
+			case c.GetSetting() != "k3s.endpoint":
+			case c.GetFrom() != "" && c.GetTo() != "": // digests of kube-vip's manifest, which has more than the address
+				return "If the address of the API has changed, update kubectl: hlctl kubeconfig --merge"
+			default:
+				return "The address of the API has changed. To update kubectl: hlctl kubeconfig --merge"
+			}
 		}
 	}
 	return ""
