@@ -305,9 +305,6 @@ func (s *holders) attach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		r.Text = fmt.Sprintf("VM %d has its earlier system disk%s", p.vm.GetVmid(), left)
 	}
 	r.Learned.Volumes = p.vm.GetVolumes()
-	for _, d := range req.GetDataDisks() {
-		r.Learned.Held = append(r.Learned.Held, &homelabv1.Disk{Slot: d.GetSlot(), Storage: storageOf(slotOf(p.vm, d.GetSlot())), SizeBytes: sizeOf(p.vm, d)})
-	}
 	return r, nil
 }
 

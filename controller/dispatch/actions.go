@@ -226,8 +226,8 @@ func (d *Dispatcher) Learned(ctx context.Context, s *homelabv1.Step, l *agentv1.
 				rec.Release(s.GetSlots())
 			}
 		case homelabv1.Action_ACTION_ATTACH:
-			for _, disk := range l.GetHeld() {
-				rec.Hold(records.Disk{Slot: disk.GetSlot(), Storage: disk.GetStorage(), Size: disk.GetSizeBytes()})
+			if g := d.sp.Guests[guest]; g != nil {
+				rec.Attach(s.GetSlots(), fleet.DataDisks(d.sp, g))
 			}
 		case homelabv1.Action_ACTION_START:
 			d.started[guest] = true

@@ -335,6 +335,12 @@ func TestADetachedDataDiskIsNotReplacedByAnEmptyOne(t *testing.T) {
 	if got := render(p); !strings.Contains(got, "attach/pve2/k3s-2") || strings.Contains(got, "change/pve2/k3s-2") {
 		t.Errorf("its old disk is in the holder:\n%s", got)
 	}
+	w.Apply(p, well)
+	w.Watch(time.Hour)
+	w.Spec.Guests["k3s-2"].DataDisks = nil
+	if got := render(w.Plan()); !strings.Contains(got, "detach/pve2/k3s-2") {
+		t.Errorf("the disk that came back has left the Spec again:\n%s", got)
+	}
 }
 
 // A node without corosync names no cluster, and still lists the VMs of all nodes.

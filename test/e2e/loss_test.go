@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,6 +28,9 @@ func TestADataDiskThatLeftTheSpecSurvivesItsGuest(t *testing.T) {
 	l.mustHoldData("k3s-2")
 	l.mustHoldNoHolder()
 	l.mustChangeNothing(with)
+	if steps := l.mustApply(without, 0).steps(); !slices.Contains(steps, "detach/pve2/k3s-2") {
+		t.Errorf("it has left the Spec again: %q", steps)
+	}
 }
 
 // A guest is stopped for its move to another CPU, where it would die in a live migration. Then a third node

@@ -42,7 +42,7 @@ func TestWhatAHostLacksIsRefusedBeforeAnyChange(t *testing.T) {
 		{
 			name: "the storage is full", spec: good,
 			fault: []string{"storage-full", "pve2/local-zfs"}, mend: []string{"storage-full", "pve2/local-zfs", "off"},
-			want: []string{"pve2", "local-zfs", "8 GiB"},
+			want: []string{"pve2", "local-zfs", "2.1 GiB needed"},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

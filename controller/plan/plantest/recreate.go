@@ -387,6 +387,7 @@ func (w *World) attach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	if how == Well {
 		r := w.Memory[vm.Guest]
 		r.Holder = records.Holder{}
+		r.Attach(s.GetSlots(), dataDisks(vm.Hardware))
 		w.Memory[vm.Guest] = r
 	}
 	return nil

@@ -9,17 +9,21 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// LastApplied is what the Spec wanted of the VM before. Of a VM from before that was recorded
-// only its data disks are known, so nothing else is taken away from it.
+// LastApplied is what the Spec wanted of the VM before, with all data disks that it got, also from its
+// holder. Of a VM from before that was recorded only those are known, so nothing else is taken away from it.
 func (r Guest) LastApplied() *homelabv1.Hardware {
-	if r.Applied != nil {
+	var more []*homelabv1.Disk
+	for _, d := range r.DataDisks {
+		if !slices.ContainsFunc(r.Applied.GetDataDisks(), func(a *homelabv1.Disk) bool { return a.GetSlot() == d.Slot }) {
+			more = append(more, &homelabv1.Disk{Slot: d.Slot, Storage: d.Storage, SizeBytes: d.Size})
+		}
+	}
+	if r.Applied != nil && len(more) == 0 {
 		return r.Applied
 	}
-	old := &homelabv1.Hardware{}
-	for _, d := range r.DataDisks {
-		old.DataDisks = append(old.DataDisks, &homelabv1.Disk{Slot: d.Slot, Storage: d.Storage, SizeBytes: d.Size})
-	}
-	return old
+	all := &homelabv1.Hardware{DataDisks: more}
+	proto.Merge(all, r.Applied)
+	return all
 }
 
 // Changed records a step that made the changes in done. want is what the Spec wants, and had is what
@@ -37,13 +41,22 @@ func (r *Guest) Changed(want, had *homelabv1.Hardware, done []*homelabv1.Change)
 	r.DataDisks = slices.Clone(r.DataDisks)
 	for _, d := range want.GetDataDisks() {
 		if made(d.GetSlot()) || slices.ContainsFunc(had.GetDataDisks(), func(h *homelabv1.Disk) bool { return h.GetSlot() == d.GetSlot() }) {
-			r.Hold(Disk{Slot: d.GetSlot(), Storage: d.GetStorage(), Size: d.GetSizeBytes()})
+			r.hold(Disk{Slot: d.GetSlot(), Storage: d.GetStorage(), Size: d.GetSizeBytes()})
 		}
 	}
 }
 
-// Hold records that the guest's VM has a data disk of the Spec.
-func (r *Guest) Hold(d Disk) {
+// Attach records that the disks at the slots have come from the holder. wanted are the Spec's data disks.
+func (r *Guest) Attach(slots []string, wanted []Disk) {
+	r.DataDisks = slices.Clone(r.DataDisks)
+	for _, d := range wanted {
+		if slices.Contains(slots, d.Slot) {
+			r.hold(d)
+		}
+	}
+}
+
+func (r *Guest) hold(d Disk) {
 	if i := slices.IndexFunc(r.DataDisks, func(old Disk) bool { return old.Slot == d.Slot }); i >= 0 {
 		r.DataDisks[i] = d
 		return

@@ -702,7 +702,7 @@ type Learned struct {
 	Config []byte `protobuf:"bytes,8,opt,name=config,proto3" json:"config,omitempty"`
 	// The new snapshot; set by snapshot.
 	Snapshot *v1.Snapshot `protobuf:"bytes,9,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	// The data disks that the step moved; set by detach and attach.
+	// Data disks of the holder VM after the step; set by detach.
 	Held []*v1.Disk `protobuf:"bytes,10,rep,name=held,proto3" json:"held,omitempty"`
 	// The login user of an adopted VM; empty when not known.
 	User string `protobuf:"bytes,11,opt,name=user,proto3" json:"user,omitempty"`
