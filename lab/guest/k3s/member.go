@@ -6,9 +6,14 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"os"
+	"runtime/debug"
 	"sync"
 
 	"go.etcd.io/etcd/server/v3/embed"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
 )
 
 // portEtcdInner is where etcd itself listens for clients. What everybody knows is
@@ -89,4 +94,16 @@ func (p *process) leadOne(ctx context.Context, c net.Conn) {
 	c.Close()
 	inner.Close()
 	<-done
+}
+
+// containPanic fails a call in which etcd panics. In life that would end k3s; here etcd runs in the
+// process of the whole guest.
+func containPanic(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			fmt.Fprintf(os.Stderr, "etcd panicked: %v\n%s", v, debug.Stack())
+			err = grpcstatus.Error(codes.Unavailable, "etcdserver: server stopped")
+		}
+	}()
+	return handler(ctx, req)
 }
