@@ -295,6 +295,8 @@ func loss(s *homelabv1.Step) string {
 	switch text := action.Of(s.GetAction()).Loss; {
 	case text != "":
 		return text
+	case s.GetAction() == homelabv1.Action_ACTION_FREE && s.GetHolderVmid() != 0: // the guest's own VM may be gone
+		return fmt.Sprintf("destroys VM %d", s.GetHolderVmid())
 	case Destroys(s) && s.GetVmid() != 0:
 		return fmt.Sprintf("destroys VM %d", s.GetVmid())
 	case Destroys(s):

@@ -57,7 +57,7 @@ func (s *session) migrate(ctx context.Context, to *homelabv1.Destination) error 
 	}
 	if err != nil {
 		// Refused, whatever it was: another attempt would find the VM gone, and call that a success.
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is on %s now, but its migration ended with an error: %v; to see whether it runs: hlctl status", vmid, to.GetNode(), err) //nolint:errorlint // its kind must not show
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is on %s now, but its migration ended with an error: %v; to see whether it runs: hlctl status", vmid, to.GetNode(), err)
 	}
 	return nil
 }
