@@ -187,7 +187,7 @@ func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
 		{"/images", []string{"debian", "fetching", "50 of 100 B"}},
 		{"/certificates", []string{"homelab root", "ends soon"}},
 		{"/audit", []string{"recreate guest k3s-2"}},
-		{"/plan?do=apply", []string{"recreate", "destroy", "stopped 3 minutes ago", "type <strong>k3s-2</strong>"}},
+		{"/plan?do=apply", []string{"recreate", "destroy", "stopped 3 minutes ago; lost for good: the data of claim default/db-0", "type <strong>k3s-2</strong>"}},
 	} {
 		page := get(t, server, c.path, http.StatusOK)
 		for _, text := range c.says {
@@ -205,7 +205,8 @@ func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
 func recreation() *homelabv1.Plan {
 	const host = "pve2"
 	return &homelabv1.Plan{Digest: "d1", ByName: []string{"k3s-2"}, Steps: []*homelabv1.Step{
-		{Id: "destroy/pve2/k3s-2", Action: homelabv1.Action_ACTION_DESTROY, Guest: "k3s-2", Host: host, Vmid: 202, Destroys: true, Reason: "stopped 3 minutes ago"},
+		{Id: "destroy/pve2/k3s-2", Action: homelabv1.Action_ACTION_DESTROY, Guest: "k3s-2", Host: host, Vmid: 202, Destroys: true, Reason: "stopped 3 minutes ago",
+			Loss: &homelabv1.Loss{Claims: []string{"default/db-0"}}},
 		{Id: "create/pve2/k3s-2", Action: homelabv1.Action_ACTION_CREATE, Guest: "k3s-2", Host: host, Changes: []*homelabv1.Change{
 			{Setting: "memory", From: "2 GiB", To: "4 GiB", Cost: homelabv1.ChangeCost_CHANGE_COST_RESTART},
 		}},
