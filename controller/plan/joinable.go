@@ -15,7 +15,7 @@ import (
 )
 
 // joinable is why the cluster would not take a guest with the k3s of the Spec. Every plan that has a guest
-// join anew asks this before its first step.
+// join or rejoin asks this before its first step.
 func (m *model) joinable(g *guestView) block.Reason {
 	var f block.Reasons
 	f.Add(m.version(g))

@@ -260,19 +260,19 @@ func (m *model) checkFirst(g *guestView) []string {
 }
 
 // planChecks plans to check whether these guests can get the k3s of the Spec.
-func (m *model) planChecks(which func(*guestView) bool, anew bool) (checks []string) {
+func (m *model) planChecks(which func(*guestView) bool, reinstall bool) (checks []string) {
 	for _, o := range m.guests {
 		if which(o) {
-			checks = append(checks, m.check(o, anew))
+			checks = append(checks, m.check(o, reinstall))
 		}
 	}
 	return checks
 }
 
-// check plans that for one guest. With anew, its present k3s is removed first.
-func (m *model) check(g *guestView, anew bool) string {
+// check plans that for one guest. With reinstall, its present k3s is removed first.
+func (m *model) check(g *guestView, reinstall bool) string {
 	reason := " is available, and fits on its disk"
-	if anew {
+	if reinstall {
 		reason = " can be installed again"
 	}
 	return m.step(g, homelabv1.Action_ACTION_CHECK, nil, "that k3s "+m.spec.K3s.Version+reason).GetId()
