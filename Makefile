@@ -23,7 +23,7 @@ CYCLONEDX_GOMOD    := bin/.cyclonedx-gomod-$(CYCLONEDX_GOMOD_VERSION)
 DEADCODE           := bin/.deadcode-$(DEADCODE_VERSION)
 GOTESTSUM          := bin/.gotestsum-$(GOTESTSUM_VERSION)
 
-.PHONY: all build dist dist-all dist-check install uninstall tools generate check-generated web-assets screenshots lint test test-long test-takes fuzz e2e e2e-system bench words soak demo scenarios clean
+.PHONY: all build dist dist-all dist-check install uninstall tools generate check-generated web-assets screenshots lint lint-scripts test test-long test-takes fuzz e2e e2e-system bench soak demo scenarios clean
 
 all: generate lint test test-long
 
@@ -81,7 +81,13 @@ screenshots: build
 # Packages that only tests use. Functions in them need no program that calls them.
 test_support := ^([^:]*test|lab/wan)/
 
-lint: $(BUF) $(GOLANGCI_LINT) $(DEADCODE)
+# A script without a #! line is sent to sh as text.
+scripts = $(shell git ls-files --cached --others --exclude-standard '*.sh') .ci/run $(addprefix deploy/packages/,postinst postrm prerm)
+lint-scripts:
+	@command -v shellcheck >/dev/null || { echo "shellcheck is not installed, so the shell scripts are not checked"; exit 0; }; \
+	shellcheck $$(grep -l '^#!' $(scripts)) && shellcheck --shell=sh $$(grep -L '^#!' $(scripts))
+
+lint: lint-scripts $(BUF) $(GOLANGCI_LINT) $(DEADCODE)
 	bin/buf lint
 	bin/buf format --diff --exit-code
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go' ':!gen')); \
@@ -171,10 +177,6 @@ soak: build
 	go test -count 1 -timeout 60m ./controller/plan -run 'WhateverBreaks|MustNeverHappen|NeverAddsAStep' -rapid.checks 300000
 	go test -count 1 -timeout 60m ./controller/plan -run 'EveryChangeOfTheSpec' -rapid.checks 50000
 	go test -tags soak -count 1 -timeout 90m -v -run '^TestSoak' ./test/... ./internal/gossip
-
-# All texts that the programs print, by package, for review.
-words:
-	@go test ./test -count 1 -run PlainWords -v -words
 
 demo: build
 	bin/hl-lab tour

@@ -111,7 +111,7 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 		fmt.Fprint(c.Stdout, "@@hl begin unit\ninactive\n@@hl end unit 3\n")
 	case strings.Contains(script, "section install"):
 		g.scripts = append(g.scripts, "install")
-		if !strings.Contains(script, "INSTALL_K3S_VERSION='"+release+"'") {
+		if !strings.Contains(script, "set -- '"+release+"'") {
 			return 99
 		}
 		output, exit := g.install(g)

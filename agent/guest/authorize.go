@@ -1,6 +1,7 @@
 package guest
 
 import (
+	_ "embed"
 	"strings"
 
 	"github.com/homeiac/homelab/internal/sh"
@@ -9,14 +10,9 @@ import (
 // authorizeOne adds the key $1 to the authorized_keys of the user who runs it, who then
 // owns the files, and leaves alone what is there. sshd ignores a file that others can
 // write.
-const authorizeOne = `cd && umask 077 && mkdir -p .ssh && touch .ssh/authorized_keys || exit 1
-grep -qF "$1" .ssh/authorized_keys || {
-	[ -z "$(tail -c 1 .ssh/authorized_keys)" ] || echo
-	echo "$1 hl-agent"
-} >>.ssh/authorized_keys
-chmod go-w .ssh .ssh/authorized_keys || exit 1
-if command -v restorecon >/dev/null; then restorecon -R .ssh || :; fi
-`
+//
+//go:embed scripts/authorize.sh
+var authorizeOne string
 
 // AuthorizeScript lets the agent's key into a guest, as the first of the users who exists
 // and may become root without a password, else as root, and prints as whom.

@@ -3,8 +3,9 @@ package guest
 import (
 	"bytes"
 	"context"
-	"fmt"
+	_ "embed"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/crypto/ssh"
@@ -39,7 +40,7 @@ func (k *Keys) Authorize(ctx context.Context, s *Shell, user string, keys, remov
 	if err != nil || text == string(old.Stdout) {
 		return err
 	}
-	res, err := s.Run(ctx, as(fmt.Sprintf(writeKeys, len(text))), strings.NewReader(text))
+	res, err := s.Run(ctx, as(sh.WithArgs(writeKeys, strconv.Itoa(len(text)))), strings.NewReader(text))
 	if err != nil {
 		return err
 	}
@@ -48,11 +49,9 @@ func (k *Keys) Authorize(ctx context.Context, s *Shell, user string, keys, remov
 
 // writeKeys replaces authorized_keys with its input, if that came whole: whoever loses the
 // connection in between must still get in.
-const writeKeys = `cd && umask 077 && mkdir -p .ssh && cat >.ssh/authorized_keys.hl-agent || exit 1
-[ "$(wc -c <.ssh/authorized_keys.hl-agent)" -eq %d ] || { echo "the keys did not come whole" >&2; exit 1; }
-mv -f .ssh/authorized_keys.hl-agent .ssh/authorized_keys || exit 1
-if command -v restorecon >/dev/null; then restorecon -R .ssh || :; fi
-`
+//
+//go:embed scripts/write-keys.sh
+var writeKeys string
 
 // authorized is the text of an authorized_keys file with the keys in a block of its own. Lines
 // of theirs that cloud-init wrote move there. A line of one of them with options stays as it is.
@@ -110,7 +109,7 @@ func SetResolvers(ctx context.Context, s *Shell, servers, domains []string) erro
 		domains = append(slices.Clone(domains), "~.") // else it would ask the servers of the interface too
 	}
 	resolved += "Domains=" + strings.Join(domains, " ") + "\n"
-	res, err := s.Run(ctx, fmt.Sprintf(resolversScript, sh.Quote(resolved), sh.Quote(manager)), nil)
+	res, err := s.Run(ctx, sh.WithArgs(resolversScript, resolved, manager), nil)
 	if err != nil {
 		return err
 	}
@@ -118,19 +117,9 @@ func SetResolvers(ctx context.Context, s *Shell, servers, domains []string) erro
 }
 
 // NetworkManager is what guests without systemd-resolved have.
-const resolversScript = `if systemctl is-active --quiet systemd-resolved; then
-	mkdir -p /etc/systemd/resolved.conf.d || exit 1
-	printf %%s %[1]s >/etc/systemd/resolved.conf.d/hl-agent.conf || exit 1
-	systemctl restart systemd-resolved
-elif systemctl is-active --quiet NetworkManager; then
-	[ -n %[2]s ] || { echo "its NetworkManager takes search domains only with DNS servers: set networks.*.dns too" >&2; exit 1; }
-	printf %%s %[2]s >/etc/NetworkManager/conf.d/hl-agent.conf || exit 1
-	systemctl reload NetworkManager
-else
-	echo "it runs neither systemd-resolved nor NetworkManager" >&2
-	exit 1
-fi
-`
+//
+//go:embed scripts/resolvers.sh
+var resolversScript string
 
 // TakeAddresses has the guest's cloud-init set up the network at each boot as Proxmox says then. It
 // does that only at the first one unless told otherwise.
@@ -146,15 +135,6 @@ func TakeAddresses(ctx context.Context, s *Shell) error {
 }
 
 // The setting exists since cloud-init 21.3.
-const addressesScript = `version=$(cloud-init --version 2>&1) || { echo "it has no cloud-init: set its address in the guest" >&2; exit 1; }
-version=${version##* }
-case $version in
-[0-9].*|1[0-9].*|20.*|21.1*|21.2*) echo "its cloud-init $version is older than 21.3: recreate the guest, or set its address in it" >&2; exit 1 ;;
-esac
-if grep -qs '^[^#]*config: *disabled' /etc/cloud/cloud.cfg /etc/cloud/cloud.cfg.d/*.cfg; then
-	echo "its cloud-init is told to leave the network alone (/etc/cloud/cloud.cfg.d): set its address in the guest" >&2
-	exit 1
-fi
-mkdir -p /etc/cloud/cloud.cfg.d || exit 1
-printf 'updates:\n  network:\n    when: [boot]\n' >/etc/cloud/cloud.cfg.d/90-hl-agent.cfg
-`
+//
+//go:embed scripts/addresses.sh
+var addressesScript string

@@ -2,6 +2,7 @@ package guest
 
 import (
 	"bytes"
+	_ "embed"
 	"fmt"
 	"path"
 	"slices"
@@ -72,33 +73,16 @@ const (
 // agentScript starts the guest agent, and installs it only where the image has none:
 // cloud-init's own list of packages asks the internet also for those that are there, and
 // fails without it. A guest without one is reached over SSH.
-const agentScript = `if ! command -v qemu-ga >/dev/null; then
-	if command -v apt-get >/dev/null; then
-		apt-get -o DPkg::Lock::Timeout=300 update
-		DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -y qemu-guest-agent
-	elif command -v dnf >/dev/null; then
-		dnf install -y qemu-guest-agent
-	elif command -v zypper >/dev/null; then
-		zypper --non-interactive install qemu-guest-agent
-	elif command -v pacman >/dev/null; then
-		pacman -Sy --noconfirm qemu-guest-agent
-	fi
-fi
-systemctl start qemu-guest-agent || echo 'WARNING: qemu-guest-agent does not run'
-`
+//
+//go:embed scripts/userdata-guest-agent.sh
+var agentScript string
 
 // kernelScript loads what k3s wants. RHEL 10 and its relatives have br_netfilter in a
 // package of its own, one for each kernel. When there is none for the running one any
 // more, the latest comes with a newer kernel, which must be booted.
-const kernelScript = `if ! modprobe br_netfilter && command -v dnf >/dev/null; then
-	if ! dnf install -y "kernel-modules-extra-$(uname -r)"; then
-		dnf install -y kernel-modules-extra && reboot && sleep 600
-	fi
-	modprobe br_netfilter
-fi
-modprobe overlay
-sysctl --system || echo 'WARNING: not all kernel settings for k3s were made'
-`
+//
+//go:embed scripts/userdata-kernel.sh
+var kernelScript string
 
 // Render gives the user-data. The same input gives the same bytes: a change of
 // one of them would change the instance-id, and cloud-init would run everything

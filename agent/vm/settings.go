@@ -2,6 +2,7 @@ package vm
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/sh"
 )
 
 // change gives a VM the settings that the step names. What it can have at once it must have at
@@ -156,13 +158,13 @@ func (s *settings) growFileSystems(ctx context.Context, req *agentv1.RunRequest,
 	ctx, cancel := context.WithTimeout(ctx, growLimit)
 	defer cancel()
 	err := e.Call(step.CallGuest, append([]string{"grow"}, grown...), func() (int, error) {
-		sh, err := s.guests.Open(ctx, req.GetWant())
+		shell, err := s.guests.Open(ctx, req.GetWant())
 		if err != nil {
 			return 0, err
 		}
-		defer sh.Close()
+		defer shell.Close()
 		for _, slot := range grown {
-			res, err := sh.Run(ctx, fmt.Sprintf(growScript, slot), nil)
+			res, err := shell.Run(ctx, sh.WithArgs(growScript, slot), nil)
 			if err == nil {
 				err = res.Check("grow the file system of " + slot)
 			}
@@ -180,18 +182,6 @@ func (s *settings) growFileSystems(ctx context.Context, req *agentv1.RunRequest,
 
 // growScript grows the last partition of a disk, if it has any, and the file system on it. A
 // disk that is not mounted, or is encrypted or in a volume group, is left to its owner.
-const growScript = `disk=$(readlink -f /dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-%[1]s) || exit 0
-[ -b "$disk" ] || { echo "the guest does not show disk %[1]s" >&2; exit 1; }
-findmnt -rno SOURCE,TARGET,FSTYPE | while read -r source target type; do
-	case $source in "$disk") ;; "$disk"[0-9]*)
-		growpart "$disk" "${source#"$disk"}" >/dev/null || [ $? -eq 1 ] || exit 1 ;;
-	*) continue ;; esac
-	case $type in
-	ext[234]) resize2fs "$source" ;;
-	xfs) xfs_growfs "$target" ;;
-	btrfs) btrfs filesystem resize max "$target" ;;
-	*) echo "$type on $source is left as it is" >&2; exit 1 ;;
-	esac >/dev/null || exit 1
-	break
-done
-`
+//
+//go:embed grow.sh
+var growScript string

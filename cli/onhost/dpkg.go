@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	_ "embed"
 	"errors"
 	"path"
 	"slices"
@@ -75,13 +76,9 @@ func (r Root) DropPackages(ctx context.Context, but ...string) error {
 // dpkgScript goes on when the connection is lost that it is told over: a dpkg that is
 // ended in the middle leaves half a package. What people changed in configuration files
 // stays.
-const dpkgScript = `trap '' HUP PIPE
-log=$(mktemp) || exit 1
-DEBIAN_FRONTEND=noninteractive dpkg --force-confdef --force-confold "$@" >"$log" 2>&1 </dev/null
-code=$?
-cat "$log"
-rm -f -- "$log"
-exit $code`
+//
+//go:embed dpkg.sh
+var dpkgScript string
 
 // DpkgArgv is the command line with which a host is asked to run dpkg.
 func DpkgArgv(args ...string) []string {

@@ -5,6 +5,7 @@ package remote
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"io"
 	"io/fs"
@@ -172,14 +173,9 @@ func (h *Host) Run(ctx context.Context, stdin io.Reader, argv ...string) ([]byte
 
 // putScript writes its input to a file beside the one that is meant, and renames it
 // when all of it is there: $1 the path, $2 the mode, $3 the size.
-const putScript = `umask 077
-t=$(mktemp "${1%/*}/.hlctl.XXXXXXXX") || exit 1
-trap 'rm -f -- "$t"' EXIT
-trap 'exit 1' HUP INT TERM PIPE
-cat >"$t" || exit 1
-n=$(wc -c <"$t")
-if [ "$n" -ne "$3" ]; then echo "only $n of $3 bytes arrived" >&2; exit 1; fi
-chmod "$2" "$t" && sync "$t" && mv -f -- "$t" "$1"`
+//
+//go:embed put.sh
+var putScript string
 
 // Put writes a file of root's, whole or not at all: cut off, it leaves what was there.
 // The folder exists. size is in bytes.

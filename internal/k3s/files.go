@@ -2,6 +2,7 @@ package k3s
 
 import (
 	"crypto/sha256"
+	_ "embed"
 	"encoding/hex"
 	"fmt"
 	"maps"
@@ -9,6 +10,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/homeiac/homelab/internal/sh"
 )
 
 // File is a file in a member that k3s reads, beside its config.yaml.
@@ -124,24 +127,8 @@ const filesList = "/var/lib/hl/k3s-files"
 // FilesScript is run after these files were written. It takes away those that an earlier Spec had. k3s
 // removes what it deployed from a manifest when the file is empty, not when it is gone.
 func FilesScript(files []string) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, `export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-old=$(cat %s 2>/dev/null) || :
-[ -n "$old%s" ] || exit 0
-mkdir -p /var/lib/hl || exit 1
-`, filesList, strings.Join(files, ""))
-	b.WriteString("for f in $old; do\n\tcase $f in\n")
-	for _, f := range files {
-		fmt.Fprintf(&b, "\t%s) ;;\n", quote(f))
-	}
-	fmt.Fprintf(&b, `	%s*) [ ! -e "$f" ] || echo '# no longer in the Spec' >"$f" || exit 1 ;;
-	*) rm -f "$f" || exit 1 ;;
-	esac
-done
-`, ManifestsDir)
-	if slices.Contains(files, kernelPath) {
-		b.WriteString("sysctl -q -p " + kernelPath + " || exit 1\n")
-	}
-	fmt.Fprintf(&b, "printf '%%s\\n' %s >%s\n", strings.Join(files, " "), filesList)
-	return b.String()
+	return sh.WithArgs(filesSh, files...)
 }
+
+//go:embed scripts/files.sh
+var filesSh string

@@ -273,7 +273,7 @@ func TestEtcdFiles(t *testing.T) {
 		t.Errorf("%+v %v", f, err)
 	}
 	missing := reply{"cat: No such file or directory\n", 1}
-	g = &guest{commands: map[string]reply{"cat": missing, "cat " + EtcdCA: pem("ca"), "cat " + etcdOtherCert: pem("cert2"), "cat " + etcdOtherKey: pem("key2")}}
+	g = &guest{commands: map[string]reply{"cat": missing, "cat " + EtcdCA: pem("ca"), "cat /var/lib/rancher/k3s/server/tls/etcd/server-client.crt": pem("cert2"), "cat /var/lib/rancher/k3s/server/tls/etcd/server-client.key": pem("key2")}}
 	if f, err = ParseEtcdFiles(g.run(t, EtcdFilesScript)); err != nil || f.Member != "" || !strings.Contains(f.Key.Reveal(), "key2") || !strings.Contains(string(f.Cert), "cert2") {
 		t.Errorf("%+v %v", f, err)
 	}

@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -76,16 +77,13 @@ const manifestMark = "\n@@hl file "
 
 // Scripts that read the manifests that we wrote. The output of ManifestSumsScript changes when that of
 // ManifestsScript does, and is short; see ParsePlaced for the other one.
-const (
+var (
 	ManifestSumsScript = ourManifests + "[ -z \"$files\" ] || sha256sum $files 2>&1\nexit 0\n"
-	ManifestsScript    = ourManifests + `for f in $files; do
-	[ -e "$f" ] || continue
-	printf '\n@@hl file %s\n' "$f"
-	cat "$f" || exit 1
-done
-exit 0
-`
+	ManifestsScript    = ourManifests + printManifestsSh
 )
+
+//go:embed scripts/print-manifests.sh
+var printManifestsSh string
 
 // Placed are the objects that k3s would delete if they left the manifests on a server, by path.
 type Placed map[string][]Object

@@ -1,11 +1,14 @@
 package k3s
 
 import (
+	_ "embed"
 	"fmt"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/sh"
 )
 
 // kubectl is the start of scripts that call the API of their server. sudo's own path often does not
@@ -57,21 +60,16 @@ func EtcdMemberOf(member, node string) bool {
 
 // GracefulStopScript stops k3s before its guest is shut down. A member that leaves in order
 // disturbs the others less. It disables no unit.
-const GracefulStopScript = kubectl + `for unit in k3s k3s-agent; do
-	if systemctl is-active -q "$unit"; then
-		timeout -k 1 30 systemctl stop "$unit" || exit 1
-	fi
-done
-exit 0
-`
+var GracefulStopScript = kubectl + gracefulStopSh
+
+//go:embed scripts/graceful-stop.sh
+var gracefulStopSh string
 
 // UnitsScript prints the state of the units of both roles; see ParseUnits.
-const UnitsScript = prologue + `section active-server 3 systemctl is-active k3s
-section enabled-server 3 systemctl is-enabled k3s
-section active-agent 3 systemctl is-active k3s-agent
-section enabled-agent 3 systemctl is-enabled k3s-agent
-exit 0
-`
+var UnitsScript = prologue + unitsSh
+
+//go:embed scripts/units.sh
+var unitsSh string
 
 // Unit is the state of a role's unit, from systemctl.
 type Unit struct {
@@ -106,8 +104,7 @@ func ParseUnits(out []byte, r Role) (Unit, error) {
 // leaves. With that password, the guest would claim its old Node. Use it only when the Node and its
 // password Secret are gone from the cluster.
 func WipeScript(r Role) string {
-	script := strings.TrimSuffix(CleanScript(r), lookForFiles+"exit 0\n")
-	return script + "section password 3 rm -f " + NodePass + "\n" + lookForFiles + "exit 0\n"
+	return stopAndUninstall(r) + "section password 3 rm -f " + NodePass + "\n" + lookForFiles + "exit 0\n"
 }
 
 // OldServerDir has the data of a server whose cluster was given up.
@@ -115,16 +112,10 @@ const OldServerDir = "/var/lib/rancher/hl-old-server"
 
 // KeepServerScript moves the data of a server there, before CleanScript removes them. Older data get a
 // number: after a restore of the wrong snapshot, they are the only copy of the cluster as it was.
-const KeepServerScript = `set -e
-old=` + OldServerDir + `
-[ -d /var/lib/rancher/k3s/server/db ] || exit 0
-if [ -e $old ]; then
-	n=1
-	while [ -e $old.$n ]; do n=$((n + 1)); done
-	mv -T $old $old.$n
-fi
-mv -T /var/lib/rancher/k3s/server $old
-`
+var KeepServerScript = sh.WithArgs(keepServerSh, OldServerDir)
+
+//go:embed scripts/keep-server.sh
+var keepServerSh string
 
 // ParseWiped reads the output of WipeScript.
 func ParseWiped(out []byte) Stopped {
@@ -159,19 +150,10 @@ func secretKey(key string) bool {
 // configSection prints config.yaml without its secrets, so that these never leave the guest. It
 // omits every line that does not start with a plain key, and the lines after it: a mapping in
 // braces could contain anything.
-var configSection = `section config 2 sh -c 'drop=1
-while IFS= read -r line || [ -n "$line" ]; do
-	case $line in
-	\#*) continue ;;
-	[A-Za-z]*:*)
-		drop=
-		case ${line%%:*} in *[Tt]oken*|*-[Ss]ecret*|*[Pp]assword*|*access-key*|*vpn-auth*|*datastore-endpoint*) drop=1 ;; esac ;;
-	" "*|-*) ;;
-	*) drop=1 ;;
-	esac
-	[ -n "$drop" ] || printf "%s\n" "$line"
-done <` + ConfigPath + `'
-`
+var configSection = "section config 2 sh -c " + quote(printConfigSh) + " sh " + ConfigPath + "\n"
+
+//go:embed scripts/print-config.sh
+var printConfigSh string
 
 // readConfig returns the configuration as YAML with sorted keys, so that two servers can be
 // compared. It removes secrets once more.

@@ -2,6 +2,7 @@ package k3s
 
 import (
 	"crypto/x509"
+	_ "embed"
 	"encoding/pem"
 	"fmt"
 	"strconv"
@@ -9,21 +10,11 @@ import (
 	"time"
 )
 
-// kubeletCert is renewed with all other certificates of k3s when k3s starts.
-const kubeletCert = "/var/lib/rancher/k3s/agent/client-kubelet.crt"
-
 // needChecks check what k3s needs of its guest, and why it does not run if a unit of it is there and not
 // active.
-const needChecks = `section space 5 df -P / /var/lib/rancher
-section time 2 date +%s
-section certificate 2 cat ` + kubeletCert + `
-for unit in k3s k3s-agent; do
-	if [ -e /etc/systemd/system/$unit.service ] && ! systemctl is-active -q $unit; then
-		section restarts 2 systemctl show -p NRestarts --value $unit
-		section log 5 journalctl -u $unit -n 100 --no-pager -o cat
-	fi
-done
-`
+//
+//go:embed scripts/needs.sh
+var needChecks string
 
 // Needs are what k3s needs of its guest. What was not seen is zero.
 type Needs struct {
@@ -70,16 +61,10 @@ func readNeeds(sections map[string]Section) Needs {
 
 // RestartScript starts the unit of k3s that is in the guest, also when it was disabled, and does not wait
 // until k3s is ready.
-const RestartScript = kubectl + `for unit in k3s k3s-agent; do
-	if [ -e /etc/systemd/system/$unit.service ]; then
-		systemctl reset-failed $unit
-		systemctl enable $unit && timeout -k 1 60 systemctl restart --no-block $unit
-		exit
-	fi
-done
-echo 'k3s is not installed' >&2
-exit 1
-`
+var RestartScript = kubectl + restartSh
+
+//go:embed scripts/restart.sh
+var restartSh string
 
 // SetClockScript sets the clock of the guest.
 func SetClockScript(now time.Time) string {

@@ -1,11 +1,14 @@
 package k3s
 
 import (
+	_ "embed"
 	"encoding/json"
 	"errors"
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/homeiac/homelab/internal/sh"
 )
 
 // files are the files that the probe checks. One ls checks them all: it prints a line for each that
@@ -22,13 +25,7 @@ var (
 section unit-agent 5 systemctl is-active k3s-agent
 ` + lookForFiles + `section version 10 k3s --version
 ` + tokenSection + configSection
-	nodesCheck = `state=$(timeout -k 1 5 systemctl is-active k3s)
-if [ "$state" = active ]; then
-	section nodes 10 ` + NodesAndVolumes + ` --request-timeout=8s
-else
-	printf '@@hl skip nodes k3s is not active here (%s)\n' "$state"
-fi
-`
+	nodesCheck = sh.WithArgs(nodesSh, strings.Fields(NodesAndVolumes)...)
 	noK3sCheck = `if [ ! -e ` + BinaryPath + ` ] && [ ! -e /etc/rancher ] && [ ! -e /var/lib/rancher ]; then
 	printf '@@hl begin no-k3s\n@@hl end no-k3s 0\n'
 	exit 0
@@ -52,6 +49,9 @@ section addresses 5 ip -j addr
 	// ProbeScript runs all checks.
 	ProbeScript = prologue + k3sChecks + identityChecks + cloudInitChecks + nodesCheck + "exit 0\n"
 )
+
+//go:embed scripts/nodes.sh
+var nodesSh string
 
 // lookFor returns the section that checks which files exist.
 func lookFor(name string, files []string) string {

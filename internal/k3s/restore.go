@@ -1,6 +1,10 @@
 package k3s
 
-import "fmt"
+import (
+	_ "embed"
+
+	"github.com/homeiac/homelab/internal/sh"
+)
 
 // SnapshotPath is where an etcd snapshot is in a guest until k3s has restored it.
 const SnapshotPath = "/var/lib/hl/etcd-snapshot.db"
@@ -18,24 +22,17 @@ func IsRestoredScript(id string) string {
 // environment. It refuses a second reset before its next start, so an attempt that was cut off after the
 // reset counts as done. With etcd-s3 in its configuration it would look for the file in the bucket.
 func RestoreScript(id string) string {
-	return kubectl + fmt.Sprintf(`if [ ! -e /var/lib/rancher/k3s/server/db/reset-flag ]; then
-	K3S_TOKEN=$(cat %[1]s) || exit 1
-	export K3S_TOKEN
-	timeout -k 5 600 k3s server --cluster-reset --etcd-s3=false --cluster-reset-restore-path=%[2]s || exit 1
-fi
-printf %%s %[3]s >%[4]s && rm -f %[2]s
-`, TokenPath, SnapshotPath, quote(id), restoredPath)
+	return kubectl + sh.WithArgs(restoreSh, id, SnapshotPath, TokenPath, restoredPath)
 }
+
+//go:embed scripts/restore.sh
+var restoreSh string
 
 // ForgetPasswordsScript deletes the passwords of all Nodes but one. The guests that had them may be made
 // again, and would be refused with others.
 func ForgetPasswordsScript(node string) string {
-	return kubectl + fmt.Sprintf(`names=$(timeout -k 1 20 k3s kubectl -n kube-system get secrets -o name --request-timeout=15s) || exit 1
-for name in $names; do
-	case $name in
-	secret/%s) ;;
-	secret/*.node-password.k3s) timeout -k 1 20 k3s kubectl -n kube-system delete "$name" --ignore-not-found --timeout=15s || exit 1 ;;
-	esac
-done
-`, NodePasswordSecret(node))
+	return kubectl + sh.WithArgs(forgetPasswordsSh, NodePasswordSecret(node))
 }
+
+//go:embed scripts/forget-passwords.sh
+var forgetPasswordsSh string

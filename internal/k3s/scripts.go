@@ -1,10 +1,14 @@
 package k3s
 
 import (
+	_ "embed"
 	"fmt"
 	"path"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/homeiac/homelab/internal/sh"
 )
 
 // WriteFileScript writes standard input to a file atomically (to a temporary file that it renames).
@@ -56,31 +60,13 @@ type Install struct {
 // needed because a run after a failed join finds no change, and would leave the unit stopped. It
 // exits with 0 and prints the result; see ParseInstall.
 func InstallScript(in Install) string {
-	var b strings.Builder
-	b.WriteString(prologue)
-	b.WriteString("unset K3S_URL K3S_TOKEN K3S_TOKEN_FILE K3S_AGENT_TOKEN K3S_CONFIG_FILE\n")
-	b.WriteString("unset INSTALL_K3S_COMMIT INSTALL_K3S_PR INSTALL_K3S_CHANNEL INSTALL_K3S_NAME INSTALL_K3S_SKIP_START INSTALL_K3S_SKIP_ENABLE\n")
-	fmt.Fprintf(&b, "export INSTALL_K3S_VERSION=%s INSTALL_K3S_EXEC=%s INSTALL_K3S_FORCE_RESTART=true\n", quote(in.Version.String()), quote(string(in.Role)))
-	if in.Airgap {
-		b.WriteString("export INSTALL_K3S_SKIP_DOWNLOAD=true\n")
-	}
-	if in.NoStart {
-		b.WriteString("export INSTALL_K3S_SKIP_START=true\n")
-	}
-	fmt.Fprintf(&b, `if grep -qs '[[:space:]]%[2]s[[:space:]]' /etc/fstab; then
-	mountpoint -q %[2]s || { mkdir -p %[2]s && mount %[2]s; }
-elif [ -d %[1]s ] && [ ! -e %[2]s ]; then
-	mkdir -p %[3]s && mv -T %[1]s %[2]s
-fi
-`, storageAside, StorageDir, path.Dir(StorageDir))
-	// Ignore messages of earlier attempts. The journal survives even an uninstall.
-	b.WriteString("since=$(date +%s)\n")
-	fmt.Fprintf(&b, "section install %d sh %s\n", max(1, int(in.Timeout/time.Second)), ScriptPath)
-	fmt.Fprintf(&b, "section unit 5 systemctl is-active %s\n", in.Role.Unit())
-	fmt.Fprintf(&b, "section journal 10 journalctl -u %s --since \"@$since\" -n 200 --no-pager -o cat\n", in.Role.Unit())
-	b.WriteString("exit 0\n")
-	return b.String()
+	seconds := strconv.Itoa(max(1, int(in.Timeout/time.Second)))
+	return prologue + sh.WithArgs(installSh,
+		in.Version.String(), string(in.Role), in.Role.Unit(), seconds, strconv.FormatBool(in.Airgap), strconv.FormatBool(in.NoStart))
 }
+
+//go:embed scripts/install.sh
+var installSh string
 
 // JournalScript prints the last lines of the role's unit, including earlier starts; see
 // ClassifyJournal.
@@ -127,17 +113,11 @@ func ParseInstall(out []byte) Installed {
 // StopScript stops the unit after a failed join, and disables it, so that it does not join again at
 // the next boot. It kills the unit when it does not stop within a minute.
 func StopScript(r Role) string {
-	unit := r.Unit()
-	return prologue + fmt.Sprintf(`section stop 60 systemctl stop %[1]s
-if [ "$code" != 0 ]; then
-	section kill 10 systemctl kill --signal=KILL %[1]s
-	section again 20 systemctl stop %[1]s
-fi
-section disable 20 systemctl disable %[1]s
-section unit 5 systemctl is-active %[1]s
-exit 0
-`, unit)
+	return prologue + sh.WithArgs(stopSh, r.Unit()) + "exit 0\n"
 }
+
+//go:embed scripts/stop.sh
+var stopSh string
 
 // CleanScript runs StopScript, and then k3s's own uninstall script. Only that script removes
 // everything that would break a later join (the network, mounts, old CA files). It does not remove
@@ -145,23 +125,15 @@ exit 0
 // put aside before, or unmounted if they are on a disk of their own. If that fails, nothing is removed.
 // InstallScript puts them back. What an interrupted update kept goes too, since it is of that k3s.
 func CleanScript(r Role) string {
-	return strings.TrimSuffix(StopScript(r), "exit 0\n") + fmt.Sprintf(`code=0
-if mountpoint -q %[1]s; then
-	section killall 60 k3s-killall.sh
-	section aside 20 umount %[1]s
-elif [ -d %[1]s ]; then
-	section aside 20 mv -T %[1]s %[2]s
-fi
-if [ "$code" = 0 ]; then
-	section uninstall 120 %[3]s
-	rm -rf %[5]s
-fi
-%[4]sexit 0
-`, StorageDir, storageAside, r.Uninstall(), lookForFiles, keptDir)
+	return stopAndUninstall(r) + lookForFiles + "exit 0\n"
 }
 
-// storageAside is where StorageDir is while there is no k3s.
-const storageAside = "/var/lib/rancher/hl-storage"
+func stopAndUninstall(r Role) string {
+	return prologue + sh.WithArgs(stopSh, r.Unit()) + sh.WithArgs(uninstallSh, r.Uninstall())
+}
+
+//go:embed scripts/uninstall.sh
+var uninstallSh string
 
 // Stopped is the output of StopScript and CleanScript.
 type Stopped struct {
@@ -220,24 +192,10 @@ func DeleteNodeScript(node string, deadline time.Duration) string {
 
 // EtcdFilesScript prints the files for a client of the server's etcd, and the name of its member;
 // see ParseEtcdFiles. One of them is a key, so the output is secret.
-const EtcdFilesScript = prologue + `section name 2 cat ` + EtcdName + `
-section ca 2 cat ` + EtcdCA + `
-section cert 2 cat ` + EtcdCert + `
-section key 2 cat ` + EtcdKey + `
-if [ "$code" != 0 ]; then
-	section other-cert 2 cat ` + etcdOtherCert + `
-	section other-key 2 cat ` + etcdOtherKey + `
-fi
-exit 0
-`
+var EtcdFilesScript = prologue + sh.WithArgs(etcdFilesSh, EtcdName, EtcdCA, EtcdCert, EtcdKey)
 
-// Some releases call the client's files by another name (k3s PR #4001 and
-// issue #6816 differ).
-const (
-	// Some releases have other names for the client's files (k3s PR #4001 and issue #6816 differ).
-	etcdOtherCert = "/var/lib/rancher/k3s/server/tls/etcd/server-client.crt"
-	etcdOtherKey  = "/var/lib/rancher/k3s/server/tls/etcd/server-client.key"
-)
+//go:embed scripts/etcd-files.sh
+var etcdFilesSh string
 
 // EtcdFiles are the PEM files for a client of the server's etcd.
 type EtcdFiles struct {

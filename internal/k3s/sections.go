@@ -3,6 +3,7 @@ package k3s
 import (
 	"bytes"
 	"cmp"
+	_ "embed"
 	"fmt"
 	"regexp"
 	"slices"
@@ -17,17 +18,10 @@ const mark = "@@hl "
 // since sudo's own path often lacks /usr/local/bin. Its function section runs a command with a time
 // limit in seconds, and marks the start and the end of its output. code holds the exit code for the
 // next lines.
-const prologue = kubectl + `code=0
-section() {
-	name=$1
-	limit=$2
-	shift 2
-	printf '@@hl begin %s\n' "$name"
-	timeout -k 1 "$limit" "$@" 2>&1
-	code=$?
-	printf '\n@@hl end %s %s\n' "$name" "$code"
-}
-`
+var prologue = kubectl + sectionSh
+
+//go:embed scripts/section.sh
+var sectionSh string
 
 // A Section is the output of one command of a script, standard output and standard error together.
 type Section struct {

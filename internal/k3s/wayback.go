@@ -1,8 +1,11 @@
 package k3s
 
 import (
+	_ "embed"
 	"fmt"
-	"strings"
+	"strconv"
+
+	"github.com/homeiac/homelab/internal/sh"
 )
 
 // The way back from an update: a copy of each file that the update can change. Manifests are not among
@@ -37,36 +40,33 @@ func keptSettings(r Role) []keptFile {
 	}
 }
 
-// linkAll gives the files of one folder to another one.
-func linkAll(from, to string) string {
-	return fmt.Sprintf("for f in %s/*; do\n\t[ ! -f \"$f\" ] || ln \"$f\" %s/ 2>/dev/null || cp -p \"$f\" %[2]s/\ndone\n", from, to)
+// keptArgs returns the name and the path of each file, as arguments for a script.
+func keptArgs(files []keptFile) (args []string) {
+	for _, f := range files {
+		args = append(args, f.name, f.path)
+	}
+	return args
 }
 
 // KeepScript keeps what a member has. The folder gets its name last.
 func KeepScript(r Role) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "export LC_ALL=C\nset -e\nnew=%s.new\nrm -rf $new %s\nmkdir -p $new %[2]s\n", keptDir, keptImages)
-	for _, f := range append(keptSettings(r), keptBinary, keptFile{"files", filesList}) {
-		fmt.Fprintf(&b, "if [ -e %s ]; then cp -p %[1]s $new/%s; else : >$new/%[2]s.absent; fi\n", f.path, f.name)
-	}
-	return b.String() + linkAll(ImagesDir, keptImages) + "mv -T $new " + keptDir + "\n"
+	files := append(keptSettings(r), keptBinary, keptFile{"files", filesList})
+	return sh.WithArgs(keepSh, keptArgs(files)...)
 }
+
+//go:embed scripts/keep.sh
+var keepSh string
 
 // RevertScript gives a member back what KeepScript kept, forgets it, and starts k3s. The binary and the
 // images come back only with release.
 func RevertScript(r Role, release bool) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "export LC_ALL=C\nset -e\nold=%s\n", keptDir)
 	files := keptSettings(r)
 	if release {
 		files = append(files, keptBinary)
-		fmt.Fprintf(&b, "if [ -d %s ]; then\nmkdir -p %s\nfor f in %[2]s/*; do\n\t[ ! -f \"$f\" ] || rm \"$f\"\ndone\n%sfi\n", keptImages, ImagesDir, linkAll(keptImages, ImagesDir))
 	}
-	for _, f := range files {
-		fmt.Fprintf(&b, "if [ -e $old/%s ]; then\n\tcp -p $old/%[1]s %s.hl-new\n\tmv -f %[2]s.hl-new %[2]s\nelif [ -e $old/%[1]s.absent ]; then\n\trm -f %[2]s\nfi\n", f.name, f.path)
-	}
-	// The files that came back are ours again.
-	fmt.Fprintf(&b, "[ ! -e $old/files ] || grep -v '^%s' $old/files >>%s || :\n", ManifestsDir, filesList)
-	fmt.Fprintf(&b, "%ssystemctl daemon-reload\nsystemctl enable %s\ntimeout -k 1 90 systemctl restart %[2]s\n", ForgetScript, r.Unit())
-	return b.String()
+	return sh.WithArgs(revertSh, append([]string{strconv.FormatBool(release)}, keptArgs(files)...)...) + ForgetScript +
+		fmt.Sprintf("systemctl daemon-reload\nsystemctl enable %s\ntimeout -k 1 90 systemctl restart %[1]s\n", r.Unit())
 }
+
+//go:embed scripts/revert.sh
+var revertSh string

@@ -15,6 +15,11 @@ func Line(argv []string) string {
 	return strings.Join(words, " ")
 }
 
+// WithArgs returns the script after a line that sets $1, $2 and so on.
+func WithArgs(script string, args ...string) string {
+	return "set -- " + Line(args) + "\n" + script
+}
+
 // Typed is Line as a person would type it: only words that need quotes have them.
 func Typed(argv []string) string {
 	words := make([]string, len(argv))

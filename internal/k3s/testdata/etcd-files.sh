@@ -9,10 +9,14 @@ section() {
 	code=$?
 	printf '\n@@hl end %s %s\n' "$name" "$code"
 }
-section name 2 cat /var/lib/rancher/k3s/server/db/etcd/name
-section ca 2 cat /var/lib/rancher/k3s/server/tls/etcd/server-ca.crt
-section cert 2 cat /var/lib/rancher/k3s/server/tls/etcd/client.crt
-section key 2 cat /var/lib/rancher/k3s/server/tls/etcd/client.key
+set -- '/var/lib/rancher/k3s/server/db/etcd/name' '/var/lib/rancher/k3s/server/tls/etcd/server-ca.crt' '/var/lib/rancher/k3s/server/tls/etcd/client.crt' '/var/lib/rancher/k3s/server/tls/etcd/client.key'
+name_file=$1 ca=$2 cert=$3 key=$4
+section name 2 cat "$name_file"
+section ca 2 cat "$ca"
+section cert 2 cat "$cert"
+section key 2 cat "$key"
+# Some releases have other names for these two files (k3s PR #4001 and issue #6816 differ).
+# shellcheck disable=SC2154 # section sets code
 if [ "$code" != 0 ]; then
 	section other-cert 2 cat /var/lib/rancher/k3s/server/tls/etcd/server-client.crt
 	section other-key 2 cat /var/lib/rancher/k3s/server/tls/etcd/server-client.key

@@ -25,16 +25,19 @@ while IFS= read -r line || [ -n "$line" ]; do
 	*) drop=1 ;;
 	esac
 	[ -n "$drop" ] || printf "%s\n" "$line"
-done </etc/rancher/k3s/config.yaml'
+done <"$1"
+' sh /etc/rancher/k3s/config.yaml
 section hostname 5 cat /proc/sys/kernel/hostname
 section machine-id 5 cat /etc/machine-id
 section addresses 5 ip -j addr
 section cloud-init 5 cat /run/cloud-init/status.json
 section cloud-init-result 5 cat /run/cloud-init/result.json
 section cloud-init-files 5 ls -d /run/cloud-init/disabled /etc/cloud/cloud-init.disabled /etc/cloud /usr/bin/cloud-init /var/lib/cloud/instance/sem/config_ssh_authkey_fingerprints
+set -- 'k3s' 'kubectl' 'get' 'nodes,persistentvolumes' '-o' 'json' '--show-managed-fields'
+# The arguments are the command that lists the Nodes.
 state=$(timeout -k 1 5 systemctl is-active k3s)
 if [ "$state" = active ]; then
-	section nodes 10 k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields --request-timeout=8s
+	section nodes 10 "$@" --request-timeout=8s
 else
 	printf '@@hl skip nodes k3s is not active here (%s)\n' "$state"
 fi

@@ -7,8 +7,6 @@ set -e
 set -o noglob
 
 GITHUB_URL=${GITHUB_URL:-https://github.com/k3s-io/k3s/releases}
-STORAGE_URL=https://k3s-ci-builds.s3.amazonaws.com
-DOWNLOADER=
 
 info() { echo '[INFO] ' "$@"; }
 warn() { echo '[WARN] ' "$@" >&2; }
@@ -16,7 +14,6 @@ fatal() { echo '[ERROR] ' "$@" >&2; exit 1; }
 
 verify_system() {
     if [ -x /bin/systemctl ] || type systemctl > /dev/null 2>&1; then
-        HAS_SYSTEMD=true
         return
     fi
     fatal 'Can not find systemd or openrc to use as a process supervisor for k3s'
@@ -299,7 +296,7 @@ service_enable_and_start() {
 }
 
 # The words of INSTALL_K3S_EXEC come before the script's own arguments.
-eval set -- ${INSTALL_K3S_EXEC} '"$@"'
+eval set -- "${INSTALL_K3S_EXEC}" '"$@"'
 
 verify_system
 setup_env "$@"

@@ -7,7 +7,7 @@ for tree in /sys/fs/cgroup /sys/fs/cgroup/systemd /sys/fs/cgroup/unified; do
 	mkdir -p "$tree/$group/$name"
 	echo $$ >"$tree/$group/$name/cgroup.procs"
 done
-cd "/run/site/$name"
+cd "/run/site/$name" || exit
 if ! mountpoint -q root; then
 	mount -t overlay overlay -o lowerdir=/run/site/base,upperdir=upper,workdir=work root
 	# The network as a Proxmox host has it: a bridge with the card in it. The guest's

@@ -1,0 +1,13 @@
+resolved=$1 manager=$2
+if systemctl is-active --quiet systemd-resolved; then
+	mkdir -p /etc/systemd/resolved.conf.d || exit 1
+	printf %s "$resolved" >/etc/systemd/resolved.conf.d/hl-agent.conf || exit 1
+	systemctl restart systemd-resolved
+elif systemctl is-active --quiet NetworkManager; then
+	[ -n "$manager" ] || { echo "its NetworkManager takes search domains only with DNS servers: set networks.*.dns too" >&2; exit 1; }
+	printf %s "$manager" >/etc/NetworkManager/conf.d/hl-agent.conf || exit 1
+	systemctl reload NetworkManager
+else
+	echo "it runs neither systemd-resolved nor NetworkManager" >&2
+	exit 1
+fi

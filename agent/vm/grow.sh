@@ -1,0 +1,15 @@
+slot=$1
+disk=$(readlink -f "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-$slot") || exit 0
+[ -b "$disk" ] || { echo "the guest does not show disk $slot" >&2; exit 1; }
+findmnt -rno SOURCE,TARGET,FSTYPE | while read -r source target type; do
+	case $source in "$disk") ;; "$disk"[0-9]*)
+		growpart "$disk" "${source#"$disk"}" >/dev/null || [ $? -eq 1 ] || exit 1 ;;
+	*) continue ;; esac
+	case $type in
+	ext[234]) resize2fs "$source" ;;
+	xfs) xfs_growfs "$target" ;;
+	btrfs) btrfs filesystem resize max "$target" ;;
+	*) echo "$type on $source is left as it is" >&2; exit 1 ;;
+	esac >/dev/null || exit 1
+	break
+done

@@ -1,0 +1,6 @@
+for unit in k3s k3s-agent; do
+	if systemctl is-active -q "$unit"; then
+		timeout -k 1 30 systemctl stop "$unit" || exit 1
+	fi
+done
+exit 0

@@ -1,0 +1,22 @@
+version=$1 role=$2 unit=$3 seconds=$4 airgap=$5 no_start=$6
+storage=/var/lib/rancher/k3s/storage aside=/var/lib/rancher/hl-storage
+
+unset K3S_URL K3S_TOKEN K3S_TOKEN_FILE K3S_AGENT_TOKEN K3S_CONFIG_FILE
+unset INSTALL_K3S_COMMIT INSTALL_K3S_PR INSTALL_K3S_CHANNEL INSTALL_K3S_NAME INSTALL_K3S_SKIP_START INSTALL_K3S_SKIP_ENABLE
+export INSTALL_K3S_VERSION="$version" INSTALL_K3S_EXEC="$role" INSTALL_K3S_FORCE_RESTART=true
+[ "$airgap" = false ] || export INSTALL_K3S_SKIP_DOWNLOAD=true
+[ "$no_start" = false ] || export INSTALL_K3S_SKIP_START=true
+
+# Bring back the volumes of pods that uninstall.sh has put aside.
+if grep -qs "[[:space:]]${storage}[[:space:]]" /etc/fstab; then
+	mountpoint -q $storage || { mkdir -p $storage && mount $storage; }
+elif [ -d $aside ] && [ ! -e $storage ]; then
+	mkdir -p /var/lib/rancher/k3s && mv -T $aside $storage
+fi
+
+# Ignore messages of earlier attempts. The journal survives even an uninstall.
+since=$(date +%s)
+section install "$seconds" sh /var/lib/hl/k3s-install.sh
+section unit 5 systemctl is-active "$unit"
+section journal 10 journalctl -u "$unit" --since "@$since" -n 200 --no-pager -o cat
+exit 0
