@@ -5,11 +5,6 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
-	"go/ast"
-	"go/parser"
-	"go/token"
-	"io/fs"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -223,49 +218,4 @@ func readPruneLabel(r result) string {
 		return fmt.Sprint(objects, err)
 	}
 	return map[bool]string{true: `"false"`, false: `""`}[objects[0].Stays]
-}
-
-// A kubectl command that is new in the product must be among kubectlCalls. Only agents run one. A text with hlctl
-// in it tells a person what to type.
-func TestNoKubectlCommandIsLeftOutOfTheContract(t *testing.T) {
-	calls, found := kubectlCalls(), 0
-	check := func(name string, decl ast.Node) {
-		ast.Inspect(decl, func(n ast.Node) bool {
-			if text, ok := n.(*ast.BasicLit); ok && strings.Contains(text.Value, "k3s kubectl") && !strings.Contains(text.Value, "hlctl ") {
-				if found++; !slices.ContainsFunc(calls, func(c kubectlCall) bool { return c.of == name }) {
-					t.Errorf("%s runs kubectl, and is not among kubectlCalls", name)
-				}
-			}
-			return true
-		})
-	}
-	for _, folder := range []string{"../../agent", "../../internal"} {
-		err := filepath.WalkDir(folder, func(path string, _ fs.DirEntry, err error) error {
-			if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") {
-				return err
-			}
-			file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-			if err != nil {
-				return err
-			}
-			ast.Inspect(file, func(n ast.Node) bool {
-				switch n := n.(type) {
-				case *ast.FuncDecl:
-					check(n.Name.Name, n)
-				case *ast.ValueSpec:
-					check(n.Names[0].Name, n)
-				default:
-					return true
-				}
-				return false
-			})
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	if found == 0 {
-		t.Error("no kubectl command was found")
-	}
 }

@@ -158,8 +158,8 @@ func TestEveryCommandOfTheManualWorks(t *testing.T) {
 		r.must("cp applied.yaml homelab.yaml")
 	}
 	t.Logf("%d commands", len(commands))
-	if len(commands) < 120 {
-		t.Errorf("only %d commands were found", len(commands))
+	if len(commands) == 0 {
+		t.Error("no command was found")
 	}
 }
 

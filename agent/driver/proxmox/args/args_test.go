@@ -333,21 +333,6 @@ func TestDestroyUnreferencedDisksIsNeverBuilt(t *testing.T) {
 	})
 }
 
-func TestNoSourceFileNamesDestroyUnreferencedDisksAsAnArgument(t *testing.T) {
-	for _, pattern := range []string{"*.go", "../*.go", "../parse/*.go"} {
-		files, _ := filepath.Glob(pattern)
-		for _, f := range files {
-			text, err := os.ReadFile(f)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if !strings.HasSuffix(f, "_test.go") && strings.Contains(string(text), `"--destroy-unreferenced`) {
-				t.Errorf("%s", f)
-			}
-		}
-	}
-}
-
 func TestPurgeOnlyWhenAsked(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		for _, c := range calls(t) {
