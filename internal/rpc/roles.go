@@ -41,6 +41,7 @@ var Rules = map[string]Rule{
 	controllerv1.ControllerService_ListSnapshots_FullMethodName: readers,
 	controllerv1.ControllerService_ListAudit_FullMethodName:     adminReads,
 	controllerv1.ControllerService_Apply_FullMethodName:         adminChanges,
+	controllerv1.ControllerService_StopGoal_FullMethodName:      adminChanges,
 	controllerv1.ControllerService_Exec_FullMethodName:          adminChanges,
 	controllerv1.ControllerService_Kubeconfig_FullMethodName:    adminChanges,
 	controllerv1.ControllerService_Pause_FullMethodName:         adminChanges,

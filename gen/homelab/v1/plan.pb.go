@@ -986,8 +986,11 @@ type Plan struct {
 	Drain *HostDrain `protobuf:"bytes,6,opt,name=drain,proto3" json:"drain,omitempty"`
 	// Whether the k3s cluster is forgotten when all steps have succeeded.
 	ForgetsCluster bool `protobuf:"varint,70,opt,name=forgets_cluster,json=forgetsCluster,proto3" json:"forgets_cluster,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What the controller does after this plan, under the same confirmation. The digest covers it. It is unset when
+	// nothing follows, and when the request does not set all_parts.
+	Next          *NextPart `protobuf:"bytes,7,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Plan) Reset() {
@@ -1069,6 +1072,70 @@ func (x *Plan) GetForgetsCluster() bool {
 	return false
 }
 
+func (x *Plan) GetNext() *NextPart {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+// NextPart is the second part of a goal. It can be planned exactly only when the first part is done. The controller
+// does not start it if it would destroy or interrupt more than this message names.
+type NextPart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The steps that are expected. For a restore or a new cluster, it omits members that are only created, started and
+	// joined. Its by_name must be confirmed together with that of the first part.
+	Preview *Plan `protobuf:"bytes,1,opt,name=preview,proto3" json:"preview,omitempty"`
+	// Outdated guests that are recreated. Their steps depend on the result of the first part, so the preview lacks them.
+	Recreates     []string `protobuf:"bytes,2,rep,name=recreates,proto3" json:"recreates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NextPart) Reset() {
+	*x = NextPart{}
+	mi := &file_homelab_v1_plan_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NextPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NextPart) ProtoMessage() {}
+
+func (x *NextPart) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_plan_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NextPart.ProtoReflect.Descriptor instead.
+func (*NextPart) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *NextPart) GetPreview() *Plan {
+	if x != nil {
+		return x.Preview
+	}
+	return nil
+}
+
+func (x *NextPart) GetRecreates() []string {
+	if x != nil {
+		return x.Recreates
+	}
+	return nil
+}
+
 // SpecChange says how a Spec differs from the one that the fleet follows. With neither replaces nor
 // missing only its settings do.
 type SpecChange struct {
@@ -1085,7 +1152,7 @@ type SpecChange struct {
 
 func (x *SpecChange) Reset() {
 	*x = SpecChange{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[5]
+	mi := &file_homelab_v1_plan_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1164,7 @@ func (x *SpecChange) String() string {
 func (*SpecChange) ProtoMessage() {}
 
 func (x *SpecChange) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[5]
+	mi := &file_homelab_v1_plan_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1177,7 @@ func (x *SpecChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpecChange.ProtoReflect.Descriptor instead.
 func (*SpecChange) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{5}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SpecChange) GetName() string {
@@ -1203,7 +1270,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x12\n" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x120\n" +
 	"\x05until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12'\n" +
-	"\x05cause\x18\x06 \x01(\x0e2\x11.homelab.v1.CauseR\x05cause\"\x96\x02\n" +
+	"\x05cause\x18\x06 \x01(\x0e2\x11.homelab.v1.CauseR\x05cause\"\xc0\x02\n" +
 	"\x04Plan\x12&\n" +
 	"\x05steps\x18\x01 \x03(\v2\x10.homelab.v1.StepR\x05steps\x12&\n" +
 	"\x05notes\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\x05notes\x12\x16\n" +
@@ -1212,7 +1279,11 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\vspec_change\x18\x05 \x01(\v2\x16.homelab.v1.SpecChangeR\n" +
 	"specChange\x12+\n" +
 	"\x05drain\x18\x06 \x01(\v2\x15.homelab.v1.HostDrainR\x05drain\x12'\n" +
-	"\x0fforgets_cluster\x18F \x01(\bR\x0eforgetsCluster\"V\n" +
+	"\x0fforgets_cluster\x18F \x01(\bR\x0eforgetsCluster\x12(\n" +
+	"\x04next\x18\a \x01(\v2\x14.homelab.v1.NextPartR\x04next\"T\n" +
+	"\bNextPart\x12*\n" +
+	"\apreview\x18\x01 \x01(\v2\x10.homelab.v1.PlanR\apreview\x12\x1c\n" +
+	"\trecreates\x18\x02 \x03(\tR\trecreates\"V\n" +
 	"\n" +
 	"SpecChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
@@ -1285,7 +1356,7 @@ func file_homelab_v1_plan_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_plan_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_homelab_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_homelab_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_homelab_v1_plan_proto_goTypes = []any{
 	(Action)(0),                   // 0: homelab.v1.Action
 	(ChangeCost)(0),               // 1: homelab.v1.ChangeCost
@@ -1295,35 +1366,38 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*Step)(nil),                  // 5: homelab.v1.Step
 	(*Note)(nil),                  // 6: homelab.v1.Note
 	(*Plan)(nil),                  // 7: homelab.v1.Plan
-	(*SpecChange)(nil),            // 8: homelab.v1.SpecChange
-	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
-	(CloneKind)(0),                // 10: homelab.v1.CloneKind
-	(ImageType)(0),                // 11: homelab.v1.ImageType
-	(*Loss)(nil),                  // 12: homelab.v1.Loss
-	(Cause)(0),                    // 13: homelab.v1.Cause
-	(*HostDrain)(nil),             // 14: homelab.v1.HostDrain
+	(*NextPart)(nil),              // 8: homelab.v1.NextPart
+	(*SpecChange)(nil),            // 9: homelab.v1.SpecChange
+	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
+	(CloneKind)(0),                // 11: homelab.v1.CloneKind
+	(ImageType)(0),                // 12: homelab.v1.ImageType
+	(*Loss)(nil),                  // 13: homelab.v1.Loss
+	(Cause)(0),                    // 14: homelab.v1.Cause
+	(*HostDrain)(nil),             // 15: homelab.v1.HostDrain
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
-	9,  // 1: homelab.v1.KeptDisk.until:type_name -> google.protobuf.Timestamp
+	10, // 1: homelab.v1.KeptDisk.until:type_name -> google.protobuf.Timestamp
 	0,  // 2: homelab.v1.Step.action:type_name -> homelab.v1.Action
-	10, // 3: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
-	11, // 4: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
+	11, // 3: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
+	12, // 4: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
 	3,  // 5: homelab.v1.Step.changes:type_name -> homelab.v1.Change
 	4,  // 6: homelab.v1.Step.kept:type_name -> homelab.v1.KeptDisk
-	12, // 7: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
+	13, // 7: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
 	2,  // 8: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	9,  // 9: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	13, // 10: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	10, // 9: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	14, // 10: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
 	5,  // 11: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
 	6,  // 12: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	8,  // 13: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	14, // 14: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	9,  // 13: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	15, // 14: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	8,  // 15: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	7,  // 16: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }
@@ -1340,7 +1414,7 @@ func file_homelab_v1_plan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_plan_proto_rawDesc), len(file_homelab_v1_plan_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

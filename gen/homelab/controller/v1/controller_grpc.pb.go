@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	ControllerService_Plan_FullMethodName              = "/homelab.controller.v1.ControllerService/Plan"
 	ControllerService_Apply_FullMethodName             = "/homelab.controller.v1.ControllerService/Apply"
+	ControllerService_StopGoal_FullMethodName          = "/homelab.controller.v1.ControllerService/StopGoal"
 	ControllerService_Status_FullMethodName            = "/homelab.controller.v1.ControllerService/Status"
 	ControllerService_ListRuns_FullMethodName          = "/homelab.controller.v1.ControllerService/ListRuns"
 	ControllerService_FollowRun_FullMethodName         = "/homelab.controller.v1.ControllerService/FollowRun"
@@ -60,8 +61,11 @@ type ControllerServiceClient interface {
 	// changes nothing.
 	Plan(ctx context.Context, in *PlanRequest, opts ...grpc.CallOption) (*PlanResponse, error)
 	// Apply observes and plans again, and runs the plan if it is the confirmed one. When the caller disconnects,
-	// running steps finish, and no new step starts.
+	// running steps finish, and no new step starts, unless the request has a goal_id.
 	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ApplyResponse], error)
+	// StopGoal stops an Apply that has a goal_id: running steps finish, and no new step starts. It also stops an Apply
+	// that arrives shortly after it. Only the controller that got the Apply can stop it.
+	StopGoal(ctx context.Context, in *StopGoalRequest, opts ...grpc.CallOption) (*StopGoalResponse, error)
 	// Status returns the state of hosts, guests and the cluster: the latest known state, or the state now.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// ListRuns returns the latest runs.
@@ -159,6 +163,16 @@ func (c *controllerServiceClient) Apply(ctx context.Context, in *ApplyRequest, o
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ControllerService_ApplyClient = grpc.ServerStreamingClient[ApplyResponse]
+
+func (c *controllerServiceClient) StopGoal(ctx context.Context, in *StopGoalRequest, opts ...grpc.CallOption) (*StopGoalResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StopGoalResponse)
+	err := c.cc.Invoke(ctx, ControllerService_StopGoal_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
 
 func (c *controllerServiceClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -438,8 +452,11 @@ type ControllerServiceServer interface {
 	// changes nothing.
 	Plan(context.Context, *PlanRequest) (*PlanResponse, error)
 	// Apply observes and plans again, and runs the plan if it is the confirmed one. When the caller disconnects,
-	// running steps finish, and no new step starts.
+	// running steps finish, and no new step starts, unless the request has a goal_id.
 	Apply(*ApplyRequest, grpc.ServerStreamingServer[ApplyResponse]) error
+	// StopGoal stops an Apply that has a goal_id: running steps finish, and no new step starts. It also stops an Apply
+	// that arrives shortly after it. Only the controller that got the Apply can stop it.
+	StopGoal(context.Context, *StopGoalRequest) (*StopGoalResponse, error)
 	// Status returns the state of hosts, guests and the cluster: the latest known state, or the state now.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// ListRuns returns the latest runs.
@@ -514,6 +531,9 @@ func (UnimplementedControllerServiceServer) Plan(context.Context, *PlanRequest) 
 }
 func (UnimplementedControllerServiceServer) Apply(*ApplyRequest, grpc.ServerStreamingServer[ApplyResponse]) error {
 	return status.Error(codes.Unimplemented, "method Apply not implemented")
+}
+func (UnimplementedControllerServiceServer) StopGoal(context.Context, *StopGoalRequest) (*StopGoalResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StopGoal not implemented")
 }
 func (UnimplementedControllerServiceServer) Status(context.Context, *StatusRequest) (*StatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
@@ -639,6 +659,24 @@ func _ControllerService_Apply_Handler(srv interface{}, stream grpc.ServerStream)
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ControllerService_ApplyServer = grpc.ServerStreamingServer[ApplyResponse]
+
+func _ControllerService_StopGoal_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StopGoalRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServiceServer).StopGoal(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ControllerService_StopGoal_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServiceServer).StopGoal(ctx, req.(*StopGoalRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _ControllerService_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StatusRequest)
@@ -1086,6 +1124,10 @@ var ControllerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Plan",
 			Handler:    _ControllerService_Plan_Handler,
+		},
+		{
+			MethodName: "StopGoal",
+			Handler:    _ControllerService_StopGoal_Handler,
 		},
 		{
 			MethodName: "Status",
