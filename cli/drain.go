@@ -37,7 +37,7 @@ never reboots a host. If it is interrupted, run the same command again.` + opera
 		Example: "  hlctl hosts drain pve2\n  hlctl hosts drain pve2 --migrate --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.Host = args[0]
-			if err := a.carry(cmd.Context(), askedByName(op, o), o); err != nil {
+			if err := a.execute(cmd.Context(), operationRequest(op, o), o); err != nil {
 				return err
 			}
 			if a.Format == "table" {
@@ -94,7 +94,7 @@ them again.` + operationExits,
 		Example: "  hlctl hosts undrain pve2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.Host = args[0]
-			return a.carry(cmd.Context(), askedByName(op, o), o)
+			return a.execute(cmd.Context(), operationRequest(op, o), o)
 		},
 	}
 	runFlags(cmd, &o)

@@ -208,7 +208,7 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
   hlctl images fetch noble --newest`,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			op.Images = names
-			q := askedByName(op, o)
+			q := operationRequest(op, o)
 			if file != "" {
 				f, err := specForController(file)
 				if err != nil {
@@ -216,7 +216,7 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 				}
 				q.spec, q.specName = f.text, f.name
 			}
-			return a.carry(cmd.Context(), q, o)
+			return a.execute(cmd.Context(), q, o)
 		},
 	}
 	f := cmd.Flags()
@@ -245,11 +245,11 @@ changes nothing else.
 Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 		Example: "  hlctl images prune --dry-run\n  hlctl images prune --yes\n  hlctl images prune --dry-run -o json | jq -r '.steps[].id'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			q := askedByName(op, o)
+			q := operationRequest(op, o)
 			if dry {
 				return a.wouldPrune(cmd.Context(), q)
 			}
-			return a.carry(cmd.Context(), q, o)
+			return a.execute(cmd.Context(), q, o)
 		},
 	}
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted")
@@ -258,7 +258,7 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 }
 
 // wouldPrune shows what a prune would remove, and why it leaves the rest.
-func (a *app) wouldPrune(ctx context.Context, q *asked) error {
+func (a *app) wouldPrune(ctx context.Context, q *request) error {
 	c, resp, err := a.askPlan(ctx, q)
 	if err != nil {
 		return err

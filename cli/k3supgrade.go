@@ -6,7 +6,6 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-// k3sUpgradeCommand brings the cluster to another version of k3s.
 func (a *app) k3sUpgradeCommand() *cobra.Command {
 	var o applyOptions
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPGRADE}
@@ -29,7 +28,7 @@ the same minor version.` + operationExits,
 			if len(args) == 1 {
 				op.K3SVersion = args[0]
 			}
-			return a.carry(cmd.Context(), askedByName(op, o), o)
+			return a.execute(cmd.Context(), operationRequest(op, o), o)
 		},
 	}
 	applyFlags(cmd, &o)

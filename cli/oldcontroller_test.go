@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"context"
 	"slices"
 	"testing"
 
+	"github.com/homeiac/homelab/cli/clitest"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
@@ -21,5 +24,46 @@ func TestARestoreConfirmsNothingOutsideTheCluster(t *testing.T) {
 		if onlyJoins(&homelabv1.Plan{Steps: append(slices.Clone(steps), more)}) {
 			t.Errorf("nobody is asked for %v", more)
 		}
+	}
+}
+
+func TestTheSameCommandGoesOnAfterAnInterruptedRecreationIsFinished(t *testing.T) {
+	for cause, plans := range map[homelabv1.Cause]int{homelabv1.Cause_CAUSE_OTHER: 1, homelabv1.Cause_CAUSE_ANOTHER_FIRST: 2} {
+		t.Run(cause.String(), func(t *testing.T) {
+			r := newRig(t)
+			r.Planned = stopped()
+			later := note(homelabv1.NoteKind_NOTE_KIND_INFO, "k3s-3", "pve3", "its turn comes after k3s-2")
+			later.Cause = cause
+			r.Planned.Notes = append(r.Planned.Notes, later)
+			clitest.Wants(t, r.Run("guests", "recreate", "--outdated", "--yes"), 0, "1 done")
+			if len(r.Asked) != plans {
+				t.Errorf("planned %d times, not %d", len(r.Asked), plans)
+			}
+		})
+	}
+}
+
+func TestHlctlAsksAnOldControllerForEachPartOfARestore(t *testing.T) {
+	r := newRig(t)
+	r.Planned = forgetting()
+	clitest.Wants(t, r.Run("k3s", "restore", "before", "--yes", "--confirm", "homelab"), 0, "Part 1 of 2", "Part 2 of 2")
+	if len(r.Kept) != 2 || r.Applied.GetOperation() != nil || !r.Applied.GetNoRestart() || r.Applied.GetGoalId() != "" {
+		t.Errorf("%d runs, the last for %v", len(r.Kept), r.Applied)
+	}
+}
+
+func TestHlctlAsksAnOldControllerForTheChangesAfterARename(t *testing.T) {
+	r := newRig(t)
+	r.Planned = renaming()
+	r.Hold = func(_ context.Context, part *controllerv1.ApplyResponse) {
+		if part.GetSummary() != nil {
+			r.Mu.Lock()
+			defer r.Mu.Unlock()
+			r.Planned = stopped()
+		}
+	}
+	clitest.Wants(t, r.Run("apply", "--yes"), 0, "1 to rename", "1 to stop")
+	if len(r.Kept) != 2 {
+		t.Errorf("%d runs", len(r.Kept))
 	}
 }

@@ -98,22 +98,6 @@ func TestADrainSaysThatItsHostHasTheOnlyController(t *testing.T) {
 	clitest.Wants(t, r.Run("hosts", "drain", "pve2", "--yes"), 0, text)
 }
 
-func TestTheSameCommandGoesOnAfterAnInterruptedRecreationIsFinished(t *testing.T) {
-	for cause, plans := range map[homelabv1.Cause]int{homelabv1.Cause_CAUSE_OTHER: 1, homelabv1.Cause_CAUSE_ANOTHER_FIRST: 2} {
-		t.Run(cause.String(), func(t *testing.T) {
-			r := newRig(t)
-			r.Planned = stopped()
-			later := note(homelabv1.NoteKind_NOTE_KIND_INFO, "k3s-3", "pve3", "its turn comes after k3s-2")
-			later.Cause = cause
-			r.Planned.Notes = append(r.Planned.Notes, later)
-			clitest.Wants(t, r.Run("guests", "recreate", "--outdated", "--yes"), 0, "1 done")
-			if len(r.Asked) != plans {
-				t.Errorf("planned %d times, not %d", len(r.Asked), plans)
-			}
-		})
-	}
-}
-
 // TestAnOldDiskIsShownWithWhatItCosts in the plan that keeps it, in status, and when it comes back.
 func TestAnOldDiskIsShownWithWhatItCosts(t *testing.T) {
 	r := newRig(t)

@@ -105,7 +105,7 @@ Exit code 0, whatever it shows; with --delete those of apply.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if remove {
 				op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_CLEAR_ORPHANS}
-				return a.carry(cmd.Context(), askedByName(op, o), o)
+				return a.execute(cmd.Context(), operationRequest(op, o), o)
 			}
 			if o.yes || len(o.destroy) > 0 {
 				return errors.New("nothing was done: --yes and --destroy are for hlctl orphans --delete")

@@ -44,7 +44,7 @@ rest is healthy, 1 failed.`,
 }
 
 func (a *app) plan(ctx context.Context, file string, destroy, ignoreBudgets []string, noRestart bool) error {
-	q, err := askedBySpec(file, destroy, noRestart)
+	q, err := specRequest(file, destroy, noRestart)
 	if err != nil {
 		return err
 	}

@@ -4,14 +4,10 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"slices"
 
 	"github.com/spf13/cobra"
 
-	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
 )
 
 func (a *app) k3sRestoreCommand() *cobra.Command {
@@ -30,12 +26,14 @@ list the snapshots: hlctl k3s snapshot ls
 Nothing is stopped before a copy of the snapshot has been read back and compared with
 its checksum and its token, and the members that run have been checked.
 
-It has two parts, and shows a plan for each. Part 1 removes k3s from the remaining
-members, and keeps their data in them. If the cluster still answers, it takes a new
-snapshot before that. Part 2 works as apply --no-restart does: it creates missing
-guests, starts the first server with the data of the snapshot, and joins the others. It
-asks again only if it would change other guests too. If it is interrupted, run the same
-command again.
+It has two parts, and asks once. Part 1 removes k3s from the remaining members, and
+keeps their data in them. If the cluster still answers, it takes a new snapshot before
+that. Part 2 works as apply --no-restart does: it creates missing guests, starts the
+first server with the data of the snapshot, and joins the others. The plan lists what
+else it changes. It does not start if it would destroy or interrupt more than that.
+
+The restore continues if hlctl loses its connection; see hlctl runs follow. Ctrl-C stops
+it, and so does a restart of the controller. To continue, run the same command again.
 
 Changes in Kubernetes after the snapshot are lost. The volumes of pods stay as they are.
 All enabled hosts must answer. To confirm, type the name of the Spec (its key name), or
@@ -47,34 +45,21 @@ Exit codes: 0 done, 1 failed, 3 partial: a step failed, but something else was d
 is healthy.`,
 		Example: "  hlctl k3s snapshot ls\n  hlctl k3s restore before-cleanup\n  hlctl k3s restore before-cleanup -f homelab.yaml --yes --confirm homelab",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			q, err := askedBySpec(file, o.destroy, true)
+			q, err := specRequest(file, o.destroy, true)
 			if _, none := os.Stat(file); errors.Is(none, fs.ErrNotExist) && !cmd.Flags().Changed("file") {
-				q, err = &asked{destroy: o.destroy, noRestart: true, again: "the same command without --yes"}, nil
+				q, err = &request{destroy: o.destroy, noRestart: true, planCommand: sameWithoutYes}, nil
 			}
 			if err != nil {
 				return err
 			}
 			op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE, Snapshot: args[0]}
-			confirmed, err := a.giveUpCluster(cmd.Context(), *q, op, o)
-			if err != nil {
-				return err
-			}
-			o.restores, o.snapshot = confirmed, args[0]
-			return a.carry(cmd.Context(), q, o)
+			return a.replaceCluster(cmd.Context(), op, q, o)
 		},
 	}
 	specFlag(cmd, &file)
 	applyFlags(cmd, &o)
+	newSpecFlag(cmd, &o.newSpec)
 	cmd.Flags().StringVar(&o.confirm, "confirm", "", "the name of the Spec, to confirm the restore")
 	cmd.Flags().Lookup("destroy").Usage = "confirm by name that an unhealthy guest is recreated"
 	return cmd
-}
-
-// onlyJoins says whether a plan destroys nothing, and changes only guests that join the cluster in it.
-func onlyJoins(p *homelabv1.Plan) bool {
-	joins := map[string]bool{"": true} // images belong to no guest
-	for _, s := range p.GetSteps() {
-		joins[s.GetGuest()] = joins[s.GetGuest()] || action.Of(s.GetAction()).Joins
-	}
-	return !slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return !joins[s.GetGuest()] || show.Destroys(s) })
 }

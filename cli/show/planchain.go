@@ -3,6 +3,7 @@ package show
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -123,9 +124,13 @@ func Destroyed(p *homelabv1.Plan) map[string]*homelabv1.Step {
 // something that the plan shown did not announce; empty when there are none. What apply waits for is
 // an announcement of what may follow when the wait is over.
 func DestroysMore(shown, now *homelabv1.Plan) string {
-	announced, waits := Destroyed(shown), Awaited(shown)
-	var names []string
-	for key, s := range Destroyed(now) {
+	announced, destroyed, waits := Destroyed(shown), Destroyed(now), Awaited(shown)
+	maps.Copy(announced, Destroyed(shown.GetNext().GetPreview()))
+	maps.Copy(destroyed, Destroyed(now.GetNext().GetPreview()))
+	names := slices.DeleteFunc(slices.Clone(now.GetNext().GetRecreates()), func(guest string) bool {
+		return slices.Contains(shown.GetNext().GetRecreates(), guest)
+	})
+	for key, s := range destroyed {
 		more := announced[key] == nil || lost.Beyond(announced[key].GetLoss(), s.GetLoss()) != ""
 		if more && !slices.Contains(waits, s.GetGuest()) {
 			names = append(names, loses(s))
@@ -148,12 +153,4 @@ func Awaited(p *homelabv1.Plan) []string {
 		}
 	}
 	return guests
-}
-
-// Continues says whether the same command has more to do after a plan: it finishes an
-// interrupted recreation first.
-func Continues(p *homelabv1.Plan) bool {
-	return len(p.GetSteps()) > 0 && slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool {
-		return n.GetCause() == homelabv1.Cause_CAUSE_ANOTHER_FIRST
-	})
 }

@@ -156,6 +156,25 @@ func (a Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		}
 	}
 	fmt.Fprintf(a.Out, "\n%s\n", line)
+	a.showNextPart(p)
+}
+
+// showNextPart prints what the controller does after p under the same confirmation.
+func (a Printer) showNextPart(p *homelabv1.Plan) {
+	if guests := p.GetNext().GetRecreates(); len(guests) > 0 {
+		text := fmt.Sprintf("After that, %s %s recreated with a new system disk, one guest at a time. Data disks are kept.", Enumerate(guests), IsAre(len(guests)))
+		fmt.Fprintf(a.Out, "\n%s\n", a.Paint(terminal.Red, a.Wrap(text, 0)))
+	}
+	preview := p.GetNext().GetPreview()
+	if len(preview.GetSteps()) == 0 {
+		return
+	}
+	heading := "After the rename, the same apply does this:"
+	if p.GetForgetsCluster() {
+		heading = "Part 2 also does this:"
+	}
+	fmt.Fprintf(a.Out, "\n%s\n\n", heading)
+	a.ShowPlan(preview, "")
 }
 
 // Part is a number of something, left out when there is none.

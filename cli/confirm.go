@@ -1,0 +1,116 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/cli/show"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// confirm shows a plan and asks for confirmation, unless the plan changes nothing. It returns the names whose
+// destruction is confirmed, on the command line or by typing them.
+func (a *app) confirm(ctx context.Context, p *homelabv1.Plan, o applyOptions) ([]string, error) {
+	if len(p.GetSteps()) == 0 && !p.GetForgetsCluster() && p.GetDrain() == nil {
+		return o.destroy, nil
+	}
+	if a.Format == "table" {
+		next := ""
+		if o.secondPart != "" {
+			next = "Part 2 will " + o.secondPart + "."
+		}
+		a.ShowPlan(p, next)
+	}
+	var unconfirmed []string
+	consequences, flags := map[string]string{}, ""
+	need := func(names []string, flag, consequence string) {
+		for _, name := range names {
+			if !slices.Contains(o.destroy, name) && !slices.Contains(unconfirmed, name) {
+				unconfirmed, consequences[name] = append(unconfirmed, name), consequence
+				flags += " " + cmp.Or(flag, "--destroy") + " " + name
+			}
+		}
+	}
+	need(p.GetByName(), o.nameFlag, o.consequence)
+	need(p.GetNext().GetPreview().GetByName(), "", "")
+	switch {
+	case o.yes && len(unconfirmed) > 0 && consequences[unconfirmed[0]] != "":
+		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s", o.consequence, flags)
+	case o.yes && len(unconfirmed) > 0:
+		return nil, fmt.Errorf("nothing was done: --yes does not confirm that %s %s destroyed; add%s", show.Enumerate(unconfirmed), show.IsAre(len(unconfirmed)), flags)
+	case o.yes:
+		return o.destroy, nil
+	case a.Format != "table":
+		return nil, fmt.Errorf("nothing was done: -o %s cannot ask; confirm with --yes%s", a.Format, flags)
+	case !a.InIsTerm:
+		return nil, fmt.Errorf("nothing was done: there is no terminal to ask on; confirm with --yes%s", flags)
+	}
+	if len(unconfirmed) == 0 {
+		answer, err := a.question(ctx, "Do it? [y/N] ")
+		if err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes") {
+			err = errors.New("nothing was done: it was not confirmed")
+		}
+		return o.destroy, err
+	}
+	for _, name := range unconfirmed {
+		answer, err := a.question(ctx, "Do it? Type "+name+" to "+cmp.Or(consequences[name], "destroy it")+": ")
+		if err != nil {
+			return nil, err
+		}
+		if answer != name {
+			return nil, fmt.Errorf("nothing was done: %q is not %s", answer, name)
+		}
+	}
+	return append(slices.Clone(o.destroy), unconfirmed...), nil
+}
+
+// confirmSpec asks whether this Spec replaces the one that was applied last, and returns the confirmed name. It asks
+// if the Spec has another name, if it lacks running guests, or if hlctl found the file by itself and showed no plan.
+// --yes is enough, except for another name.
+func (a *app) confirmSpec(ctx context.Context, p *homelabv1.Plan, o applyOptions) (string, error) {
+	change, asks := p.GetSpecChange(), a.Format == "table" && a.InIsTerm && !o.yes
+	text, renamed := show.SpecChange(change), change.GetReplaces() != ""
+	planShown := len(p.GetSteps()) > 0 || p.GetForgetsCluster()
+	switch {
+	case change == nil || o.newSpec == change.GetName():
+		return o.newSpec, nil
+	case text == "" && (o.defaultFile == "" || planShown || !asks):
+		return "", nil
+	case text == "":
+		text = o.defaultFile + " is not the Spec that was applied last"
+	case renamed && !asks:
+		return "", fmt.Errorf("nothing was done: %s\n  to replace the old Spec with this one, add --new-spec %s", text, change.GetName())
+	case !asks && !o.yes:
+		return "", fmt.Errorf("nothing was done: %s\n  confirm with --yes", text)
+	}
+	if !planShown || a.Format != "table" { // a plan that was shown starts with the text
+		fmt.Fprintln(a.ErrOut, text)
+	}
+	if o.yes {
+		return "", nil
+	}
+	question, confirmed := "Use this Spec from now on? [y/N] ", []string{"y", "yes"}
+	if renamed {
+		question, confirmed = "Use this Spec from now on? Type its name: ", []string{change.GetName()}
+	}
+	answer, err := a.question(ctx, question)
+	if err == nil && !slices.ContainsFunc(confirmed, func(c string) bool { return strings.EqualFold(c, answer) }) {
+		err = errors.New("nothing was done: it was not confirmed")
+	}
+	return change.GetName(), err
+}
+
+// question asks on standard error, so that a person sees it even when the plan goes to a file.
+func (a *app) question(ctx context.Context, text string) (string, error) {
+	fmt.Fprint(a.ErrOut, text)
+	answer, err := a.ReadLine(ctx)
+	if err != nil {
+		fmt.Fprintln(a.ErrOut)
+		return "", fmt.Errorf("nothing was done: %w", err)
+	}
+	return answer, nil
+}

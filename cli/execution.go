@@ -1,0 +1,164 @@
+package cli
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/show"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// stopTimeout is how long hlctl waits after Ctrl-C for the controller to stop a goal.
+const stopTimeout = 5 * time.Second
+
+// execution takes one request from its plan through the confirmation to the end of its runs.
+type execution struct {
+	app        *app
+	controller *client.Controller
+	request    *request
+	options    applyOptions
+	plan       *homelabv1.Plan // the plan to confirm
+	start      time.Time
+	// carriesGoals is false for a controller that runs only one part for each request.
+	carriesGoals bool
+}
+
+// execute plans a request, asks for confirmation, runs the plan, and shows the run.
+func (a *app) execute(ctx context.Context, q *request, o applyOptions) error {
+	e, err := a.newExecution(ctx, q, o)
+	if err != nil {
+		return err
+	}
+	defer e.controller.Close()
+	if !e.carriesGoals {
+		return e.chainRuns(ctx)
+	}
+	return e.confirmAndRun(ctx)
+}
+
+// newExecution asks for the plan. The caller closes the connection to the controller.
+func (a *app) newExecution(ctx context.Context, q *request, o applyOptions) (*execution, error) {
+	start := a.Now()
+	c, resp, err := a.askPlan(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	return &execution{app: a, controller: c, request: q, options: o, plan: resp.GetPlan(), start: start, carriesGoals: resp.GetCarriesGoals()}, nil
+}
+
+// confirmAndRun asks for confirmation and runs the plan. If the controller has another plan by then, it asks again.
+// --yes accepts one new plan, and one more after a wait that the plan announced.
+func (e *execution) confirmAndRun(ctx context.Context) (err error) {
+	a, o := e.app, e.options
+	for left, waited := 1, false; ; left-- {
+		confirmed := o
+		if confirmed.destroy, err = a.confirm(ctx, e.plan, o); err != nil {
+			return err
+		}
+		if confirmed.newSpec, err = a.confirmSpec(ctx, e.plan, o); err != nil {
+			return err
+		}
+		changed, err := e.run(ctx, e.request.applyRequest(e.plan, confirmed))
+		if err != nil || changed == nil {
+			return err
+		}
+		if len(show.Awaited(e.plan)) > 0 {
+			if !waited {
+				left, waited = left+1, true
+			}
+			fmt.Fprintln(a.ErrOut, "Nothing was done yet. This is the plan after the wait.")
+		} else {
+			fmt.Fprintln(a.ErrOut, "Something changed since the plan was made. Nothing was done.")
+		}
+		// --yes confirms only the destructions that were shown.
+		more := show.DestroysMore(e.plan, changed)
+		switch {
+		case o.yes && more != "":
+			return e.request.destroysMoreError(more)
+		case o.yes && left == 0:
+			return errors.New("the plan kept changing, so nothing was done; see hlctl status, then run the same command again")
+		}
+		e.plan = changed
+	}
+}
+
+// run sends the confirmed request and shows its runs. If the controller did nothing because the plan has changed,
+// run returns the new plan.
+func (e *execution) run(ctx context.Context, req *controllerv1.ApplyRequest) (changed *homelabv1.Plan, err error) {
+	if e.carriesGoals && (e.request.goal || e.plan.GetNext() != nil) {
+		req.GoalId = rand.Text()
+	}
+	call, cancel := context.WithCancel(ctx)
+	defer cancel() // a run that is not a goal starts no new step after this
+	stream, err := e.controller.Apply(call, req)
+	if err != nil {
+		return nil, err
+	}
+	out := newRunOutput(e)
+	defer out.close()
+	for {
+		resp, err := stream.Recv()
+		switch {
+		case err != nil && out.summary != nil && (errors.Is(err, io.EOF) || out.plan.GetNext() == nil):
+			return nil, show.ApplyExit(out.summary)
+		case err != nil:
+			out.close()
+			return nil, e.brokenOff(ctx, req.GetGoalId(), err, out.story)
+		case resp.GetChangedPlan() != nil:
+			return resp.GetChangedPlan(), nil
+		}
+		// A controller does not start such a plan. If one does, hlctl stops the run at once.
+		if more := out.destroysMore(resp.GetPlan()); more != "" {
+			if err := e.stopGoal(ctx, req.GetGoalId()); err != nil {
+				return nil, fmt.Errorf("%w\n  %w", e.request.destroysMoreError(more), err)
+			}
+			return nil, fmt.Errorf("%w\n  no new step starts; running steps finish on their hosts: hlctl runs show", e.request.destroysMoreError(more))
+		}
+		out.add(resp)
+	}
+}
+
+// stopGoal tells the controller to start no new step. A goal needs this call, because it survives a disconnection.
+// An empty id is a run that is not a goal.
+func (e *execution) stopGoal(ctx context.Context, id string) error {
+	if id == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
+	defer cancel()
+	if _, err := e.controller.StopGoal(ctx, &controllerv1.StopGoalRequest{GoalId: id}); err != nil {
+		return fmt.Errorf("the controller could not be told to stop, and may continue: %w\n  to watch it: hlctl runs follow; to stop it: hlctl pause", err)
+	}
+	return nil
+}
+
+// brokenOff returns the error for a run whose end hlctl did not see. After Ctrl-C, it stops the goal first.
+func (e *execution) brokenOff(ctx context.Context, goalID string, err error, s *show.Story) error {
+	const next = "  to continue, run the same command again"
+	left := "no step was running"
+	if at := s.AtWork(); len(at) > 0 {
+		left = "these steps finish on their hosts: " + strings.Join(at, ", ")
+	}
+	switch {
+	case ctx.Err() != nil:
+		if err := e.stopGoal(ctx, goalID); err != nil {
+			return fmt.Errorf("interrupted, but %w", err)
+		}
+		return fmt.Errorf("interrupted: no new step starts; %s\n%s", left, next)
+	case errors.Is(err, io.EOF):
+		return fmt.Errorf("the controller did not report how the run ended; to see what was done: hlctl runs show\n%s", next)
+	case goalID != "" && errors.Is(err, errdefs.ErrUnavailable):
+		return fmt.Errorf("%w\n  if the controller still runs, it continues without hlctl; to watch it: hlctl runs follow\n  if the run was interrupted, run the same command again", err)
+	case !s.Begun() || goalID != "" && errors.Is(err, errdefs.ErrRefused):
+		return err
+	}
+	return fmt.Errorf("%w\n  no new step starts; %s\n%s", err, left, next)
+}

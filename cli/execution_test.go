@@ -1,0 +1,145 @@
+package cli
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/homeiac/homelab/cli/clitest"
+	"github.com/homeiac/homelab/cli/command"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// goalController is a controller that carries goals: one Apply runs the first plan and then the second.
+type goalController struct {
+	*clitest.Fake
+	second  *homelabv1.Plan
+	between func(ctx context.Context) error // runs between the parts; an error ends the goal
+	applies int
+	stopped string
+}
+
+func withGoal(r *rig, first, second *homelabv1.Plan, next *homelabv1.NextPart) *goalController {
+	first.Next, r.Planned = next, first
+	g := &goalController{Fake: r.Fake, second: second, between: func(context.Context) error { return nil }}
+	r.Configure(r.Serve("controller", g))
+	return g
+}
+
+func (g *goalController) Plan(ctx context.Context, req *controllerv1.PlanRequest) (*controllerv1.PlanResponse, error) {
+	resp, err := g.Fake.Plan(ctx, req)
+	return &controllerv1.PlanResponse{Plan: resp.GetPlan(), CarriesGoals: true}, err
+}
+
+func (g *goalController) Apply(req *controllerv1.ApplyRequest, stream controllerv1.ControllerService_ApplyServer) error {
+	if err := g.Fake.Apply(req, stream); err != nil {
+		return err
+	}
+	if err := g.between(stream.Context()); err != nil {
+		return err
+	}
+	g.Mu.Lock()
+	g.applies++
+	g.Planned = g.second
+	g.Mu.Unlock()
+	req = proto.CloneOf(req)
+	req.Digest = g.second.GetDigest()
+	return g.Fake.Apply(req, stream)
+}
+
+func (g *goalController) StopGoal(_ context.Context, req *controllerv1.StopGoalRequest) (*controllerv1.StopGoalResponse, error) {
+	g.Mu.Lock()
+	defer g.Mu.Unlock()
+	g.stopped = req.GetGoalId()
+	return &controllerv1.StopGoalResponse{WasRunning: true}, nil
+}
+
+func forgetting() *homelabv1.Plan {
+	p := named("forget", step("clean/pve1/k3s-1", "it belongs to the old cluster"))
+	p.ForgetsCluster, p.ByName = true, []string{"homelab"}
+	return p
+}
+
+func restoring() *homelabv1.Plan { return named("restore", step("restore/pve1/k3s-1", "first server")) }
+
+func renaming() *homelabv1.Plan {
+	p := named("rename", step("adopt/pve1/files", "it was nas until now"))
+	p.Steps[0].Was = "nas"
+	return p
+}
+
+var restoreArgs = []string{"k3s", "restore", "before", "--yes", "--confirm", "homelab"}
+
+func TestARestoreIsOneRequestWithOneQuestion(t *testing.T) {
+	r := newRig(t)
+	g := withGoal(r, forgetting(), restoring(), &homelabv1.NextPart{})
+	onTerminal := func(env *command.Env) { env.InIsTerm = true }
+	got := r.RunWith(t.Context(), strings.NewReader("homelab\n"), onTerminal, "k3s", "restore", "before")
+	clitest.Wants(t, got, 0, "Part 1 of 2", "Part 2 of 2", "The cluster is back at snapshot before.")
+	if len(r.Asked) != 1 || g.applies != 1 || r.Applied.GetGoalId() == "" || strings.Count(got.Out, "is back at snapshot") != 1 {
+		t.Errorf("%d plans, %d applies: %v\n%s", len(r.Asked), g.applies, r.Applied, got.Out)
+	}
+}
+
+func TestTheLastPartOfAGoalGivesTheExitCodeAndTheLastLine(t *testing.T) {
+	r := newRig(t)
+	withGoal(r, forgetting(), restoring(), &homelabv1.NextPart{})
+	r.Fails = map[string]string{"restore/pve1/k3s-1": "no space"}
+	got := r.Run(append(restoreArgs, "-o", "json")...)
+	lines := strings.Split(strings.TrimSpace(got.Out), "\n")
+	if got.Code == 0 || strings.Count(got.Out, `{"summary"`) != 2 || !strings.HasPrefix(lines[len(lines)-1], `{"summary":{"done":0,"failed":1`) {
+		t.Errorf("exit %d\n%s", got.Code, got.Out)
+	}
+}
+
+func TestCtrlCBetweenThePartsStopsTheGoal(t *testing.T) {
+	r := newRig(t)
+	g := withGoal(r, forgetting(), restoring(), &homelabv1.NextPart{})
+	ctx, ctrlC := context.WithCancel(t.Context())
+	defer ctrlC()
+	g.between = func(call context.Context) error {
+		ctrlC()
+		<-call.Done()
+		return call.Err()
+	}
+	clitest.Fails(t, r.RunWith(ctx, strings.NewReader(""), func(*command.Env) {}, restoreArgs...), "interrupted: no new step starts")
+	if g.stopped == "" || g.stopped != r.Applied.GetGoalId() {
+		t.Errorf("stopped goal %q of %v", g.stopped, r.Applied)
+	}
+}
+
+func TestALostConnectionDoesNotStopTheGoal(t *testing.T) {
+	r := newRig(t)
+	g := withGoal(r, forgetting(), restoring(), &homelabv1.NextPart{})
+	g.between = func(context.Context) error { return errdefs.Errorf(errdefs.ErrUnavailable, "connection reset") }
+	clitest.Fails(t, r.Run(restoreArgs...), "continues without hlctl", "hlctl runs follow")
+	if g.stopped != "" {
+		t.Error("the goal was stopped")
+	}
+}
+
+func TestTheConfirmationShowsAndNamesWhatTheSecondPartDestroys(t *testing.T) {
+	r := newRig(t)
+	preview := named("later", step("stop/pve1/files", "it hangs"), step("destroy/pve1/files", "", "stop/pve1/files"), step("create/pve1/files", "", "destroy/pve1/files"))
+	preview.ByName = []string{"files"}
+	withGoal(r, renaming(), preview, &homelabv1.NextPart{Preview: preview})
+	got := r.Run("apply", "--yes")
+	clitest.Wants(t, got, 1, "After the rename, the same apply does this:", "it hangs")
+	clitest.Fails(t, got, "add --destroy files")
+	clitest.Wants(t, r.Run("apply", "--yes", "--destroy", "files"), 0, "After the rename: the other changes.")
+}
+
+func TestYesDoesNotConfirmASecondPartThatNowDestroysMore(t *testing.T) {
+	r := newRig(t)
+	withGoal(r, named("shown", step("start/pve1/k3s-1", "")), restoring(), &homelabv1.NextPart{Recreates: []string{"k3s-2"}})
+	now := named("now", step("start/pve1/k3s-1", ""))
+	now.Next = &homelabv1.NextPart{Recreates: []string{"k3s-2", "k3s-3"}}
+	r.Drifts = []*homelabv1.Plan{now}
+	got := r.Run("guests", "recreate", "--outdated", "--yes")
+	clitest.Wants(t, got, 1, "After that, k3s-2 is recreated")
+	clitest.Fails(t, got, "destroys more than you confirmed (of k3s-3)")
+}

@@ -1,0 +1,95 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/show"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// sameWithoutYes is how a person sees the plan of a command that hlctl plan cannot show.
+const sameWithoutYes = "the same command without --yes"
+
+// request is what a command asks of the controller: to apply a Spec, or to run one operation.
+type request struct {
+	spec          []byte // empty for the Spec that was applied last
+	specName      string
+	warnings      []spec.Fault            // of the Spec; shown once, before a plan that creates a VM or changes manifests
+	operation     *controllerv1.Operation // nil to apply the Spec
+	destroy       []string                // names that the command line confirms
+	ignoreBudgets []string                // guests that are removed although pods stay on their Nodes
+	noRestart     bool                    // leave changes that need a restart for later
+	planCommand   string                  // what to type to see the plan
+	goal          bool                    // the run continues without hlctl, even if it has only one part
+}
+
+func specRequest(file string, destroy []string, noRestart bool) (*request, error) {
+	f, err := specForController(file)
+	if err != nil {
+		return nil, err
+	}
+	q := &request{spec: f.text, warnings: f.spec.Warnings, specName: f.name, destroy: destroy, noRestart: noRestart, planCommand: "hlctl plan -f " + file}
+	if noRestart {
+		q.planCommand += " --no-restart"
+	}
+	return q, nil
+}
+
+func operationRequest(op *controllerv1.Operation, o applyOptions) *request {
+	return &request{operation: op, destroy: o.destroy, ignoreBudgets: o.ignoreBudgets, planCommand: sameWithoutYes}
+}
+
+// useSpecFile makes an operation use the Spec in file. Without a file, it uses the Spec that was applied last.
+func (q *request) useSpecFile(file string) error {
+	if file == "" {
+		return nil
+	}
+	f, err := specForController(file)
+	if err == nil {
+		q.spec, q.specName = f.text, f.name
+	}
+	return err
+}
+
+func (q *request) applyRequest(p *homelabv1.Plan, o applyOptions) *controllerv1.ApplyRequest {
+	return &controllerv1.ApplyRequest{
+		Spec: q.spec, SpecName: q.specName, Operation: q.operation, Digest: p.GetDigest(), Yes: o.yes, Destroy: o.destroy, NoRestart: q.noRestart,
+		NewSpec: o.newSpec, IgnoreBudgets: q.ignoreBudgets, AllParts: true,
+	}
+}
+
+// askPlan connects to a controller and asks for the plan. The caller closes the connection, unless there is an error.
+func (a *app) askPlan(ctx context.Context, q *request) (*client.Controller, *controllerv1.PlanResponse, error) {
+	c, err := a.Connect(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	resp, err := client.Ask(ctx, c.Plan, &controllerv1.PlanRequest{
+		Spec: q.spec, SpecName: q.specName, Operation: q.operation, Destroy: q.destroy, NoRestart: q.noRestart, IgnoreBudgets: q.ignoreBudgets,
+		AllParts: true,
+	})
+	if err != nil {
+		c.Close()
+		if len(q.operation.GetGuests()) > 0 && errors.Is(err, errdefs.ErrInvalid) {
+			err = fmt.Errorf("%w\n  the controller may be older than hlctl and accept only one guest at a time; see: hlctl version", err)
+		}
+		return nil, nil, err
+	}
+	p := resp.GetPlan()
+	if a.Format == "table" && (q.operation == nil && (show.Creates(p) || show.ChangesManifests(p)) || p.GetForgetsCluster() && p.GetNext() != nil) {
+		a.warn(q.warnings)
+		q.warnings = nil
+	}
+	return c, resp, nil
+}
+
+// destroysMoreError is the error for a plan that destroys more than the confirmed plan.
+func (q *request) destroysMoreError(guests string) error {
+	return fmt.Errorf("the plan now destroys more than you confirmed (of %s); to see it: %s", guests, q.planCommand)
+}

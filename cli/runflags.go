@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+)
+
+// applyOptions say how a plan is confirmed and how its run is shown.
+type applyOptions struct {
+	yes           bool
+	verbose       bool
+	destroy       []string
+	ignoreBudgets []string // guests that are removed although pods stay on their Nodes
+	newSpec       string   // --new-spec: the name of a Spec that replaces a Spec with another name
+	confirm       string   // --confirm: the name of the Spec or guest that may be destroyed
+
+	defaultFile string // the Spec's file, if -f was not given
+	consequence string // what typing a name confirms; empty is "destroy it"
+	nameFlag    string // the flag that confirms by name; empty is --destroy
+	secondPart  string // what follows the end of the old cluster
+	snapshot    string // the etcd snapshot that is restored
+}
+
+// withConfirm adds the name of --confirm to the names of --destroy: the controller has one list of confirmed names.
+func (o applyOptions) withConfirm() applyOptions {
+	if o.confirm != "" {
+		o.destroy = append(slices.Clone(o.destroy), o.confirm)
+	}
+	return o
+}
+
+// runFlags adds the flags of every command that starts a run.
+func runFlags(cmd *cobra.Command, o *applyOptions) {
+	f := cmd.Flags()
+	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask; some destructions also need --destroy")
+	f.BoolVar(&o.verbose, "verbose", false, "show each command that runs on the hosts, line by line")
+}
+
+// applyFlags adds the flags of a command whose run can destroy guests.
+func applyFlags(cmd *cobra.Command, o *applyOptions) {
+	runFlags(cmd, o)
+	cmd.Flags().StringSliceVar(&o.destroy, "destroy", nil, "confirm by name what is destroyed: a guest, an object, or the whole Spec")
+}
+
+// budgetsFlag adds --ignore-budgets to a command that can destroy a member's disk or remove it from the cluster.
+func budgetsFlag(cmd *cobra.Command, guests *[]string) {
+	cmd.Flags().StringSliceVar(guests, "ignore-budgets", nil, "go on with this guest although pods stay on its Node")
+}
+
+func noRestartFlag(cmd *cobra.Command, noRestart *bool) {
+	cmd.Flags().BoolVar(noRestart, "no-restart", false, "leave changes that restart a guest for later")
+}
+
+func newSpecFlag(cmd *cobra.Command, name *string) {
+	cmd.Flags().StringVar(name, "new-spec", "", "confirm the name of a new Spec, which replaces the present one")
+}

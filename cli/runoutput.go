@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/homeiac/homelab/cli/show"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// runOutput shows the responses of one Apply call: one run, or one run for each part of a goal.
+type runOutput struct {
+	app     *app
+	options applyOptions
+	named   bool // the current part is an operation, not an apply
+	start   time.Time
+	plan    *homelabv1.Plan // of the current part; nil until the controller has planned a later part
+	// previewed is set when the confirmed plan has shown all steps of the current part.
+	previewed bool
+	summary   *homelabv1.Summary // of the current part; nil until it has ended
+	story     *show.Story
+	view      show.View
+}
+
+func newRunOutput(e *execution) *runOutput {
+	o := &runOutput{app: e.app, options: e.options, named: e.request.operation != nil, start: e.start}
+	o.follow(e.plan)
+	return o
+}
+
+// follow starts to show the run of p.
+func (o *runOutput) follow(p *homelabv1.Plan) {
+	o.plan, o.story = p, show.NewStory(p)
+	if o.story.Named = o.named; !o.named {
+		o.story.Snapshot = o.options.snapshot
+	}
+	o.view = o.app.NewShow(o.story, o.options.verbose)
+}
+
+func (o *runOutput) close() { o.view.Close() }
+
+// destroysMore names what p destroys beyond the confirmed plan. The controller checks later parts itself.
+func (o *runOutput) destroysMore(p *homelabv1.Plan) string {
+	if p == nil || o.plan == nil || o.summary != nil || p.GetDigest() == o.plan.GetDigest() {
+		return ""
+	}
+	return show.DestroysMore(o.plan, p)
+}
+
+func (o *runOutput) add(resp *controllerv1.ApplyResponse) {
+	if o.summary != nil {
+		o.startNextPart()
+	}
+	a := o.app
+	switch part := resp.GetPart().(type) {
+	case *controllerv1.ApplyResponse_Event:
+		o.view.Event(part.Event, o.story.Event(part.Event, a.Now()))
+	case *controllerv1.ApplyResponse_Plan:
+		o.replan(part.Plan)
+	case *controllerv1.ApplyResponse_Summary:
+		o.summary = part.Summary
+		o.view.Close()
+		o.view.Summary(part.Summary, a.Now().Sub(o.start))
+		if advice := show.KubectlAdvice(o.plan); show.ApplyExit(part.Summary) == nil && a.Format == "table" && advice != "" {
+			fmt.Fprintln(a.Out, advice)
+		}
+	}
+}
+
+// replan switches to the plan that the controller runs, and shows it if it is new.
+func (o *runOutput) replan(p *homelabv1.Plan) {
+	if o.plan != nil && p.GetDigest() == o.plan.GetDigest() {
+		o.story.Replan(p)
+		return
+	}
+	o.view.Close()
+	if o.plan != nil {
+		fmt.Fprintln(o.app.ErrOut, "Something changed since the plan was made. Continuing with the new plan.")
+	}
+	if o.app.Format == "table" && len(p.GetSteps()) > 0 && !o.previewed {
+		o.app.ShowPlan(p, "")
+	}
+	o.follow(p)
+}
+
+func (o *runOutput) startNextPart() {
+	ended := o.plan
+	switch {
+	case ended.GetForgetsCluster():
+		o.app.heading("\nPart 2 of 2: " + o.options.secondPart)
+		o.named = false
+	case show.Renames(ended):
+		o.app.heading("\nAfter the rename: the other changes")
+		o.previewed = len(ended.GetNext().GetPreview().GetSteps()) > 0
+	default:
+		o.app.heading("\nNext: the other outdated guests")
+	}
+	o.summary, o.start = nil, o.app.Now()
+	o.follow(nil)
+}
+
+// heading announces a part of a goal. JSON and YAML have no headings.
+func (a *app) heading(text string) {
+	if a.Format == "table" {
+		fmt.Fprint(a.Out, text, ".\n\n")
+	}
+}
