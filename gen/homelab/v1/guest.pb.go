@@ -499,8 +499,10 @@ type Nic struct {
 	Firewall bool `protobuf:"varint,11,opt,name=firewall,proto3" json:"firewall,omitempty"`
 	// Other Proxmox settings of the interface, by name (queues: 4).
 	Options map[string]string `protobuf:"bytes,12,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// What takes the place of address at the guest's next start, or has done so since: an address with its prefix
-	// length, or dhcp. Empty when address stays.
+	// The other address that the guest may have while its address changes: an address with its prefix length, or dhcp.
+	// Empty when the address stays. The agent looks for the guest at both addresses; a driver never sets this one.
+	// In the step that changes the address, and so in the driver's UpdateRequest, address is the new address and this
+	// is the old one, which the guest keeps until its next start. In other steps this is the new address.
 	NextAddress   string `protobuf:"bytes,13,opt,name=next_address,json=nextAddress,proto3" json:"next_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

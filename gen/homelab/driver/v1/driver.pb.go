@@ -501,7 +501,7 @@ type UpdateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The VM.
 	Identity *v1.Identity `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
-	// The desired hardware.
+	// The desired hardware. The address to set is Nic.address. Despite its name, Nic.next_address is the old address.
 	Hardware *v1.Hardware `protobuf:"bytes,2,opt,name=hardware,proto3" json:"hardware,omitempty"`
 	// How long to wait for busy locks.
 	Deadline *durationpb.Duration `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
