@@ -42,9 +42,7 @@ type Report func(*homelabv1.Event)
 // end what they wait for with Unavailable, but for a program that runs. It is killed
 // when no call is left, or after a while.
 //
-// Errors are of the kinds of internal/rpc. Busy: a lock, a task or another call
-// held the VM until the deadline. Refused: nothing was changed, and the text says
-// why. Unavailable: it cannot be known now, or was begun and not seen to end.
+// Errors have a Kind; see Errorf. Busy, Refused and so on below stand for ErrBusy, ErrRefused and so on.
 type Driver interface {
 	// Observe lists the VMs of the host. It starts no process. What could not be
 	// read is unknown in the answer, not an error: it fails only when ctx ends.
@@ -60,8 +58,9 @@ type Driver interface {
 	// it is cloned from that, which must be the very one, be a template and have no
 	// other disk. A clone that was cut off before it had its identity is half-built.
 	Create(ctx context.Context, req *driverv1.CreateRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// Update makes cores, memory and disks larger. What cannot be changed, or would
-	// shrink, is Refused before any change.
+	// Update gives the VM the request's settings, with their values from the request's hardware. Without
+	// settings it makes cores, memory and disks larger. What cannot be changed, or would shrink, is Refused
+	// before any change. The address to set for an interface is Nic.address, never Nic.next_address.
 	Update(ctx context.Context, req *driverv1.UpdateRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// Start starts the VM; one that runs is started already. No such VM: NotFound. A
 	// paused VM is Refused, or with resume goes on; one that pauses again at once is

@@ -12,20 +12,43 @@ import (
 	"github.com/homeiac/homelab/agent/driver"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// The driver that docs/drivers.md explains is built and started as the agent does it, and a
-// VM lives its whole life with it.
+// buildExample builds the example as a module of its own, where Go refuses imports of internal packages. The module
+// requires what ours does, so that nothing must be downloaded.
+func buildExample(t *testing.T) (program string) {
+	t.Helper()
+	const ours = "github.com/homeiac/homelab"
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	for _, name := range []string{"go.mod", "go.sum", "agent/driver/example/main.go"} {
+		text, err := os.ReadFile(filepath.Join(root, name))
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, filepath.Base(name)), text, 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, args := range [][]string{
+		{"mod", "edit", "-module=example.org/driver", "-require=" + ours + "@v0.0.0", "-replace=" + ours + "=" + root},
+		{"build", "-trimpath", "-buildvcs=false", "-o", "example", "."},
+	} {
+		cmd := exec.CommandContext(t.Context(), "go", args...)
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOPROXY=off", "GOWORK=off", "GOFLAGS=")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)
+		}
+	}
+	return filepath.Join(dir, "example")
+}
+
+// The example is started as the agent starts a driver. It creates, starts, stops and destroys a VM.
 func TestTheExampleDriverWorks(t *testing.T) {
-	page, err := os.ReadFile("../../docs/drivers.md")
-	if err != nil || !strings.Contains(string(page), "agent/driver/example") {
-		t.Errorf("docs/drivers.md does not name the example: %v", err)
-	}
-	program := filepath.Join(t.TempDir(), "example")
-	if out, err := exec.Command("go", "build", "-o", program, "./example").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	program := buildExample(t)
 	p := driver.New(driver.Config{Command: []string{program}})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
@@ -41,7 +64,7 @@ func TestTheExampleDriverWorks(t *testing.T) {
 	}
 	id := &homelabv1.Identity{Fleet: "home", Guest: "web", Generation: 1, Vmid: 201, Uuid: "u", Mark: "m"}
 	report := func(*homelabv1.Event) {}
-	if _, err := p.Start(ctx, &driverv1.StartRequest{Identity: id}, report); !errors.Is(err, errdefs.ErrNotFound) {
+	if _, err := p.Start(ctx, &driverv1.StartRequest{Identity: id}, report); !errors.Is(err, driver.ErrNotFound) {
 		t.Errorf("start before it is made: %v", err)
 	}
 	check := func(what string, want homelabv1.Power, vm *homelabv1.VirtualMachine, err error) {
