@@ -100,10 +100,6 @@ lint: lint-scripts $(BUF) $(GOLANGCI_LINT) $(DEADCODE)
 	dead=$$(echo "$$all" | grep -vE '$(test_support)'); \
 	if [ -n "$$dead" ]; then echo "no program calls:"; echo "$$dead"; exit 1; fi
 
-# Tests of real processes depend on a machine that is not too busy. One that fails is run once more by
-# itself, and both runs are shown. Several failures are no accident.
-once_more := --rerun-fails=1 --rerun-fails-max-failures=3 --rerun-fails-run-root-test --rerun-fails-abort-on-data-race
-
 long = ($(shell grep '^Test' test/long.txt | paste -sd '|' -))
 
 # Random tests try the same each time, so that only a change can fail them; make soak tries others.
@@ -114,7 +110,7 @@ test test-long: export GOGC = 400
 race := -race -trimpath -gcflags=all=-dwarf=false
 
 # race_tests PACKAGES, FLAGS. Tests of the lab wait a lot, so more than one package for each core runs at once.
-race_tests = GORACE=atexit_sleep_ms=0 bin/gotestsum --format pkgname --format-hide-empty-pkg $(once_more) \
+race_tests = GORACE=atexit_sleep_ms=0 bin/gotestsum --format pkgname --format-hide-empty-pkg \
 	--packages "$$($(1) | tr '\n' ' ')" -- $(race) -vet=off -p 4 -timeout 10m $(2)
 
 # The planner alone runs without the race detector: it starts no goroutine, and ten times as many worlds are tried
@@ -157,6 +153,10 @@ fuzz:
 	$(call fuzz_one,internal/rpc,FuzzTrust,80000)
 
 e2e: test-long e2e-system
+
+# A whole-system test depends on a machine that is not too busy. One that fails is run once more by
+# itself, and both runs are shown. Several failures are no accident.
+once_more := --rerun-fails=1 --rerun-fails-max-failures=3 --rerun-fails-run-root-test --rerun-fails-abort-on-data-race
 
 # Whole-system tests with real processes; they use the binaries in bin/. With
 # HOMELAB_E2E_SECONDS=900 no test begins after 15 minutes, and those left are named.
