@@ -1,6 +1,6 @@
-// Package action is the table of what the steps of a plan can do. The planner, the controller, the
-// agent and hlctl read it. A new action needs a row here, its code in the agent, its place in the
-// planner, and a test.
+// Package action describes every action that a plan step can have, in one table. The planner, the
+// controller, the agent and hlctl read the table. A new action needs a row here, its code in the
+// agent, a rule in the planner, and a test.
 package action
 
 import (
@@ -12,47 +12,49 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Subject is the object of a step.
+// Subject is the kind of object that a step acts on.
 type Subject int
 
 const (
-	// VM is the VM of a guest, or k3s in it.
+	// VM steps act on a guest's VM, or on k3s inside it.
 	VM Subject = iota
-	// Image is an image on a host, or a template of one. There is no guest.
+	// Image steps act on an image or its template on a host. They have no guest.
 	Image
-	// OldDisk is a system disk that was kept. Its guest may be gone.
+	// OldDisk steps act on a kept system disk. The disk's guest may no longer exist.
 	OldDisk
-	// Cluster is the Node and the etcd member of a guest. Another server removes or changes them,
-	// and the agent on that server's host runs the step.
+	// Cluster steps remove or change a guest's Node and etcd member. They go through another
+	// server, so the agent on that server's host runs them.
 	Cluster
-	// Etcd is the data of the cluster, read through a server. There may be no guest.
+	// Etcd steps read the cluster's data through a server. They may have no guest.
 	Etcd
 )
 
-// Check is what the controller checks again right before a step, with a new observation.
+// Check is the precondition that the controller verifies against a fresh observation right before a
+// step.
 type Check int
 
 const (
-	// NoCheck is for steps that take nothing away.
+	// NoCheck is for steps that stop or destroy nothing.
 	NoCheck Check = iota
-	// MayChange checks that nobody else works on the VM.
+	// MayChange checks that nothing else is operating on the VM.
 	MayChange
-	// MayMigrate checks that the guest can move.
+	// MayMigrate checks that the guest can be migrated.
 	MayMigrate
-	// MayStop checks that the reason still holds for which the guest is stopped or drained.
+	// MayStop checks that the reason for stopping or draining the guest still holds.
 	MayStop
 	// MayTakeAway checks that the guest can still be recreated or deleted.
 	MayTakeAway
-	// MayDestroy is MayTakeAway for a VM that may be gone already.
+	// MayDestroy is like MayTakeAway, but accepts a VM that is already gone.
 	MayDestroy
 	// MayLeave checks that the cluster keeps its quorum without the guest.
 	MayLeave
 )
 
-// Load says when a step of a new guest burdens the host's processors and disks.
+// Load describes when a step for a new guest puts load on the host's CPUs and disks.
 type Load int
 
-// The loads: while the step runs, from it on, and until it ends.
+// LoadWhile lasts as long as the step runs. LoadFrom starts with the step, and lasts until the
+// guest's LoadUntil step ends.
 const (
 	NoLoad Load = iota
 	LoadWhile
@@ -60,52 +62,56 @@ const (
 	LoadUntil
 )
 
-// Info is one row of the table.
+// Info describes one action. It is a row of the table.
 type Info struct {
 	Subject Subject
-	// Sentence describes a step for people; %s is the guest or image. OfOldDisk replaces it for a
-	// step on a system disk that is kept.
+	// Sentence is the format that describes a step to the user; %s is the guest or image. OfOldDisk
+	// replaces it for a step on a kept system disk.
 	Sentence, OfOldDisk string
-	// Phase says what is going on while the step runs. ShortPhase replaces it in a narrow column,
-	// where Phase is too long. GoesOn is what the guest goes on doing when nobody waits any more.
+	// Phase is the status shown while the step runs. ShortPhase replaces a long Phase in narrow
+	// columns. GoesOn names the activity that the guest continues after the run stops waiting.
 	Phase, ShortPhase, GoesOn string
-	// PlanName is its name in a plan, where that is not its verb. Done says what was done.
+	// PlanName is the action's name in a plan, if it differs from Verb. Done is the text for a
+	// finished step.
 	PlanName, Done string
-	// Mark stands before it in a plan: + makes something, ~ changes it, ! takes something away.
-	// Sum says what a guest has before it, after the number of guests; empty: to and the name. Minor
-	// steps are not mentioned where more is done.
+	// Mark is the action's prefix in a plan: + creates, ~ changes, ! removes. Sum follows the
+	// number of guests in a plan's summary; it defaults to "to" and the action's name. The summary
+	// omits Minor steps if the guest has more important ones.
 	Mark, Sum string
 	Minor     bool
-	// Loss is what it destroys, where that is no VM as a whole.
+	// Loss describes the damage of an action that destroys less than a whole VM.
 	Loss string
-	// Check is what must still hold when the step begins. Disruptive steps take something away.
+	// Check is the precondition that must still hold when the step begins. Disruptive steps stop or
+	// remove something.
 	Check      Check
 	Disruptive bool
-	// FreshFor is how old the observation for Check may be.
+	// FreshFor is the maximum age of the observation that Check uses.
 	FreshFor time.Duration
-	// AlwaysDestroys says that it destroys something even when Step.destroys is not set.
+	// AlwaysDestroys marks an action as destructive even when Step.destroys is not set.
 	AlwaysDestroys bool
-	// StopsVM and StopsK3s say what does not run after it. Starts says that the VM does.
+	// StopsVM and StopsK3s mark actions that stop the VM or k3s. Starts marks actions that leave
+	// the VM running.
 	StopsVM, StopsK3s, Starts bool
-	// Joins says that the guest is a member of the cluster after it.
+	// Joins marks actions that make the guest a cluster member.
 	Joins bool
 	Load  Load
-	// NeedsHolder says that the step names a VM without a guest that holds disks.
+	// NeedsHolder marks actions whose step names a holder: a VM that only stores disks.
 	NeedsHolder bool
-	// WritesManifests says that a server has the manifests of the Spec after it, and that k3s deletes what has left them.
+	// WritesManifests marks actions that write the Spec's manifests to a server. k3s then deletes
+	// the objects that were removed from the manifests.
 	WritesManifests bool
-	// OnlyWaits says that it changes nothing and only waits.
+	// OnlyWaits marks actions that wait and change nothing.
 	OnlyWaits bool
-	// Limit is the longest time that it can take, in addition to ExtraTime.
+	// Limit is the step's time limit. ExtraTime, if set, is added to it.
 	Limit     time.Duration
 	ExtraTime func(req *agentv1.RunRequest) time.Duration
 }
 
-// Slack is what a step can take in addition to its waits: connections, a last check, stopping a
-// unit and reading its log.
+// Slack is the time that a step gets on top of its own waits: for connecting, a final check,
+// stopping a unit and reading its log.
 const Slack = 2 * time.Minute
 
-// table is in the order in which steps are shown. They run in that order too, as far as their
+// table lists the actions in display order. Steps also run in this order, as far as their
 // dependencies allow.
 var table = []struct {
 	Action homelabv1.Action
@@ -125,7 +131,8 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_CHANGE, Info{
 		Mark: "~", Minor: true, Sentence: "change settings of %s", Phase: "changing", Done: "changed",
-		// Changes of many guests do not observe all hosts for each of them.
+		// A 10 s old observation is accepted, so that changing many guests does not observe all
+		// hosts once per guest.
 		Check: MayChange, FreshFor: 10 * time.Second, Limit: lockLimit,
 	}},
 	{homelabv1.Action_ACTION_SNAPSHOT, Info{
@@ -135,11 +142,11 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_CHECK, Info{
 		Mark: "+", Minor: true, Sentence: "check that k3s can change in %s", Phase: "checking", Done: "checked", OnlyWaits: true,
-		Limit: 5 * time.Minute, // a binary is read to its end
+		Limit: 5 * time.Minute, // the whole binary is read
 	}},
 	{homelabv1.Action_ACTION_SAVE, Info{
 		Mark: "+", Minor: true, Sentence: "save the configuration of %s", Phase: "saving", Done: "configuration saved",
-		Limit: time.Hour, // a compressed image is unpacked to its end
+		Limit: time.Hour, // a compressed image is unpacked completely
 	}},
 	{homelabv1.Action_ACTION_DRAIN, Info{
 		Subject: Cluster, Mark: "~", Minor: true, Sentence: "drain %s", Phase: "draining", Done: "drained", Check: MayStop, Limit: Slack, ExtraTime: DrainTimeout,
@@ -231,8 +238,8 @@ var table = []struct {
 	}},
 }
 
-// ByWeight lists the actions by how well they say what happens to a guest as a whole: what destroys
-// comes first.
+// ByWeight ranks the actions by how well they summarize what happens to a guest. Destructive
+// actions come first.
 var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_DESTROY, homelabv1.Action_ACTION_ROLLBACK, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_ADOPT,
 	homelabv1.Action_ACTION_CREATE, homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_RESET,
@@ -244,7 +251,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
 }
 
-// lockLimit is for steps that are quick, but can wait for Proxmox's locks.
+// lockLimit is the time limit for quick steps that may have to wait for a Proxmox lock.
 const lockLimit = 15 * time.Minute
 
 func joinTime(req *agentv1.RunRequest) time.Duration { return JoinTimeout(req.GetWant()) }
@@ -257,7 +264,7 @@ var order = func() map[homelabv1.Action]int {
 	return m
 }()
 
-// Of returns the row of an action. It is empty for an action that this version does not know.
+// Of returns an action's row, or the zero Info if this version does not know the action.
 func Of(a homelabv1.Action) Info {
 	if i, ok := order[a]; ok {
 		return table[i].Info
@@ -265,10 +272,10 @@ func Of(a homelabv1.Action) Info {
 	return Info{}
 }
 
-// Order compares actions by their place in a plan.
+// Order compares two actions by their position in a plan.
 func Order(a, b homelabv1.Action) int { return order[a] - order[b] }
 
-// Verb returns the first part of the ids of an action's steps.
+// Verb returns the prefix of an action's step ids, such as "create".
 func Verb(a homelabv1.Action) string {
 	return strings.ToLower(strings.TrimPrefix(a.String(), "ACTION_"))
 }
@@ -281,7 +288,7 @@ func Name(a homelabv1.Action) string {
 	return Verb(a)
 }
 
-// Describe describes a step for people: create k3s-2 on pve2.
+// Describe describes a step for the user: "create k3s-2 on pve2".
 func Describe(s *homelabv1.Step) string {
 	i, what := Of(s.GetAction()), s.GetGuest()
 	format := i.Sentence
@@ -302,7 +309,7 @@ func Describe(s *homelabv1.Step) string {
 	return text + " on " + s.GetHost()
 }
 
-// ThroughServer says whether a server runs the step, for the cluster.
+// ThroughServer reports whether the step acts on the cluster through one of its servers.
 func (i Info) ThroughServer() bool { return i.Subject == Cluster || i.Subject == Etcd }
 
 // ColumnPhase returns the phase for a narrow column.

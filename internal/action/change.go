@@ -9,8 +9,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// ChangeText describes the change of a setting for people, with the name that the Spec has for
-// it: memory 4 GiB -> 8 GiB.
+// ChangeText describes a changed setting for the user, under its name in the Spec: "memory 4 GiB ->
+// 8 GiB".
 func ChangeText(c *homelabv1.Change) string {
 	name := strings.TrimPrefix(c.GetSetting(), "options.")
 	if slot, option, _ := strings.Cut(name, "."); slot == "scsi0" {
@@ -31,7 +31,7 @@ func ChangeText(c *homelabv1.Change) string {
 		return "the cluster's new token"
 	case name == "cloudInit":
 		return "another cloudInit"
-	case k3s.IsFile(name) && c.GetFrom() == "": // those are digests
+	case k3s.IsFile(name) && c.GetFrom() == "": // a file's values are digests, so they are not shown
 		return "add " + name
 	case k3s.IsFile(name) && c.GetTo() == "":
 		return "remove " + name
@@ -47,17 +47,18 @@ func ChangeText(c *homelabv1.Change) string {
 	return fmt.Sprintf("%s %s -> %s", name, c.GetFrom(), c.GetTo())
 }
 
-// LiveOnly tells whether there are changes, and none of them interrupts anything.
+// LiveOnly reports whether there is at least one change, and all changes apply without
+// interruption.
 func LiveOnly(changes []*homelabv1.Change) bool {
 	return len(changes) > 0 && !slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_LIVE })
 }
 
-// Upgrades says whether one of the changes is another version of k3s.
+// Upgrades reports whether the changes include the k3s version.
 func Upgrades(changes []*homelabv1.Change) bool {
 	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return c.GetSetting() == "k3s.version" })
 }
 
-// shortKey is an SSH key for people: its comment, or its type and end.
+// shortKey abbreviates an SSH key to its comment, or else to its type and last characters.
 func shortKey(line string) string {
 	words := strings.Fields(line)
 	for i, word := range words {

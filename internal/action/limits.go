@@ -17,15 +17,15 @@ const (
 
 // Timeouts within a step that are the same for every guest.
 const (
-	// GracefulStopLimit is how long k3s can take to stop before its VM does.
+	// GracefulStopLimit is how long k3s may take to stop before its VM is shut down.
 	GracefulStopLimit = 45 * time.Second
-	// ShutdownLimit is how long a VM can take to shut down: a minute, and the time of qm and of our
+	// ShutdownLimit is how long a VM may take to shut down: one minute, plus time for qm and our
 	// own checks.
 	ShutdownLimit = 72 * time.Second
 )
 
-// Deadline returns the longest time that a step can take. An agent runs a step without the deadline
-// of its caller, so this ends the step when everything else fails.
+// Deadline returns a step's time limit. An agent runs a step without its caller's deadline, so this
+// limit ends a step that nothing else ends.
 func Deadline(req *agentv1.RunRequest) time.Duration {
 	i := Of(req.GetStep().GetAction())
 	if i.ExtraTime != nil {
@@ -34,12 +34,12 @@ func Deadline(req *agentv1.RunRequest) time.Duration {
 	return max(i.Limit, Slack)
 }
 
-// BootTimeout returns how long a guest can take until it is reachable.
+// BootTimeout returns how long a guest may take to become reachable.
 func BootTimeout(w *homelabv1.GuestWant) time.Duration {
 	return orDefault(w.GetBootTimeout().AsDuration(), DefaultBoot)
 }
 
-// CloudInitTimeout returns how long cloud-init can take after that.
+// CloudInitTimeout returns how long cloud-init may take once the guest is reachable.
 func CloudInitTimeout(w *homelabv1.GuestWant) time.Duration {
 	return orDefault(w.GetCloudInitTimeout().AsDuration(), DefaultCloudInit)
 }
@@ -49,13 +49,14 @@ func JoinTimeout(w *homelabv1.GuestWant) time.Duration {
 	return orDefault(w.GetJoinTimeout().AsDuration(), DefaultJoin)
 }
 
-// DrainTimeout returns how long the pods of a Node can take to move.
+// DrainTimeout returns how long a drain may take to evict a Node's pods.
 func DrainTimeout(req *agentv1.RunRequest) time.Duration {
 	return orDefault(req.GetDrainTimeout().AsDuration(), DefaultDrain)
 }
 
-// NeedsEmptyNode says whether a drain fails when pods stay on a Node that is Ready: its guest is about to lose
-// its disk or its place in the cluster, and a budget may guard the last copy of some data.
+// NeedsEmptyNode reports whether a drain must fail if pods remain on a Ready Node. It must if the
+// guest is about to lose its disk or leave the cluster, because a PodDisruptionBudget may be
+// protecting the last copy of some data.
 func NeedsEmptyNode(s *homelabv1.Step) bool { return !s.GetRestarts() && !s.GetIgnoresBudgets() }
 
 func orDefault(d, otherwise time.Duration) time.Duration {

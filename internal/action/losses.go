@@ -5,8 +5,8 @@ import (
 	"github.com/homeiac/homelab/internal/loss"
 )
 
-// Losses describes each thing that a step itself destroys. The step save carries the same list only to
-// check it.
+// Losses returns one line for each thing that the step destroys. A save step carries the same list
+// only to check it, so Losses returns nil for that step.
 func Losses(s *homelabv1.Step) []string {
 	if !s.GetDestroys() {
 		return nil
