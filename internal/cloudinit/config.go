@@ -1,22 +1,21 @@
-// Package cloudinit adds what people write for cloud-init to the user-data of their guests.
+// Package cloudinit merges the user's cloud-init configuration into a guest's user-data.
 //
-// People write cloud-init's own format (#cloud-config): packages, write_files, runcmd,
-// mounts, users and the rest. The product writes some of these keys itself, because the
-// agent needs them: a login user with the agent's SSH key, the host key by which it knows the
-// guest, the hostname, the guest agent. These rules merge the two:
+// Users write cloud-init's own format (#cloud-config): packages, write_files, runcmd, mounts, users
+// and so on. homelab sets some of these keys itself, because the agent needs them: a login user
+// with the agent's SSH key, the host key that identifies the guest, the hostname, and the QEMU
+// guest agent. The merge follows these rules:
 //
-//   - A guest's configuration goes over that of defaults. A top-level key of the guest
-//     replaces the same key of defaults, and a key without a value removes it.
-//   - users, ssh_authorized_keys, ssh_import_id, write_files and runcmd are added to what
-//     the product has there. In users, "default" is the login user. Any other key replaces
-//     the product's.
-//   - A setting that could keep the agent out of the guest is refused, with the reason and
-//     what to write instead. So is one that would format a data disk again when the guest
-//     is recreated, since cloud-init runs again then.
+//   - A guest's configuration overrides the one in defaults. A top-level key of the guest replaces
+//     the same key in defaults, and a key without a value removes it.
+//   - users, ssh_authorized_keys, ssh_import_id, write_files and runcmd are appended to homelab's
+//     entries. In users, "default" means the login user. Any other key replaces homelab's value.
+//   - A setting that could lock the agent out of the guest is refused, with the reason and an
+//     alternative. A setting that would reformat a data disk is refused too, because cloud-init
+//     runs again when the guest is recreated.
 //
-// Commands in runcmd and bootcmd are not judged.
+// Commands in runcmd and bootcmd are not checked.
 //
-// Keys and types are checked by package schema.
+// Package schema checks keys and types.
 package cloudinit
 
 import (
@@ -32,11 +31,11 @@ import (
 	"github.com/homeiac/homelab/internal/cloudinit/yamlnode"
 )
 
-// MaxBytes is the longest configuration. Proxmox reads snippets of at most 1 MiB, and the
-// product's own part is in the same file.
+// MaxBytes is the maximum size of a configuration. Proxmox reads snippets of at most 1 MiB, and
+// homelab's own settings share the file.
 const MaxBytes = 512 << 10
 
-// Of a configuration with its aliases written out.
+// Limits on a configuration after its aliases are expanded.
 const (
 	maxNodes = 100_000
 	maxDepth = 100
@@ -48,15 +47,15 @@ type Config struct {
 	text string
 }
 
-// A Fault is one thing wrong with a configuration.
+// A Fault is one error in a configuration.
 type Fault struct {
 	Node    *yaml.Node // has the line and column
-	Path    string     // as runcmd[0], "" for the whole configuration
+	Path    string     // such as runcmd[0]; "" for the whole configuration
 	Message string     // quotes no values: they may be secret
-	Known   []string   // the keys that are possible there, when this one is not
+	Known   []string   // the valid keys, if the fault is an unknown key
 }
 
-// Faults collects what is wrong with a configuration.
+// Faults collects the errors in a configuration.
 type Faults []Fault
 
 // Add adds a fault at a node.
@@ -89,12 +88,12 @@ func Read(n *yaml.Node, checkSchema func(*yaml.Node) []Fault) (*Config, []Fault)
 	return config, c.faults
 }
 
-// otherFormats begin user-data that is no cloud-config.
+// otherFormats matches the start of user-data that is not a cloud-config.
 var otherFormats = regexp.MustCompile(`^(#!|#include|#cloud-config-|#cloud-boothook|#part-handler|#upstart-job|## template:|(?i:Content-Type:|MIME-Version:))`)
 
-// Received reads a configuration that a controller sent, and refuses what could keep the
-// agent out of the guest. It does not compare it with the schema: the controller did, and
-// its schema may be newer.
+// Received parses a configuration that a controller sent, and refuses settings that could lock the
+// agent out of the guest. It skips the schema check: the controller has done that, possibly with a
+// newer schema.
 func Received(text, login string) (*Config, error) {
 	c, found := ReadText(text, func(*yaml.Node) []Fault { return nil })
 	if len(found) == 0 {
@@ -106,7 +105,7 @@ func Received(text, login string) (*Config, error) {
 	return c, nil
 }
 
-// ReadText is Read of a file's content. The nodes of its faults have the lines of the text.
+// ReadText is like Read, but parses a file's content. Faults refer to the lines of that text.
 func ReadText(text string, checkSchema func(*yaml.Node) []Fault) (*Config, []Fault) {
 	at := &yaml.Node{Line: 1, Column: 1}
 	var f Faults
@@ -159,10 +158,10 @@ func encode(root *yaml.Node) ([]byte, error) {
 	return b.Bytes(), enc.Close()
 }
 
-// Text is the configuration as YAML, "" when it is empty.
+// Text returns the configuration as YAML, or "" if it is empty.
 func (c *Config) Text() string { return c.text }
 
-// Over is a guest's configuration over that of defaults: see the package comment.
+// Over returns the guest's configuration merged over defaults, as the package comment describes.
 func (c *Config) Over(defaults *Config) (*Config, error) {
 	root := &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map"}
 	for key, value := range yamlnode.Pairs(c.root) {
@@ -180,15 +179,15 @@ func (c *Config) Over(defaults *Config) (*Config, error) {
 	return newConfig(root)
 }
 
-// copier copies a tree with its aliases and merge keys written out, so that nothing else
-// must know of them.
+// copier copies a YAML tree and expands its aliases and merge keys, so that no other code has to
+// handle them.
 type copier struct {
-	left   int // nodes that are still allowed, negative when there are too many
+	left   int // remaining node budget; negative once exceeded
 	depth  int
 	faults Faults
 }
 
-// enter counts a node, and says whether there are too many, one in the other or in all.
+// enter counts a node, and reports whether the tree is now too deep or too large.
 func (c *copier) enter() (tooMany bool) {
 	c.left--
 	if c.depth++; c.depth > maxDepth {
@@ -220,8 +219,8 @@ func (c *copier) copy(n *yaml.Node, path string) *yaml.Node {
 	return out
 }
 
-// entries adds the entries of n to out, except those that out has: what stands in a
-// mapping itself goes over what is merged into it.
+// entries adds the entries of n to out, and skips keys that out already has. A mapping's own keys
+// therefore override merged keys.
 func (c *copier) entries(out, n *yaml.Node, path string, have map[string]bool) {
 	defer c.leave()
 	if c.enter() {

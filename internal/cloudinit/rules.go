@@ -12,10 +12,10 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// What the product writes itself.
+// Values and files that homelab writes itself.
 const (
-	LoginShell  = "/bin/bash"              // of the login user
-	LoginSudo   = "ALL=(ALL) NOPASSWD:ALL" // of the login user
+	LoginShell  = "/bin/bash"              // the login user's shell
+	LoginSudo   = "ALL=(ALL) NOPASSWD:ALL" // the login user's sudo rule
 	ModulesFile = "/etc/modules-load.d/90-k3s.conf"
 	SysctlFile  = "/etc/sysctl.d/90-k3s.conf"
 )
@@ -26,7 +26,7 @@ const (
 	modules  = "without some of the modules nobody could log in: leave it out"
 )
 
-// refused are the keys that cannot be merged, with the reason and what to write instead.
+// refused maps each key that cannot be merged to the reason and an alternative.
 var refused = map[string]string{
 	"hostname":                  hostname,
 	"preserve_hostname":         hostname,
@@ -64,7 +64,7 @@ var ownFiles = []struct {
 	{exactly("/etc/hostname"), hostname},
 }
 
-// ownFolders are folders that nothing can be mounted on.
+// ownFolders are the folders that must not be used as mount points.
 var ownFolders = []struct {
 	path    *regexp.Regexp
 	instead string
@@ -82,7 +82,7 @@ func exactly(paths ...string) *regexp.Regexp {
 	return regexp.MustCompile(`^(` + strings.Join(paths, "|") + `)$`)
 }
 
-// checkRules finds what cannot be merged with the product's own part, whoever logs in.
+// checkRules finds settings that conflict with homelab's own, whatever the login user is.
 func checkRules(root *yaml.Node) Faults {
 	var f Faults
 	for key, v := range yamlnode.Pairs(root) {
@@ -129,7 +129,7 @@ func checkRules(root *yaml.Node) Faults {
 	return f
 }
 
-// userList refuses the forms of users, and the entries, that name several users at once.
+// userList requires users to be a list with one user per entry.
 func (f *Faults) userList(v *yaml.Node) {
 	if v.Kind != yaml.SequenceNode {
 		f.Add(v, "users", "must be a list, not %s (e.g. users: [default, {name: me}])", yamlnode.KindOf(v))
@@ -143,10 +143,9 @@ func (f *Faults) userList(v *yaml.Node) {
 
 const again = "cloud-init runs again when the guest is recreated, and would erase the disk: "
 
-// erases refuses what makes cloud-init format a disk that has data. Without these
-// settings it leaves alone what has a file system or partitions (cc_disk_setup.py). With a
-// numbered partition it formats what has another label or type than is written here, and
-// with partition: none it always formats.
+// erases refuses settings that make cloud-init format a disk that holds data. By default cloud-init
+// skips a disk with a file system or partitions (cc_disk_setup.py). It formats a numbered partition
+// whose label or type differs from the configuration, and it always formats with partition: none.
 func (f *Faults) erases(n *yaml.Node, at string) {
 	for key, v := range yamlnode.Pairs(n) {
 		where := yamlnode.Join(at, key.Value)
@@ -173,17 +172,19 @@ func (f *Faults) erases(n *yaml.Node, at string) {
 	}
 }
 
-// numbered is a device with a partition's number behind a dot, which cloud-init splits off.
+// numbered matches a device name that ends in a dot and a partition number, which cloud-init splits
+// off.
 var numbered = regexp.MustCompile(`\.\d+$`)
 
-// fixed are settings of the login user that the agent depends on. The value is what
-// they may be, "" for none.
+// fixed lists the login user's settings that the agent depends on, each with its only allowed
+// value. "" means that the setting must be absent.
 var fixed = map[string]string{
 	"sudo": LoginSudo, "shell": LoginShell,
 	"doas": "", "expiredate": "", "homedir": "", "inactive": "", "no_create_home": "", "snapuser": "", "ssh_redirect_user": "", "system": "",
 }
 
-// CheckLogin finds what cannot be merged for a guest with this login user.
+// CheckLogin finds settings that would change the login user in a way that breaks the agent's
+// login.
 func (c *Config) CheckLogin(login string) []Fault {
 	var f Faults
 	for i, user := range yamlnode.Items(yamlnode.Get(c.root, "users")) {
@@ -199,7 +200,7 @@ func (c *Config) CheckLogin(login string) []Fault {
 	return f
 }
 
-// isLogin says whether an entry of users is the login user.
+// isLogin reports whether an entry of users refers to the login user.
 func isLogin(user *yaml.Node, login string) bool {
 	name := user.Value
 	if user.Kind == yaml.MappingNode {
@@ -210,11 +211,12 @@ func isLogin(user *yaml.Node, login string) bool {
 	return name == "default" || name == login
 }
 
-// underscored is a key of a user as cloud-init calls it today; both forms are valid.
+// underscored returns a user key in cloud-init's current spelling. cloud-init accepts both dashes
+// and underscores.
 func underscored(key string) string { return strings.ReplaceAll(key, "-", "_") }
 
-// Merge adds a configuration to the product's own one, which has the login user as the
-// first of its users, and at least one entry of runcmd. See the package comment.
+// Merge merges c into own, which is homelab's configuration. own must list the login user first in
+// users, and have at least one runcmd entry. The package comment has the rules.
 func (c *Config) Merge(own *yaml.Node, login string) {
 	user := yamlnode.Get(own, "users").Content[0]
 	for key, v := range yamlnode.Pairs(c.root) {
@@ -233,7 +235,8 @@ func (c *Config) Merge(own *yaml.Node, login string) {
 				}
 			}
 		case "ssh_authorized_keys", "ssh_import_id":
-			// cloud-init gives these to the distribution's own user, which there is none of.
+			// cloud-init would give these to the distribution's default user, which our guests
+			// lack.
 			add(user, key.Value, yamlnode.Items(v)...)
 		case "write_files":
 			add(own, key.Value, yamlnode.Items(v)...)
@@ -241,7 +244,7 @@ func (c *Config) Merge(own *yaml.Node, login string) {
 			own := yamlnode.Get(own, key.Value)
 			own.Content = around(own.Content, yamlnode.Items(v))
 		case "fqdn":
-			// On some distributions the hostname would be the whole name.
+			// Otherwise some distributions use the FQDN as the hostname.
 			set(own, key.Value, v)
 			set(own, "prefer_fqdn_over_hostname", &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!bool", Value: "false"})
 		default:
@@ -250,7 +253,7 @@ func (c *Config) Merge(own *yaml.Node, login string) {
 	}
 }
 
-// mergeLogin adds a setting of the login user; keys are added to those that are there.
+// mergeLogin sets one setting of the login user. SSH keys are appended instead of replaced.
 func mergeLogin(user *yaml.Node, key string, v *yaml.Node) {
 	switch key {
 	case "name":
@@ -261,16 +264,16 @@ func mergeLogin(user *yaml.Node, key string, v *yaml.Node) {
 	}
 }
 
-// around puts people's commands between the product's. cloud-init makes one script of all:
-// in a subshell theirs may exit or change the folder, and the last of ours, which may
-// restart the guest, still runs. The script ends with their exit status, so that cloud-init
-// reports a failure of theirs.
+// around inserts the user's commands after homelab's first command. cloud-init joins all commands
+// into one script. The user's commands run in a subshell, so they can exit or change directory and
+// our last command, which may reboot the guest, still runs. The script exits with their status, so
+// that cloud-init reports their failure.
 func around(own, theirs []*yaml.Node) []*yaml.Node {
 	line := func(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s} }
 	return slices.Concat(own[:1], []*yaml.Node{line("( :")}, theirs, []*yaml.Node{line(")"), line("failed=$?")}, own[1:], []*yaml.Node{line("exit $failed")})
 }
 
-// set gives a key of a mapping a value.
+// set sets or replaces a key in a mapping.
 func set(n *yaml.Node, name string, v *yaml.Node) {
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Value == name {
@@ -281,7 +284,7 @@ func set(n *yaml.Node, name string, v *yaml.Node) {
 	n.Content = append(n.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: name}, v)
 }
 
-// add adds entries to the list of a key.
+// add appends entries to a key's list, and creates the list if needed.
 func add(n *yaml.Node, name string, entries ...*yaml.Node) {
 	list := yamlnode.Get(n, name)
 	if list == nil {

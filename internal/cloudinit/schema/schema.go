@@ -1,6 +1,6 @@
-// Package schema checks keys and types of a cloud-config with cloud-init's JSON schema
+// Package schema checks the keys and types of a cloud-config against cloud-init's JSON schema
 // (schema-cloud-config-v1.json, (C) Canonical Ltd., used under Apache-2.0). The agent does not
-// import it: the library costs memory in each process that has it.
+// import it, because the schema library costs memory in every process that links it.
 package schema
 
 import (
@@ -27,16 +27,16 @@ var schemaText []byte
 
 type schema struct {
 	compiled *jsonschema.Schema
-	keys     []string // at the top
+	keys     []string // the top-level keys
 }
 
-// theSchema is compiled at the first use, and only once: that takes longer than most
+// theSchema compiles the schema once, on first use. Compiling takes longer than checking most
 // configurations.
 var theSchema = sync.OnceValue(func() schema {
 	const name = "cloud-config"
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(schemaText))
 	if err != nil {
-		panic(err) // it is part of the program
+		panic(err) // the schema is embedded, so this is a bug
 	}
 	c := jsonschema.NewCompiler()
 	if err := c.AddResource(name, doc); err != nil {
@@ -47,8 +47,8 @@ var theSchema = sync.OnceValue(func() schema {
 	return schema{c.MustCompile(name), slices.Sorted(maps.Keys(keys))}
 })
 
-// Check compares a configuration with cloud-init's schema. Keys without a value are
-// left out: see Config.Over.
+// Check validates a configuration against cloud-init's schema. It skips keys without a value, which
+// only remove a default (see Config.Over).
 func Check(root *yaml.Node) []cloudinit.Fault {
 	doc := map[string]any{}
 	for key, v := range yamlnode.Pairs(root) {
@@ -65,7 +65,7 @@ func Check(root *yaml.Node) []cloudinit.Fault {
 	return r.faults
 }
 
-// report puts the errors of the schema into words.
+// report turns schema validation errors into readable faults.
 type report struct {
 	root   *yaml.Node
 	faults cloudinit.Faults
@@ -85,8 +85,8 @@ func (r *report) add(e *jsonschema.ValidationError) {
 	}
 }
 
-// alternatives reports a value that has none of several possible forms. The form that
-// fits the furthest is taken for the one that was meant.
+// alternatives reports a value that matches none of the allowed forms. It assumes that the user
+// meant the form that matches most deeply.
 func (r *report) alternatives(e *jsonschema.ValidationError) {
 	var wanted []string
 	var meant *jsonschema.ValidationError
@@ -108,7 +108,7 @@ func (r *report) alternatives(e *jsonschema.ValidationError) {
 	}
 }
 
-// leaf is the first error that has no causes.
+// leaf follows the first cause of each error down to the innermost error.
 func leaf(e *jsonschema.ValidationError) *jsonschema.ValidationError {
 	for len(e.Causes) > 0 {
 		e = e.Causes[0]
@@ -116,7 +116,7 @@ func leaf(e *jsonschema.ValidationError) *jsonschema.ValidationError {
 	return e
 }
 
-// depth is how far into the configuration an error lies.
+// depth returns the deepest nesting level that an error or its causes refer to.
 func depth(e *jsonschema.ValidationError) int {
 	deepest := len(e.InstanceLocation)
 	for _, cause := range e.Causes {
@@ -159,8 +159,8 @@ func (r *report) say(e *jsonschema.ValidationError) {
 	}
 }
 
-// find is the node at a location of the schema's errors, its path, and its key if it
-// stands in a mapping.
+// find returns the node at a validation error's location, the node's path, and its key if it is in
+// a mapping.
 func (r *report) find(location []string) (node *yaml.Node, path string, key *yaml.Node) {
 	node, key = r.root, r.root
 	for _, part := range location {
@@ -198,7 +198,7 @@ func wrongType(n *yaml.Node, want []string) string {
 	return fmt.Sprintf("must be %s, not %s", either(names), yamlnode.KindOf(n))
 }
 
-// either lists words as a, b or c.
+// either joins words as "a, b or c".
 func either(words []string) string {
 	if len(words) < 2 {
 		return strings.Join(words, "")

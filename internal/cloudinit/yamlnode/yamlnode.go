@@ -10,7 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Pairs are the keys and values of a mapping; nothing for another node.
+// Pairs iterates over the keys and values of a mapping. It yields nothing for other nodes.
 func Pairs(n *yaml.Node) func(yield func(key, value *yaml.Node) bool) {
 	return func(yield func(key, value *yaml.Node) bool) {
 		if n == nil || n.Kind != yaml.MappingNode {
@@ -24,7 +24,7 @@ func Pairs(n *yaml.Node) func(yield func(key, value *yaml.Node) bool) {
 	}
 }
 
-// Items are the entries of a list; nothing for another node.
+// Items returns the entries of a list, or nil for other nodes.
 func Items(n *yaml.Node) []*yaml.Node {
 	if n == nil || n.Kind != yaml.SequenceNode {
 		return nil
@@ -32,7 +32,7 @@ func Items(n *yaml.Node) []*yaml.Node {
 	return n.Content
 }
 
-// Get is the value of a key, nil when the mapping does not have it.
+// Get returns the value of a key, or nil if the mapping lacks the key.
 func Get(n *yaml.Node, name string) *yaml.Node {
 	for key, value := range Pairs(n) {
 		if key.Value == name {
@@ -42,7 +42,7 @@ func Get(n *yaml.Node, name string) *yaml.Node {
 	return nil
 }
 
-// Text is the value of a key that holds a scalar, else "".
+// Text returns the scalar value of a key, or "" if the key is missing or not a scalar.
 func Text(n *yaml.Node, name string) string {
 	if v := Get(n, name); v != nil && v.Kind == yaml.ScalarNode {
 		return v.Value
@@ -50,10 +50,10 @@ func Text(n *yaml.Node, name string) string {
 	return ""
 }
 
-// IsNull says whether a key has no value.
+// IsNull reports whether a node is null, as for a key without a value.
 func IsNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
-// Join is the path of a key in a mapping.
+// Join returns the path of a key in a mapping.
 func Join(path, key string) string {
 	if path == "" {
 		return key
@@ -61,10 +61,10 @@ func Join(path, key string) string {
 	return path + "." + key
 }
 
-// Index is the path of an entry in a list.
+// Index returns the path of an entry in a list.
 func Index(path string, i int) string { return path + "[" + strconv.Itoa(i) + "]" }
 
-// KindOf names what a node is. It does not quote text, which may be secret.
+// KindOf describes a node for an error message. It never quotes strings, which may be secret.
 func KindOf(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
@@ -83,10 +83,10 @@ func KindOf(n *yaml.Node) string {
 	}
 }
 
-// oldBools are true and false to cloud-init, whose YAML is version 1.1, and text to ours.
+// oldBools are booleans in YAML 1.1, which cloud-init uses, but strings to our parser.
 var oldBools = map[string]bool{"yes": true, "on": true, "no": false, "off": false}
 
-// Value is what cloud-init sees in a node.
+// Value decodes a node the way cloud-init would.
 func Value(n *yaml.Node) any {
 	switch n.Kind {
 	case yaml.MappingNode:
