@@ -18,17 +18,17 @@ import (
 	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
-// ErrEmpty is the error for a file without any setting, such as the one in a new package. No single
-// key is missing there: nobody has filled in the file yet.
+// ErrEmpty is the error for a file without any setting, such as the file that the package installs.
+// It replaces the errors about missing keys, because the file has not been filled in yet.
 var ErrEmpty = errors.New("nothing is set in it yet")
 
-// File is a configuration file that was read, and the errors in it.
+// File is a parsed configuration file and the errors found in it.
 type File struct {
 	name   string
 	dir    string
 	root   *yaml.Node // the document's mapping; nil when there is none
-	broken bool       // it is no YAML, so what is missing in it is not known
-	empty  bool       // it holds comments at most
+	broken bool       // not valid YAML, so missing keys are not reported
+	empty  bool       // holds nothing but comments
 	errs   []error
 }
 
@@ -49,8 +49,8 @@ func Read(name string, v any) (*File, error) {
 	return Parse(name, data, v), nil
 }
 
-// Parse is Read for an existing text. name is the name of the file. Relative paths are relative to
-// its folder.
+// Parse is like Read, but takes the file's content. name appears in errors, and relative paths are
+// resolved against its folder.
 func Parse(name string, data []byte, v any) *File {
 	f := &File{name: name, dir: filepath.Dir(name)}
 	if abs, err := filepath.Abs(f.dir); err == nil {
@@ -95,11 +95,11 @@ var (
 	unknownKey = regexp.MustCompile(`^field (\S+) not found in type \S+$`)
 )
 
-// addYAMLError adds an error of the YAML package, without its names of Go types.
+// addYAMLError adds an error from the YAML decoder, with Go type names removed.
 func (f *File) addYAMLError(text string) {
 	line := 0
 	if m := atLine.FindStringSubmatch(text); m != nil {
-		_, _ = fmt.Sscan(m[1], &line) // digits
+		_, _ = fmt.Sscan(m[1], &line) // the pattern matched only digits
 		text = m[2]
 	}
 	f.add(line, unknownKey.ReplaceAllString(text, "unknown key $1"))
@@ -133,7 +133,8 @@ func (f *File) Require(key, value string) {
 	f.add(line, key+" is missing")
 }
 
-// find returns the line of a key, or of the deepest existing section above it.
+// find returns the line of a key. If the key is missing, it returns the line of the innermost
+// section that exists.
 func (f *File) find(key string) (line int, there bool) {
 	n := f.root
 	for part := range strings.SplitSeq(key, ".") {
@@ -153,7 +154,7 @@ func (f *File) find(key string) (line int, there bool) {
 	return line, true
 }
 
-// Paths makes paths absolute. Relative paths are relative to the file. An empty path stays empty.
+// Paths makes relative paths absolute, based on the file's folder. An empty path stays empty.
 func (f *File) Paths(paths ...*string) {
 	for _, p := range paths {
 		if *p != "" && !filepath.IsAbs(*p) {
@@ -162,7 +163,7 @@ func (f *File) Paths(paths ...*string) {
 	}
 }
 
-// Err returns all errors, one per line; nil when there are none. An empty file has only one error.
+// Err returns all errors, one per line, or nil. For an empty file, ErrEmpty replaces them.
 func (f *File) Err() error {
 	if f.empty && len(f.errs) > 0 {
 		return fmt.Errorf("%s: %w", f.name, ErrEmpty)

@@ -5,7 +5,7 @@ import "net/netip"
 // Daemon holds the settings that all daemons of a fleet share: name, addresses, certificates and
 // state.
 type Daemon struct {
-	// Name is the name in the certificate. An agent has its host's name in the Spec.
+	// Name is the name in the daemon's certificate. An agent uses its host's name from the Spec.
 	Name string `yaml:"name"`
 	// Advertise is the IP address for gRPC and gossip. It is never guessed.
 	Advertise string `yaml:"advertise"`
@@ -23,14 +23,15 @@ type Daemon struct {
 	GossipKeys string `yaml:"gossipKeys"`
 	// State is the folder for the daemon's state.
 	State string `yaml:"state"`
-	// Metrics is the listener for Prometheus. Without it, nothing listens or is counted.
+	// Metrics configures the Prometheus listener. If it is unset, no metrics are served or
+	// collected.
 	Metrics Metrics `yaml:"metrics"`
 }
 
-// Metrics says where Prometheus can read the daemon's metrics, and who may. A scrape needs the
-// token, or a client certificate of the fleet. With both settings, either is enough.
+// Metrics configures the address and authentication of the metrics endpoint. A scrape needs the
+// token or a client certificate of the fleet. If both are configured, either is enough.
 type Metrics struct {
-	// Listen is IP:PORT. Empty is no listener.
+	// Listen is IP:PORT. Empty disables the listener.
 	Listen string `yaml:"listen"`
 	// TokenFile contains the bearer token. It is read again at each scrape.
 	TokenFile string `yaml:"tokenFile"`
@@ -76,7 +77,7 @@ func (m Metrics) check(f *File) {
 	}
 }
 
-// Port adds an error when the value of a key is no port.
+// Port adds an error if a key's value is not a valid port number.
 func (f *File) Port(key string, port int) {
 	if port < 1 || port > 65535 {
 		f.Errorf(key, "%d is not a port", port)
