@@ -1,11 +1,11 @@
-// Package daemon is the outer part of a daemon: its command line, its log, its messages to systemd,
-// and its end.
+// Package daemon is the shell that agent and controller share: command line, logging, systemd
+// notifications and shutdown.
 //
 // A daemon is ready when its certificate is loaded, gRPC listens, and the agent's driver has
 // answered once or the controller's store is open. The daemon's main loop, which never blocks,
 // notifies the watchdog. A daemon that cannot use its configuration exits with 78, and systemd does
-// not start it again. The file life.json in the state folder says how the last process ended, so
-// that the next one can log why it was started.
+// not restart it. The file life.json in the state folder records how the last process ended, so
+// that the next process can log why it was started.
 package daemon
 
 import (
@@ -27,8 +27,9 @@ import (
 	"github.com/homeiac/homelab/internal/version"
 )
 
-// Command returns the command line of a daemon: --config FILE (default: file), --verbose and
-// version. run gets the name of the file, and returns nil when ctx has ended.
+// Command returns a daemon's root command, with --config FILE (default: file), --verbose and the
+// version subcommand. run receives the configuration file's name, and must return nil when ctx
+// ends.
 func Command(name, short, file string, run func(ctx context.Context, file string, log *slog.Logger) error) *cobra.Command {
 	var verbose bool
 	root := &cobra.Command{
@@ -52,13 +53,13 @@ func Command(name, short, file string, run func(ctx context.Context, file string
 		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) { fmt.Fprintln(cmd.OutOrStdout(), version.String()) },
 	})
-	root.CompletionOptions.HiddenDefaultCmd = true // the package brings them
+	root.CompletionOptions.HiddenDefaultCmd = true // the Debian package installs the completions
 	manual.Add(root, "8")
 	return root
 }
 
-// runAndLog runs a daemon and logs why it stops as soon as that is known. The stop itself can take
-// more than a minute. The caller prints the error.
+// runAndLog runs a daemon, and logs the reason for a shutdown as soon as it begins, because
+// shutting down can take more than a minute. The caller prints the error.
 func runAndLog(ctx context.Context, name string, log *slog.Logger, run func(context.Context) error) error {
 	told := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
@@ -82,11 +83,11 @@ func runAndLog(ctx context.Context, name string, log *slog.Logger, run func(cont
 // person must fix the file first.
 const exitUnusable = 78
 
-// Main runs the command until SIGTERM or SIGINT, and ends the process: with 0, with the error and
-// 1, or with 78 when its files cannot be used.
+// Main runs the command until SIGTERM or SIGINT. On an error it prints the error and exits with 1,
+// or with 78 if the daemon's files are unusable.
 func Main(cmd *cobra.Command) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second signal ends it at once
+	context.AfterFunc(ctx, stop) // a second signal kills the process at once
 	err := cmd.ExecuteContext(ctx)
 	stop()
 	if err != nil {

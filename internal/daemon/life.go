@@ -16,13 +16,13 @@ import (
 	"github.com/homeiac/homelab/internal/version"
 )
 
-// lifeFile in the state folder says how the last process of the daemon ended, so that the next one
-// can log why it was started. Losing it does no harm.
+// lifeFile records how the daemon's last process ended, so that the next process can log why it was
+// started. It is in the state folder, and losing it does no harm.
 const lifeFile = "life.json"
 
-// Lifecycle records the start and the end of one process of a daemon.
+// Lifecycle records the start and exit of a daemon process.
 type Lifecycle struct {
-	// StartReason says why the process was started, for the log: how the last one ended.
+	// StartReason describes how the previous process ended, for the log.
 	StartReason string
 
 	file    string
@@ -32,12 +32,12 @@ type Lifecycle struct {
 
 type record struct {
 	Version string `json:"version"`
-	// Boot is the kernel's id of this boot. It is empty where /proc does not show it, as under the
-	// controller's unit.
+	// Boot is the kernel's boot id. It is empty if /proc hides it, as it does under the
+	// controller's systemd unit.
 	Boot string `json:"boot,omitempty"`
-	// Up is how long the machine had been up at the start.
+	// Up is the machine's uptime when the process started.
 	Up time.Duration `json:"up"`
-	// Ended is why the process ended; empty while it runs, and when it could not record the reason.
+	// Ended is the exit reason. It is empty while the process runs, and after a crash.
 	Ended string `json:"ended,omitempty"`
 }
 
@@ -83,7 +83,7 @@ func (l *Lifecycle) write() {
 	}
 }
 
-// startReason says why a process was started, from the record of the last one.
+// startReason derives the reason for this start from the previous process's record.
 func startReason(was *record, is record) string {
 	if was == nil {
 		return "first start with this state folder"

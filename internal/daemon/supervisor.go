@@ -7,11 +7,11 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// Supervisor is the service manager that started this process and watches it: systemd, for a unit
-// of Type=notify. Without one (in a terminal or in the lab), the methods do nothing.
+// Supervisor sends notifications to the service manager: systemd, for a unit of Type=notify.
+// Without a service manager (in a terminal or in the lab), its methods do nothing.
 type Supervisor struct {
 	send     func(state string)
-	interval time.Duration // half of the watchdog's patience, 0 without a watchdog
+	interval time.Duration // half the watchdog timeout; 0 without a watchdog
 }
 
 // SystemdSupervisor finds the service manager from the environment (NOTIFY_SOCKET, WATCHDOG_USEC).
@@ -27,23 +27,23 @@ func SystemdSupervisor(log *slog.Logger) *Supervisor {
 	})
 }
 
-// NewSupervisor returns one that passes the messages of sd_notify(3) to send. patience is the
-// timeout of its watchdog; 0 is no watchdog.
+// NewSupervisor returns a Supervisor that passes sd_notify(3) messages to tell. patience is the
+// watchdog timeout; 0 disables the watchdog.
 func NewSupervisor(patience time.Duration, tell func(state string)) *Supervisor {
 	return &Supervisor{send: tell, interval: patience / 2}
 }
 
-// Ready reports that the daemon has started, with a text for systemctl status.
+// Ready tells systemd that the daemon has started. systemctl status shows status.
 func (s *Supervisor) Ready(status string) {
 	s.notify(daemon.SdNotifyReady + "\nSTATUS=" + status)
 }
 
-// Stopping reports that the daemon is stopping, and what it still waits for.
+// Stopping tells systemd that the daemon is stopping. status says what it still waits for.
 func (s *Supervisor) Stopping(status string) {
 	s.notify(daemon.SdNotifyStopping + "\nSTATUS=" + status)
 }
 
-// FeedWatchdog reports to the watchdog that the daemon's loop still runs.
+// FeedWatchdog tells the watchdog that the daemon's main loop still runs.
 func (s *Supervisor) FeedWatchdog() { s.notify(daemon.SdNotifyWatchdog) }
 
 // WatchdogTicks returns a channel that ticks when FeedWatchdog is due, until stop is called. It
