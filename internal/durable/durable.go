@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Write replaces a file, mode 0600. Whatever happens, the file has either the old or the new
-// content, and the new one when Write has returned. The folder must exist.
+// Write replaces a file atomically, with mode 0600. After a crash the file has either the old or
+// the new content. The new content is on disk when Write returns. The folder must exist.
 func Write(path string, data []byte) error {
 	dir := filepath.Dir(path)
 	// The name is hidden, so that no reader of the folder mistakes a leftover for one of our files.
@@ -19,7 +19,7 @@ func Write(path string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(tmp.Name()) // gone already when all went well
+	defer os.Remove(tmp.Name()) // already renamed on success
 	_, werr := tmp.Write(data)
 	if err := errors.Join(werr, tmp.Sync(), tmp.Close()); err != nil {
 		return err
@@ -30,7 +30,8 @@ func Write(path string, data []byte) error {
 	return Sync(dir)
 }
 
-// Rewrite is Write for a file of a person, which may be a link into their dotfiles. The link stays.
+// Rewrite is like Write, but follows a symlink and keeps it. A user's file may be a link into their
+// dotfiles.
 func Rewrite(path string, data []byte) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
@@ -38,8 +39,8 @@ func Rewrite(path string, data []byte) error {
 	return Write(path, data)
 }
 
-// RemoveTemp removes the temporary files that killed Writes left in a folder before a time. It does
-// not disturb a Write that is running.
+// RemoveTemp removes temporary files that an interrupted Write left in dir. It removes only files
+// older than before, so that it does not disturb a running Write.
 func RemoveTemp(dir string, before time.Time) error {
 	left, err := filepath.Glob(filepath.Join(dir, ".tmp-*"))
 	if err != nil {
