@@ -1,5 +1,5 @@
-// Package enrol gets the first certificate of a daemon for a token, and writes the daemon's files
-// in a safe order. Agents and controllers pass in what differs between them.
+// Package enrol exchanges a token for a daemon's first certificate, and writes the daemon's files
+// in a safe order. Agent and controller supply their differences in Daemon.
 package enrol
 
 import (
@@ -24,27 +24,27 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// Request holds the arguments of the command enrol.
+// Request holds the arguments of the enrol command.
 type Request struct {
 	// Controller is the IP:PORT of a controller's EnrolService.
 	Controller string
-	// Token is the token's text.
+	// Token is the enrolment token as text.
 	Token string
 	// Config is the daemon's configuration file. An existing configuration is used. If the file is
 	// missing or empty (as in a new package), it is written, and keys and certificates go into the
 	// state folder.
 	Config string
-	// Advertise is the IP address for a new configuration. Empty is the token's address, or else
-	// the daemon's default.
+	// Advertise is the IP address for a new configuration. It defaults to the token's address, and
+	// then to Daemon.DefaultAddress.
 	Advertise string
-	// State is the state folder for a new configuration; empty is the default.
+	// State is the state folder for a new configuration. It defaults to Daemon.State.
 	State string
-	// Out gets messages about the progress.
+	// Out receives progress messages.
 	Out io.Writer
 }
 
-// ReadToken reads the token from in. The flag --token must be -, because the list of processes
-// shows command lines.
+// ReadToken reads the token from in. The value of --token must be "-", because a token on the
+// command line would show in the process list.
 func ReadToken(flag string, in io.Reader) (string, error) {
 	if flag != "-" {
 		return "", errors.New("the token is read from standard input: --token -")
@@ -56,36 +56,36 @@ func ReadToken(flag string, in io.Reader) (string, error) {
 	return text, nil
 }
 
-// Daemon is a kind of daemon that can enrol.
+// Daemon describes a kind of daemon that can enrol: agent or controller.
 type Daemon struct {
-	// Role is the role in the token. In a new configuration, the files of the certificate and the
-	// key have its name, as in the package's example.
+	// Role is the role that the token must have. A new configuration names the certificate and key
+	// files after it, like the example in the Debian package.
 	Role string
-	// Program is the command. WrongRoleHint is the end of the error for a token with another role.
+	// Program is the daemon's command name. WrongRoleHint ends the error about a token for another
+	// role.
 	Program, WrongRoleHint string
 	// State is the default state folder.
 	State string
-	// LoadConfig reads an existing configuration. Defaults prepares the further settings of a new
-	// one.
+	// LoadConfig reads an existing configuration. Defaults prepares the remaining settings of a new
+	// configuration.
 	LoadConfig func(file string) (config.Daemon, error)
 	Defaults   func(config.Daemon) error
-	// Preflight returns an error when something is missing on this machine, before any request is
-	// sent.
+	// Preflight checks this machine's prerequisites before any request is sent.
 	Preflight func() error
 	// DefaultAddress returns the address for a new configuration, when neither the request nor the
 	// token has one.
 	DefaultAddress func() (string, error)
-	// ExtraConfig returns further lines for a new configuration. ConfigMode is the mode of its
-	// file.
+	// ExtraConfig returns additional lines for a new configuration. ConfigMode is the configuration
+	// file's mode.
 	ExtraConfig func() string
 	ConfigMode  fs.FileMode
-	// Finish runs at the end, when everything was written.
+	// Finish runs last, after all files are written.
 	Finish func(config.Daemon, *trustv1.Trust) error
 }
 
-// Enrol gets the certificate, the roots and the gossip keys of a daemon. The private key does not
-// leave its host. It is safe to repeat: an existing key is used again, and the same key gets the
-// same answer until the token expires.
+// Enrol obtains a daemon's certificate, the root certificates and the gossip keys. The private key
+// never leaves the host. Enrol is safe to repeat: it reuses an existing key, and the same key gets
+// the same answer until the token expires.
 func (r Daemon) Enrol(ctx context.Context, q Request) error {
 	token, err := pki.ParseToken(q.Token)
 	if err != nil {
@@ -119,7 +119,7 @@ func (r Daemon) Enrol(ctx context.Context, q Request) error {
 		}
 		fmt.Fprintf(q.Out, "configuration written: %s\n", q.Config)
 	}
-	// Write it last: with a certificate, the daemon can start.
+	// Write the certificate last, because the daemon can start as soon as it exists.
 	if err := durable.Write(d.Cert, resp.GetCertificate()); err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (r Daemon) Enrol(ctx context.Context, q Request) error {
 	return nil
 }
 
-// config returns the existing configuration, or the one to write.
+// config returns the existing configuration, or a new configuration with write set to true.
 func (r Daemon) config(q Request, name string) (d config.Daemon, write bool, err error) {
 	var says map[string]any
 	_, err = config.Read(q.Config, &says)
@@ -150,7 +150,7 @@ func (r Daemon) config(q Request, name string) (d config.Daemon, write bool, err
 		return d, false, err
 	}
 	in := func(file string) string { return filepath.Join(dir, file) }
-	// The names are those of the package's example; a purge removes the folder.
+	// The file names match the Debian package's example. Purging the package removes the folder.
 	d = config.Daemon{
 		Name: name, State: dir,
 		CA: in("ca.crt"), Cert: in(r.Role + ".crt"), Key: in(r.Role + ".key"), GossipKeys: in("gossip.keys"),
@@ -172,7 +172,7 @@ func writeTrust(d config.Daemon, told *trustv1.Trust) error {
 	return gossip.WriteKeys(d.GossipKeys, told.GetGossipKeys())
 }
 
-// write adds the configuration to the file, below its comments.
+// write appends the configuration to the file, below any comments in it.
 func (r Daemon) write(q Request, d config.Daemon, resp *trustv1.EnrolResponse) (err error) {
 	d.Advertise = q.Advertise
 	if d.Advertise == "" && len(resp.GetAddresses()) > 0 {
@@ -198,7 +198,7 @@ func (r Daemon) write(q Request, d config.Daemon, resp *trustv1.EnrolResponse) (
 	return os.Chmod(q.Config, r.ConfigMode)
 }
 
-// QuoteList returns the items of a YAML list.
+// QuoteList quotes the items and joins them with commas, for a YAML flow list.
 func QuoteList(list []string) string {
 	words := make([]string, len(list))
 	for i, w := range list {
