@@ -7,39 +7,38 @@ import (
 	"fmt"
 )
 
-// Kind is the kind of an error. Code checks it without reading the text: errors.Is(err,
-// errdefs.ErrBusy). A Kind is an error itself, but says nothing to people. Return Errorf(kind, ...)
-// instead.
+// Kind classifies an error, so that code need not parse its text: errors.Is(err, errdefs.ErrBusy).
+// A Kind is itself an error, but tells the user nothing. Return Errorf(kind, ...) instead.
 type Kind string
 
 // The kinds. Their gRPC codes are in internal/rpc/status.go.
 const (
-	// ErrInvalid: the request makes no sense, and never will.
+	// ErrInvalid means that the request is malformed, so a retry cannot help.
 	ErrInvalid Kind = "invalid"
-	// ErrNotFound: the object was searched for and does not exist. When the search fails, the kind
-	// is ErrUnavailable.
+	// ErrNotFound means that a lookup succeeded and the object does not exist. A failed lookup is
+	// ErrUnavailable.
 	ErrNotFound Kind = "not found"
-	// ErrExists: the object to create exists already.
+	// ErrExists means that the object to create already exists.
 	ErrExists Kind = "exists"
-	// ErrBusy: somebody else uses it (a lock, a run, a running step). It can work later.
+	// ErrBusy means that a lock, a run or a running step holds the object. A retry may succeed.
 	ErrBusy Kind = "busy"
-	// ErrUnavailable: the other side did not answer, or cannot know now. The request may have been
-	// carried out or not.
+	// ErrUnavailable means that the peer did not answer, or cannot know the answer now. The request
+	// may or may not have been carried out.
 	ErrUnavailable Kind = "unavailable"
-	// ErrRefused: the request is valid and allowed, but not safe or not possible in the current
-	// state. Nothing was changed.
+	// ErrRefused means that the request is valid and authorized, but unsafe or impossible in the
+	// current state. Nothing was changed.
 	ErrRefused Kind = "refused"
-	// ErrDenied: the caller, or the called peer, has the wrong identity.
+	// ErrDenied means that the caller or the called peer has the wrong identity.
 	ErrDenied Kind = "denied"
-	// ErrUnsupported: this driver, host or version cannot do it.
+	// ErrUnsupported means that this driver, host or version lacks the feature.
 	ErrUnsupported Kind = "unsupported"
 )
 
 // Error returns the name of the kind.
 func (k Kind) Error() string { return string(k) }
 
-// kindError is a text with a kind. The kind comes first in Unwrap, so that KindOf finds the
-// outermost one.
+// kindError is an error with a Kind. Unwrap returns the kind first, so that KindOf finds the
+// outermost kind.
 type kindError struct {
 	kind Kind
 	err  error
@@ -48,14 +47,14 @@ type kindError struct {
 func (e *kindError) Error() string   { return e.err.Error() }
 func (e *kindError) Unwrap() []error { return []error{e.kind, e.err} }
 
-// Errorf is fmt.Errorf (with %w) for an error of a kind. The kind is not part of the text. When
-// kinds are nested, the outermost one counts.
+// Errorf is like fmt.Errorf, including %w, but attaches a kind. The kind is not part of the text.
+// If kinds are nested, KindOf returns the outermost.
 func Errorf(kind Kind, format string, args ...any) error {
 	return &kindError{kind: kind, err: fmt.Errorf(format, args...)}
 }
 
-// KindOf returns the outermost kind of err; empty when there is none, and for nil. An error without
-// a kind is a bug, or one that nobody has classified.
+// KindOf returns the outermost kind of err, or "" if err is nil or has no kind. An error without a
+// kind is either a bug or unclassified.
 func KindOf(err error) Kind {
 	var k Kind
 	if errors.As(err, &k) {
