@@ -8,34 +8,34 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// IsYes says whether the statement is true.
+// IsYes reports whether the fact is known to be true.
 func IsYes(f *homelabv1.Fact) bool { return f.GetTruth() == homelabv1.Truth_TRUTH_YES }
 
-// IsNo says whether the statement is false.
+// IsNo reports whether the fact is known to be false.
 func IsNo(f *homelabv1.Fact) bool { return f.GetTruth() == homelabv1.Truth_TRUTH_NO }
 
-// IsUnknown says whether the statement is neither known to be true nor to be false.
+// IsUnknown reports whether the fact is unknown or missing.
 func IsUnknown(f *homelabv1.Fact) bool { return !IsYes(f) && !IsNo(f) }
 
-// Yes returns a true statement; the reason can be empty.
+// Yes returns a true Fact. The reason may be empty.
 func Yes(reason string) *homelabv1.Fact {
 	return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES, Reason: reason}
 }
 
-// No returns a false statement.
+// No returns a false Fact.
 func No(reason string) *homelabv1.Fact {
 	return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO, Reason: reason}
 }
 
-// Nof is No with a format.
+// Nof is like No, but formats the reason.
 func Nof(format string, args ...any) *homelabv1.Fact { return No(fmt.Sprintf(format, args...)) }
 
-// Unknown returns a statement that could not be checked.
+// Unknown returns a Fact that could not be checked.
 func Unknown(reason string) *homelabv1.Fact {
 	return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: reason}
 }
 
-// Unknownf is Unknown with a format.
+// Unknownf is like Unknown, but formats the reason.
 func Unknownf(format string, args ...any) *homelabv1.Fact {
 	return Unknown(fmt.Sprintf(format, args...))
 }
