@@ -13,30 +13,30 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// A stream of memberlist starts with a byte for "encrypted" and the length. Version, nonce and
-// AES-GCM data follow. The first five bytes are authenticated too.
+// A memberlist stream starts with a five-byte header: the message type "encrypted" and the length.
+// Version, nonce and AES-GCM data follow. The header is authenticated too.
 const (
 	encrypted  = 10
 	headerSize = 5
 	nonceSize  = 12
-	// maxStream limits the first message of a stream, in bytes. The states of ten thousand peers
-	// are smaller.
+	// maxStream limits the first message of a stream, in bytes. The state of ten thousand peers
+	// fits.
 	maxStream = 8 << 20
 )
 
-// authenticatedConn is an incoming stream. memberlist can read it only after one of our keys has
-// decrypted its first message. memberlist 0.7.0 answers a message that it cannot decrypt with an
-// error, encrypted with our key. So a stranger would get an answer, and could have any text
-// encrypted. Here, a stranger only sees the end of the stream.
+// authenticatedConn is an incoming stream that memberlist can read only after one of our keys has
+// decrypted the first message. memberlist 0.7.0 answers an undecryptable message with an error that
+// is encrypted with our key, so an unauthenticated client could have any text encrypted. With this
+// wrapper, such a client only sees the stream close.
 type authenticatedConn struct {
 	net.Conn
 	keys  *memberlist.Keyring
 	log   *log.Logger
-	first *bytes.Reader // nil before it was read
+	first *bytes.Reader // the first message; nil until it is read
 }
 
-// Read implements net.Conn, for one reading goroutine. It returns io.EOF for a stranger, because
-// memberlist does not answer that.
+// Read implements net.Conn for a single reading goroutine. It returns io.EOF for an unauthenticated
+// client, because memberlist sends no reply to that error.
 func (v *authenticatedConn) Read(b []byte) (int, error) {
 	if v.first == nil {
 		message, err := v.receive()
@@ -76,7 +76,7 @@ func (v *authenticatedConn) receive() ([]byte, error) {
 	return nil, errNoKey
 }
 
-// decrypts says whether the key decrypts a message with its header.
+// decrypts reports whether key decrypts the message, which includes its header.
 func decrypts(key, message []byte) bool {
 	body := message[headerSize:]
 	if len(body) < 1+nonceSize {

@@ -1,7 +1,7 @@
 // Package gossip finds the processes of a fleet. Agents and controllers learn each other's
 // addresses from memberlist, encrypted with the fleet's gossip keys.
 //
-// It authorizes nobody. A process with a key can claim any name. So a peer is trusted only after
+// Gossip authorizes nobody: any process with a key can claim any name. A peer is trusted only after
 // mutual TLS (package rpc) has verified its identity.
 package gossip
 
@@ -26,17 +26,18 @@ import (
 const DefaultPort = 7946
 
 // These values decide how fast a dead host is detected (5 hosts: median under 3 s, worst under 5 s,
-// see TestBenchDetection), and how long an overloaded host has to object.
+// see TestBenchDetection), and how long an overloaded host has to refute a suspicion.
 const (
 	probeInterval = 500 * time.Millisecond
 	probeTimeout  = 300 * time.Millisecond
-	// News also travels with the probes. Each tick of its own wakes an idle process.
+	// Probes carry updates too, so gossip can be infrequent. Every gossip tick wakes an idle
+	// process.
 	gossipInterval = 500 * time.Millisecond
-	// A suspected peer is dead after suspicionMult x probeInterval when a second peer suspects it
-	// too, and after suspicionMaxMult times that when none does.
+	// A suspected peer is declared dead after suspicionMult x probeInterval if a second peer
+	// confirms the suspicion. Without confirmation it takes suspicionMaxMult times as long.
 	suspicionMult    = 3
 	suspicionMaxMult = 2
-	// streamTimeout limits an exchange over TCP, in which a peer sends all that it knows.
+	// streamTimeout limits a full state exchange over TCP.
 	streamTimeout = 2 * time.Second
 	// reclaimAfter is how long a peer must be silent at one address before its name can move to
 	// another address, after a host got a new address.
@@ -45,7 +46,7 @@ const (
 	leaveTimeout = 500 * time.Millisecond
 )
 
-// Config is the configuration of this process in the gossip.
+// Config configures this process's gossip member.
 type Config struct {
 	// Name is the host's name in the Spec for an agent, and the controller's own name for a
 	// controller. It is unique within its role.
@@ -55,28 +56,28 @@ type Config struct {
 	// Advertise is the IP address at which others reach us. It is never guessed, because hosts have
 	// several networks.
 	Advertise string
-	// Bind is the IP address to listen on; empty is Advertise.
+	// Bind is the IP address to listen on. It defaults to Advertise.
 	Bind string
-	// Port is for both, UDP and TCP; 0 is DefaultPort.
+	// Port is the UDP and TCP port; 0 means DefaultPort.
 	Port int
-	// RPCAddress is the IP:PORT of our gRPC server. Others get it.
+	// RPCAddress is the IP:PORT of our gRPC server, announced to peers.
 	RPCAddress string
-	// Version is the version of our program. Others get it.
+	// Version is our program's version, announced to peers.
 	Version string
 	// Seeds are addresses, IP or IP:PORT, of peers to contact first. One that answers is enough.
 	// The list can contain our own address. It can be empty for the first process.
 	Seeds []string
-	// Keys encrypt everything: 16, 24 or 32 bytes each. The first one encrypts, and all of them
-	// decrypt. So keys can be changed one host at a time.
+	// Keys encrypt all traffic, and have 16, 24 or 32 bytes each. The first key encrypts and all
+	// keys decrypt, so keys can be rotated one host at a time.
 	Keys [][]byte
-	// Log gets memberlist's own lines at debug level; nil is slog.Default().
+	// Log receives memberlist's own output at debug level. It defaults to slog.Default().
 	Log *slog.Logger
 
 	// wrap lets tests cut the network.
 	wrap func(memberlist.NodeAwareTransport) memberlist.NodeAwareTransport
 }
 
-// Gossip is this process as a member of the gossip.
+// Gossip is this process's membership in the fleet's gossip pool.
 type Gossip struct {
 	cfg   Config
 	self  netip.AddrPort
@@ -85,7 +86,7 @@ type Gossip struct {
 	ring  *memberlist.Keyring
 }
 
-// New checks the configuration. Run does the work. Faults are errdefs.ErrInvalid.
+// New validates the configuration, and returns errdefs.ErrInvalid if it is wrong. Call Run to join.
 func New(cfg Config) (*Gossip, error) {
 	if cfg.Port == 0 {
 		cfg.Port = DefaultPort
@@ -148,15 +149,14 @@ func parseSeed(s string, port uint16) (netip.AddrPort, error) {
 func (g *Gossip) Peers() []Peer { return g.peers.list() }
 
 // Watch returns a channel that receives a value when the result of Peers changes. Several changes
-// can cause one value. Call Peers after Watch for the first state. The channel is closed when ctx
-// ends.
+// may be coalesced into one value. Call Peers after Watch to get the initial state. The channel is
+// closed when ctx ends.
 func (g *Gossip) Watch(ctx context.Context) <-chan struct{} { return g.peers.watch(ctx) }
 
-// Run takes part in the gossip until ctx ends, and then leaves it gracefully. It returns nil when
-// ctx has ended. It returns an error when it cannot listen on the address. It tries unreachable
-// peers again and again.
+// Run takes part in the gossip until ctx ends, then leaves gracefully and returns nil. It returns
+// an error if it cannot listen on the address. It keeps retrying unreachable peers.
 func (g *Gossip) Run(ctx context.Context) error {
-	// The network survives ctx for the time that the leave takes.
+	// The transport outlives ctx, so that the leave can still be sent.
 	netCtx, cut := context.WithCancel(context.WithoutCancel(ctx))
 	defer cut()
 	ml, self, err := g.create(netCtx)
@@ -171,14 +171,14 @@ func (g *Gossip) Run(ctx context.Context) error {
 	group.Go(func() error { return r.run(runCtx) })
 	group.Go(func() error {
 		<-runCtx.Done()
-		// Others cannot see whether a leave was intended (memberlist 0.7.0 does not say), so it is
-		// announced first.
+		// memberlist 0.7.0 does not tell peers whether a leave was intended, so announce it in our
+		// metadata first.
 		self.leave()
 		err := errors.Join(ml.UpdateNode(leaveTimeout), ml.Leave(leaveTimeout))
 		if err != nil {
 			g.cfg.Log.Debug("left without being heard", "error", err)
 		}
-		cut() // ends joins under way
+		cut() // cancels joins in progress
 		return nil
 	})
 	err = group.Wait()
@@ -213,8 +213,8 @@ func (g *Gossip) create(ctx context.Context) (*memberlist.Memberlist, *self, err
 	c.GossipInterval = gossipInterval
 	c.TCPTimeout = streamTimeout
 	c.PushPullInterval = 15 * time.Second
-	// A probe has about 50 bytes. Compressing each one was a sixth of the CPU time and garbage of
-	// an idle agent. We can still read what others compress.
+	// A probe has about 50 bytes. Compressing probes caused a sixth of an idle agent's CPU time and
+	// garbage. Compressed messages from peers can still be read.
 	c.EnableCompression = false
 	c.DeadNodeReclaimTime = reclaimAfter
 	ml, err := memberlist.Create(c)
@@ -225,11 +225,13 @@ func (g *Gossip) create(ctx context.Context) (*memberlist.Memberlist, *self, err
 	return ml, me, nil
 }
 
-// memberName makes names unique across roles. A controller can have the name of its host.
+// memberName prefixes the name with the role, because a controller may have the same name as its
+// host.
 func memberName(role, name string) string { return role + "/" + name }
 
 func splitMemberName(s string) (role, name string, ok bool) {
 	role, name, ok = strings.Cut(s, "/")
-	// A process with the key chooses its name. Ignore names that no certificate can have.
+	// Any process with the gossip key can choose its name. Ignore names that no certificate can
+	// have.
 	return role, name, ok && pki.Identity{Fleet: "any", Role: role, Name: name}.Check() == nil
 }

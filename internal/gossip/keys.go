@@ -23,7 +23,7 @@ func NewKey() []byte {
 }
 
 // ReadKeys reads a file with one base64 key per line. The first key encrypts. Empty lines and lines
-// that start with # are ignored. Faults are errdefs.ErrInvalid, and never quote a key.
+// that start with # are ignored. Errors are errdefs.ErrInvalid, and never quote a key.
 func ReadKeys(file string) ([][]byte, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {

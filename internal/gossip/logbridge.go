@@ -11,8 +11,8 @@ import (
 )
 
 // newLogBridge returns a logger for memberlist that writes to slog at debug level, because
-// memberlist logs an ordinary dead host as ERR. Messages that cannot be decrypted are warnings,
-// once a minute for each source. Otherwise a wrong key would look like a silent host.
+// memberlist logs an ordinary dead host as ERR. Decryption failures are logged as warnings, once a
+// minute per source. Otherwise a wrong key would look like a silent host.
 func newLogBridge(to *slog.Logger) *log.Logger {
 	return log.New(&logBridge{to: to}, "", 0)
 }
@@ -38,8 +38,7 @@ func (b *logBridge) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// source returns the IP address in a line of memberlist, without its port; empty when there is
-// none.
+// source returns the sender's IP address in a memberlist log line, or "" if the line has none.
 func source(text string) string {
 	i := strings.LastIndex(text, "from")
 	if i < 0 {

@@ -9,13 +9,13 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// meta is what a peer reports about itself besides its name. It is JSON with short keys, because
+// meta is the metadata that a peer announces besides its name. It is JSON with short keys, because
 // memberlist carries at most 512 bytes. It is part of the wire protocol: add fields, never change
 // them.
 type meta struct {
 	RPC     string `json:"a"`
 	Version string `json:"v,omitempty"`
-	// Started is when the process began, in ms since 1970.
+	// Started is the process's start time in Unix milliseconds.
 	Started int64 `json:"s,omitempty"`
 	// Leaving announces an intended leave.
 	Leaving bool `json:"l,omitempty"`
@@ -50,7 +50,7 @@ func (s *self) NodeMeta(int) []byte {
 	defer s.mu.Unlock()
 	b, err := s.meta.encode()
 	if err != nil {
-		return nil // New has encoded the longest one already
+		return nil // cannot happen: New has encoded the longest form
 	}
 	return b
 }
@@ -61,8 +61,8 @@ func (s *self) NotifyMsg([]byte) {}
 // GetBroadcasts implements memberlist.Delegate; we send no messages.
 func (s *self) GetBroadcasts(int, int) [][]byte { return nil }
 
-// LocalState implements memberlist.Delegate; there is none.
+// LocalState implements memberlist.Delegate; we exchange no extra state.
 func (s *self) LocalState(bool) []byte { return nil }
 
-// MergeRemoteState implements memberlist.Delegate; there is none.
+// MergeRemoteState implements memberlist.Delegate; we exchange no extra state.
 func (s *self) MergeRemoteState([]byte, bool) {}

@@ -14,48 +14,49 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// conflictFor is how long a conflict is reported after it was last detected. While it lasts, it is
-// detected about once a minute.
+// conflictFor is how long a name conflict is reported after it was last detected. An ongoing
+// conflict is detected about once a minute.
 const conflictFor = 5 * time.Minute
 
 // maxPeers limits how many peers are remembered. A process with only a gossip key can invent any
 // number of names. A fleet has a few thousand peers at most.
 const maxPeers = 10_000
 
-// Peer is another process, as the gossip knows it.
+// Peer is another agent or controller, as seen through gossip.
 type Peer struct {
-	// Name and Role are what the peer claims. TLS must confirm both.
+	// Name and Role are unverified claims of the peer. TLS must confirm both.
 	Name string
 	Role string
-	// Address is the IP:PORT of its gRPC server.
+	// Address is the IP:PORT of the peer's gRPC server.
 	Address string
-	// Version is the version of its program.
+	// Version is the peer's program version.
 	Version string
-	// Started is when its process started, by its own clock.
+	// Started is the start time of the peer's process, by the peer's clock.
 	Started time.Time
-	// Alive says whether it answers the probes, or did until a few seconds ago.
+	// Alive is true if the peer answers probes, or did until a few seconds ago.
 	Alive bool
-	// Since is since when the peer has been alive, or not alive, without interruption. A restart
-	// that is too quick to be detected is no interruption.
+	// Since is when Alive last changed. A restart that is too quick to be detected does not reset
+	// it.
 	Since time.Time
-	// LeftGracefully says that it is not alive because it was stopped in order.
+	// LeftGracefully is true if the peer is down because it shut down cleanly.
 	LeftGracefully bool
-	// Conflict is the gossip address of another process that claims the same name; empty when there
-	// is none. Address belongs to the first one.
+	// Conflict is the gossip address of a second process that claims the same name, or empty.
+	// Address belongs to the process that was seen first.
 	Conflict string
 }
 
-// member is a Peer with the data that only this package needs.
+// member is a Peer plus this package's private state.
 type member struct {
 	Peer
 	gossip     netip.AddrPort
 	conflictAt time.Time
-	// restarted says that its process restarted before anybody missed it. It may not know any peer.
+	// restarted is true if the process restarted before it was detected as dead. It may then know
+	// no peers.
 	restarted bool
 }
 
-// peers stores what memberlist reports. memberlist calls it while it holds its own lock, so nothing
-// here calls memberlist.
+// peers stores the membership events from memberlist. memberlist holds its own lock while it calls
+// these methods, so they must not call memberlist.
 type peers struct {
 	self string
 	log  *slog.Logger
@@ -79,7 +80,7 @@ func (p *peers) list() []Peer {
 	all := make([]Peer, 0, len(p.members))
 	for _, m := range p.members {
 		peer := m.Peer
-		// The announcement arrives while the peer is still alive.
+		// A peer announces its leave while it is still alive.
 		peer.LeftGracefully = peer.LeftGracefully && !peer.Alive
 		if p.now().Sub(m.conflictAt) > conflictFor {
 			peer.Conflict = ""
@@ -116,8 +117,8 @@ func (p *peers) changed() {
 	}
 }
 
-// addresses returns the gossip addresses to join: those of dead peers, and of alive peers that may
-// not know us. The second result are the other alive peers.
+// addresses returns the gossip addresses to rejoin: dead peers, and live peers that may not know
+// us. It also returns the addresses of the remaining live peers.
 func (p *peers) addresses() (absent []netip.AddrPort, alive map[netip.AddrPort]bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -135,8 +136,8 @@ func (p *peers) addresses() (absent []netip.AddrPort, alive map[netip.AddrPort]b
 // NotifyJoin implements memberlist.EventDelegate.
 func (p *peers) NotifyJoin(n *memberlist.Node) { p.update(n, "peer is there") }
 
-// NotifyUpdate implements memberlist.EventDelegate. The peer has restarted, or announces that it
-// leaves.
+// NotifyUpdate implements memberlist.EventDelegate. It is called when a peer has restarted or
+// announces its leave.
 func (p *peers) NotifyUpdate(n *memberlist.Node) { p.update(n, "") }
 
 func (p *peers) update(n *memberlist.Node, message string) {
@@ -146,8 +147,8 @@ func (p *peers) update(n *memberlist.Node, message string) {
 	}
 	var told meta
 	if err := json.Unmarshal(n.Meta, &told); err != nil {
-		// It has the key, so it belongs to the fleet, but it sends another format. Treat it as a
-		// peer without an address.
+		// The peer has the key, so it belongs to the fleet, but its metadata has another format.
+		// Treat it as a peer without an address.
 		p.log.Warn("metadata of a peer cannot be read", "peer", n.Name, "error", err)
 	}
 	if a, err := netip.ParseAddrPort(told.RPC); err != nil || a.Port() == 0 || a.Addr().Zone() != "" {
@@ -178,7 +179,7 @@ func (p *peers) update(n *memberlist.Node, message string) {
 	}
 }
 
-// noteStart compares the start time that the process of a peer reports.
+// noteStart marks a peer as restarted if the start time that it reports has changed.
 func (p *peers) noteStart(name string, started time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -187,7 +188,7 @@ func (p *peers) noteStart(name string, started time.Time) {
 	}
 }
 
-// markJoined records that the peer at an address was joined, and so knows us.
+// markJoined records that we joined the peer at address, so that peer now knows us.
 func (p *peers) markJoined(address netip.AddrPort) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -206,7 +207,7 @@ func (p *peers) NotifyLeave(n *memberlist.Node) {
 	if m == nil || !m.Alive {
 		return
 	}
-	// m.LeftGracefully was set by the announcement that comes before.
+	// The peer's earlier announcement has set m.LeftGracefully.
 	m.Alive, m.Since = false, p.now()
 	p.changed()
 	p.log.Info("peer is gone", "peer", m.Name, "role", m.Role, "leftByItself", m.LeftGracefully)
@@ -223,7 +224,7 @@ func (p *peers) NotifyConflict(existing, other *memberlist.Node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	m := p.members[existing.Name]
-	// A dead peer that comes back at another address is no conflict. It is accepted after
+	// A dead peer that returns at another address is not a conflict. memberlist accepts it after
 	// reclaimAfter.
 	if m == nil || !m.Alive {
 		return
@@ -236,7 +237,7 @@ func (p *peers) NotifyConflict(existing, other *memberlist.Node) {
 	}
 }
 
-// versionText returns a version for people. It must be one word without control characters.
+// versionText returns s if it is one word of printable ASCII, and "" otherwise.
 func versionText(s string) string {
 	if strings.IndexFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) >= 0 {
 		return ""
@@ -245,6 +246,6 @@ func versionText(s string) string {
 }
 
 func gossipAddress(n *memberlist.Node) netip.AddrPort {
-	a, _ := netip.AddrFromSlice(n.Addr) // an invalid one equals nothing
+	a, _ := netip.AddrFromSlice(n.Addr) // an invalid address matches no peer
 	return netip.AddrPortFrom(a.Unmap(), n.Port)
 }

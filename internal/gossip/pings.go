@@ -7,10 +7,10 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// pings adds the start time of our process to each answer to a probe. A process that restarts
-// before anybody misses it answers probes of peers that it does not know. memberlist would leave it
-// so until a random exchange with one of them: for up to 20 s, a controller that was killed would
-// not know a host. A peer that sees a new start time joins the process again.
+// pings adds our process's start time to each probe ack, so that a peer that sees a new start time
+// can rejoin us. A process that restarts before it is detected as dead answers probes from peers
+// that it does not know. memberlist repairs that only at its next random state exchange, so a
+// killed controller could miss a host for up to 20 s.
 type pings struct {
 	self  *self
 	peers *peers

@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// State is the state of a peer after a connection attempt, in the words of `hlctl hosts`.
+// State is the result of a connection attempt to a peer, as `hlctl hosts` prints it.
 type State string
 
 // The results of StateOf.
 const (
-	// Online: the peer answered.
+	// Online means that the peer answered.
 	Online State = "online"
-	// AgentGone: the host answered that nothing listens on the port.
+	// AgentGone means that the host is up, but nothing listens on the port.
 	AgentGone State = "agent-gone"
-	// Silent: there was no answer.
+	// Silent means that the host did not answer.
 	Silent State = "silent"
 )
 
@@ -26,7 +26,7 @@ const (
 // millisecond, and the kernel repeats a connection request after one second.
 const knockTimeout = 1500 * time.Millisecond
 
-// CheckReachable opens and closes a TCP connection to a gRPC address. Its error is for StateOf.
+// CheckReachable opens and closes a TCP connection to a gRPC address. Pass its error to StateOf.
 func CheckReachable(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, knockTimeout)
 	defer cancel()
@@ -37,16 +37,16 @@ func CheckReachable(ctx context.Context, address string) error {
 	return conn.Close()
 }
 
-// StateOf interprets the error of a connection to a peer that is not alive in the gossip. When the
-// host refuses the connection, it runs and its agent does not. All other errors mean silence. Nil
-// means Online: the gossip is interrupted or late, and the peer is not. Errors of gRPC calls work
-// too.
+// StateOf classifies the error from connecting to a peer that gossip considers dead. A refused
+// connection means that the host runs but its agent does not. Any other error means Silent. A nil
+// error means Online: the peer is up, and gossip is interrupted or late. StateOf also accepts
+// errors from gRPC calls.
 func StateOf(dialErr error) State {
 	switch {
 	case dialErr == nil:
 		return Online
 	case errors.Is(dialErr, syscall.ECONNREFUSED), errors.Is(dialErr, syscall.ECONNRESET),
-		// gRPC keeps only the text.
+		// gRPC keeps only the error's text.
 		strings.Contains(dialErr.Error(), "connection refused"):
 		return AgentGone
 	}

@@ -10,16 +10,16 @@ import (
 
 const (
 	rejoinTick = 500 * time.Millisecond
-	// rejoinIdle is the pause between two looks while nobody is missing.
+	// rejoinIdle is the check interval while no peer is missing.
 	rejoinIdle = 2 * time.Second
 	// rejoinMax is the longest delay between two attempts at one address. The two sides of a
 	// partition can stay apart for that long after it has ended.
 	rejoinMax = 10 * time.Second
 )
 
-// rejoin contacts the seeds and the dead peers again and again. memberlist forgets a dead peer
-// after half a minute. Without rejoin, the two sides of a partition would never meet again, and
-// neither would a host that was off while all seeds changed.
+// rejoin keeps contacting the seeds and the dead peers, because memberlist forgets a dead peer
+// after half a minute. Without it, the two sides of a partition would never reconnect. Nor would a
+// host that was off while all seeds changed.
 type rejoin struct {
 	peers *peers
 	seeds []netip.AddrPort
@@ -27,7 +27,7 @@ type rejoin struct {
 	join  func(address string) error
 }
 
-// attempt is the state of one address. Only run uses it.
+// attempt is the retry state of one address. Only run uses it.
 type attempt struct {
 	next  time.Time
 	pause time.Duration
@@ -49,8 +49,7 @@ func (r *rejoin) run(ctx context.Context) error {
 		}
 		for _, addr := range due(targets, attempts, time.Now()) {
 			group.Go(func() error {
-				// A peer that answers becomes alive. memberlist logs at debug level why one does
-				// not.
+				// A peer that answers becomes alive. memberlist logs a failed join at debug level.
 				if r.join(addr.String()) == nil {
 					r.peers.markJoined(addr)
 				}
@@ -71,7 +70,7 @@ func (r *rejoin) run(ctx context.Context) error {
 	}
 }
 
-// targets returns the addresses of seeds and peers that are not alive for us.
+// targets returns the addresses of the seeds and peers that we need to rejoin.
 func (r *rejoin) targets() []netip.AddrPort {
 	absent, alive := r.peers.addresses()
 	var all []netip.AddrPort
@@ -83,8 +82,8 @@ func (r *rejoin) targets() []netip.AddrPort {
 	return all
 }
 
-// due returns the targets to contact now and marks them. It forgets addresses that are no longer
-// targets, so that they start again with short delays.
+// due returns the targets to contact now, and marks them as in progress. It forgets addresses that
+// are no longer targets, which resets their backoff.
 func due(targets []netip.AddrPort, attempts map[netip.AddrPort]*attempt, now time.Time) []netip.AddrPort {
 	wanted := make(map[netip.AddrPort]bool)
 	var ask []netip.AddrPort

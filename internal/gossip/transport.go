@@ -21,17 +21,17 @@ const (
 	// receiveBuffer is the size of the kernel's receive buffer that we ask for, in bytes.
 	// net.core.rmem_max limits it.
 	receiveBuffer = 2 << 20
-	// listenPause is the delay after a failed accept or read. Without free file descriptors, it
-	// fails at once, again and again.
+	// listenPause is the delay after a failed accept or read. It prevents a busy loop when the
+	// process has run out of file descriptors.
 	listenPause = 100 * time.Millisecond
 )
 
-// transport is the network of memberlist. The one in memberlist 0.7.0 creates 64 KiB of garbage for
-// each packet, and four packets arrive per second. Collecting that garbage was a quarter of the CPU
-// time of an idle agent. With this transport, dialing also ends with the context, so a process that
-// stops does not wait for dead hosts. And strangers on a stream get no answer.
+// transport replaces memberlist's network transport. The default in memberlist 0.7.0 allocates 64
+// KiB for each packet, and four packets arrive per second. Collecting that garbage took a quarter
+// of an idle agent's CPU time. This transport also cancels dials with its context, so a stopping
+// process does not wait for dead hosts. It never answers unauthenticated streams.
 type transport struct {
-	ctx     context.Context // memberlist's interface has none; Shutdown ends it too
+	ctx     context.Context // stored because memberlist's interface passes none; Shutdown cancels it
 	cut     context.CancelFunc
 	udp     *net.UDPConn
 	tcp     *net.TCPListener
@@ -42,7 +42,7 @@ type transport struct {
 	readers sync.WaitGroup
 }
 
-// listen opens the port for both, UDP and TCP.
+// listen opens the port for UDP and TCP.
 func listen(ctx context.Context, at netip.AddrPort, keys *memberlist.Keyring, to *log.Logger) (*transport, error) {
 	tcp, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(at))
 	if err != nil {
@@ -65,7 +65,8 @@ func listen(ctx context.Context, at netip.AddrPort, keys *memberlist.Keyring, to
 	return t, nil
 }
 
-// receive passes packets on until the context ends, each in memory of its own size.
+// receive passes packets to memberlist until the context ends. It copies each packet into a buffer
+// of the exact size.
 func (t *transport) receive() {
 	buffer := make([]byte, maxPacket)
 	for {
@@ -78,7 +79,7 @@ func (t *transport) receive() {
 			}
 			continue
 		case n == 0:
-			continue // memberlist wants one byte at least
+			continue // memberlist needs at least one byte
 		}
 		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
 		p := &memberlist.Packet{Buf: bytes.Clone(buffer[:n]), From: net.UDPAddrFromAddrPort(from), Timestamp: at}
@@ -90,7 +91,7 @@ func (t *transport) receive() {
 	}
 }
 
-// accept passes streams on until the context ends, each as an authenticatedConn.
+// accept passes streams to memberlist as authenticatedConns, until the context ends.
 func (t *transport) accept() {
 	for {
 		conn, err := t.tcp.AcceptTCP()
@@ -109,7 +110,7 @@ func (t *transport) accept() {
 	}
 }
 
-// failed returns whether to continue after an error.
+// failed logs a listener error and pauses. It reports whether the caller should continue.
 func (t *transport) failed(what string, err error) bool {
 	if errors.Is(err, net.ErrClosed) {
 		return false
@@ -156,11 +157,11 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return t.DialTimeout(a.Addr, timeout)
 }
 
-// Shutdown implements memberlist.Transport. Nothing arrives after it has returned. It can be called
-// again.
+// Shutdown implements memberlist.Transport. No packet or stream arrives after it returns. It is
+// safe to call twice.
 func (t *transport) Shutdown() error {
 	t.cut()
-	_, _ = t.tcp.Close(), t.udp.Close() // again is an error of theirs
+	_, _ = t.tcp.Close(), t.udp.Close() // both fail on a second Shutdown
 	t.readers.Wait()
 	return nil
 }
