@@ -1,5 +1,5 @@
-// Package human formats sizes, durations and enums for people. Formats for programs (qm's sizes, the
-// Spec's, JSON) are where they are used.
+// Package human formats sizes, durations and enums for display. Machine formats (qm's sizes, the
+// Spec, JSON) live with the code that uses them.
 package human
 
 import (
@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Size formats a number of bytes in the largest fitting unit: 4 GiB, 1.5 GiB, 12 B. It always keeps
-// one decimal place, because people compare sizes. "12 GiB needed, 12 GiB free" would hide why
+// Size formats a number of bytes in the largest unit that fits: 4 GiB, 1.5 GiB, 12 B. It rounds to
+// one decimal place, because readers compare sizes: "12 GiB needed, 12 GiB free" would hide why
 // something was refused.
 func Size(bytes int64) string {
 	value, unit := float64(bytes), "B"
@@ -23,7 +23,8 @@ func Size(bytes int64) string {
 	return strings.TrimSuffix(strconv.FormatFloat(value, 'f', 1, 64), ".0") + " " + unit
 }
 
-// Less formats a size that is less than the needed one, so that the two never read the same. A negative size is 0.
+// Less formats a size that is smaller than needed. It adds "just under" if both would print the
+// same. A negative size prints as 0.
 func Less(bytes, needed int64) string {
 	text := Size(max(bytes, 0))
 	if text == Size(needed) {
@@ -33,7 +34,7 @@ func Less(bytes, needed int64) string {
 }
 
 // Span formats a duration in one unit, rounded down: 12 s, 4 min, 5 h, 3 days. A negative duration,
-// from two different clocks, is 0 s.
+// which clock skew can cause, prints as 0 s.
 func Span(d time.Duration) string {
 	switch {
 	case d < time.Minute:
@@ -56,7 +57,7 @@ func Clock(d time.Duration) string {
 	return fmt.Sprintf("%d:%02d:%02d", n/3600, n/60%60, n%60)
 }
 
-// Word is the value of an enum as people and scripts write it: agent-gone for HOST_STATE_AGENT_GONE.
+// Word returns an enum value as users and scripts write it: agent-gone for HOST_STATE_AGENT_GONE.
 func Word(value fmt.Stringer, prefix string) string {
 	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(value.String(), prefix)), "_", "-")
 }
