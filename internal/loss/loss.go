@@ -1,6 +1,7 @@
-// Package loss lists what the destruction of a VM takes with it. The planner writes that list into the
-// step, people confirm it, and the controller, the agent and the driver compare it with the VM before they
-// act. The package is pure, and leaves it to the planner which losses need a confirmation by name.
+// Package loss lists the data that is lost when a VM is destroyed. The planner writes the list into
+// the step, and the user confirms it. The controller, the agent and the driver each compare it with
+// the VM before they act. The package is pure. The planner decides which losses must be confirmed
+// by name.
 package loss
 
 import (
@@ -13,7 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Of lists what Proxmox would free with a VM, once the disks in the slots of moved have left it.
+// Of lists the volumes and snapshots that Proxmox would delete with a VM. It skips the slots in
+// moved, whose disks are moved away first.
 func Of(vm *homelabv1.VirtualMachine, moved ...string) *homelabv1.Loss {
 	l := &homelabv1.Loss{Snapshots: slices.Clone(vm.GetSnapshots())}
 	for _, v := range vm.GetVolumes() {
@@ -24,8 +26,8 @@ func Of(vm *homelabv1.VirtualMachine, moved ...string) *homelabv1.Loss {
 	return l
 }
 
-// Beyond describes what would be lost now and is not in the list; empty when there is nothing. A nil
-// list comes from an older controller, and limits nothing.
+// Beyond describes the losses in now that listed lacks, or returns "" if there are none. A nil
+// listed comes from an older controller, and allows any loss.
 func Beyond(listed, now *homelabv1.Loss) string {
 	if listed == nil {
 		return ""
@@ -56,7 +58,7 @@ func without(all, some []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(some, name) })
 }
 
-// Lines describes each thing in a list for people.
+// Lines returns one readable line for each item of a Loss.
 func Lines(l *homelabv1.Loss) []string {
 	var lines []string
 	for _, v := range l.GetVolumes() {
