@@ -1,7 +1,7 @@
 //go:build !manual
 
-// Package manual writes man pages and shell completions from the commands themselves. It does so
-// only in a build with the tag manual, because the shipped programs do not need the code for it.
+// Package manual generates man pages and shell completions from the cobra commands. Only a build
+// with the tag "manual" contains the generator, because the shipped programs do not need it.
 package manual
 
 import "github.com/spf13/cobra"

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra/doc"
 )
 
-// Add gives a program the command manual DIR. It writes a man page of the section for each command
-// into DIR/man, and the completions for each shell into DIR/completions. The date of the pages is
-// SOURCE_DATE_EPOCH.
+// Add adds the hidden command "manual DIR" to a program. The command writes a man page in the given
+// section for each command into DIR/man, and the shell completions into DIR/completions. The pages
+// take their date from SOURCE_DATE_EPOCH.
 func Add(root *cobra.Command, section string) {
 	root.AddCommand(&cobra.Command{
 		Use: "manual DIR", Hidden: true, Args: cobra.ExactArgs(1),
