@@ -1,9 +1,9 @@
-// Package mark creates and verifies the mark in the description of each VM that we created:
-// hl1:<fleet>:<guest>:<generation>:<hmac>. The HMAC covers guest, VMID, uuid and generation, with
-// the fleet's key. So the mark is not valid in a clone (which has the same description and another
-// uuid), after a VMID was used again, or when somebody typed it.
+// Package mark creates and verifies the ownership mark in the description of each VM that we
+// created: hl1:<fleet>:<guest>:<generation>:<hmac>. The HMAC covers guest, VMID, uuid and
+// generation, and uses the fleet key. A mark is therefore invalid in a clone (same description,
+// different uuid), in a VM that reuses a VMID, and when typed by hand.
 //
-// The package is pure. The callers store the key, and decide what they do with a VM.
+// The package is pure. Callers store the key and decide what to do with a VM.
 package mark
 
 import (
@@ -24,7 +24,7 @@ const KeySize = 32
 
 const (
 	scheme  = "hl1"
-	macSize = 16 // bytes of the HMAC-SHA-256 that are kept
+	macSize = 16 // the HMAC-SHA-256 is truncated to this many bytes
 )
 
 // Key is the fleet's key. It prints as ***, in logs too.
@@ -60,14 +60,14 @@ func NewKey(raw []byte) (Key, error) {
 	return Key{bytes: bytes.Clone(raw)}, nil
 }
 
-// Derive returns a key of 32 bytes for another purpose. It reveals nothing about this key.
+// Derive derives a 32-byte key for another purpose. The result reveals nothing about k.
 func (k Key) Derive(purpose string) []byte {
 	h := hmac.New(sha256.New, k.bytes)
 	h.Write([]byte("derive " + purpose))
 	return h.Sum(nil)
 }
 
-// Mark is the content of a mark. It proves nothing before Verify.
+// Mark is a parsed mark. It proves nothing until Verify has checked it.
 type Mark struct {
 	Fleet      string
 	Guest      string
@@ -103,7 +103,7 @@ func Parse(text string) (Mark, error) {
 }
 
 // Verify checks that this fleet created the mark for the guest with this VMID and uuid, and returns
-// the generation. The error says what does not match, for people.
+// the generation. The error tells the user what does not match.
 func Verify(key Key, fleet, guest string, vmid int32, uuid, text string) (generation int32, err error) {
 	if text == "" {
 		return 0, errors.New("it has no mark")

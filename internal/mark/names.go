@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// The mark of a template contains a name that no guest can have.
+// A template's mark uses a name that no guest can have.
 const (
 	templatePrefix = "template@"
 	templateDigits = 12
 )
 
-// TemplateName returns the name in the mark of a template. It contains the first 12 hex digits of
-// the image's SHA-256. It is empty when the digest is shorter.
+// TemplateName returns the name for a template's mark, built from the first 12 hex digits of the
+// image's SHA-256. It returns "" if the digest is shorter.
 func TemplateName(sha256 string) string {
 	if len(sha256) < templateDigits {
 		return ""
@@ -21,8 +21,8 @@ func TemplateName(sha256 string) string {
 	return templatePrefix + strings.ToLower(sha256[:templateDigits])
 }
 
-// TemplateOf returns the first digits of the image's digest when the name in a mark is a
-// template's; ok is false when it is not.
+// TemplateOf returns the image digest's prefix from the name in a template's mark. ok is false for
+// any other name.
 func TemplateOf(guest string) (digits string, ok bool) {
 	digits, ok = strings.CutPrefix(guest, templatePrefix)
 	return digits, ok && len(digits) == templateDigits
@@ -33,20 +33,21 @@ const (
 	keptMember = "@member"
 )
 
-// Kept is what the name in a mark says of a VM that keeps the earlier system disk of a guest. The
-// mark covers all of it, so it survives the loss of the store, and nobody else can shorten the time.
+// Kept describes a VM that stores a guest's previous system disk. It is encoded as the name in that
+// VM's mark. The HMAC covers every field, so the data survives the loss of the store, and the
+// expiry cannot be forged.
 type Kept struct {
 	Guest string
 	// Until is when the disk may be freed, in whole seconds.
 	Until time.Time
-	// UUID is the smbios1 uuid of the VM whose system disk it was. The mark's generation is that
-	// VM's generation.
+	// UUID is the smbios1 uuid of the VM that the disk came from. The mark carries that VM's
+	// generation.
 	UUID string
-	// Member says that the guest was a member of a cluster. Its disk holds old data of that.
+	// Member is true if the guest was a cluster member, so the disk holds stale cluster data.
 	Member bool
 }
 
-// Name returns the name in the mark.
+// Name encodes k as the name in a mark.
 func (k Kept) Name() string {
 	name := keptPrefix + k.Guest + "@" + strconv.FormatInt(k.Until.Unix(), 10) + "@" + k.UUID
 	if k.Member {
@@ -55,8 +56,7 @@ func (k Kept) Name() string {
 	return name
 }
 
-// KeptOf reads the name in the mark of a VM that keeps an earlier system disk; ok is false when it
-// is another VM's.
+// KeptOf decodes a name that Kept.Name produced. ok is false for any other name.
 func KeptOf(name string) (k Kept, ok bool) {
 	rest, ok := strings.CutPrefix(name, keptPrefix)
 	rest, member := strings.CutSuffix(rest, keptMember)
