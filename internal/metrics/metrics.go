@@ -1,8 +1,9 @@
-// Package metrics serves the metrics of a daemon to Prometheus, over HTTPS with the daemon's own
-// certificate. Who asks needs the token or a certificate of the fleet. What is measured is for the
-// daemons to say; here are only the build and the certificate, which both have.
+// Package metrics serves a daemon's metrics to Prometheus, over HTTPS with the daemon's own
+// certificate. A scrape needs the token or a certificate of the fleet. Each daemon defines its own
+// metrics. This package adds only the shared ones: Go runtime, process, build and certificate
+// expiry.
 //
-// Nothing runs between two scrapes. Gauges are computed when they are asked for.
+// Nothing runs between scrapes. Gauges are computed during a scrape.
 package metrics
 
 import (
@@ -32,26 +33,26 @@ import (
 )
 
 const (
-	// shortestToken is the length of the shortest token that cannot be guessed.
+	// shortestToken is the minimum token length. Shorter tokens could be guessed.
 	shortestToken = 16
-	// longestToken bounds what is read of a file.
+	// longestToken is the maximum token length.
 	longestToken = 4 << 10
 	// scrapeTimeout bounds a request and its answer. Prometheus gives up after 10 s.
 	scrapeTimeout = 15 * time.Second
-	// idleTimeout is longer than the usual pause between two scrapes, so that the connection stays.
+	// idleTimeout exceeds the usual scrape interval, so that the connection stays open.
 	idleTimeout = 2 * time.Minute
-	// atOnce is how many scrapes are answered at a time. Others get 503.
+	// atOnce limits concurrent scrapes. Further scrapes get 503.
 	atOnce = 4
 )
 
-// Server is the listener for Prometheus. Nil is none: its methods do nothing.
+// Server serves metrics to Prometheus. The methods of a nil Server do nothing.
 type Server struct {
 	listener net.Listener
 	http     *http.Server
 }
 
-// Listen opens the address in cfg, for the metrics of this process and those of more. Without an
-// address it returns nil. It returns ErrInvalid when the token cannot be used.
+// Listen opens the address in cfg, to serve the shared metrics and the collectors in more. It
+// returns nil if no address is configured, and ErrInvalid if the token is unusable.
 func Listen(ctx context.Context, cfg config.Metrics, creds *rpc.Credentials, log *slog.Logger, more ...prometheus.Collector) (*Server, error) {
 	if cfg.Listen == "" {
 		return nil, nil
@@ -85,7 +86,7 @@ func Listen(ctx context.Context, cfg config.Metrics, creds *rpc.Credentials, log
 	}}, nil
 }
 
-// Close closes the address. It is for servers whose Run was never called.
+// Close closes the listener. Call it only if Run was never called.
 func (s *Server) Close() error {
 	if s == nil {
 		return nil
@@ -93,7 +94,7 @@ func (s *Server) Close() error {
 	return s.listener.Close()
 }
 
-// Run serves until ctx ends, and returns nil then.
+// Run serves until ctx ends, and then returns nil.
 func (s *Server) Run(ctx context.Context) error {
 	if s == nil {
 		return nil
@@ -105,7 +106,7 @@ func (s *Server) Run(ctx context.Context) error {
 	return nil
 }
 
-// door lets only those in who may read.
+// door authenticates scrapes.
 type door struct {
 	cfg     config.Metrics
 	creds   *rpc.Credentials
@@ -146,7 +147,7 @@ func (d *door) check(r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	// The hashes have the same length, so that the time says nothing of the token's.
+	// Compare hashes, which have equal length, so that timing does not reveal the token's length.
 	a, b := sha256.Sum256([]byte(given)), sha256.Sum256([]byte(want))
 	if subtle.ConstantTimeCompare(a[:], b[:]) != 1 {
 		return errors.New("the token is wrong")
@@ -154,7 +155,7 @@ func (d *door) check(r *http.Request) error {
 	return nil
 }
 
-// readToken reads the token, without the spaces and line ends around it.
+// readToken reads the token from a file, and trims white space.
 func readToken(file string) (string, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -167,7 +168,7 @@ func readToken(file string) (string, error) {
 	return token, nil
 }
 
-// errorLog takes the errors of promhttp.
+// errorLog passes promhttp's errors to slog.
 type errorLog struct{ log *slog.Logger }
 
 func (l errorLog) Println(v ...any) { l.log.Warn("metrics", "error", fmt.Sprint(v...)) }
