@@ -1,26 +1,26 @@
-// Package pki makes and checks the certificates of a fleet. It opens no connection; package rpc
-// does.
+// Package pki creates and verifies the certificates of a fleet. It opens no connections; package
+// rpc does.
 //
-// A fleet has one root. It signs an issuing CA for each controller, and the certificates of
-// people. An issuing CA signs those of agents and controllers. The identity is a URI in the
-// certificate, homelab://FLEET/ROLE/NAME, and every CA above it must be of the same fleet. No
-// daemon has the root's key.
+// A fleet has one root CA. The root signs an issuing CA for each controller, and the users'
+// certificates. An issuing CA signs the certificates of agents and controllers. A certificate's
+// identity is the URI homelab://FLEET/ROLE/NAME, and every CA in its chain must belong to the same
+// fleet. No daemon has the root's key.
 //
-// Revoked certificates are on one list, a CRL with a number that only rises. Any issuing CA may
-// sign it. Revoking a CA revokes all that it signed.
+// One CRL lists all revoked certificates, and its number only increases. Any issuing CA may sign
+// it. Revoking a CA revokes every certificate that it signed.
 //
-// A new root takes the place of an old one in three steps, and a host that was off meanwhile
-// still finds its way (rotate.go):
+// The root is rotated in three steps, so that a host that was off meanwhile can still catch up
+// (rotate.go):
 //
-//  1. The new root signs each issuing CA again: same key, name and serial number. So what that
-//     CA signed before is valid below both roots.
-//  2. Both roots are trusted, and everybody renews and shows both certificates.
+//  1. The new root cross-signs each issuing CA, with the same key, name and serial number. The
+//     CA's existing certificates are then valid under both roots.
+//  2. Both roots are trusted. Every process renews its certificate and presents both chains.
 //  3. The old root is dropped.
 //
-// Both sides prove that they know the fleet's key, so a stolen root key cannot begin that.
+// Both sides prove that they know the fleet key, so a stolen root key cannot start a rotation.
 //
-// A token lets one process enrol, once. It holds the hash of the root, which the controller must
-// show before the secret is sent.
+// A token lets one process enrol, once. It contains the root's hash, and the controller must
+// present that root before the token's secret is sent.
 package pki
 
 import (
@@ -45,23 +45,23 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// backdate is how long before now a certificate becomes valid. Machines with slightly different
-// clocks must accept a new one.
+// backdate is how far NotBefore is set into the past, so that machines with slightly slow clocks
+// accept a new certificate.
 const backdate = time.Hour
 
-// CA is a certificate authority of a fleet: the root, whose key only the admin has, or an issuing
-// CA, which the root signed and a controller holds. There is no third level. The private key leaves
-// it only through Write and WriteEncrypted.
+// CA is a certificate authority of a fleet. It is either the root, whose key only the admin has, or
+// a controller's issuing CA, which the root signed. There is no third level. Only Write and
+// WriteEncrypted export the private key.
 type CA struct {
 	cert *x509.Certificate
 	key  crypto.Signer
-	// otherCerts are certificates with the same key and name from other roots. An issuing CA has
-	// both while a new root replaces an old one.
+	// otherCerts are cross-signed certificates: same key and name, but from other roots. During a
+	// root rotation, an issuing CA has a certificate from each root.
 	otherCerts []*x509.Certificate
 }
 
-// Pair is a certificate and its private key, both PEM. The certificate of the issuing CA follows
-// the certificate, if an issuing CA signed it.
+// Pair is a certificate and its private key, both PEM. If an issuing CA signed the certificate,
+// Cert also contains that CA's certificate.
 type Pair struct {
 	Cert []byte
 	Key  []byte
@@ -77,7 +77,7 @@ func NewCA(fleet string, lifetime time.Duration, now time.Time) (*CA, error) {
 		return nil, err
 	}
 	template := caTemplate("homelab CA of fleet "+fleet, fleet, lifetime, now)
-	// It can sign issuing CAs, and these can sign no further CA.
+	// The root can sign issuing CAs, which cannot sign further CAs.
 	template.MaxPathLen = 1
 	return newCA(template, template, key, key)
 }
@@ -87,9 +87,9 @@ func IssuingName(controller, fleet string) string {
 	return "homelab issuing CA of " + controller + " of fleet " + fleet
 }
 
-// NewIssuing creates an issuing CA for the controller with that name, signed by this root. Its
-// certificate ends with the root's at the latest. NewIssuing returns ErrRefused when this CA is no
-// root, or a root from before there were issuing CAs.
+// NewIssuing creates an issuing CA for the named controller, signed by this root. It expires no
+// later than the root. NewIssuing returns ErrRefused if ca is not a root, or is an old root that
+// may not sign CAs.
 func (ca *CA) NewIssuing(name string, lifetime time.Duration, now time.Time) (*CA, error) {
 	if err := (Identity{Fleet: ca.Fleet(), Role: RoleController, Name: name}).Check(); err != nil {
 		return nil, err
@@ -133,8 +133,8 @@ func newCA(template, parent *x509.Certificate, key, signer crypto.Signer) (*CA, 
 	return &CA{cert: cert, key: key}, nil
 }
 
-// LoadCA reads a CA that Write stored, or WriteEncrypted with that passphrase; nil is no
-// passphrase. It returns ErrDenied when the key needs a passphrase or another one.
+// LoadCA reads a CA that Write or WriteEncrypted stored. passphrase is nil for an unencrypted key.
+// LoadCA returns ErrDenied if the passphrase is missing or wrong.
 func LoadCA(certFile, keyFile string, passphrase []byte) (*CA, error) {
 	certPEM, err := os.ReadFile(certFile)
 	if err != nil {
@@ -171,17 +171,18 @@ func LoadCA(certFile, keyFile string, passphrase []byte) (*CA, error) {
 // Fleet returns the fleet of the CA.
 func (ca *CA) Fleet() string { return ca.cert.Subject.Organization[0] }
 
-// IsRoot says whether it is a root and no issuing CA.
+// IsRoot reports whether ca is a root rather than an issuing CA.
 func (ca *CA) IsRoot() bool { return IsRoot(ca.cert) }
 
-// IsRoot says whether a certificate is a root's.
+// IsRoot reports whether cert is a root certificate.
 func IsRoot(cert *x509.Certificate) bool { return bytes.Equal(cert.RawIssuer, cert.RawSubject) }
 
 // Cert returns the CA's certificate in PEM. It is public.
 func (ca *CA) Cert() []byte { return encodePEM("CERTIFICATE", ca.cert.Raw) }
 
-// chain returns the certificates that follow a certificate from this CA, since peers have only the
-// roots. While the roots change, some peers have the old root and some the new one.
+// chain returns the intermediate certificates to append to a certificate from this CA, because
+// peers have only the roots. It includes one per root: during a rotation, some peers trust the old
+// root and some the new.
 func (ca *CA) chain() []byte {
 	if ca.IsRoot() {
 		return nil
@@ -198,7 +199,7 @@ func (ca *CA) Write(certFile, keyFile string) error {
 	return (&Pair{Cert: ca.Cert(), Key: key}).Write(certFile, keyFile)
 }
 
-// WriteEncrypted is Write with a key that a passphrase encrypts.
+// WriteEncrypted is like Write, but encrypts the key with a passphrase.
 func (ca *CA) WriteEncrypted(certFile, keyFile string, passphrase []byte) error {
 	key, err := encryptKey(ca.key, passphrase)
 	if err != nil {
@@ -208,8 +209,8 @@ func (ca *CA) WriteEncrypted(certFile, keyFile string, passphrase []byte) error 
 }
 
 // Issue creates a key and a certificate for id. The certificate is valid for lifetime from now, and
-// for the hour before, for clocks that are behind. An empty fleet is the CA's. Issue returns
-// ErrInvalid for another fleet.
+// is backdated by an hour for slow clocks. An empty id.Fleet defaults to the CA's fleet. Any other
+// fleet is ErrInvalid.
 func (ca *CA) Issue(id Identity, lifetime time.Duration, now time.Time) (*Pair, error) {
 	key, err := newKey(id.String())
 	if err != nil {
@@ -226,10 +227,10 @@ func (ca *CA) Issue(id Identity, lifetime time.Duration, now time.Time) (*Pair, 
 	return &Pair{Cert: cert, Key: keyPEM}, nil
 }
 
-// Sign creates a certificate for a public key. The private key stays with its owner. The result is
-// PEM, and includes the certificates of the issuing CA. The addresses are for people and other
-// programs: the fleet checks only the identity. The certificate ends with the CA's at the latest.
-// Otherwise it is like Issue.
+// Sign is like Issue, but certifies an existing public key, so the private key stays with its
+// owner. It returns PEM, including the issuing CA's certificates. The addresses are only for users
+// and other programs; the fleet checks just the identity. The certificate expires no later than the
+// CA.
 func (ca *CA) Sign(public crypto.PublicKey, id Identity, addresses []netip.Addr, lifetime time.Duration, now time.Time) ([]byte, error) {
 	if id.Fleet == "" {
 		id.Fleet = ca.Fleet()
@@ -240,7 +241,7 @@ func (ca *CA) Sign(public crypto.PublicKey, id Identity, addresses []netip.Addr,
 	if id.Fleet != ca.Fleet() {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the CA of fleet %s cannot issue for fleet %s", ca.Fleet(), id.Fleet)
 	}
-	// People's certificates cannot be used to pose as a server.
+	// A user's certificate must not be usable as a server certificate.
 	usage := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	if id.Role == RoleAgent || id.Role == RoleController {
 		usage = append(usage, x509.ExtKeyUsageServerAuth)
@@ -255,7 +256,7 @@ func (ca *CA) Sign(public crypto.PublicKey, id Identity, addresses []netip.Addr,
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: usage,
 		URIs:        []*url.URL{id.URI()},
-		// What a client verifies in place of a host name, see serverName.
+		// Clients verify this name instead of a host name; see ServerName.
 		DNSNames: []string{ServerName(id.Role)},
 	}
 	for _, a := range addresses {
@@ -306,7 +307,7 @@ func encodeKey(key crypto.Signer) ([]byte, error) {
 	return encodePEM("PRIVATE KEY", der), nil
 }
 
-// parseKey reads a private key as encodeKey writes it.
+// parseKey parses a private key that encodeKey wrote.
 func parseKey(data []byte) (crypto.Signer, error) {
 	block, _ := pem.Decode(data)
 	if block == nil {

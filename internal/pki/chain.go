@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// maxRoots limits a bundle. It contains one root, and two while they change.
+// maxRoots limits the roots in a bundle. A bundle normally has one root, and two during a rotation.
 const maxRoots = 8
 
 // ParseRoots reads a PEM bundle with the roots of a fleet. It returns ErrInvalid when the bundle
@@ -44,11 +44,11 @@ func ParseRoots(data []byte, fleet string) ([]*x509.Certificate, error) {
 	return roots, nil
 }
 
-// numberLine is the first line of a bundle with a number. PEM readers skip it.
+// numberLine starts the first line of a numbered bundle. PEM readers skip that line.
 const numberLine = "# roots of the fleet, number "
 
-// BundleNumber returns the number of a bundle. A higher number is newer. A bundle that was never
-// changed has none, which is 0.
+// BundleNumber returns a bundle's sequence number; higher is newer. It returns 0 for a bundle that
+// was never changed, which has no number.
 func BundleNumber(data []byte) int64 {
 	line, _, _ := bytes.Cut(data, []byte("\n"))
 	text, ok := bytes.CutPrefix(line, []byte(numberLine))
@@ -59,19 +59,18 @@ func BundleNumber(data []byte) int64 {
 	return n
 }
 
-// EncodeBundle writes a bundle with its number.
+// EncodeBundle encodes the roots as a numbered PEM bundle.
 func EncodeBundle(number int64, roots []*x509.Certificate) []byte {
 	return append(fmt.Appendf(nil, "%s%d\n", numberLine, number), EncodeCertificates(roots)...)
 }
 
-// RootHash returns the SHA-256 of a root's certificate in hex, as a token contains it.
+// RootHash returns the hex SHA-256 of a root certificate. Tokens contain this hash.
 func RootHash(cert *x509.Certificate) string {
 	sum := sha256.Sum256(cert.Raw)
 	return hex.EncodeToString(sum[:])
 }
 
-// ChainsTo returns an error when a certificate does not chain to the roots. The certificate itself
-// can have expired.
+// ChainsTo returns an error if leaf does not chain to one of the roots. It accepts an expired leaf.
 func ChainsTo(leaf *x509.Certificate, intermediates []*x509.Certificate, roots *x509.CertPool, now time.Time) error {
 	at := now
 	if at.After(leaf.NotAfter) {
@@ -81,12 +80,12 @@ func ChainsTo(leaf *x509.Certificate, intermediates []*x509.Certificate, roots *
 	if err == nil || at.Equal(now) {
 		return err
 	}
-	// Its CAs can be newer than its end.
+	// The CA certificates may have been issued after the leaf expired.
 	_, err = VerifyExpired(leaf, intermediates, roots, now)
 	return err
 }
 
-// Verify returns the chain from a certificate to a root, for one usage and one time.
+// Verify returns the chain from leaf to a root that is valid for the given usage and time.
 func Verify(leaf *x509.Certificate, intermediates []*x509.Certificate, roots *x509.CertPool, at time.Time, usage x509.ExtKeyUsage) ([]*x509.Certificate, error) {
 	chains, err := leaf.Verify(x509.VerifyOptions{
 		Roots: roots, Intermediates: Pool(intermediates), CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{usage},
@@ -97,8 +96,8 @@ func Verify(leaf *x509.Certificate, intermediates []*x509.Certificate, roots *x5
 	return chains[0], nil
 }
 
-// VerifyExpired is Verify for a certificate that has expired. It finds the issuing CA, whose own
-// chain must be valid now.
+// VerifyExpired is like Verify, but accepts an expired leaf. The chain of the leaf's issuing CA
+// must be valid now.
 func VerifyExpired(leaf *x509.Certificate, intermediates []*x509.Certificate, roots *x509.CertPool, now time.Time) ([]*x509.Certificate, error) {
 	err := error(x509.UnknownAuthorityError{Cert: leaf})
 	for _, ca := range intermediates {
@@ -133,12 +132,13 @@ func ParseCertificates(ders [][]byte) []*x509.Certificate {
 	return certs
 }
 
-// ServerName returns the DNS name that the certificates of a role have. Clients verify it instead
-// of a host name. They find peers by address, and addresses change. What matters is the role.
+// ServerName returns the DNS name in all certificates of a role. Clients verify it instead of a
+// host name, because they dial peers by address and addresses change.
 func ServerName(role string) string { return role + ".homelab.internal" }
 
-// CheckChain checks what x509 does not check in a verified chain: every certificate must be of this
-// fleet, and the first one must not be a CA's. Several fleets with one root stay separate fleets.
+// CheckChain adds our own checks to a chain that x509 has verified: every certificate must belong
+// to this fleet, and the leaf must not be a CA. This keeps fleets separate even if they share a
+// root.
 func CheckChain(chain []*x509.Certificate, fleet string) error {
 	id, err := IdentityOf(chain[0])
 	switch {
@@ -159,5 +159,5 @@ func CheckChain(chain []*x509.Certificate, fleet string) error {
 	return nil
 }
 
-// maxChain is a certificate, an issuing CA and a root.
+// maxChain is the longest valid chain: leaf, issuing CA and root.
 const maxChain = 3

@@ -10,11 +10,11 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// encryptedType is the PEM type of a key with a passphrase, as openssl writes it.
+// encryptedType is the PEM type that openssl uses for a passphrase-protected key.
 const encryptedType = "ENCRYPTED PRIVATE KEY"
 
-// encryption makes each guess of a passphrase cost 128 MiB and about half a second. The file can be
-// stolen together with the laptop. See docs/decisions.
+// encryption makes each passphrase guess cost 128 MiB and about half a second, because the key file
+// can be stolen with the admin's laptop. See docs/decisions.
 var encryption = &pkcs8.Opts{
 	Cipher:  pkcs8.AES256CBC,
 	KDFOpts: pkcs8.ScryptOpts{SaltSize: 16, CostParameter: 1 << 17, BlockSize: 8, ParallelizationParameter: 1},
@@ -31,8 +31,7 @@ func encryptKey(key crypto.Signer, passphrase []byte) ([]byte, error) {
 	return encodePEM(encryptedType, der), nil
 }
 
-// decryptKey returns the content of a key file without its passphrase. A key without one is
-// returned unchanged.
+// decryptKey decrypts the content of a key file. It returns an unencrypted key unchanged.
 func decryptKey(data, passphrase []byte) ([]byte, error) {
 	block, _ := pem.Decode(data)
 	if block == nil || block.Type != encryptedType {
@@ -43,7 +42,7 @@ func decryptKey(data, passphrase []byte) ([]byte, error) {
 	}
 	key, err := pkcs8.ParsePKCS8PrivateKey(block.Bytes, passphrase)
 	if err != nil {
-		// The library cannot tell a wrong passphrase from a broken file for sure.
+		// The library cannot reliably distinguish a wrong passphrase from a damaged file.
 		return nil, errdefs.Errorf(errdefs.ErrDenied, "the passphrase is wrong, or the file is damaged")
 	}
 	signer, ok := key.(crypto.Signer)

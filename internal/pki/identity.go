@@ -13,11 +13,11 @@ import (
 
 // The roles a certificate can give its holder.
 const (
-	// RoleAdmin can make every call of hlctl.
+	// RoleAdmin may make every call that hlctl offers.
 	RoleAdmin = "admin"
 	// RoleViewer can only read.
 	RoleViewer = "viewer"
-	// RoleAgent is the role of an agent. Its name is the host's in the Spec.
+	// RoleAgent is the role of an agent. The identity's name is the host's name in the Spec.
 	RoleAgent = "agent"
 	// RoleController is the role of a controller.
 	RoleController = "controller"
@@ -25,8 +25,8 @@ const (
 
 var roles = []string{RoleAdmin, RoleViewer, RoleAgent, RoleController}
 
-// Identity says who holds a certificate. The certificate contains it as the URI
-// homelab://FLEET/ROLE/NAME. Nothing else in the certificate matters.
+// Identity identifies a certificate's holder. The certificate contains it as the URI
+// homelab://FLEET/ROLE/NAME. No other field of the certificate identifies the holder.
 type Identity struct {
 	Fleet string
 	Role  string
@@ -36,7 +36,7 @@ type Identity struct {
 // String returns role@name, for logs, runs and errors.
 func (id Identity) String() string { return id.Role + "@" + id.Name }
 
-// URI returns the identity as the certificate contains it.
+// URI returns the identity as the URI that certificates contain.
 func (id Identity) URI() *url.URL {
 	return &url.URL{Scheme: "homelab", Host: id.Fleet, Path: "/" + id.Role + "/" + id.Name}
 }
@@ -44,8 +44,8 @@ func (id Identity) URI() *url.URL {
 // nameRE allows only characters that need no escaping in URIs, file names and logs.
 var nameRE = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$`)
 
-// Check returns ErrInvalid when a part is missing, has characters other than
-// letters, digits, dot, dash and underscore, or is no role.
+// Check returns ErrInvalid if the role is unknown, or if the fleet or name is empty or has
+// characters other than letters, digits, dot, dash and underscore.
 func (id Identity) Check() error {
 	switch {
 	case !nameRE.MatchString(id.Fleet):
@@ -58,8 +58,8 @@ func (id Identity) Check() error {
 	return nil
 }
 
-// IdentityOf reads the identity in a certificate, and verifies nothing. There must be exactly one.
-// With two, the certificate would stand for two holders.
+// IdentityOf returns the identity in a certificate, without verifying the certificate. It requires
+// exactly one identity, because two would stand for two holders.
 func IdentityOf(cert *x509.Certificate) (Identity, error) {
 	var found []Identity
 	for _, u := range cert.URIs {

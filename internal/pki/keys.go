@@ -16,20 +16,21 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// RenewAt returns when to renew a certificate: two thirds of its lifetime after it was issued. It
-// was issued later than NotBefore says; see backdate.
+// RenewAt returns the time to renew a certificate: after two thirds of its lifetime. The lifetime
+// counts from the real issue time, which is NotBefore plus backdate.
 func RenewAt(cert *x509.Certificate) time.Time {
 	issued := cert.NotBefore.Add(backdate)
 	return issued.Add(cert.NotAfter.Sub(issued) * 2 / 3)
 }
 
-// OverdueAt returns when the renewal of a certificate is overdue: in the last sixth of its
-// lifetime.
+// OverdueAt returns the time at which a renewal becomes overdue: the start of the last sixth of the
+// certificate's lifetime.
 func OverdueAt(notBefore, notAfter time.Time) time.Time {
 	return notAfter.Add(-notAfter.Sub(notBefore.Add(backdate)) / 6)
 }
 
-// CheckRenewed checks a new certificate that replaces ours.
+// CheckRenewed checks that a renewed certificate matches our key and identity, and chains to the
+// roots.
 func CheckRenewed(data, keyPEM []byte, want Identity, roots *x509.CertPool, now time.Time) error {
 	pair, err := tls.X509KeyPair(data, keyPEM)
 	if err != nil {
@@ -53,8 +54,8 @@ func CheckRenewed(data, keyPEM []byte, want Identity, roots *x509.CertPool, now 
 	return nil
 }
 
-// CheckEnrolled checks what a controller returned for a token. The bundle must contain the root
-// that the token names. The certificate must be for our key and for the name in the token.
+// CheckEnrolled checks a controller's response to an enrolment. The bundle must contain the root
+// that the token names. The certificate must match our key and the token's identity.
 func (t Token) CheckEnrolled(cert, bundle []byte, key crypto.Signer, now time.Time) error {
 	roots, err := ParseRoots(bundle, t.Fleet)
 	if err != nil {
@@ -108,8 +109,8 @@ func NewCSR(key crypto.Signer) ([]byte, error) {
 	return der, nil
 }
 
-// CSRKey returns the public key of a request, after it has checked the signature. It ignores
-// everything else in the request.
+// CSRKey verifies a certificate request's signature and returns its public key. It ignores the rest
+// of the request.
 func CSRKey(der []byte) (crypto.PublicKey, error) {
 	req, err := x509.ParseCertificateRequest(der)
 	if err == nil {
@@ -118,7 +119,7 @@ func CSRKey(der []byte) (crypto.PublicKey, error) {
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "certificate request: %w", err)
 	}
-	// All our keys are of this type. Large keys of other types cost time.
+	// All our keys are P-256. Large keys of other types would cost CPU time.
 	if key, ok := req.PublicKey.(*ecdsa.PublicKey); !ok || key.Curve != elliptic.P256() {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "certificate request: the key must be ECDSA P-256")
 	}

@@ -14,35 +14,37 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// crlLifetime is the time until the next update that a list promises. The format needs a date, but
-// our lists are valid until there is a newer one.
+// crlLifetime sets a CRL's NextUpdate. The format requires that date, but our CRLs stay valid until
+// a newer CRL replaces them.
 const crlLifetime = 20 * 365 * 24 * time.Hour
 
-// MaxRevocations limits the size of a list, in bytes. That is about ten thousand certificates.
+// MaxRevocations limits the size of a revocation list, in bytes. About ten thousand certificates
+// fit.
 const MaxRevocations = 1 << 20
 
-// Revocations is the list of a fleet's revoked certificates, by serial number. It is a CRL (RFC
-// 5280), followed by the certificates of the CA that signed it, all PEM. While the roots change,
-// the CA has one from each root. Any CA of the fleet can sign a list. Serial numbers are random,
-// and so unique across all CAs. A list never changes. Nil is the empty list with number 0.
+// Revocations lists a fleet's revoked certificates by serial number. It is encoded as a PEM CRL
+// (RFC 5280), followed by the signing CA's certificates: one per root during a rotation. Any CA of
+// the fleet can sign a list. Serial numbers are random, so they are unique across all CAs. A
+// Revocations is immutable, and nil is the empty list with number 0.
 type Revocations struct {
 	text    []byte
 	number  int64
 	revoked map[string]time.Time
 	crl     *x509.RevocationList
-	signers []*x509.Certificate // one at least
+	signers []*x509.Certificate // never empty
 }
 
-// Serial returns the serial number of a certificate in hex, as lists and people use it.
+// Serial returns a certificate's serial number in hex, the form that revocation lists and users
+// use.
 func Serial(cert *x509.Certificate) string { return cert.SerialNumber.Text(16) }
 
-// NormalizeSerial converts a serial number that a person typed, with colons, capitals or leading
-// zeros, to the form of Serial. It does not check whether it is a number.
+// NormalizeSerial converts a typed serial number, which may have colons, capitals or leading zeros,
+// to the form that Serial returns. It does not validate the number.
 func NormalizeSerial(typed string) string {
 	return strings.TrimLeft(strings.ToLower(strings.ReplaceAll(typed, ":", "")), "0")
 }
 
-// Number returns the number of the list. A higher number is newer.
+// Number returns the CRL number. A higher number is newer.
 func (r *Revocations) Number() int64 {
 	if r == nil {
 		return 0
@@ -58,7 +60,7 @@ func (r *Revocations) PEM() []byte {
 	return r.text
 }
 
-// Serials returns the revoked certificates, and when each was revoked.
+// Serials maps the serial number of each revoked certificate to its revocation time.
 func (r *Revocations) Serials() map[string]time.Time {
 	if r == nil {
 		return map[string]time.Time{}
@@ -66,7 +68,7 @@ func (r *Revocations) Serials() map[string]time.Time {
 	return maps.Clone(r.revoked)
 }
 
-// Has says whether a certificate is revoked.
+// Has reports whether the certificate with this serial number is revoked.
 func (r *Revocations) Has(serial string) bool {
 	if r == nil {
 		return false
@@ -75,7 +77,7 @@ func (r *Revocations) Has(serial string) bool {
 	return ok
 }
 
-// SignRevocations creates a list. Its number must be higher than those of all earlier lists.
+// SignRevocations creates a revocation list. number must be higher than that of every earlier list.
 func (ca *CA) SignRevocations(number int64, revoked map[string]time.Time, now time.Time) (*Revocations, error) {
 	template := &x509.RevocationList{
 		Number: big.NewInt(number), ThisUpdate: now, NextUpdate: now.Add(crlLifetime),
@@ -94,8 +96,8 @@ func (ca *CA) SignRevocations(number int64, revoked map[string]time.Time, now ti
 	return ParseRevocations(append(encodePEM("X509 CRL", der), EncodeCertificates(ca.Certificates())...))
 }
 
-// ParseRevocations reads a list. It does not verify the list. Credentials.SetRevocations does, for
-// lists from others.
+// ParseRevocations parses a revocation list without verifying it. Credentials.SetRevocations
+// verifies lists that come from peers.
 func ParseRevocations(data []byte) (*Revocations, error) {
 	if len(data) > MaxRevocations {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "list of revoked certificates: %d bytes, %d is the limit", len(data), MaxRevocations)
@@ -132,8 +134,8 @@ func ParseRevocations(data []byte) (*Revocations, error) {
 	return r, nil
 }
 
-// Verify checks the signer: a CA of the fleet that was valid at that time, and that neither this
-// list nor the current one revokes. One of the CA's certificates is enough.
+// Verify checks the list's signature. The signer must be a CA of the fleet that was valid at
+// signing time, and that neither r nor inForce revokes. One valid certificate of that CA is enough.
 func (r *Revocations) Verify(roots *x509.CertPool, fleet string, inForce *Revocations) error {
 	var err error
 	for _, signer := range r.signers {
@@ -145,7 +147,7 @@ func (r *Revocations) Verify(roots *x509.CertPool, fleet string, inForce *Revoca
 }
 
 func (r *Revocations) verifyBy(signer *x509.Certificate, roots *x509.CertPool, fleet string, inForce *Revocations) error {
-	// Use the time of signing: a list survives the CA that signed it.
+	// Verify at signing time, because a list outlives the CA that signed it.
 	chains, err := signer.Verify(x509.VerifyOptions{
 		Roots: roots, CurrentTime: r.crl.ThisUpdate, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	})
@@ -166,8 +168,8 @@ func (r *Revocations) verifyBy(signer *x509.Certificate, roots *x509.CertPool, f
 	return nil
 }
 
-// Replaces says whether the list replaces the current one. It returns ErrRefused for an older list,
-// with which a revoked certificate would be accepted again.
+// Replaces reports whether r is newer than inForce. It returns ErrRefused for an older list, which
+// would make revoked certificates valid again.
 func (r *Revocations) Replaces(inForce *Revocations) (bool, error) {
 	switch {
 	case r.number < inForce.Number():
@@ -184,7 +186,7 @@ func (r *Revocations) Replaces(inForce *Revocations) (bool, error) {
 type RevokedError struct {
 	ID     Identity
 	serial string
-	ca     string // whose certificate is revoked, if it is a CA's above id's
+	ca     string // the CA's name, if a CA in the chain is revoked rather than the leaf
 }
 
 func (e *RevokedError) Error() string {
@@ -201,7 +203,7 @@ func (r *Revocations) ChainError(chain []*x509.Certificate) error {
 		if !r.Has(serial) {
 			continue
 		}
-		id, _ := IdentityOf(chain[0]) // was checked before
+		id, _ := IdentityOf(chain[0]) // the caller has verified the chain
 		e := &RevokedError{ID: id, serial: serial}
 		if i > 0 {
 			e.ca = cert.Subject.CommonName

@@ -26,7 +26,7 @@ func NextCA(old *x509.Certificate, lifetime time.Duration, now time.Time) (*CA, 
 	if err != nil {
 		return nil, err
 	}
-	// The name differs from the old one, so that people can tell them apart.
+	// The name includes the date, so that users can tell the new root from the old.
 	template := caTemplate(fmt.Sprintf("homelab CA of fleet %s since %s", fleet, now.UTC().Format("2006-01-02 15:04")), fleet, lifetime, now)
 	template.MaxPathLen = 1
 	return newCA(template, template, key, key)
@@ -35,13 +35,13 @@ func NextCA(old *x509.Certificate, lifetime time.Duration, now time.Time) (*CA, 
 // Certificate returns the CA's certificate.
 func (ca *CA) Certificate() *x509.Certificate { return ca.cert }
 
-// Certificates returns all its certificates. The first one is used for signing.
+// Certificates returns all certificates of the CA. The first is used for signing.
 func (ca *CA) Certificates() []*x509.Certificate {
 	return append([]*x509.Certificate{ca.cert}, ca.otherCerts...)
 }
 
-// CrossSign signs the issuing CA of another root. The new certificate has the same key, name and
-// serial number. With the same serial number, revoking one certificate revokes both.
+// CrossSign signs an issuing CA that belongs to another root. The new certificate keeps the key,
+// name and serial number, so revoking either certificate revokes both.
 func (ca *CA) CrossSign(issuing *x509.Certificate, lifetime time.Duration, now time.Time) (*x509.Certificate, error) {
 	if !ca.IsRoot() || ca.cert.MaxPathLen == 0 {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%q cannot sign another CA: only a root that allows it can", ca.cert.Subject.CommonName)
@@ -62,8 +62,8 @@ func (ca *CA) CrossSign(issuing *x509.Certificate, lifetime time.Duration, now t
 	return x509.ParseCertificate(der)
 }
 
-// WithCertificate returns the CA with one more certificate, after the others. It returns ErrRefused
-// when key, name or serial number differ.
+// WithCertificate returns a copy of the CA with cert appended to its certificates. It returns
+// ErrRefused if cert has a different key, name or serial number.
 func (ca *CA) WithCertificate(cert *x509.Certificate) (*CA, error) {
 	key, ok := ca.cert.PublicKey.(*ecdsa.PublicKey)
 	switch {
@@ -76,12 +76,12 @@ func (ca *CA) WithCertificate(cert *x509.Certificate) (*CA, error) {
 		return ca, nil
 	}
 	all := append(ca.Certificates(), cert)
-	all = all[max(0, len(all)-maxRoots):] // nobody needs older ones
+	all = all[max(0, len(all)-maxRoots):] // drop the oldest certificates
 	return &CA{cert: all[0], key: ca.key, otherCerts: all[1:]}, nil
 }
 
-// ChainingTo returns the issuing CA with only those certificates that the roots signed, the latest
-// root's first; nil when there is none.
+// ChainingTo returns a copy of the issuing CA with only the certificates that these roots signed,
+// newest root first. It returns nil if they signed none.
 func (ca *CA) ChainingTo(roots []*x509.Certificate) *CA {
 	var certs []*x509.Certificate
 	for _, root := range slices.Backward(roots) {
@@ -97,7 +97,7 @@ func (ca *CA) ChainingTo(roots []*x509.Certificate) *CA {
 	return &CA{cert: certs[0], key: ca.key, otherCerts: certs[1:]}
 }
 
-// EncodeCertificates returns the certificates in PEM, one after the other.
+// EncodeCertificates returns the certificates as concatenated PEM blocks.
 func EncodeCertificates(certs []*x509.Certificate) []byte {
 	var out []byte
 	for _, cert := range certs {
@@ -120,34 +120,34 @@ func RootsOf(leaf *x509.Certificate, intermediates, roots []*x509.Certificate) [
 	return above
 }
 
-// Endorse signs a new root with the key of this one, so that a process that trusts this root can
-// trust the new one.
+// Endorse signs the next root with this root's key, so that a process that trusts this root can
+// trust the next.
 func (ca *CA) Endorse(next *x509.Certificate) ([]byte, error) {
 	sum := sha256.Sum256(endorsementText(next))
 	return ca.key.Sign(rand.Reader, sum[:], crypto.SHA256)
 }
 
-// Endorsed says whether the key of an old root has signed a new one.
+// Endorsed reports whether voucher is the old root's signature of the next root.
 func Endorsed(old, next *x509.Certificate, voucher []byte) bool {
 	key, ok := old.PublicKey.(*ecdsa.PublicKey)
 	sum := sha256.Sum256(endorsementText(next))
 	return ok && ecdsa.VerifyASN1(key, sum[:], voucher)
 }
 
-// endorsementText is the text that Endorse signs. It does not start like a certificate, because the
-// same key signs certificates too.
+// endorsementText returns the bytes that Endorse signs. The prefix keeps them from being mistaken
+// for a certificate, because the same key also signs certificates.
 func endorsementText(next *x509.Certificate) []byte {
 	return append([]byte("homelab: this root takes my place\n"), next.Raw...)
 }
 
-// OfferProof returns an HMAC that proves that somebody with the key offers the root. The key is
-// derived from the fleet's key. So a stolen root key is not enough to offer a new root.
+// OfferProof returns the HMAC that authenticates the offer of a new root. key is derived from the
+// fleet key, so a stolen root key is not enough to offer a root.
 func OfferProof(key []byte, root *x509.Certificate) []byte {
 	return mac(key, "offer", root, nil)
 }
 
-// IssuingProof returns an HMAC that proves that these are the controllers' issuing CAs, by the
-// controllers' names.
+// IssuingProof returns the HMAC that authenticates the controllers' issuing CAs. issuing is keyed
+// by controller name.
 func IssuingProof(key []byte, root *x509.Certificate, issuing map[string][]byte) []byte {
 	return mac(key, "issuing", root, issuing)
 }

@@ -25,9 +25,9 @@ const (
 	maxToken = 1024
 )
 
-// Token lets one process enrol, once. It contains the identity that the process gets, and the hash
-// of the root that a controller must prove before it gets the secret. The text of a token is one
-// word. Printing a Token does not show its secret.
+// Token lets one process enrol, once. It contains the identity to issue, and the hash of the root
+// that a controller must present before it receives the secret. A token's text form is one word.
+// Printing a Token does not show its secret.
 type Token struct {
 	Identity
 	// Root is the SHA-256 of the root's certificate in hex, see RootHash.
@@ -56,43 +56,43 @@ func (t Token) check() error {
 	return nil
 }
 
-// SecretHash returns what a controller stores instead of the secret. The secret is random, so a
-// slow hash is not needed.
+// SecretHash returns the hash that a controller stores instead of the secret. The secret is random,
+// so a slow hash is not needed.
 func SecretHash(secret []byte) string {
 	sum := sha256.Sum256(secret)
 	return hex.EncodeToString(sum[:])
 }
 
-// TokenID returns the id of the token with that SecretHash, for people and logs.
+// TokenID returns a token's short id for display and logs, given its SecretHash.
 func TokenID(secretHash string) string { return secretHash[:min(12, len(secretHash))] }
 
 // String returns the id of the token, without its secret.
 func (t Token) String() string { return "token " + TokenID(SecretHash(t.Secret)) }
 
-// GoString is String: %#v shows no secret either.
+// GoString keeps the secret out of %#v.
 func (t Token) GoString() string { return t.String() }
 
-// Text returns the token as people get it. It is secret.
+// Text returns the token in the form that the user pastes. The result is secret.
 func (t Token) Text() string {
 	var b bytes.Buffer
 	for _, part := range []string{t.Fleet, t.Role, t.Name} {
 		b.WriteByte(byte(len(part))) // 63 at most
 		b.WriteString(part)
 	}
-	root, _ := hex.DecodeString(t.Root) // was checked
+	root, _ := hex.DecodeString(t.Root) // check has validated it
 	b.Write(root)
 	b.Write(t.Secret)
 	b.Write(tokenSum(b.Bytes()))
 	return tokenPrefix + base64.RawURLEncoding.EncodeToString(b.Bytes())
 }
 
-// tokenSum detects an incomplete paste before any request is sent.
+// tokenSum returns the checksum that detects an incomplete paste before any request is sent.
 func tokenSum(data []byte) []byte {
 	sum := sha256.Sum256(data)
 	return sum[:sumBytes]
 }
 
-// ParseToken reads the text of a token. It returns ErrInvalid, and errors never quote the text.
+// ParseToken parses a token's text form. Its errors are ErrInvalid, and never quote the text.
 func ParseToken(text string) (Token, error) {
 	bad := func(why string) (Token, error) {
 		return Token{}, errdefs.Errorf(errdefs.ErrInvalid, "this is not a token (%s); paste the whole line that hlctl token create has printed", why)
@@ -103,7 +103,7 @@ func ParseToken(text string) (Token, error) {
 		return bad("it does not begin with " + tokenPrefix)
 	}
 	data, err := base64.RawURLEncoding.Strict().DecodeString(word)
-	// The decoder ignores line breaks. The same token would have many texts.
+	// Reject line breaks: the decoder ignores them, so one token would have many text forms.
 	if err != nil || len(data) < sumBytes || strings.ContainsAny(word, "\r\n") {
 		return bad("it holds other characters")
 	}
