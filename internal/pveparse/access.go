@@ -6,24 +6,23 @@ import (
 	"strings"
 )
 
-// Permission is one line of permissions on a VM.
+// Permission is one ACL entry on a VM.
 type Permission struct {
-	// Propagate tells whether it holds below the VM's path too.
+	// Propagate is true if the entry also applies below the VM's path.
 	Propagate bool
-	// Users, Groups and Tokens have it.
+	// Users, Groups and Tokens are granted the Roles.
 	Users, Groups, Tokens []string
-	// Roles are what they may.
-	Roles []string
+	Roles                 []string
 }
 
-// Equal tells whether two say the same.
+// Equal reports whether two entries are identical.
 func (p Permission) Equal(q Permission) bool {
 	return p.Propagate == q.Propagate && slices.Equal(p.Users, q.Users) && slices.Equal(p.Groups, q.Groups) &&
 		slices.Equal(p.Tokens, q.Tokens) && slices.Equal(p.Roles, q.Roles)
 }
 
-// Access is what /etc/pve/user.cfg says of one VM: its pool (empty: none), and who has
-// permissions on it alone.
+// Access parses /etc/pve/user.cfg. It returns a VM's pool (empty if it has none) and the ACL
+// entries on the VM's own path.
 func Access(text []byte, vmid int32) (pool string, permissions []Permission) {
 	id := strconv.Itoa(int(vmid))
 	for line := range strings.Lines(string(text)) {

@@ -9,17 +9,17 @@ import (
 	"strings"
 )
 
-// ClusterGuest is one VMID of .vmlist.
+// ClusterGuest is one VM or container in .vmlist.
 type ClusterGuest struct {
-	// VMID is the id.
 	VMID int32
-	// Node is the node whose folder holds its configuration.
+	// Node is the Proxmox node whose folder holds the guest's configuration.
 	Node string
 	// Type is qemu or lxc.
 	Type string
 }
 
-// VMList reads /etc/pve/.vmlist, by VMID. Without guests it has no "ids".
+// VMList parses /etc/pve/.vmlist, and returns the guests sorted by VMID. The file has no "ids" key
+// when there are no guests.
 func VMList(text []byte) ([]ClusterGuest, error) {
 	var file struct {
 		Version *int64 `json:"version"`
@@ -46,30 +46,28 @@ func VMList(text []byte) ([]ClusterGuest, error) {
 	return all, nil
 }
 
-// Members is /etc/pve/.members.
+// Members is the content of /etc/pve/.members.
 type Members struct {
-	// NodeName is this node.
+	// NodeName is the local node's name.
 	NodeName string
 	// Cluster is the PVE cluster's name; empty without one.
 	Cluster string
-	// Quorate tells whether it has quorum; only meaningful with a cluster.
+	// Quorate is true if the PVE cluster has quorum. It is meaningless on a standalone host.
 	Quorate bool
-	// Nodes are the cluster's nodes, by name.
+	// Nodes are the cluster's nodes, sorted by name.
 	Nodes []Member
 }
 
 // Member is one node of a PVE cluster.
 type Member struct {
-	// Name is the node's name.
 	Name string
-	// Online tells whether corosync sees it.
+	// Online is true if corosync sees the node.
 	Online bool
-	// Address is its address.
+	// Address is the node's IP address.
 	Address string
 }
 
-// ReadMembers reads /etc/pve/.members. A host without a cluster has the node's
-// name only.
+// ReadMembers parses /etc/pve/.members. On a standalone host, only NodeName is set.
 func ReadMembers(text []byte) (Members, error) {
 	var file struct {
 		NodeName string `json:"nodename"`
@@ -101,7 +99,7 @@ func ReadMembers(text []byte) (Members, error) {
 
 var haHead = regexp.MustCompile(`^(vm|ct):\s*(\d+)\s*$`)
 
-// HAManaged reads /etc/pve/ha/resources.cfg: the VMIDs that the HA manager manages.
+// HAManaged parses /etc/pve/ha/resources.cfg, and returns the VMIDs under HA management.
 func HAManaged(text []byte) map[int32]bool {
 	managed := map[int32]bool{}
 	for line := range strings.Lines(string(text)) {
@@ -112,9 +110,9 @@ func HAManaged(text []byte) map[int32]bool {
 	return managed
 }
 
-// RunningGuests reads /etc/pve/.rrd: the VMIDs that pvestatd saw running. Lines of
-// guests that are gone stay for minutes. PVE 9 writes pve-vm-9.0/, older ones
-// pve2.3-vm/; the first fields are the same, and of two lines the latest counts.
+// RunningGuests parses /etc/pve/.rrd, and reports for each VMID whether pvestatd saw it running.
+// Lines of deleted guests stay for minutes. PVE 9 uses the prefix pve-vm-9.0/ and older versions
+// use pve2.3-vm/, with the same leading fields. If a guest has two lines, the newer line wins.
 func RunningGuests(text []byte) map[int32]bool {
 	running, latest := map[int32]bool{}, map[int32]int64{}
 	for line := range strings.Lines(string(text)) {

@@ -1,10 +1,9 @@
-// Package pveparse reads what Proxmox VE writes: configuration files, status files and the
-// outputs of its programs. It is pure: texts in, values out. The driver and the agent read the
-// files of their own host with it, and hlctl those of a host that has no agent yet.
+// Package pveparse parses Proxmox VE's configuration files, status files and command output. It is
+// pure: it takes text and returns values. The driver and the agent use it for their own host, and
+// hlctl uses it for hosts that have no agent yet.
 //
-// The formats are those of PVE 8 and 9. The tests compare them with transcripts of the real
-// programs. The simulated Proxmox of the lab does not use this package: a common error would
-// cancel out.
+// It supports the formats of PVE 8 and 9, and its tests use transcripts of the real programs. The
+// lab's simulated Proxmox does not use this package, because a shared bug would cancel out.
 package pveparse
 
 import (
@@ -20,27 +19,27 @@ import (
 
 // Config is one VM's configuration file (qemu-server/N.conf).
 type Config struct {
-	// Main holds what is in force.
+	// Main holds the current settings.
 	Main Section
-	// Pending holds what waits for the next cold start, its "delete" key too; it
-	// has no keys when nothing waits.
+	// Pending holds the changes that take effect at the next cold start, including the "delete"
+	// key. It has no keys if nothing is pending.
 	Pending Section
-	// Snapshots are the snapshots' whole configurations, in the file's order.
+	// Snapshots holds each snapshot's full configuration, in file order.
 	Snapshots []Section
-	// Digest is the file's SHA-1 in hex, as qm's --digest takes it.
+	// Digest is the file's SHA-1 in hex, the value for qm's --digest.
 	Digest string
-	// odd: there is more in the file than was read of it.
+	// odd is true if the file has content that the other fields do not represent.
 	odd bool
 }
 
-// Section is one part of the file.
+// Section is one section of a VM's configuration file.
 type Section struct {
-	// Name is the text in brackets; empty for the first part.
+	// Name is the text in brackets. It is empty for the main section.
 	Name string
-	// Keys holds the settings; a line that is none is dropped, as Proxmox does at
-	// its next write.
+	// Keys holds the settings. Malformed lines are dropped, as Proxmox drops them at its next
+	// write.
 	Keys map[string]string
-	// Description is decoded, without the last line's end.
+	// Description is the decoded description, without a trailing newline.
 	Description string
 }
 
@@ -54,13 +53,12 @@ var (
 	markText    = regexp.MustCompile(`(?:^|\s)(hl1:\S+)`)
 )
 
-// VM reads a VM's configuration file. Any text is one; what cannot be read of it
-// is left out.
+// VM parses a VM's configuration file. It never fails, and skips lines that it cannot parse.
 func VM(text []byte) *Config {
 	sum := sha1.Sum(text)
 	c := &Config{Digest: hex.EncodeToString(sum[:]), Main: Section{Keys: map[string]string{}}}
 	c.Pending = Section{Name: "PENDING", Keys: map[string]string{}}
-	cloudinit := Section{Keys: map[string]string{}} // what the last-made ISO holds: of no interest
+	cloudinit := Section{Keys: map[string]string{}} // describes the last generated cloud-init ISO; discarded
 	section := &c.Main
 	var described []string
 	close := func() {
@@ -97,17 +95,16 @@ func VM(text []byte) *Config {
 	return c
 }
 
-// Decode undoes Proxmox's percent-encoding of a description's line. Text that is
-// not encoded stays as it is.
+// Decode undoes Proxmox's percent-encoding of a description line. Unencoded text is unchanged.
 func Decode(s string) string {
 	return encoded.ReplaceAllStringFunc(s, func(code string) string {
-		b, _ := hex.DecodeString(code[1:]) // it is two hex digits
+		b, _ := hex.DecodeString(code[1:]) // the pattern matched two hex digits
 		return string(b)
 	})
 }
 
-// Options reads Proxmox's comma-separated values: "local:x,size=4G". A first part
-// without "=" gets the key def.
+// Options parses a Proxmox property string such as "local:x,size=4G". If the first part has no "=",
+// it is stored under the key def.
 func Options(value, def string) map[string]string {
 	m := map[string]string{}
 	for i, part := range strings.Split(value, ",") {
@@ -122,9 +119,9 @@ func Options(value, def string) map[string]string {
 	return m
 }
 
-// HalfBuilt tells whether there is nothing but the lock of an unfinished create or
-// destroy (which keeps the VMID taken until its last step), or nothing at all, which
-// is what unlocking one leaves. A file that is damaged is not nothing.
+// HalfBuilt reports whether the file holds only the lock of an unfinished create or destroy, which
+// reserves the VMID until the task ends. An empty file counts too, because unlocking leaves one
+// behind. A damaged file does not count as empty.
 func (c *Config) HalfBuilt() bool {
 	if c.odd || len(c.Snapshots) > 0 || len(c.Pending.Keys) > 0 || c.Main.Description != "" {
 		return false
@@ -137,8 +134,8 @@ func (c *Config) HalfBuilt() bool {
 // (PVE/API2/Qemu.pm).
 const cloneBegun = "qmclone temporary file"
 
-// CloneBegun tells whether there is nothing but what qm clone writes first, or what
-// unlocking it leaves.
+// CloneBegun reports whether the file holds only the placeholder that qm clone writes first, with
+// or without its lock.
 func (c *Config) CloneBegun() bool {
 	if c.odd || len(c.Snapshots) > 0 || len(c.Pending.Keys) > 0 || strings.TrimSpace(c.Main.Description) != cloneBegun {
 		return false
@@ -146,11 +143,11 @@ func (c *Config) CloneBegun() bool {
 	return len(c.Main.Keys) == 0 || len(c.Main.Keys) == 1 && c.Lock() == "clone"
 }
 
-// Unfinished tells whether volumes of the VM's VMID may be on their way into its configuration, or
-// out of it.
+// Unfinished reports whether a create, clone or destroy is incomplete. The VMID may then own
+// volumes that the configuration does not list.
 func (c *Config) Unfinished() bool { return c.HalfBuilt() || c.CloneBegun() || c.Lock() == "clone" }
 
-// Mark is the first mark in the description; empty when there is none.
+// Mark returns the first ownership mark in the description, or "".
 func (c *Config) Mark() string {
 	if m := markText.FindStringSubmatch(c.Main.Description); m != nil {
 		return m[1]
@@ -158,7 +155,7 @@ func (c *Config) Mark() string {
 	return ""
 }
 
-// Marks are all marks in the description.
+// Marks returns all ownership marks in the description.
 func (c *Config) Marks() []string {
 	var marks []string
 	for word := range strings.FieldsSeq(c.Main.Description) {
@@ -169,35 +166,35 @@ func (c *Config) Marks() []string {
 	return marks
 }
 
-// UUID is the smbios1 uuid in lower case; empty when there is none.
+// UUID returns the smbios1 uuid in lower case, or "" if it is not set.
 func (c *Config) UUID() string {
 	return strings.ToLower(Options(c.Main.Keys["smbios1"], "uuid")["uuid"])
 }
 
-// Name is the VM's name; empty when it has none.
+// Name returns the VM's name, or "" if it has none.
 func (c *Config) Name() string { return c.Main.Keys["name"] }
 
-// Lock is the configuration's lock; empty is none.
+// Lock returns the configuration's lock, or "" if it is unlocked.
 func (c *Config) Lock() string { return c.Main.Keys["lock"] }
 
-// Template tells whether it is a template.
+// Template reports whether the VM is a template.
 func (c *Config) Template() bool { return truth(c.Main.Keys["template"]) }
 
-// Protection tells whether Proxmox refuses to destroy it.
+// Protection reports whether the protection flag is set, so that Proxmox refuses to destroy the VM.
 func (c *Config) Protection() bool { return truth(c.Main.Keys["protection"]) }
 
-// OnBoot tells whether it starts with its host.
+// OnBoot reports whether the VM starts when its host boots.
 func (c *Config) OnBoot() bool { return truth(c.Main.Keys["onboot"]) }
 
-// Agent tells whether the guest agent's channel is configured.
+// Agent reports whether the QEMU guest agent is enabled.
 func (c *Config) Agent() bool { return truth(Options(c.Main.Keys["agent"], "enabled")["enabled"]) }
 
-// MemoryBytes is the configured memory; Proxmox's default is 512 MiB.
+// MemoryBytes returns the configured memory, or Proxmox's default of 512 MiB.
 func (c *Config) MemoryBytes() int64 {
 	return mebibytes(Options(c.Main.Keys["memory"], "current")["current"], 512)
 }
 
-// CPUs is the number of virtual CPUs: vcpus, or cores times sockets.
+// CPUs returns the number of virtual CPUs: vcpus if set, otherwise cores times sockets.
 func (c *Config) CPUs() int32 {
 	if n := c.VCPUs(); n > 0 {
 		return n
@@ -205,21 +202,21 @@ func (c *Config) CPUs() int32 {
 	return number(c.Main.Keys["cores"], 1) * c.Sockets()
 }
 
-// VCPUs is how many of the virtual CPUs are plugged in at the start; 0 is all.
+// VCPUs returns how many virtual CPUs are plugged in at start; 0 means all.
 func (c *Config) VCPUs() int32 { return number(c.Main.Keys["vcpus"], 0) }
 
-// Sockets is over how many sockets the cores are spread, each with as many.
+// Sockets returns the number of CPU sockets, at least 1.
 func (c *Config) Sockets() int32 { return max(1, number(c.Main.Keys["sockets"], 1)) }
 
-// Tags are the tags, sorted.
+// Tags returns the tags in lower case, sorted and without duplicates.
 func (c *Config) Tags() []string {
-	// Proxmox takes upper case only where datacenter.cfg says so; it means the same.
+	// Proxmox keeps upper case only if datacenter.cfg allows it. We ignore case.
 	tags := strings.FieldsFunc(strings.ToLower(c.Main.Keys["tags"]), func(r rune) bool { return strings.ContainsRune(";, ", r) })
 	slices.Sort(tags)
 	return slices.Compact(tags)
 }
 
-// SnapshotNames are the snapshots' names, in the file's order.
+// SnapshotNames returns the snapshots' names in file order.
 func (c *Config) SnapshotNames() []string {
 	var names []string
 	for _, s := range c.Snapshots {
@@ -230,34 +227,34 @@ func (c *Config) SnapshotNames() []string {
 
 // Drive is one disk, drive or unused volume of a VM.
 type Drive struct {
-	// Slot is the key: scsi0, ide2, unused0, efidisk0.
+	// Slot is the configuration key: scsi0, ide2, unused0, efidisk0.
 	Slot string
 	// Volid is the volume (local:201/vm-201-disk-0.raw), "none", "cdrom" or a path.
 	Volid string
-	// SizeBytes is the size as written; 0 when none is written.
+	// SizeBytes is the size option, or 0 if the drive has none.
 	SizeBytes int64
-	// CDROM tells that it is read as a CD: an ISO or the cloud-init volume.
+	// CDROM is true for media=cdrom: an ISO or the cloud-init volume.
 	CDROM bool
 }
 
-// Volume tells whether the drive is a volume of a storage.
+// Volume reports whether the drive is a volume on a Proxmox storage.
 func (d Drive) Volume() bool { return Storage(d.Volid) != "" }
 
-// Disk tells whether it is attached and holds data: no CD, nothing unused.
+// Disk reports whether the drive is an attached volume, rather than a CD-ROM or an unused volume.
 func (d Drive) Disk() bool {
 	return d.Volume() && !d.CDROM && !Unused(d.Slot)
 }
 
-// CloudInit tells whether it is the cloud-init drive, which Proxmox makes by itself. It
-// may be on any bus.
+// CloudInit reports whether this is the cloud-init drive that Proxmox generates. It can be on any
+// bus.
 func (d Drive) CloudInit() bool {
 	return d.CDROM && d.Volume() && strings.Contains(d.Volid[strings.LastIndexAny(d.Volid, ":/")+1:], "cloudinit")
 }
 
-// Device tells whether the drive is a file or device of the host, by its path.
+// Device reports whether the drive is the path of a file or device on the host.
 func (d Drive) Device() bool { return strings.HasPrefix(d.Volid, "/") }
 
-// Drives are the section's drives, by slot.
+// Drives returns the section's drives, sorted by slot.
 func (s Section) Drives() []Drive {
 	var drives []Drive
 	for key, value := range s.Keys {
@@ -272,7 +269,7 @@ func (s Section) Drives() []Drive {
 	return drives
 }
 
-// Drive is the main section's drive at slot.
+// Drive returns the drive in a slot of the main section.
 func (c *Config) Drive(slot string) (Drive, bool) {
 	for _, d := range c.Main.Drives() {
 		if d.Slot == slot {
@@ -282,12 +279,12 @@ func (c *Config) Drive(slot string) (Drive, bool) {
 	return Drive{}, false
 }
 
-// Sections are all parts of the file that may name volumes.
+// Sections returns all sections that can refer to volumes.
 func (c *Config) Sections() []Section {
 	return append([]Section{c.Main, c.Pending}, c.Snapshots...)
 }
 
-// Paths are the host's files and devices that any part of the file names as drives.
+// Paths returns the host files and devices that any section uses as drives.
 func (c *Config) Paths() []string {
 	var paths []string
 	for _, s := range c.Sections() {
@@ -301,8 +298,8 @@ func (c *Config) Paths() []string {
 	return slices.Compact(paths)
 }
 
-// Volumes are all volumes that any part of the file names, saved memory states
-// too, sorted and once each.
+// Volumes returns the volumes that any section refers to, including saved memory states, sorted and
+// without duplicates.
 func (c *Config) Volumes() []string {
 	var volumes []string
 	for _, s := range c.Sections() {
@@ -321,21 +318,21 @@ func (c *Config) Volumes() []string {
 
 // NIC is one network interface of a VM.
 type NIC struct {
-	// Index is the number in its key (net0).
+	// Index is the number in the key: 0 for net0.
 	Index int
-	// Model is the kind of card (virtio).
+	// Model is the emulated card, such as virtio.
 	Model string
 	// MAC is the hardware address, upper case.
 	MAC string
-	// Bridge is the host's bridge; empty is none.
+	// Bridge is the host bridge, or empty if the NIC has none.
 	Bridge string
-	// VLAN is the VLAN tag; 0 is none.
+	// VLAN is the VLAN tag, or 0 if untagged.
 	VLAN int
-	// Firewall tells whether Proxmox's firewall filters it.
+	// Firewall is true if Proxmox's firewall filters the NIC.
 	Firewall bool
 }
 
-// NICs are the network interfaces in their order.
+// NICs returns the network interfaces, sorted by index.
 func (c *Config) NICs() []NIC {
 	var nics []NIC
 	for key, value := range c.Main.Keys {
@@ -367,7 +364,7 @@ func (c *Config) NICs() []NIC {
 	return nics
 }
 
-// truth reads Proxmox's booleans.
+// truth parses a Proxmox boolean.
 func truth(s string) bool {
 	switch strings.ToLower(s) {
 	case "1", "on", "yes", "true":
@@ -390,8 +387,8 @@ func mebibytes(s string, def int64) int64 {
 	return def << 20
 }
 
-// AtNextStart is the configuration with the values that wait for the next cold
-// start in force.
+// AtNextStart returns the configuration with its pending changes applied, as after the next cold
+// start.
 func (c *Config) AtNextStart() *Config {
 	next := &Config{Main: Section{Keys: map[string]string{}}, Digest: c.Digest}
 	for k, v := range c.Main.Keys {
@@ -408,7 +405,7 @@ func (c *Config) AtNextStart() *Config {
 	return next
 }
 
-// Deleting are the keys that are taken away at the next cold start.
+// Deleting returns the keys that the next cold start deletes.
 func (c *Config) Deleting() []string {
 	keys := list(c.Pending.Keys["delete"])
 	for i, k := range keys {

@@ -6,23 +6,23 @@ import (
 	"strings"
 )
 
-// Container is what is wanted of a container's configuration (lxc/N.conf).
+// Container holds the fields that we need from a container's configuration (lxc/N.conf).
 type Container struct {
-	// Name is its hostname.
+	// Name is the container's hostname.
 	Name string
-	// MemoryBytes is its limit; Proxmox's default is 512 MiB.
+	// MemoryBytes is the memory limit. Proxmox's default is 512 MiB.
 	MemoryBytes int64
-	// OnBoot tells whether it starts with its host.
+	// OnBoot is true if the container starts when its host boots.
 	OnBoot bool
-	// Volumes are the volumes it names.
+	// Volumes are the volumes that the configuration refers to.
 	Volumes []string
-	// Paths are the host's folders and devices it names.
+	// Paths are the host folders and devices that the container mounts.
 	Paths []string
 }
 
 var mountKey = regexp.MustCompile(`^(rootfs|mp\d+|unused\d+)$`)
 
-// LXC reads a container's configuration file, whose first part is like a VM's.
+// LXC parses a container's configuration file, which has the same syntax as a VM's.
 func LXC(text []byte) Container {
 	c := VM(text)
 	ct := Container{Name: c.Main.Keys["hostname"], MemoryBytes: mebibytes(c.Main.Keys["memory"], 512), OnBoot: c.OnBoot()}

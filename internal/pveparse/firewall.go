@@ -16,13 +16,13 @@ type Firewall struct {
 	Sets    map[string][]string       // IP sets, by name in lower case; an entry may begin with !
 }
 
-// FirewallRule is one that is in force. Empty fields match everything.
+// FirewallRule is an enabled firewall rule. Empty fields match everything.
 type FirewallRule struct {
 	Type                                       string // in, out, forward or group
 	Action                                     string // ACCEPT, DROP, REJECT, or the name of a security group
 	Macro                                      string
 	Interface, Proto, DestPort, Source, Target string
-	// More is whether it has other conditions.
+	// More is true if the rule has conditions that the other fields do not represent.
 	More bool
 }
 
@@ -31,7 +31,7 @@ var (
 	firewallMacro   = regexp.MustCompile(`^(\S+)\((ACCEPT|DROP|REJECT)\)$`)
 )
 
-// ReadFirewall reads a firewall file. Lines that Proxmox would pass over are left out.
+// ReadFirewall parses a firewall file. It skips the lines that Proxmox would skip.
 func ReadFirewall(text string) Firewall {
 	f := Firewall{Options: map[string]string{}, Groups: map[string][]FirewallRule{}, Aliases: map[string]string{}, Sets: map[string][]string{}}
 	section, name := "", ""
@@ -70,7 +70,7 @@ func ReadFirewall(text string) Firewall {
 }
 
 func readFirewallRule(words []string) (r FirewallRule, ok bool) {
-	if len(words) < 2 || strings.HasPrefix(words[0], "|") { // | switches it off
+	if len(words) < 2 || strings.HasPrefix(words[0], "|") { // a leading | disables the rule
 		return r, false
 	}
 	r.Type, r.Action = strings.ToLower(words[0]), words[1]
@@ -100,8 +100,8 @@ func readFirewallRule(words []string) (r FirewallRule, ok bool) {
 	return r, true
 }
 
-// HitsPort says whether a rule is about a port, whoever comes. Macros are for well-known
-// services, which ours is none of.
+// HitsPort reports whether a rule matches the protocol and port, regardless of the source. Macros
+// never match, because they stand for well-known services and our ports are not among them.
 func (r FirewallRule) HitsPort(proto string, port int) bool {
 	if r.Macro != "" || r.Proto != "" && !strings.EqualFold(r.Proto, proto) {
 		return false

@@ -7,26 +7,25 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// GuestResult is what came of a command in a guest.
+// GuestResult is the result of a command that ran in a guest.
 type GuestResult struct {
-	// Running tells that it has not ended, with its process there; the rest is empty.
+	// Running is true if the command has not exited yet. Only PID is set then.
 	Running bool
-	// PID is its process in the guest; 0 when it is not told.
+	// PID is the command's process id in the guest, or 0 if it was not reported.
 	PID int64
-	// Stdout and Stderr are its output, as far as the guest agent kept it.
+	// Stdout and Stderr hold as much output as the guest agent kept.
 	Stdout, Stderr string
-	// Exit is its exit code; 128 and the signal when one ended it, as shells say it.
+	// Exit is the exit code. As in a shell, it is 128 plus the signal number for a killed command.
 	Exit int32
-	// Truncated tells that output was cut.
+	// Truncated is true if the guest agent cut the output.
 	Truncated bool
 }
 
-// GuestExec reads the answer of qm guest exec and of qm guest exec-status. What does
-// not read as one is Unavailable.
+// GuestExec parses the output of qm guest exec and qm guest exec-status. It returns ErrUnavailable
+// if the output cannot be parsed.
 //
-// The output of a command is in it byte for byte, as Perl prints it, so that the
-// whole need not be UTF-8: it is read as Latin-1, which has a character for every
-// byte.
+// Perl prints the command's output byte for byte, so the JSON may not be valid UTF-8. GuestExec
+// therefore decodes it as Latin-1, which has a character for every byte.
 func GuestExec(stdout string) (GuestResult, error) {
 	var answer struct {
 		Exited   int    `json:"exited"`

@@ -11,8 +11,8 @@ import (
 
 var progressLine = regexp.MustCompile(`^transferred (.+) of (.+) \((\d+(?:\.\d+)?)%\)$`)
 
-// Progress reads a line of an import or copy: "transferred 8.3 MiB of 64.0 MiB
-// (12.93%)". 100 % may be told twice, and before a failure.
+// Progress parses a progress line of an import or copy: "transferred 8.3 MiB of 64.0 MiB (12.93%)".
+// Proxmox may print 100% twice, and may still fail afterwards.
 func Progress(line string) (done, whole string, percent float64, ok bool) {
 	m := progressLine.FindStringSubmatch(strings.TrimSpace(line))
 	if m == nil {
@@ -22,7 +22,7 @@ func Progress(line string) (done, whole string, percent float64, ok bool) {
 	return m[1], m[2], p, true
 }
 
-// chatter are the lines that say nothing about a failure.
+// chatter matches output lines that do not explain a failure.
 var chatter = []*regexp.Regexp{
 	progressLine,
 	regexp.MustCompile(`^Formatting '`),
@@ -38,8 +38,8 @@ var chatter = []*regexp.Regexp{
 	regexp.MustCompile(`^Task finished with \d+ warning`),
 }
 
-// Reason is what a program said about its failure, in one line. The reason stands
-// on stdout for tasks (QEMU's own messages), its last line only on stderr.
+// Reason condenses a failed program's output into one line. It reads stdout too, because a task
+// prints its reason there (QEMU's own messages) and only the last line on stderr.
 func Reason(stdout, stderr string) string {
 	var lines []string
 	for _, text := range []string{stdout, stderr} {
@@ -53,14 +53,14 @@ func Reason(stdout, stderr string) string {
 			lines = append(lines, trimmed)
 		}
 	}
-	// The end is where the reason is; QEMU can say a great deal before.
+	// Keep the last lines: they hold the reason, and QEMU can print a lot before them.
 	if len(lines) > 6 {
 		lines = append([]string{"..."}, lines[len(lines)-6:]...)
 	}
 	return strings.Join(lines, "; ")
 }
 
-// Warnings are the lines of a task that ended well but not wholly: "WARN: Could not
+// Warnings returns the warnings of a task that succeeded only partly, such as "WARN: Could not
 // remove disk ...".
 func Warnings(stdout string) []string {
 	var all []string
@@ -72,8 +72,8 @@ func Warnings(stdout string) []string {
 	return all
 }
 
-// kinds is what the texts of Proxmox mean, the first that fits. Proxmox's exit
-// codes say nothing: the same text comes with 2 or 255.
+// kinds maps Proxmox's error messages to error kinds; the first match wins. Exit codes are useless
+// here, because the same message comes with 2 or 255.
 var kinds = []struct {
 	text *regexp.Regexp
 	kind errdefs.Kind
@@ -92,14 +92,14 @@ var kinds = []struct {
 	{regexp.MustCompile(`No QEMU guest agent configured`), errdefs.ErrUnsupported},
 	{regexp.MustCompile(`QEMU guest agent is not running|qmp command '.*' failed|got timeout`), errdefs.ErrUnavailable},
 	{regexp.MustCompile(`Configuration file '.*' does not exist|unable to find configuration file for VM`), errdefs.ErrNotFound},
-	// Not NotFound: that is for the VM itself.
+	// ErrNotFound is reserved for a missing VM, so a missing volume is ErrRefused.
 	{regexp.MustCompile(`volume '.*' does not exist|no such (logical )?volume|can't find file '|non-existent or non-regular file`), errdefs.ErrRefused},
 	{regexp.MustCompile(`start failed:|is too old to run machine type|EFI base image '.*' not found|VM is paused|VM \d+ is not running`), errdefs.ErrRefused},
 	{regexp.MustCompile(`already exists`), errdefs.ErrExists},
 	{regexp.MustCompile(`400 Parameter verification failed|unable to parse|Unknown option|invalid format|too many arguments|not enough arguments`), errdefs.ErrInvalid},
 }
 
-// Kind is the kind of a failure, by its texts; empty when they are not known.
+// Kind classifies a failure by its output. It returns "" for an unknown message.
 func Kind(stdout, stderr string) errdefs.Kind {
 	for _, k := range kinds {
 		if k.text.MatchString(stderr) || k.text.MatchString(stdout) {

@@ -7,7 +7,7 @@ import (
 
 // ReplicationJob is one job of replication.cfg.
 type ReplicationJob struct {
-	// ID is its name: the guest's VMID and a number (201-0).
+	// ID is the job's name: the guest's VMID and a number (201-0).
 	ID string
 	// VMID is the guest that is replicated.
 	VMID int32

@@ -10,47 +10,45 @@ import (
 
 // StorageConfig is one storage of storage.cfg.
 type StorageConfig struct {
-	// Name is its id.
+	// Name is the storage id.
 	Name string
 	// Type is dir, zfspool, lvmthin...
 	Type string
-	// Path is the folder of a directory storage (or a network one's mount point).
+	// Path is the folder of a directory storage, or the mount point of a network storage.
 	Path string
 	// Pool is a ZFS pool or dataset.
 	Pool string
 	// VG is a volume group.
 	VG string
-	// Content are the types it may hold.
+	// Content lists the allowed content types.
 	Content []string
-	// Folders are the folders below Path of content types that have another one than
-	// Proxmox gives them.
+	// Folders maps content types to custom subfolders of Path (content-dirs).
 	Folders map[string]string
-	// Nodes are the nodes it is for; empty is all.
-	Nodes []string
-	// Disabled tells that it is switched off.
+	// Nodes restricts the storage to these nodes. Empty means all nodes.
+	Nodes    []string
 	Disabled bool
-	// Shared tells that all nodes see the same volumes.
+	// Shared is true if all nodes see the same volumes.
 	Shared bool
-	// MountPoint tells that Path must be a mount point to be active; it holds the
-	// mount point when that is another folder.
+	// MountPoint, if set, must be mounted for the storage to be active (is_mountpoint). It is Path
+	// unless the file names another folder.
 	MountPoint string
-	// Thin tells that a disk takes space only as it is written.
+	// Thin is true if disks are thin-provisioned.
 	Thin bool
 }
 
 var storageHead = regexp.MustCompile(`^(\S+):\s*(\S+)\s*$`)
 
-// plugin is what the storages of one type have in common (PVE/Storage/*Plugin.pm).
+// plugin holds the properties of a storage type (PVE/Storage/*Plugin.pm).
 type plugin struct {
-	// content is what one may hold whose content is not stated.
+	// content lists the default content types.
 	content []string
-	// shared tells that all nodes see the same volumes, whatever the file says.
+	// shared is true if the type is always shared, whatever storage.cfg says.
 	shared bool
-	// templates tells that a disk can become a template's, and others stand on it.
+	// templates is true if a disk can become a template's base image for linked clones.
 	templates bool
-	// renames tells that a disk can be given to another VM.
+	// renames is true if a disk can be reassigned to another VM.
 	renames bool
-	// thin tells that disks are thin unless the storage says otherwise. On ZFS they need sparse.
+	// thin is true if disks are thin-provisioned by default. ZFS needs the sparse option for that.
 	thin bool
 }
 
@@ -72,8 +70,8 @@ var plugins = map[string]plugin{
 	"esxi":        {content: []string{"import"}, shared: true},
 }
 
-// subfolders is where a storage with a path keeps its content unless it says
-// otherwise (PVE/Storage/Plugin.pm).
+// subfolders maps each content type to its default folder below a storage's path
+// (PVE/Storage/Plugin.pm).
 var subfolders = map[string]string{
 	"images": "images", "rootdir": "private", "iso": "template/iso", "vztmpl": "template/cache",
 	"backup": "dump", "snippets": "snippets", "import": "import",
@@ -105,7 +103,7 @@ func Storages(text []byte) []StorageConfig {
 	return withLocal(all)
 }
 
-// set takes one line of a storage's section.
+// set applies one line of a storage's section.
 func (s *StorageConfig) set(key, value string) {
 	switch key {
 	case "path":
@@ -143,7 +141,7 @@ func (s *StorageConfig) set(key, value string) {
 	}
 }
 
-// complete fills in what the file leaves to the plugin.
+// complete fills in the storage type's defaults.
 func (s *StorageConfig) complete() {
 	if p, known := plugins[s.Type]; s.Content == nil && known {
 		s.Content = slices.Clone(p.content)
@@ -158,8 +156,8 @@ func (s *StorageConfig) complete() {
 	}
 }
 
-// withLocal sees to it that there is a storage "local" as Proxmox has it on every
-// node: a folder that is always /var/lib/vz (PVE/Storage/Plugin.pm, parse_config).
+// withLocal ensures that the storage "local" exists and is the directory /var/lib/vz, as Proxmox
+// does on every node (PVE/Storage/Plugin.pm, parse_config).
 func withLocal(all []StorageConfig) []StorageConfig {
 	const folder = "/var/lib/vz"
 	i := slices.IndexFunc(all, func(s StorageConfig) bool { return s.Name == "local" })
@@ -177,15 +175,15 @@ func withLocal(all []StorageConfig) []StorageConfig {
 	return all
 }
 
-// For tells whether the storage is enabled for a node.
+// For reports whether the storage is enabled on a node.
 func (s StorageConfig) For(node string) bool {
 	return !s.Disabled && (len(s.Nodes) == 0 || slices.Contains(s.Nodes, node))
 }
 
-// Holds tells whether the storage may hold a content type.
+// Holds reports whether the storage allows a content type.
 func (s StorageConfig) Holds(content string) bool { return slices.Contains(s.Content, content) }
 
-// Folder is where a storage with a path keeps a content type; empty without a path.
+// Folder returns the folder for a content type, or "" if the storage has no path.
 func (s StorageConfig) Folder(content string) string {
 	if s.Path == "" {
 		return ""
@@ -196,11 +194,11 @@ func (s StorageConfig) Folder(content string) string {
 	return path.Join(s.Path, subfolders[content])
 }
 
-// Templates tells whether a disk on it can become a template's. What is not known of
-// a type that others made counts as no.
+// Templates reports whether the storage supports template disks. It returns false for unknown,
+// third-party storage types.
 func (s StorageConfig) Templates() bool { return plugins[s.Type].templates }
 
-// Renames tells whether a disk on it can be given to another VM, which renames it.
+// Renames reports whether the storage can reassign a disk to another VM, which renames the volume.
 func (s StorageConfig) Renames() bool { return plugins[s.Type].renames }
 
 func list(s string) []string {
@@ -211,11 +209,10 @@ func list(s string) []string {
 type StorageStatus struct {
 	// Name is the storage's id.
 	Name string
-	// Type is its type.
 	Type string
 	// Status is active, inactive or disabled.
 	Status string
-	// TotalBytes, UsedBytes and AvailableBytes are 0 when it is not active.
+	// TotalBytes, UsedBytes and AvailableBytes are 0 unless the storage is active.
 	TotalBytes, UsedBytes, AvailableBytes int64
 }
 
@@ -239,13 +236,11 @@ func PvesmStatus(out string) []StorageStatus {
 
 // ListedVolume is one line of pvesm list.
 type ListedVolume struct {
-	// Volid is the volume.
 	Volid string
-	// Format and Type are raw, qcow2, iso... and images, snippets...
+	// Format is raw, qcow2, iso and so on. Type is the content type, such as images or snippets.
 	Format, Type string
-	// SizeBytes is its size.
-	SizeBytes int64
-	// VMID is the owner; 0 when it has none.
+	SizeBytes    int64
+	// VMID is the owning VM, or 0 if the volume has no owner.
 	VMID int32
 }
 

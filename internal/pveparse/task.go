@@ -8,29 +8,29 @@ import (
 	"time"
 )
 
-// UPID names one task of Proxmox.
+// UPID is the parsed id of a Proxmox task.
 type UPID struct {
-	// Text is the whole of it.
+	// Text is the unparsed UPID.
 	Text string
-	// Node is where it runs.
+	// Node is the node that runs the task.
 	Node string
-	// PID and PStart are the worker's process and its start, in clock ticks since
-	// boot, as field 22 of /proc/PID/stat.
+	// PID is the worker's process id. PStart is its start time in clock ticks since boot, as in
+	// field 22 of /proc/PID/stat.
 	PID, PStart int64
-	// Start is when it began.
+	// Start is the task's start time.
 	Start time.Time
 	// Type is qmcreate, qmstart, imgdel...
 	Type string
 	// ID is the VMID for tasks on a VM; 100@local for imgdel, 100-scsi1 or
 	// 100-scsi1>200-scsi1 for moves of a disk.
 	ID string
-	// User is who asked for it.
+	// User is the user who started the task.
 	User string
 }
 
 var upidText = regexp.MustCompile(`^UPID:([^:\s]+):([0-9A-Fa-f]{8,9}):([0-9A-Fa-f]{8,9}):([0-9A-Fa-f]{8}):([^:\s]+):([^:\s]*):([^:\s]+):$`)
 
-// ReadUPID reads UPID:NODE:PID:PSTART:START:TYPE:ID:USER:, numbers in hex.
+// ReadUPID parses UPID:NODE:PID:PSTART:START:TYPE:ID:USER:, whose numbers are in hex.
 func ReadUPID(s string) (UPID, bool) {
 	m := upidText.FindStringSubmatch(s)
 	if m == nil {
@@ -45,7 +45,7 @@ func ReadUPID(s string) (UPID, bool) {
 
 var taskID = regexp.MustCompile(`^(\d+)(?:@|-[a-z]+\d+(?:(?:>|%3E)(\d+)-[a-z]+\d+)?$|$)`)
 
-// VMIDs are the VMs the task works on; a move of a disk may work on two.
+// VMIDs returns the VMs that the task operates on. A disk move can involve two.
 func (u UPID) VMIDs() []int32 {
 	var ids []int32
 	if m := taskID.FindStringSubmatch(u.ID); m != nil {
@@ -58,24 +58,23 @@ func (u UPID) VMIDs() []int32 {
 	return ids
 }
 
-// consoles are the types of tasks that last as long as somebody looks at a guest's
-// screen. They change nothing of it.
+// consoles lists the task types of open consoles. They last as long as the console is open, and do
+// not change the guest.
 var consoles = []string{"vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell"}
 
-// Console tells whether the task is an open console.
+// Console reports whether the task is an open console.
 func (u UPID) Console() bool { return slices.Contains(consoles, u.Type) }
 
 // EndedTask is one line of /var/log/pve/tasks/index.
 type EndedTask struct {
 	UPID
-	// End is when it ended.
 	End time.Time
 	// Status is OK, "WARNINGS: n" or the error's first line.
 	Status string
 }
 
-// EndedTasks reads the tasks of VMs in /var/log/pve/tasks/index ("UPID ENDHEX
-// STATUS"), the earliest end first.
+// EndedTasks parses /var/log/pve/tasks/index ("UPID ENDHEX STATUS"), and returns the VM tasks in
+// the order in which they ended.
 func EndedTasks(text []byte) []EndedTask {
 	var all []EndedTask
 	for line := range strings.Lines(string(text)) {
@@ -92,15 +91,15 @@ func EndedTasks(text []byte) []EndedTask {
 	return all
 }
 
-// stopping and starting are the types of tasks that end and begin a VM's life.
+// stopping and starting list the task types that stop a VM, and that start or create one.
 var (
 	stopping = []string{"qmstop", "qmshutdown", "qmsuspend", "qmdestroy"}
 	starting = []string{"qmstart", "qmresume", "qmreboot", "qmcreate", "qmrestore"}
 )
 
-// LastStops gives for each VMID the latest task that stopped it, unless one that
-// started or made it ended well after that: what ended it since then was no task.
-// The lists are in the order of time.
+// LastStops returns the latest task that stopped each VMID. It omits a VM that a later task
+// successfully started or created: if that VM is stopped now, no task stopped it. The lists must be
+// in chronological order.
 func LastStops(lists ...[]EndedTask) map[int32]EndedTask {
 	last := map[int32]EndedTask{}
 	for _, t := range slices.Concat(lists...) {
@@ -116,7 +115,7 @@ func LastStops(lists ...[]EndedTask) map[int32]EndedTask {
 	return last
 }
 
-// BootTime reads the time of the boot from /proc/stat.
+// BootTime returns the boot time from the content of /proc/stat.
 func BootTime(stat []byte) (time.Time, bool) {
 	for line := range strings.Lines(string(stat)) {
 		if text, ok := strings.CutPrefix(line, "btime "); ok {
@@ -127,9 +126,9 @@ func BootTime(stat []byte) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// ActiveTasks reads /var/log/pve/tasks/active: the tasks that have not ended by it
-// ("UPID", "UPID 0"); those that have carry an end and a status. A worker that was
-// killed is still listed: its process must be looked for.
+// ActiveTasks parses /var/log/pve/tasks/active, and returns the tasks that have no end time and
+// status yet ("UPID" or "UPID 0"). A killed worker stays listed, so the caller must check that its
+// process exists.
 func ActiveTasks(text []byte) []UPID {
 	var all []UPID
 	for line := range strings.Lines(string(text)) {
@@ -144,8 +143,8 @@ func ActiveTasks(text []byte) []UPID {
 	return all
 }
 
-// StartTime reads a process's start from /proc/PID/stat: field 22, in clock ticks
-// since boot. The second field may hold spaces and parentheses.
+// StartTime returns a process's start time from /proc/PID/stat: field 22, in clock ticks since
+// boot. The second field may contain spaces and parentheses.
 func StartTime(stat string) (ticks int64, ok bool) {
 	end := strings.LastIndexByte(stat, ')')
 	if end < 0 {
@@ -156,14 +155,14 @@ func StartTime(stat string) (ticks int64, ok bool) {
 		return 0, false
 	}
 	if f[0] == "Z" || f[0] == "X" {
-		return 0, false // dead, only not reaped yet
+		return 0, false // dead, but not reaped yet
 	}
 	n, err := strconv.ParseInt(f[19], 10, 64)
 	return n, err == nil
 }
 
-// KVM reads a process's command line (/proc/PID/cmdline): whether it is the kvm of
-// that VM, as Proxmox itself judges it: by -pidfile, and here by -id too.
+// KVM reports whether a command line (/proc/PID/cmdline) belongs to the VM's kvm process. It checks
+// -pidfile, as Proxmox does, and also -id.
 func KVM(cmdline []byte, vmid int32) bool {
 	argv := strings.Split(string(cmdline), "\x00")
 	id := strconv.Itoa(int(vmid))

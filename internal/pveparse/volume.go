@@ -11,8 +11,8 @@ var (
 	storageName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9\-_.]*$`)
 	sizeText    = regexp.MustCompile(`^(\d+(?:\.\d+)?)([KMGT]?)$`)
 
-	// What the plugins of Proxmox take for the name of a disk image (parse_volname).
-	// On storages with a path the folder names the owner, on others the name itself.
+	// These patterns match the disk image names that Proxmox's plugins accept (parse_volname). On a
+	// storage with a path, the folder gives the owner's VMID. On other storages, the name does.
 	inFolder  = regexp.MustCompile(`^(?:\d+/[^/\s]+/)?(\d+)/([^/\s]+\.(?:raw|qcow2|vmdk|subvol))$`)
 	snapshot  = regexp.MustCompile(`^snap-.*\.qcow2$`)
 	inPool    = regexp.MustCompile(`^(?:(?:base|basevol)-\d+-\S+/)?(?:vm|base|subvol|basevol)-(\d+)-[^/\s]+$`)
@@ -20,8 +20,8 @@ var (
 	givenName = regexp.MustCompile(`^(?:vm|base|subvol|basevol)-(\d+)-(?:disk-\d+|cloudinit|state-[^/]+)(?:\.(?:raw|qcow2|vmdk|subvol))?$`)
 )
 
-// Storage is the storage of a volume id; empty when the text is no volume id
-// ("none", "cdrom", a path).
+// Storage returns the storage of a volume id, or "" if the text is not a volume id ("none",
+// "cdrom", a path).
 func Storage(volid string) string {
 	storage, name, ok := strings.Cut(volid, ":")
 	if !ok || name == "" || !storageName.MatchString(storage) {
@@ -30,10 +30,9 @@ func Storage(volid string) string {
 	return storage
 }
 
-// Owner is the VMID whose disk image a volume is, as Proxmox judges it: on a storage
-// with a path the folder that holds it (local:201/old.raw is 201's), else the number
-// in its name. It is 0 for what is no disk image: ISO files, backups, and the snapshot
-// files that a disk stands on.
+// Owner returns the VMID that owns a disk image, by Proxmox's rules. On a storage with a path that
+// is the image's folder (201 for local:201/old.raw), otherwise the number in its name. Owner
+// returns 0 for other volumes: ISO files, backups, and the snapshot files that back a disk.
 func Owner(volid string) int32 {
 	name := strings.TrimPrefix(volid, Storage(volid)+":")
 	m := inFolder.FindStringSubmatch(name)
@@ -46,14 +45,14 @@ func Owner(volid string) int32 {
 	return vmid(m)
 }
 
-// Given tells whether a disk image has a name that Proxmox gives by itself, with its
-// owner's VMID. One of another name was put there by a person.
+// Given reports whether a disk image has a name that Proxmox generates, with its owner's VMID. An
+// image with any other name was put there by hand.
 func Given(volid string) bool {
 	owner := Owner(volid)
 	return owner != 0 && vmid(givenName.FindStringSubmatch(path.Base(strings.TrimPrefix(volid, Storage(volid)+":")))) == owner
 }
 
-// vmid is the number that a name's match begins with; 0 is none.
+// vmid returns the first submatch as a number, or 0 if there is none.
 func vmid(match []string) int32 {
 	if match == nil {
 		return 0
@@ -65,11 +64,11 @@ func vmid(match []string) int32 {
 	return int32(n)
 }
 
-// VolumeName is the last part of a volume's name: vm-201-disk-0.raw.
+// VolumeName returns the last part of a volume id: vm-201-disk-0.raw.
 func VolumeName(volid string) string { return volid[strings.LastIndexAny(volid, "/:")+1:] }
 
-// Base is the volume that a linked clone stands on, as the last part of its name
-// (base-9-disk-0.raw); empty when it is no linked clone.
+// Base returns the name of a linked clone's base volume (base-9-disk-0.raw), or "" if volid is not
+// a linked clone.
 func Base(volid string) string {
 	for _, part := range strings.Split(strings.TrimPrefix(volid, Storage(volid)+":"), "/") {
 		if strings.HasPrefix(part, "base-") && part != path.Base(volid) {
@@ -79,8 +78,7 @@ func Base(volid string) string {
 	return ""
 }
 
-// BaseVolume is the id of the volume that a linked clone stands on; empty when the
-// name tells of none.
+// BaseVolume returns the full id of a linked clone's base volume, or "" if volid names no base.
 func BaseVolume(volid string) string {
 	base := Base(volid)
 	if base == "" {
@@ -90,13 +88,13 @@ func BaseVolume(volid string) string {
 	return before + base
 }
 
-// ISO tells whether a volume is an ISO file: nobody's disk, and many may have it.
+// ISO reports whether a volume is an ISO file. An ISO has no owner, and many VMs can use it.
 func ISO(volid string) bool {
 	storage := Storage(volid)
 	return storage != "" && strings.HasPrefix(strings.TrimPrefix(volid, storage+":"), "iso/")
 }
 
-// Size reads a size as Proxmox writes it (98K, 64M, 1G, 2T, or bytes).
+// Size parses a size in Proxmox's format (98K, 64M, 1G, 2T, or bytes).
 func Size(s string) (bytes int64, ok bool) {
 	m := sizeText.FindStringSubmatch(s)
 	if m == nil {
@@ -109,16 +107,16 @@ func Size(s string) (bytes int64, ok bool) {
 	return int64(n * float64(int64(1)<<map[string]int{"": 0, "K": 10, "M": 20, "G": 30, "T": 40}[m[2]])), true
 }
 
-// Foreign tells whether a volume in the configuration of a VM belongs to another VMID. Proxmox does not
-// free it with that VM.
+// Foreign reports whether a volume in a VM's configuration belongs to another VMID. Proxmox does
+// not delete such a volume with the VM.
 func Foreign(volid string, vmid int32) bool {
 	owner := Owner(volid)
 	return owner != 0 && owner != vmid
 }
 
-// OfKubernetes tells whether the Proxmox CSI plugin made a volume for a claim. No configuration names
-// such a volume while its pod does not run.
+// OfKubernetes reports whether the Proxmox CSI plugin created the volume for a
+// PersistentVolumeClaim. No VM configuration refers to such a volume while its pod is not running.
 func OfKubernetes(volid string) bool { return claimName.MatchString(VolumeName(volid)) }
 
-// Unused tells whether a slot is that of a disk that was detached from its VM (unused0).
+// Unused reports whether a slot holds a detached disk (unused0).
 func Unused(slot string) bool { return strings.HasPrefix(slot, "unused") }
