@@ -1,6 +1,6 @@
-// Package ratelog limits how often the same event is reported: the first time at once, then once
-// a minute with a count. Strangers cause many of these events, such as refused calls. Without a
-// limit they could fill the log and the memory.
+// Package ratelog limits how often the same event is logged: immediately the first time, then once
+// a minute with a count. Unauthenticated clients can cause many events, such as refused calls, and
+// could otherwise fill the log and the memory.
 package ratelog
 
 import (
@@ -11,11 +11,12 @@ import (
 const (
 	// interval is the shortest time between two reports of the same event.
 	interval = time.Minute
-	// maxKeys limits how many events are counted separately. A stranger can choose the key.
+	// maxKeys limits how many events are counted separately, because an attacker can choose the
+	// key.
 	maxKeys = 512
 )
 
-// Limiter counts events by key. The zero value is ready for use, by several goroutines too.
+// Limiter counts events by key. The zero value is ready to use, and safe for concurrent use.
 type Limiter struct {
 	mu   sync.Mutex
 	seen map[string]*event
@@ -26,9 +27,8 @@ type event struct {
 	report func(count int)
 }
 
-// Report calls report with 1 for a new event. It counts the same event for a minute, and then
-// calls report with that count. While there are too many different events, the rest of them are
-// one event, which rest reports.
+// Report calls report(1) for a new key. It counts repeats for a minute, and then calls report with
+// the count. While there are too many keys, all new keys are counted together and passed to rest.
 func (l *Limiter) Report(key string, report, rest func(count int)) {
 	l.mu.Lock()
 	if l.seen == nil {
