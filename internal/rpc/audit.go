@@ -23,20 +23,20 @@ type Call struct {
 	Caller pki.Identity
 	// Method is the full name of the method.
 	Method string
-	// Request can contain secrets. The auditor chooses what it stores. It is nil for a call that
-	// was denied before the request was read.
+	// Request may contain secrets, so the auditor chooses which parts to store. It is nil if the
+	// call was denied before the request was read.
 	Request proto.Message
 }
 
-// Auditor records who called what. Several calls can use its functions at the same time.
+// Auditor records who called which method. Its functions may be called concurrently.
 type Auditor struct {
 	// Begin runs before the handler gets the call. When it returns an error, the call is refused,
 	// so that nothing changes without a record. The function that it returns runs once, at the end
 	// of the call. Its Outcome contains what the handler reported with AddAuditTargets and
 	// SetAuditResult.
 	Begin func(ctx context.Context, c Call) (end func(o Outcome), err error)
-	// Denied reports calls of audited methods that the caller's role does not allow: the first one
-	// at once, and then once a minute the count of further ones. Can be nil.
+	// Denied, if not nil, receives audited calls that the caller's role does not allow. It is
+	// called immediately for the first denial, and then once a minute with a count.
 	Denied func(c Call, err error, n int)
 }
 
@@ -44,18 +44,19 @@ type Auditor struct {
 type Outcome struct {
 	// Err is the error; nil when the call succeeded.
 	Err error
-	// Targets are the objects of the call (guest k3s-1, host pve1), without duplicates.
+	// Targets are the objects that the call acted on (guest k3s-1, host pve1), without duplicates.
 	Targets []string
-	// Result is the result in one word, where that is not the kind of Err: partial.
+	// Result is a one-word result such as "partial", for cases that the kind of Err does not
+	// describe.
 	Result string
 	// Summary describes the result; can be empty.
 	Summary string
 }
 
-// KindName is a kind of error in one word: ok for none.
+// KindName returns an error's kind as one word, or "ok" for nil.
 func KindName(err error) string { return kindName(err) }
 
-// auditNotes holds what a handler reports about its call.
+// auditNotes holds the targets and result that a handler reports for its call.
 type auditNotes struct {
 	mu              sync.Mutex
 	targets         []string
@@ -64,8 +65,8 @@ type auditNotes struct {
 
 type auditNotesKey struct{}
 
-// AddAuditTargets records the objects of the call that ctx belongs to: guest k3s-1, host pve1. It
-// does nothing when the call is not audited.
+// AddAuditTargets records the objects that the current call acts on: guest k3s-1, host pve1. It
+// does nothing if the call is not audited.
 func AddAuditTargets(ctx context.Context, what ...string) {
 	n, ok := ctx.Value(auditNotesKey{}).(*auditNotes)
 	if !ok {
@@ -80,8 +81,8 @@ func AddAuditTargets(ctx context.Context, what ...string) {
 	}
 }
 
-// SetAuditResult records the result of the call that ctx belongs to. result is one word, for a call
-// that returns no error but succeeded only partly. text describes the result.
+// SetAuditResult records the result of a call that returns no error but succeeded only partly.
+// result is one word, and text describes it.
 func SetAuditResult(ctx context.Context, result, text string) {
 	if n, ok := ctx.Value(auditNotesKey{}).(*auditNotes); ok {
 		n.mu.Lock()
@@ -90,9 +91,9 @@ func SetAuditResult(ctx context.Context, result, text string) {
 	}
 }
 
-// ProgramName returns the only part of a command that is recorded. Arguments and input often
-// contain secrets. For sh -c SCRIPT, and for a command line in one string, it is the first word.
-// For PASSWORD=secret before a program, it is only the name of the variable.
+// ProgramName returns a command's program name, the only part that is audited, because arguments
+// and input often contain secrets. For sh -c SCRIPT, or a command line in one string, it returns
+// the first word. For a leading PASSWORD=secret, it returns only the variable's name.
 func ProgramName(argv []string) string {
 	if len(argv) == 0 {
 		return ""
@@ -122,8 +123,8 @@ func (n *auditNotes) outcome(err error) Outcome {
 
 var errPanicked = errors.New("internal error; the log has details")
 
-// interceptors run Begin and its end function for each call of an audited method. They come after
-// those of Authorize.
+// interceptors returns interceptors that run Begin and its end function around each audited call.
+// They must run after the interceptors from Authorize.
 func (a *Auditor) interceptors() (grpc.UnaryServerInterceptor, grpc.StreamServerInterceptor) {
 	unary := func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (reply any, err error) {
 		if !Rules[info.FullMethod].Audited {
@@ -166,14 +167,14 @@ func (a *Auditor) begin(ctx context.Context, method string, req any) (func(Outco
 	return a.Begin(ctx, Call{Caller: who, Method: method, Request: m})
 }
 
-// auditedStream runs Begin when the request was read. The handler reads the request first, and has
-// done nothing before.
+// auditedStream calls Begin once the request has been received. That is early enough, because a
+// handler does nothing before it reads the request.
 type auditedStream struct {
 	grpc.ServerStream
 	ctx    context.Context
 	a      *Auditor
 	method string
-	end    func(Outcome) // nil until it was begun; used by the handler's goroutine alone
+	end    func(Outcome) // nil until Begin has run; only the handler's goroutine uses it
 }
 
 func (s *auditedStream) Context() context.Context { return s.ctx }

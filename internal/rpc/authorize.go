@@ -18,14 +18,15 @@ import (
 	"github.com/homeiac/homelab/internal/ratelog"
 )
 
-// Allow is the table of the roles that can call each method. The key is the full name of the method
+// Allow maps each method to the roles that may call it. The key is the full method name
 // ("/homelab.agent.v1.AgentService/Observe", the generated AgentService_Observe_FullMethodName).
-// Nobody can call a method that is not in the table.
+// Methods that are not in the table are denied to everyone.
 type Allow map[string][]string
 
-// check decides from its arguments alone.
+// check returns ErrDenied unless the identity's role may call the method.
 func (a Allow) check(method string, id pki.Identity) error {
-	// The ping of dial.go reveals only that the process runs.
+	// Every role may call the health check (the ping in dial.go). It reveals only that the process
+	// runs.
 	if method == grpc_health_v1.Health_Check_FullMethodName {
 		return nil
 	}
@@ -70,8 +71,8 @@ func (a Allow) authorize(ctx context.Context, creds *Credentials, method string)
 	if err != nil {
 		return ctx, err
 	}
-	// The connections of revoked certificates are closed. This check is for calls that arrived
-	// before.
+	// Connections with a revoked certificate get closed. This check catches calls that arrive
+	// before that.
 	if p, ok := peer.FromContext(ctx); ok {
 		if err := creds.checkRevoked(verifiedChain(p.AuthInfo)); err != nil {
 			return ctx, errdefs.Errorf(errdefs.ErrDenied, "%w", err)
@@ -83,8 +84,8 @@ func (a Allow) authorize(ctx context.Context, creds *Credentials, method string)
 	return WithIdentity(ctx, id), nil
 }
 
-// tapAuthorizer rejects calls by the table before gRPC reads a byte of their messages. So nobody
-// without permission can make us read a large or malformed message.
+// tapAuthorizer rejects unauthorized calls before gRPC reads their messages, so that an
+// unauthorized caller cannot make us read a large or malformed message.
 type tapAuthorizer struct {
 	table  Allow
 	creds  *Credentials
@@ -93,18 +94,19 @@ type tapAuthorizer struct {
 	denied ratelog.Limiter
 }
 
-// handle runs while the lock of the connection is held, so it must not block.
+// handle runs under the connection's lock, so it must not block.
 func (g *tapAuthorizer) handle(ctx context.Context, info *tap.Info) (context.Context, error) {
 	ctx, err := g.table.authorize(ctx, g.creds, info.FullMethodName)
 	if err == nil {
 		return ctx, nil
 	}
-	who, _ := PeerIdentity(ctx) // unknown is empty
+	who, _ := PeerIdentity(ctx) // empty if the caller is unknown
 	from, method := PeerIP(ctx), info.FullMethodName
 	if _, known := g.table[method]; !known {
 		method = "unknown" // the caller chooses the name
 	}
-	// A caller cannot create many keys: the certificate limits its name, and the table the methods.
+	// A caller cannot create many keys: its certificate fixes the name, and the table limits the
+	// methods.
 	go g.denied.Report(from+" "+who.String()+" "+method, func(n int) {
 		g.log.Warn("call denied", "peer", who.String(), "address", from, "method", method, "reason", err, "count", n)
 		if g.audit != nil && g.audit.Denied != nil && Rules[method].Audited {

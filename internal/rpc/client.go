@@ -20,7 +20,8 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// retryDelays are the delays before a read is repeated. Their number limits the attempts.
+// retryDelays are the delays before each retry of a read-only call. Their number limits the
+// retries.
 var retryDelays = []time.Duration{100 * time.Millisecond, 200 * time.Millisecond, 400 * time.Millisecond}
 
 // client holds the interceptors of one Dial.
@@ -31,7 +32,7 @@ type client struct {
 	pinger    *pinger
 }
 
-// peerName names the other side in messages for people.
+// peerName describes the peer for error messages.
 func (c *client) peerName() string {
 	if c.target.Name == "" {
 		return c.target.Role + " at " + c.target.Address
@@ -87,9 +88,9 @@ func (c *client) stream(
 	}}, nil
 }
 
-// mapError gives the error of a call its kind. When the connection failed, it returns the error of
-// the handshake, which says more. It rejects the answer of a peer whose certificate was revoked
-// meanwhile.
+// mapError converts a call's error to an error with a kind. If the connection failed, it returns
+// the more informative handshake error. It rejects an answer from a peer whose certificate was
+// revoked during the call.
 func (c *client) mapError(err error, far *peer.Peer) error {
 	if far != nil {
 		if why := c.target.Credentials.checkRevoked(verifiedChain(far.AuthInfo)); why != nil {
@@ -103,7 +104,7 @@ func (c *client) mapError(err error, far *peer.Peer) error {
 		if t := c.lastError.get(); t != nil {
 			return t
 		}
-		// This is gRPC's own text. The texts of the other side stay as they are.
+		// Replace only gRPC's own message. Messages from the peer stay unchanged.
 		if ClosedLocally(err) && strings.HasPrefix(status.Convert(err).Message(), "error reading from server") {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "the connection to %s was lost", c.peerName())
 		}
@@ -111,8 +112,8 @@ func (c *client) mapError(err error, far *peer.Peer) error {
 	return FromStatus(err)
 }
 
-// ClosedLocally says whether an error only means that this side closed the connection. That is a
-// consequence, and is never shown as the reason.
+// ClosedLocally reports whether err only means that this side closed the connection. Such an error
+// is a symptom, so callers should show the real cause instead.
 func ClosedLocally(err error) bool {
 	return errors.Is(err, net.ErrClosed) || err != nil && strings.Contains(err.Error(), net.ErrClosed.Error())
 }
@@ -128,8 +129,8 @@ type clientStream struct {
 	grpc.ClientStream
 	mapError func(error) error
 	ended    func(error)
-	single   bool // one answer only: after it the stream has ended
-	done     bool // used by the receiving goroutine alone
+	single   bool // the stream ends after one response
+	done     bool // only the receiving goroutine uses it
 }
 
 func (s *clientStream) RecvMsg(m any) error {

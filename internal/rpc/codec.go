@@ -2,23 +2,23 @@ package rpc
 
 import (
 	"google.golang.org/grpc/encoding"
-	_ "google.golang.org/grpc/encoding/proto" // the codec that messages have but for bare ones
+	_ "google.golang.org/grpc/encoding/proto" // registers the default codec, for messages that are not SelfEncoded
 	"google.golang.org/grpc/mem"
 )
 
-// SelfEncoded is a message with its own encoding, for streams of bytes. The generated code copies
-// each message several times, which is half of the work of sending a large file. The bytes on the
-// wire are the same as those of the generated message. Use it with SendMsg and RecvMsg.
+// SelfEncoded is a message that encodes itself, for bulk data streams. The generated code copies
+// each message several times, which is half the work of sending a large file. The wire format is
+// the same as the generated message's. Use it with SendMsg and RecvMsg.
 type SelfEncoded interface {
 	// Encode returns the encoded message. Its buffers are freed after they were sent, some time
 	// after SendMsg has returned.
 	Encode() mem.BufferSlice
-	// Decode reads the message. The buffers are freed when it returns, except those that it keeps a
-	// reference to.
+	// Decode decodes the message. gRPC frees the buffers when Decode returns, unless Decode took a
+	// reference to them.
 	Decode(mem.BufferSlice) error
 }
 
-// codec is gRPC's codec, except for SelfEncoded messages.
+// codec is gRPC's proto codec, extended to let SelfEncoded messages encode themselves.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() encoding.CodecV2 { return codec{encoding.GetCodecV2("proto")} }

@@ -1,16 +1,15 @@
-// Package rpc makes and serves the calls between the processes of a fleet. It uses mutual TLS, a
-// table of the roles that can call each method (roles.go), and errors that keep their kind (package
-// errdefs) over the wire. Package pki makes and checks the certificates.
+// Package rpc makes and serves the gRPC calls between the processes of a fleet. It provides mutual
+// TLS, a table of the roles that may call each method (roles.go), and errors that keep their kind
+// (package errdefs) over the wire. Package pki creates and verifies the certificates.
 //
-// The table is checked before a byte of a message is read, and again before the handler runs. It
-// also says which calls are audited: those that change something or reveal a secret. An audited
-// call is recorded before its handler runs. A call that cannot be recorded is refused.
+// The role table is checked before a message is read, and again before the handler runs. The table
+// also marks the audited calls, which change something or reveal a secret. An audited call is
+// recorded before its handler runs, and is refused if it cannot be recorded.
 //
-// A viewer gets only the first line of each text. The other lines can contain the end of a guest's
-// log.
+// A viewer gets only the first line of each string, because later lines can contain a guest's log.
 //
-// Both sides check the list of revoked certificates in each handshake and for each call. When a new
-// list arrives, open connections of revoked certificates are closed.
+// Both sides check the revocation list in each handshake and each call. When a new list arrives,
+// open connections with revoked certificates are closed.
 package rpc
 
 import (
@@ -35,38 +34,39 @@ const (
 	// maxMessage limits the size of one message, in bytes. A plan for ten thousand guests is larger
 	// than gRPC's 4 MiB.
 	maxMessage = 64 << 20
-	// window is how many bytes of a stream can be in flight. Image files use the same connections
-	// as all other calls. With gRPC's 64 KiB, they would wait for an answer after each message. The
-	// buffers hold a few TLS records.
+	// window is the flow control window of a stream, in bytes. Image transfers share the connection
+	// with all other calls, and with gRPC's default of 64 KiB they would stall after each message.
+	// bufferBytes holds a few TLS records.
 	window      = 4 << 20
 	bufferBytes = 128 << 10
 	// defaultKeepaliveTimeout is how long a peer can leave a ping unanswered while a call is open.
 	defaultKeepaliveTimeout = 5 * time.Second
 )
 
-// Target says which peer to call, and how.
+// Target describes the peer to call, and how to call it.
 type Target struct {
 	// Address is IP:PORT.
 	Address string
 	// Role is the role that the peer's certificate must have.
 	Role string
-	// Name is the name that it must have; empty accepts any name.
+	// Name is the name that the peer's certificate must have. Empty accepts any name.
 	Name string
-	// Credentials are those of this process.
+	// Credentials are this process's credentials.
 	Credentials *Credentials
-	// ReadMethods are the full names of the methods that change nothing. Unary ones are repeated a
-	// few times while the answer is Unavailable. No other call is ever repeated here.
+	// ReadMethods are the full names of the read-only methods. Unary calls to them are retried a
+	// few times on ErrUnavailable. No other call is ever retried here.
 	ReadMethods []string
-	// KeepaliveTimeout is how long the peer can be silent while calls are open; 0 is 5 s. Then
-	// these calls fail with ErrUnavailable. gRPC's own keepalive cannot go below 10 s.
+	// KeepaliveTimeout is how long the peer may be silent before open calls fail with
+	// ErrUnavailable. It defaults to 5 s. gRPC's own keepalive cannot go below 10 s.
 	KeepaliveTimeout time.Duration
-	// Log gets a line for each call, but never its contents; nil is slog.Default().
+	// Log receives one line per call, without the messages. It defaults to slog.Default().
 	Log *slog.Logger
 }
 
-// Dial prepares calls to one peer. It connects at the first call, and again after a loss. Calls
-// return ErrUnavailable when nobody answers, and ErrDenied when one of the two certificates is not
-// accepted. Each call needs a deadline. Close the connection when done.
+// Dial returns a client connection to one peer. It connects on the first call, and reconnects after
+// a loss. Calls return ErrUnavailable if the peer does not answer, and ErrDenied if either side
+// rejects the other's certificate. Each call needs a deadline. The caller must close the
+// connection.
 func Dial(t Target) (*grpc.ClientConn, error) {
 	switch {
 	case t.Credentials == nil:
@@ -100,10 +100,10 @@ func Dial(t Target) (*grpc.ClientConn, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage), grpc.ForceCodecV2(newCodec())),
 		grpc.WithChainUnaryInterceptor(c.unary),
 		grpc.WithChainStreamInterceptor(c.stream),
-		// The service configuration could come from DNS otherwise.
+		// Otherwise a service config could come from DNS.
 		grpc.WithDisableServiceConfig(),
-		// Only client.unary repeats calls. gRPC's transparent retries are safe, but then readers
-		// would have to know about them.
+		// Only client.unary retries calls. gRPC's transparent retries are safe, but a second retry
+		// mechanism would make the code harder to follow.
 		grpc.WithDisableRetry(),
 	)...)
 	if err != nil {
@@ -123,13 +123,12 @@ func Dial(t Target) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// openConns are the open TCP connections of one Dial. They can be closed when the peer is silent:
-// gRPC then ends their calls and connects again.
+// openConns tracks the open TCP connections of one Dial, so that they can be closed when the peer
+// is silent. gRPC then fails their calls and reconnects.
 type openConns struct {
 	mu   sync.Mutex
 	open map[net.Conn]struct{}
-	// onDialError runs when a connection attempt fails. The error of the last handshake is outdated
-	// then.
+	// onDialError runs when a connection attempt fails, which makes the last handshake error stale.
 	onDialError func()
 }
 
@@ -184,7 +183,7 @@ type pinger struct {
 	running bool
 }
 
-// callStarted registers a call. The function that it returns ends it.
+// callStarted registers an open call, and returns a function that unregisters it.
 func (p *pinger) callStarted() (leave func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

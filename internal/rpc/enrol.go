@@ -34,21 +34,21 @@ const (
 	enrolPerSource   = 8
 )
 
-// EnrolConfig is the configuration of the server for callers without a valid certificate.
+// EnrolConfig configures the enrolment server, which serves callers without a valid certificate.
 type EnrolConfig struct {
-	// Address is IP:PORT; port 0 takes any.
+	// Address is IP:PORT. Port 0 picks a free port.
 	Address string
-	// Credentials are those of this process.
+	// Credentials are this process's credentials.
 	Credentials *Credentials
-	// Admit says whether a call from an IP address is allowed now.
+	// Admit returns an error if a call from the source IP address is not allowed now.
 	Admit func(source string) error
-	// Log gets a line for each call, but never its contents; nil is slog.Default().
+	// Log receives one line per call, without the messages. It defaults to slog.Default().
 	Log *slog.Logger
 }
 
-// ListenEnrol is Listen for the only service that needs no valid certificate. It is a separate
-// server, so that a mistake in a table can never expose other calls there. The caller is not known
-// yet; see VerifyCaller.
+// ListenEnrol is like Listen, but for the enrolment service, which alone needs no valid
+// certificate. It is a separate server, so that a mistake in the role table cannot expose other
+// methods. Callers are not authenticated; see VerifyCaller.
 func ListenEnrol(ctx context.Context, cfg EnrolConfig, register func(grpc.ServiceRegistrar)) (*Server, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.Default()
@@ -90,8 +90,8 @@ func PeerIP(ctx context.Context) string {
 
 var errTooMany = errors.New("too many connections at once")
 
-// connLimiter limits the connections of each IP address and in total. A handshake costs us more
-// than it costs the client.
+// connLimiter limits open connections, per IP address and in total, because a handshake costs the
+// server more than the client.
 type connLimiter struct {
 	net.Listener
 	onReject func(source string) // gets the IP address of a rejected client; must not block
@@ -145,9 +145,9 @@ func (c *limitedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// enrolConfig accepts any client certificate, or none. The server also presents the roots, for
-// clients that know only the hash of a root. And it presents the certificates that older roots
-// signed for its CA, for clients that know only those roots.
+// enrolConfig returns a TLS configuration that accepts any client certificate, or none. The server
+// also presents the roots, for clients that know only a root's hash. For clients that trust only an
+// older root, it presents its CA's certificates from that root.
 func (c *Credentials) enrolConfig() *tls.Config {
 	l := c.current()
 	cfg := c.config(l)
@@ -181,10 +181,10 @@ func (s *enrolServerCreds) Clone() credentials.TransportCredentials {
 	return &enrolServerCreds{TransportCredentials: s.TransportCredentials.Clone(), c: s.c}
 }
 
-// VerifyCaller returns the certificate and the identity of the caller. The certificate can have
-// expired up to grace ago, but only here. Otherwise it must be valid as for any other call: it must
-// chain to a root of the fleet, and must not be revoked. The TLS handshake has proved that the
-// caller has the key. SetIntermediates adds CAs for the chain.
+// VerifyCaller verifies the caller's certificate, and returns it with its identity. Unlike other
+// calls, it accepts a certificate that expired up to grace ago. The certificate must still chain to
+// a root of the fleet, and must not be revoked. The TLS handshake has proved that the caller has
+// the key. SetIntermediates adds CAs for the chain.
 func (c *Credentials) VerifyCaller(ctx context.Context, grace time.Duration) (*x509.Certificate, pki.Identity, error) {
 	var shown []*x509.Certificate
 	if p, ok := peer.FromContext(ctx); ok {
@@ -217,7 +217,7 @@ func (c *Credentials) VerifyCaller(ctx context.Context, grace time.Duration) (*x
 	if err == nil {
 		err = c.checkRevoked(chain)
 	}
-	id, _ := pki.IdentityOf(leaf) // checkChain has looked
+	id, _ := pki.IdentityOf(leaf) // CheckChain has reported any error
 	if err != nil {
 		return nil, id, errdefs.Errorf(errdefs.ErrDenied, "%w", err)
 	}
@@ -227,8 +227,8 @@ func (c *Credentials) VerifyCaller(ctx context.Context, grace time.Duration) (*x
 // enrolTimeout limits the duration of an enrolment.
 const enrolTimeout = 20 * time.Second
 
-// Enrol gets a certificate for a key from the EnrolService at an address, IP:PORT. It checks that
-// the result is what the token promised.
+// Enrol requests a certificate for key from the EnrolService at the address at (IP:PORT). It checks
+// the result against the token.
 func Enrol(ctx context.Context, at string, token pki.Token, key crypto.Signer) (*trustv1.EnrolResponse, error) {
 	csr, err := pki.NewCSR(key)
 	if err != nil {
@@ -251,9 +251,10 @@ func Enrol(ctx context.Context, at string, token pki.Token, key crypto.Signer) (
 	return resp, nil
 }
 
-// DialEnrol prepares calls to the EnrolService of a controller. With a token, the controller must
-// prove that it chains to the token's root before anything is sent. Without a token, creds are ours
-// and can have expired, and the controller must chain to a root that we trust.
+// DialEnrol returns a client connection to a controller's EnrolService. With a token, the
+// controller must prove that it chains to the token's root before anything is sent. Without a
+// token, the client presents creds, which may have expired, and the controller must chain to a root
+// that we trust.
 func DialEnrol(address string, token *pki.Token, creds *Credentials) (*grpc.ClientConn, error) {
 	if _, _, err := net.SplitHostPort(address); err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "dial %s: %w", address, err)
@@ -280,7 +281,7 @@ func DialEnrol(address string, token *pki.Token, creds *Credentials) (*grpc.Clie
 	return conn, nil
 }
 
-// enrolClientCreds is the client's side of DialEnrol.
+// enrolClientCreds are the transport credentials for DialEnrol.
 type enrolClientCreds struct {
 	credentials.TransportCredentials
 	address   string
@@ -310,7 +311,7 @@ func (s *enrolClientCreds) ClientHandshake(ctx context.Context, authority string
 	}
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op != "remote error" {
-		s.lastError.set(nil) // the connection failed, and not the verification
+		s.lastError.set(nil) // a network error, not a failed verification
 		return nil, nil, err
 	}
 	err = errdefs.Errorf(errdefs.ErrDenied, "%s is not a controller that may be trusted: %w; nothing was sent to it", s.address, err)

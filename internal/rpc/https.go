@@ -7,9 +7,9 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// HTTPS returns the configuration of an HTTPS server that has our certificate. Callers need none. A
-// certificate that they present must be valid. CallerOf says whose it is. Changed files need no
-// restart.
+// HTTPS returns a TLS configuration for an HTTPS server with our certificate. A client certificate
+// is optional, but must be valid if presented; CallerOf returns its identity. Changed certificate
+// files take effect without a restart.
 func (c *Credentials) HTTPS() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		l := c.current()
@@ -19,8 +19,9 @@ func (c *Credentials) HTTPS() *tls.Config {
 	}}
 }
 
-// CallerOf returns the identity of the caller of an HTTPS request. It returns ErrDenied without a
-// certificate of our fleet, and for one that has expired or was revoked since the connection began.
+// CallerOf returns the identity of an HTTPS client. It returns ErrDenied if the client has no
+// certificate of our fleet, or if the certificate expired or was revoked since the connection
+// began.
 func (c *Credentials) CallerOf(s *tls.ConnectionState) (pki.Identity, error) {
 	if s == nil {
 		return pki.Identity{}, errdefs.Errorf(errdefs.ErrDenied, "no certificate of this fleet was shown")

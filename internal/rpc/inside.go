@@ -15,21 +15,22 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// Inside serves callers within this process: people without a certificate, for whom something else
-// has proved who they are. The table of roles, the audit log and the limits for viewers are the same
-// as for other callers.
+// Inside is an in-process gRPC server for users who have no certificate and were authenticated
+// another way. The role table, the audit log and the limits for viewers apply as for remote
+// callers.
 type Inside struct {
 	grpc     *grpc.Server
 	listener *bufconn.Listener
 }
 
-// insideInfo says who is at the other end of a connection within the process.
+// insideInfo holds the caller's identity for an in-process connection.
 type insideInfo struct{ id pki.Identity }
 
 // AuthType implements credentials.AuthInfo.
 func (insideInfo) AuthType() string { return "inside" }
 
-// insideCreds reads the identity that Inside.Client writes first. Nobody else has a way to the server.
+// insideCreds reads the identity that Inside.Client writes at the start of a connection. It can
+// trust that identity, because only Inside.Client can reach the server.
 type insideCreds struct {
 	credentials.TransportCredentials
 }
@@ -52,8 +53,8 @@ func (insideCreds) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInf
 	return conn, insideInfo{id}, id.Check()
 }
 
-// NewInside registers the services and serves them until Close. It does not use the Address and the
-// Grace of cfg.
+// NewInside registers the services and serves them until Close. It ignores cfg.Address and
+// cfg.Grace.
 func NewInside(cfg ServerConfig, register ...func(grpc.ServiceRegistrar)) *Inside {
 	s := &Inside{grpc: newServer(cfg, insideCreds{insecure.NewCredentials()}), listener: bufconn.Listen(bufferBytes)}
 	for _, r := range register {
@@ -63,7 +64,7 @@ func NewInside(cfg ServerConfig, register ...func(grpc.ServiceRegistrar)) *Insid
 	return s
 }
 
-// Client makes calls as id. Closing the connection ends them.
+// Client returns a connection that makes calls as id. Closing it cancels its calls.
 func (s *Inside) Client(id pki.Identity) (*grpc.ClientConn, error) {
 	text := id.Fleet + "/" + id.Role + "/" + id.Name
 	if len(text) > 255 {
@@ -86,5 +87,5 @@ func (s *Inside) Client(id pki.Identity) (*grpc.ClientConn, error) {
 	)
 }
 
-// Close ends all calls.
+// Close stops the server and cancels all calls.
 func (s *Inside) Close() { s.grpc.Stop() }

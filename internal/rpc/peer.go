@@ -12,7 +12,7 @@ import (
 
 type identityKey struct{}
 
-// WithIdentity marks ctx as a call by id, for handlers that are called within the process, and for
+// WithIdentity returns a context whose caller is id, for handlers that are called directly and for
 // tests. It has no effect on outgoing calls.
 func WithIdentity(ctx context.Context, id pki.Identity) context.Context {
 	return context.WithValue(ctx, identityKey{}, id)
@@ -50,5 +50,5 @@ func CertificateOf(p *peer.Peer) *x509.Certificate {
 	return nil
 }
 
-// PresentedBy returns the certificates that a peer presented, its own first.
+// PresentedBy returns the certificates that a peer presented, leaf first.
 func PresentedBy(p *peer.Peer) []*x509.Certificate { return presentedCerts(p.AuthInfo) }

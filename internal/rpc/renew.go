@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// maxCheckInterval is the longest time between two checks of the certificate's end. The clock
-	// can be set and files can be replaced meanwhile.
+	// maxCheckInterval is the longest time between two expiry checks, because the clock or the
+	// certificate files may change meanwhile.
 	maxCheckInterval = time.Hour
 	// minRetry and maxRetry are the shortest and the longest delay after a failed renewal.
 	minRetry = time.Second
@@ -27,17 +27,17 @@ type Renewal struct {
 	Credentials *Credentials
 	// Renew gets a new certificate and installs it.
 	Renew func(ctx context.Context) error
-	// Wait waits for d, and returns false when ctx has ended. Nil is a sleep that Wake can end
-	// early.
+	// Wait waits for d, and returns false if ctx ends first. It defaults to a sleep that Wake can
+	// interrupt.
 	Wait func(ctx context.Context, d time.Duration) bool
-	// Wake triggers a check whether the certificate chains to all roots; can be nil.
+	// Wake, if not nil, triggers an immediate check that the certificate chains to all roots.
 	Wake <-chan struct{}
 	Log  *slog.Logger
 }
 
-// Run renews the certificate in time, until ctx ends. It renews at once when the certificate does
-// not chain to all the roots that we trust, because the roots are about to change. It repeats a
-// renewal that failed or did not help, even when the certificate has expired.
+// Run renews the certificate when it is due, until ctx ends. It renews at once if the certificate
+// does not chain to all trusted roots, because a root rotation is under way. It retries a renewal
+// that failed or did not fix the chain, even after the certificate has expired.
 func (r *Renewal) Run(ctx context.Context) error {
 	wait := r.Wait
 	if wait == nil {
@@ -57,8 +57,8 @@ func (r *Renewal) Run(ctx context.Context) error {
 			case err != nil:
 				left, failed = failed, min(2*failed, maxRetry)
 			case !r.Credentials.ChainsToAllRoots():
-				// The controller that renewed it does not know all our roots yet. Perhaps it never
-				// will.
+				// The controller that renewed the certificate does not know all our roots yet, and
+				// may never know them.
 				left, failed = failed, min(2*failed, maxCheckInterval)
 			default:
 				failed = minRetry

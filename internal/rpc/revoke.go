@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// revocation holds the current list of revoked certificates and the open connections. So a
-// connection can be closed as soon as its certificate is revoked.
+// revocation holds the current revocation list and the open connections, so that a connection can
+// be closed as soon as its certificate is revoked.
 type revocation struct {
 	mu   sync.Mutex
 	file string
@@ -27,11 +27,11 @@ type revocation struct {
 // peerConn is a connection whose peer has presented its certificate.
 type peerConn struct {
 	net.Conn
-	raw       net.Conn // below TLS: closing it waits for nobody
+	raw       net.Conn // the connection below TLS; closing it does not block
 	chain     []*x509.Certificate
-	presented []*x509.Certificate // its own first
+	presented []*x509.Certificate // leaf first
 	of        *revocation
-	onClose   func(error) // gets the reason; can be nil
+	onClose   func(error) // receives the reason; may be nil
 }
 
 func (p *peerConn) Close() error {
@@ -41,9 +41,9 @@ func (p *peerConn) Close() error {
 	return p.Conn.Close()
 }
 
-// LoadRevocations reads the list of revoked certificates from a file, and stores new lists there.
-// It does not verify the list again. That was done before it was written, and the root of its CA
-// can have been removed since.
+// LoadRevocations reads the revocation list from a file, and sets that file as the place for later
+// lists. It does not verify the list: that was done before it was written, and the signer's root
+// may have been removed since.
 func (c *Credentials) LoadRevocations(file string) error {
 	c.revocation.mu.Lock()
 	defer c.revocation.mu.Unlock()
@@ -55,7 +55,7 @@ func (c *Credentials) LoadRevocations(file string) error {
 	default:
 		list, err := pki.ParseRevocations(data)
 		if err != nil {
-			// Without the list, revoked certificates would be accepted. It is better to stop.
+			// Fail, because without the list we would accept revoked certificates.
 			return errdefs.Errorf(errdefs.ErrInvalid, "%s: %w; a controller sends it again when it is removed", file, err)
 		}
 		c.revocation.list = list
@@ -64,7 +64,7 @@ func (c *Credentials) LoadRevocations(file string) error {
 	return nil
 }
 
-// Revocations returns the current list.
+// Revocations returns the current revocation list.
 func (c *Credentials) Revocations() *pki.Revocations {
 	c.revocation.mu.Lock()
 	defer c.revocation.mu.Unlock()
@@ -72,8 +72,8 @@ func (c *Credentials) Revocations() *pki.Revocations {
 }
 
 // SetRevocations verifies a new list, stores it, and then applies it, to open connections too.
-// changed says whether the list is a new one. It returns ErrDenied when no CA of the fleet signed
-// the list. It returns ErrRefused for an older list, and for a different list with the same number.
+// changed reports whether the list was new. It returns ErrDenied if no CA of the fleet signed the
+// list, and ErrRefused for an older list or a different list with the same number.
 func (c *Credentials) SetRevocations(data []byte) (changed bool, err error) {
 	list, err := pki.ParseRevocations(data)
 	if err != nil {
@@ -113,8 +113,8 @@ func (c *Credentials) SetRevocations(data []byte) (changed bool, err error) {
 	return true, nil
 }
 
-// VerifyRevocations checks who signed a list, and does not apply it. It returns ErrDenied when that
-// is no CA of the fleet.
+// VerifyRevocations checks a list's signature without applying the list. It returns ErrDenied if no
+// CA of the fleet signed it.
 func (c *Credentials) VerifyRevocations(list *pki.Revocations) error {
 	l := c.current()
 	return list.Verify(l.pool, l.id.Fleet, c.Revocations())
@@ -125,8 +125,8 @@ func (c *Credentials) checkRevoked(chain []*x509.Certificate) error {
 	return c.Revocations().ChainError(chain)
 }
 
-// track returns a connection that a later list of revoked certificates can close. It also checks
-// the current list, which can have changed during the handshake.
+// track registers a connection, so that a later revocation can close it. It also checks the current
+// list, which may have changed during the handshake.
 func (c *Credentials) track(conn, raw net.Conn, info credentials.AuthInfo, cut func(error)) (net.Conn, error) {
 	r, chain := &c.revocation, verifiedChain(info)
 	p := &peerConn{Conn: conn, raw: raw, chain: chain, presented: presentedCerts(info), of: r, onClose: cut}

@@ -9,9 +9,9 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// Rule says who can call a method.
+// Rule is the access rule for one method.
 type Rule struct {
-	// Roles can call it. Nobody else can.
+	// Roles are the only roles that may call the method.
 	Roles []string
 	// Audited methods change something or reveal a secret. The audit log records who called them,
 	// and the result.
@@ -27,9 +27,9 @@ var (
 	agentsOnly        = Rule{Roles: []string{pki.RoleAgent}}
 )
 
-// Rules contains all methods of the fleet's services. Nobody can call a method without a rule, and
-// a test fails for it. Viewers get no secrets and nothing from inside a guest (the output of a
-// command, a log). They do not get the audit log either, which contains the commands of others.
+// Rules has a rule for every method of the fleet's services. A method without a rule is denied to
+// everyone, and fails a test. Viewers get no secrets and no data from inside a guest, such as
+// command output or logs. Nor do they get the audit log, which contains other users' commands.
 var Rules = map[string]Rule{
 	controllerv1.ControllerService_Plan_FullMethodName:          readers,
 	controllerv1.ControllerService_Status_FullMethodName:        readers,
@@ -74,7 +74,7 @@ var Rules = map[string]Rule{
 	agentv1.PeerService_Pull_FullMethodName:           agentsOnly,
 }
 
-// AllowOf returns the part of Rules for some services, given by their full names.
+// AllowOf returns the roles from Rules for the given services, which are named in full.
 func AllowOf(services ...string) Allow {
 	table := make(Allow)
 	for _, service := range services {

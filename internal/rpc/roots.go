@@ -21,11 +21,13 @@ func (c *Credentials) Roots() ([]byte, error) {
 	return data, nil
 }
 
-// SetRoots replaces the bundle of roots. changed says whether it is a new one. The bundle must
-// contain a root that we trust already, and a root of our own certificate. Otherwise we would trust
-// nobody, or nobody us. Its number must not be lower, since a removed root would be trusted again.
-// SetRoots returns ErrRefused for such bundles. It closes connections to peers that the new roots
-// do not cover.
+// SetRoots replaces the root bundle, and closes connections to peers that the new roots do not
+// cover. changed reports whether the bundle was new.
+//
+// The bundle must contain a root that we already trust, and a root of our own certificate.
+// Otherwise we would trust no peer, or no peer would trust us. Its number must not be lower than
+// the current one, or a removed root would be trusted again. SetRoots returns ErrRefused for a
+// bundle that breaks these rules.
 func (c *Credentials) SetRoots(data []byte) (changed bool, err error) {
 	l := c.current()
 	old, roots, err := c.checkBundle(data, l)
@@ -45,7 +47,8 @@ func (c *Credentials) SetRoots(data []byte) (changed bool, err error) {
 	return true, c.putRoots(data, roots)
 }
 
-// checkBundle reads a bundle that will replace ours; roots is nil when it is the same one.
+// checkBundle parses a new root bundle and checks its number. roots is nil if the bundle equals the
+// current one.
 func (c *Credentials) checkBundle(data []byte, l *loaded) (old []byte, roots []*x509.Certificate, err error) {
 	if old, err = c.Roots(); err != nil {
 		return nil, nil, err
@@ -68,15 +71,15 @@ func (c *Credentials) putRoots(data []byte, roots []*x509.Certificate) error {
 		return err
 	}
 	c.mu.Lock()
-	c.seen = [3]fileStamp{} // read again
+	c.seen = [3]fileStamp{} // force a reload
 	c.mu.Unlock()
 	c.closeUntrusted(pki.Pool(roots))
 	return nil
 }
 
-// SetCertificateAndRoots replaces our certificate and the bundle of roots together, as a trusted
-// controller sent them. It is needed when nobody else trusts our root any more. The certificate
-// must meet the conditions of SetCertificate, with the new bundle.
+// SetCertificateAndRoots replaces our certificate and the root bundle together, with those from a
+// trusted controller. This is needed when peers no longer trust our root. The certificate must meet
+// SetCertificate's conditions under the new bundle.
 func (c *Credentials) SetCertificateAndRoots(cert, bundle []byte) (changed bool, err error) {
 	l := c.current()
 	if len(bundle) == 0 {
@@ -96,16 +99,16 @@ func (c *Credentials) SetCertificateAndRoots(cert, bundle []byte) (changed bool,
 	if err := pki.CheckRenewed(cert, keyPEM, l.id, pki.Pool(roots), c.Now()); err != nil {
 		return false, err
 	}
-	// If the process stops here, it can still renew. The new root verifies the controller, and the
-	// controller knows our old certificate.
+	// Write the roots first. A process that crashes between the two writes can still renew: the new
+	// root verifies the controller, and the controller accepts our old certificate.
 	if err := c.putRoots(bundle, roots); err != nil {
 		return false, err
 	}
 	return true, c.SetCertificate(cert)
 }
 
-// ChainsToAllRoots says whether our certificate chains to each of the roots that we trust, with the
-// certificates that we present. Some peers trust only one of them.
+// ChainsToAllRoots reports whether the chain that we present leads to every root that we trust.
+// This matters because some peers trust only one of the roots.
 func (c *Credentials) ChainsToAllRoots() bool {
 	l := c.current()
 	var roots []*x509.Certificate
@@ -117,7 +120,7 @@ func (c *Credentials) ChainsToAllRoots() bool {
 	return len(pki.RootsOf(l.pair.Leaf, pki.ParseCertificates(l.pair.Certificate[1:]), roots)) == len(roots)
 }
 
-// RootsOf returns the hashes of those of our roots that a presented chain leads to.
+// RootsOf returns the hashes of the trusted roots that a presented chain leads to.
 func (c *Credentials) RootsOf(shown []*x509.Certificate) []string {
 	if len(shown) == 0 {
 		return nil
@@ -125,14 +128,14 @@ func (c *Credentials) RootsOf(shown []*x509.Certificate) []string {
 	return pki.RootsOf(shown[0], shown[1:], pki.ParseCertificates(c.current().roots))
 }
 
-// PresentedChain returns our certificate and those that we present after it.
+// PresentedChain returns our certificate, followed by the intermediates that we present.
 func (c *Credentials) PresentedChain() []*x509.Certificate {
 	return pki.ParseCertificates(c.current().pair.Certificate)
 }
 
-// SetIntermediates adds certificates of issuing CAs that others may not have. They are not trusted
-// themselves, but complete the chain from a certificate to a root: for processes that renew here,
-// and when we verify them.
+// SetIntermediates sets issuing CA certificates that peers may lack. They are not trust anchors.
+// They only complete a chain to a root, both for processes that renew here and when we verify those
+// processes.
 func (c *Credentials) SetIntermediates(certs []*x509.Certificate) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -149,8 +152,8 @@ func (c *Credentials) intermediateCAs() []*x509.Certificate {
 // connect again with a newer certificate, if they have one.
 func (c *Credentials) closeUntrusted(roots *x509.CertPool) {
 	l, intermediates := c.current(), c.intermediateCAs()
-	// A controller that has a new certificate may not have reconnected yet. The certificates that
-	// we present ourselves complete its chain.
+	// A controller with a new certificate may not have reconnected yet. Our own intermediates
+	// complete its old chain.
 	intermediates = append(pki.ParseCertificates(l.pair.Certificate[1:]), intermediates...)
 	c.revocation.mu.Lock()
 	var cut []*peerConn

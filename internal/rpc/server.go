@@ -23,28 +23,28 @@ import (
 	"github.com/homeiac/homelab/internal/tracing"
 )
 
-// maxHeader limits the headers of one call, in bytes. Ours have a few hundred. gRPC would accept 16
-// MiB from anybody.
+// maxHeader limits the headers of one call, in bytes. Our headers take a few hundred bytes, but by
+// default gRPC accepts 16 MiB from any caller.
 const maxHeader = 16 << 10
 
 // defaultGrace is how long open calls can continue after the server was told to stop.
 const defaultGrace = 5 * time.Second
 
-// ServerConfig is the configuration of a server.
+// ServerConfig configures a server.
 type ServerConfig struct {
-	// Address is IP:PORT; port 0 takes any, see Server.Addr.
+	// Address is IP:PORT. Port 0 picks a free port; see Server.Addr.
 	Address string
-	// Credentials are those of this process. Callers must have certificates of the same CA and
+	// Credentials are this process's credentials. Callers need a certificate from the same CA and
 	// fleet.
 	Credentials *Credentials
-	// Allow says which roles can call which methods.
+	// Allow lists the roles that may call each method.
 	Allow Allow
-	// Grace is how long open calls can continue after Run's context has ended; 0 is 5 s. Then they
-	// are canceled.
+	// Grace is how long open calls may continue after Run's context ends, before they are canceled.
+	// It defaults to 5 s.
 	Grace time.Duration
-	// Audit records the calls of audited methods; nil records none.
+	// Audit records calls to audited methods. Nil disables auditing.
 	Audit *Auditor
-	// Log gets a line for each call, but never its contents; nil is slog.Default().
+	// Log receives one line per call, without the messages. It defaults to slog.Default().
 	Log *slog.Logger
 }
 
@@ -55,8 +55,8 @@ type Server struct {
 	grace    time.Duration
 }
 
-// Listen opens the address and registers the services. Run serves them. The address is open from
-// now on, so others can learn it before Run. Listen returns ErrInvalid for a method in the table
+// Listen opens the address and registers the services; Run serves them. The address is bound on
+// return, so it can be announced before Run. Listen returns ErrInvalid if cfg.Allow names a method
 // that no service has.
 func Listen(ctx context.Context, cfg ServerConfig, register ...func(grpc.ServiceRegistrar)) (*Server, error) {
 	if cfg.Credentials == nil {
@@ -84,16 +84,16 @@ func Listen(ctx context.Context, cfg ServerConfig, register ...func(grpc.Service
 	return s, nil
 }
 
-// newServer makes a server with the rules that hold for all callers.
+// newServer creates a gRPC server with the limits and interceptors that apply to all callers.
 func newServer(cfg ServerConfig, creds credentials.TransportCredentials) *grpc.Server {
 	unary, stream := Authorize(cfg.Allow, cfg.Credentials)
 	door := &tapAuthorizer{table: cfg.Allow, creds: cfg.Credentials, log: cfg.Log, audit: cfg.Audit}
 	opts := append(append(MapServerErrors(cfg.Log), SanitizeReplies()...),
 		grpc.Creds(creds),
 		grpc.ConnectionTimeout(connectTimeout),
-		// This detects callers that are gone, and frees what they held.
+		// Detect dead callers, so that their resources are freed.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 5 * time.Second, Timeout: 5 * time.Second}),
-		// This is half of Dial's interval, so that its pings never count as abuse.
+		// MinTime is half of Dial's ping interval, so that gRPC never treats those pings as abuse.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.InitialWindowSize(window), grpc.InitialConnWindowSize(window),
 		grpc.ReadBufferSize(bufferBytes), grpc.WriteBufferSize(bufferBytes),
@@ -111,14 +111,14 @@ func newServer(cfg ServerConfig, creds credentials.TransportCredentials) *grpc.S
 	return grpc.NewServer(opts...)
 }
 
-// Addr returns the address that it listens on.
+// Addr returns the address that the server listens on.
 func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 
-// Close closes the address. It is for servers whose Run was never called.
+// Close closes the listener. Call it only if Run was never called.
 func (s *Server) Close() error { return s.listener.Close() }
 
-// Run serves until ctx ends. Open calls can then finish within the grace period. After that, their
-// contexts end. Run returns nil when ctx has ended.
+// Run serves until ctx ends, and then returns nil. Open calls get the grace period to finish before
+// their contexts are canceled.
 func (s *Server) Run(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() { done <- s.grpc.Serve(s.listener) }()
@@ -139,16 +139,16 @@ func (s *Server) Run(ctx context.Context) error {
 	case <-timer.C:
 		s.grpc.Stop()
 	}
-	// The server can stop before it served anybody, when a daemon ends right after its start.
+	// Serve returns ErrServerStopped if the daemon stopped before serving began.
 	if err := <-done; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 		return fmt.Errorf("serve on %s: %w", s.Addr(), err)
 	}
 	return nil
 }
 
-// MapServerErrors returns options that turn the errors of handlers into gRPC codes with their text,
-// and panics into Internal, with the stack in the log. They also log each call without its
-// contents. Listen uses them already. They are for other servers, such as driver plugins.
+// MapServerErrors returns options that convert handler errors to gRPC statuses, and panics to
+// Internal with the stack in the log. They also log each call, without its messages. Listen applies
+// them itself; they are exported for other servers, such as driver plugins.
 func MapServerErrors(log *slog.Logger) []grpc.ServerOption {
 	unary := func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (reply any, err error) {
 		start := time.Now()
@@ -175,8 +175,8 @@ func MapServerErrors(log *slog.Logger) []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(unary), grpc.ChainStreamInterceptor(stream)}
 }
 
-// logPanic logs where the panic was. The caller learns only that there was one. The value of a
-// panic can contain parts of the request, unless it is the runtime's.
+// logPanic logs a panic's stack, and returns a generic error for the caller. It logs the panic's
+// value only for runtime errors, because other values can contain parts of the request.
 func logPanic(ctx context.Context, log *slog.Logger, method string, value any) error {
 	cause := fmt.Sprintf("a value of type %T", value)
 	var re runtime.Error
@@ -195,12 +195,12 @@ func logServed(ctx context.Context, log *slog.Logger, method string, start time.
 	if err != nil && !errors.Is(err, context.Canceled) {
 		level = slog.LevelInfo
 	}
-	id, _ := PeerIdentity(ctx) // unknown is empty
+	id, _ := PeerIdentity(ctx) // empty if the caller is unknown
 	log.LogAttrs(ctx, level, "served", slog.String("method", method), slog.String("peer", id.Name),
 		slog.String("role", id.Role), slog.Duration("duration", time.Since(start)), slog.String("kind", kindName(err)))
 }
 
-// kindName returns the kind of an error for logs. They do not contain the text, which can quote the
+// kindName returns an error's kind for the log. The log omits the error's text, which can quote the
 // request.
 func kindName(err error) string {
 	switch k := errdefs.KindOf(err); {

@@ -57,9 +57,9 @@ func ToStatus(err error) error {
 	return status.Error(codes.Unknown, text)
 }
 
-// FromStatus turns the error of a gRPC call into an error of its kind, with the text alone. For
-// errors.Is, a deadline or a cancellation is the context's error again, even when it happened on
-// the other side. io.EOF, nil, and errors without a status are returned unchanged.
+// FromStatus converts a gRPC error to an error of the matching kind, with only the status message
+// as its text. A deadline or cancellation matches the context's error under errors.Is, even if it
+// happened on the other side. io.EOF, nil, and errors without a status are returned unchanged.
 func FromStatus(err error) error {
 	if err == nil || errors.Is(err, io.EOF) || errdefs.KindOf(err) != "" {
 		return err
@@ -83,7 +83,7 @@ func FromStatus(err error) error {
 	return &remoteError{text: text, cause: err}
 }
 
-// remoteError has the text of a remote error, and cause for errors.Is.
+// remoteError prints a remote error's text, and unwraps to cause.
 type remoteError struct {
 	text  string
 	cause error

@@ -15,13 +15,13 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// SanitizeText replaces invalid bytes and control characters in all strings of a message. Answers
-// contain texts of guests, programs and configuration files. protobuf refuses to send a message
-// with one byte that is not UTF-8, so a guest could hide its whole host. With control characters, a
-// guest could write anything on the terminal of the reader. Bytes fields do not change.
+// SanitizeText replaces invalid UTF-8 and control characters in all string fields of a message.
+// Responses contain text from guests, programs and configuration files. protobuf refuses to send a
+// message with invalid UTF-8, so one guest could hide its whole host. Control characters would let
+// a guest manipulate the user's terminal. Bytes fields are unchanged.
 func SanitizeText(m proto.Message) { rewriteTexts(m.ProtoReflect(), isPlain, plain) }
 
-// FirstLines reduces each text in a message to its first line.
+// FirstLines truncates each string in a message to its first line.
 func FirstLines(m proto.Message) {
 	one := func(s string) bool { return !strings.Contains(s, "\n") }
 	rewriteTexts(m.ProtoReflect(), one, func(s string) string {
@@ -30,7 +30,7 @@ func FirstLines(m proto.Message) {
 	})
 }
 
-// rewriteTexts replaces the strings of a message that are not ok by fix(string).
+// rewriteTexts replaces each string s in a message with mend(s), unless well(s) is true.
 func rewriteTexts(m protoreflect.Message, well func(string) bool, mend func(string) string) {
 	value := func(f protoreflect.FieldDescriptor, v protoreflect.Value) (fixed protoreflect.Value, changed bool) {
 		switch f.Kind() {
@@ -39,7 +39,7 @@ func rewriteTexts(m protoreflect.Message, well func(string) bool, mend func(stri
 				return protoreflect.ValueOfString(mend(s)), true
 			}
 		case protoreflect.MessageKind, protoreflect.GroupKind:
-			rewriteTexts(v.Message(), well, mend) // in its place
+			rewriteTexts(v.Message(), well, mend) // modifies the message in place
 		default:
 		}
 		return v, false
@@ -79,8 +79,8 @@ func rewriteTexts(m protoreflect.Message, well func(string) bool, mend func(stri
 	})
 }
 
-// SanitizeReplies returns options that sanitize the answers of a server. Listen uses them already.
-// They are for other servers, such as driver plugins.
+// SanitizeReplies returns options that apply SanitizeText to a server's responses. Listen applies
+// them itself; they are exported for other servers, such as driver plugins.
 func SanitizeReplies() []grpc.ServerOption {
 	unary := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 		reply, err := next(ctx, req)
@@ -97,10 +97,11 @@ func SanitizeReplies() []grpc.ServerOption {
 
 func isPlain(s string) bool { return utf8.ValidString(s) && strings.IndexFunc(s, isControl) < 0 }
 
-// isControl says whether a terminal interprets the character.
+// isControl reports whether r is a control character other than newline and tab.
 func isControl(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }
 
-// plain removes carriage returns, and replaces everything else that is not plain text by U+FFFD.
+// plain removes carriage returns, and replaces other control characters and invalid UTF-8 with
+// U+FFFD.
 func plain(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
@@ -123,9 +124,9 @@ func (s plainStream) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(m)
 }
 
-// viewerInterceptors reduce each text in answers and errors to its first line, for viewers. The
-// other lines can come from inside a guest: the end of a log, a line of a journal. They come after
-// the interceptors of Authorize.
+// viewerInterceptors returns interceptors that truncate each string in a viewer's responses and
+// errors to its first line. Later lines can come from inside a guest, such as log or journal
+// excerpts. These interceptors must run after those from Authorize.
 func viewerInterceptors() (grpc.UnaryServerInterceptor, grpc.StreamServerInterceptor) {
 	unary := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 		reply, err := next(ctx, req)
@@ -151,14 +152,14 @@ func isViewer(ctx context.Context) bool {
 	return err != nil || id.Role == pki.RoleViewer
 }
 
-// firstLines works on a copy, because the server may keep the message.
+// firstLines applies FirstLines to a copy, because the server may still use the message.
 func firstLines(m proto.Message) proto.Message {
 	m = proto.Clone(m)
 	FirstLines(m)
 	return m
 }
 
-// firstLine keeps the kind of the error.
+// firstLine truncates an error's text to its first line, and keeps its kind.
 func firstLine(err error) error {
 	if err == nil || !strings.Contains(err.Error(), "\n") {
 		return err

@@ -21,16 +21,16 @@ import (
 	"github.com/homeiac/homelab/internal/ratelog"
 )
 
-// Credentials are the certificate, the key and the trusted roots of one process. They are read from
-// files, and again when a file changes. Several goroutines can use them.
+// Credentials holds a process's certificate, key and trusted roots. It reads them from files, and
+// reloads them when a file changes. It is safe for concurrent use.
 type Credentials struct {
-	// RenewCommand is the command that gets a new certificate, for error texts. If it is empty,
-	// they name the command that shows the certificate.
+	// RenewCommand is the command that error messages suggest for getting a new certificate. If it
+	// is empty, they suggest a command that prints the certificate.
 	RenewCommand string
-	// Log gets refused callers, and changed files that cannot be used (the old ones stay in use);
-	// nil is slog.Default().
+	// Log receives warnings about refused callers, and about changed files that are unusable (the
+	// old content stays in use). It defaults to slog.Default().
 	Log *slog.Logger
-	// Now is the clock that certificates are checked by. LoadTLS sets time.Now.
+	// Now is the clock for certificate checks. LoadTLS sets it to time.Now.
 	Now func() time.Time
 
 	ca, cert, key string
@@ -44,10 +44,10 @@ type Credentials struct {
 	intermediates []*x509.Certificate // see SetIntermediates
 }
 
-// loaded is the content of the three files at one time.
+// loaded is a snapshot of the CA, certificate and key files.
 type loaded struct {
 	pool  *x509.CertPool
-	roots [][]byte // of the pool, DER
+	roots [][]byte // the pool's certificates, DER
 	pair  tls.Certificate
 	id    pki.Identity
 }
@@ -58,10 +58,9 @@ type fileStamp struct {
 	changed time.Time
 }
 
-// LoadTLS reads three PEM files: the fleet's roots (one, or several while one replaces another),
-// the certificate of this process, and its key. It returns ErrInvalid with the name of the file
-// that cannot be used. It accepts an expired certificate: a new one can replace it while the
-// process runs.
+// LoadTLS reads three PEM files: the fleet's roots (several during a rotation), this process's
+// certificate, and its key. If a file is unusable, it returns ErrInvalid with the file's name. It
+// accepts an expired certificate, which can be replaced while the process runs.
 func LoadTLS(ca, cert, key string) (*Credentials, error) {
 	c := &Credentials{ca: ca, cert: cert, key: key, Now: time.Now}
 	marks, err := c.stamps()
@@ -79,7 +78,7 @@ func LoadTLS(ca, cert, key string) (*Credentials, error) {
 // Identity returns the identity in our certificate.
 func (c *Credentials) Identity() pki.Identity { return c.current().id }
 
-// Certificate returns our certificate with its key, for a server that is not for the fleet.
+// Certificate returns our certificate and key, for a server whose clients are outside the fleet.
 func (c *Credentials) Certificate() *tls.Certificate {
 	pair := c.current().pair
 	return &pair
@@ -137,8 +136,8 @@ func (c *Credentials) read() (*loaded, error) {
 	return &loaded{pool: pool, roots: roots, pair: pair, id: id}, nil
 }
 
-// current returns the current content of the files. If they cannot be used (one is half written,
-// say), it returns the last good content.
+// current returns the files' content, and reloads them if they changed. If they are unusable, for
+// example half written, it returns the last good content.
 func (c *Credentials) current() *loaded {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -158,7 +157,7 @@ func (c *Credentials) current() *loaded {
 	return l
 }
 
-// renewHint is the end of errors about our own certificate.
+// renewHint returns the advice that ends an error about our own certificate.
 func (c *Credentials) renewHint() string {
 	if c.RenewCommand != "" {
 		return "get a new one with: " + c.RenewCommand
@@ -222,8 +221,8 @@ type wrongPeerError struct{ id pki.Identity }
 
 func (e *wrongPeerError) Error() string { return "it is " + e.id.String() }
 
-// serverCreds is the server's side for gRPC. It builds its configuration for each connection, so
-// that changed files need no restart.
+// serverCreds are the server's gRPC transport credentials. They build a TLS configuration for each
+// connection, so that changed files take effect without a restart.
 type serverCreds struct {
 	credentials.TransportCredentials
 	c *Credentials
@@ -248,10 +247,10 @@ func (s *serverCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthI
 	return conn, info, err
 }
 
-// tlsWords is how many words identify an error of crypto/tls.
+// tlsWords is how many leading words of a crypto/tls error identify its cause.
 const tlsWords = 5
 
-// logRefused logs a caller that got no connection.
+// logRefused logs a refused connection, with rate limiting.
 func (c *Credentials) logRefused(from string, err error) {
 	reason := err.Error()
 	var (
@@ -281,10 +280,10 @@ func (c *Credentials) logRefused(from string, err error) {
 		func(n int) { c.log().Warn("callers refused", "count", n) })
 }
 
-// verifiedChain returns the verified chain of the other side; nil when there is none.
+// verifiedChain returns the peer's verified certificate chain, or nil if it has none.
 func verifiedChain(info credentials.AuthInfo) []*x509.Certificate {
 	tlsInfo, ok := info.(credentials.TLSInfo)
-	// PeerCertificates would only be a claim.
+	// Do not use PeerCertificates here: those are unverified.
 	if !ok || len(tlsInfo.State.VerifiedChains) == 0 {
 		return nil
 	}
@@ -301,9 +300,9 @@ func presentedCerts(info credentials.AuthInfo) []*x509.Certificate {
 
 func (s *serverCreds) Clone() credentials.TransportCredentials { return newServerCreds(s.c) }
 
-// clientCreds is the client's side for one Dial. gRPC replaces the error of a failed handshake by
-// its own text and the code Unavailable. lastError keeps the original error for the call that
-// fails.
+// clientCreds are the gRPC transport credentials for one Dial. gRPC replaces a handshake error with
+// its own text and the code Unavailable, so lastError keeps the original error for the failing
+// call.
 type clientCreds struct {
 	credentials.TransportCredentials
 	c          *Credentials
@@ -362,7 +361,8 @@ func (s *clientCreds) ClientHandshake(
 	return &replayConn{Conn: tracked, first: first}, info, nil
 }
 
-// checkOwnCertificate finds what the other side would refuse anyway, and explains it better.
+// checkOwnCertificate returns an error if our certificate is expired or not yet valid. The peer
+// would refuse it anyway, but with a less helpful error.
 func (c *Credentials) checkOwnCertificate(l *loaded) error {
 	leaf, now := l.pair.Leaf, c.Now()
 	switch {
@@ -376,8 +376,8 @@ func (c *Credentials) checkOwnCertificate(l *loaded) error {
 	return nil
 }
 
-// explainPeerError explains a failed handshake. It returns ErrDenied when the certificate of the
-// other side is the reason, and nil when it is the connection.
+// explainPeerError explains a failed handshake. It returns ErrDenied if the peer's certificate
+// caused the failure, and nil if the network did.
 func (s *clientCreds) explainPeerError(at string, err error) error {
 	var (
 		authority x509.UnknownAuthorityError
@@ -425,7 +425,7 @@ func firstBytes(ctx context.Context, conn net.Conn) ([]byte, error) {
 	b := make([]byte, 512)
 	n, err := conn.Read(b)
 	if !stop() && err == nil {
-		err = ctx.Err() // the deadline is set or about to be
+		err = ctx.Err() // ctx ended, so the read deadline is set or about to be
 	}
 	if err != nil {
 		return nil, fmt.Errorf("wait for the first answer: %w", err)
@@ -448,8 +448,7 @@ func (c *replayConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// lastError is the last error of a handshake on the connections of one Dial; nil after a successful
-// one.
+// lastError holds the latest handshake error of one Dial. A successful handshake clears it.
 type lastError struct {
 	mu  sync.Mutex
 	err error

@@ -9,9 +9,9 @@ import (
 	"github.com/youmark/pkcs8"
 )
 
-// Seal gives the key in a file a passphrase at a thousandth of the usual cost, which
-// with the race detector is two seconds at every opening. The file itself says what it
-// costs, so that it is opened as any other.
+// Seal encrypts a key file with a passphrase, at a thousandth of the usual scrypt cost. The usual
+// cost takes two seconds per load under the race detector. The file records its own cost, so it
+// loads like any other key.
 func Seal(t testing.TB, file string, passphrase []byte) {
 	t.Helper()
 	data, err := os.ReadFile(file)

@@ -1,5 +1,5 @@
-// Package rpctest calls a server of the fleet as everybody who may not, and with what
-// nobody should send. What the calls mean it leaves to others.
+// Package rpctest checks that a fleet server rejects unauthorized callers and malformed messages.
+// It does not test what the methods do.
 package rpctest
 
 import (
@@ -31,19 +31,19 @@ import (
 // limit bounds one call: a server that does not answer must not hold up the tests.
 const limit = 10 * time.Second
 
-// Server is what is called: where it listens, as whom, whose it is, and what it serves.
+// Server describes the server under test.
 type Server struct {
 	Address string
-	Role    string // of its certificate
-	// CA is the fleet's certificate and its key, that others are forged with.
+	Role    string // the role in the server's certificate
+	// CA is the fleet's CA certificate and key, used to sign the test certificates.
 	CA       tls.Certificate
 	Fleet    string
 	Services []string // full names
-	// Revoke has the server go by a list with that certificate on it.
+	// Revoke makes the server apply a revocation list that contains serial.
 	Revoke func(serial string)
 }
 
-// methods are the server's methods by their full names.
+// methods returns the full names of the server's methods.
 func (s Server) methods(t *testing.T) []string {
 	t.Helper()
 	var names []string
@@ -63,15 +63,14 @@ func (s Server) methods(t *testing.T) []string {
 	return names
 }
 
-// raw is a codec that sends bytes as they are.
+// raw is a codec that passes bytes through unchanged.
 type raw struct{}
 
 func (raw) Name() string                       { return "proto" }
 func (raw) Marshal(v any) ([]byte, error)      { return *v.(*[]byte), nil }
 func (raw) Unmarshal(data []byte, v any) error { *v.(*[]byte) = data; return nil }
 
-// call makes one call with one message, whatever the method's kind, and gives the code
-// and text of its end.
+// call sends one message to a unary or streaming method, and returns the final status.
 func (s Server) call(t *testing.T, creds credentials.TransportCredentials, method string, message []byte) *status.Status {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+s.Address, grpc.WithTransportCredentials(creds), grpc.WithNoProxy(), grpc.WithDisableRetry())
@@ -105,9 +104,9 @@ func send(t *testing.T, conn *grpc.ClientConn, method string, message []byte) *s
 	}
 }
 
-// TurnedAway calls every method as everybody who may not: without a certificate, with
-// one that has ended or was taken back, of another CA or fleet, forged, and in every role that has no
-// right to it. Each must be turned away before a message is read.
+// TurnedAway calls every method as each kind of unauthorized caller: without a certificate; with an
+// expired, revoked or forged certificate; with one from another CA or fleet; and with every role
+// that is not allowed. The server must reject each call before it reads a message.
 func (s Server) TurnedAway(t *testing.T) {
 	t.Helper()
 	ours := x509.NewCertPool()
@@ -156,7 +155,8 @@ func (s Server) TurnedAway(t *testing.T) {
 			}
 		}
 	}
-	// What is too large for anybody must not even be read from somebody who may not call.
+	// A garbage message must get PermissionDenied too, which shows that the server did not parse
+	// it.
 	garbage := []byte{0xff, 0xff, 0xff}
 	for _, role := range []string{pki.RoleAdmin, pki.RoleViewer, pki.RoleAgent, pki.RoleController} {
 		creds := config(s.certificate(t, s.CA, s.person(role)))
@@ -173,8 +173,8 @@ func (s Server) TurnedAway(t *testing.T) {
 	}
 }
 
-// Elsewhere calls the methods of all other services of the fleet at this address, as
-// everybody who may call them where they are. None of them may be there.
+// Elsewhere calls every method in rpc.Rules at this address, with each role that may call it. The
+// server must implement none of them.
 func (s Server) Elsewhere(t *testing.T) {
 	t.Helper()
 	ours := x509.NewCertPool()
@@ -192,8 +192,8 @@ func (s Server) Elsewhere(t *testing.T) {
 	}
 }
 
-// NotRenewed calls a method that takes a certificate which has ended, as those who must
-// not get another one all the same.
+// NotRenewed calls a method that accepts expired certificates, as callers that must still not get a
+// new certificate. The server must deny each call.
 func (s Server) NotRenewed(t *testing.T, method string) {
 	t.Helper()
 	agent, now := s.person(pki.RoleAgent), time.Now()
@@ -232,8 +232,8 @@ func (s Server) NotRenewed(t *testing.T, method string) {
 	}
 }
 
-// Unharmed sends what cannot be read, and what is larger than any message, to every
-// method as somebody who may call it. Each must be refused, and none harm the server.
+// Unharmed sends malformed and oversized messages to every method, as an authorized caller. The
+// server must refuse each message and keep running.
 func (s Server) Unharmed(t *testing.T) {
 	t.Helper()
 	ours := x509.NewCertPool()
@@ -241,7 +241,7 @@ func (s Server) Unharmed(t *testing.T) {
 	huge := make([]byte, 64<<20+1)
 	var noise [4096]byte
 	_, _ = rand.Read(noise[:])
-	noise[0] = 0xff // never a field's number
+	noise[0] = 0xff // not a valid field tag
 	for _, method := range s.methods(t) {
 		roles := rpc.Rules[method].Roles
 		if len(roles) == 0 {
@@ -272,8 +272,8 @@ func (s Server) person(role string) pki.Identity {
 	return pki.Identity{Fleet: s.Fleet, Role: role, Name: "stranger"}
 }
 
-// certificate is one that issuer signs, right in everything but for what change makes
-// of it.
+// certificate returns a certificate for id that issuer signs. It is valid unless a change function
+// breaks it.
 func (s Server) certificate(t *testing.T, issuer tls.Certificate, id pki.Identity, change ...func(*x509.Certificate)) tls.Certificate {
 	t.Helper()
 	template := &x509.Certificate{
@@ -301,7 +301,7 @@ func sign(t *testing.T, template *x509.Certificate, issuer *tls.Certificate) tls
 	if err != nil {
 		t.Fatal(err)
 	}
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)) // as ours have it
+	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)) // 127 bits, as in package pki
 	if err != nil {
 		t.Fatal(err)
 	}
