@@ -3,7 +3,7 @@ package sh
 
 import "strings"
 
-// Quote returns s as one word.
+// Quote quotes s as one shell word.
 func Quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // Line returns a command line that passes each argument unchanged.
@@ -20,7 +20,7 @@ func WithArgs(script string, args ...string) string {
 	return "set -- " + Line(args) + "\n" + script
 }
 
-// Typed is Line as a person would type it: only words that need quotes have them.
+// Typed is like Line, but quotes only the words that need it, as a user would.
 func Typed(argv []string) string {
 	words := make([]string, len(argv))
 	for i, a := range argv {
