@@ -1,5 +1,4 @@
-// Package sleep waits for a time that a context can cut short. The callers decide how
-// often they try something again, and for how long.
+// Package sleep provides a sleep that a context can cancel. Retry policy is left to the callers.
 package sleep
 
 import (
