@@ -29,8 +29,8 @@ func (p *parser) subnet(n *yaml.Node, path string) netip.Prefix {
 	return netip.Prefix{}
 }
 
-// unusable says why a machine of the subnet cannot have the address, "" when it
-// can. An unknown subnet allows everything: it was a fault before.
+// unusable returns the reason why a machine in the subnet cannot use the address, or "" if it can.
+// An invalid subnet allows any address, because it has been reported already.
 func unusable(subnet netip.Prefix, a netip.Addr) string {
 	switch {
 	case !subnet.IsValid():
@@ -45,7 +45,7 @@ func unusable(subnet netip.Prefix, a netip.Addr) string {
 	return ""
 }
 
-// broadcast is the last address of an IPv4 subnet.
+// broadcast returns the last address of an IPv4 subnet.
 func broadcast(subnet netip.Prefix) netip.Addr {
 	b := subnet.Addr().As4()
 	for bit := subnet.Bits(); bit < 32; bit++ {

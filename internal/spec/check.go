@@ -9,8 +9,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// check looks across the items of the Spec. Guests come in the order of the
-// file, so that of two that clash the later one is at fault.
+// check runs the checks that span several items of the Spec. It visits guests in file order, so a
+// conflict is reported at the later guest.
 func (p *parser) check() {
 	p.inheritRoles()
 	p.checkHosts()
@@ -48,13 +48,14 @@ func (p *parser) check() {
 	p.checkCluster()
 }
 
-// owner is who had something first.
+// owner is the guest or host that first used a value that must be unique.
 type owner struct {
 	name string
 	line int
 }
 
-// claim gives what to the guest, or reports who has it.
+// claim records the guest as the owner of a unique value, or reports a fault that names the earlier
+// owner.
 func claim[K comparable](p *parser, owners map[K]owner, what K, e guestEntry, at *yaml.Node, suffix, format string, shown any) {
 	path := e.path
 	if suffix != "" {
@@ -67,7 +68,8 @@ func claim[K comparable](p *parser, owners map[K]owner, what K, e guestEntry, at
 	owners[what] = owner{name: e.guest.Name, line: at.Line}
 }
 
-// at is the first of the guest's own nodes that is there, else its key.
+// at returns the YAML node of the first of keys that the guest sets itself, or else the node of the
+// guest's name.
 func (p *parser) at(e guestEntry, keys ...string) *yaml.Node {
 	for _, key := range keys {
 		if n := p.nodes[join(e.path, key)]; n != nil {
@@ -124,7 +126,7 @@ func (p *parser) checkVMID(e guestEntry, vmids map[int]owner) {
 	claim(p, vmids, g.VMID, e, at, "", "VMID %d is already used by %s (line %d): choose another", g.VMID)
 }
 
-// checkFree counts the VMIDs that are left for guests that name none.
+// checkFree checks that the vmids range has enough free VMIDs for the guests without a vmid.
 func (p *parser) checkFree(unnamed int, taken map[int]owner) {
 	if unnamed == 0 {
 		return
@@ -157,7 +159,7 @@ func (p *parser) checkFree(unnamed int, taken map[int]owner) {
 	}
 }
 
-// stated says whether a top-level key is in the file, well or not.
+// stated reports whether the file has a top-level key, valid or not.
 func (p *parser) stated(key string) bool {
 	_, n := child(p.spec.root, key)
 	return n != nil
@@ -168,9 +170,8 @@ func locateNode(root *yaml.Node, key string) (line, column int) {
 	return line, column
 }
 
-// checkTemplates wants the range that templates take their VMIDs from to be of no
-// other use. One that is not stated may overlap: the planner leaves out what is
-// taken.
+// checkTemplates checks that the templates range overlaps neither vmids nor protect. The default
+// range may overlap, because the planner skips VMIDs that are taken.
 func (p *parser) checkTemplates() {
 	n, r := p.templates, p.spec.Templates
 	if n == nil {
@@ -187,7 +188,7 @@ func (p *parser) checkTemplates() {
 	for i := range protect.Content {
 		item := p.nodes[index("protect", i)]
 		if item == nil {
-			continue // a fault already
+			continue // already reported
 		}
 		if v := readRange(item.Value); r.overlaps(v) {
 			p.fault(n, "templates", "%s overlaps protect %s (line %d)", r, v, item.Line)
@@ -195,8 +196,7 @@ func (p *parser) checkTemplates() {
 	}
 }
 
-// checkImage wants the image that a guest names under a key to be there, and to be
-// of the type that belongs there.
+// checkImage checks that the image that a guest names under key exists and has the wanted type.
 func (p *parser) checkImage(e guestEntry, key, name string, want ImageType) {
 	if name == "" {
 		return
@@ -206,7 +206,7 @@ func (p *parser) checkImage(e guestEntry, key, name string, want ImageType) {
 	switch {
 	case p.nodes[join("images", name)] == nil:
 		p.fault(at, path, "there is no image %s%s", name, hint(name, p.imagesOf(want)))
-	case image == nil || image.Type == "" || image.Type == want: // or a fault already
+	case image == nil || image.Type == "" || image.Type == want: // the right type, or already reported
 	case want == ImageISO:
 		p.fault(at, path, "%s is a disk image, but cdrom needs an image with type: iso%s", name, hint(name, p.imagesOf(want)))
 	default:
@@ -214,7 +214,7 @@ func (p *parser) checkImage(e guestEntry, key, name string, want ImageType) {
 	}
 }
 
-// imagesOf are the names of the images of a type.
+// imagesOf returns the names of the images of a type.
 func (p *parser) imagesOf(t ImageType) []string {
 	return slices.DeleteFunc(p.spec.ImageNames(), func(name string) bool { return p.spec.Images[name].Type != t })
 }
@@ -233,8 +233,8 @@ func (p *parser) checkNIC(e guestEntry, i int, nic NIC, macs map[string]owner, a
 	}
 }
 
-// checkPlace compares the guest with its host. On a disabled host, which is
-// skipped, nothing need be mapped.
+// checkPlace checks that the guest's host exists and provides its CPUs, bridges and storages. A
+// disabled host is skipped, so it needs no bridges or storages.
 func (p *parser) checkPlace(e guestEntry) {
 	g := e.guest
 	if g.Host == "" {
@@ -274,7 +274,8 @@ func (p *parser) checkPlace(e guestEntry) {
 	}
 }
 
-// checkStorages wants the kinds of storage that every guest needs. It reports a host once.
+// checkStorages checks that the host has the storage kinds that every guest needs. A host is
+// reported only once.
 func (p *parser) checkStorages(h *Host) {
 	var lacks []string
 	for _, kind := range []string{"disks", "images", "snippets"} {
@@ -291,7 +292,7 @@ func (p *parser) checkStorages(h *Host) {
 	p.fault(&at, path, "names no storage for %s (e.g. storage: {disks: local-lvm, images: local, snippets: local})", either(lacks))
 }
 
-// storageKey says what to write instead of a name that is no key of a host's storage.
+// storageKey returns a hint for a name that is not a key in the host's storage section.
 func storageKey(h *Host, name string) string {
 	kinds := sortedKeys(h.Storages)
 	if i := slices.IndexFunc(kinds, func(kind string) bool { return h.Storages[kind] == name }); i >= 0 {
@@ -300,8 +301,7 @@ func storageKey(h *Host, name string) string {
 	return cmp.Or(hint(name, kinds), "; add it there, e.g. "+name+": PROXMOX-STORAGE")
 }
 
-// checkRoute warns of a member that would have no default route, without which
-// k3s does not start.
+// checkRoute warns if a member would have no default route, because k3s does not start without one.
 func (p *parser) checkRoute(e guestEntry) {
 	if e.guest.K3s == nil || len(e.guest.NICs) == 0 {
 		return
@@ -315,8 +315,8 @@ func (p *parser) checkRoute(e guestEntry) {
 	p.warn(p.at(e, "networks"), join(e.path, "networks"), "has fixed addresses, but no network with a gateway: k3s needs a default route")
 }
 
-// checkDevices lets a device be shared only by guests of which at most one is
-// meant to run.
+// checkDevices checks PCI and USB passthrough. Guests may share a device only if at most one of
+// them is meant to run.
 func (p *parser) checkDevices(e guestEntry, devices map[string]owner) {
 	g := e.guest
 	if slices.ContainsFunc(g.PCI, func(d string) bool { return pcieFlag(d) }) && !q35(g.Machine) {
@@ -331,7 +331,7 @@ func (p *parser) checkDevices(e guestEntry, devices map[string]owner) {
 	}{{"pci", g.PCI}, {"usb", g.USB}} {
 		for _, device := range list.devices {
 			if mapped(device) {
-				continue // stands for several devices
+				continue // a mapping can stand for several devices
 			}
 			what := g.Host + " " + list.key + " " + address(device)
 			claim(p, devices, what, e, p.at(e, list.key), list.key, "%s is also passed to %s (line %d)", address(device))
@@ -365,7 +365,7 @@ func (p *parser) checkCluster() {
 	p.checkOfOneNode(len(members))
 	p.checkVIP()
 	if p.spec.K3s.Existing != nil {
-		return // its servers may be anyone's
+		return // an existing cluster may have servers outside the Spec
 	}
 	if len(servers) == 0 && len(agents) > 0 && !p.anyServer() && !p.anyUnclear() {
 		p.fault(p.at(agents[0], "k3s"), join(agents[0].path, "k3s"), "no running guest has role: server, so the agents have no cluster to join")
@@ -377,13 +377,14 @@ func (p *parser) checkCluster() {
 	}
 }
 
-// anyServer says whether any guest that is meant to run is a server, on a
-// disabled host too: the cluster may have been made when it was enabled.
+// anyServer reports whether any guest that is meant to run is a server. Disabled hosts count,
+// because the cluster may have been created while they were enabled.
 func (p *parser) anyServer() bool {
 	return slices.ContainsFunc(p.guests, func(e guestEntry) bool { return e.guest.IsServer() && !e.guest.Standby() })
 }
 
-// anyUnclear says whether a member's role is a fault already.
+// anyUnclear reports whether any member has a missing or invalid role, which has been reported
+// already.
 func (p *parser) anyUnclear() bool {
 	return slices.ContainsFunc(p.guests, func(e guestEntry) bool { return e.guest.K3s != nil && e.guest.K3s.Role == "" })
 }

@@ -13,13 +13,13 @@ import (
 	cloudschema "github.com/homeiac/homelab/internal/cloudinit/schema"
 )
 
-// isCloudInitFile says whether cloudInit is the name of a file. Text of several lines is
-// the content of one.
+// isCloudInitFile reports whether a cloudInit value is a file name. A multi-line string is a file's
+// content instead.
 func isCloudInitFile(n *yaml.Node) bool {
 	return n.Kind == yaml.ScalarNode && n.Tag == "!!str" && n.Value != "" && !strings.Contains(n.Value, "\n")
 }
 
-// cloudInit reads what is added to a guest's user-data, and puts it over that of defaults.
+// cloudInit reads a guest's cloudInit key, and merges it over the one in defaults.
 func (p *parser) cloudInit(m *mapping, e *guestEntry) {
 	n, g, at := m.value("cloudInit"), e.guest, m.at("cloudInit")
 	if n == nil {
@@ -58,7 +58,7 @@ func (p *parser) cloudInit(m *mapping, e *guestEntry) {
 	e.cloudInit, g.CloudInit = merged, merged.Text()
 }
 
-// cloudInitOfUser checks the defaults' part again for a guest with a login user of its own.
+// cloudInitOfUser rechecks the inherited cloudInit for a guest that sets its own login user.
 func (p *parser) cloudInitOfUser(m *mapping, e *guestEntry) {
 	if !e.guest.Own["user"] || e.cloudInit == nil {
 		return
@@ -68,7 +68,7 @@ func (p *parser) cloudInitOfUser(m *mapping, e *guestEntry) {
 	}
 }
 
-// lineOf is a fault in a text, with its place there.
+// lineOf formats a fault in a cloud-config text, with its line in that text.
 func lineOf(f cloudinit.Fault) string {
 	if f.Path == "" {
 		return fmt.Sprintf("line %d: %s", f.Node.Line, f.Message)
@@ -76,7 +76,7 @@ func lineOf(f cloudinit.Fault) string {
 	return fmt.Sprintf("line %d: %s: %s%s", f.Node.Line, f.Path, f.Message, hint(f.Path, f.Known))
 }
 
-// cloudInit puts the content of the file that cloudInit names in the place of its name.
+// cloudInit replaces a cloudInit file name with the file's content.
 func (in *inliner) cloudInit(n *yaml.Node, path string) {
 	_, v := child(n, "cloudInit")
 	if v == nil || !isCloudInitFile(v) || in.done[v] {

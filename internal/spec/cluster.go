@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// DefaultScript is where the k3s install script comes from unless stated.
+// DefaultScript is the default URL of the k3s install script.
 const DefaultScript = k3s.OfficialScript
 
 var hostPattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*$`)
@@ -66,7 +66,8 @@ func (p *parser) k3s(key, n *yaml.Node) {
 	m.end()
 }
 
-// minSnapshots is the least time between two snapshots: each is a run of its own.
+// minSnapshots is the shortest interval between etcd snapshots, because each snapshot is a separate
+// run.
 const minSnapshots = 10 * time.Minute
 
 func (p *parser) snapshots(n *yaml.Node, path string, s *Snapshots) {
@@ -89,7 +90,8 @@ func (p *parser) snapshots(n *yaml.Node, path string, s *Snapshots) {
 	m.end()
 }
 
-// inheritRoles gives each member the settings of its role. Its own come first.
+// inheritRoles gives each member the settings of its role. The member's own settings take
+// precedence.
 func (p *parser) inheritRoles() {
 	if p.spec.K3s == nil {
 		return
@@ -109,7 +111,7 @@ func (p *parser) inheritRoles() {
 	}
 }
 
-// checkOfOneNode refuses settings for all members that only one Node can have.
+// checkOfOneNode refuses per-Node settings in a config section that applies to several members.
 func (p *parser) checkOfOneNode(members int) {
 	k := p.spec.K3s
 	if members < 2 {
@@ -124,7 +126,7 @@ func (p *parser) checkOfOneNode(members int) {
 	}
 }
 
-// source reads a URL or the absolute path of a file held by the agents.
+// source reads a URL, or the absolute path of a file on the hosts.
 func (p *parser) source(n *yaml.Node, path string) string {
 	s, ok := p.text(n, path)
 	if !ok {
@@ -184,7 +186,8 @@ func (p *parser) existing(n *yaml.Node, path string) *Existing {
 	return x
 }
 
-// k3sConfig reads what goes verbatim into config.yaml. one says that it is that of one guest.
+// k3sConfig reads the settings that go verbatim into k3s's config.yaml. one is true for the config
+// of a single guest.
 func (p *parser) k3sConfig(n *yaml.Node, path string, into map[string]any, one bool) {
 	m := p.mapping(n, path)
 	for _, key := range m.order {

@@ -17,21 +17,21 @@ var (
 	slotPattern = regexp.MustCompile(`^scsi([1-9]\d?)$`)
 )
 
-// Most devices of a kind that Proxmox takes, and the last slot for data disks:
-// scsi30 is the highest that qm has.
+// maxDevices is the most passthrough devices of one kind that Proxmox accepts. lastSlot is the last
+// data disk slot, because qm has no slot above scsi30.
 const (
 	maxDevices = 14
 	lastSlot   = 30
 )
 
-// devices reads a list of passthrough devices as qm writes them.
+// devices reads a list of passthrough devices in qm's syntax.
 func (p *parser) devices(m *mapping, key string, pattern *regexp.Regexp, what string) []string {
 	all, nodes := m.texts(key)
 	var devices []string
 	for i, raw := range all {
 		device := strings.ToLower(raw)
 		if strings.HasPrefix(raw, "mapping=") || strings.Contains(raw, "romfile=") || strings.Contains(raw, "mdev=") {
-			device = raw // names have case
+			device = raw // these names are case-sensitive
 		}
 		switch {
 		case !pattern.MatchString(device):
@@ -49,7 +49,8 @@ func (p *parser) devices(m *mapping, key string, pattern *regexp.Regexp, what st
 	return devices
 }
 
-// address is the part of a device that names it, in its long form.
+// address returns a device's address without its options. A short PCI address gets its domain
+// prefix.
 func address(device string) string {
 	a, _, _ := strings.Cut(device, ",")
 	if len(a) >= 5 && a[2] == ':' { // b3:00.0 is 0000:b3:00.0
@@ -127,7 +128,8 @@ func (p *parser) member(n *yaml.Node, path string) *Member {
 	return member
 }
 
-// nodeSettings reads the settings of Nodes: of one, or of all with a role.
+// nodeSettings reads labels, taints and config. one is true for a single Node, and false for all
+// Nodes of a role.
 func (p *parser) nodeSettings(m *mapping, one bool) NodeSettings {
 	var s NodeSettings
 	if n := m.value("labels"); n != nil {
@@ -181,8 +183,9 @@ func (p *parser) taints(m *mapping) []string {
 	return slices.Compact(all)
 }
 
-// badLabelKey says why a Node cannot have the label. A kubelet refuses to label itself within
-// kubernetes.io and k8s.io, but for a few names. A role is given to it by the cluster.
+// badLabelKey returns the reason why a Node cannot have the label, or "". A kubelet refuses to set
+// most labels under kubernetes.io and k8s.io on itself. Role labels are allowed, because they are
+// set through the API.
 func badLabelKey(key string) string {
 	prefix, name, divided := strings.Cut(key, "/")
 	if !divided {
@@ -197,11 +200,11 @@ func badLabelKey(key string) string {
 	return ""
 }
 
-// mapped says whether a device is given by a Proxmox resource mapping, which may
-// hold several.
+// mapped reports whether a device is a Proxmox resource mapping, which can stand for several
+// devices.
 func mapped(device string) bool { return strings.HasPrefix(device, "mapping=") }
 
 func pcieFlag(device string) bool { return slices.Contains(strings.Split(device, ","), "pcie=1") }
 
-// q35 says whether a machine type has PCI Express.
+// q35 reports whether a machine type has PCI Express.
 func q35(machine string) bool { return strings.Contains(machine, "q35") }

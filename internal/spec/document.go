@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	maxBytes = 16 << 20 // of a Spec; 10,000 guests take about 3 MiB
-	maxNodes = 4 << 20  // of a Spec with its aliases written out
+	maxBytes = 16 << 20 // maximum size of a Spec; 10,000 guests take about 3 MiB
+	maxNodes = 4 << 20  // maximum YAML nodes after aliases are expanded
 )
 
-// document reads data as one YAML mapping and resolves its aliases. Without
-// faults root is never nil.
+// document parses data as one YAML mapping and resolves its aliases. root is nil only if there are
+// faults.
 func document(name string, data []byte) (root *yaml.Node, faults Faults) {
 	whole := func(format string, args ...any) (*yaml.Node, Faults) {
 		return nil, Faults{{File: name, Message: fmt.Sprintf(format, args...)}}
@@ -60,12 +60,12 @@ func document(name string, data []byte) (root *yaml.Node, faults Faults) {
 	return root, nil
 }
 
-// resolver replaces aliases by what they name, so that nothing else must know
-// of them. The result shares nodes and is not to be changed; size counts it as
-// if it were written out, to refuse a few lines that unfold into gigabytes.
+// resolver replaces aliases with their targets, so that no other code has to handle them. The
+// result shares nodes, so it must not be modified. size counts the fully expanded tree, to refuse a
+// few lines that expand to gigabytes.
 type resolver struct {
 	file   string
-	size   map[*yaml.Node]int // 0 while it is being counted
+	size   map[*yaml.Node]int // expanded size of each node; 0 while it is being counted
 	faults Faults
 }
 
@@ -92,7 +92,7 @@ func (r *resolver) resolve(n *yaml.Node) int {
 	return total
 }
 
-// kind names what a node is, for messages.
+// kind describes a node for an error message.
 func kind(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
@@ -108,10 +108,10 @@ func kind(n *yaml.Node) string {
 	return "something else"
 }
 
-// Line is where an item of the Spec stands, as hosts.pve2.bridges.lan or
-// guests.k3s-2.networks[0].ip; both are from 1. An item that a guest has from
-// the defaults is found there, and one that is not in the file at all where
-// the nearest part of its path is. Only an empty path gives 0, 0.
+// Line returns the line and column, counted from 1, of a path such as hosts.pve2.bridges.lan or
+// guests.k3s-2.networks[0].ip. A value that a guest inherits is located in defaults. For a path
+// that is not in the file, Line returns the position of the nearest parent. Only an empty path
+// gives 0, 0.
 func (s *Spec) Line(path string) (line, column int) {
 	if s.root == nil || path == "" {
 		return 0, 0
@@ -127,7 +127,8 @@ func (s *Spec) Line(path string) (line, column int) {
 	return line, column
 }
 
-// locate walks as far as it can and says whether it came to the end.
+// locate returns the position of the deepest segment that exists, and reports whether that is the
+// last segment.
 func locate(n *yaml.Node, segments []string) (line, column int, found bool) {
 	line, column = n.Line, n.Column
 	for _, segment := range segments {
@@ -140,7 +141,7 @@ func locate(n *yaml.Node, segments []string) (line, column int, found bool) {
 	return line, column, true
 }
 
-// child is one entry of a mapping or list; for a list key is the entry itself.
+// child returns one entry of a mapping or list. For a list, key and value are the same node.
 func child(n *yaml.Node, segment string) (key, value *yaml.Node) {
 	if n.Kind == yaml.SequenceNode {
 		i, err := strconv.Atoi(segment)
@@ -160,15 +161,15 @@ func child(n *yaml.Node, segment string) (key, value *yaml.Node) {
 	return nil, nil
 }
 
-// splitPath divides guests.k3s-2.networks[0].ip at its dots and brackets.
+// splitPath splits a path such as guests.k3s-2.networks[0].ip at its dots and brackets.
 func splitPath(path string) []string {
 	return strings.FieldsFunc(path, func(r rune) bool { return r == '.' || r == '[' || r == ']' })
 }
 
 type entry struct{ key, value *yaml.Node }
 
-// entries are the entries of a mapping, merge keys (<<) written out: what
-// stands in the mapping itself wins, then the earlier merged one.
+// entries returns a mapping's entries with merge keys (<<) expanded. The mapping's own keys win,
+// and then the keys of the earliest merged mapping.
 func entries(n *yaml.Node) []entry {
 	plain := make([]entry, 0, len(n.Content)/2)
 	var merged []*yaml.Node
@@ -193,7 +194,7 @@ func entries(n *yaml.Node) []entry {
 	}
 	for _, m := range merged {
 		if m.Kind != yaml.MappingNode {
-			continue // a fault, reported where mappings are read
+			continue // reader.mapping reports this fault
 		}
 		for _, e := range entries(m) {
 			if !have[e.key.Value] {
@@ -205,7 +206,7 @@ func entries(n *yaml.Node) []entry {
 	return plain
 }
 
-// syntaxFaults says where a file is not YAML, and what to correct.
+// syntaxFaults converts a YAML syntax error to faults that say what to correct.
 func syntaxFaults(name string, data []byte, err error) (faults Faults) {
 	isTop := func(key string) bool {
 		return slices.ContainsFunc(Keys, func(k Key) bool { return strings.HasPrefix(k.Path+".", key+".") })

@@ -8,19 +8,19 @@ import (
 	"strings"
 )
 
-// A Fault is one thing wrong with a Spec and where it stands.
+// A Fault is one error in a Spec, with its position.
 type Fault struct {
 	File    string
-	Line    int    // from 1; 0 when the whole file is meant
+	Line    int    // from 1; 0 for the whole file
 	Column  int    // from 1, in characters
-	Path    string // as guests.k3s-2.networks[0].ip, "" for the whole file
+	Path    string // such as guests.k3s-2.networks[0].ip; "" for the whole file
 	Message string
 }
 
-// Faults are sorted by place.
+// Faults is a list of faults, sorted by position.
 type Faults []Fault
 
-// String is the fault on one line, as compilers print it.
+// String formats the fault on one line, like a compiler error.
 func (f Fault) String() string {
 	var b strings.Builder
 	b.WriteString(f.File)
@@ -36,7 +36,7 @@ func (f Fault) String() string {
 	return b.String()
 }
 
-// String is one line a fault and their number, "" when there are none.
+// String returns one line per fault, followed by their count. It returns "" if there are none.
 func (f Faults) String() string {
 	if len(f) == 0 {
 		return ""
@@ -54,7 +54,7 @@ func (f Faults) String() string {
 	return b.String()
 }
 
-// Err is nil when there are no faults, else an error with the text of String.
+// Err returns the faults as an error with the text of String, or nil if there are none.
 func (f Faults) Err() error {
 	if len(f) == 0 {
 		return nil

@@ -6,23 +6,23 @@ import (
 	"strings"
 )
 
-// A Form is which values a key takes. The parser compares words and numbers with it, docs/spec.md shows it, and the
-// JSON Schema is made from it.
+// A Form describes the values that a key accepts. The parser checks enums and number ranges against
+// it. docs/spec.md and the JSON Schema are generated from it.
 type Form struct {
-	Is          string   // what a text is, for people
-	Types       []string // the JSON types of a single value; none where a key only has keys of its own
-	Pattern     string   // of a text; the parser may be stricter
-	Words       []string // the only texts
-	Least, Most int      // of a whole number
-	Each        string   // as in Key.Path: [] for a list of such values, .* for such values by name
-	Required    bool     // of a guest: there or under defaults
-	Default     string   // as it would be written
+	Is          string   // describes a string value for the docs
+	Types       []string // JSON types of a single value; nil if the key only has subkeys
+	Pattern     string   // pattern of a string; the parser may be stricter
+	Words       []string // the allowed strings of an enum
+	Least, Most int      // range of an integer
+	Each        string   // as in Key.Path: [] for a list of values, .* for a map of values
+	Required    bool     // a guest's required key may also be set in defaults
+	Default     string   // in YAML syntax
 	Example     string
 }
 
-// Forms of more than one key.
+// Forms that several keys share.
 var (
-	section   = Form{} // has keys of its own only
+	section   = Form{} // has only subkeys
 	yesNo     = Form{Types: []string{"boolean"}}
 	anyKeys   = Form{Is: "mapping", Types: []string{"object"}}
 	vmidRange = Form{Is: "VMID or range", Types: []string{"string", "integer"}, Pattern: rangePattern.String(), Example: "200-299"}
@@ -33,7 +33,7 @@ var (
 	setting   = Form{Is: "setting", Types: []string{"string", "number", "boolean", "array"}, Example: "disable: [servicelb]"}
 )
 
-// Patterns of texts that the parser reads without one.
+// Patterns for the JSON Schema only. The parser reads these values without a pattern.
 var (
 	subnetForm  = regexp.MustCompile(`^[0-9a-fA-F.:]+/\d+$`)
 	nicForm     = regexp.MustCompile(`^(dhcp|[0-9a-fA-F.:]+(/\d+)?)$`)
@@ -55,14 +55,16 @@ func text(is, example string, pattern *regexp.Regexp) Form {
 
 func size(example string) Form { return text("size", example, sizeForm) }
 
-// period is a time. 0 is one without quotes too.
+// period returns the form of a duration. It allows integers, because an unquoted 0 is a valid
+// duration.
 func period(example string) Form {
 	f := text("time", example, periodForm)
 	f.Types = []string{"string", "integer"}
 	return f
 }
 
-// digest is a checksum. One of decimal digits alone is a number to YAML.
+// digest returns the form of a checksum. It allows numbers, because YAML reads a checksum without
+// letters as a number.
 func digest(digits int) Form {
 	f := text(fmt.Sprintf("%d hexadecimal digits", digits), "", regexp.MustCompile(fmt.Sprintf("^[0-9a-fA-F]{%d}$", digits)))
 	f.Types = []string{"string", "number"}
@@ -85,10 +87,10 @@ func anyValue(example string) Form {
 	return Form{Is: "setting", Types: []string{"string", "number", "boolean"}, Example: example}
 }
 
-// orKeys may be a mapping too, whose keys are anybody's.
+// orKeys extends a form to accept a mapping with arbitrary keys.
 func orKeys(f Form) Form { f.Types = append(f.Types, "object"); return f }
 
-// orList may be a list too.
+// orList extends a form to accept a list.
 func orList(f Form) Form { f.Types = append(f.Types, "array"); return f }
 
 func (f Form) list() Form                { f.Each = "[]"; return f }
@@ -96,7 +98,7 @@ func (f Form) byName() Form              { f.Each = ".*"; return f }
 func (f Form) required() Form            { f.Required = true; return f }
 func (f Form) unless(stated string) Form { f.Default = stated; return f }
 
-// String says in words which values they are.
+// String describes the accepted values for the docs.
 func (f Form) String() string {
 	var one string
 	switch {

@@ -12,97 +12,99 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// A Guest is a VM with the defaults merged under its own entries.
+// A Guest is a VM in the Spec, with defaults applied.
 type Guest struct {
 	Name string
-	Was  string // its name until now, of a guest that is renamed
-	// Hostname is the one that its VM was created with, where that is known. No key of the Spec sets it.
+	Was  string // the previous name of a guest that is being renamed
+	// Hostname is the hostname that the VM was created with, if known. No key of the Spec sets it.
 	Hostname string `json:"-"`
 	Host     string
-	VMID     int // 0 when not named: the planner takes one of Spec.VMIDs
+	VMID     int // 0 if unset: the planner picks one from Spec.VMIDs
 
 	Image    string // key of Spec.Images, of type disk
-	Clone    Clone  // how its system disk comes to be
+	Clone    Clone  // how the system disk is created
 	CDROM    string // key of Spec.Images, of type iso; "" for an empty drive
 	User     string
 	SSHKeys  []string // public keys in authorized_keys form
-	KeyFiles []string // sshKeys entries that are still paths: see InlineFiles
+	KeyFiles []string // sshKeys files that are not inlined yet: see InlineFiles
 
-	CloudInit     string // what is added to its user-data, as YAML; that of defaults is in it
-	CloudInitFile string // a cloudInit that is still the name of a file: see InlineFiles
+	CloudInit     string // YAML to add to the user-data, with defaults merged in
+	CloudInitFile string // a cloudInit file that is not inlined yet: see InlineFiles
 
-	NICs []NIC // at least one; the first is the node's address
+	NICs []NIC // at least one; the first provides the Node's address
 
 	CPUs        int
 	Memory      Memory
 	Disk        int64   // system disk, bytes, whole MiB
-	DiskOptions Options // of the system disk
+	DiskOptions Options // qm options of the system disk
 	DataDisks   []DataDisk
 	Firmware    Firmware
-	Machine     string   // as qm takes it: q35, pc, pc-q35-9.0; "" for Proxmox's own default
-	PCI         []string // as qm's hostpciN takes it: 0000:b3:00.0,pcie=1
-	USB         []string // as qm's usbN takes it without host=: 18d1:9302,usb3=1
+	Machine     string   // in qm's syntax: q35, pc, pc-q35-9.0; "" for Proxmox's default
+	PCI         []string // in qm's hostpciN syntax: 0000:b3:00.0,pcie=1
+	USB         []string // in qm's usbN syntax, without host=: 18d1:9302,usb3=1
 
 	HookScript  string // volume id, "" for none
 	Startup     Startup
 	Tags        []string // lower case, sorted
-	Options     Options  // of the VM; what stands under a guest goes over what defaults have
+	Options     Options  // qm options of the VM; the guest's own override those in defaults
 	Verify      []string // shell commands that must succeed in the guest
 	OnBoot      bool
 	Backup      bool // false: backup=0 on its disks
 	State       State
 	OnUnhealthy Policy
 	Timeouts    Timeouts
-	// Keep is how long its system disk is kept when it is recreated or deleted; 0 keeps nothing.
+	// Keep is how long the old system disk is kept after the guest is recreated or deleted. 0
+	// deletes the disk at once.
 	Keep time.Duration
-	K3s  *Member // nil when it is not a member
+	K3s  *Member // nil if the guest is not a cluster member
 
-	// Own holds the keys that stand under the guest itself (merge keys
-	// included) and not only under defaults: Own["onUnhealthy"].
+	// Own holds the keys that the guest sets itself, directly or through a merge key, rather than
+	// inheriting them from defaults. Example: Own["onUnhealthy"].
 	Own map[string]bool
 }
 
 // A NIC is one network interface of a guest.
 type NIC struct {
 	Network string
-	Address netip.Prefix // zero: DHCP. The bits are the subnet's
-	MAC     string       // upper case, colons; "" when not stated
+	Address netip.Prefix // zero means DHCP; the prefix length is the subnet's
+	MAC     string       // upper case, with colons; "" if unset
 	Options Options
 }
 
-// Memory is an amount or a share, exactly one of which is set.
+// Memory is either a fixed size or a share of the host's memory. Exactly one field is set.
 type Memory struct {
 	Bytes   int64 // whole MiB
-	Percent int   // 1-100, of the host's total minus reserve minus the other guests, at creation
+	Percent int   // 1-100, of the host's memory minus its reserve and other guests, at creation
 }
 
-// A DataDisk outlives its guest.
+// A DataDisk is an extra disk that survives when its guest is recreated.
 type DataDisk struct {
 	Slot    string // scsi1 to scsi30
-	Storage string // kind: key of Host.Storages
+	Storage string // a key of Host.Storages
 	Size    int64  // bytes, whole MiB
 	Options Options
 }
 
-// Startup is the place of a guest in its host's start order; nil is not stated.
+// Startup is a guest's position in its host's start order. Nil fields are unset.
 type Startup struct {
 	Order *int
 	Up    *int // seconds
 	Down  *int // seconds
 }
 
-// A Member is a guest's part in the cluster.
+// A Member holds a guest's k3s settings.
 type Member struct {
 	Role Role
 	Name string // node name; "" means the guest's name, see Guest.NodeName
 	NodeSettings
 }
 
-// NodeSettings are the settings of a Node. Those of a member include those of its role.
+// NodeSettings are the labels, taints and config of a Node. A member's settings include those of
+// its role.
 type NodeSettings struct {
 	Labels map[string]string
 	Taints []string       // key=value:effect or key:effect, sorted
-	Config map[string]any // for config.yaml, above k3s.config
+	Config map[string]any // for config.yaml; overrides k3s.config
 }
 
 // Role is the role of a member.
@@ -114,40 +116,40 @@ const (
 	RoleAgent  = k3s.Agent
 )
 
-// Clone is how a guest's system disk comes to be. The default is CloneAuto.
+// Clone selects how a guest's system disk is created. The default is CloneAuto.
 type Clone string
 
-// The ways. CloneAuto is linked where at least two guests of an image are wanted
-// on a host and its storage can, else off.
+// The clone modes. CloneAuto means linked if at least two guests on a host use the image and the
+// storage supports linked clones. Otherwise it means off.
 const (
 	CloneAuto   Clone = "auto"
-	CloneLinked Clone = "linked" // stands on a template's disk
+	CloneLinked Clone = "linked" // a linked clone of a template's disk
 	CloneFull   Clone = "full"   // a copy of a template's disk
 	CloneOff    Clone = "off"    // the image is imported
 )
 
-// Firmware of a guest. The default is FirmwareSeaBIOS.
+// Firmware is a guest's firmware. The default is FirmwareSeaBIOS.
 type Firmware string
 
-// The firmwares. OVMF brings an EFI disk.
+// The firmware types. OVMF adds an EFI disk.
 const (
 	FirmwareSeaBIOS Firmware = "seabios"
 	FirmwareOVMF    Firmware = "ovmf"
 )
 
-// State is what a guest is meant to be. The default is StateRunning.
+// State is a guest's desired power state. The default is StateRunning.
 type State string
 
-// The states. StateStopped is a cold standby: made, not started, not a member.
+// The states. StateStopped is a cold standby: the VM is created, but is not started and does not
+// join the cluster.
 const (
 	StateRunning State = "running"
 	StateStopped State = "stopped"
 )
 
-// Policy is what may be done to an unhealthy guest. The default is PolicyRecreate for
-// cluster members and PolicyRestart for others, which are never recreated unless
-// their own entry says so. A guest that was adopted is only reported unless its own
-// entry says otherwise.
+// Policy selects the repair that is allowed for an unhealthy guest. The default is PolicyRecreate
+// for cluster members and PolicyRestart for other guests, which are recreated only if their own
+// entry says so. An adopted guest is only reported, unless its own entry sets a policy.
 type Policy string
 
 // The policies.
@@ -157,7 +159,7 @@ const (
 	PolicyReport   Policy = "report"
 )
 
-// Renamed says whether a guest of the Spec had that name before.
+// Renamed reports whether name is the previous name (was) of a guest in the Spec.
 func (s *Spec) Renamed(name string) bool {
 	for _, g := range s.Guests {
 		if g.Was == name {
@@ -167,7 +169,7 @@ func (s *Spec) Renamed(name string) bool {
 	return false
 }
 
-// NodeName is the guest's name in the cluster and its hostname.
+// NodeName returns the guest's Kubernetes Node name, which is also its hostname.
 func (g *Guest) NodeName() string {
 	if g.K3s != nil && g.K3s.Name != "" {
 		return g.K3s.Name
@@ -175,19 +177,19 @@ func (g *Guest) NodeName() string {
 	return cmp.Or(g.Hostname, g.Name)
 }
 
-// IsMember says whether the guest is meant to be in the cluster; a standby is not.
+// IsMember reports whether the guest should be in the cluster. A standby should not.
 func (g *Guest) IsMember() bool { return g.K3s != nil && !g.Standby() }
 
-// IsServer says whether the guest's role is server, standby or not.
+// IsServer reports whether the guest's role is server, even if it is a standby.
 func (g *Guest) IsServer() bool { return g.K3s != nil && g.K3s.Role == RoleServer }
 
-// IsAgent says whether the guest's role is agent, standby or not.
+// IsAgent reports whether the guest's role is agent, even if it is a standby.
 func (g *Guest) IsAgent() bool { return g.K3s != nil && g.K3s.Role == RoleAgent }
 
-// Standby says whether the guest is a cold standby, meant to be stopped.
+// Standby reports whether the guest is a cold standby (state: stopped).
 func (g *Guest) Standby() bool { return g.State == StateStopped }
 
-// LabelList is the member's labels as key=value, sorted.
+// LabelList returns the member's labels as key=value, sorted.
 func (m *Member) LabelList() []string {
 	list := make([]string, 0, len(m.Labels))
 	for _, k := range slices.Sorted(maps.Keys(m.Labels)) {
@@ -196,7 +198,7 @@ func (m *Member) LabelList() []string {
 	return list
 }
 
-// String is the memory as the Spec writes it.
+// String formats the memory in the Spec's syntax.
 func (m Memory) String() string {
 	if m.Percent > 0 {
 		return fmt.Sprintf("%d%%", m.Percent)
@@ -204,7 +206,7 @@ func (m Memory) String() string {
 	return FormatSize(m.Bytes)
 }
 
-// String is what qm's --startup takes, "" when nothing is stated.
+// String returns the value for qm's --startup, or "" if no field is set.
 func (s Startup) String() string {
 	var parts []string
 	for _, p := range []struct {

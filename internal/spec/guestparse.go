@@ -13,18 +13,18 @@ import (
 	"github.com/homeiac/homelab/internal/cloudinit"
 )
 
-// guestEntry is a guest as it was read, with what the checks across guests need.
+// guestEntry is a parsed guest, plus the data that the checks across guests need.
 type guestEntry struct {
 	guest *Guest
 	key   *yaml.Node
 	path  string
-	have  map[string]bool // keys that are stated, here or in defaults, well or not
+	have  map[string]bool // keys set on the guest or in defaults, valid or not
 
 	cloudInit *cloudinit.Config // nil for none
 }
 
-// origin returns the entry that states a key of the guest: the guest itself, or defaults. A mistake in defaults is
-// reported there, and so only once.
+// origin returns the entry that sets a key: the guest itself, or defaults. A mistake in defaults is
+// then reported once, at its source.
 func (e guestEntry) origin(key string) guestEntry {
 	if !e.guest.Own[key] {
 		e.path = "defaults"
@@ -32,10 +32,10 @@ func (e guestEntry) origin(key string) guestEntry {
 	return e
 }
 
-// ownOnly are the keys that make no sense for all guests at once.
+// ownOnly lists the keys that are not allowed in defaults.
 var ownOnly = []string{"host", "vmid", "dataDisks", "pci", "usb", "k3s", "was"}
 
-// defaults reads what stands under every guest.
+// defaults reads the defaults section, which every guest inherits.
 func (p *parser) defaults(top *mapping) guestEntry {
 	base := guestEntry{have: map[string]bool{}, path: "defaults", guest: &Guest{
 		User: "ubuntu", Clone: CloneAuto, Firmware: FirmwareSeaBIOS, State: StateRunning, OnUnhealthy: PolicyRecreate, Backup: true, Keep: DefaultKeep,
@@ -56,7 +56,7 @@ func (p *parser) defaults(top *mapping) guestEntry {
 	m.end()
 	for _, key := range m.order {
 		p.nodes[m.at(key)] = m.by[key].value
-		base.have[m.meant(key)] = true // a misspelt key is one mistake, not one for each guest
+		base.have[m.meant(key)] = true // report a misspelt key once, not as missing in every guest
 	}
 	return base
 }
@@ -95,7 +95,7 @@ func (p *parser) guest(e entry, path string, base guestEntry) {
 	}
 	m.end()
 	if g.K3s == nil && !g.Own["onUnhealthy"] && g.OnUnhealthy == PolicyRecreate {
-		g.OnUnhealthy = PolicyRestart // no cluster has a copy of what it holds
+		g.OnUnhealthy = PolicyRestart // outside the cluster, its data has no other copy
 	}
 	if !one.have["onboot"] {
 		g.OnBoot = g.State == StateRunning
@@ -120,8 +120,8 @@ var (
 	tagPattern     = regexp.MustCompile(`^[a-z0-9_][a-z0-9_+.-]*$`)
 )
 
-// shared reads the keys that a guest and defaults have in common, on top of
-// what the entry already holds.
+// shared reads the keys that both a guest and defaults can have. They override the entry's current
+// values.
 func (p *parser) shared(m *mapping, e *guestEntry) {
 	g := e.guest
 	for _, key := range m.order {
@@ -221,7 +221,7 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 	}
 }
 
-// systemDisk reads a size, or a mapping with the size and more.
+// systemDisk reads the disk key: either a size, or a mapping with size and options.
 func (p *parser) systemDisk(m *mapping, g *Guest) {
 	if n := m.value("disk"); n == nil || n.Kind != yaml.MappingNode {
 		if v, ok := m.size("disk", MinDisk); ok {
@@ -239,7 +239,7 @@ func (p *parser) systemDisk(m *mapping, g *Guest) {
 	d.end()
 }
 
-// over is base with the settings of top over it.
+// over merges two maps. Entries of top override those of base.
 func over[M ~map[string]V, V any](base, top M) M {
 	if len(base) == 0 {
 		return top
@@ -270,7 +270,7 @@ func (p *parser) tags(m *mapping) []string {
 	all, nodes := m.texts("tags")
 	var tags []string
 	for i, tag := range all {
-		lower := strings.ToLower(tag) // Proxmox compares tags without case
+		lower := strings.ToLower(tag) // Proxmox compares tags case-insensitively
 		switch {
 		case !tagPattern.MatchString(lower):
 			p.fault(nodes[i], m.at("tags"), "%s is not a tag (letters, digits, _ + . and -)", show(tag))
@@ -284,7 +284,7 @@ func (p *parser) tags(m *mapping) []string {
 	return tags
 }
 
-// nics reads a list whose entries are names of networks or mappings.
+// nics reads a guest's networks. Each entry is a network name or a mapping.
 func (p *parser) nics(n *yaml.Node, path string, g *Guest, defaults bool) {
 	g.NICs = nil
 	items := p.list(n, path)
@@ -326,9 +326,8 @@ func (p *parser) nics(n *yaml.Node, path string, g *Guest, defaults bool) {
 	}
 }
 
-// nicAddress reads 192.0.2.212/24, the address alone, or dhcp. The mask must
-// be the subnet's: with another one the guest would look for its neighbours at
-// the gateway.
+// nicAddress reads 192.0.2.212/24, a bare address, or dhcp. The mask must match the subnet's, or
+// the guest would send traffic for its neighbours to the gateway.
 func (p *parser) nicAddress(n *yaml.Node, path, network string) netip.Prefix {
 	s, ok := p.scalar(n, path)
 	if !ok || s == "dhcp" {
@@ -352,7 +351,7 @@ func (p *parser) nicAddress(n *yaml.Node, path, network string) netip.Prefix {
 		prefix = netip.PrefixFrom(a, subnet.Bits())
 	}
 	if !subnet.IsValid() {
-		return prefix // an unknown network or subnet is a fault already
+		return prefix // the unknown network or subnet is already reported
 	}
 	switch reason := unusable(subnet, prefix.Addr()); {
 	case reason != "":
@@ -370,7 +369,7 @@ func (p *parser) nicAddress(n *yaml.Node, path, network string) netip.Prefix {
 var macPattern = regexp.MustCompile(`^[0-9A-F]{2}(:[0-9A-F]{2}){5}$`)
 
 func (p *parser) mac(n *yaml.Node, path string) string {
-	// Not text: 52:54:00:12:34:56 without letters may be a number to YAML.
+	// Use scalar instead of text: YAML may read 52:54:00:12:34:56 as a number.
 	s, ok := p.scalar(n, path)
 	if !ok {
 		return ""

@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// otherWords are keys of other tools and of Proxmox, and what to write here instead. A word is only explained
-// where the key in front of the text is known: memory of a guest is not that of a host.
+// otherWords maps keys of Proxmox and other tools to the Spec's equivalent. A hint applies only in
+// a mapping where key is valid, so that a guest's memory hint does not appear under a host.
 var otherWords = []struct {
 	words *regexp.Regexp
-	key   string // that is known there
+	key   string // must be valid in the same mapping
 	write string
 }{
 	{words("cpu"), "cpus", "cpus: NUMBER; for the type of the CPU, options: {cpu: host}"},
@@ -49,7 +49,7 @@ func words(pattern string) *regexp.Regexp {
 	return regexp.MustCompile(`^(?i:` + pattern + `)$`)
 }
 
-// otherWord is what to write instead of a key that other tools have; empty when none is known.
+// otherWord returns the Spec's equivalent of another tool's key, or "" if none is known.
 func otherWord(key string, known []string) string {
 	key = strings.TrimSpace(key)
 	for _, w := range otherWords {
@@ -60,14 +60,14 @@ func otherWord(key string, known []string) string {
 	return ""
 }
 
-// otherValues are what other tools call a value.
+// otherValues maps values that other tools use to the Spec's values.
 var otherValues = map[string]string{
 	"master": "server", "control-plane": "server", "controlplane": "server", "control_plane": "server", "manager": "server",
 	"worker": "agent", "node": "agent", "minion": "agent",
 	"uefi": "ovmf", "efi": "ovmf", "bios": "seabios", "on": "running", "started": "running", "off": "stopped",
 }
 
-// hint is the known word that was probably meant, for the end of a message.
+// hint returns a "did you mean" suffix for an error message, or "" if no known word is close.
 func hint(word string, known []string) string {
 	near := otherValues[strings.ToLower(word)]
 	if !slices.Contains(known, near) {
@@ -79,8 +79,8 @@ func hint(word string, known []string) string {
 	return " (did you mean " + near + "?)"
 }
 
-// exampleAt shows how the key at a place of the file is written, as " (as memory: 4GiB)". It is empty where the
-// table of keys has no example.
+// exampleAt returns an example for the key at path, such as " (e.g. memory: 4GiB)". It returns ""
+// if Keys has no example.
 func exampleAt(path string) string {
 	path = strings.TrimSuffix(keyPath(path), "[]")
 	form := byPath[path].Form
@@ -99,7 +99,8 @@ func exampleAt(path string) string {
 	return fmt.Sprintf(" (e.g. %s: %s)", path[strings.LastIndexByte(path, '.')+1:], value)
 }
 
-// keysHere says which keys there are, to somebody who wrote none of them.
+// keysHere returns a message suffix that lists the valid keys, or points to the docs if there are
+// too many.
 func keysHere(known []string) string {
 	known = slices.Compact(slices.Sorted(slices.Values(known)))
 	if len(known) == 0 || len(known) > 8 {
@@ -110,7 +111,7 @@ func keysHere(known []string) string {
 
 var notInNames = regexp.MustCompile(`[^a-z0-9]+`)
 
-// nameLike proposes a valid name in place of one that is not. Of a domain name, that is the first part.
+// nameLike suggests a valid name for an invalid one. For a domain name it uses the first label.
 func nameLike(name string) string {
 	name, _, _ = strings.Cut(strings.ToLower(masked(name)), ".")
 	if name = strings.Trim(notInNames.ReplaceAllString(name, "-"), "-"); !IsName(name) {

@@ -9,8 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// digests are the lengths in hexadecimal digits of what a file can be compared
-// with.
+// digests lists the supported checksum keys, with their lengths in hex digits.
 var digests = []struct {
 	key, name, digits string
 	pattern           *regexp.Regexp
@@ -31,7 +30,7 @@ func (p *parser) image(e entry, path string) {
 	if n := m.value("mirrors"); n != nil {
 		p.mirrors(n, m.at("mirrors"), image)
 	}
-	// A type that cannot be read is no type: no second fault is to follow from it.
+	// An invalid type leaves Type empty, so that it causes no follow-up fault.
 	if m.has("type") {
 		image.Type, _ = word[ImageType](m, "type")
 	}
@@ -40,7 +39,7 @@ func (p *parser) image(e entry, path string) {
 		if n == nil {
 			continue
 		}
-		// Not text: sixty-four digits are a number to YAML, and the same file.
+		// Use scalar instead of text: YAML reads a digest without letters as a number.
 		s, ok := p.scalar(n, m.at(d.key))
 		if ok && !d.pattern.MatchString(s) {
 			p.fault(n, m.at(d.key), "%s is not a %s (%s hexadecimal digits)", show(s), d.name, d.digits)
@@ -61,8 +60,8 @@ func (p *parser) image(e entry, path string) {
 	m.end()
 }
 
-// oneProof lets an image be compared with one thing at most: of two that do not
-// agree neither could be believed.
+// oneProof allows at most one checksum source per image, because two could disagree. It warns if
+// there is none.
 func (p *parser) oneProof(m *mapping, e entry) {
 	proofs := []string{"sha256", "sha512", "checksums"}
 	var first string
@@ -94,8 +93,8 @@ func (p *parser) mirrors(n *yaml.Node, path string, image *Image) {
 	}
 }
 
-// url reads an https, http or file URL of an image. User and password may stand in
-// it: many a mirror wants them.
+// url reads an image's https, http or file URL. It may contain a user and password, because many
+// mirrors need them.
 func (p *parser) url(n *yaml.Node, path string) string {
 	s, ok := p.text(n, path)
 	if !ok {
@@ -108,7 +107,7 @@ func (p *parser) url(n *yaml.Node, path string) string {
 	if holdsUser(s) {
 		p.warn(n, path, "holds a user or a password: the controller stores the Spec with it, and shows it nowhere")
 	}
-	// Agents know the schemes by how they are usually written.
+	// Agents expect a lower-case scheme.
 	scheme, rest, _ := strings.Cut(s, ":")
 	return strings.ToLower(scheme) + ":" + rest
 }
@@ -134,15 +133,14 @@ func badURL(s string) string {
 	return ""
 }
 
-// holdsUser says whether a URL names a user, with a password or without one.
+// holdsUser reports whether a URL contains a user, with or without a password.
 func holdsUser(s string) bool {
 	u, err := url.Parse(s)
 	return err == nil && u.User != nil
 }
 
-// masked is a text without the user and password of a URL in it. All goes from the
-// scheme on to the last @: one that is not written as it must be has slashes and
-// blanks in its password.
+// masked hides the user and password of a URL in text. It hides everything from the scheme to the
+// last @, because the password in a malformed URL can contain slashes and spaces.
 func masked(text string) string {
 	if at := strings.LastIndex(text, "@"); at >= 0 {
 		if i := strings.Index(text[:at], "://"); i >= 0 {
@@ -152,8 +150,8 @@ func masked(text string) string {
 	return text
 }
 
-// showURL quotes what stands where a URL is wanted. Also without a scheme what is
-// before its last @ may be a password.
+// showURL quotes a URL for an error message. It hides the text before the last @ even if there is
+// no scheme, because that text may be a password.
 func showURL(s string) string {
 	if at := strings.LastIndex(s, "@"); at >= 0 && !strings.Contains(s[:at], "://") {
 		s = "***" + s[at:]

@@ -11,16 +11,15 @@ import (
 	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
-// InlineFiles puts the contents of the files that a Spec names (sshKeys
-// entries that begin with ~, /, ./ or ../, cloudInit and k3s.manifests) into its text, each in the
-// place of its name, so that all lines stay where they are. read gets the path as it is
-// written; what ~ and . mean is its business. list names the files of a folder, and fails for a file.
+// InlineFiles replaces the file names in a Spec's text with the files' contents, without changing
+// any line number. It covers cloudInit, k3s.manifests, and sshKeys entries that begin with ~, /, ./
+// or ../. read receives each path as written, and must resolve ~ and relative paths. list returns
+// the files in a folder, and must fail for a file.
 //
-// A file that does not exist is in missing and its name stays in the text: a
-// warning for validate, a fault for plan and apply. Everything else that is
-// wrong with a file, a private key above all, is in faults and is never put
-// into the text. Text that is no YAML comes back as it is: Parse says what is
-// wrong with it. warnings name the files in folders of manifests that are left out.
+// A file that does not exist is reported in missing, and its name stays in the text. validate
+// treats that as a warning, plan and apply as an error. Any other problem with a file, above all a
+// private key, is reported in faults, and that file is never inlined. Invalid YAML is returned
+// unchanged, for Parse to report. warnings name the files in manifest folders that were skipped.
 func InlineFiles(name string, data []byte, read func(path string) ([]byte, error), list func(path string) ([]string, error)) (inlined []byte, missing, warnings []Fault, faults Faults) {
 	root, bad := document(name, data)
 	if len(bad) > 0 {
@@ -59,17 +58,16 @@ type inliner struct {
 	name     string
 	read     func(string) ([]byte, error)
 	list     func(string) ([]string, error)
-	texts    map[string]string // by file, so that none is read twice
+	texts    map[string]string // cache by path, so that each file is read once
 	errs     map[string]error
-	done     map[*yaml.Node]bool // an alias brings the same node again
+	done     map[*yaml.Node]bool // nodes already handled; an alias repeats a node
 	edits    []edit
 	missing  Faults
 	warnings []Fault
 	faults   Faults
 }
 
-// apply replaces each entry where it stands, last first so that the columns of
-// the others stay right.
+// apply makes the edits from last to first, so that the columns of the remaining edits stay valid.
 func (in *inliner) apply(data []byte) ([]byte, Faults) {
 	slices.SortFunc(in.edits, func(a, b edit) int {
 		if a.node.Line != b.node.Line {
@@ -92,8 +90,8 @@ func (in *inliner) apply(data []byte) ([]byte, Faults) {
 	return bytes.Join(lines, nil), unplaced
 }
 
-// place finds the bytes of a scalar in its line. yaml counts columns in
-// characters, and the node of a quoted scalar begins at its quote.
+// place finds a scalar's byte range in its line. The YAML parser counts columns in characters, and
+// a quoted scalar starts at its quote.
 func place(lines [][]byte, n *yaml.Node) (start, length int, ok bool) {
 	if n.Line < 1 || n.Line > len(lines) {
 		return 0, 0, false
@@ -111,7 +109,7 @@ func place(lines [][]byte, n *yaml.Node) (start, length int, ok bool) {
 	if start < 0 {
 		return 0, 0, false
 	}
-	// An anchor or a tag stands before the value and stays.
+	// Skip an anchor or tag before the value, so that it is kept.
 	forms := []string{n.Value, strconv.Quote(n.Value), "'" + strings.ReplaceAll(n.Value, "'", "''") + "'"}
 	for strings.HasPrefix(line[start:], "&") || strings.HasPrefix(line[start:], "!") {
 		blank := strings.IndexAny(line[start:], " \t")

@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// FilesOf are the files of a member that k3s reads, beside its config.yaml.
+// FilesOf returns the files other than config.yaml that k3s reads on a member.
 func (k *K3s) FilesOf(m *Member) []k3s.File {
 	x := k.Extras
 	x.Config = k.ConfigOf(m)
@@ -21,7 +21,7 @@ func (k *K3s) FilesOf(m *Member) []k3s.File {
 
 var envPattern = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// k3sFiles reads the settings of k3s that have files of their own.
+// k3sFiles reads the k3s settings that are written to separate files.
 func (p *parser) k3sFiles(m *mapping, c *K3s) {
 	if n := m.value("registries"); n != nil {
 		p.registries(n, m.at("registries"), c)
@@ -51,7 +51,7 @@ func (p *parser) k3sFiles(m *mapping, c *K3s) {
 	}
 }
 
-// k3sImages reads where archives of images are: k3s's own first.
+// k3sImages reads the locations of the image archives. The first is k3s's own air-gap archive.
 func (p *parser) k3sImages(n *yaml.Node, at string, c *K3s) {
 	list := []*yaml.Node{n}
 	if n.Kind == yaml.SequenceNode {
@@ -71,7 +71,8 @@ func (p *parser) k3sImages(n *yaml.Node, at string, c *K3s) {
 
 var imagePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*\.tar(\.(gz|zst|bz2|lz4))?$`)
 
-// endpoint reads the address of the API: one that somebody provides, or one that the servers share.
+// endpoint reads the API's address: either an external load balancer, or a virtual IP that the
+// servers share.
 func (p *parser) endpoint(n *yaml.Node, at string, c *K3s) {
 	if n.Kind == yaml.MappingNode {
 		m := p.mapping(n, at)
@@ -104,13 +105,13 @@ func (p *parser) endpoint(n *yaml.Node, at string, c *K3s) {
 
 var interfacePattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,15}$`)
 
-// checkVIP refuses a virtual address that something else has.
+// checkVIP refuses a virtual IP that a guest or a gateway already uses.
 func (p *parser) checkVIP() {
 	vip, n := p.spec.K3s.VIP, p.nodes["k3s.endpoint.vip"]
 	if !vip.IsValid() {
 		return
 	}
-	if k := p.spec.K3s; k.Source.Images != "" && len(k.Images) == 0 { // servers without internet, and only k3s's own archive
+	if k := p.spec.K3s; k.Source.Images != "" && len(k.Images) == 0 { // air-gapped, and only k3s's own archive is listed
 		p.warn(n, "k3s.endpoint.vip", "servers without internet need the image "+k3s.VIPImage+": add an archive with it to k3s.source.images")
 	}
 	for _, name := range p.spec.GuestNames() {
@@ -133,7 +134,7 @@ func (p *parser) checkVIP() {
 	}
 }
 
-// registries reads what becomes registries.yaml.
+// registries reads the content of registries.yaml, or its path on the hosts.
 func (p *parser) registries(n *yaml.Node, at string, c *K3s) {
 	if n.Kind == yaml.ScalarNode {
 		if s, ok := p.text(n, at); ok {

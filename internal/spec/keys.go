@@ -2,37 +2,37 @@ package spec
 
 import "strings"
 
-// Class is what a change of a key costs a guest that exists.
+// Class is the disruption that changing a key causes for an existing guest.
 type Class string
 
 const (
-	// Live needs no interruption.
+	// Live changes need no interruption.
 	Live Class = "live"
-	// Restart needs the VM to be stopped and started.
+	// Restart changes need the VM to be stopped and started.
 	Restart Class = "restart"
-	// Recreate is possible only by recreating the VM.
+	// Recreate changes need a new VM.
 	Recreate Class = "recreate"
-	// Fixed is refused, with the reason and the way out.
+	// Fixed changes are refused, with the reason and an alternative.
 	Fixed Class = "fixed"
 )
 
-// A Key is one key of a Spec. The planner takes the classes from here, and
-// docs/spec.md is written from it.
+// A Key describes one key of a Spec. The planner reads the change classes from Keys, and
+// docs/spec.md is generated from it.
 type Key struct {
-	// Path has * for a name and [] for an entry of a list: guests.*.networks[].ip.
+	// Path uses * for a name and [] for a list entry: guests.*.networks[].ip.
 	Path string
-	// Form is which values it takes.
+	// Form describes the accepted values.
 	Form Form
-	// What says what it is.
+	// What describes the key for the docs.
 	What string
-	// Change is the class of a change. Empty where no guest depends on the key.
+	// Change is the class of a change to the key. It is empty if no guest depends on the key.
 	Change Class
-	// How says what happens at a change, where the class does not say it all.
+	// How adds details about the effect of a change.
 	How string
 }
 
-// Keys are all keys, in the order of docs/spec.md. What stands under guests can stand
-// under defaults too, unless it belongs to one guest (ownOnly).
+// Keys lists all keys, in the order of docs/spec.md. A guest's keys are also valid in defaults,
+// except those in ownOnly.
 var Keys = []Key{
 	{"apiVersion", oneOf(APIVersion).required(), "version of this format", "", ""},
 	{"name", text("name", "home", labelPattern).required(), "name of the fleet's Spec", Fixed, "another name is another Spec: apply asks first"},
@@ -166,8 +166,8 @@ var byPath = func() map[string]Key {
 	return m
 }()
 
-// keyPath is the Path of the key at a place of a file: guests.db.networks[1].ip is guests.*.networks[].ip. Keys of
-// defaults are those of guests.
+// keyPath converts a path in a file to its Key.Path: guests.db.networks[1].ip becomes
+// guests.*.networks[].ip. Keys in defaults map to the keys of guests.
 func keyPath(path string) string {
 	parts := strings.Split(path, ".")
 	for i, part := range parts {
@@ -184,7 +184,7 @@ func keyPath(path string) string {
 	return strings.Join(parts, ".")
 }
 
-// OnChange says what a change of the key does to a guest that exists.
+// OnChange describes the effect of changing the key on an existing guest.
 func (k Key) OnChange() string {
 	if k.How == "" || k.Change == "" {
 		return string(k.Change) + k.How
@@ -192,5 +192,5 @@ func (k Key) OnChange() string {
 	return string(k.Change) + ": " + k.How
 }
 
-// GuestKey is the row of a key of guests, as memory or networks[].ip.
+// GuestKey returns the Key for a guest's key, such as memory or networks[].ip.
 func GuestKey(key string) Key { return byPath["guests.*."+key] }

@@ -18,8 +18,8 @@ import (
 
 var manifestPattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,100}[a-z0-9])?$`)
 
-// manifests reads what k3s deploys by itself. An entry is a file or folder that hlctl has still to read,
-// or texts by name.
+// manifests reads the manifests that k3s deploys automatically. An entry is either a file or folder
+// that hlctl has not inlined yet, or a mapping from names to manifest texts.
 func (p *parser) manifests(n *yaml.Node, at string, c *K3s) {
 	c.Manifests = map[string]string{}
 	for i, item := range p.list(n, at) {
@@ -51,7 +51,7 @@ func (p *parser) manifests(n *yaml.Node, at string, c *K3s) {
 // maxManifest bounds a manifest, in bytes.
 const maxManifest = 1 << 20
 
-// checkManifest says what is wrong with a manifest, as far as it can be known without the cluster.
+// checkManifest validates a manifest as far as possible without a cluster.
 func checkManifest(text string) error {
 	if len(text) > maxManifest {
 		return fmt.Errorf("%d bytes are too much for a manifest (at most %d)", len(text), maxManifest)
@@ -82,14 +82,14 @@ func checkManifest(text string) error {
 	return nil
 }
 
-// manifestFile is one file that an entry of k3s.manifests leads to.
+// manifestFile is one file that an entry of k3s.manifests refers to.
 type manifestFile struct {
 	path    string
-	folders []string // between the entry and the file
+	folders []string // the subfolders from the entry down to the file
 	text    string
 }
 
-// shortName is the file's name up to its first dot.
+// shortName returns the file's name up to its first dot.
 func (f manifestFile) shortName() string {
 	name, _, _ := strings.Cut(path.Base(f.path), ".")
 	return name
@@ -97,8 +97,8 @@ func (f manifestFile) shortName() string {
 
 var notInManifestNames = regexp.MustCompile(`[^a-z0-9-]+`)
 
-// fullName has the file's folders and its whole name, without a dot: k3s tells manifests apart only by what stands
-// before the first one.
+// fullName returns a name built from the file's folders and base name. It has no dots, because k3s
+// identifies a manifest by the part of its name before the first dot.
 func (f manifestFile) fullName() string {
 	base := path.Base(f.path)
 	name := strings.Join(append(slices.Clone(f.folders), strings.TrimSuffix(base, path.Ext(base))), "--")
@@ -113,7 +113,7 @@ type manifestEntry struct {
 	leftOut []string
 }
 
-// manifests puts the content of the files that k3s.manifests names in the place of their names.
+// manifests replaces the file and folder names in k3s.manifests with the files' contents.
 func (in *inliner) manifests(root *yaml.Node) {
 	_, k := child(root, "k3s")
 	if k == nil {
@@ -151,8 +151,8 @@ func (e *manifestEntry) says(format string, args ...any) Fault {
 	return f
 }
 
-// nameManifests writes the files into their entries. A file that is not in an inner folder has its short name, as
-// long as no other one would have that too.
+// nameManifests names each file and inlines it into its entry. A file outside any subfolder gets
+// its short name, if that name is unique.
 func (in *inliner) nameManifests(all []*manifestEntry) {
 	short := map[string]int{}
 	for _, e := range all {
@@ -183,7 +183,7 @@ func (in *inliner) nameManifests(all []*manifestEntry) {
 	}
 }
 
-// readEntry reads a file, or all files in and below a folder.
+// readEntry reads a file, or a folder recursively.
 func (in *inliner) readEntry(e *manifestEntry) error {
 	names, err := in.list(e.node.Value)
 	if err != nil {
@@ -198,7 +198,7 @@ func (in *inliner) readEntry(e *manifestEntry) error {
 	return nil
 }
 
-// deepestFolder ends a circle of symbolic links.
+// deepestFolder limits the recursion depth, to stop a symlink loop.
 const deepestFolder = 16
 
 func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
@@ -211,7 +211,7 @@ func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
 			err = fmt.Errorf("%s: there are more than %d folders in each other; is one a link to another?", name, deepestFolder)
 		case err == nil:
 			err = in.readFolder(e, inner, append(slices.Clone(folders), path.Base(name)))
-		case errors.Is(err, fs.ErrPermission): // it may be a folder
+		case errors.Is(err, fs.ErrPermission): // may be an unreadable folder, so report the error
 		case slices.Contains([]string{".yaml", ".yml", ".json"}, path.Ext(name)):
 			err = in.readManifest(e, name, folders)
 		default:
@@ -224,7 +224,8 @@ func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
 	return nil
 }
 
-// readManifest reads one file. Inner folders often have other YAML too, such as the values of a chart.
+// readManifest reads one file. In a subfolder it skips YAML without Kubernetes objects, such as a
+// chart's values.
 func (in *inliner) readManifest(e *manifestEntry, name string, folders []string) error {
 	data, err := in.read(name)
 	if err != nil {

@@ -7,12 +7,12 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Options are settings of qm by name, for which the Spec has no key of its own.
+// Options are qm settings, by name, that have no dedicated key in the Spec.
 type Options map[string]string
 
 var optionName = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,39}$`)
 
-// ownOption is a setting that belongs to the product, and what to write instead.
+// ownOption is a qm setting that homelab manages, with the advice to give instead.
 type ownOption struct {
 	name    *regexp.Regexp
 	instead string
@@ -24,7 +24,7 @@ func own(name, instead string) ownOption {
 
 const noKey = "leave it out"
 
-// The settings of a VM, a disk and an interface that options cannot give.
+// The VM, disk and NIC settings that options must not set.
 var (
 	ownVM = []ownOption{
 		own("name", "the guest's own name is used"),
@@ -60,8 +60,8 @@ var (
 	}
 )
 
-// options reads settings of qm. A part of a disk's or an interface's text must not hold
-// a comma, which would begin another setting.
+// options reads qm settings. part is true for the options of a disk or NIC. Their values must not
+// contain a comma, which would start another setting.
 func (p *parser) options(m *mapping, owned []ownOption, part bool) Options {
 	n := m.value("options")
 	if n == nil {
@@ -102,7 +102,7 @@ func belongs(name string, owned []ownOption) (instead string) {
 	return ""
 }
 
-// proxmoxValue is a value as qm shows it: yes and no are 1 and 0.
+// proxmoxValue converts a value to qm's form: true and false become 1 and 0.
 func proxmoxValue(n *yaml.Node, text string) string {
 	if n.Tag != "!!bool" {
 		return text

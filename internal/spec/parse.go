@@ -15,10 +15,9 @@ const (
 	maxVMID = 999999999
 )
 
-// Parse reads a Spec. name is what messages call the file. Either there are
-// faults, all of them and sorted by place, and the Spec is nil; or there are
-// none, and the Spec keeps all that is promised of it. Top-level keys that
-// begin with x- are left to the author, as a place for anchors.
+// Parse parses and validates a Spec. name is the file name for messages. It returns either a valid
+// Spec, or nil and all faults sorted by position. Top-level keys that begin with x- are ignored, so
+// that authors can put YAML anchors there.
 func Parse(name string, data []byte) (*Spec, Faults) {
 	root, faults := document(name, data)
 	if len(faults) > 0 {
@@ -48,14 +47,14 @@ func newParser(name string, root *yaml.Node) *parser {
 	}
 }
 
-// parser fills a Spec. What is faulty is left out of it; names remembers that
-// it was there, so that no second fault follows from the first.
+// parser builds a Spec. It leaves faulty items out, but records them in nodes, so that references
+// to them cause no follow-up faults.
 type parser struct {
 	*reader
 	spec      *Spec
-	guests    []guestEntry          // in the order of the file
-	nodes     map[string]*yaml.Node // where an item stands, by path, for the checks across items
-	templates *yaml.Node            // the range of templates; nil when it is not stated, or faulty
+	guests    []guestEntry          // in file order
+	nodes     map[string]*yaml.Node // YAML node by path, for the checks across items
+	templates *yaml.Node            // the templates range; nil if unset or invalid
 }
 
 func (p *parser) top(root *yaml.Node) {
@@ -114,7 +113,7 @@ func (p *parser) each(m *mapping, section string, read func(entry, string)) {
 		p.nodes[path] = e.key
 		if !p.label(e.key, path, name) {
 			if meant := join(section, nameLike(name)); p.nodes[meant] == nil {
-				p.nodes[meant] = e.key // a reference to the corrected name is no second mistake
+				p.nodes[meant] = e.key // a reference to the corrected name causes no follow-up fault
 			}
 			continue
 		}
@@ -127,12 +126,11 @@ func (p *parser) each(m *mapping, section string, read func(entry, string)) {
 
 var labelPattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
-// IsName says whether a text can be the name of a fleet, a host, a guest, a network or
-// an image.
+// IsName reports whether s is a valid name for a fleet, host, guest, network or image.
 func IsName(s string) bool { return labelPattern.MatchString(s) }
 
-// label checks a DNS label: names of guests become host names, and all names
-// stand in paths and step ids, which dots would divide.
+// label checks that name is a DNS label. Guest names become hostnames, and all names appear in
+// paths and step ids, where dots would act as separators.
 func (p *parser) label(n *yaml.Node, path, name string) bool {
 	if IsName(name) {
 		return true
@@ -183,13 +181,13 @@ func (p *parser) vmidRange(n *yaml.Node, path string) (VMIDRange, bool) {
 	return VMIDRange{}, false
 }
 
-// readRange is the range of a text that rangePattern matches, zero of another one.
+// readRange parses a text that matches rangePattern. It returns the zero range for any other text.
 func readRange(s string) VMIDRange {
 	found := rangePattern.FindStringSubmatch(s)
 	if found == nil {
 		return VMIDRange{}
 	}
-	first, _ := strconv.Atoi(found[1]) // ten digits
+	first, _ := strconv.Atoi(found[1]) // the pattern allows at most ten digits
 	last := first
 	if found[2] != "" {
 		last, _ = strconv.Atoi(found[2])
@@ -266,7 +264,7 @@ func (p *parser) host(e entry, path string) {
 		b := p.mapping(n, m.at("bridges"))
 		for _, network := range b.order {
 			p.nodes[b.at(network)] = b.by[network].key
-			h.Bridges[network] = "" // named, whatever is wrong with it
+			h.Bridges[network] = "" // counts as mapped even if the value is invalid
 			if v, ok := b.text(network); ok {
 				if !bridgePattern.MatchString(v) {
 					p.fault(b.by[network].value, b.at(network), "%s is not the name of a bridge (e.g. vmbr0)", show(v))

@@ -12,18 +12,18 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// reader collects faults while the tree is read; no fault ends the reading.
+// reader collects faults while it reads the YAML tree. It never stops at a fault.
 type reader struct {
 	file     string
 	faults   Faults
 	warnings Faults
-	absent   map[string]Fault  // required keys that are not there, by path
-	misspelt []string          // the paths that unknown keys probably stand for
-	asked    func(path string) // called with each key that is asked for, in tests
+	absent   map[string]Fault  // missing required keys, by path
+	misspelt []string          // the paths that unknown keys were probably meant to be
+	asked    func(path string) // test hook, called for each key that is looked up
 }
 
-// allFaults returns the faults, sorted by place. A misspelt key is one mistake, so the key that it stands for is
-// not reported as missing too.
+// allFaults returns the faults, sorted by position. A misspelt key is one mistake, so the intended
+// key is not also reported as missing.
 func (r *reader) allFaults() Faults {
 	all := r.faults
 	for path, f := range r.absent {
@@ -43,8 +43,8 @@ func (r *reader) warn(n *yaml.Node, path, format string, args ...any) {
 	r.warnings = append(r.warnings, r.said(n, path, format, args...))
 }
 
-// said is a fault. A URL may be in its path and in each of its values, wherever
-// somebody wrote one, and the password of that is nobody's business.
+// said builds a Fault. It masks URL passwords in the path and in every argument, because the user
+// may have written a URL anywhere.
 func (r *reader) said(n *yaml.Node, path, format string, args ...any) Fault {
 	for i, arg := range args {
 		switch arg := arg.(type) {
@@ -57,8 +57,8 @@ func (r *reader) said(n *yaml.Node, path, format string, args ...any) Fault {
 	return Fault{File: r.file, Line: n.Line, Column: n.Column, Path: masked(path), Message: fmt.Sprintf(format, args...)}
 }
 
-// mapping is one mapping of the file being read. Every key that is asked for
-// is known; the rest are reported by end.
+// mapping is one YAML mapping that is being read. Looking up a key marks it as known, and end
+// reports all other keys.
 type mapping struct {
 	r     *reader
 	node  *yaml.Node
@@ -68,8 +68,8 @@ type mapping struct {
 	known []string
 }
 
-// mapping reads n as a mapping. Anything else is a fault and reads as empty, so
-// that the caller needs no second way.
+// mapping reads n as a mapping. Any other node is reported and treated as an empty mapping, so the
+// caller needs no error path.
 func (r *reader) mapping(n *yaml.Node, path string) *mapping {
 	m := &mapping{r: r, node: n, path: path}
 	if n.Kind != yaml.MappingNode {
@@ -125,7 +125,7 @@ func join(path, key string) string {
 
 func index(path string, i int) string { return path + "[" + strconv.Itoa(i) + "]" }
 
-// has makes key known and says whether it is there.
+// has marks key as known, and reports whether the mapping contains it.
 func (m *mapping) has(key string) bool {
 	m.known = append(m.known, key)
 	if m.r.asked != nil {
@@ -135,7 +135,8 @@ func (m *mapping) has(key string) bool {
 	return ok
 }
 
-// value is the node of key, nil when it is not there or is empty (a fault).
+// value returns the value of key, or nil if the key is absent. An empty value is reported, and also
+// returns nil.
 func (m *mapping) value(key string) *yaml.Node {
 	if !m.has(key) {
 		return nil
@@ -150,15 +151,16 @@ func (m *mapping) value(key string) *yaml.Node {
 
 func (m *mapping) at(key string) string { return join(m.path, key) }
 
-// missing reports a key that must be there. The place is the mapping's own.
+// missing reports a missing required key at the mapping's position.
 func (m *mapping) missing(keyNode *yaml.Node, key, why string) {
 	if m.node.Kind != yaml.MappingNode {
-		return // what stands there is the fault
+		return // already reported as not a mapping
 	}
 	m.r.absent[m.at(key)] = m.r.said(keyNode, m.path, "has no %s%s", key, cmp.Or(why, exampleAt(m.at(key))))
 }
 
-// meant is the key that an unknown one probably stands for; empty for none, and for a known key.
+// meant returns the key that an unknown key was probably meant to be. It returns "" if there is
+// none, or if key is known.
 func (m *mapping) meant(key string) string {
 	if slices.Contains(m.known, key) {
 		return ""
@@ -167,7 +169,7 @@ func (m *mapping) meant(key string) string {
 	return cmp.Or(other, nearest(key, m.known))
 }
 
-// end reports what was never asked for.
+// end reports every key that was never looked up as unknown.
 func (m *mapping) end() {
 	for _, key := range m.order {
 		if slices.Contains(m.known, key) {
@@ -182,7 +184,7 @@ func (m *mapping) end() {
 	}
 }
 
-// scalar reads text of any scalar. A list or mapping is a fault.
+// scalar reads any scalar as a string. A list or mapping is a fault.
 func (r *reader) scalar(n *yaml.Node, path string) (string, bool) {
 	if n.Kind != yaml.ScalarNode || n.Tag == "!!null" {
 		r.fault(n, path, "must be a single value, not %s%s", kind(n), exampleAt(path))
@@ -195,8 +197,7 @@ func (r *reader) scalar(n *yaml.Node, path string) (string, bool) {
 	return n.Value, true
 }
 
-// text reads a string; a bare true or 42 is a fault, as YAML reads those as
-// something else than what the author sees.
+// text reads a string. An unquoted true or 42 is a fault, because YAML reads it as another type.
 func (r *reader) text(n *yaml.Node, path string) (string, bool) {
 	s, ok := r.scalar(n, path)
 	if !ok {
@@ -213,7 +214,7 @@ func (r *reader) text(n *yaml.Node, path string) (string, bool) {
 	return s, true
 }
 
-// notText explains how to write a text that YAML reads as something else.
+// notText returns the advice to quote a value that YAML does not read as a string.
 func notText(n *yaml.Node, s string) string {
 	kind := "a number"
 	switch n.Tag {
@@ -250,7 +251,7 @@ func (m *mapping) boolean(key string) (value, ok bool) {
 	return false, false
 }
 
-// whole reads an integer, within the bounds of its key.
+// whole reads an integer, and checks it against the key's range.
 func (m *mapping) whole(key string) (int, bool) {
 	n := m.value(key)
 	if n == nil {
@@ -285,10 +286,10 @@ func (m *mapping) whole(key string) (int, bool) {
 	return int(v), true
 }
 
-// form is what the table of keys says of a key.
+// form returns the key's Form from Keys.
 func (m *mapping) form(key string) Form { return byPath[keyPath(m.at(key))].Form }
 
-// word reads one of the words of a key.
+// word reads an enum value, which must be one of the key's Form.Words.
 func word[T ~string](m *mapping, key string) (T, bool) {
 	n := m.value(key)
 	if n == nil {
@@ -306,7 +307,7 @@ func word[T ~string](m *mapping, key string) (T, bool) {
 	return "", false
 }
 
-// either lists words as a, b or c.
+// either joins words as "a, b or c".
 func either(names []string) string {
 	if len(names) < 2 {
 		return strings.Join(names, "")
@@ -337,7 +338,7 @@ func (m *mapping) size(key string, least int64) (int64, bool) {
 	return 0, false
 }
 
-// rate reads bytes a second, as 50MiB/s.
+// rate reads a rate such as 50MiB/s, in bytes per second.
 func (m *mapping) rate(key string) (int64, bool) {
 	n := m.value(key)
 	if n == nil {
@@ -394,7 +395,7 @@ func (r *reader) address(n *yaml.Node, path string) (netip.Addr, bool) {
 	return a.Unmap(), true
 }
 
-// list are the entries of a list; a single value counts as none and is a fault.
+// list returns a list's entries. Any other node is a fault, and has no entries.
 func (r *reader) list(n *yaml.Node, path string) []*yaml.Node {
 	if n.Kind != yaml.SequenceNode {
 		r.fault(n, path, "must be a list, not %s%s", kind(n), exampleAt(path))
@@ -403,7 +404,7 @@ func (r *reader) list(n *yaml.Node, path string) []*yaml.Node {
 	return n.Content
 }
 
-// texts reads a list of strings; what is not text is a fault and left out.
+// texts reads a list of strings. It reports and skips entries of other types.
 func (m *mapping) texts(key string) ([]string, []*yaml.Node) {
 	n := m.value(key)
 	if n == nil {

@@ -12,8 +12,9 @@ import (
 // schema is a JSON Schema, or a part of one.
 type schema = map[string]any
 
-// JSONSchema describes a Spec to editors, which complete and check with it. It is made from Keys, and refuses no valid
-// Spec. What only shows across several items, such as two guests with one VMID, it does not know.
+// JSONSchema returns the Spec's JSON Schema, which editors use for completion and validation. It is
+// generated from Keys, and accepts every valid Spec. It does not catch errors that span several
+// items, such as two guests with one VMID.
 func JSONSchema() []byte {
 	s := objectSchema("", false)
 	s["$schema"], s["title"] = "http://json-schema.org/draft-07/schema#", "Spec of a homelab"
@@ -32,17 +33,17 @@ func JSONSchema() []byte {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
-	_ = e.Encode(s) // texts and numbers
+	_ = e.Encode(s) // cannot fail for strings and numbers
 	return b.Bytes()
 }
 
-// ofOneGuest says whether a key makes no sense under defaults.
+// ofOneGuest reports whether a key is not allowed in defaults.
 func ofOneGuest(path string) bool {
 	return slices.Contains(ownOnly, strings.TrimPrefix(path, "guests.*.")) || path == "guests.*.networks[].ip" || path == "guests.*.networks[].mac"
 }
 
-// objectSchema is a mapping with the keys below a path; nil when there are none. Those of defaults are the keys of
-// guests that can be shared.
+// objectSchema returns the schema of the keys below a path, or nil if there are none. With defaults
+// set, it omits the keys that belong to a single guest.
 func objectSchema(above string, defaults bool) schema {
 	keys, required := schema{}, []string{}
 	for _, k := range Keys {
@@ -105,13 +106,13 @@ func (k Key) schema(defaults bool) schema {
 	s["description"] = strings.ReplaceAll(about, "`", "")
 	if k.Form.Default != "" {
 		var value any
-		_ = yaml.Unmarshal([]byte(k.Form.Default), &value) // of the table
+		_ = yaml.Unmarshal([]byte(k.Form.Default), &value) // the defaults in Keys are valid YAML
 		s["default"] = value
 	}
 	return s
 }
 
-// schema is that of a single value; nil where a key only has keys of its own.
+// schema returns the schema of a single value, or nil if the key only has subkeys.
 func (f Form) schema() schema {
 	if f.Types == nil {
 		return nil

@@ -1,9 +1,8 @@
-// Package spec turns homelab.yaml into a Spec: what people want, in Go types,
-// with every fault of the file found at once and placed by line and column.
+// Package spec parses homelab.yaml into a Spec, the desired state as Go types. It reports all
+// errors in the file at once, each with its line and column.
 //
-// It is pure: it reads no file and asks no host. Whether a bridge, a storage or
-// a VMID is really there is for the planner, which compares a Spec with what
-// was seen.
+// The package is pure: it reads no files and contacts no hosts. The planner checks whether a
+// bridge, storage or VMID exists, by comparing the Spec with the observed state.
 package spec
 
 import (
@@ -22,15 +21,15 @@ import (
 // APIVersion is the only apiVersion that Parse accepts.
 const APIVersion = "homelab/v1"
 
-// A Spec is one homelab.yaml without faults. Everything in it is to be read
-// only: what came from `defaults` may be shared between guests.
+// A Spec is a valid homelab.yaml. Treat it as read-only, because guests may share values that came
+// from `defaults`.
 type Spec struct {
 	File       string // name given to Parse, for messages
 	APIVersion string
 	Name       string
 	Protect    []VMIDRange // VMIDs that nothing may touch, sorted
-	VMIDs      VMIDRange   // for guests that name none; zero when not stated
-	Templates  VMIDRange   // for templates; DefaultTemplates when not stated
+	VMIDs      VMIDRange   // for guests without a vmid; zero if unset
+	Templates  VMIDRange   // for templates; DefaultTemplates if unset
 	Heal       Heal
 	Networks   map[string]*Network
 	Hosts      map[string]*Host
@@ -38,13 +37,13 @@ type Spec struct {
 	Guests     map[string]*Guest
 	K3s        *K3s // nil when the file has no k3s section
 
-	// Warnings are doubts that forbid nothing: an even number of servers, say.
+	// Warnings are problems that do not make the Spec invalid, such as an even number of servers.
 	Warnings Faults
 
 	root *yaml.Node // the document with its aliases resolved, for Line
 }
 
-// Heal says whether the controller may act by itself.
+// Heal selects whether the controller repairs guests automatically.
 type Heal string
 
 // The values of heal. The default is HealOff.
@@ -53,61 +52,60 @@ const (
 	HealAuto Heal = "auto"
 )
 
-// A VMIDRange is First to Last, both included. The zero range holds nothing.
+// A VMIDRange is the inclusive range from First to Last. The zero range is empty.
 type VMIDRange struct{ First, Last int }
 
-// A Network is a logical network, carried by a bridge of each host.
+// A Network is a logical network. Each host maps it to a bridge.
 type Network struct {
 	Name    string
 	Subnet  netip.Prefix // masked
-	Gateway netip.Addr   // zero when not stated
+	Gateway netip.Addr   // zero if unset
 	DNS     []netip.Addr
 	Search  []string // domains
 	VLAN    int      // tag 1-4094, 0 for none
-	MTU     int      // bytes, 0 when not stated
+	MTU     int      // bytes, 0 if unset
 }
 
 // A Host is a Proxmox machine.
 type Host struct {
 	Name     string
-	Address  netip.Addr // zero when not stated
+	Address  netip.Addr // zero if unset
 	Enabled  bool
 	Bridges  map[string]string // network -> bridge
-	Storages map[string]string // kind (disks, images, iso, snippets or one's own) -> Proxmox storage
+	Storages map[string]string // kind (disks, images, iso, snippets or custom) -> Proxmox storage
 	Reserve  Reserve
 	Limits   Limits
 }
 
-// Reserve is what a host keeps for itself.
+// Reserve is the memory and CPUs that a host keeps for itself.
 type Reserve struct {
 	Memory int64 // bytes
 	CPUs   int
 }
 
-// Limits bound each guest of a host.
+// Limits restrict the guests and image transfers on a host.
 type Limits struct {
-	CPUs   int   // most vCPUs of one guest, 0 for no limit
-	Images int64 // bytes a second of images sent, and as many received; 0 for no limit
-	New    int   // guests that are created at once, 0 for what the host can bear
+	CPUs   int   // maximum vCPUs per guest; 0 for no limit
+	Images int64 // image transfer rate in bytes per second, each way; 0 for no limit
+	New    int   // guests created concurrently; 0 derives the limit from the host's CPUs
 }
 
-// DefaultTemplates is where templates get their VMIDs from unless the Spec says.
+// DefaultTemplates is the default VMID range for templates.
 var DefaultTemplates = VMIDRange{First: 9000, Last: 9099}
 
-// An Image is a disk image that guests are made from, or an ISO file. At most one
-// of Checksums, SHA256 and SHA512 is set; with none of them the first fetch
-// decides what it is.
+// An Image is a disk image for guests, or an ISO file. At most one of Checksums, SHA256 and SHA512
+// is set. If none is set, the first download is trusted.
 type Image struct {
 	Name      string
 	Type      ImageType
 	URL       string   // https, http or file
-	Mirrors   []string // further addresses of the same file
+	Mirrors   []string // other URLs of the same file
 	Checksums string   // URL of a list of checksums
 	SHA256    string   // 64 lower-case hexadecimal digits
 	SHA512    string   // 128 lower-case hexadecimal digits
 }
 
-// ImageType is what an image is for.
+// ImageType distinguishes disk images from ISO files.
 type ImageType string
 
 // The values of an image's type. The default is ImageDisk.
@@ -116,26 +114,27 @@ const (
 	ImageISO  ImageType = "iso"
 )
 
-// K3s is the cluster.
+// K3s holds the cluster's settings.
 type K3s struct {
-	Version  string    // as v1.35.0+k3s1
-	Existing *Existing // nil unless the cluster was made elsewhere
+	Version  string    // such as v1.35.0+k3s1
+	Existing *Existing // nil unless the cluster was created outside homelab
 	Endpoint string    // IP or name of a VIP or load balancer, "" for none
 	Source   Source
-	// Extras have files of their own. ManifestFiles are those that were not read yet: see InlineFiles.
+	// Extras are the settings that go into separate files. ManifestFiles are the manifest paths
+	// that are not inlined yet: see InlineFiles.
 	k3s.Extras
 	ManifestFiles []string
-	// Config goes into config.yaml of every server as it is. A value is a
-	// string, a bool or a []string; numbers keep the text they were written in
-	// (0644 stays 0644).
+	// Config goes verbatim into every server's config.yaml. A value is a string, a bool or a
+	// []string. Numbers keep their original text, so 0644 stays 0644.
 	Config map[string]any
 	// Servers and Agents are settings for all members of a role.
 	Servers, Agents NodeSettings
-	// Snapshots says how often etcd's data is copied to hosts.
+	// Snapshots is the schedule for etcd snapshots, which are stored on the hosts.
 	Snapshots Snapshots
 }
 
-// ConfigOf is the configuration of a member: what all have, and what its role and itself have.
+// ConfigOf returns a member's k3s config: the cluster's config, overridden by the role's and the
+// member's own.
 func (k *K3s) ConfigOf(m *Member) map[string]any {
 	all := maps.Clone(k.Config)
 	if all == nil {
@@ -145,47 +144,47 @@ func (k *K3s) ConfigOf(m *Member) map[string]any {
 	return all
 }
 
-// Snapshots are the etcd snapshots that the controller takes by itself.
+// Snapshots configures the etcd snapshots that the controller takes automatically.
 type Snapshots struct {
 	Every time.Duration // 0 for never
-	Keep  int           // how many, the newest; at least 1
+	Keep  int           // how many of the newest to keep; at least 1
 }
 
-// DefaultSnapshots is what a Spec has that says nothing of them.
+// DefaultSnapshots applies if the Spec has no k3s.snapshots.
 var DefaultSnapshots = Snapshots{Every: 12 * time.Hour, Keep: 10}
 
-// Existing is a server of a cluster that was made elsewhere.
+// Existing is a server of a cluster that was created outside homelab.
 type Existing struct {
 	User    string
 	Address netip.Addr
-	Port    int    // 0 when not stated
+	Port    int    // 0 if unset
 	HostKey string // authorized_keys form: type and base64
 }
 
-// Source says where k3s comes from. Each entry is a URL (https, http, file) or
-// an absolute path of a file held by the agents.
+// Source lists where k3s is installed from. Each field is a URL (https, http, file) or the absolute
+// path of a file on the hosts.
 type Source struct {
-	Script string // install script; https://get.k3s.io unless stated
+	Script string // install script; defaults to https://get.k3s.io
 	Binary string // "" when the script downloads it
 	Images string // air-gap images, "" for none
 }
 
-// Timeouts of a guest. Soak may be zero, the others are positive.
+// Timeouts holds a guest's timeouts. Soak may be zero; the others are positive.
 type Timeouts struct {
 	Boot, CloudInit, Join, UnwellAfter, Soak, Drain time.Duration
 }
 
-// Contains says whether id lies in the range.
+// Contains reports whether id is in the range.
 func (r VMIDRange) Contains(id int) bool {
 	return r.First > 0 && r.First <= id && id <= r.Last
 }
 
-// overlaps says whether a VMID lies in both ranges.
+// overlaps reports whether the two ranges share a VMID.
 func (r VMIDRange) overlaps(o VMIDRange) bool {
 	return r.First > 0 && o.First > 0 && r.First <= o.Last && o.First <= r.Last
 }
 
-// String is the range as the Spec writes it.
+// String formats the range in the Spec's syntax.
 func (r VMIDRange) String() string {
 	if r.First == r.Last {
 		return strconv.Itoa(r.First)
@@ -193,14 +192,14 @@ func (r VMIDRange) String() string {
 	return fmt.Sprintf("%d-%d", r.First, r.Last)
 }
 
-// Bridge is the host's bridge for a logical network.
+// Bridge returns the host's bridge for a logical network.
 func (h *Host) Bridge(network string) (bridge string, ok bool) {
 	bridge, ok = h.Bridges[network]
 	return bridge, ok
 }
 
-// Storage is the Proxmox storage of a host for a kind: disks, images, snippets,
-// iso (images unless stated) or a kind of one's own that data disks name.
+// Storage returns the host's Proxmox storage for a kind: disks, images, snippets, iso (which
+// defaults to images), or a custom kind for data disks.
 func (h *Host) Storage(kind string) (storage string, ok bool) {
 	storage, ok = h.Storages[kind]
 	if !ok && kind == "iso" {
@@ -209,19 +208,19 @@ func (h *Host) Storage(kind string) (storage string, ok bool) {
 	return storage, ok
 }
 
-// HostNames are the names of all hosts, disabled ones too, sorted.
+// HostNames returns the sorted names of all hosts, including disabled hosts.
 func (s *Spec) HostNames() []string { return sortedKeys(s.Hosts) }
 
-// GuestNames are the names of all guests, sorted.
+// GuestNames returns the sorted names of all guests.
 func (s *Spec) GuestNames() []string { return sortedKeys(s.Guests) }
 
-// NetworkNames are the names of all networks, sorted.
+// NetworkNames returns the sorted names of all networks.
 func (s *Spec) NetworkNames() []string { return sortedKeys(s.Networks) }
 
-// ImageNames are the names of all images, sorted.
+// ImageNames returns the sorted names of all images.
 func (s *Spec) ImageNames() []string { return sortedKeys(s.Images) }
 
-// Protected says whether a VMID is in the protect list.
+// Protected reports whether a VMID is in the protect list.
 func (s *Spec) Protected(vmid int) bool {
 	return slices.ContainsFunc(s.Protect, func(r VMIDRange) bool { return r.Contains(vmid) })
 }

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// isKeyFile says whether an sshKeys entry is a path and not a key.
+// isKeyFile reports whether an sshKeys entry is a path rather than a key.
 func isKeyFile(s string) bool {
 	for _, prefix := range []string{"~", "/", "./", "../"} {
 		if strings.HasPrefix(s, prefix) {
@@ -22,9 +22,8 @@ func isKeyFile(s string) bool {
 	return false
 }
 
-// checkKeys says what is wrong with public keys, one a line; empty lines and
-// comments are left out. Its messages never quote the keys: what was given by
-// mistake may be a private one.
+// checkKeys validates and returns public keys, one per line, and skips empty lines and comments.
+// Its errors never quote the text, which may be a private key given by mistake.
 func checkKeys(text string) (keys []string, err error) {
 	if strings.Contains(text, "PRIVATE KEY") || strings.Contains(text, "PuTTY-User-Key-File") {
 		return nil, errors.New("is a private key: name the public key (.pub)")
@@ -78,9 +77,8 @@ func (p *parser) sshKeys(m *mapping, g *Guest) {
 	}
 }
 
-// UnreadFiles are faults for the files that the Spec names and that were not
-// inlined. Whoever is about to plan refuses a Spec that has any: the
-// controller cannot read the files of the person who wrote it.
+// UnreadFiles returns a fault for each SSH key file that was not inlined. Callers must not plan a
+// Spec that has any, because the controller cannot read the author's files.
 func (s *Spec) UnreadFiles() Faults {
 	var faults Faults
 	seen := map[Fault]bool{}

@@ -23,11 +23,11 @@ var (
 	sizeNumber  = regexp.MustCompile(`^\d+(?:\.\d+)?`)
 )
 
-// maxSize bounds sizes so that sums of them stay far from overflow.
+// maxSize limits sizes, so that their sums cannot overflow.
 const maxSize = 1024 * 1024 * GiB
 
-// ParseSize reads 4GiB, 1.5TiB or 512MiB into bytes. Only binary units are
-// accepted: GB means one thing on a disk's label and another to qm.
+// ParseSize parses 4GiB, 1.5TiB or 512MiB into bytes. It accepts only binary units, because GB is
+// decimal on a disk's label but binary to qm.
 func ParseSize(s string) (int64, error) {
 	m := sizePattern.FindStringSubmatch(s)
 	if m == nil || sizeUnits[m[2]] == 0 {
@@ -50,8 +50,8 @@ func ParseSize(s string) (int64, error) {
 	return number.Num().Int64(), nil
 }
 
-// suggestSize keeps the number that was meant and corrects the unit. Without one, a large number is in
-// Proxmox's unit for memory.
+// suggestSize keeps the number and corrects the unit. A large number without a unit is taken as
+// MiB, Proxmox's unit for memory.
 func suggestSize(s string) string {
 	s = strings.Replace(s, ",", ".", 1)
 	number := sizeNumber.FindString(s)
@@ -77,7 +77,7 @@ func suggestSize(s string) string {
 	return number + unit
 }
 
-// FormatSize is a size as the Spec writes it, in the largest unit that is exact.
+// FormatSize formats a size in the Spec's syntax, in the largest unit that is exact.
 func FormatSize(bytes int64) string {
 	for _, u := range []string{"TiB", "GiB", "MiB", "KiB"} {
 		if bytes != 0 && bytes%sizeUnits[u] == 0 {
@@ -87,14 +87,14 @@ func FormatSize(bytes int64) string {
 	return strconv.FormatInt(bytes, 10) + "B"
 }
 
-// parseRate reads 50MiB/s into bytes a second.
+// parseRate parses a rate such as 50MiB/s into bytes per second.
 func parseRate(s string) (int64, error) {
 	size, second := strings.CutSuffix(s, "/s")
 	size = strings.TrimRight(size, " ")
 	bytes, err := ParseSize(size)
 	switch {
 	case sizePattern.MatchString(size) && second && err != nil && sizeUnits[sizePattern.FindStringSubmatch(size)[2]] != 0:
-		return 0, fmt.Errorf("%s is not a rate: %w", show(s), err) // its unit is right
+		return 0, fmt.Errorf("%s is not a rate: %w", show(s), err) // the unit is valid, but the number is not
 	case err != nil || !second:
 		return 0, fmt.Errorf("%s is not a rate (try %s/s)", show(s), suggestRate(s))
 	case bytes == 0:
@@ -103,7 +103,7 @@ func parseRate(s string) (int64, error) {
 	return bytes, nil
 }
 
-// suggestRate keeps the number that was meant; without a unit it is MiB.
+// suggestRate keeps the number and corrects the unit, which defaults to MiB.
 func suggestRate(s string) string {
 	number := sizeNumber.FindString(s)
 	switch rest := strings.TrimSpace(s[len(number):]); {
@@ -118,10 +118,10 @@ func suggestRate(s string) string {
 
 var percentPattern = regexp.MustCompile(`^(\d{1,3})%$`)
 
-// parseMemory reads a size or a share of the host.
+// parseMemory parses a size, or a percentage of the host's memory.
 func parseMemory(s string) (Memory, error) {
 	if m := percentPattern.FindStringSubmatch(s); m != nil {
-		percent, _ := strconv.Atoi(m[1]) // three digits
+		percent, _ := strconv.Atoi(m[1]) // the pattern allows at most three digits
 		if percent < 1 || percent > 100 {
 			return Memory{}, fmt.Errorf("%s is not between 1%% and 100%%", show(s))
 		}
@@ -143,11 +143,11 @@ func parseMemory(s string) (Memory, error) {
 	return Memory{Bytes: bytes}, nil
 }
 
-// Bounds that no real guest is outside of.
+// Sanity limits that every real guest meets.
 const (
 	minMemory = 128 * MiB
 	maxWait   = 24 * time.Hour
-	// MinDisk is the least that a guest's system disk may have, in bytes.
+	// MinDisk is the minimum size of a system disk, in bytes.
 	MinDisk = 1 * GiB
 )
 
@@ -166,7 +166,7 @@ func parseWait(s string, zero bool) (time.Duration, error) {
 	return d, nil
 }
 
-// DefaultKeep is how long an old system disk is kept unless the Spec says.
+// DefaultKeep is the default time to keep an old system disk.
 const DefaultKeep = 7 * day
 
 const (
@@ -174,7 +174,7 @@ const (
 	mostDays = 365
 )
 
-// parseKeep reads 7d, 12h or 0. Days are what people think in here, and Go has no unit for them.
+// parseKeep parses 7d, 12h or 0. It adds the unit d, which time.ParseDuration lacks.
 func parseKeep(s string) (time.Duration, error) {
 	var d time.Duration
 	days, inDays := strings.CutSuffix(s, "d")
@@ -195,7 +195,8 @@ func parseKeep(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// show quotes a value for a message, shortened: it may be a pasted file.
+// show quotes a value for a message. It truncates long values, because the user may have pasted a
+// whole file.
 func show(s string) string {
 	const most = 60
 	runes := []rune(masked(s))
@@ -205,7 +206,7 @@ func show(s string) string {
 	return strconv.Quote(string(runes))
 }
 
-// nearest is the known word that was probably meant, "" when none is near.
+// nearest returns the known word that is closest to a misspelt word, or "" if none is close.
 func nearest(word string, known []string) string {
 	best, bestDistance := "", 3
 	if len([]rune(word)) <= 3 {
@@ -222,8 +223,8 @@ func nearest(word string, known []string) string {
 	return best
 }
 
-// distance counts the letters to insert, drop, change or swap with a neighbour;
-// it gives up at limit.
+// distance returns the edit distance between a and b: insertions, deletions, substitutions and
+// adjacent swaps. It returns limit early if the lengths differ by that much.
 func distance(a, b string, limit int) int {
 	x, y := []rune(a), []rune(b)
 	if len(x)-len(y) >= limit || len(y)-len(x) >= limit {
@@ -233,7 +234,7 @@ func distance(a, b string, limit int) int {
 	for j := range row {
 		row[j] = j
 	}
-	var older []int // the row before before; first read when it is one
+	var older []int // the row two steps back; not read in the first iteration
 	for i := 1; i <= len(x); i++ {
 		older, before, row = before, row, make([]int, len(y)+1)
 		row[0] = i
