@@ -1,6 +1,5 @@
-// Package sshexec runs commands over an existing SSH connection. No call lasts longer than its
-// context, whatever the other side does. The callers open the connection and decide which host keys
-// they trust.
+// Package sshexec runs commands over an existing SSH connection. No call outlasts its context,
+// whatever the remote side does. Callers open the connection and decide which host keys to trust.
 package sshexec
 
 import (
@@ -17,7 +16,7 @@ import (
 )
 
 const (
-	// closeTimeout is how long the other side can take to release a canceled command.
+	// closeTimeout is how long the remote side has to close a canceled command's session.
 	closeTimeout      = time.Second
 	keepaliveInterval = 10 * time.Second
 	keepaliveTimeout  = 15 * time.Second
@@ -32,19 +31,20 @@ type Command struct {
 	Stdout, Stderr io.Writer
 }
 
-// ErrorTexts are the beginnings of the errors of Run, before the cause.
+// ErrorTexts holds the prefixes that Run puts before the cause in its errors.
 type ErrorTexts struct {
-	// StartTimeout: the context ended before the command started. StartFailed: it did not start for
-	// another reason.
+	// StartTimeout is used if the context ends before the command starts. StartFailed is used if
+	// the command cannot start for another reason.
 	StartTimeout, StartFailed string
-	// Timeout: the context ended before the command did. Disconnected: the connection was lost.
+	// Timeout is used if the context ends while the command runs. Disconnected is used if the
+	// connection is lost.
 	Timeout, Disconnected string
 }
 
-// Run runs a command and returns its exit code. That is 128 or more when a signal ended the
-// command, as in a shell. An error means that the result is not known: ErrUnavailable. When ctx
-// ends, the command is canceled. The connection is closed too if the other side does not release
-// the command at once. Processes that the command started can continue.
+// Run runs a command and returns its exit code, which is 128 or more if a signal killed it, as in a
+// shell. An error is ErrUnavailable, and means that the result is unknown. When ctx ends, Run
+// closes the session, and closes the connection too if the remote side does not respond. Processes
+// that the command started may keep running.
 func Run(ctx context.Context, client *ssh.Client, c Command, say ErrorTexts) (exit int, err error) {
 	session, err := openSession(ctx, client)
 	switch {
@@ -62,7 +62,7 @@ func Run(ctx context.Context, client *ssh.Client, c Command, say ErrorTexts) (ex
 		select {
 		case <-done:
 		case <-time.After(closeTimeout):
-			// A machine that hangs cannot delay this.
+			// Closing the connection works even if the machine hangs.
 			_ = client.Close()
 		}
 	})
@@ -75,16 +75,16 @@ func Run(ctx context.Context, client *ssh.Client, c Command, say ErrorTexts) (ex
 	case err == nil:
 		return 0, nil
 	case errors.As(err, &status):
-		return status.ExitStatus(), nil // with 128 and the signal's number, too
+		return status.ExitStatus(), nil // 128 plus the signal number for a killed command
 	case ctx.Err() != nil:
 		return 0, unavailable(say.Timeout, ctx.Err())
 	}
 	return 0, unavailable(say.Disconnected, err)
 }
 
-// openSession opens a session. A machine that hangs does not answer here either. If the connection
-// ends at that moment, x/crypto/ssh waits for an answer forever, so closing the connection would
-// not be enough.
+// openSession opens a session, and gives up when ctx ends, because a hung machine never answers. It
+// uses a goroutine because closing the connection is not enough: if the connection ends at that
+// moment, x/crypto/ssh waits for the answer forever.
 func openSession(ctx context.Context, client *ssh.Client) (*ssh.Session, error) {
 	type opened struct {
 		session *ssh.Session
@@ -108,11 +108,11 @@ func unavailable(what string, err error) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "%s: %w", what, Cause(err))
 }
 
-// errSilent is the reason when this side closed a connection.
+// errSilent explains why this side closed a connection.
 var errSilent = errors.New("the machine stopped answering")
 
-// Cause returns err. But when this side closed the connection, it returns the reason for that: the
-// machine no longer answers.
+// Cause returns err, unless err only says that this side closed the connection. It then returns the
+// real reason: the machine stopped answering.
 func Cause(err error) error {
 	if rpc.ClosedLocally(err) {
 		return errSilent
@@ -149,5 +149,5 @@ func (o *Output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Bytes returns what was kept.
+// Bytes returns the output that was kept.
 func (o *Output) Bytes() []byte { return o.buf.Bytes() }

@@ -1,5 +1,5 @@
-// Package sshtest is a real SSH server for tests, in this process, whose commands a Go
-// function answers. What a guest or a host prints it leaves to its users.
+// Package sshtest provides a real in-process SSH server for tests. A Go function handles its
+// commands, so each test supplies the output of its guest or host.
 package sshtest
 
 import (
@@ -28,22 +28,22 @@ type Command struct {
 // Server is an SSH server. Its fields may be changed under Lock.
 type Server struct {
 	sync.Mutex
-	// User is who may log in; empty is anybody.
+	// User is the only user who may log in. Empty allows any user.
 	User string
-	// Authorized are the public keys that are let in; Password too, unless empty.
+	// Authorized lists the accepted public keys. Password is accepted too, unless it is empty.
 	Authorized []ssh.PublicKey
 	Password   string
-	// Run answers a command with its exit code; nil finds no command.
+	// Run handles a command and returns its exit code. If Run is nil, every command exits with 127.
 	Run func(Command) int
-	// Signal is the name of one that ends all commands; empty is none.
+	// Signal, if set, names the signal that kills every command.
 	Signal string
 	// Forward maps addresses that are dialled through the server to real ones.
 	Forward map[string]string
-	// Mute takes connections and says nothing.
+	// Mute makes the server accept connections and never send anything.
 	Mute bool
-	// Deaf leaves connections that are there without any answer, as a machine that hangs.
+	// Deaf makes the server stop answering on open connections, like a hung machine.
 	Deaf bool
-	// Logins are the names with which somebody tried to log in.
+	// Logins records the user name of each login attempt.
 	Logins []string
 
 	keys     []ssh.Signer
@@ -51,7 +51,8 @@ type Server struct {
 	open     map[net.Conn]struct{}
 }
 
-// Start begins a server on 127.0.0.1 that ends with the test; no keys makes one.
+// Start starts a server on 127.0.0.1 that stops when the test ends. Without keys, it generates a
+// host key.
 func Start(t testing.TB, keys ...ssh.Signer) *Server {
 	t.Helper()
 	if len(keys) == 0 {
@@ -87,7 +88,7 @@ func NewRSAKey(t testing.TB) ssh.Signer {
 	return Signer(t, private)
 }
 
-// Signer is a private key of package crypto.
+// Signer wraps a private key from package crypto as an ssh.Signer.
 func Signer(t testing.TB, private any) ssh.Signer {
 	t.Helper()
 	s, err := ssh.NewSignerFromKey(private)
@@ -97,25 +98,25 @@ func Signer(t testing.TB, private any) ssh.Signer {
 	return s
 }
 
-// Line is a key in authorized_keys format.
+// Line formats a key for authorized_keys.
 func Line(key ssh.PublicKey) string { return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key))) }
 
-// HostKey is the server's first key.
+// HostKey returns the server's first host key.
 func (s *Server) HostKey() ssh.PublicKey { return s.keys[0].PublicKey() }
 
-// Port is where it listens on 127.0.0.1.
+// Port returns the server's port on 127.0.0.1.
 func (s *Server) Port() int { return s.listener.Addr().(*net.TCPAddr).Port }
 
-// At is 127.0.0.1:PORT.
+// At returns the server's address, 127.0.0.1:PORT.
 func (s *Server) At() string { return s.listener.Addr().String() }
 
-// Stop ends it and all connections.
+// Stop closes the listener and all connections.
 func (s *Server) Stop() {
 	_ = s.listener.Close()
 	s.Cut()
 }
 
-// Cut ends all connections, as a network that breaks.
+// Cut closes all open connections, like a network failure.
 func (s *Server) Cut() {
 	s.Lock()
 	defer s.Unlock()
@@ -175,7 +176,7 @@ func (s *Server) config() *ssh.ServerConfig {
 	return cfg
 }
 
-// Serve serves one connection, as those that come to its port, until it ends.
+// Serve serves one connection until it closes, as if the listener had accepted it.
 func (s *Server) Serve(c net.Conn) {
 	defer func() { _ = c.Close() }()
 	conn, chans, reqs, err := ssh.NewServerConn(c, s.config())
@@ -239,7 +240,7 @@ func (s *Server) session(nc ssh.NewChannel) {
 	}
 }
 
-// ended is a command's end by a signal (RFC 4254, 6.10).
+// ended is the payload of an exit-signal request (RFC 4254, 6.10).
 type ended struct {
 	Signal      string
 	Core        bool
