@@ -1,6 +1,7 @@
-// Package textfile reads text files as people's editors save them: in UTF-16, with a byte order mark, with the
-// line endings of an old Mac, with spaces copied from a web page, in a Markdown fence. All that users write is
-// read with it, and what cannot be read without a guess is an error that names its place.
+// Package textfile reads text files however an editor saved them: in UTF-16, with a byte order
+// mark, with classic Mac line endings, with special spaces pasted from a web page, or inside a
+// Markdown fence. All user-written files are read through it. Text that it cannot decode without
+// guessing is an error with a line and column.
 package textfile
 
 import (
@@ -14,17 +15,17 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// Error is a character whose encoding is unknown.
+// Error gives the position of a character in an unknown encoding.
 type Error struct{ Line, Column int } // from 1; Column in characters
 
-// HowToSave is what is wrong, and how the file is saved correctly.
+// HowToSave tells the user what is wrong, and how to save the file correctly.
 const HowToSave = "this character is not UTF-8: save the file with the encoding UTF-8 (in Notepad: Save as, Encoding)"
 
 func (e *Error) Error() string {
 	return fmt.Sprintf("line %d, column %d: %s", e.Line, e.Column, HowToSave)
 }
 
-// Read reads a file. Its errors are those of Decode and of os.ReadFile.
+// Read reads and decodes a file. It returns errors from os.ReadFile and Decode.
 func Read(name string) ([]byte, error) {
 	data, err := os.ReadFile(name)
 	if err != nil {
@@ -33,9 +34,9 @@ func Read(name string) ([]byte, error) {
 	return Decode(data)
 }
 
-// Decode returns a text in UTF-8. All lines and columns stay where they are. Outside of comments, text that is
-// neither UTF-8 nor UTF-16 is an *Error: it could be in any of the many old encodings. The text is whole then too,
-// with those characters read as Windows-1252.
+// Decode converts text to UTF-8 without moving any line or column. Outside comments, text that is
+// neither UTF-8 nor UTF-16 causes an *Error, because it could be in any legacy encoding. Decode
+// still returns the whole text then, with those characters read as Windows-1252.
 func Decode(data []byte) ([]byte, error) {
 	text := bytes.Clone(bytes.TrimPrefix(fromUTF16(data), []byte("\ufeff")))
 	for i, c := range text {
@@ -56,7 +57,8 @@ func Decode(data []byte) ([]byte, error) {
 	return bytes.Join(lines, []byte("\n")), first
 }
 
-// fromUTF16 knows UTF-16 by its mark, or by the first character: users' files begin with an ASCII one.
+// fromUTF16 converts UTF-16 to UTF-8, and returns other data unchanged. It detects UTF-16 by the
+// byte order mark, or by a zero byte in the first character, which is ASCII in users' files.
 func fromUTF16(data []byte) []byte {
 	if len(data) < 2 {
 		return data
@@ -68,11 +70,11 @@ func fromUTF16(data []byte) []byte {
 	case first != [2]byte{0xfe, 0xff} && (first[0] != 0 || first[1] == 0):
 		return data
 	}
-	text, _ := unicode.UTF16(order, unicode.UseBOM).NewDecoder().Bytes(data) // what is invalid becomes U+FFFD
+	text, _ := unicode.UTF16(order, unicode.UseBOM).NewDecoder().Bytes(data) // invalid input becomes U+FFFD
 	return text
 }
 
-// removeFence empties the lines ``` around a text that was copied from Markdown.
+// removeFence blanks the ``` lines around text that was copied from Markdown.
 func removeFence(lines [][]byte) {
 	filled := func(i int) bool { return len(bytes.TrimSpace(lines[i])) > 0 }
 	first, last := 0, len(lines)-1
@@ -90,13 +92,13 @@ func removeFence(lines [][]byte) {
 	}
 }
 
-// decodeLine makes all kinds of spaces plain ones, except in quotes. unknown is the column of the first character
-// outside of a comment that is not UTF-8, or 0.
+// decodeLine converts Unicode spaces outside quotes to plain spaces. unknown is the column of the
+// first non-UTF-8 character outside a comment, or 0.
 func decodeLine(line []byte) (text []byte, unknown int) {
 	if !bytes.ContainsFunc(line, func(r rune) bool { return r >= utf8.RuneSelf }) {
 		return line, 0
 	}
-	var quote rune // that is open, or 0
+	var quote rune // the open quote character, or 0
 	var comment bool
 	before := ' '
 	for column := 1; len(line) > 0; column++ {
@@ -112,7 +114,7 @@ func decodeLine(line []byte) (text []byte, unknown int) {
 			if r == quote && before != '\\' {
 				quote = 0
 			}
-		case (r == '"' || r == '\'') && !stdunicode.IsLetter(before): // not that of don't
+		case (r == '"' || r == '\'') && !stdunicode.IsLetter(before): // ignore the apostrophe in words like don't
 			quote = r
 		case r == '#' && stdunicode.IsSpace(before):
 			comment = true
