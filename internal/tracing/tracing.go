@@ -1,9 +1,9 @@
-// Package tracing sends traces to an OpenTelemetry collector. One trace shows a run: the command of hlctl,
-// the run at the controller, its steps, and the calls of qm and other programs at the agents.
+// Package tracing sends traces to an OpenTelemetry collector. One trace covers one run: the hlctl
+// command, the controller's run and its steps, and the agents' calls to qm and other programs.
 //
-// The usual variables configure it. Without OTEL_EXPORTER_OTLP_ENDPOINT or
-// OTEL_EXPORTER_OTLP_TRACES_ENDPOINT nothing is recorded, and calls carry nothing more. What the
-// controller does by itself to observe the hosts is never recorded.
+// The standard OTEL_* environment variables configure it. Without OTEL_EXPORTER_OTLP_ENDPOINT or
+// OTEL_EXPORTER_OTLP_TRACES_ENDPOINT, nothing is recorded and calls carry no trace context. The
+// controller's background observation of hosts is never traced.
 package tracing
 
 import (
@@ -31,13 +31,13 @@ import (
 	"github.com/homeiac/homelab/internal/version"
 )
 
-// flushTimeout bounds the sending of the last spans at the end of a program.
+// flushTimeout limits the time to send the remaining spans at exit.
 const flushTimeout = 3 * time.Second
 
-// tracer is nil while nothing is recorded. Only Start sets it, before anything else runs.
+// tracer is nil if tracing is off. Only Start sets it, before anything else runs.
 var tracer trace.Tracer
 
-// Start begins to record, if the environment asks for it. stop sends what is left.
+// Start enables tracing if the environment configures it. stop flushes the remaining spans.
 func Start(ctx context.Context, program string, log *slog.Logger) (stop func()) {
 	if !wanted(os.Getenv) {
 		return func() {}
@@ -70,7 +70,8 @@ func wanted(env func(string) string) bool {
 		!strings.EqualFold(env("OTEL_SDK_DISABLED"), "true") && env("OTEL_TRACES_EXPORTER") != "none"
 }
 
-// newExporter reads the other variables by itself: endpoint, headers, certificates.
+// newExporter creates the OTLP exporter, which reads its endpoint, headers and certificates from
+// the environment.
 func newExporter(ctx context.Context, protocol string) (*otlptrace.Exporter, error) {
 	switch protocol {
 	case "", "http/protobuf":
@@ -81,16 +82,16 @@ func newExporter(ctx context.Context, protocol string) (*otlptrace.Exporter, err
 	return nil, fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL %q is neither http/protobuf nor grpc", protocol)
 }
 
-// Span is a part of a trace. The zero value belongs to none, and its methods do nothing.
+// Span is one operation in a trace. The zero value belongs to no trace, and its methods do nothing.
 type Span struct {
 	context trace.SpanContext
-	span    trace.Span // nil when another process began it
+	span    trace.Span // nil if another process started the span
 }
 
 // Root begins a trace.
 func Root(name string) Span { return begin(context.Background(), name, time.Now()) }
 
-// From returns the span that ctx is in: that of the caller, in the handler of a call.
+// From returns the span in ctx. In a gRPC handler, that is the caller's span.
 func From(ctx context.Context) Span {
 	if tracer == nil {
 		return Span{}
@@ -112,7 +113,7 @@ func begin(ctx context.Context, name string, at time.Time, pairs ...string) Span
 	return Span{context: span.SpanContext(), span: span}
 }
 
-// Child begins a span within s. pairs are names and values of what it is about.
+// Child starts a child span of s. pairs are alternating attribute names and values.
 func (s Span) Child(name string, pairs ...string) Span {
 	if !s.context.IsValid() {
 		return Span{}
@@ -120,14 +121,15 @@ func (s Span) Child(name string, pairs ...string) Span {
 	return begin(s.In(context.Background()), name, time.Now(), pairs...)
 }
 
-// Past adds a span within s that has just ended, and how long it took. text says why it failed.
+// Past records a child span that has just ended and lasted for took. text is its error message, or
+// "" for success.
 func (s Span) Past(name string, took time.Duration, text string, pairs ...string) {
 	if s.context.IsValid() {
 		begin(s.In(context.Background()), name, time.Now().Add(-took), pairs...).finish(text)
 	}
 }
 
-// In returns ctx within s. Calls with it tell the other side.
+// In returns a context that carries s. gRPC calls with that context pass the span to the peer.
 func (s Span) In(ctx context.Context) context.Context {
 	if !s.context.IsValid() {
 		return ctx
@@ -135,7 +137,7 @@ func (s Span) In(ctx context.Context) context.Context {
 	return trace.ContextWithSpanContext(ctx, s.context)
 }
 
-// End ends a span that this process began. err is why it failed; nil for success.
+// End ends a span that this process started. A non-nil err marks the span as failed.
 func (s Span) End(err error) {
 	if err != nil {
 		s.finish(err.Error())
@@ -144,7 +146,8 @@ func (s Span) End(err error) {
 	s.finish("")
 }
 
-// finish tells the first line of a text only: the others can come from inside a guest.
+// finish ends the span. It records only the first line of the error text, because later lines can
+// come from inside a guest.
 func (s Span) finish(text string) {
 	if s.span == nil {
 		return
@@ -156,7 +159,8 @@ func (s Span) finish(text string) {
 	s.span.End()
 }
 
-// DialOptions let calls carry the span of their context. There are none while nothing is recorded.
+// DialOptions returns options that send the context's span with each call, or nil if tracing is
+// off.
 func DialOptions() []grpc.DialOption {
 	if tracer == nil {
 		return nil
@@ -171,7 +175,7 @@ func DialOptions() []grpc.DialOption {
 	}
 }
 
-// ServerOptions put the span of the caller into the context of each call.
+// ServerOptions returns options that put the caller's span into each call's context.
 func ServerOptions() []grpc.ServerOption {
 	if tracer == nil {
 		return nil
@@ -193,7 +197,7 @@ type tracedStream struct {
 
 func (s tracedStream) Context() context.Context { return s.ctx }
 
-// carrier is the metadata of a call, as package propagation reads and writes it.
+// carrier adapts gRPC metadata to propagation.TextMapCarrier.
 type carrier metadata.MD
 
 func (c carrier) Get(key string) string { return strings.Join(metadata.MD(c).Get(key), ",") }
