@@ -9,8 +9,8 @@ import (
 // version and packages are set at build time with -ldflags -X.
 var version, packages string
 
-// String returns the version from git describe. Without the Makefile, it returns what Go knows
-// about the module.
+// String returns the version from git describe. In a build without the Makefile, it returns the
+// module version from Go's build info.
 func String() string {
 	if version != "" {
 		return version
