@@ -1,5 +1,5 @@
-// Package yamlsyntax turns an error of the YAML parser into the line to correct, and how. What the keys of a
-// file mean is left to packages spec and config.
+// Package yamlsyntax turns a YAML parser error into the line to correct and advice on how to
+// correct it. Packages spec and config handle the meaning of the keys.
 package yamlsyntax
 
 import (
@@ -27,7 +27,7 @@ const unclosed = "a quote is not closed: add the second one"
 
 const misaligned = "this line does not fit the lines above: indent all keys of one block by the same number of spaces"
 
-// mistakes are what people did wrong when the YAML parser says these things.
+// mistakes maps the YAML parser's messages to advice for the user.
 var mistakes = map[string]string{
 	"did not find expected key":                              misaligned,
 	"did not find expected '-' indicator":                    misaligned,
@@ -40,13 +40,14 @@ var mistakes = map[string]string{
 	"found character that cannot start any token":            "a value begins with a special character: write it in quotes",
 }
 
-// Mistake is one place to correct. Line and Column count from 1, and are 0 when they are unknown.
+// Mistake is one syntax error. Line and Column count from 1, and are 0 if unknown.
 type Mistake struct {
 	Line, Column int
 	Message      string
 }
 
-// Explain says where a file is not YAML, and what to correct. isTop says whether a key may stand unindented.
+// Explain locates a YAML syntax error and says how to correct it. isTop reports whether a key is
+// valid at the top level.
 func Explain(data []byte, err error, isTop func(key string) bool) []Mistake {
 	lines := Lines(data)
 	var tabs []Mistake
@@ -112,7 +113,7 @@ func isYAML(lines [][]byte) bool {
 	return yaml.Unmarshal(bytes.Join(lines, nil), new(yaml.Node)) == nil
 }
 
-// locateSyntax returns the line of an error, 0 for none, and what the parser says of it.
+// locateSyntax returns the line of a parser error (0 if unknown) and the parser's message.
 func locateSyntax(lines [][]byte, err error) (line int, said string) {
 	m := syntaxLine.FindStringSubmatch(err.Error())
 	if m == nil {
@@ -123,7 +124,8 @@ func locateSyntax(lines [][]byte, err error) (line int, said string) {
 		return 1 + max(0, slices.IndexFunc(lines, func(line []byte) bool { return bytes.Contains(line, []byte("*"+at[1])) })), said
 	}
 	if mistakes[said] == misaligned {
-		// The parser names the line where the block begins. The wrong one is the first with which it says so.
+		// The parser reports the line where the block begins. The real mistake is on the first line
+		// that reproduces the error.
 		fails := func(i int) bool {
 			e := yaml.Unmarshal(bytes.Join(lines[:i+1], nil), new(yaml.Node))
 			return e != nil && e.Error() == err.Error()
@@ -133,13 +135,13 @@ func locateSyntax(lines [][]byte, err error) (line int, said string) {
 		}
 	}
 	if line, _ = strconv.Atoi(m[1]); line > 0 && parserError.MatchString(said) {
-		line++ // the parser counts the lines of these from 0
+		line++ // the parser counts from 0 for these errors
 	}
 	return line, said
 }
 
-// Lines divides text as YAML counts lines, which is by more than \n, and
-// keeps the breaks.
+// Lines splits text into lines and keeps the line breaks. Like YAML, it recognizes more line breaks
+// than \n.
 func Lines(data []byte) [][]byte {
 	var lines [][]byte
 	start := 0
