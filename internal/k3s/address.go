@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Uses returns the addresses in a member's config.yaml: its own, and that of the server through
-// which it joined. What is missing, or no address, is empty. It reads lines: a plan does this for
-// each guest, and parsing YAML takes much longer.
+// Uses returns the addresses in a member's config.yaml: the member's own (node-ip), and that of the
+// server it joined through. A missing or invalid address is empty. Uses scans lines instead of
+// parsing YAML, which is much slower, because a plan calls it for every guest.
 func Uses(config string) (own []string, server string) {
 	for line := range strings.Lines(config) {
 		key, value, _ := strings.Cut(line, ":")
@@ -27,7 +27,7 @@ func Uses(config string) (own []string, server string) {
 	return own, server
 }
 
-// AddressIn is the address in a URL; empty when it has a name, or none.
+// AddressIn returns the IP address in a URL, or "" if the URL's host is not an IP address.
 func AddressIn(text string) string {
 	u, err := url.Parse(text)
 	if err != nil {
@@ -40,9 +40,9 @@ func AddressIn(text string) string {
 	return a.String()
 }
 
-// AddressScript writes other addresses into a member's config.yaml; empty ones stay as they are.
-// With restart it restarts k3s, and does not wait until it is ready: that may need other servers.
-// Pods go on.
+// AddressScript updates node-ip and server in a member's config.yaml. An empty argument leaves its
+// key unchanged. With restart, the script also restarts k3s, but does not wait for readiness, which
+// may depend on other servers. Pods keep running.
 func AddressScript(r Role, own []netip.Addr, server netip.Addr, restart bool) string {
 	var edits []string
 	if len(own) > 0 {
@@ -58,7 +58,7 @@ func AddressScript(r Role, own []netip.Addr, server netip.Addr, restart bool) st
 	return script
 }
 
-// PeerURL is where the other servers reach a server's etcd.
+// PeerURL returns the etcd peer URL for a server's address.
 func PeerURL(a netip.Addr) string {
 	return "https://" + netip.AddrPortFrom(a, EtcdPeerPort).String()
 }

@@ -22,7 +22,8 @@ type pod struct {
 	}
 }
 
-// awaitsEviction says whether a drain still has to evict the pod. Those of a DaemonSet or of the Node itself stay.
+// awaitsEviction reports whether a drain still has to evict the pod. DaemonSet pods and static pods
+// are never evicted.
 func (p pod) awaitsEviction() bool {
 	return p.Metadata.DeletionTimestamp == "" &&
 		!slices.ContainsFunc(p.Metadata.OwnerReferences, func(o struct{ Kind string }) bool { return o.Kind == "DaemonSet" || o.Kind == "Node" })
@@ -40,7 +41,7 @@ type budget struct {
 	Status struct{ DisruptionsAllowed int }
 }
 
-// keeps says whether the budget covers a pod, and lets none go.
+// keeps reports whether the budget selects the pod and allows no disruptions.
 func (b budget) keeps(p pod) bool {
 	if b.Spec.Selector == nil || b.Metadata.Namespace != p.Metadata.Namespace || b.Status.DisruptionsAllowed > 0 {
 		return false
@@ -63,9 +64,10 @@ func (r requirement) holdsFor(labels map[string]string) bool {
 	return has == (r.Operator == "Exists")
 }
 
-// KeptPods names the pods that a PodDisruptionBudget keeps on a Node, and those budgets, each as NAMESPACE/NAME.
-// It reads the outputs of PodsScript and BudgetsScript. kubectl drain names no budget, and while the API server
-// tells it to ask again later, not even the pod.
+// KeptPods returns the pods on a Node whose eviction a PodDisruptionBudget blocks, and those
+// budgets, each as NAMESPACE/NAME. It parses the output of PodsScript and BudgetsScript. kubectl
+// drain never names the budget, and does not even name the pod while the API server tells it to
+// retry.
 func KeptPods(podList, budgetList []byte) (pods, by []string) {
 	var onNode struct{ Items []pod }
 	var budgets struct{ Items []budget }

@@ -6,14 +6,15 @@ import (
 	"strings"
 )
 
-// We read the files that cloud-init's own status command reads. That command is a Python program,
-// which takes seconds in a busy guest.
+// We read cloud-init's status files directly. Its status command reads the same files, but is a
+// Python program that takes seconds in a busy guest.
 const (
 	cloudInitStatus = "/run/cloud-init/status.json"
 	// cloudInitResult is written at the end of the last stage, and removed at each boot.
 	cloudInitResult = "/run/cloud-init/result.json"
 
-	// The systemd generator writes the first file, for any reason. People create the second one.
+	// The systemd generator writes cloudInitDisabled whenever cloud-init is disabled. Users create
+	// cloudInitOff to disable it.
 	cloudInitDisabled = "/run/cloud-init/disabled"
 	cloudInitOff      = "/etc/cloud/cloud-init.disabled"
 	cloudInitConfig   = "/etc/cloud"
@@ -29,8 +30,8 @@ var cloudInitChecks = "section cloud-init 5 cat " + cloudInitStatus + "\n" +
 	"section cloud-init-result 5 cat " + cloudInitResult + "\n" +
 	lookFor("cloud-init-files", cloudInitFiles)
 
-// AwaitCloudInitScript ends when cloud-init has, or after two seconds. cloud-init sends no event: its own
-// status --wait checks the same file.
+// AwaitCloudInitScript waits up to two seconds for cloud-init to finish. It polls, because
+// cloud-init sends no event; cloud-init status --wait polls the same file.
 const AwaitCloudInitScript = `n=0
 while [ $n -lt 20 ] && [ ! -e ` + cloudInitResult + ` ] && sleep 0.1; do n=$((n + 1)); done
 `
@@ -38,25 +39,25 @@ while [ $n -lt 20 ] && [ ! -e ` + cloudInitResult + ` ] && sleep 0.1; do n=$((n 
 // CloudInit is the state of cloud-init.
 type CloudInit struct {
 	Status string // done, running, error, disabled, not started, absent
-	// Errors can exist with status done too: cloud-init continued after them, and calls that
-	// degraded.
+	// Errors may be non-empty even if Status is done. cloud-init continued after those errors, and
+	// calls that state degraded.
 	Errors []string
-	// Before says that it finished at an earlier boot of this instance, and that the last stage of
-	// this boot has not started. That stage waits for all services of the boot, including k3s.
+	// Before is true if cloud-init finished in an earlier boot of this instance, and this boot's
+	// final stage has not started. That stage waits for all boot services, including k3s.
 	Before bool
 }
 
-// Done says whether cloud-init has succeeded; degraded counts as success.
+// Done reports whether cloud-init has succeeded or is disabled. Degraded counts as success.
 func (c CloudInit) Done() bool { return c.Status == "done" || c.Status == "disabled" }
 
-// Failed says whether cloud-init has failed.
+// Failed reports whether cloud-init has failed.
 func (c CloudInit) Failed() bool { return c.Status == "error" }
 
-// Absent says that the image has no cloud-init.
+// Absent reports whether the image lacks cloud-init.
 func (c CloudInit) Absent() bool { return c.Status == "absent" }
 
-// ciStage is one stage in status.json. The times are seconds since the boot or since 1970; null
-// before the stage.
+// ciStage is one stage in status.json. Its times are seconds since boot or since 1970, and are null
+// until the stage runs.
 type ciStage struct {
 	Start       *float64            `json:"start"`
 	Finished    *float64            `json:"finished"`

@@ -13,18 +13,18 @@ import (
 // Config holds the values for a member's config.yaml.
 type Config struct {
 	Role     Role
-	Init     bool       // the first server of a new cluster; only with role server and without Join
-	Join     netip.Addr // a healthy server, zero for the first
+	Init     bool       // true for the first server of a new cluster; requires role server and no Join
+	Join     netip.Addr // a healthy server to join; zero for the first server
 	NodeName string
-	NodeIPs  []netip.Addr      // one of each IP family; none: k3s takes the address of the default route
-	Labels   map[string]string // for node-label, but for those that a kubelet cannot give itself
-	Taints   []string          // for node-taint, those in User too
-	// Servers are the addresses of all servers and Endpoint the VIP or load
-	// balancer ("" for none): every server's certificate names all of them.
+	NodeIPs  []netip.Addr      // one per IP family; if empty, k3s uses the default route's address
+	Labels   map[string]string // for node-label; labels that a kubelet may not set are skipped
+	Taints   []string          // for node-taint; includes the taints in User
+	// Servers are the addresses of all servers. Endpoint is the VIP or load balancer, or "". Every
+	// server's certificate names all of them.
 	Servers  []netip.Addr
 	Endpoint string
-	// User is the Spec's k3s.config: string, bool or []string values. It is
-	// merged as it is; an agent gets only what an agent knows.
+	// User is the Spec's k3s.config, with string, bool or []string values. It is merged verbatim,
+	// but an agent gets only the keys that k3s agent supports.
 	User map[string]any
 }
 
@@ -75,7 +75,7 @@ func ConfigYAML(c Config) ([]byte, error) {
 			out["tls-san"] = names
 		}
 	}
-	text, err := yaml.Marshal(out) // maps are written in the order of their keys
+	text, err := yaml.Marshal(out) // sorts the keys
 	if err != nil {
 		return nil, fmt.Errorf("config.yaml of %s: %w", c.NodeName, err)
 	}
@@ -84,8 +84,9 @@ func ConfigYAML(c Config) ([]byte, error) {
 
 const header = "# Written by hl-agent from the Spec; changed here, it is written again at the next join.\n"
 
-// NodeIPs are the addresses of a Node: the first of those that it has, or one for each IP family that
-// k3s.config.cluster-cidr has, in that order. k3s does not start when they differ in that.
+// NodeIPs picks a Node's addresses from those that the guest has. If k3s.config sets cluster-cidr,
+// it picks one address per IP family in the same order, because k3s does not start if the families
+// differ. Otherwise it picks the first address.
 func NodeIPs(config map[string]any, has []netip.Addr) ([]netip.Addr, error) {
 	has = slices.DeleteFunc(slices.Clone(has), func(a netip.Addr) bool { return a.IsLinkLocalUnicast() })
 	cidrs := Texts(config["cluster-cidr"])
@@ -109,14 +110,14 @@ func NodeIPs(config map[string]any, has []netip.Addr) ([]netip.Addr, error) {
 	return all, nil
 }
 
-// Texts are the values of a setting that can have several.
+// Texts returns the values of a setting that is a list or a comma-separated string.
 func Texts(value any) []string {
 	switch v := value.(type) {
 	case string:
 		return strings.Split(v, ",")
 	case []string:
 		return slices.Clone(v)
-	case []any: // as YAML is read
+	case []any: // a list decoded from YAML
 		texts := make([]string, len(v))
 		for i, one := range v {
 			texts[i] = fmt.Sprint(one)
@@ -126,7 +127,7 @@ func Texts(value any) []string {
 	return nil
 }
 
-// OfRole are the settings that a member with that role knows.
+// OfRole returns the settings in user that apply to the role. Agents support only a subset.
 func OfRole(r Role, user map[string]any) map[string]any {
 	if r == Server {
 		return user
@@ -160,12 +161,12 @@ func (c Config) TLSSAN() []string {
 	return slices.Compact(names)
 }
 
-// ServerURL returns the address for members that join, and for kubectl: https://IP:6443.
+// ServerURL returns the URL that joining members and kubectl use: https://IP:6443.
 func ServerURL(a netip.Addr) string {
 	return "https://" + netip.AddrPortFrom(a, APIPort).String()
 }
 
-// owned contains the keys of config.yaml that we set or do not support, and why.
+// owned maps each config.yaml key that we set ourselves, or do not support, to the reason.
 var owned = map[string]string{
 	"server":                     "is set for each member: the Spec says who is in the cluster",
 	"cluster-init":               "is set automatically on the first server",
@@ -192,16 +193,17 @@ var owned = map[string]string{
 	"cluster-reset-restore-path": "is a recovery done by hand, not a setting",
 }
 
-// OwnedKey says whether a key of config.yaml is not allowed in the Spec's k3s.config, and why. A +
-// after a key, with which k3s appends, makes no difference.
+// OwnedKey reports whether a config.yaml key is forbidden in the Spec's k3s.config, and why. It
+// ignores a trailing +, which is k3s's syntax for appending.
 func OwnedKey(key string) (reason string, is bool) {
 	reason, is = owned[strings.TrimLeft(strings.TrimRight(key, "+"), "-")]
 	return reason, is
 }
 
-// shared are the settings that all servers must have alike (CriticalControlArgs in k3s's source). A
-// server with others does not join. The text says why one cannot change in a cluster that exists, and
-// what helps; it is empty where all servers can take another value one after the other.
+// shared lists the settings that must be equal on all servers (CriticalControlArgs in k3s's
+// source). A server with different values cannot join. The text explains why the setting cannot
+// change in an existing cluster, and what to do instead. It is empty if the servers can be changed
+// one at a time.
 var shared = map[string]string{
 	"cluster-cidr":                "pods and Nodes have addresses of it; only a new cluster can have another",
 	"service-cidr":                "services have addresses of it; only a new cluster can have another",
@@ -222,16 +224,16 @@ var shared = map[string]string{
 	"tls-san":                     "",
 }
 
-// Shared says whether all servers must have the same value of a setting.
+// Shared reports whether a setting must have the same value on all servers.
 func Shared(key string) bool {
 	_, is := shared[strings.TrimRight(key, "+")]
 	return is
 }
 
-// WhyFixed is why a setting cannot change in a cluster that exists; empty when it can.
+// WhyFixed returns the reason why a setting cannot change in an existing cluster, or "" if it can.
 func WhyFixed(key string) string { return shared[strings.TrimRight(key, "+")] }
 
-// OfOneNode says whether no two Nodes can have the same value of a setting.
+// OfOneNode reports whether a setting's value must be unique to one Node.
 func OfOneNode(key string) bool {
 	switch strings.TrimRight(key, "+") {
 	case "advertise-address", "node-external-ip", "node-internal-dns", "node-external-dns":
@@ -267,16 +269,16 @@ var kubeletLabels = map[string]bool{
 	"failure-domain.beta.kubernetes.io/region": true, "failure-domain.beta.kubernetes.io/zone": true,
 }
 
-// RoleLabel says whether a label gives a Node a role for people, as node-role.kubernetes.io/worker.
-// k3s sets those of servers.
+// RoleLabel reports whether key is a Node role label that users may set, such as
+// node-role.kubernetes.io/worker. The server roles are excluded, because k3s sets them.
 func RoleLabel(key string) bool {
 	role, ok := strings.CutPrefix(key, "node-role.kubernetes.io/")
 	return ok && role != "control-plane" && role != "etcd" && role != "master"
 }
 
-// KubeletRefusesLabel says whether a kubelet with this label would not start. A kubelet cannot set
-// labels in kubernetes.io and k8s.io, with some exceptions (see its check of --node-labels).
-// node-role.kubernetes.io is the usual mistake.
+// KubeletRefusesLabel reports whether a kubelet would refuse to start with this label. With some
+// exceptions, a kubelet cannot set labels under kubernetes.io and k8s.io (see its check of
+// --node-labels). node-role.kubernetes.io is the usual mistake.
 func KubeletRefusesLabel(key string) bool {
 	prefix, _, divided := strings.Cut(key, "/")
 	if !divided || kubeletLabels[key] {

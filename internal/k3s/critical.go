@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// critical are the settings that k3s compares when a server joins (CriticalControlArgs in its source), with
-// their defaults. Of disable it compares only servicelb.
+// critical maps the settings that k3s compares when a server joins (CriticalControlArgs in its
+// source) to their defaults. In disable, k3s compares only servicelb.
 var critical = map[string]string{
 	"cluster-cidr": "10.42.0.0/16", "service-cidr": "10.43.0.0/16", "cluster-dns": "10.43.0.10", "cluster-domain": "cluster.local",
 	"secrets-encryption": "false", "secrets-encryption-provider": "aescbc",
@@ -16,7 +16,7 @@ var critical = map[string]string{
 	"disable-cloud-controller": "false", "disable-helm-controller": "false", "disable-network-policy": "false",
 }
 
-// criticalValue is what k3s makes of a critical setting, from the result of Comparable.
+// criticalValue returns the effective value of a critical setting. settings comes from Comparable.
 func criticalValue(settings map[string]string, key string) string {
 	words := strings.FieldsFunc(settings[key]+" "+settings[key+"+"], func(r rune) bool { return strings.ContainsRune("[], ", r) })
 	if key == "disable" {
@@ -28,8 +28,8 @@ func criticalValue(settings map[string]string, key string) string {
 	return strings.Join(slices.Compact(words), ",")
 }
 
-// CriticalDiffer lists the settings for which k3s refuses a server with want beside one with have. Both
-// are results of Comparable.
+// CriticalDiffer lists the critical settings that differ between have and want. k3s refuses to let
+// a server join if any of them differs. Both maps come from Comparable.
 func CriticalDiffer(have, want map[string]string) []Setting {
 	var all []Setting
 	for _, key := range slices.Sorted(maps.Keys(critical)) {
@@ -40,7 +40,8 @@ func CriticalDiffer(have, want map[string]string) []Setting {
 	return all
 }
 
-// KeepCritical gives the settings of a member the critical values of its present config.yaml.
+// KeepCritical overwrites the critical settings in user with their values in present, the member's
+// current config.yaml.
 func KeepCritical(user, present map[string]any) {
 	for _, s := range CriticalDiffer(Comparable(present), Comparable(user)) {
 		for _, key := range []string{s.Key, s.Key + "+"} {

@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// FieldManager is the name under which the API server records our changes of a Node. It forgets the manager of
-// a cordon when the cordon ends, whoever ends it. An annotation would stay, and claim the next cordon too.
+// FieldManager is the field manager name for our changes to a Node, and marks our cordons. The API
+// server drops a cordon's manager whenever the Node is uncordoned. An annotation would stay, and
+// would wrongly mark the next cordon as ours.
 const FieldManager = "homelab"
 
-// CordonScript prevents new pods on a Node. A cordon that is there already keeps its manager.
+// CordonScript cordons a Node. An existing cordon keeps its field manager.
 func CordonScript(node string) string {
 	return kubectl + "timeout -k 1 10 k3s kubectl patch node " + quote(node) + " --type=merge --field-manager=" + FieldManager +
 		` -p '{"spec":{"unschedulable":true}}'` + "\n"
 }
 
-// managedFields say who set which field of a Node.
+// managedFields records which manager set each field of a Node.
 type managedFields []struct {
 	Manager string `json:"manager"`
 	Fields  struct {
@@ -25,7 +26,8 @@ type managedFields []struct {
 	} `json:"fieldsV1"`
 }
 
-// cordonedBy is the manager of the cordon; empty for none. Of several, it is one that is not ours.
+// cordonedBy returns the field manager of the cordon, or "" if there is none. If there are several,
+// it prefers a manager other than ours.
 func (m managedFields) cordonedBy() (manager string) {
 	for _, entry := range m {
 		if entry.Fields.Spec.Unschedulable != nil && (manager == "" || manager == FieldManager) {
@@ -35,20 +37,21 @@ func (m managedFields) cordonedBy() (manager string) {
 	return manager
 }
 
-// UncordonScript lets new pods onto a Node again.
+// UncordonScript uncordons a Node.
 func UncordonScript(node string) string {
 	return kubectl + "timeout -k 1 10 k3s kubectl uncordon " + quote(node) + "\n"
 }
 
-// DrainScript moves the pods away from a Node, as far as possible within the deadline. A Node whose
-// kubelet is dead never reports that its pods have ended.
+// DrainScript evicts as many pods from a Node as it can before the deadline. The deadline is needed
+// because a dead kubelet never reports that its pods have terminated.
 func DrainScript(node string, deadline time.Duration) string {
 	seconds := max(1, int(deadline/time.Second))
 	return kubectl + fmt.Sprintf("timeout -k 1 %d k3s kubectl drain %s --ignore-daemonsets --delete-emptydir-data --force --timeout=%ds\n",
 		seconds+5, quote(node), seconds)
 }
 
-// DrainRefusal tells a person that the pods of a guest's Node stay, and so does the guest. why is what kept them.
+// DrainRefusal returns the message for a guest that is not removed because its Node could not be
+// drained. why explains what blocked the eviction.
 func DrainRefusal(guest, why string) string {
 	return fmt.Sprintf("its Node is Ready and still has pods, so %s keeps its disk and its place in the cluster: %s\n"+
 		"to wait longer, raise timeouts.drain in the Spec\n"+

@@ -6,56 +6,56 @@ import (
 	"strings"
 )
 
-// FailureKind is the reason of a failed install or join.
+// FailureKind classifies a failed install or join.
 type FailureKind string
 
-// The kinds. FailureOther is what no rule knows.
+// The failure kinds. FailureOther means that no rule matched.
 const (
-	FailureCA            FailureKind = "ca"             // the token is another cluster's
+	FailureCA            FailureKind = "ca"             // the token belongs to another cluster
 	FailureToken         FailureKind = "token"          // the token was refused
-	FailureNodePassword  FailureKind = "node-password"  // a Node of that name is remembered
-	FailureDuplicateName FailureKind = "duplicate-name" // an etcd member of that name is there
+	FailureNodePassword  FailureKind = "node-password"  // the cluster has another password for that Node name
+	FailureDuplicateName FailureKind = "duplicate-name" // an etcd member of that name exists
 	FailureLearners      FailureKind = "learners"       // another server is joining
 	FailureUnhealthy     FailureKind = "unhealthy"      // the cluster's etcd has no quorum
-	FailureRemoved       FailureKind = "removed"        // its own member was removed
-	FailureConfig        FailureKind = "config"         // its settings are wrong, or not the other servers'
-	FailurePeers         FailureKind = "peers"          // the other servers' etcd does not answer it
+	FailureRemoved       FailureKind = "removed"        // the server's own etcd member was removed
+	FailureConfig        FailureKind = "config"         // the settings are invalid, or differ from the other servers'
+	FailurePeers         FailureKind = "peers"          // the other servers' etcd does not answer
 	FailureUnreachable   FailureKind = "unreachable"    // the server does not answer
-	FailureClock         FailureKind = "clock"          // a certificate that is not yet valid
-	FailureDownload      FailureKind = "download"       // the binary was not had
-	FailureChecksum      FailureKind = "checksum"       // the binary is another one
-	FailureSystem        FailureKind = "system"         // the guest is not fit for k3s
-	FailureSetup         FailureKind = "setup"          // the script was called wrongly: our fault
+	FailureClock         FailureKind = "clock"          // a certificate is expired or not yet valid
+	FailureDownload      FailureKind = "download"       // the binary could not be downloaded
+	FailureChecksum      FailureKind = "checksum"       // the binary has the wrong checksum
+	FailureSystem        FailureKind = "system"         // the guest lacks a prerequisite of k3s
+	FailureSetup         FailureKind = "setup"          // we called the install script incorrectly
 	FailureOther         FailureKind = "other"
 )
 
-// Permanent says whether another attempt would fail too, because the Spec, the image or the cluster
-// must change first.
+// Permanent reports whether a retry would fail too, because the Spec, the image or the cluster must
+// change first.
 func (k FailureKind) Permanent() bool {
 	return slices.Contains([]FailureKind{FailureCA, FailureToken, FailureConfig, FailureSystem, FailureSetup}, k)
 }
 
-// FailureContext names the guests in the text of a Failure; Server can be "".
+// FailureContext holds the names to insert into a Failure's text. Server may be empty.
 type FailureContext struct {
-	Guest  string // the guest that joins, as the Spec calls it
-	Node   string // its node name
+	Guest  string // the joining guest's name in the Spec
+	Node   string // that guest's Node name
 	Server string // a guest that is a healthy server
 }
 
-// A Failure says why an install or join failed, for people.
+// A Failure explains to the user why an install or join failed.
 type Failure struct {
 	Kind   FailureKind
-	Reason string // plain words
-	Line   string // the line that says so, as it was printed; "" when there is none
-	Next   string // what to type next
+	Reason string // the cause in plain words
+	Line   string // the log line that shows the cause; may be empty
+	Next   string // the command to run next
 }
 
-// rule recognizes one failure by a text of k3s or its install script.
+// rule recognizes one failure in the output of k3s or its install script.
 type rule struct {
-	texts  []string // any of them, without case
+	texts  []string // any one of these matches, ignoring case
 	kind   FailureKind
 	reason string
-	next   string // {guest}, {node} and {server} are put in
+	next   string // {guest}, {node} and {server} are substituted
 }
 
 const (
@@ -65,8 +65,8 @@ const (
 	nextMember = "hlctl k3s members"
 )
 
-// rules are ordered by how precise they are. k3s often prints the precise reason in a line that
-// starts with a general one ("server is not ready: not authorized").
+// rules are ordered from specific to general, because k3s often prints the specific reason after a
+// general one on the same line ("server is not ready: not authorized").
 var rules = []rule{
 	{[]string{"critical configuration mismatched"}, FailureConfig,
 		"a setting differs from the other servers': all of them need the same (k3s.config in the Spec)", nextStatus},
@@ -108,17 +108,17 @@ var rules = []rule{
 		"the k3s binary is missing in the guest", "hlctl exec {guest} -- ls -l /usr/local/bin"},
 	{[]string{"only https:// urls are supported for k3s_url", "defaulted k3s exec command to 'agent'", "invalid characters for system name"}, FailureSetup,
 		"the install script was called in a way it refuses", nextLogs},
-	// Every etcd prints this when it ends, not only a removed one.
+	// etcd prints this at every shutdown, not only after its member was removed.
 	{[]string{"etcdserver: server stopped"}, FailureUnhealthy,
 		"its etcd ended", nextLogs},
 	{[]string{"server is not ready", "connection refused", "no route to host", "i/o timeout", "context deadline exceeded", "failed to get ca certs"}, FailureUnreachable,
 		"the server it joins through does not answer", nextStatus},
 }
 
-// Classify finds out why a join failed, from the output of the install script and the journal of
-// the unit. systemd starts k3s again and again. The latest start that gives a reason counts, and
-// within it the last matching line. If no rule matches, the result is FailureOther with the last
-// line that looks like an error.
+// Classify diagnoses a failed join from the install script's output and the unit's journal. systemd
+// keeps restarting k3s, so Classify uses the latest start that gives a reason, and the last
+// matching line in it. If no rule matches, the result is FailureOther with the last line that looks
+// like an error.
 func Classify(text string, w FailureContext) Failure {
 	all := starts(text)
 	for _, sure := range []bool{true, false} {
@@ -138,8 +138,8 @@ func Classify(text string, w FailureContext) Failure {
 	return f
 }
 
-// ClassifyJournal finds a failure in the journal of the unit alone, since its latest start. ok is
-// false when no line explains anything.
+// ClassifyJournal diagnoses a failure from the journal of the unit's latest start. ok is false if
+// no rule matches.
 func ClassifyJournal(journal string, w FailureContext) (f Failure, ok bool) {
 	all := starts(journal)
 	if f, ok = explain(all[len(all)-1], w, true); ok {
@@ -148,8 +148,8 @@ func ClassifyJournal(journal string, w FailureContext) (f Failure, ok bool) {
 	return explain(all[len(all)-1], w, false)
 }
 
-// starts splits the lines at systemd's "Starting k3s.service - Lightweight Kubernetes..." (older
-// versions omit the unit's name).
+// starts splits a journal into one list of lines per start, at systemd's "Starting k3s.service -
+// Lightweight Kubernetes..." (older versions omit the unit's name).
 func starts(text string) [][]string {
 	all := [][]string{nil}
 	for line := range strings.SplitSeq(text, "\n") {
@@ -161,8 +161,8 @@ func starts(text string) [][]string {
 	return all
 }
 
-// explain returns the failure for the lines of one start, by the most precise rule. sure ignores
-// lines that appear at every start, unless k3s ended with them.
+// explain matches the lines of one start against the rules, most specific first. If sure is set, it
+// ignores non-fatal connection errors, which appear at every start.
 func explain(lines []string, w FailureContext, sure bool) (Failure, bool) {
 	for _, r := range rules {
 		for _, line := range slices.Backward(lines) {
@@ -182,7 +182,7 @@ func explain(lines []string, w FailureContext, sure bool) (Failure, bool) {
 	return Failure{}, false
 }
 
-// consequences are messages of programs that end. The reason is in an earlier line.
+// consequences are errors that a program logs while it exits. The real cause is in an earlier line.
 var consequences = []string{"use of closed network connection", "context canceled", "failed with result", "see \"systemctl status"}
 
 // lastError returns the last line that looks like an error and is not only a consequence.

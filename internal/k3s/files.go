@@ -14,36 +14,36 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// File is a file in a member that k3s reads, beside its config.yaml.
+// File is a file other than config.yaml that k3s reads on a member.
 type File struct {
-	// Setting is its key in the Spec, after "k3s.".
+	// Setting is the file's key in the Spec, without the "k3s." prefix.
 	Setting string
 	Path    string
 	Text    string
-	From    string // a file that the agent has, instead of Text
+	From    string // a path on the host to copy, instead of Text
 }
 
-// Sum changes when the file does.
+// Sum returns a short digest of Text and From, for detecting changes.
 func (f File) Sum() string {
 	sum := sha256.Sum256([]byte(f.From + "\x00" + f.Text))
 	return hex.EncodeToString(sum[:8])
 }
 
-// IsFile says whether a setting of the Spec, with its k3s., has a file of its own.
+// IsFile reports whether a Spec key, including its "k3s." prefix, is written to a separate file.
 func IsFile(key string) bool {
 	setting, ok := strings.CutPrefix(key, "k3s.")
 	return ok && (IsLive(setting) || setting == "registries" || setting == "env" || strings.HasPrefix(setting, "images.") || setting == kernelSetting)
 }
 
-// kernelSetting stands in k3s.config, and needs a file.
+// kernelSetting names the sysctl file that protect-kernel-defaults in k3s.config requires.
 const kernelSetting = "kernel"
 
-// IsLive says whether k3s reads the file of a setting while it runs.
+// IsLive reports whether k3s picks up changes to a setting's file without a restart.
 func IsLive(setting string) bool {
 	return setting == "endpoint" || strings.HasPrefix(setting, "manifests.")
 }
 
-// Sums are the digests of files, by setting.
+// Sums returns the digest of each file, keyed by setting.
 func Sums(files []File) map[string]string {
 	all := make(map[string]string, len(files))
 	for _, f := range files {
@@ -52,25 +52,25 @@ func Sums(files []File) map[string]string {
 	return all
 }
 
-// Extras are the settings of k3s that have files of their own.
+// Extras are the k3s settings that are written to separate files.
 type Extras struct {
-	Registries, RegistriesFile string            // registries.yaml, or where the agent has it
-	Env                        map[string]string // of the k3s process
+	Registries, RegistriesFile string            // the content of registries.yaml, or its path on the host
+	Env                        map[string]string // environment of the k3s process
 	Manifests                  map[string]string // by name
-	Images                     []string          // archives of images, beside that of k3s
+	Images                     []string          // image archives in addition to k3s's own
 	VIP                        netip.Addr        // zero for none
-	Interface                  string            // for VIP; "" is that of the default route
-	Config                     map[string]any    // k3s.config of the member
+	Interface                  string            // for VIP; "" means the default route's interface
+	Config                     map[string]any    // the member's k3s.config
 }
 
-// Paths of the files. ManifestsDir is watched by k3s on servers.
+// Paths of these files in a guest. On servers, k3s watches ManifestsDir.
 const (
 	RegistriesPath = "/etc/rancher/k3s/registries.yaml"
 	ManifestsDir   = "/var/lib/rancher/k3s/server/manifests/"
 	kernelPath     = "/etc/sysctl.d/90-hl-k3s.conf"
 )
 
-// Files are the files of a member with that role.
+// Files returns the files for a member with the given role.
 func (x Extras) Files(r Role) []File {
 	var all []File
 	if x.Registries != "" || x.RegistriesFile != "" {
@@ -106,8 +106,8 @@ func envValue(value string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`").Replace(value) + `"`
 }
 
-// kernelSettings are what the kubelet wants with protect-kernel-defaults: it does not set them then, and
-// does not start without them.
+// kernelSettings are the sysctls that the kubelet requires. With protect-kernel-defaults it does
+// not set them itself, and refuses to start without them.
 const kernelSettings = `vm.panic_on_oom=0
 vm.overcommit_memory=1
 kernel.panic=10
@@ -121,11 +121,12 @@ func protectsKernel(config map[string]any) bool {
 	return slices.Contains(Texts(config["kubelet-arg"]), "protect-kernel-defaults=true")
 }
 
-// filesList names, in a member, the files that this product wrote.
+// filesList is a file in each member that lists the files that homelab wrote there.
 const filesList = "/var/lib/hl/k3s-files"
 
-// FilesScript is run after these files were written. It takes away those that an earlier Spec had. k3s
-// removes what it deployed from a manifest when the file is empty, not when it is gone.
+// FilesScript runs after the files have been written, and removes the files that are no longer in
+// the Spec. It empties a manifest instead of removing it, because k3s deletes a manifest's objects
+// only when the file is empty, not when it is gone.
 func FilesScript(files []string) string {
 	return sh.WithArgs(filesSh, files...)
 }

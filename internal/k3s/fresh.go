@@ -8,18 +8,19 @@ import (
 	"time"
 )
 
-// A Node keeps its last status, Ready and with its version, for up to a minute without a kubelet. It also
-// keeps it in a snapshot. This file decides whether a status is that of the k3s that runs in a guest now.
-// A kubelet stamps its reports with the clock of its guest, so only times of that clock are compared.
+// Without a kubelet, a Node keeps its last status (Ready, and its version) for up to a minute. An
+// etcd snapshot preserves that status too. This file decides whether a status comes from the k3s
+// process that runs in the guest now. A kubelet timestamps its reports with its guest's clock, so
+// only times from that clock are compared.
 
-// Life is the present process of k3s in a guest, by the guest's clock.
+// Life describes the current k3s process in a guest. Its times come from the guest's clock.
 type Life struct {
 	Active       bool
-	Started      time.Time // zero when it never ran since the boot
-	ActiveAt     time.Time // when it told systemd that it is ready; its kubelet starts about then
+	Started      time.Time // zero if k3s has not run since boot
+	ActiveAt     time.Time // when k3s reported ready to systemd; the kubelet starts about then
 	Now          time.Time
 	BootID       string
-	LeaseRenewed time.Time // when a kubelet last renewed the Node's lease; zero when that was not read
+	LeaseRenewed time.Time // last renewal of the Node's lease; zero if not read
 }
 
 // LifeScript prints the Life of the role's unit, without the lease; see ParseLife.
@@ -47,7 +48,7 @@ func ParseLife(out []byte) (Life, error) {
 	l := Life{BootID: texts[1], Now: time.Unix(seconds, 0)}
 	for line := range strings.SplitSeq(texts[0], "\n") {
 		key, value, _ := strings.Cut(line, "=")
-		at, _ := time.Parse("Mon 2006-01-02 15:04:05 UTC", value) // it is empty for never
+		at, _ := time.Parse("Mon 2006-01-02 15:04:05 UTC", value) // empty if it never happened
 		switch key {
 		case "ActiveState":
 			l.Active = value == "active"
@@ -63,7 +64,7 @@ func ParseLife(out []byte) (Life, error) {
 	return l, nil
 }
 
-// KubeletConfig is the kubeconfig with which an agent may read its own Node and lease.
+// KubeletConfig is the kubeconfig that lets a k3s agent read its own Node and lease.
 const KubeletConfig = "/var/lib/rancher/k3s/agent/kubelet.kubeconfig"
 
 // LeaseScript prints the lease of a member's own Node; see ParseLease.
@@ -84,21 +85,22 @@ func ParseLease(out []byte) (time.Time, error) {
 	return lease.Spec.RenewTime, nil
 }
 
-// statusPeriod is how often a kubelet compares its Node's status with the truth, and renews its lease.
+// statusPeriod is how often a kubelet refreshes its Node's status and renews its lease.
 const statusPeriod = 10 * time.Second
 
-// Reported says whether the status of a Node is that of this process: its kubelet wrote it, or has run
-// for long enough to correct it. Some kubelets do not write a status that is unchanged since before their
-// start, so that only their lease shows that they run.
+// Reported reports whether a Node's status reflects this process: its kubelet either wrote the
+// status, or has run long enough to correct it. Some kubelets do not rewrite a status that has not
+// changed since before they started, so only their lease shows that they run.
 func (l Life) Reported(n Node) bool {
 	if !l.Active || n.BootID != l.BootID {
 		return false
 	}
 	started, settled := l.Started, l.ActiveAt.Add(statusPeriod)
-	if l.ActiveAt.After(l.Now) { // the clock was set back since
+	if l.ActiveAt.After(l.Now) { // the clock was set back since k3s started
 		started, settled = l.Now.Add(-statusPeriod), l.Now.Add(-statusPeriod)
 	}
-	// A time in the future is of a clock that was set back, or of another machine. Now has whole seconds.
+	// Ignore times in the future: they predate a clock change, or come from another machine. The
+	// extra second is there because Now is truncated to seconds.
 	since := func(at, from time.Time) bool { return at.After(from) && at.Before(l.Now.Add(time.Second)) }
 	return since(n.Heartbeat, started) || since(l.LeaseRenewed, settled)
 }

@@ -4,9 +4,9 @@
 // It is pure: it opens no file and no connection. The agent runs the scripts, and the planner
 // decides what to do with the results.
 //
-// Every script is POSIX sh, and runs as root. Some scripts read data from standard input, and are an
-// argument then (`sudo -n sh -c SCRIPT`). No script contains a secret, since the guest's process list
-// and sudo's log show them.
+// Every script is POSIX sh, and runs as root. A script that reads data from standard input is
+// passed as an argument (`sudo -n sh -c SCRIPT`). No script contains a secret, because scripts show
+// in the guest's process list and in sudo's log.
 package k3s
 
 import (

@@ -9,9 +9,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// RewriteKubeconfig adapts the k3s.yaml of a server for use from elsewhere. The original has the
-// address 127.0.0.1, and calls everything "default". The result has the address serverURL
-// (https://IP:6443), and cluster, user and context are called name. Both files are secret.
+// RewriteKubeconfig adapts a server's k3s.yaml for remote use. The original points to 127.0.0.1,
+// and names everything "default". The result points to serverURL (https://IP:6443), and uses name
+// for the cluster, user and context. Both files are secret.
 func RewriteKubeconfig(data []byte, serverURL, name string) ([]byte, error) {
 	if u, err := url.Parse(serverURL); err != nil || u.Scheme != "https" || u.Host == "" {
 		return nil, fmt.Errorf("kubeconfig: %q is not an https URL", serverURL)
@@ -21,7 +21,7 @@ func RewriteKubeconfig(data []byte, serverURL, name string) ([]byte, error) {
 	}
 	var c map[string]any
 	if err := yaml.Unmarshal(data, &c); err != nil {
-		return nil, errors.New("kubeconfig: it is not YAML") // the parser's text may quote a key
+		return nil, errors.New("kubeconfig: it is not YAML") // the parser's error may quote a private key
 	}
 	item := func(section, key string) (body map[string]any, err error) {
 		list, _ := c[section].([]any)

@@ -8,8 +8,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// NodeLabel is the key of config.yaml with labels. k3s gives them to its Node again at each start
-// (updateMutableLabels in pkg/agent), so a label that changes must change there too.
+// NodeLabel is the config.yaml key for Node labels. k3s reapplies these labels at each start
+// (updateMutableLabels in pkg/agent), so a changed label must be changed in config.yaml too.
 const NodeLabel = "node-label"
 
 // LabelsIn returns the labels of a config.yaml, as key=value.
@@ -17,11 +17,12 @@ func LabelsIn(config string) []string {
 	var c struct {
 		Labels []string `yaml:"node-label"`
 	}
-	_ = yaml.Unmarshal([]byte(config), &c) // what we wrote is a list
+	_ = yaml.Unmarshal([]byte(config), &c) // we always write a list
 	return c.Labels
 }
 
-// Relabel replaces a label in a config.yaml. An empty to removes it.
+// Relabel replaces the label from with the label to in a config.yaml. If to is empty, it removes
+// the label.
 func Relabel(config []byte, from, to string) ([]byte, error) {
 	labels := LabelsIn(string(config))
 	i := slices.Index(labels, from)
@@ -30,7 +31,7 @@ func Relabel(config []byte, from, to string) ([]byte, error) {
 	}
 	var all map[string]any
 	if err := yaml.Unmarshal(config, &all); err != nil {
-		return nil, errors.New("its config.yaml is not YAML") // the cause would quote it
+		return nil, errors.New("its config.yaml is not YAML") // the parser's error could quote the file
 	}
 	if labels[i] = to; to == "" {
 		labels = slices.Delete(labels, i, i+1)
@@ -42,8 +43,8 @@ func Relabel(config []byte, from, to string) ([]byte, error) {
 	return append([]byte(header), text...), err
 }
 
-// withoutValue is what Kubernetes knows a label or a taint by: a label by its key, a taint by its key and its
-// effect. A Node can have one key with several effects.
+// withoutValue returns the part that identifies a label or taint in Kubernetes: a label's key, or a
+// taint's key and effect. A Node can have the same taint key with several effects.
 func withoutValue(s string) string {
 	rest, effect, taint := strings.Cut(s, ":")
 	key, _, _ := strings.Cut(rest, "=")

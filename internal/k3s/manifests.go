@@ -9,14 +9,16 @@ import (
 	"strings"
 )
 
-// k3s deploys each file of ManifestsDir by itself, in the order of their names, and deletes the objects that the
-// file had before and has no longer. It does not ask whether another file has them now. An object that exists is
-// taken over by the file that names it. So one that changes its file must have PruneLabel before.
+// k3s deploys each file in ManifestsDir separately, in name order. It deletes the objects that were
+// removed from a file, without checking whether another file has them now. A file that names an
+// existing object takes that object over. An object must therefore get PruneLabel before it moves
+// to another file.
 
-// Manifests are the objects that files hold, by path.
+// Manifests maps each manifest's path to the objects in it.
 type Manifests map[string][]ObjectID
 
-// ManifestsOf are the manifests among the files of a server. Those that are not YAML hold nothing.
+// ManifestsOf returns the objects in the manifests among a server's files. Invalid YAML yields no
+// objects.
 func ManifestsOf(files []File) Manifests {
 	all := Manifests{}
 	for _, f := range files {
@@ -31,17 +33,18 @@ func ManifestsOf(files []File) Manifests {
 	return all
 }
 
-// IsManifest says whether k3s deploys a file.
+// IsManifest reports whether k3s deploys the file at path.
 func IsManifest(path string) bool { return strings.HasPrefix(path, ManifestsDir) }
 
-// Losses are what happens to objects when manifests are replaced by others. All lists are sorted.
+// Losses lists the objects that leave their file when a server's manifests are replaced. All lists
+// are sorted.
 type Losses struct {
 	Gone  []ObjectID // in no file any more
-	Moved []ObjectID // they leave their file, and another one has them
-	Files []string   // the paths that lose any of those
+	Moved []ObjectID // moved to another file
+	Files []string   // the files that lose a Gone or Moved object
 }
 
-// Against compares the manifests that a server has with those that it is to get.
+// Against compares a server's current manifests with the wanted manifests.
 func (placed Manifests) Against(wanted Manifests) Losses {
 	var l Losses
 	in := map[ObjectID][]string{}
@@ -69,14 +72,15 @@ func (placed Manifests) Against(wanted Manifests) Losses {
 	return Losses{slices.Compact(l.Gone), slices.Compact(l.Moved), slices.Compact(l.Files)}
 }
 
-// ourManifests starts a script with the paths of the manifests that we wrote, in $files.
+// ourManifests is a script prefix that sets $files to the paths of the manifests that we wrote.
 const ourManifests = kubectl + "files=$(grep '^" + ManifestsDir + "' " + filesList + " 2>/dev/null)\n"
 
-// manifestMark stands before the path of a manifest. No line of YAML starts like that.
+// manifestMark precedes each manifest's path in the output of ManifestsScript. No YAML line starts
+// this way.
 const manifestMark = "\n@@hl file "
 
-// Scripts that read the manifests that we wrote. The output of ManifestSumsScript changes when that of
-// ManifestsScript does, and is short; see ParsePlaced for the other one.
+// ManifestsScript prints the manifests that we wrote; see ParsePlaced. ManifestSumsScript prints
+// only their checksums, as a cheap check for changes.
 var (
 	ManifestSumsScript = ourManifests + "[ -z \"$files\" ] || sha256sum $files 2>&1\nexit 0\n"
 	ManifestsScript    = ourManifests + printManifestsSh
@@ -85,7 +89,8 @@ var (
 //go:embed scripts/print-manifests.sh
 var printManifestsSh string
 
-// Placed are the objects that k3s would delete if they left the manifests on a server, by path.
+// Placed maps each manifest on a server to the objects that k3s would delete if they were removed
+// from it.
 type Placed map[string][]Object
 
 // ParsePlaced reads the output of ManifestsScript.
@@ -104,7 +109,7 @@ func ParsePlaced(out []byte) (Placed, error) {
 	return all, nil
 }
 
-// Manifests are the names of the objects, sorted.
+// Manifests returns the sorted object ids of each file.
 func (p Placed) Manifests() Manifests {
 	all := Manifests{}
 	for path, objects := range p {
@@ -116,14 +121,14 @@ func (p Placed) Manifests() Manifests {
 	return all
 }
 
-// Scripts that label objects, and read what Placed.Names returns. Both fail when an object does not exist; see
-// OnlyMissing.
+// ProtectScript sets PruneLabel on objects, and UnprotectScript removes it. Both read the output of
+// Placed.Names from standard input. Both fail if an object does not exist; see OnlyMissing.
 const (
 	ProtectScript   = kubectl + "timeout -k 1 100 k3s kubectl label -f - --overwrite " + PruneLabel + "=false\n"
 	UnprotectScript = kubectl + "timeout -k 1 100 k3s kubectl label -f - " + PruneLabel + "-\n"
 )
 
-// Names names some of the objects for kubectl, one JSON document each.
+// Names returns kubectl input that selects the objects in ids, with one JSON document per object.
 func (p Placed) Names(ids []ObjectID) string {
 	type metadata struct {
 		Name      string `json:"name"`
@@ -138,15 +143,15 @@ func (p Placed) Names(ids []ObjectID) string {
 	for _, path := range slices.Sorted(maps.Keys(p)) {
 		for _, o := range p[path] {
 			if slices.Contains(ids, o.ID()) {
-				_ = json.NewEncoder(&b).Encode(name{o.APIVersion, o.Kind, metadata{o.Name, o.Namespace}}) // texts always encode
+				_ = json.NewEncoder(&b).Encode(name{o.APIVersion, o.Kind, metadata{o.Name, o.Namespace}}) // cannot fail for strings
 			}
 		}
 	}
 	return b.String()
 }
 
-// OnlyMissing says whether kubectl label failed only for objects or kinds that the cluster does not have. It has
-// labelled all others then.
+// OnlyMissing reports whether kubectl label failed only because some objects or kinds do not exist.
+// In that case it has labelled all other objects.
 func OnlyMissing(exit int, stderr []byte) bool {
 	missing := false
 	for line := range strings.Lines(string(stderr)) {
@@ -154,7 +159,7 @@ func OnlyMissing(exit int, stderr []byte) bool {
 		case strings.Contains(line, "(NotFound)"), strings.Contains(line, "no matches for kind"):
 			missing = true
 		case strings.HasPrefix(line, "ensure CRDs are installed"), strings.HasPrefix(line, "Warning:"):
-		case strings.Contains(line, "memcache.go"): // an extension of the API does not answer, such as metrics-server
+		case strings.Contains(line, "memcache.go"): // an API extension such as metrics-server does not answer
 		default:
 			return false
 		}

@@ -11,16 +11,16 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// kubectl is the start of scripts that call the API of their server. sudo's own path often does not
-// include the folder of k3s.
+// kubectl is the prefix of scripts that run k3s kubectl. It sets PATH, because sudo's PATH often
+// lacks the folder of k3s.
 const kubectl = "export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin\n"
 
 // NodesScript lists all Nodes on a server; see ParseNodes.
 const NodesScript = kubectl + "timeout -k 1 8 k3s kubectl get nodes -o json --show-managed-fields --request-timeout=6s\n"
 
-// OwnNodesScript lists the Nodes in a member: all of them on a server; on an agent only its
-// own, which is all that the kubelet's certificate may see. With wait, it first waits for up to
-// 5 s until the guest's Node is Ready. Without a Node or an API it does not wait.
+// OwnNodesScript lists the Nodes that a member can see. A server sees all Nodes; an agent's kubelet
+// certificate allows only its own. With wait, the script first waits up to 5 s for the guest's Node
+// to become Ready. It does not wait if the Node or the API is missing.
 func OwnNodesScript(r Role, name string, wait bool) string {
 	node, config, only := quote(name), "", ""
 	if r == Agent {
@@ -46,20 +46,20 @@ func SecretScript(node string) string {
 	return kubectl + "timeout -k 1 8 k3s kubectl -n kube-system get secret " + quote(NodePasswordSecret(node)) + " -o name --ignore-not-found --request-timeout=6s\n"
 }
 
-// DeleteSecretScript deletes that Secret. It succeeds when the Secret is gone already.
+// DeleteSecretScript deletes a Node's password Secret. It succeeds if the Secret is already gone.
 func DeleteSecretScript(node string) string {
 	return kubectl + "timeout -k 1 12 k3s kubectl -n kube-system delete secret " + quote(NodePasswordSecret(node)) + " --ignore-not-found --timeout=10s\n"
 }
 
-// EtcdMemberOf says whether an etcd member belongs to a Node. k3s names the member after the Node,
-// with a dash and eight hexadecimal digits.
+// EtcdMemberOf reports whether an etcd member belongs to a Node. k3s names the member after the
+// Node, followed by a dash and eight hexadecimal digits.
 func EtcdMemberOf(member, node string) bool {
 	rest, ok := strings.CutPrefix(member, node+"-")
 	return ok && node != "" && len(rest) == 8 && strings.Trim(rest, "0123456789abcdef") == ""
 }
 
-// GracefulStopScript stops k3s before its guest is shut down. A member that leaves in order
-// disturbs the others less. It disables no unit.
+// GracefulStopScript stops k3s before its guest shuts down, because a clean stop disturbs the other
+// members less. It leaves the units enabled.
 var GracefulStopScript = kubectl + gracefulStopSh
 
 //go:embed scripts/graceful-stop.sh
@@ -73,11 +73,11 @@ var unitsSh string
 
 // Unit is the state of a role's unit, from systemctl.
 type Unit struct {
-	Active  string // as is-active says
-	Enabled bool   // whether it starts at the next boot
+	Active  string // output of systemctl is-active
+	Enabled bool   // true if the unit starts at the next boot
 }
 
-// Halted says whether the unit is stopped and will not start by itself.
+// Halted reports whether the unit is stopped and disabled.
 func (u Unit) Halted() bool {
 	return slices.Contains([]string{"inactive", "failed", "unknown"}, u.Active) && !u.Enabled
 }
@@ -96,22 +96,23 @@ func ParseUnits(out []byte, r Role) (Unit, error) {
 	if reason != "" {
 		return Unit{}, fmt.Errorf("unit %s: %s", r.Unit(), reason)
 	}
-	// systemctl reports a missing unit on standard error, in a sentence.
+	// For a missing unit, systemctl prints an error sentence, which counts as not enabled.
 	return Unit{Active: active, Enabled: strings.HasPrefix(enabled, "enabled")}, nil
 }
 
-// WipeScript is CleanScript, and removes the password of the Node too, which k3s's uninstall script
-// leaves. With that password, the guest would claim its old Node. Use it only when the Node and its
-// password Secret are gone from the cluster.
+// WipeScript is like CleanScript, but also removes the Node password, which k3s's uninstall script
+// leaves behind. With that password, the guest would reclaim its old Node. Use it only after the
+// Node and its password Secret are deleted from the cluster.
 func WipeScript(r Role) string {
 	return stopAndUninstall(r) + "section password 3 rm -f " + NodePass + "\n" + lookForFiles + "exit 0\n"
 }
 
-// OldServerDir has the data of a server whose cluster was given up.
+// OldServerDir holds the data of a server whose cluster was abandoned.
 const OldServerDir = "/var/lib/rancher/hl-old-server"
 
-// KeepServerScript moves the data of a server there, before CleanScript removes them. Older data get a
-// number: after a restore of the wrong snapshot, they are the only copy of the cluster as it was.
+// KeepServerScript moves a server's data to OldServerDir, before CleanScript would remove it. An
+// existing OldServerDir is renamed with a number: after a restore of the wrong snapshot, it is the
+// only copy of the original cluster.
 var KeepServerScript = sh.WithArgs(keepServerSh, OldServerDir)
 
 //go:embed scripts/keep-server.sh
@@ -135,11 +136,11 @@ func ParseWiped(out []byte) Stopped {
 // StorageDir contains the volumes that k3s's local-path provisioner creates for pods.
 const StorageDir = "/var/lib/rancher/k3s/storage"
 
-// LocalVolumesScript lists these volumes.
+// LocalVolumesScript lists the volumes in StorageDir.
 const LocalVolumesScript = kubectl + "if [ -d " + StorageDir + " ]; then ls -A " + StorageDir + "; fi\n"
 
-// secretWords are parts of the keys in config.yaml whose values are secret, or are addresses with a
-// secret.
+// secretWords are substrings of the config.yaml keys whose values are secrets, or URLs that contain
+// a secret.
 var secretWords = []string{"token", "-secret", "password", "access-key", "vpn-auth", "datastore-endpoint"}
 
 func secretKey(key string) bool {
@@ -147,16 +148,16 @@ func secretKey(key string) bool {
 	return slices.ContainsFunc(secretWords, func(w string) bool { return strings.Contains(key, w) })
 }
 
-// configSection prints config.yaml without its secrets, so that these never leave the guest. It
-// omits every line that does not start with a plain key, and the lines after it: a mapping in
-// braces could contain anything.
+// configSection prints config.yaml without its secrets, so that they never leave the guest. It also
+// omits any line that does not start with a plain key, and that line's continuation lines, because
+// a mapping in braces could contain anything.
 var configSection = "section config 2 sh -c " + quote(printConfigSh) + " sh " + ConfigPath + "\n"
 
 //go:embed scripts/print-config.sh
 var printConfigSh string
 
 // readConfig returns the configuration as YAML with sorted keys, so that two servers can be
-// compared. It removes secrets once more.
+// compared. As a safeguard, it filters out secrets again.
 func readConfig(sections map[string]Section) Reading[string] {
 	text, reason := read(sections, "config", 0)
 	if reason != "" {
@@ -164,7 +165,7 @@ func readConfig(sections map[string]Section) Reading[string] {
 	}
 	var m map[string]any
 	if err := yaml.Unmarshal([]byte(text), &m); err != nil {
-		return unknown[string]("config: it is not YAML") // the cause would quote it
+		return unknown[string]("config: it is not YAML") // the parser's error could quote the file
 	}
 	for key := range m {
 		if secretKey(key) {

@@ -10,21 +10,22 @@ import (
 	"time"
 )
 
-// needChecks check what k3s needs of its guest, and why it does not run if a unit of it is there and not
-// active.
+// needChecks checks the guest's disk space, clock and k3s certificate. If a k3s unit is installed
+// but inactive, it also prints the unit's restart count and log.
 //
 //go:embed scripts/needs.sh
 var needChecks string
 
-// Needs are what k3s needs of its guest. What was not seen is zero.
+// Needs holds the state of the guest resources that k3s depends on. Fields that could not be read
+// are zero.
 type Needs struct {
-	// DiskPercent is how full the fullest disk is that k3s writes to, and Disk where it is mounted.
+	// DiskPercent is the usage of the fullest disk that k3s writes to. Disk is its mount point.
 	DiskPercent int
 	Disk        string
-	Time        time.Time // of the guest's clock
-	ValidUntil  time.Time // of its certificates
-	// Stopped says that a unit of k3s is there and not active. Restarts is how often systemd has started it
-	// again since a person did, and Log the end of what it said.
+	Time        time.Time // the guest's clock
+	ValidUntil  time.Time // expiry of the k3s certificates
+	// Stopped is true if a k3s unit is installed but not active. Restarts counts systemd's
+	// automatic restarts since the last manual start. Log is the end of the unit's journal.
 	Stopped  bool
 	Restarts int
 	Log      string
@@ -59,8 +60,7 @@ func readNeeds(sections map[string]Section) Needs {
 	return n
 }
 
-// RestartScript starts the unit of k3s that is in the guest, also when it was disabled, and does not wait
-// until k3s is ready.
+// RestartScript enables and restarts the guest's k3s unit. It does not wait until k3s is ready.
 var RestartScript = kubectl + restartSh
 
 //go:embed scripts/restart.sh

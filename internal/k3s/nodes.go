@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Truth is the status of a condition. False and Unknown are different.
+// Truth is the status of a Kubernetes condition. Unknown is distinct from False.
 type Truth string
 
 // The values of a Truth.
@@ -24,21 +24,21 @@ type Node struct {
 	Name        string
 	UID         string
 	Ready       Truth
-	ReadyReason string    // of the Ready condition; why it is unknown when it is
-	Silent      bool      // its kubelet has told nothing for its grace period
-	Heartbeat   time.Time // when its kubelet wrote the status, by the clock there; see Life.Reported
+	ReadyReason string    // reason and message of the Ready condition, or why Ready is Unknown
+	Silent      bool      // the kubelet has not reported within the grace period
+	Heartbeat   time.Time // time of the last status update, by the guest's clock; see Life.Reported
 	BootID      string
 	MachineID   string
-	Version     string // of the kubelet, v1.35.0+k3s1
-	Server      bool   // by its control-plane label, never by the ROLES text
-	Etcd        bool   // by its etcd label
-	EtcdName    string // name of its etcd member, "" when it has none (annotation)
-	EtcdAddress string // and that member's address
-	EtcdRemoved string // name of the member that was removed from it
+	Version     string // kubelet version, such as v1.35.0+k3s1
+	Server      bool   // from the control-plane label, never from the ROLES column
+	Etcd        bool   // from the etcd label
+	EtcdName    string // etcd member name, from an annotation; "" if it has none
+	EtcdAddress string // etcd member address
+	EtcdRemoved string // name of the Node's removed etcd member
 	InternalIP  string
 	Hostname    string
 	Cordoned    bool
-	CordonedBy  string // the field manager of its cordon; empty when that is not recorded
+	CordonedBy  string // the cordon's field manager; empty if not recorded
 	Deleting    bool   // deleted and held by a finalizer
 	Created     time.Time
 	Labels      []string // key=value, sorted
@@ -52,8 +52,8 @@ const (
 	etcdAnnotation    = "etcd.k3s.cattle.io/"
 )
 
-// ParseNodes reads the output of `kubectl get nodes -o json` or of NodesAndVolumes, and ignores
-// warnings around it. The Nodes are sorted by name. An output that is no list of Nodes is an error,
+// ParseNodes parses the output of `kubectl get nodes -o json` or of NodesAndVolumes, ignoring any
+// warnings around it. It sorts the Nodes by name. Output that is not a list of Nodes is an error,
 // never an empty list.
 func ParseNodes(data []byte) ([]Node, error) {
 	var list struct {
@@ -155,15 +155,16 @@ func ParseNodes(data []byte) ([]Node, error) {
 	return nodes, nil
 }
 
-// taint is a taint as the API has it.
+// taint is a Node taint in the API's JSON form.
 type taint struct{ Key, Value, Effect string }
 
-// String is the taint as kubectl takes it.
+// String formats the taint in kubectl's syntax.
 func (t taint) String() string {
 	return strings.TrimSuffix(t.Key+"="+t.Value, "=") + ":" + t.Effect
 }
 
-// isSet says whether a label is set. k3s sets it to "true", and kubeadm to nothing.
+// isSet reports whether a role label is set. k3s gives it the value "true", and kubeadm an empty
+// value.
 func isSet(labels map[string]string, key string) bool {
 	value, ok := labels[key]
 	return ok && value != "false"

@@ -13,26 +13,28 @@ import (
 
 // Labels of the objects in manifests.
 const (
-	// PruneLabel with the value false keeps k3s from deleting an object that has left its manifest.
+	// PruneLabel, set to false, keeps k3s from deleting an object that was removed from its
+	// manifest.
 	PruneLabel = "objectset.rio.cattle.io/prune"
-	// guardLabel says that PruneLabel is ours. Without it, a person wants the object to stay for good.
+	// guardLabel marks a PruneLabel that we added. A PruneLabel without it means that the user
+	// wants to keep the object permanently.
 	guardLabel = "homelab/guarded"
 )
 
 // Object is a Kubernetes object in a manifest.
 type Object struct {
 	APIVersion, Kind, Namespace, Name string
-	// Stays says that its author has told k3s never to delete it.
+	// Stays is true if the manifest's author set PruneLabel, so that k3s never deletes the object.
 	Stays bool
 
 	metadata *yaml.Node
 }
 
-// ObjectID is what an object is known by in every version of its API: KIND[.GROUP]/[NAMESPACE/]NAME, in lower
-// case. The namespace default is left out, since only the cluster knows which kinds have namespaces.
+// ObjectID identifies an object across API versions: KIND[.GROUP]/[NAMESPACE/]NAME, in lower case.
+// The namespace "default" is omitted, because only the cluster knows which kinds are namespaced.
 type ObjectID string
 
-// ID is the object's name in a plan.
+// ID returns the object's id, as plans show it.
 func (o Object) ID() ObjectID {
 	kind := strings.ToLower(o.Kind)
 	if group, _, ok := strings.Cut(o.APIVersion, "/"); ok {
@@ -44,21 +46,22 @@ func (o Object) ID() ObjectID {
 	return ObjectID(kind + "/" + o.Namespace + "/" + o.Name)
 }
 
-// dataKinds are the kinds whose deletion takes a person's data along, and whether they have namespaces. All
-// objects of a definition go with it, and the claims of a chart with that.
+// dataKinds lists the kinds whose deletion also deletes user data, and whether each is namespaced.
+// Deleting a CRD deletes all its objects, and deleting a HelmChart deletes its claims.
 var dataKinds = map[string]bool{
 	"namespace": false, "persistentvolume": false, "customresourcedefinition.apiextensions.k8s.io": false,
 	"persistentvolumeclaim": true, "helmchart.helm.cattle.io": true,
 }
 
-// HoldsData says whether a person's data can go with the object.
+// HoldsData reports whether deleting the object can delete user data.
 func (id ObjectID) HoldsData() bool {
 	kind, _, _ := strings.Cut(string(id), "/")
 	_, is := dataKinds[kind]
 	return is
 }
 
-// ObjectsIn returns the objects of a manifest, also those in lists. A document without a kind or a name is none.
+// ObjectsIn returns the objects in a manifest, including the items of lists. It skips documents
+// without a kind or a name.
 func ObjectsIn(text string) ([]Object, error) {
 	var all []Object
 	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
@@ -67,7 +70,7 @@ func ObjectsIn(text string) ([]Object, error) {
 		case errors.Is(err, io.EOF):
 			return all, nil
 		case err != nil:
-			return nil, errors.New("it is not YAML") // the cause could quote a Secret
+			return nil, errors.New("it is not YAML") // the parser's error could quote a Secret
 		}
 		for _, root := range doc.Content {
 			nodes := []*yaml.Node{root}
@@ -92,7 +95,7 @@ func objectOf(n *yaml.Node) Object {
 			Labels          map[string]string
 		}
 	}
-	_ = n.Decode(&doc) // a field of another type stays empty, and k3s refuses that object too
+	_ = n.Decode(&doc) // a mistyped field stays empty; k3s refuses such an object anyway
 	m := doc.Metadata
 	return Object{
 		APIVersion: doc.APIVersion, Kind: doc.Kind, Namespace: m.Namespace, Name: m.Name,
@@ -100,7 +103,7 @@ func objectOf(n *yaml.Node) Object {
 	}
 }
 
-// valueOf is the value of a key as it is written in a mapping; nil when there is none.
+// valueOf returns the value of a key in a mapping, or nil. It does not follow merge keys.
 func valueOf(n *yaml.Node, key string) *yaml.Node {
 	for i := 0; n != nil && n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Value == key {
@@ -110,15 +113,16 @@ func valueOf(n *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
-// insertion is a text to put before the character at a line and a column, both from 1.
+// insertion is text to insert before the character at line and column, both counted from 1.
 type insertion struct {
 	line, column int
 	text         string
 }
 
-// Guarded is a manifest in which each object that holds data has PruneLabel. So k3s never deletes one by itself,
-// not even when a server that was off deploys its older copy of the file. The rest of the text stays as it is,
-// and so does an object whose labels are shared through an anchor, or are not a mapping.
+// Guarded returns the manifest with PruneLabel added to each object that holds data. k3s then never
+// deletes such an object, even if a server that was off deploys its older copy of the file. The
+// rest of the text is unchanged. Guarded skips objects whose labels are shared through an anchor,
+// or are not a mapping.
 func Guarded(text string) string {
 	objects, err := ObjectsIn(text)
 	if err != nil {
@@ -134,7 +138,7 @@ func Guarded(text string) string {
 	lines := bytes.SplitAfter([]byte(text), []byte("\n"))
 	for _, e := range edits {
 		if e.line > len(lines) || e.column > len(bytes.Runes(lines[e.line-1])) {
-			return text // YAML knows more line breaks than that
+			return text // the text has line breaks other than \n, so positions differ
 		}
 		line := bytes.Runes(lines[e.line-1])
 		lines[e.line-1] = []byte(string(line[:e.column-1]) + e.text + string(line[e.column-1:]))
@@ -147,7 +151,8 @@ func Guarded(text string) string {
 	return guarded
 }
 
-// guard is what gives an object the labels. They are written as JSON, which fits into YAML of both styles.
+// guard returns the insertion that adds PruneLabel and guardLabel to an object. It writes them as
+// JSON, which is valid in both block and flow YAML.
 func guard(o Object) (edit insertion, ok bool) {
 	if !o.ID().HoldsData() || o.metadata == nil || o.metadata.Anchor != "" || valueOf(o.metadata, "<<") != nil {
 		return edit, false

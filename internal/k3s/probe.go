@@ -11,15 +11,15 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// files are the files that the probe checks. One ls checks them all: it prints a line for each that
-// exists, and an error for each that does not.
+// files lists the files whose existence the probe checks. One ls checks them all: it prints a line
+// for each file that exists, and an error for each missing file.
 var files = []string{BinaryPath, EtcdMember, SQLite, AgentData, NodePass, Server.Uninstall(), Agent.Uninstall()}
 
 var lookForFiles = lookFor("files", files)
 
-// The checks of a guest. Each is also a separate script, for callers that cannot wait for a slow
-// one. ParseProbe reads the output of one of them or of several together. Every command has its own
-// time limit, and none stops the others.
+// The health checks for a guest. Each group is also a separate script, for callers that cannot wait
+// for a slow check. ParseProbe parses the output of any of these scripts. Every command has its own
+// time limit, and a failure does not stop the other commands.
 var (
 	k3sChecks = `section unit-server 5 systemctl is-active k3s
 section unit-agent 5 systemctl is-active k3s-agent
@@ -36,15 +36,16 @@ section machine-id 5 cat /etc/machine-id
 section addresses 5 ip -j addr
 `
 
-	// K3sScript checks k3s itself: its units, files, version and configuration, and what it needs.
+	// K3sScript checks k3s itself: its units, files, version, configuration and Needs.
 	K3sScript = prologue + k3sChecks + needChecks + "exit 0\n"
-	// K3sIfAnyScript is K3sScript for a guest that should have no k3s. If it has none, no program is started.
+	// K3sIfAnyScript is like K3sScript, for a guest that should not have k3s. If k3s is absent, it
+	// exits without starting any program.
 	K3sIfAnyScript = prologue + noK3sCheck + k3sChecks + needChecks + "exit 0\n"
 	// NodesCheckScript lists the Nodes, if a server is active.
 	NodesCheckScript = prologue + nodesCheck + "exit 0\n"
 	// IdentityScript checks the names and addresses of the guest.
 	IdentityScript = prologue + identityChecks + "exit 0\n"
-	// SystemScript checks what a boot must achieve: names, addresses and cloud-init.
+	// SystemScript checks the results of a boot: hostname, machine id, addresses and cloud-init.
 	SystemScript = prologue + identityChecks + cloudInitChecks + "exit 0\n"
 	// ProbeScript runs all checks.
 	ProbeScript = prologue + k3sChecks + identityChecks + cloudInitChecks + nodesCheck + "exit 0\n"
@@ -74,21 +75,21 @@ type Probe struct {
 	Hostname  Reading[string]
 	MachineID Reading[string]
 	CloudInit Reading[CloudInit]
-	Addresses Reading[[]Address] // loopback and k3s's own interfaces left out
+	Addresses Reading[[]Address] // without loopback and k3s's own interfaces
 	Version   Reading[string]    // of the k3s binary, "" when k3s is not installed
 	// ServerUnit and AgentUnit are states from systemctl is-active: active, activating,
 	// deactivating, failed, inactive, or unknown when there is no such unit (inactive in older
 	// versions of systemd).
 	ServerUnit Reading[string]
 	AgentUnit  Reading[string]
-	// ServerData says whether the guest has an etcd member or an SQLite database. Before the first
-	// cluster-init, this must be known and false on every server.
+	// ServerData is true if the guest has etcd member data or an SQLite database. Before the first
+	// cluster-init, it must be known and false on every server.
 	ServerData      Reading[bool]
 	AgentData       Reading[bool]
 	NodePassword    Reading[bool]
 	ServerUninstall Reading[bool]
 	AgentUninstall  Reading[bool]
-	// Needs are seen by K3sScript only.
+	// Needs is filled only by K3sScript and K3sIfAnyScript.
 	Needs Needs
 	// Config is config.yaml without secrets; "" when nothing else is in it.
 	Config Reading[string]
@@ -96,7 +97,7 @@ type Probe struct {
 	TokenID string
 	// Nodes is the list from the API on this guest; unknown when no server runs there.
 	Nodes Reading[[]Node]
-	// LocalClaims are the claims whose volumes exist only on one Node, by the Node's name.
+	// LocalClaims maps each Node's name to the claims whose volumes exist only on that Node.
 	LocalClaims Reading[map[string][]string]
 }
 
@@ -184,8 +185,8 @@ func readFiles(sections map[string]Section) map[string]Reading[bool] {
 	return readPaths(sections, "files", files)
 }
 
-// readPaths says which files exist. A file is missing only when ls says so. After any other error,
-// it is unknown.
+// readPaths reports which files exist. A file counts as missing only if ls says so. After any other
+// error, its state is unknown.
 func readPaths(sections map[string]Section, name string, files []string) map[string]Reading[bool] {
 	found := map[string]Reading[bool]{}
 	text, reason := read(sections, name)
@@ -216,7 +217,8 @@ func readPaths(sections map[string]Section, name string, files []string) map[str
 	return found
 }
 
-// mentions says whether a line is about exactly this file. k3s-uninstall.sh is not the binary k3s.
+// mentions reports whether a line names exactly this file. A line about k3s-uninstall.sh does not
+// match the k3s binary.
 func mentions(line, file string) bool {
 	for rest := line; ; {
 		at := strings.Index(rest, file)
@@ -239,8 +241,8 @@ func either(a, b Reading[bool]) Reading[bool] {
 	return b
 }
 
-// decodeJSON reads the first JSON value at the start of a line. Warnings on standard error can be
-// before and after it.
+// decodeJSON decodes the first JSON value that starts a line. It ignores the warnings from standard
+// error that may surround the value.
 func decodeJSON(text string, into any) error {
 	for at := 0; at < len(text); {
 		if text[at] == '{' || text[at] == '[' {
@@ -255,8 +257,8 @@ func decodeJSON(text string, into any) error {
 	return errors.New("no JSON in it")
 }
 
-// ownInterface says whether k3s or a container runtime created the interface. Its addresses are not
-// the guest's.
+// ownInterface reports whether k3s or a container runtime created the interface. Addresses on such
+// an interface do not identify the guest.
 func ownInterface(name string) bool {
 	for _, prefix := range []string{"lo", "cni", "flannel", "veth", "docker", "kube-", "cali"} {
 		if strings.HasPrefix(name, prefix) {

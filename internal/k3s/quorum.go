@@ -18,8 +18,8 @@ func Quorum(voters int) int {
 // Tolerance returns how many more healthy voters can fail. It is negative when the quorum is lost.
 func Tolerance(voters, healthy int) int { return healthy - Quorum(voters) }
 
-// CanLose says whether one voter can leave, with the counts. leavingHealthy says whether that voter
-// is healthy. The only voter can never leave.
+// CanLose reports whether a voter can leave etcd without losing the quorum. reason gives the
+// counts. leavingHealthy is true if the leaving voter is healthy. The only voter can never leave.
 func CanLose(voters, healthy int, leavingHealthy bool) (ok bool, reason string) {
 	stay, stayHealthy := voters-1, healthy
 	if leavingHealthy {
@@ -39,9 +39,9 @@ func CanLose(voters, healthy int, leavingHealthy bool) (ok bool, reason string) 
 	return true, fmt.Sprintf("%s -> %d of %d stay healthy", have, stayHealthy, stay)
 }
 
-// CanStop says whether a voter can be stopped before it leaves, with the counts. It counts as a
-// voter until it has left, so the others must be a quorum of all voters. runs says whether it is
-// healthy.
+// CanStop reports whether a voter can be stopped before it leaves etcd. reason gives the counts. A
+// stopped voter still counts until it has left, so the others must form a quorum of all voters.
+// runs is true if the voter is healthy.
 func CanStop(voters, healthy int, runs bool) (ok bool, reason string) {
 	if ok, reason = CanLose(voters, healthy, runs); !ok || !runs || healthy-1 >= Quorum(voters) {
 		return ok, reason

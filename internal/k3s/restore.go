@@ -6,21 +6,23 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// SnapshotPath is where an etcd snapshot is in a guest until k3s has restored it.
+// SnapshotPath is the guest file that holds an etcd snapshot until k3s has restored it.
 const SnapshotPath = "/var/lib/hl/etcd-snapshot.db"
 
-// restoredPath holds the id of the last restoration in this guest.
+// restoredPath holds the id of the last restore in this guest.
 const restoredPath = "/var/lib/hl/restored"
 
-// IsRestoredScript succeeds when k3s has the data of this restoration already.
+// IsRestoredScript succeeds if the restore with this id has already completed in the guest.
 func IsRestoredScript(id string) string {
 	return "[ \"$(cat " + restoredPath + " 2>/dev/null)\" = " + quote(id) + " ]\n"
 }
 
-// RestoreScript makes the data of k3s from the snapshot at SnapshotPath. k3s is installed and does not run.
-// It opens the data only with the token of the cluster that the snapshot is of, and only from the
-// environment. It refuses a second reset before its next start, so an attempt that was cut off after the
-// reset counts as done. With etcd-s3 in its configuration it would look for the file in the bucket.
+// RestoreScript restores k3s's data from the snapshot at SnapshotPath. k3s must be installed and
+// stopped.
+//
+// k3s needs the token of the snapshot's cluster, and reads it only from the environment. It refuses
+// a second reset before its next start, so an attempt that was interrupted after the reset counts
+// as done. The script disables etcd-s3, or k3s would look for the file in the bucket.
 func RestoreScript(id string) string {
 	return kubectl + sh.WithArgs(restoreSh, id, SnapshotPath, TokenPath, restoredPath)
 }
@@ -28,8 +30,8 @@ func RestoreScript(id string) string {
 //go:embed scripts/restore.sh
 var restoreSh string
 
-// ForgetPasswordsScript deletes the passwords of all Nodes but one. The guests that had them may be made
-// again, and would be refused with others.
+// ForgetPasswordsScript deletes the password Secrets of all Nodes except node. Their guests may be
+// recreated with new passwords, which the cluster would otherwise refuse.
 func ForgetPasswordsScript(node string) string {
 	return kubectl + sh.WithArgs(forgetPasswordsSh, NodePasswordSecret(node))
 }

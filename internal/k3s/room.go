@@ -6,20 +6,20 @@ import (
 	"strings"
 )
 
-// OfficialScript is where k3s's own install script is.
+// OfficialScript is the URL of k3s's official install script.
 const OfficialScript = "https://get.k3s.io"
 
-// UpgradeSpace is what an upgrade takes in a guest, in bytes: k3s unpacks itself, its old binary is kept for a
-// while, and newer images of its own pods come.
+// UpgradeSpace is the disk space that an upgrade needs in a guest, in bytes. It covers the unpacked
+// new k3s, the temporary copy of the old binary, and new images for k3s's own pods.
 const UpgradeSpace = 1 << 30
 
-// ReleaseURL is the first file that the official install script downloads of a version.
+// ReleaseURL returns the first URL that the official install script downloads for a version.
 func ReleaseURL(version string) string {
 	return "https://github.com/k3s-io/k3s/releases/download/" + version + "/sha256sum-amd64.txt"
 }
 
-// RoomScript finds out whether a guest has room for an upgrade, and whether it can download a version; empty
-// for none.
+// RoomScript checks a guest's free disk space before an upgrade. If download is not empty, it also
+// checks that the guest can download that version.
 func RoomScript(download string) string {
 	script := prologue + "section room 10 df -Pk /usr/local/bin /var/lib/rancher/k3s\n"
 	if download != "" {
@@ -31,8 +31,8 @@ func RoomScript(download string) string {
 
 // Room is the output of RoomScript.
 type Room struct {
-	Free    int64  // in bytes, where there is least
-	At      string // the mount point there
+	Free    int64  // free bytes on the file system with the least space
+	At      string // that file system's mount point
 	Missing bool   // the version cannot be downloaded
 }
 

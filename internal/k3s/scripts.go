@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// WriteFileScript writes standard input to a file atomically (to a temporary file that it renames).
-// Only root can read the file until it has its mode. It creates the folder.
+// WriteFileScript writes standard input to a file atomically, through a temporary file. It creates
+// the folder. Only root can read the file until its mode is set.
 func WriteFileScript(file string, mode uint32) string {
 	beside := quote(file + ".hl-new")
 	return fmt.Sprintf(`export LC_ALL=C
@@ -22,9 +22,9 @@ cat >%s && chmod %04o %s && mv -f %s %s
 `, quote(path.Dir(file)), beside, mode, beside, beside, quote(file))
 }
 
-// WritePieceScript appends standard input to a temporary file that only root can read. The first
-// piece replaces an older file. It is for connections that can send only a little at once.
-// PlaceFileScript completes the file.
+// WritePieceScript appends standard input to a temporary file that only root can read. It is for
+// connections that can send only small chunks. The first piece truncates the file, and
+// PlaceFileScript completes it.
 func WritePieceScript(file string, first bool) string {
 	to := ">>"
 	if first {
@@ -33,7 +33,7 @@ func WritePieceScript(file string, first bool) string {
 	return fmt.Sprintf("export LC_ALL=C\nmkdir -p %s || exit 1\numask 077\ncat %s%s\n", quote(path.Dir(file)), to, quote(file+".hl-new"))
 }
 
-// PlaceFileScript gives the temporary file its mode and its name.
+// PlaceFileScript sets the temporary file's mode, and renames it to file.
 func PlaceFileScript(file string, mode uint32) string {
 	beside := quote(file + ".hl-new")
 	return fmt.Sprintf("export LC_ALL=C\nchmod %04o %s && mv -f %s %s\n", mode, beside, beside, quote(file))
@@ -44,21 +44,23 @@ func ReadFileScript(file string) string {
 	return "export LC_ALL=C\ncat " + quote(file) + "\n"
 }
 
-// Install holds the arguments of one run of the install script. WriteFileScript has written the
-// configuration, the token and the script before.
+// Install holds the arguments for one run of the install script. The configuration, the token and
+// the script must already be in the guest (see WriteFileScript).
 type Install struct {
 	Role    Role
 	Version Version
 	Timeout time.Duration // whole seconds, at least one
-	Airgap  bool          // the binary is there already: nothing is downloaded
-	NoStart bool          // k3s is only installed
+	Airgap  bool          // the binary is already in place, so nothing is downloaded
+	NoStart bool          // install k3s without starting it
 }
 
-// InstallScript runs the install script with the pinned version. It has its own deadline, because
-// the official script never returns when a join cannot succeed. Only the role is on its command
-// line. All other settings are in config.yaml, so that a later run loses nothing. FORCE_RESTART is
-// needed because a run after a failed join finds no change, and would leave the unit stopped. It
-// exits with 0 and prints the result; see ParseInstall.
+// InstallScript runs the install script with the pinned version. It always exits with 0 and prints
+// the result; see ParseInstall.
+//
+// It sets its own deadline, because the official script never returns if a join cannot succeed. It
+// passes only the role on the command line, and all other settings are in config.yaml, so that a
+// later run loses none. It sets FORCE_RESTART, because a run after a failed join would find no
+// change and leave the unit stopped.
 func InstallScript(in Install) string {
 	seconds := strconv.Itoa(max(1, int(in.Timeout/time.Second)))
 	return prologue + sh.WithArgs(installSh,
@@ -68,7 +70,7 @@ func InstallScript(in Install) string {
 //go:embed scripts/install.sh
 var installSh string
 
-// JournalScript prints the last lines of the role's unit, including earlier starts; see
+// JournalScript prints the end of the journal of the role's unit, including earlier starts; see
 // ClassifyJournal.
 func JournalScript(r Role) string {
 	return fmt.Sprintf("export LC_ALL=C\ntimeout -k 1 10 journalctl -u %s -n 100 --no-pager -o cat\n", r.Unit())
@@ -76,13 +78,13 @@ func JournalScript(r Role) string {
 
 // Installed is the output of InstallScript.
 type Installed struct {
-	Exit     int    // of the install script; -1 when it is not known
-	TimedOut bool   // its deadline ended it
+	Exit     int    // the install script's exit code; -1 if unknown
+	TimedOut bool   // the deadline killed the install script
 	Active   bool   // the unit is active
-	Unit     string // as systemctl says: active, activating, failed, inactive; "" unknown
-	Output   string // of the install script
-	Journal  string // what the unit said since the script began, "" for nothing
-	Reason   string // why something above is not known, "" when all is
+	Unit     string // state from systemctl: active, activating, failed, inactive; "" if unknown
+	Output   string // the install script's output
+	Journal  string // the unit's journal since the script began
+	Reason   string // why a field above is unknown; "" if all are known
 }
 
 // ParseInstall reads the output of InstallScript. A truncated output is no error: the result
@@ -120,10 +122,13 @@ func StopScript(r Role) string {
 var stopSh string
 
 // CleanScript runs StopScript, and then k3s's own uninstall script. Only that script removes
-// everything that would break a later join (the network, mounts, old CA files). It does not remove
-// the Node and the etcd member. The uninstall script would also remove the volumes of pods, so they are
-// put aside before, or unmounted if they are on a disk of their own. If that fails, nothing is removed.
-// InstallScript puts them back. What an interrupted update kept goes too, since it is of that k3s.
+// everything that would break a later join (network, mounts, old CA files). CleanScript also
+// removes the rollback copies of an interrupted update. It does not remove the Node or the etcd
+// member.
+//
+// The uninstall script would delete the pods' volumes, so CleanScript first moves them aside, or
+// unmounts them if they are on a separate disk. If that fails, nothing is removed. InstallScript
+// puts them back.
 func CleanScript(r Role) string {
 	return stopAndUninstall(r) + lookForFiles + "exit 0\n"
 }
@@ -137,10 +142,10 @@ var uninstallSh string
 
 // Stopped is the output of StopScript and CleanScript.
 type Stopped struct {
-	Stopped bool   // seen not to run
-	Unit    string // as systemctl says, "" unknown
-	Cleaned bool   // CleanScript only: uninstalled and seen to have left nothing
-	Reason  string // why not stopped or not cleaned, or not known
+	Stopped bool   // the unit is confirmed not to run
+	Unit    string // state from systemctl; "" if unknown
+	Cleaned bool   // CleanScript only: k3s is uninstalled, and its data is confirmed gone
+	Reason  string // why Stopped or Cleaned is false
 }
 
 // ParseStopped reads the output of StopScript or, with clean, of CleanScript.
@@ -182,16 +187,16 @@ func ParseStopped(out []byte, clean bool) Stopped {
 	return s
 }
 
-// DeleteNodeScript deletes a Node through a server, within a deadline. Without a quorum, the
-// finalizer of the Node never ends. It succeeds when the Node is gone already.
+// DeleteNodeScript deletes a Node through a server, and succeeds if the Node is already gone. It
+// needs a deadline, because the Node's finalizer never completes without a quorum.
 func DeleteNodeScript(node string, deadline time.Duration) string {
 	seconds := max(1, int(deadline/time.Second))
 	return fmt.Sprintf("export LC_ALL=C PATH=/usr/local/bin:/usr/bin:/bin:/opt/bin\ntimeout -k 1 %d k3s kubectl delete node %s --ignore-not-found --timeout=%ds\n",
 		seconds+1, quote(node), seconds)
 }
 
-// EtcdFilesScript prints the files for a client of the server's etcd, and the name of its member;
-// see ParseEtcdFiles. One of them is a key, so the output is secret.
+// EtcdFilesScript prints a server's etcd member name and etcd client credentials; see
+// ParseEtcdFiles. The output contains a private key, so it is secret.
 var EtcdFilesScript = prologue + sh.WithArgs(etcdFilesSh, EtcdName, EtcdCA, EtcdCert, EtcdKey)
 
 //go:embed scripts/etcd-files.sh

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 )
 
-// hidden is what every way of printing a Secret shows.
+// hidden replaces a Secret in all output.
 const hidden = "***"
 
 // A Secret is a token or key that prints as ***. It holds a pointer, because fmt prints unexported
@@ -21,7 +21,7 @@ func NewSecret(s string) Secret {
 	return Secret{value: &s}
 }
 
-// Reveal returns the secret text. Check each call of it in a review.
+// Reveal returns the secret text. Reviewers should check every call to it.
 func (s Secret) Reveal() string {
 	if s.value == nil {
 		return ""
@@ -29,7 +29,7 @@ func (s Secret) Reveal() string {
 	return *s.value
 }
 
-// IsZero says whether the secret is empty.
+// IsZero reports whether the secret is empty.
 func (s Secret) IsZero() bool { return s.value == nil }
 
 // Equal compares two secrets in constant time.
@@ -49,11 +49,11 @@ func (s Secret) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(hidden)) }
 // MarshalJSON returns "***", so that a Secret is never sent as JSON.
 func (s Secret) MarshalJSON() ([]byte, error) { return []byte(`"` + hidden + `"`), nil }
 
-// MarshalText gives ***.
+// MarshalText returns ***.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(hidden), nil }
 
-// MarshalYAML gives ***.
+// MarshalYAML returns ***.
 func (s Secret) MarshalYAML() (any, error) { return hidden, nil }
 
-// LogValue gives ***.
+// LogValue returns ***.
 func (s Secret) LogValue() slog.Value { return slog.StringValue(hidden) }

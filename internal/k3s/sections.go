@@ -14,10 +14,9 @@ import (
 // mark starts the lines that divide the output of our scripts into sections.
 const mark = "@@hl "
 
-// prologue is the start of our scripts. It sets English messages and the path to k3s and its tools,
-// since sudo's own path often lacks /usr/local/bin. Its function section runs a command with a time
-// limit in seconds, and marks the start and the end of its output. code holds the exit code for the
-// next lines.
+// prologue is the prefix of our scripts. It sets the C locale and PATH, because sudo's PATH often
+// lacks /usr/local/bin. It defines the shell function section, which runs a command with a time
+// limit in seconds, marks the start and end of its output, and leaves its exit code in $code.
 var prologue = kubectl + sectionSh
 
 //go:embed scripts/section.sh
@@ -26,9 +25,9 @@ var sectionSh string
 // A Section is the output of one command of a script, standard output and standard error together.
 type Section struct {
 	Text string
-	Exit int // 124 and 137: it ran into its limit; 127: there is no such command
-	// Reason says why Text is not reliable: the section did not run, or did not finish. It is ""
-	// otherwise. The section of a failed command has finished.
+	Exit int // 124 or 137: timed out; 127: command not found
+	// Reason explains why Text is unreliable: the section did not run or did not finish. It is ""
+	// for a finished section, even if its command failed.
 	Reason string
 }
 
@@ -77,7 +76,8 @@ func ParseSections(out []byte) map[string]Section {
 
 var sectionName = regexp.MustCompile(`(?m)^\s*section (\S+) `)
 
-// ExplainMissing adds a reason for each section of a script that is missing in its output.
+// ExplainMissing appends a skip line with the reason why for each section of the script that is
+// missing from out.
 func ExplainMissing(script string, out []byte, why string) []byte {
 	out = append(slices.Clone(out), '\n')
 	for _, m := range sectionName.FindAllStringSubmatch(script, -1) {
@@ -88,8 +88,8 @@ func ExplainMissing(script string, out []byte, why string) []byte {
 	return out
 }
 
-// read returns the text of a section. If its exit code is not in ok (when ok is not empty), or the
-// section is not reliable, it returns the reason.
+// read returns a section's text. It returns a reason instead if the section is unreliable, or if ok
+// is not empty and lacks the exit code.
 func read(sections map[string]Section, name string, ok ...int) (text, reason string) {
 	s, there := sections[name]
 	switch {

@@ -9,13 +9,13 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// memberKeys are the keys of config.yaml that a member has for itself, or that only count when it joins.
+// memberKeys are the config.yaml keys that differ per member, or that matter only during a join.
 var memberKeys = map[string]bool{
 	"node-name": true, "node-ip": true, "node-label": true, "node-taint": true, "cluster-init": true, "server": true, "token-file": true, "tls-san": true,
 }
 
-// Settings reads a config.yaml as settings that can be compared, without those that each member has for
-// itself. It returns nil when the text is no YAML.
+// Settings parses a config.yaml into comparable settings, without secrets and per-member keys. It
+// returns nil for invalid YAML.
 func Settings(text string) map[string]string {
 	var raw map[string]any
 	if err := yaml.Unmarshal([]byte(text), &raw); err != nil {
@@ -24,10 +24,11 @@ func Settings(text string) map[string]string {
 	return Comparable(raw)
 }
 
-// KnownSettings remembers the results of Settings. Most members differ only in their name and address.
+// KnownSettings caches the results of Settings, because most members differ only in name and
+// address.
 type KnownSettings map[string]map[string]string
 
-// Of is Settings. The result is shared, and must not be changed.
+// Of is a cached Settings. The result is shared, and must not be modified.
 func (k KnownSettings) Of(text string) map[string]string {
 	var shared strings.Builder
 	shared.Grow(len(text))
@@ -43,7 +44,7 @@ func (k KnownSettings) Of(text string) map[string]string {
 	return k[shared.String()]
 }
 
-// Comparable is Settings for values.
+// Comparable is like Settings, but takes decoded values.
 func Comparable(values map[string]any) map[string]string {
 	all := make(map[string]string, len(values))
 	for key, value := range values {
@@ -54,11 +55,12 @@ func Comparable(values map[string]any) map[string]string {
 	return all
 }
 
-// Setting is one setting that differs; From or To is empty where there is none.
+// Setting is one changed setting. From is empty for an added setting, and To for a removed setting.
 type Setting struct{ Key, From, To string }
 
-// Differ lists the settings that a member has to change. written are those that it got from us before: of
-// the others, what somebody set by hand stays.
+// Differ lists the changes that turn a member's settings from have into want. It removes a setting
+// only if it is in written, the settings that we wrote earlier. Settings that a user added by hand
+// stay.
 func Differ(have, want, written map[string]string) []Setting {
 	var all []Setting
 	for _, key := range slices.Sorted(maps.Keys(want)) {
@@ -75,8 +77,8 @@ func Differ(have, want, written map[string]string) []Setting {
 	return all
 }
 
-// AmendConfig gives a member's config.yaml other settings: those of user, without those of drop. What each
-// member has for itself stays, and what somebody set by hand.
+// AmendConfig updates a member's config.yaml: it removes the keys in drop, and applies the settings
+// in user. Per-member keys, and keys that a user added by hand, stay.
 func AmendConfig(present []byte, r Role, user map[string]any, drop []string) ([]byte, error) {
 	var all map[string]any
 	if err := yaml.Unmarshal(present, &all); err != nil {
@@ -106,8 +108,9 @@ func AmendConfig(present []byte, r Role, user map[string]any, drop []string) ([]
 	return append([]byte(header), text...), nil
 }
 
-// DifferLists compares labels (key=value) or taints (key=value:effect) of a Node. had are those that it got
-// from us: of the others, what somebody else set stays.
+// DifferLists lists the changes to a Node's labels (key=value) or taints (key=value:effect). It
+// removes an entry only if it is in had, the entries that we set earlier. Entries that others set
+// stay.
 func DifferLists(have, want, had []string) []Setting {
 	var all []Setting
 	key := withoutValue

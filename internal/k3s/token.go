@@ -49,7 +49,7 @@ func ParseToken(s Secret) (Token, error) {
 	return Token{CAHash: strings.ToLower(hash), User: user, Password: NewSecret(password)}, nil
 }
 
-// Full returns the token as it is written into a file.
+// Full returns the token in the form that a token file contains.
 func (t Token) Full() Secret {
 	switch {
 	case t.CAHash == "":
@@ -60,14 +60,16 @@ func (t Token) Full() Secret {
 	return NewSecret("K10" + t.CAHash + "::" + t.User + ":" + t.Password.Reveal())
 }
 
-// BootstrapPrefix is the start of the key in etcd that holds the cluster's own keys, encrypted with the
-// server token. The first 12 hexadecimal digits of the SHA-256 of the token's password follow.
+// BootstrapPrefix is the prefix of the etcd key that holds the cluster's private keys, encrypted
+// with the server token. The key ends with the first 12 hex digits of the SHA-256 of the token's
+// password.
 const BootstrapPrefix = "/bootstrap/"
 
-// tokenIDLength tells two tokens apart, and is too short to confirm a guess at a weak one.
+// tokenIDLength is long enough to tell two tokens apart, but too short to confirm a guess of a weak
+// token.
 const tokenIDLength = 6
 
-// TokenID identifies a token without revealing it; empty for what is no token.
+// TokenID returns an id for a token that does not reveal the token, or "" if the token is invalid.
 func TokenID(s Secret) string {
 	t, err := ParseToken(s)
 	if err != nil {
@@ -77,7 +79,7 @@ func TokenID(s Secret) string {
 	return tokenIDOfSum(hex.EncodeToString(sum[:]))
 }
 
-// TokenIDOfKey is the TokenID of the token that a key of etcd names; empty when it names none.
+// TokenIDOfKey returns the TokenID in an etcd bootstrap key, or "" for any other key.
 func TokenIDOfKey(key string) string {
 	if sum, ok := strings.CutPrefix(key, BootstrapPrefix); ok {
 		return tokenIDOfSum(sum)
@@ -92,15 +94,16 @@ func tokenIDOfSum(sum string) string {
 	return sum[:tokenIDLength]
 }
 
-// TokenOutdated says whether a member is known to have another token than its cluster, by their ids.
+// TokenOutdated reports whether a member's token id differs from the cluster's. It returns false if
+// either id is unknown.
 func TokenOutdated(member, cluster string) bool {
 	return member != "" && cluster != "" && member != cluster
 }
 
-// TokenSetting is the name of the change that gives a member the cluster's present token.
+// TokenSetting is the name of the change that gives a member the cluster's current token.
 const TokenSetting = "k3s.token"
 
-// tokenSection prints the SHA-256 of the password with which k3s starts.
+// tokenSection prints the SHA-256 of the password in the member's token file.
 const tokenSection = `section token-sum 2 sh -c 'read -r t <` + TokenPath + `; [ -n "$t" ] && printf %s "${t#K10*::*:}" | sha256sum'
 `
 
@@ -115,8 +118,8 @@ func CAHash(cacerts []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// rootOf returns the root of the first certificate; nil when there is only one certificate, or no
-// root for it.
+// rootOf returns the root of the first certificate's chain. It returns nil if cacerts has only one
+// certificate, or lacks that root.
 func rootOf(cacerts []byte) *x509.Certificate {
 	var certs []*x509.Certificate
 	for block, rest := pem.Decode(cacerts); block != nil; block, rest = pem.Decode(rest) {

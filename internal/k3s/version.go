@@ -67,26 +67,28 @@ func (v Version) Compare(o Version) int {
 	)
 }
 
-// SameMinor says whether both are releases of one minor version.
+// SameMinor reports whether v and o have the same major and minor version.
 func (v Version) SameMinor(o Version) bool { return v.Major == o.Major && v.Minor == o.Minor }
 
-// SameData says whether both releases store their data alike, so that k3s can go back from one to the other.
+// SameData reports whether both releases use the same data format, so that k3s can be rolled back
+// from one to the other.
 func (v Version) SameData(o Version) bool { return v.SameMinor(o) && v.HasEtcd36() == o.HasEtcd36() }
 
-// EtcdBridge is the first release of v1.33 with etcd 3.5.26, and LastEtcd35 the last one. Only that etcd
-// repairs the list of members that etcd 3.6 reads. After an older one, members that were removed can
-// come back and cost the quorum.
+// EtcdBridge is the first v1.33 release with etcd 3.5.26, and LastEtcd35 is the last. Only that
+// etcd version repairs the member list that etcd 3.6 reads. After an upgrade from an older etcd,
+// removed members can reappear and break the quorum.
 var (
 	EtcdBridge = Version{Major: 1, Minor: 33, Patch: 7, K3s: 3}
 	LastEtcd35 = Version{Major: 1, Minor: 33, Patch: 10, K3s: 1}
 )
 
-// HasEtcd36 says whether the release has etcd 3.6 or a later one.
+// HasEtcd36 reports whether the release has etcd 3.6 or later.
 func (v Version) HasEtcd36() bool {
 	return cmp.Or(cmp.Compare(v.Major, LastEtcd35.Major), cmp.Compare(v.Minor, LastEtcd35.Minor), cmp.Compare(v.Patch, LastEtcd35.Patch)) > 0
 }
 
-// ReadyForEtcd36 says whether a server of this release can be upgraded to one with etcd 3.6.
+// ReadyForEtcd36 reports whether a server on this release can be upgraded to a release with etcd
+// 3.6.
 func (v Version) ReadyForEtcd36() bool {
 	bridge132 := Version{Major: 1, Minor: 32, Patch: 11, K3s: 3}
 	return v.Compare(EtcdBridge) >= 0 || v.SameMinor(bridge132) && v.Compare(bridge132) >= 0

@@ -6,12 +6,14 @@ import (
 	"strings"
 )
 
-// VIPImage holds the virtual address of the API. A site without internet has it among its images.
+// VIPImage is the kube-vip image, which provides the API's virtual IP. An air-gapped site must
+// include it in its image archives.
 const VIPImage = "ghcr.io/kube-vip/kube-vip:v0.9.2"
 
-// vipManifest has the servers share an address for the API: one of them answers there, and another one
-// within seconds when it is gone. kube-vip talks to its own server only. Pods outlive k3s, and through
-// another server it would renew its lease while nothing answers at the address.
+// vipManifest returns the kube-vip manifest for the API's virtual IP. One server holds the address,
+// and another takes over within seconds if that server fails. kube-vip talks only to its local API
+// server. Pods outlive k3s, so through another server it could renew its lease while nothing
+// answers at the address.
 func vipManifest(vip netip.Addr, iface string) string {
 	if iface != "" {
 		iface = fmt.Sprintf("\n        - {name: vip_interface, value: %q}", iface)
@@ -19,10 +21,10 @@ func vipManifest(vip netip.Addr, iface string) string {
 	return strings.NewReplacer("ADDRESS", vip.String(), "BITS", fmt.Sprint(vip.BitLen()), "IMAGE", VIPImage, "INTERFACE", iface).Replace(vipText)
 }
 
-// VIPManifestScript prints the manifest of kube-vip that a server has, or nothing; see VIPIn.
+// VIPManifestScript prints a server's kube-vip manifest, if it has one; see VIPIn.
 const VIPManifestScript = "cat " + ManifestsDir + "hl-kube-vip.yaml 2>/dev/null || :\n"
 
-// VIPIn is the address in that manifest; zero for none.
+// VIPIn returns the virtual IP in a kube-vip manifest, or the zero address.
 func VIPIn(manifest string) netip.Addr {
 	_, rest, _ := strings.Cut(manifest, `{name: address, value: "`)
 	text, _, _ := strings.Cut(rest, `"`)
@@ -30,10 +32,11 @@ func VIPIn(manifest string) netip.Addr {
 	return vip
 }
 
-// EndVIPScript ends kube-vip in a server whose k3s is stopped.
+// EndVIPScript kills kube-vip on a server whose k3s is stopped.
 const EndVIPScript = kubectl + "pkill -x kube-vip || :\n"
 
-// DropAddressScript takes an address from its interface. It succeeds when the address is gone already.
+// DropAddressScript removes an address from its interface. It succeeds if the address is already
+// gone.
 func DropAddressScript(a Address) string {
 	return kubectl + fmt.Sprintf("ip addr del %s dev %s || ! ip -o addr | grep -qF ' %[1]s '\n", a.Prefix, quote(a.Interface))
 }

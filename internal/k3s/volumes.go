@@ -45,8 +45,8 @@ type requirement struct {
 	Values   []string `json:"values"`
 }
 
-// excludes says whether a Node with that value cannot use the volume. Local volumes name their Node
-// with In. Other operators are not needed here.
+// excludes reports whether the requirement rules out a Node with that value. It handles only the
+// operator In, which local volumes use to name their Node.
 func (r requirement) excludes(value string) bool {
 	return r.Operator == "In" && !slices.Contains(r.Values, value)
 }
@@ -76,7 +76,7 @@ func ParseLocalClaims(data []byte) (map[string][]string, error) {
 		on := v.nodes(*list.Items)
 		bound := len(v.Spec.Affinity.Required.Terms) > 0
 		if v.Spec.HostPath == nil && (!bound || len(on) != 1) {
-			continue // on the network, or on a Node that is gone
+			continue // network storage, or its Node is gone
 		}
 		for _, node := range on {
 			claims[node] = append(claims[node], v.Spec.Claim.Namespace+"/"+v.Spec.Claim.Name)
@@ -99,7 +99,7 @@ func (v object) nodes(all []object) []string {
 		matches := len(terms) == 0
 		for _, t := range terms {
 			labels := !slices.ContainsFunc(t.Labels, func(r requirement) bool { return r.excludes(n.Metadata.Labels[r.Key]) })
-			// metadata.name is the only field there is.
+			// metadata.name is the only field that matchFields supports.
 			fields := !slices.ContainsFunc(t.Fields, func(r requirement) bool { return r.excludes(n.Metadata.Name) })
 			matches = matches || labels && fields
 		}

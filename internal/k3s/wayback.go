@@ -8,26 +8,29 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// The way back from an update: a copy of each file that the update can change. Manifests are not among
-// them. They do not keep k3s from starting, and going back to an earlier one would delete objects.
+// Before an update, KeepScript copies each file that the update can change, for a rollback.
+// Manifests are not copied: they cannot keep k3s from starting, and rolling one back would delete
+// objects.
 
 const (
 	keptDir = "/var/lib/hl/k3s-before"
-	// keptImages holds hard links, since archives of images are large.
+	// keptImages holds hard links instead of copies, because image archives are large.
 	keptImages = ImagesDir + ".hl-before"
 )
 
-// Scripts about the kept files.
+// Scripts for the rollback copies.
 const (
-	// IsKeptScript succeeds when there are some: an update was cut off.
+	// IsKeptScript succeeds if rollback copies exist, which means that an update was interrupted.
 	IsKeptScript = "test -d " + keptDir
 	// KeptVersionScript prints the version of the kept binary; see ParseVersionOutput.
 	KeptVersionScript = kubectl + "timeout -k 1 10 " + keptDir + "/k3s --version\n"
-	// ForgetScript removes them. The folder loses its name first, so that no part of it is ever used.
+	// ForgetScript removes the rollback copies. It renames the folder first, so that a half-removed
+	// set is never used.
 	ForgetScript = "[ ! -d " + keptDir + " ] || mv -T " + keptDir + " " + keptDir + ".new || exit 1\nrm -rf " + keptDir + ".new " + keptImages + "\n"
 )
 
-// keptFile is a file, and the name of its copy. A file that did not exist has the mark NAME.absent.
+// keptFile is a file's path and the name of its copy. For a file that did not exist, the marker
+// NAME.absent replaces the copy.
 type keptFile struct{ name, path string }
 
 var keptBinary = keptFile{"k3s", BinaryPath}
@@ -48,7 +51,8 @@ func keptArgs(files []keptFile) (args []string) {
 	return args
 }
 
-// KeepScript keeps what a member has. The folder gets its name last.
+// KeepScript makes the rollback copies on a member. It renames the folder into place last, so that
+// a partial set is never used.
 func KeepScript(r Role) string {
 	files := append(keptSettings(r), keptBinary, keptFile{"files", filesList})
 	return sh.WithArgs(keepSh, keptArgs(files)...)
@@ -57,8 +61,8 @@ func KeepScript(r Role) string {
 //go:embed scripts/keep.sh
 var keepSh string
 
-// RevertScript gives a member back what KeepScript kept, forgets it, and starts k3s. The binary and the
-// images come back only with release.
+// RevertScript restores the files that KeepScript copied, removes the copies, and restarts k3s. It
+// restores the binary and the images only if release is true.
 func RevertScript(r Role, release bool) string {
 	files := keptSettings(r)
 	if release {
