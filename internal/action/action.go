@@ -75,8 +75,8 @@ type Info struct {
 	// finished step.
 	PlanName, Done string
 	// Mark is the action's prefix in a plan: + creates, ~ changes, ! removes. Sum follows the
-	// number of guests in a plan's summary; it defaults to "to" and the action's name. The summary
-	// omits Minor steps if the guest has more important ones.
+	// number of guests in a plan's summary; it defaults to "to" and the action's name. Minor steps
+	// are omitted from a guest's result if more important steps ran.
 	Mark, Sum string
 	Minor     bool
 	// Loss describes the damage of an action that destroys less than a whole VM.

@@ -49,9 +49,9 @@ type Config struct {
 
 // A Fault is one error in a configuration.
 type Fault struct {
-	Node    *yaml.Node // has the line and column
+	Node    *yaml.Node // gives the line and column
 	Path    string     // such as runcmd[0]; "" for the whole configuration
-	Message string     // quotes no values: they may be secret
+	Message string     // never quotes values, which may be secret
 	Known   []string   // the valid keys, if the fault is an unknown key
 }
 

@@ -14,7 +14,7 @@ import (
 // the new content. The new content is on disk when Write returns. The folder must exist.
 func Write(path string, data []byte) error {
 	dir := filepath.Dir(path)
-	// The name is hidden, so that no reader of the folder mistakes a leftover for one of our files.
+	// Use a dot file, so that readers of the folder do not mistake a leftover for a real file.
 	tmp, err := os.CreateTemp(dir, ".tmp-*") // 0600
 	if err != nil {
 		return err

@@ -30,9 +30,9 @@ type Request struct {
 	Controller string
 	// Token is the enrolment token as text.
 	Token string
-	// Config is the daemon's configuration file. An existing configuration is used. If the file is
-	// missing or empty (as in a new package), it is written, and keys and certificates go into the
-	// state folder.
+	// Config is the path of the daemon's configuration file. Enrol uses an existing configuration.
+	// If the file is missing or empty, as after installation, Enrol writes it and puts the keys and
+	// certificates into the state folder.
 	Config string
 	// Advertise is the IP address for a new configuration. It defaults to the token's address, and
 	// then to Daemon.DefaultAddress.

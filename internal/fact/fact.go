@@ -1,5 +1,5 @@
-// Package fact creates and reads Facts. A Fact says whether a statement is true, false or unknown,
-// and why. A missing Fact is unknown.
+// Package fact creates and reads Facts. A Fact records that a statement is true, false or unknown,
+// with the reason. A missing Fact is unknown.
 package fact
 
 import (

@@ -39,8 +39,8 @@ const (
 	suspicionMaxMult = 2
 	// streamTimeout limits a full state exchange over TCP.
 	streamTimeout = 2 * time.Second
-	// reclaimAfter is how long a peer must be silent at one address before its name can move to
-	// another address, after a host got a new address.
+	// reclaimAfter is how long a peer must be dead before its name may reappear at another address,
+	// as when a host gets a new IP address.
 	reclaimAfter = 10 * time.Second
 	// leaveTimeout limits each of the two messages of a graceful leave.
 	leaveTimeout = 500 * time.Millisecond

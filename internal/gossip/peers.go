@@ -168,7 +168,7 @@ func (p *peers) update(n *memberlist.Node, message string) {
 	if !m.Alive {
 		m.Alive, m.Since = true, p.now()
 	} else if m.Started.UnixMilli() != told.Started {
-		m.restarted = true // it refuted our suspicion, which does not prove that it knows us
+		m.restarted = true // the peer refuted our suspicion, but may not know us
 	}
 	m.Address, m.Version, m.Started = told.RPC, told.Version, time.UnixMilli(told.Started)
 	m.LeftGracefully = told.Leaving

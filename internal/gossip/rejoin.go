@@ -12,8 +12,8 @@ const (
 	rejoinTick = 500 * time.Millisecond
 	// rejoinIdle is the check interval while no peer is missing.
 	rejoinIdle = 2 * time.Second
-	// rejoinMax is the longest delay between two attempts at one address. The two sides of a
-	// partition can stay apart for that long after it has ended.
+	// rejoinMax is the longest delay between two attempts at one address. After a partition heals,
+	// its two sides may take that long to reconnect.
 	rejoinMax = 10 * time.Second
 )
 

@@ -170,7 +170,7 @@ func explain(lines []string, w FailureContext, sure bool) (Failure, bool) {
 			if sure && r.kind == FailureUnreachable && !strings.Contains(lower, "level=fatal") {
 				continue
 			}
-			// A server that joins logs this while its own etcd starts (k3s v1.36.3).
+			// Ignore this line: a joining server logs it while its own etcd starts (k3s v1.36.3).
 			if strings.Contains(lower, "failed to check local etcd status") {
 				continue
 			}

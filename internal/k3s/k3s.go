@@ -33,7 +33,7 @@ func (r Role) Unit() string {
 // Uninstall returns the path of the role's uninstall script.
 func (r Role) Uninstall() string { return "/usr/local/bin/" + r.Unit() + "-uninstall.sh" }
 
-// Ports of a server that others must reach.
+// Server ports that the other members must be able to reach.
 const (
 	APIPort        = 6443 // supervisor and Kubernetes API
 	EtcdClientPort = 2379

@@ -76,7 +76,7 @@ type Probe struct {
 	MachineID Reading[string]
 	CloudInit Reading[CloudInit]
 	Addresses Reading[[]Address] // without loopback and k3s's own interfaces
-	Version   Reading[string]    // of the k3s binary, "" when k3s is not installed
+	Version   Reading[string]    // the k3s binary's version; "" if k3s is not installed
 	// ServerUnit and AgentUnit are states from systemctl is-active: active, activating,
 	// deactivating, failed, inactive, or unknown when there is no such unit (inactive in older
 	// versions of systemd).

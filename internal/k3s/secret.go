@@ -13,7 +13,7 @@ const hidden = "***"
 // fields of an enclosing struct without calling their String method.
 type Secret struct{ value *string }
 
-// NewSecret hides s.
+// NewSecret wraps s as a Secret.
 func NewSecret(s string) Secret {
 	if s == "" {
 		return Secret{}

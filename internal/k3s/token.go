@@ -107,9 +107,9 @@ const TokenSetting = "k3s.token"
 const tokenSection = `section token-sum 2 sh -c 'read -r t <` + TokenPath + `; [ -n "$t" ] && printf %s "${t#K10*::*:}" | sha256sum'
 `
 
-// CAHash returns the hash that a token contains for a cluster, by k3s's own rule: the SHA-256 of
-// the CA file that /cacerts serves, in hexadecimal. If the file contains several certificates (with
-// a custom CA, or after a rotation), it is the hash of the first one's root, in DER.
+// CAHash returns the CA hash in a cluster's tokens, as k3s calculates it: the hex SHA-256 of the CA
+// file that /cacerts serves. If the file has several certificates (a custom CA, or after a
+// rotation), k3s hashes the DER of the first certificate's root instead.
 func CAHash(cacerts []byte) string {
 	sum := sha256.Sum256(cacerts)
 	if root := rootOf(cacerts); root != nil {

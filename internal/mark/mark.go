@@ -47,7 +47,7 @@ func (Key) LogValue() slog.Value { return slog.StringValue("***") }
 func ParseKey(text []byte) (Key, error) {
 	raw, err := base64.StdEncoding.DecodeString(string(bytes.TrimSpace(text)))
 	if err != nil {
-		return Key{}, errors.New("fleet key: not standard base64") // the cause would quote the key
+		return Key{}, errors.New("fleet key: not standard base64") // the decoder's error could quote the key
 	}
 	return NewKey(raw)
 }

@@ -76,7 +76,7 @@ func (t Token) GoString() string { return t.String() }
 func (t Token) Text() string {
 	var b bytes.Buffer
 	for _, part := range []string{t.Fleet, t.Role, t.Name} {
-		b.WriteByte(byte(len(part))) // 63 at most
+		b.WriteByte(byte(len(part))) // a part has at most 63 bytes
 		b.WriteString(part)
 	}
 	root, _ := hex.DecodeString(t.Root) // check has validated it

@@ -58,8 +58,8 @@ func fromLatin1(s string) string {
 	return string(b)
 }
 
-// toLatin1 undoes fromLatin1. A character beyond Latin-1 can only have come as an
-// escape (\u2019), and is kept as UTF-8.
+// toLatin1 reverses fromLatin1. A character beyond Latin-1 must have come from a JSON escape
+// (\u2019), and is kept as UTF-8.
 func toLatin1(s string) string {
 	b := make([]byte, 0, len(s))
 	for _, r := range s {

@@ -30,10 +30,9 @@ type Call struct {
 
 // Auditor records who called which method. Its functions may be called concurrently.
 type Auditor struct {
-	// Begin runs before the handler gets the call. When it returns an error, the call is refused,
-	// so that nothing changes without a record. The function that it returns runs once, at the end
-	// of the call. Its Outcome contains what the handler reported with AddAuditTargets and
-	// SetAuditResult.
+	// Begin runs before the handler. If it returns an error, the call is refused, so that nothing
+	// changes without a record. The returned function runs once, when the call ends. Its Outcome
+	// has the values from AddAuditTargets and SetAuditResult.
 	Begin func(ctx context.Context, c Call) (end func(o Outcome), err error)
 	// Denied, if not nil, receives audited calls that the caller's role does not allow. It is
 	// called immediately for the first denial, and then once a minute with a count.

@@ -103,7 +103,7 @@ func (g *tapAuthorizer) handle(ctx context.Context, info *tap.Info) (context.Con
 	who, _ := PeerIdentity(ctx) // empty if the caller is unknown
 	from, method := PeerIP(ctx), info.FullMethodName
 	if _, known := g.table[method]; !known {
-		method = "unknown" // the caller chooses the name
+		method = "unknown" // a caller can send any method name
 	}
 	// A caller cannot create many keys: its certificate fixes the name, and the table limits the
 	// methods.
@@ -124,9 +124,9 @@ func hostOf(a net.Addr) string {
 	return host
 }
 
-// Authorize returns interceptors that check each call against the table and the list of revoked
-// certificates. They store the caller's identity in the context, for PeerIdentity. Listen uses them
-// already. They are for servers that Listen does not create.
+// Authorize returns interceptors that check each call against the role table and the revocation
+// list. They store the caller's identity in the context, for PeerIdentity. Listen applies them
+// itself; they are exported for other servers.
 func Authorize(table Allow, creds *Credentials) (grpc.UnaryServerInterceptor, grpc.StreamServerInterceptor) {
 	unary := func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 		ctx, err := table.authorize(ctx, creds, info.FullMethod)

@@ -104,7 +104,7 @@ func (c *Credentials) SetCertificate(data []byte) error {
 	if err := durable.Write(c.cert, data); err != nil {
 		return err
 	}
-	// Force a new read. The file's time is too coarse for two changes in a row.
+	// Force a reload, because the file's mtime is too coarse to detect two quick changes.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.seen = [3]fileStamp{}

@@ -258,8 +258,8 @@ func (c *Credentials) logRefused(from string, err error) {
 		invalid   x509.CertificateInvalidError
 		authority x509.UnknownAuthorityError
 	)
-	// Refusals of the same kind count as one event. So the key omits the caller's port, the time,
-	// and the contents of a foreign certificate.
+	// Count refusals of the same kind as one event. The key therefore omits the caller's port, the
+	// time, and the contents of a foreign certificate.
 	sort := reason
 	switch {
 	case errors.As(err, &op):
@@ -270,7 +270,7 @@ func (c *Credentials) logRefused(from string, err error) {
 	case errors.As(err, &authority):
 		sort = "unknown authority"
 	case strings.HasPrefix(reason, "tls: "):
-		// The rest can contain data of the caller: "oversized record received with length 20000".
+		// Later words can contain the caller's data: "oversized record received with length 20000".
 		if words := strings.Fields(reason); len(words) > tlsWords {
 			sort = strings.Join(words[:tlsWords], " ")
 		}
@@ -416,10 +416,10 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 	return nil
 }
 
-// firstBytes reads the first bytes of the server. A TLS 1.3 server refuses a client certificate
-// only after the client's handshake has succeeded, with an alert in the first read. gRPC would
-// write before it reads, and would often report a broken pipe instead. The read ends soon: a gRPC
-// server sends its settings first, without a request.
+// firstBytes reads the server's first bytes, to learn whether it accepted our certificate. A TLS
+// 1.3 server refuses a client certificate only after the client's handshake has succeeded, with an
+// alert in the first read. gRPC writes before it reads, so it would often report a broken pipe
+// instead. The read returns quickly, because a gRPC server sends its settings without being asked.
 func firstBytes(ctx context.Context, conn net.Conn) ([]byte, error) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	b := make([]byte, 512)

@@ -148,7 +148,7 @@ func (p *parser) checkFree(unnamed int, taken map[int]owner) {
 	}
 	for i, protected := range p.spec.Protect {
 		first, last := max(protected.First, r.First), min(protected.Last, r.Last)
-		for _, before := range p.spec.Protect[:i] { // sorted: count overlaps once
+		for _, before := range p.spec.Protect[:i] { // Protect is sorted; count overlapping ranges once
 			first = max(first, before.Last+1)
 		}
 		free -= max(0, last-first+1)

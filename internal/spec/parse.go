@@ -101,7 +101,7 @@ func (p *parser) top(root *yaml.Node) {
 	m.end()
 }
 
-// each reads the items of a section, whose keys are names.
+// each calls read for every named item of a section, such as hosts or guests.
 func (p *parser) each(m *mapping, section string, read func(entry, string)) {
 	n := m.value(section)
 	if n == nil {
@@ -159,7 +159,7 @@ func (p *parser) protect(m *mapping) {
 
 var rangePattern = regexp.MustCompile(`^([1-9]\d{0,9})(?:\s*-\s*([1-9]\d{0,9}))?$`)
 
-// vmidRange reads 116 or 100-103.
+// vmidRange reads a single VMID (116) or a range (100-103).
 func (p *parser) vmidRange(n *yaml.Node, path string) (VMIDRange, bool) {
 	s, ok := p.scalar(n, path)
 	if !ok {

@@ -58,7 +58,7 @@ type VMIDRange struct{ First, Last int }
 // A Network is a logical network. Each host maps it to a bridge.
 type Network struct {
 	Name    string
-	Subnet  netip.Prefix // masked
+	Subnet  netip.Prefix // host bits are zero
 	Gateway netip.Addr   // zero if unset
 	DNS     []netip.Addr
 	Search  []string // domains

@@ -88,7 +88,7 @@ type Span struct {
 	span    trace.Span // nil if another process started the span
 }
 
-// Root begins a trace.
+// Root starts a new trace, and returns its root span.
 func Root(name string) Span { return begin(context.Background(), name, time.Now()) }
 
 // From returns the span in ctx. In a gRPC handler, that is the caller's span.

@@ -187,7 +187,7 @@ func (s *Server) Serve(c net.Conn) {
 	go func() {
 		for r := range reqs {
 			if !s.deaf() {
-				_ = r.Reply(true, nil) // keepalive
+				_ = r.Reply(true, nil) // answer keepalives
 			}
 		}
 	}()
