@@ -1,8 +1,8 @@
-// Package agent is the daemon on a Proxmox host. It shows controllers what the host holds,
-// and executes their steps: those on VMs and images are in package vm, those in guests and
-// on the k3s cluster in package cluster. This package has the gRPC service, the checks of
-// requests, the observation and the trust in controllers. The agent decides nothing: the
-// controller plans the steps and their order.
+// Package agent is the daemon on a Proxmox host. It reports the host's state to controllers and
+// executes their steps. Package vm has the steps on VMs and images; package cluster has those in
+// guests and on the k3s cluster. This package has the gRPC service, request validation, the
+// observation and the trusted certificates. The agent decides nothing: the controller plans the
+// steps and their order.
 package agent
 
 import (
@@ -30,18 +30,18 @@ import (
 	"github.com/homeiac/homelab/internal/version"
 )
 
-// Agent is the daemon.
+// Agent is the daemon that runs on one Proxmox host.
 type Agent struct {
 	cfg Config
 	log *slog.Logger
 }
 
-// New makes an agent; it does nothing yet.
+// New returns an agent. It does no I/O.
 func New(cfg Config, log *slog.Logger) *Agent { return &Agent{cfg: cfg, log: log} }
 
-// Run serves until ctx ends, and returns nil when the steps at work have ended: at
-// once what waits or transfers, and what has a program at work on a VM when that
-// ends or after step.StopGrace. Such a program goes on then, and is found again.
+// Run serves until ctx ends, waits for the running steps, and returns nil. Steps that wait or
+// transfer data end at once. A step that runs a program on a VM gets up to step.StopGrace to
+// finish. After that the program keeps running, and the next agent finds it.
 func (a *Agent) Run(ctx context.Context) (err error) {
 	creds, err := rpc.LoadTLS(a.cfg.CA, a.cfg.Cert, a.cfg.Key)
 	if err != nil {
@@ -113,17 +113,17 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		supervisor.Stopping("ends; it waits for running steps on VMs, " + step.StopGrace.String() + " at most")
 		proc.End()
 	})
-	// The agent answers until its last steps have ended: a host that stops answering fails
-	// the run.
+	// The agent keeps serving until its last step has ended, because a host that stops answering
+	// fails the run.
 	base, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	g.Go(func() error { return proc.Run(base) })
 	g.Go(func() error { defer end(); return service.Work(ctx) })
 	g.Go(func() error {
-		// A call that comes before the driver is up waits, or the host would be reported as broken.
+		// Wait for the driver before serving, or an early call would report the host as broken.
 		launch, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		_ = proc.WaitUp(launch) // observations report a driver that does not start
+		_ = proc.WaitUp(launch) // if the driver does not start, observations report that
 		return server.Run(base)
 	})
 	g.Go(func() error { return peers.Run(base) })

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// clock is this host's: the machine's, and what the file says ahead of it. A file
-// that cannot be read says nothing.
+// clock returns a function that adds the offset in file to the system time. An unreadable or
+// invalid file means no offset.
 func clock(file string) func() time.Time {
 	if file == "" {
 		return time.Now

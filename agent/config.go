@@ -8,40 +8,40 @@ import (
 	"github.com/homeiac/homelab/internal/config"
 )
 
-// Config is the agent's configuration. In its file relative paths are relative
-// to the file.
+// Config is the agent's configuration. Relative paths are resolved against the folder of the
+// configuration file.
 type Config struct {
-	// Daemon's Port is 8400 when not said, its State /var/lib/hl-agent.
+	// Port defaults to 8400, and State to /var/lib/hl-agent.
 	config.Daemon `yaml:",inline"`
 
-	// Root is where the host's file system lies, "/" but in a lab.
+	// Root is the root of the host's file system. It is "/" except in a lab.
 	Root string `yaml:"root"`
-	// Proc is where processes are looked up, "/proc".
+	// Proc is the mount point of procfs. The default is "/proc".
 	Proc string `yaml:"proc"`
-	// SSHPort is the guests' SSH port, 22 when not said.
+	// SSHPort is the guests' SSH port. The default is 22.
 	SSHPort int `yaml:"sshPort"`
-	// FileRoots are the folders below which file: images and k3s files may lie.
-	// They are paths of this machine, not below Root.
+	// FileRoots are the folders from which file: images and k3s files may be read. They are not
+	// relative to Root.
 	FileRoots []string `yaml:"fileRoots"`
 	// Driver is proxmox, or the name of an executable in PluginDir.
 	Driver string `yaml:"driver"`
 	// PluginDir holds drivers that are not built in.
 	PluginDir string `yaml:"pluginDir"`
-	// PauseFile stops all changes on this host while it is there;
-	// /etc/homelab/pause below Root when not said.
+	// PauseFile blocks all changes on this host while it exists. The default is /etc/homelab/pause
+	// below Root.
 	PauseFile string `yaml:"pauseFile"`
-	// Clock is a file with how far this host's clock is ahead ("3s", "-1h"), for a
-	// host that shares a machine with others; no file is no offset.
+	// Clock names a file with this host's clock offset ("3s", "-1h"), for hosts that share one
+	// machine. A missing file means no offset.
 	Clock string `yaml:"clock"`
 }
 
-// defaultState is the agent's own folder.
+// defaultState is the default folder for the agent's state.
 const defaultState = "/var/lib/hl-agent"
 
 var driverName = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*$`)
 
-// LoadConfig reads a configuration file. All its faults come together, each with
-// its line; an unknown key is one.
+// LoadConfig reads a configuration file. It reports all errors together, each with its line. An
+// unknown key is an error.
 func LoadConfig(file string) (Config, error) {
 	c := Config{
 		Daemon: config.Daemon{Port: 8400, GossipPort: 7946, State: defaultState},
@@ -67,8 +67,8 @@ func LoadConfig(file string) (Config, error) {
 	return c, f.Err()
 }
 
-// driverCommand is how the driver's process is started: our own executable, or
-// one in the plugin folder with the same arguments.
+// driverCommand returns the command line of the driver's process: the agent's own executable for a
+// built-in driver, otherwise a plugin with the same flags.
 func (c Config) driverCommand(self string) []string {
 	args := []string{"--root", c.Root, "--proc", c.Proc, "--state", filepath.Join(c.State, "driver")}
 	if slices.Contains(builtinDrivers, c.Driver) {

@@ -9,14 +9,14 @@ import (
 	"github.com/homeiac/homelab/internal/config"
 )
 
-// counters count what the agent does, for Prometheus.
+// counters are the agent's Prometheus counters.
 type counters struct {
 	calls  *prometheus.CounterVec
 	images *prometheus.CounterVec
 }
 
-// count starts to count what a service does. It returns nothing, and nothing is counted, when nobody
-// can read it.
+// count attaches counters to s and returns them. If no metrics listener is configured, it counts
+// nothing and returns nil.
 func count(cfg config.Metrics, s *Service) []prometheus.Collector {
 	if cfg.Listen == "" {
 		return nil
@@ -36,8 +36,8 @@ func count(cfg config.Metrics, s *Service) []prometheus.Collector {
 	return []prometheus.Collector{c.calls, c.images}
 }
 
-// programs are those of the Proxmox driver, and what the agent itself does in steps. A driver of
-// others may name anything.
+// programs are the values of the "program" label: the Proxmox driver's programs and the agent's own
+// calls. A third-party driver may report any name, which is counted as "other".
 var programs = []string{"qm", "pvesm", "pvesh", "image", "snippet", "guest", "etcd", "node"}
 
 func (c *counters) called(call *homelabv1.Call) {
@@ -51,7 +51,7 @@ func (c *counters) called(call *homelabv1.Call) {
 	c.calls.WithLabelValues(program, result).Inc()
 }
 
-// The sources of images.
+// Values of the "source" label of the image counter.
 const (
 	fromOrigin = "origin"
 	fromHost   = "host"

@@ -9,20 +9,20 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// answerAgain is the pause between two questions to a driver that does not answer.
+// answerAgain is the retry interval for a driver that does not answer.
 const answerAgain = 200 * time.Millisecond
 
 var errEnding = errors.New("the agent is ending")
 
-// observer is the part of a driver that shows whether it works.
+// observer is the part of a driver that the readiness check needs.
 type observer interface {
 	WaitUp(ctx context.Context) error
 	Observe(ctx context.Context, fresh bool) (*driverv1.ObserveResponse, error)
 }
 
-// answers waits until the driver has answered once, and returns whether it did before ctx
-// ended. The answer itself does not matter: without pve-cluster the driver sees nothing,
-// and the controller must learn that too.
+// answers waits for the driver's first observation, and reports whether it came before ctx ended.
+// Its content does not matter: without pve-cluster the driver sees nothing, and the controller must
+// learn that too.
 func answers(ctx context.Context, d observer) bool {
 	for d.WaitUp(ctx) == nil {
 		if _, err := d.Observe(ctx, false); err == nil {
@@ -35,7 +35,7 @@ func answers(ctx context.Context, d observer) bool {
 	return false
 }
 
-// unlessEnding returns a context that ends with ctx or with the agent.
+// unlessEnding returns a child of ctx that is also canceled when the agent shuts down.
 func (f *runningSteps) unlessEnding(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
@@ -48,7 +48,7 @@ func (f *runningSteps) unlessEnding(ctx context.Context) (context.Context, func(
 	return ctx, cancel
 }
 
-// ends returns whether the agent is ending.
+// ends reports whether the agent is shutting down.
 func (f *runningSteps) ends() bool {
 	select {
 	case <-f.ending:

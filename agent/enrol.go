@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// Enrol gets this host its certificate. It is safe to repeat.
+// Enrol obtains this host's certificate. It is safe to repeat.
 func Enrol(ctx context.Context, q enrol.Request) error {
 	role := enrol.Daemon{
 		Role: pki.RoleAgent, Program: "hl-agent", WrongRoleHint: "this host is an agent; create a token for it with: hlctl token create HOST", State: defaultState,
@@ -37,8 +37,8 @@ func Enrol(ctx context.Context, q enrol.Request) error {
 	return role.Enrol(ctx, q)
 }
 
-// prime puts into the agent's state what a controller would send at the first start: the
-// revocations, and which controller to ask.
+// prime stores the revocation list and the controller's address in the agent's state, so that the
+// agent has them at its first start.
 func prime(d config.Daemon, told *trustv1.Trust) error {
 	if err := os.MkdirAll(d.State, 0o700); err != nil {
 		return err
@@ -54,7 +54,7 @@ func prime(d config.Daemon, told *trustv1.Trust) error {
 	return t.take(told)
 }
 
-// localAddress is our address on the route to another host. No packet is sent.
+// localAddress returns the local IP address on the route to address. It sends no packet.
 func localAddress(address string) (string, error) {
 	conn, err := net.Dial("udp", address)
 	if err != nil {

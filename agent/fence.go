@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// fence remembers the highest run that this agent took steps from. Without it a
-// controller that was thought dead could go on beside its successor.
+// fence records the newest run from which this agent accepted steps. Without it, a controller that
+// was presumed dead could keep working beside its successor.
 type fence struct {
 	path string
 
@@ -39,8 +39,8 @@ func openFence(path string) (*fence, error) {
 	return f, nil
 }
 
-// admit takes a run that is not older than one taken before; it is remembered
-// on disk before anything of it is done.
+// admit refuses a run that is older than the newest accepted run. It writes a newer run to disk
+// before any of that run's steps start.
 func (f *fence) admit(got *homelabv1.Fence) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -12,17 +12,16 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// shape is what the text of a field may look like.
+// shape is the allowed format of a string field.
 type shape struct {
-	ok   *regexp.Regexp // nil: any line
-	what string         // for people
-	text bool           // several lines are possible
+	ok   *regexp.Regexp // nil allows any line
+	what string         // describes the format in error messages
+	text bool           // allows several lines
 }
 
-// What a request says becomes file names, arguments of qm, properties between commas
-// and words of scripts. Each of these is quoted or compared where it is used; this is
-// the wall before that: what could be more than the name that it should be is not let
-// in at all. A field that is not in the table is a word.
+// Request fields end up in file names, qm arguments, comma-separated properties and scripts. Each
+// use quotes or compares its value. These formats are an additional defence: they reject any value
+// that could be read as more than a name. A field that is not in shapes must be a word.
 var (
 	word    = shape{ok: regexp.MustCompile(`^[A-Za-z0-9_:.@*+=][A-Za-z0-9_:.@*+=-]*$`), what: "a name"}
 	line    = shape{what: "one line"}
@@ -38,7 +37,7 @@ var (
 )
 
 var shapes = map[protoreflect.FullName]shape{
-	// Told, and compared: never a path or an argument.
+	// These are only displayed or compared, never used as a path or an argument.
 	"homelab.v1.Step.id":                line,
 	"homelab.v1.Step.after":             line,
 	"homelab.v1.Step.reason":            line,
@@ -51,7 +50,7 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Change.from":            line,
 	"homelab.v1.Change.to":              line,
 
-	// Settings of qm by name: the driver knows which must not be given.
+	// qm options by name. The driver rejects the forbidden ones.
 	"homelab.v1.Hardware.options": line,
 	"homelab.v1.Disk.options":     device,
 	"homelab.v1.Nic.options":      device,
@@ -77,7 +76,7 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.trust.v1.ControllerAddress.address":          address,
 	"homelab.trust.v1.ControllerAddress.enrol":            address,
 
-	// Lines of files that YAML quotes.
+	// These are written into files as quoted YAML strings.
 	"homelab.v1.GuestWant.authorized_keys": line,
 	"homelab.v1.GuestWant.host_keys":       line,
 
@@ -89,19 +88,19 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.K3sFile.path":        k3sFile,
 	"homelab.v1.K3sFile.source":      address,
 	"homelab.v1.K3sFile.text":        text,
-	// Package cloudinit reads it.
+	// Package cloudinit validates this field.
 	"homelab.v1.GuestWant.cloud_init": text,
-	// The Spec's own commands: meant for a shell.
+	// The Spec's verify commands are meant for a shell.
 	"homelab.v1.GuestWant.verify": text,
 }
 
-// Longest text of a field in bytes.
+// Maximum lengths of a field, in bytes.
 const (
 	longestLine = 16 << 10
 	longestText = 1 << 20
 )
 
-// checkFields is ErrInvalid when any text in m, however deep, is not of its shape.
+// checkFields returns ErrInvalid if any string in m or its nested messages has the wrong format.
 func checkFields(m proto.Message) error { return fieldsOf(m.ProtoReflect(), "") }
 
 func fieldsOf(m protoreflect.Message, path string) error {
@@ -167,10 +166,10 @@ func (w shape) fits(s string) bool {
 	case w.ok == nil:
 		return true
 	}
-	return w.ok.MatchString(s) && strings.Trim(s, ".") != "" // neither . nor ..
+	return w.ok.MatchString(s) && strings.Trim(s, ".") != "" // reject "." and ".."
 }
 
-// shown is a text for people, which may be long and anything.
+// shown quotes and truncates an arbitrary string for an error message.
 func shown(s string) string {
 	const most = 80
 	if len(s) > most {

@@ -10,13 +10,13 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// allow says who may call what: controllers, and other agents for image files.
+// allow returns the access rules: controllers may call the agent, and other agents may pull files.
 func allow() rpc.Allow {
 	return rpc.AllowOf(agentv1.AgentService_ServiceDesc.ServiceName, agentv1.PeerService_ServiceDesc.ServiceName)
 }
 
-// journal logs who asked for what changes something here or reveals a secret, and
-// what came of it. What is kept of it is the controller's audit.
+// journal returns an auditor that logs the caller and the result of each call that changes the host
+// or reveals a secret. The permanent record is the controller's audit log.
 func journal(log *slog.Logger) *rpc.Auditor {
 	return &rpc.Auditor{Begin: func(ctx context.Context, call rpc.Call) (func(rpc.Outcome), error) {
 		facts := append([]any{"who", call.Caller.String(), "method", strings.ToLower(path.Base(call.Method))}, askedFor(call.Request)...)
@@ -31,8 +31,8 @@ func journal(log *slog.Logger) *rpc.Auditor {
 	}}
 }
 
-// askedFor are the facts of a request that may be told: never a script, an argument,
-// an input or a secret.
+// askedFor returns the fields of a request that are safe to log. They never include a script,
+// arguments, input or a secret.
 func askedFor(request any) []any {
 	switch req := request.(type) {
 	case *agentv1.RunRequest:

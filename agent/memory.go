@@ -10,12 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// returnEvery is how often free memory goes back to the host.
+// returnEvery is how often free memory is returned to the operating system.
 const returnEvery = 20 * time.Second
 
-// StaySmall makes this process, an agent or a driver, leave the host's memory to the guests. Its heap is
-// small, so collecting it more often costs less than a thousandth of a core. By itself, Go keeps free
-// memory for the next run. With GOGC set, StaySmall changes nothing.
+// StaySmall reduces the memory use of this process (an agent or a driver), to leave more for the
+// guests. By default, Go keeps freed memory for reuse. The heap is small, so collecting it more
+// often costs less than a thousandth of a core. StaySmall does nothing if GOGC is set.
 func StaySmall() {
 	if os.Getenv("GOGC") != "" {
 		return
@@ -29,9 +29,9 @@ func StaySmall() {
 	}()
 }
 
-// unmapProgram lets go of the pages of the program's file that the start has touched. Each package runs a
-// little code then, also those that this process never calls, and the kernel prefers to keep mapped code in
-// memory. A page that is needed comes back by itself.
+// unmapProgram releases the pages of the executable that were touched at startup. Every package
+// runs some init code, even if this process never calls it, and the kernel prefers to keep mapped
+// code in memory. The kernel loads a page again when it is needed.
 func unmapProgram() {
 	program, err := os.Executable()
 	if err != nil {
@@ -43,11 +43,11 @@ func unmapProgram() {
 	}
 }
 
-// mapping is a range of addresses.
+// mapping is a range of virtual memory addresses.
 type mapping struct{ from, to uintptr }
 
-// unchangedMappings are the read-only mappings of a file that hold nothing but the file. A loader or a debugger
-// can have written to one, and that would be lost.
+// unchangedMappings returns the read-only mappings of file that have no modified pages. A loader or
+// a debugger may have written to a mapping, and releasing it would lose that change.
 func unchangedMappings(smaps, file string) (all []mapping) {
 	var m mapping
 	readOnly := false

@@ -18,12 +18,12 @@ import (
 	"github.com/homeiac/homelab/internal/version"
 )
 
-// Observe returns everything that the host holds. It starts no process. What cannot be seen
-// is unknown in the answer, and no error.
+// Observe returns the host's state without starting a process. A fact that cannot be read is
+// reported as unknown, not as an error.
 func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*agentv1.ObserveResponse, error) {
 	s.images.Store.SetRate(req.GetImagesRate())
-	// The steps first: one that ends meanwhile is listed as running, and nobody takes its
-	// half-done work for the result.
+	// List the steps first. A step that ends during the observation is then still listed as
+	// running, so its half-done work is not mistaken for its result.
 	steps, intents := s.running.list(), s.intents.List()
 	o := s.host.Observe(s.now())
 	o.Host, o.AgentVersion, o.Steps, o.Fence = s.name, version.String(), steps, s.fence.seen()
@@ -48,7 +48,8 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 		i.Worker = s.worker(i, seen)
 		o.Intents = append(o.Intents, i)
 	}
-	// Parts first: one that becomes a whole file meanwhile is listed twice, and not left out.
+	// List partial downloads first. A download that completes meanwhile is then listed twice
+	// instead of not at all.
 	folders := s.images.Folders(o)
 	o.ImageParts = s.images.Store.Parts(folders)
 	o.Images = image.List(folders)
@@ -56,8 +57,8 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	return &agentv1.ObserveResponse{Observation: o}, nil
 }
 
-// worker returns whether anything still works on an intent: a step of ours, or a task of
-// Proxmox that survived it.
+// worker reports whether an intent is still being worked on, by a step or by a Proxmox task that
+// outlived the step.
 func (s *Service) worker(i *homelabv1.Intent, seen *driverv1.ObserveResponse) *homelabv1.Fact {
 	vmid := i.GetIdentity().GetVmid()
 	if step, yes := s.running.works(vmid); yes {
@@ -74,8 +75,8 @@ func (s *Service) worker(i *homelabv1.Intent, seen *driverv1.ObserveResponse) *h
 	return fact.No("")
 }
 
-// looks looks into the guests that were asked for and run here, all at once. cpu is the
-// share of this host's CPU in use.
+// looks inspects, in parallel, the requested guests that run on this host. cpu is the fraction of
+// the host's CPU in use.
 func (s *Service) looks(ctx context.Context, reqs []*agentv1.LookRequest, seen *driverv1.ObserveResponse, cpu float64) []*homelabv1.GuestLook {
 	var (
 		mu  sync.Mutex
@@ -85,8 +86,8 @@ func (s *Service) looks(ctx context.Context, reqs []*agentv1.LookRequest, seen *
 	for _, req := range reqs {
 		id := req.GetWant().GetIdentity()
 		i := slices.IndexFunc(seen.GetVms(), func(vm *homelabv1.VirtualMachine) bool {
-			// With a mute QEMU the power is not known: whether the guest in it is mute
-			// too is what the look is for.
+			// If QEMU does not answer, the power state is unknown. Inspect the guest anyway, to
+			// learn whether it still answers.
 			runs := vm.GetPower() == homelabv1.Power_POWER_RUNNING || vm.GetPower() == homelabv1.Power_POWER_UNSPECIFIED && fact.IsYes(vm.GetProcess())
 			return vm.GetVmid() == id.GetVmid() && runs && guest.CheckIdentity(vm, id) == nil
 		})

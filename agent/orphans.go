@@ -12,9 +12,10 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Orphans lists volumes that no configuration names, and whose they provably are.
+// Orphans lists the volumes that no VM configuration references, with their owner if that can be
+// proved.
 func (s *Service) Orphans(ctx context.Context, _ *agentv1.OrphansRequest) (*agentv1.OrphansResponse, error) {
-	// The intents first: one that is closed while we look proves nothing any more.
+	// Read the intents first: an intent that is closed during the scan no longer proves anything.
 	intents := s.intents.List()
 	found, err := s.driver.Orphans(ctx)
 	if err != nil {
@@ -33,7 +34,7 @@ func (s *Service) Orphans(ctx context.Context, _ *agentv1.OrphansRequest) (*agen
 	return r, nil
 }
 
-// whose says whether a volume without a configuration is provably ours.
+// whose reports whether an orphaned volume is provably ours, and returns its guest if so.
 func (s *Service) whose(o *homelabv1.Orphan, intents []*homelabv1.Intent, seen *driverv1.ObserveResponse) (ours *homelabv1.Fact, guest string) {
 	i := slices.IndexFunc(intents, func(i *homelabv1.Intent) bool {
 		return o.GetVmid() != 0 && i.GetIdentity().GetVmid() == o.GetVmid() && i.GetIdentity().GetFleet() == s.fleet

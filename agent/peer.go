@@ -18,16 +18,16 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// pullBytes is how much of a file one message holds.
+// pullBytes is the maximum amount of file data in one message.
 const pullBytes = 256 << 10
 
-// peerService gives image files and etcd snapshots to other agents.
+// peerService serves image files and etcd snapshots to other agents.
 type peerService struct {
 	agentv1.UnimplementedPeerServiceServer
 	service *Service
 }
 
-// Pull sends a file by its digest, as it comes.
+// Pull streams the file with the given digest, even while this host is still downloading it.
 func (p *peerService) Pull(req *agentv1.PullRequest, stream grpc.ServerStreamingServer[agentv1.PullResponse]) error {
 	s := p.service
 	if err := checkFields(req); err != nil {
@@ -98,13 +98,13 @@ func sendSnapshot(file *os.File, token k3s.Secret, stream grpc.ServerStreamingSe
 	}
 }
 
-// agents are the other agents of the fleet, over mutual TLS.
+// agents is the client for the other agents of the fleet. It uses mutual TLS.
 type agents struct {
 	credentials *rpc.Credentials
 	log         *slog.Logger
 }
 
-// Pull asks another agent for an image; its connection is the pull's own.
+// Pull requests an image from another agent, on a new connection.
 func (a *agents) Pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (image.Pulled, error) {
 	p, head, err := a.pull(ctx, peer, req)
 	if err != nil {
@@ -147,10 +147,10 @@ func (a *agents) pull(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1
 	return p, first.GetHead(), nil
 }
 
-// pulled reads the bytes of a pull.
+// pulled is an io.ReadCloser over a Pull stream.
 type pulled struct {
 	stream grpc.ServerStreamingClient[agentv1.PullResponse]
-	piece  piece // what came last
+	piece  piece // the last message received
 	close  func() error
 }
 
@@ -160,7 +160,7 @@ func (p *pulled) Read(b []byte) (int, error) {
 			return 0, err
 		}
 	}
-	return p.piece.in.Read(b) // what was read to its end is let go of
+	return p.piece.in.Read(b) // releases each buffer once it is fully read
 }
 
 // Close ends the pull and its connection.

@@ -11,23 +11,23 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 )
 
-// dataField is the number of PullResponse.data.
+// dataField is the protobuf field number of PullResponse.data.
 const dataField = 2
 
-// piece is a PullResponse with data, whose bytes are not copied on their way.
+// piece is a PullResponse with data that is encoded and decoded without copying the data.
 type piece struct {
-	data mem.Buffer  // to be sent
-	in   *mem.Reader // of what came
+	data mem.Buffer  // data to send
+	in   *mem.Reader // data received
 }
 
-// Encode gives what the generated code would.
+// Encode returns the same bytes as the generated code would.
 func (p *piece) Encode() mem.BufferSlice {
 	head := protowire.AppendTag(nil, dataField, protowire.BytesType)
 	head = protowire.AppendVarint(head, uint64(p.data.Len())) //nolint:gosec // a length
 	return mem.BufferSlice{mem.SliceBuffer(head), p.data}
 }
 
-// Decode takes any PullResponse.
+// Decode accepts any PullResponse. It avoids the copy if the message holds only data.
 func (p *piece) Decode(message mem.BufferSlice) error {
 	in := message.Reader()
 	tag, err := binary.ReadUvarint(in)
@@ -45,8 +45,8 @@ func (p *piece) Decode(message mem.BufferSlice) error {
 	return nil
 }
 
-// pieces are buffers of pullBytes. gRPC's own pool has no such size and clears
-// each before it gives it.
+// pieces is a pool of buffers of pullBytes. gRPC's default pool lacks this size, and zeroes each
+// buffer before reuse.
 var pieces mem.BufferPool = &piecePool{sync.Pool{New: func() any {
 	b := make([]byte, pullBytes)
 	return &b

@@ -13,9 +13,9 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// PortsClosed returns why Proxmox's firewall lets nobody reach the agent that a
-// configuration file is for, or the controller beside it; empty if it does not, or if that
-// is not known. address is for an agent that is not configured yet.
+// PortsClosed returns why Proxmox's firewall blocks the agent configured in file, or a controller
+// on the same host. It returns "" if the ports are open or their state is unknown. address is used
+// if the agent is not configured yet.
 func PortsClosed(file, address string) string {
 	c, err := LoadConfig(file)
 	if err != nil {
@@ -27,7 +27,7 @@ func PortsClosed(file, address string) string {
 	return ""
 }
 
-// PortsOpen says whether Proxmox's firewall lets others reach the agent, and a controller
+// PortsOpen reports whether Proxmox's firewall lets other hosts reach the agent, and a controller
 // on the same host.
 func (c Config) PortsOpen() *homelabv1.Fact {
 	self, err := netip.ParseAddr(c.Advertise)
@@ -36,7 +36,7 @@ func (c Config) PortsOpen() *homelabv1.Fact {
 	}
 	ports := []host.Port{{Proto: "tcp", Number: c.Port}}
 	gossip := []int{c.GossipPort}
-	// The controller's faults are its own to tell.
+	// Errors in the controller's configuration are ignored here; the controller reports them.
 	other := struct {
 		Name       string `yaml:"name"`
 		Port       int    `yaml:"port"`

@@ -14,35 +14,35 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// renewTimeout bounds asking one controller for a new certificate.
+// renewTimeout is the timeout for requesting a new certificate from one controller.
 const renewTimeout = 3 * time.Second
 
-// askAgain is how long an agent goes by what it was told before it asks again by itself:
-// one that was cut off from the network may have missed that there is another root, and
-// would be told no more. askSoon is how soon one asks whom nobody told yet.
+// askAgain is how often the agent polls the controllers for the current trust. An agent that was
+// cut off from the network may have missed a new root, and would get no more updates. askSoon is
+// the interval until a controller has sent the trust for the first time.
 const (
 	askAgain = 5 * time.Minute
 	askSoon  = 5 * time.Second
-	// routePoll is how often one asks who has no network yet.
+	// routePoll is the retry interval while the host has no network yet.
 	routePoll = 200 * time.Millisecond
-	// settleTimeout bounds one round of it, with a few controllers that are off.
+	// settleTimeout limits one poll, and allows for a few controllers that are down.
 	settleTimeout = 30 * time.Second
 )
 
-// begin is what comes before anything is served or called: the list of revoked
-// certificates, and a new certificate when ours has expired while this host was off.
+// begin fetches the revocation list, and renews the certificate if it expired while this host was
+// off. It runs before the agent serves or makes other calls.
 func (t *trust) begin(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout)
 	defer cancel()
 	if err := retryWithoutRoute(ctx, t.settle); err != nil {
-		// It is tried again while we serve.
+		// keepAsking retries while the agent serves.
 		t.log.Warn("no controller sent the list of trusted roots, so the old list is still used", "ends", t.creds.NotAfter(), "error", err)
 	}
 }
 
-// retryWithoutRoute repeats ask for askTimeout as long as there is no route to the
-// controllers: a host that boots may be faster than its bridge or the switch. It does not
-// wait for a controller that is there and does not answer.
+// retryWithoutRoute retries ask for up to askTimeout while there is no route to the controllers: a
+// host may boot faster than its bridge or the switch. It does not retry a reachable controller that
+// does not answer.
 func retryWithoutRoute(ctx context.Context, ask func(context.Context) error) error {
 	patient, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -54,8 +54,8 @@ func retryWithoutRoute(ctx context.Context, ask func(context.Context) error) err
 	}
 }
 
-// noRoute returns whether the kernel knows no route to an address. gRPC passes on only the
-// text.
+// noRoute reports whether err means that the kernel has no route. It compares text, because gRPC
+// does not keep the errno.
 func noRoute(err error) bool {
 	for _, e := range []syscall.Errno{syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.EADDRNOTAVAIL} {
 		if strings.Contains(err.Error(), e.Error()) {
@@ -65,9 +65,9 @@ func noRoute(err error) bool {
 	return false
 }
 
-// settle asks for the trust in force. When our certificate has expired, or a controller and
-// this agent do not accept each other, there may be a new root: then a renewal gives both
-// the certificate and the root.
+// settle fetches the current trust. If the agent's certificate has expired, or either side rejects
+// the other, there may be a new root. settle then renews the certificate, which also fetches the
+// root.
 func (t *trust) settle(ctx context.Context) error {
 	if !t.creds.Now().After(t.creds.NotAfter()) {
 		err := t.ask(ctx)
@@ -78,7 +78,7 @@ func (t *trust) settle(ctx context.Context) error {
 	return t.renew(ctx)
 }
 
-// keepAsking asks again and again until ctx ends, so that nothing is missed for long.
+// keepAsking polls for the current trust until ctx ends, so that a missed update is soon caught up.
 func (t *trust) keepAsking(ctx context.Context) error {
 	for {
 		wait := askAgain
@@ -102,8 +102,8 @@ func (t *trust) hasTrust() bool {
 	return t.told
 }
 
-// renew asks the controllers, one after the other, for a new certificate. It also takes the
-// trust in the answer: roots and gossip keys may have changed.
+// renew asks each controller in turn for a new certificate. It also applies the trust in the
+// response, because roots and gossip keys may have changed.
 func (t *trust) renew(ctx context.Context) error {
 	controllers, err := t.remembered()
 	if err != nil {
@@ -138,7 +138,7 @@ func (t *trust) renewAt(ctx context.Context, c knownController) error {
 	if err != nil {
 		return err
 	}
-	// The new one may be below a new root.
+	// The new certificate may be signed by a new root.
 	changed, err := t.creds.SetCertificateAndRoots(resp.GetCertificate(), resp.GetTrust().GetRoots())
 	if err != nil {
 		return err

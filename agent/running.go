@@ -21,26 +21,26 @@ import (
 	"github.com/homeiac/homelab/internal/tracing"
 )
 
-// runningStep is one step that is being executed. Its events are kept until it has ended,
-// so that every caller gets all of them.
+// runningStep is a step in progress. It buffers its events until it ends, so that every caller gets
+// all of them.
 type runningStep struct {
 	step   *homelabv1.Step
 	run    int64
 	since  time.Time
 	limit  time.Duration
-	span   tracing.Span // of whoever asked for it
+	span   tracing.Span // the caller's span
 	handle func(context.Context, step.Emit) (*agentv1.StepResult, error)
 
 	mu      sync.Mutex
 	events  []*homelabv1.Event
-	changed chan struct{} // closed and replaced with each event and at the end
+	changed chan struct{} // closed and replaced at each event and when the step ends
 	phase   string
 	ended   bool
 	result  *agentv1.StepResult
 	err     error
 }
 
-// runningSteps are the steps that one agent executes, at most one for each guest.
+// runningSteps tracks the steps in progress on this agent, at most one per guest.
 type runningSteps struct {
 	host string
 	log  *slog.Logger
@@ -48,10 +48,10 @@ type runningSteps struct {
 	mu    sync.Mutex
 	byKey map[string]*runningStep
 	begun chan *runningStep
-	// ending is closed when no more steps are begun, over when none is left.
+	// ending is closed when shutdown begins, and over when the last step has ended.
 	ending, over chan struct{}
-	supervisor   *daemon.Supervisor    // nil tells nobody
-	called       func(*homelabv1.Call) // gets each call of a program; nil is nobody
+	supervisor   *daemon.Supervisor    // may be nil
+	called       func(*homelabv1.Call) // receives each program call; may be nil
 }
 
 func newRunningSteps(host string, log *slog.Logger) *runningSteps {
@@ -61,13 +61,12 @@ func newRunningSteps(host string, log *slog.Logger) *runningSteps {
 	}
 }
 
-// run executes the steps that begin passes to it, until ctx ends. The steps end with it: a
-// step belongs to the agent, and not to the call that asked for it. A wait or a transfer
-// ends at once; a program that works on a VM ends by itself, or is left alone after
-// step.StopGrace. Then run returns.
+// run executes the steps that begin passes to it, until ctx ends. Steps run under ctx, not under
+// the call that requested them. When ctx ends, waits and transfers stop at once, and a program that
+// works on a VM gets up to step.StopGrace to finish. Then run returns.
 //
-// This loop also feeds the watchdog. It waits for no step, so that a qm that hangs is no
-// reason to kill the agent.
+// This loop also feeds the watchdog. It never blocks on a step, so a hung qm does not get the agent
+// killed.
 func (f *runningSteps) run(ctx context.Context) error {
 	var steps sync.WaitGroup
 	defer close(f.over)
@@ -85,15 +84,15 @@ func (f *runningSteps) run(ctx context.Context) error {
 		case r := <-begun:
 			steps.Go(func() { r.execute(ctx, f.host, f.log, f.called) })
 		case <-beat:
-			f.list() // an agent that is locked up is as dead as a loop that stands still
+			f.list() // takes the locks, so that a deadlock also stops the watchdog
 			f.supervisor.FeedWatchdog()
 		}
 	}
 }
 
-// begin starts a step under a key, or is Busy while another step has the key. While the
-// agent ends, begin waits for that end and is Unavailable then: a controller that gets the
-// error at once asks again at once, and gives up before the next agent is there.
+// begin starts a step under key. It returns ErrBusy while another step holds the key. During
+// shutdown, begin waits for the last step to end before it returns ErrUnavailable. Otherwise the
+// controller would retry at once, and give up before the agent has restarted.
 func (f *runningSteps) begin(ctx context.Context, key string, r *runningStep) error {
 	r.since, r.changed = time.Now(), make(chan struct{})
 	f.mu.Lock()
@@ -107,7 +106,8 @@ func (f *runningSteps) begin(ctx context.Context, key string, r *runningStep) er
 	f.mu.Unlock()
 	handle := r.handle
 	r.handle = func(ctx context.Context, e step.Emit) (*agentv1.StepResult, error) {
-		// Before the end is reported: the controller may then begin the next step at once.
+		// Release the key before the result is reported: the controller may send the next step at
+		// once.
 		defer f.drop(key)
 		return handle(ctx, e)
 	}
@@ -129,7 +129,7 @@ func (f *runningSteps) drop(key string) {
 	delete(f.byKey, key)
 }
 
-// list returns the running steps, by id.
+// list returns the running steps, sorted by id.
 func (f *runningSteps) list() []*homelabv1.StepInFlight {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -143,7 +143,7 @@ func (f *runningSteps) list() []*homelabv1.StepInFlight {
 	return out
 }
 
-// works returns whether a step for that VM is running.
+// works returns the id of a running step that works on the VM, if there is one.
 func (f *runningSteps) works(vmid int32) (step string, yes bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -161,7 +161,7 @@ func (r *runningStep) doing() string {
 	return r.phase
 }
 
-// execute runs the step to its end. called gets each call of a program; nil is nobody.
+// execute runs the step to completion. called receives each program call, and may be nil.
 func (r *runningStep) execute(life context.Context, host string, log *slog.Logger, called func(*homelabv1.Call)) {
 	ctx, cancel := context.WithTimeout(life, r.limit)
 	defer cancel()
@@ -190,7 +190,7 @@ func (r *runningStep) execute(life context.Context, host string, log *slog.Logge
 	})
 	took := time.Since(r.since).Round(time.Millisecond)
 	if err != nil && life.Err() != nil {
-		// Whatever it was, what the step was about is to be looked at again.
+		// Whatever the error was, the agent is shutting down, so the controller must observe again.
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "%w: %w", errEnding, err)
 	}
 	if err != nil {
@@ -204,7 +204,8 @@ func (r *runningStep) execute(life context.Context, host string, log *slog.Logge
 	r.wake()
 }
 
-// protect keeps a panic in one step from ending the agent, and with it all others.
+// protect runs the handler and recovers from a panic, so that one step cannot crash the agent and
+// all other steps.
 func (r *runningStep) protect(ctx context.Context, log *slog.Logger, e step.Emit) (result *agentv1.StepResult, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -215,14 +216,14 @@ func (r *runningStep) protect(ctx context.Context, log *slog.Logger, e step.Emit
 	return r.handle(ctx, e)
 }
 
-// wake wakes the followers; mu is held.
+// wake notifies the callers of follow. r.mu must be held.
 func (r *runningStep) wake() {
 	close(r.changed)
 	r.changed = make(chan struct{})
 }
 
-// follow sends the events from the first one on, and returns the result of the step. When
-// ctx or send ends it, the step goes on.
+// follow sends all events of the step, from the first, and returns its result. If ctx ends or send
+// fails, follow returns and the step keeps running.
 func (r *runningStep) follow(ctx context.Context, send func(*homelabv1.Event) error) (*agentv1.StepResult, error) {
 	for n := 0; ; {
 		r.mu.Lock()

@@ -9,10 +9,10 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 )
 
-// maxPiece bounds one message of output, in bytes.
+// maxPiece is the maximum size of one output message, in bytes.
 const maxPiece = 64 << 10
 
-// sender passes the output of a command on as it comes.
+// sender streams a command's output to the caller.
 type sender struct {
 	mu     sync.Mutex
 	stream grpc.ServerStreamingServer[agentv1.ExecResponse]

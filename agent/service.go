@@ -25,12 +25,12 @@ import (
 	"github.com/homeiac/homelab/internal/tracing"
 )
 
-// Service answers controllers. It executes steps while Work runs.
+// Service implements the gRPC API that controllers call. It executes steps only while Work runs.
 type Service struct {
 	agentv1.UnimplementedAgentServiceServer
 
 	name, fleet, pauseFile string
-	ports                  func() *homelabv1.Fact // whether the firewall lets others reach us
+	ports                  func() *homelabv1.Fact // reports whether the firewall lets other hosts reach the agent
 
 	driver   driver.Full
 	host     *host.Host
@@ -46,8 +46,8 @@ type Service struct {
 	now      func() time.Time
 }
 
-// NewService opens the agent's state, and creates it at the first start: its SSH
-// key, fence and intents.
+// NewService opens the agent's state (SSH key, fence and intents), and creates it at the first
+// start.
 func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Service, error) {
 	if err := os.MkdirAll(cfg.State, 0o700); err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	return s, nil
 }
 
-// Work executes steps until ctx ends, and then ends them (see runningSteps.run).
+// Work executes steps until ctx ends, and then stops them (see runningSteps.run).
 func (s *Service) Work(ctx context.Context) error { return s.running.run(ctx) }
 
 // Run executes one step, and streams its events until it has ended.
@@ -119,7 +119,7 @@ func (s *Service) begin(call context.Context, req *agentv1.RunRequest) (*running
 	return r, s.running.begin(call, stepKey(req), r)
 }
 
-// Exec runs one command in a guest, as root, as qm guest exec does.
+// Exec runs a command as root in a guest, like qm guest exec.
 func (s *Service) Exec(req *agentv1.ExecRequest, stream grpc.ServerStreamingServer[agentv1.ExecResponse]) error {
 	ctx := stream.Context()
 	if len(req.GetArgv()) == 0 {
@@ -133,7 +133,7 @@ func (s *Service) Exec(req *agentv1.ExecRequest, stream grpc.ServerStreamingServ
 		return err
 	}
 	defer sh.Close()
-	// Both streams of a command write at once; a gRPC stream takes one at a time.
+	// stdout and stderr are written concurrently, but a gRPC stream allows only one Send at a time.
 	out := newSender(stream)
 	exit, err := sh.Command(ctx, req.GetArgv(), strings.NewReader(string(req.GetStdin())), out.stdout(), out.stderr())
 	if err != nil {
@@ -142,7 +142,7 @@ func (s *Service) Exec(req *agentv1.ExecRequest, stream grpc.ServerStreamingServ
 	return stream.Send(&agentv1.ExecResponse{Part: &agentv1.ExecResponse_Exit{Exit: int32(exit)}})
 }
 
-// Credentials reads the join token or the kubeconfig in a server.
+// Credentials reads the join token or the kubeconfig from a k3s server.
 func (s *Service) Credentials(ctx context.Context, req *agentv1.CredentialsRequest) (*agentv1.CredentialsResponse, error) {
 	if err := checkFields(req); err != nil {
 		return nil, err
@@ -150,7 +150,7 @@ func (s *Service) Credentials(ctx context.Context, req *agentv1.CredentialsReque
 	return s.cluster.Credentials(ctx, req)
 }
 
-// MayLeave answers whether a server may be stopped so that it can leave the cluster.
+// MayLeave reports whether a server may be stopped to remove it from the cluster.
 func (s *Service) MayLeave(ctx context.Context, req *agentv1.MayLeaveRequest) (*agentv1.MayLeaveResponse, error) {
 	if err := checkFields(req); err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func (s *Service) MayLeave(ctx context.Context, req *agentv1.MayLeaveRequest) (*
 	return &agentv1.MayLeaveResponse{Allowed: allowed}, nil
 }
 
-// ListSnapshots lists the etcd snapshots that this host keeps.
+// ListSnapshots lists the etcd snapshots stored on this host.
 func (s *Service) ListSnapshots(_ context.Context, req *agentv1.ListSnapshotsRequest) (*agentv1.ListSnapshotsResponse, error) {
 	if err := checkFields(req); err != nil {
 		return nil, err
@@ -178,7 +178,7 @@ func (s *Service) ListSnapshots(_ context.Context, req *agentv1.ListSnapshotsReq
 	return resp, nil
 }
 
-// ResolveImage reads the list of checksums of an image's source.
+// ResolveImage looks up an image's digests in the checksum list of its source.
 func (s *Service) ResolveImage(ctx context.Context, req *agentv1.ResolveImageRequest) (*agentv1.ResolveImageResponse, error) {
 	if err := checkFields(req); err != nil {
 		return nil, err

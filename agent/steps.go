@@ -17,9 +17,9 @@ import (
 
 var errUnasked = errors.New("it was only waiting, and the run has ended")
 
-// handle runs the step's handler for a call. The step goes on when the call ends, unless it
-// only waits: then it would keep the next step from the guest, and nothing is half done
-// without it.
+// handle runs the step's handler. The step keeps running when the call ends, unless it is only
+// waiting. A waiting step is canceled: it would block the guest's next step, and it leaves nothing
+// half done.
 func (s *Service) handle(call, ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	a := req.GetStep().GetAction()
 	handler := s.handlers[a]
@@ -29,7 +29,7 @@ func (s *Service) handle(call, ctx context.Context, req *agentv1.RunRequest, e s
 	case handler == nil:
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this agent does not know the action %s", a)
 	}
-	if req.GetReinstalls() && !action.Of(a).OnlyWaits { // the first step of a recreation
+	if req.GetReinstalls() && !action.Of(a).OnlyWaits { // set on the first step of a recreation
 		if err := s.cluster.CheckSources(ctx, req); err != nil {
 			return nil, err
 		}
@@ -42,7 +42,7 @@ func (s *Service) handle(call, ctx context.Context, req *agentv1.RunRequest, e s
 			context.AfterFunc(call, func() { giveUp(errUnasked) })
 		}
 	})
-	// A join may only wait too, and says so when it begins to.
+	// A join may also end up only waiting; it emits this event itself at that point.
 	if action.Of(a).OnlyWaits {
 		emit.OnlyWaits()
 	}
@@ -53,16 +53,15 @@ func (s *Service) handle(call, ctx context.Context, req *agentv1.RunRequest, e s
 	return result, err
 }
 
-// stepKey is what a step has to itself while it is at work: its guest, or
-// what it does with an image. A step through a server has the guest that it is
-// about, wherever that is, and not the server: several may go through one. A
-// snapshot that is about no guest is one at a time.
+// stepKey returns the key that a step locks while it runs: its guest, or the step's id for work on
+// an image. A step that runs through a server locks its target guest, not the server, so several
+// such steps can use one server. Snapshots without a guest share one key.
 func stepKey(req *agentv1.RunRequest) string {
 	switch {
 	case isImageWork(req):
 		return "image " + req.GetStep().GetId()
 	case removesLearner(req):
-		// It works on the cluster through a server; the guest is another host's.
+		// This step changes the cluster through a server; its guest is on another host.
 		return "etcd through " + req.GetWant().GetIdentity().GetGuest()
 	case req.GetStep().GetGuest() == "":
 		return "snapshot"
@@ -70,23 +69,22 @@ func stepKey(req *agentv1.RunRequest) string {
 	return "guest " + req.GetStep().GetGuest()
 }
 
-// isImageWork says whether a step is about an image or a template of one, and no
-// guest.
+// isImageWork reports whether a step works on an image or a template instead of a guest.
 func isImageWork(req *agentv1.RunRequest) bool {
 	return action.Of(req.GetStep().GetAction()).Subject == action.Image
 }
 
 func removesLearner(req *agentv1.RunRequest) bool {
-	// A rollback is the only step that destroys something and names a cluster.
+	// A learner's rollback is the only step that always destroys and also has k3s settings.
 	return action.Of(req.GetStep().GetAction()).AlwaysDestroys && req.GetK3S() != nil
 }
 
-// throughServer says whether a step is done on the cluster, through a server here.
+// throughServer reports whether a step changes the cluster through a server on this host.
 func throughServer(req *agentv1.RunRequest) bool {
 	return action.Of(req.GetStep().GetAction()).ThroughServer()
 }
 
-// checkRun finds requests that make no sense, or are meant for others.
+// checkRun rejects a request that is invalid, or is meant for another host or fleet.
 func (s *Service) checkRun(req *agentv1.RunRequest) error {
 	step, id := req.GetStep(), req.GetWant().GetIdentity()
 	if err := checkFields(req); err != nil {
@@ -118,7 +116,7 @@ func (s *Service) checkRun(req *agentv1.RunRequest) error {
 	return nil
 }
 
-// checkImageWork checks a step about an image or a template.
+// checkImageWork validates a step on an image or a template.
 func (s *Service) checkImageWork(req *agentv1.RunRequest) error {
 	step, template := req.GetStep(), req.GetTemplate()
 	switch {
@@ -146,9 +144,8 @@ func (s *Service) checkIdentity(step *homelabv1.Step, id *homelabv1.Identity) er
 	return nil
 }
 
-// checkThrough checks a step that is done through a server. The guest that it is
-// about may have no VM any more, or never had one that we know: of its identity
-// only what is there must fit.
+// checkThrough validates a step that runs through a server. The target guest may have no VM, or
+// none that we ever knew, so its identity is checked only if the request has one.
 func (s *Service) checkThrough(req *agentv1.RunRequest) error {
 	step, server, id := req.GetStep(), req.GetThrough().GetIdentity(), req.GetWant().GetIdentity()
 	if err := s.checkIdentity(step, server); err != nil {
@@ -171,7 +168,7 @@ func (s *Service) checkThrough(req *agentv1.RunRequest) error {
 	return nil
 }
 
-// holderName stands in the mark of a holder VM where the guest's name would.
+// holderName returns the name that replaces the guest's name in the mark of its holder VM.
 func holderName(guest string) string { return "holder@" + guest }
 
 func (s *Service) checkHolder(req *agentv1.RunRequest) error {
@@ -195,7 +192,7 @@ func (s *Service) checkHolder(req *agentv1.RunRequest) error {
 	return nil
 }
 
-// paused says why this host changes nothing at present, "" when it may.
+// paused returns why changes on this host are paused, or "" if they are not.
 func (s *Service) paused() string {
 	data, err := os.ReadFile(s.pauseFile)
 	switch {

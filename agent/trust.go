@@ -23,30 +23,29 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// askTimeout bounds asking the controllers for the trust in force at the start: the
-// longest that an agent waits with nobody there.
+// askTimeout limits a request to the controllers for the current trust. At startup, the agent waits
+// this long if no controller answers.
 const askTimeout = 5 * time.Second
 
-// trust is what this agent trusts, as controllers send it: roots, revocations and gossip
-// keys. It is kept on disk, so that it holds from the next start on.
+// trust holds the roots, revocations and gossip keys that controllers send. It stores them on disk,
+// so that they survive a restart.
 type trust struct {
 	creds       *rpc.Credentials
-	gossipKeys  string // the file
-	controllers string // the file with those that were ever seen
+	gossipKeys  string // path of the gossip key file
+	controllers string // path of the file that lists the known controllers
 	log         *slog.Logger
 
-	// roots gets a value when the bundle of roots has changed, since our certificate may
-	// have to change too.
+	// roots signals that the root bundle changed, so the agent's certificate may need renewal.
 	roots chan struct{}
 
 	mu sync.Mutex
-	// ring changes the keys of the gossip; nil before it is there.
+	// ring replaces the gossip keys. It is nil until the gossip is set up.
 	ring func([][]byte) error
-	// told is whether any controller has sent its trust since the start.
+	// told is true once a controller has sent the trust since startup.
 	told bool
 }
 
-// openTrust reads what was kept: before anything is called or served.
+// openTrust loads the stored trust. It must run before the agent serves or makes calls.
 func openTrust(cfg Config, creds *rpc.Credentials, log *slog.Logger) (*trust, error) {
 	t := &trust{
 		creds: creds, gossipKeys: cfg.GossipKeys, controllers: filepath.Join(cfg.State, "controllers.json"), log: log, roots: make(chan struct{}, 1),
@@ -54,7 +53,7 @@ func openTrust(cfg Config, creds *rpc.Credentials, log *slog.Logger) (*trust, er
 	return t, creds.LoadRevocations(filepath.Join(cfg.State, "revocations.pem"))
 }
 
-// SetTrust takes the trust that is in force from now on.
+// SetTrust applies the trust that a controller sends, and returns the agent's revocation list.
 func (s *Service) SetTrust(_ context.Context, req *agentv1.SetTrustRequest) (*agentv1.SetTrustResponse, error) {
 	if s.trust == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this agent keeps no list of revoked certificates")
@@ -68,8 +67,8 @@ func (s *Service) SetTrust(_ context.Context, req *agentv1.SetTrustRequest) (*ag
 	return &agentv1.SetTrustResponse{Revocations: s.trust.creds.Revocations().PEM()}, nil
 }
 
-// take keeps and applies what a controller sends. It leaves an older list of revocations
-// aside: the controller learns ours from the answer.
+// take stores and applies the trust from a controller. It ignores a revocation list older than the
+// agent's; the controller gets the newer list in the response.
 func (t *trust) take(told *trustv1.Trust) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -78,7 +77,7 @@ func (t *trust) take(told *trustv1.Trust) error {
 			t.log.Warn("controller address not stored", "controller", c.GetName(), "error", err)
 		}
 	}
-	// The roots come first: the list may be signed below a new one.
+	// Apply the roots first: the revocation list may be signed under a new root.
 	if len(told.GetRoots()) > 0 {
 		if changed, err := t.creds.SetRoots(told.GetRoots()); err != nil {
 			return err
@@ -86,7 +85,7 @@ func (t *trust) take(told *trustv1.Trust) error {
 			t.log.Info("the bundle of roots changed", "number", pki.BundleNumber(told.GetRoots()))
 			select {
 			case t.roots <- struct{}{}:
-			default: // one is waiting there already
+			default: // a signal is already pending
 			}
 		}
 	}
@@ -122,25 +121,24 @@ func (t *trust) take(told *trustv1.Trust) error {
 	return t.ring(told.GetGossipKeys())
 }
 
-// setRing gives take the function that changes the running gossip's keys.
+// setRing sets the function that take calls to replace the gossip keys.
 func (t *trust) setRing(ring func([][]byte) error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.ring = ring
 }
 
-// knownController is a controller that was seen once.
+// knownController is a controller that this agent has seen.
 type knownController struct {
 	Name    string `json:"name"`
-	Address string `json:"address"` // IP:PORT of its gRPC
-	// Enrol is where certificates are renewed, IP:PORT; empty while it is not known.
+	Address string `json:"address"` // IP:PORT of its gRPC server
+	// Enrol is the IP:PORT for certificate renewal, or empty if unknown.
 	Enrol string `json:"enrol,omitempty"`
 }
 
-// ask asks all controllers that this agent has ever seen for the trust in force, and takes
-// the first answer. With no controller there, what was kept holds. It comes before the
-// agent serves or calls anybody, so that an agent that was off learns first which
-// certificates were revoked.
+// ask requests the current trust from all known controllers, and applies the first valid response.
+// If none answers, the stored trust stays in force. At startup, ask runs before any other call, so
+// that an agent that was off first learns which certificates were revoked.
 func (t *trust) ask(ctx context.Context) error {
 	controllers, err := t.remembered()
 	if err != nil {
@@ -175,7 +173,7 @@ func (t *trust) ask(ctx context.Context) error {
 	return err
 }
 
-// present asks one controller.
+// present requests the current trust from one controller.
 func (t *trust) present(ctx context.Context, c knownController) (*trustv1.Trust, error) {
 	conn, err := rpc.Dial(rpc.Target{Address: c.Address, Role: pki.RoleController, Name: c.Name, Credentials: t.creds, Log: t.log})
 	if err != nil {
@@ -198,8 +196,8 @@ func (t *trust) remembered() ([]knownController, error) {
 	return all, err
 }
 
-// follow remembers the controllers that are in the gossip, until ctx ends. Their
-// certificates are checked when they are asked; the gossip is no proof.
+// follow records the controllers that appear in the gossip, until ctx ends. The gossip proves
+// nothing: a controller's certificate is verified when the agent calls it.
 func (t *trust) follow(ctx context.Context, g *gossip.Gossip) error {
 	changed := g.Watch(ctx)
 	for {
@@ -212,7 +210,7 @@ func (t *trust) follow(ctx context.Context, g *gossip.Gossip) error {
 	}
 }
 
-// rememberAll adds the controllers among the peers.
+// rememberAll records the live controllers among peers.
 func (t *trust) rememberAll(peers []gossip.Peer) error {
 	var all []knownController
 	for _, p := range peers {
@@ -225,15 +223,15 @@ func (t *trust) rememberAll(peers []gossip.Peer) error {
 	return t.remember(all...)
 }
 
-// maxKnown bounds the controllers that are remembered: anybody with the gossip's key
-// can claim to be one.
+// maxKnown limits the number of stored controllers, because anybody with the gossip key can claim
+// to be a controller.
 const maxKnown = 16
 
-// remember adds controllers, the latest first. The mutex is held.
+// remember adds controllers to the front of the stored list. t.mu must be held.
 func (t *trust) remember(all ...knownController) error {
 	old, err := t.remembered()
 	if err != nil {
-		old = nil // written again
+		old = nil // overwrite an unreadable file
 	}
 	for _, k := range old {
 		i := slices.IndexFunc(all, func(n knownController) bool { return n.Name == k.Name })
@@ -241,7 +239,7 @@ func (t *trust) remember(all ...knownController) error {
 		case i < 0:
 			all = append(all, k)
 		case all[i].Enrol == "":
-			all[i].Enrol = k.Enrol // the gossip does not say
+			all[i].Enrol = k.Enrol // the gossip does not carry this address
 		}
 	}
 	all = all[:min(len(all), maxKnown)]
