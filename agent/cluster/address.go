@@ -12,9 +12,10 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// follow has a member's k3s use the present token, the guest's present addresses, and the present address
-// of the server through which it joined. k3s does not start with an address that the guest no longer has. A
-// server then waits until etcd knows its new address (movePeer), also after an attempt that was cut off.
+// follow updates a member's k3s with the current token, the guest's current addresses, and the
+// current address of the server it joined through. k3s does not start with an address that the
+// guest no longer has. A server then waits until etcd knows its new address (movePeer), even after
+// an interrupted attempt.
 func (j *joining) follow(ctx context.Context, p k3s.Probe) error {
 	if err := j.startWithToken(ctx, p); err != nil {
 		return err
@@ -32,7 +33,7 @@ func (j *joining) follow(ctx context.Context, p k3s.Probe) error {
 	if err != nil || lost == "" && !through.IsValid() {
 		return err
 	}
-	if j.moved = lost != ""; !j.moved { // one that reaches the cluster needs the address at its next start only
+	if j.moved = lost != ""; !j.moved { // a connected member needs the new server address only at its next start
 		missing, err := j.member(ctx, false)
 		j.moved = err != nil || missing != ""
 	}
@@ -41,13 +42,13 @@ func (j *joining) follow(ctx context.Context, p k3s.Probe) error {
 	}
 	if j.moved {
 		j.e.Progress(j.phase, text)
-		j.k3s.Version = p.Version.Value // which stays
+		j.k3s.Version = p.Version.Value // keep the installed version
 	}
 	return j.run(ctx, "config", k3s.AddressScript(j.role, own, through, j.moved))
 }
 
-// presentOf gives the addresses that a member's k3s uses. Where the guest no longer has one, the one
-// that took its place stands there, and lost is the old one.
+// presentOf returns the addresses in used, with each address that the guest no longer has replaced
+// by its successor. lost is the address that was replaced.
 func (j *joining) presentOf(used []string, p k3s.Probe) (own []netip.Addr, lost string) {
 	for _, text := range used {
 		a, err := netip.ParseAddr(text)
@@ -64,8 +65,9 @@ func (j *joining) presentOf(used []string, p k3s.Probe) (own []netip.Addr, lost 
 	return own, lost
 }
 
-// newServer is the server that an agent is to use when no server has the address that it uses; else
-// zero. A server with data does not use it.
+// newServer returns another server address for a k3s agent whose configured address no longer
+// belongs to any server. Otherwise it returns the zero Addr. A server with etcd data does not use
+// this address.
 func (j *joining) newServer(ctx context.Context, used string) (netip.Addr, error) {
 	servers := j.k3s.GetServers()
 	if j.role != k3s.Agent || used == "" || len(servers) == 0 || j.k3s.GetServerUrl() == "" || slices.Contains(slices.Concat(servers, j.k3s.GetTlsSans()), used) {
@@ -74,9 +76,9 @@ func (j *joining) newServer(ctx context.Context, used string) (netip.Addr, error
 	return j.through(ctx)
 }
 
-// movePeer tells etcd the new address of this server; zero is none. etcd keeps the old one, and k3s
-// waits until both agree. Any server that has a leader is told: this one's own member may know none,
-// when the leader has moved too. movePeer returns what is in the way.
+// movePeer sets this server's peer address in etcd; a zero address does nothing. etcd keeps the old
+// address, and k3s waits until both agree. The update goes to any server that knows a leader: this
+// member may know none if the leader has moved too. movePeer returns what still blocks the update.
 func (m *etcdMember) movePeer(ctx context.Context, to netip.Addr, servers []string, e step.Emit) (missing string) {
 	if !to.IsValid() || m.name == "" {
 		return ""
@@ -88,7 +90,7 @@ func (m *etcdMember) movePeer(ctx context.Context, to netip.Addr, servers []stri
 	statuses := m.askAll(ctx, all)
 	n := slices.IndexFunc(all, func(one *etcdserverpb.Member) bool { return statuses[one.ID].answers && !statuses[one.ID].leaderless })
 	if n < 0 {
-		return "" // there is no quorum yet, which is told elsewhere
+		return "" // no quorum yet; another check reports that
 	}
 	m.client.SetEndpoints(all[n].ClientURLs...)
 	defer m.client.SetEndpoints(all[0].ClientURLs...)

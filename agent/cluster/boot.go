@@ -52,15 +52,16 @@ func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	return r, nil
 }
 
-// booting is the wait for one guest.
+// booting holds the state of the wait for one guest to boot.
 type booting struct {
 	s     *Steps
 	want  *homelabv1.GuestWant
 	began time.Time
-	sh    *guest.Shell // nil while it cannot be reached
-	// wrongSince is since when SSH answers with another host key; zero when it does not.
+	sh    *guest.Shell // nil while the guest is unreachable
+	// wrongSince is when SSH began to present an unexpected host key, or zero.
 	wrongSince time.Time
-	// refused says that the guest's network is up and its SSH server is not yet. That is cheap to check again.
+	// refused is true if the guest's network is up but its SSH server is not. That state is cheap
+	// to poll.
 	refused bool
 }
 
@@ -71,9 +72,8 @@ func (b *booting) drop() {
 	}
 }
 
-// reach connects to the guest. It replaces a connection through the guest agent by SSH as
-// soon as SSH answers. missing is what is still in the way; an error is what no waiting
-// will change.
+// reach connects to the guest. It switches from the guest agent to SSH as soon as SSH answers.
+// missing describes what it is still waiting for; an error means that waiting will not help.
 func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	if b.sh != nil && b.sh.SSHError() == nil {
 		return "", nil
@@ -92,7 +92,7 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	if err != nil {
 		return "", err
 	}
-	t.Patience = slowCheckLimit // it is waited for anyway, and a guest that boots is busy
+	t.Patience = slowCheckLimit // a booting guest is slow, and this step waits for it anyway
 	if b.sh != nil {
 		if sh, err := guest.Open(ctx, t, nil, nil, guest.Who{}); err == nil {
 			b.drop()
@@ -117,16 +117,16 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 		b.sh = sh
 		return "", nil
 	case err == nil:
-		_ = sh.Close() // the guest agent answers, and SSH will in a moment
+		_ = sh.Close() // wait for SSH, whose host key cloud-init is about to install
 	case errors.Is(err, errdefs.ErrDenied) && !patient:
 		return "", err
-	case errors.Is(err, errdefs.ErrUnsupported) && time.Since(b.began) > time.Minute: // else SSH may answer in a moment
+	case errors.Is(err, errdefs.ErrUnsupported) && time.Since(b.began) > time.Minute: // before that, SSH may still come up
 		return guest.Diagnose(b.want, vm, ssh, b.late(), 0) + "; " + guest.ExecBlocked, nil
 	}
 	return guest.Diagnose(b.want, vm, ssh, b.late(), b.hostCPU()), nil
 }
 
-// late is how much longer than at its last boot the guest has taken.
+// late returns how much longer this boot has taken than the guest's last boot.
 func (b *booting) late() time.Duration {
 	return time.Since(b.began) - b.s.Looker.memory.get(b.want.GetIdentity()).boot
 }
@@ -137,7 +137,8 @@ func (b *booting) awaitShell(ctx context.Context, e step.Emit) error {
 	err := b.awaitReached(ctx, e, limit)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		if extra := b.s.Looker.ExtraBootTime(b.want, b.hostCPU()); extra > 0 {
-			// It needs at least this long, also once its host is less busy.
+			// Remember this slow boot, so that the extra time still applies when the host is less
+			// busy.
 			b.s.Looker.memory.change(b.want.GetIdentity(), func(l *remembered) { l.boot = max(l.boot, time.Since(b.began)) })
 			return b.awaitReached(ctx, e, extra)
 		}
@@ -158,12 +159,12 @@ func (b *booting) awaitReached(ctx context.Context, e step.Emit, limit time.Dura
 	}})
 }
 
-// hostCPU is the share of this host's CPU that is in use, from 0 to 1.
+// hostCPU returns the host's CPU usage, from 0 to 1.
 func (b *booting) hostCPU() float64 { return b.s.Host.Observe(b.s.Now()).GetCpuLoad() }
 
-// longerBoot is how much longer than usual a guest may boot whose host is busy, or that
-// booted slowly before; 0 is no longer. A limit of the Spec is kept. Together with
-// cloud-init's time it stays within the step's deadline.
+// longerBoot returns the extra boot time for a guest whose host is busy, or that booted slowly
+// before. It returns 0 otherwise, and if the Spec sets its own timeout. The total, with
+// cloud-init's time, stays within the step's deadline.
 func longerBoot(want *homelabv1.GuestWant, cpu float64, before time.Duration) time.Duration {
 	if action.BootTimeout(want) != action.DefaultBoot || cpu < guest.BusyHost && before < action.DefaultBoot/2 {
 		return 0
@@ -171,11 +172,12 @@ func longerBoot(want *homelabv1.GuestWant, cpu float64, before time.Duration) ti
 	return action.CloudInitTimeout(want) * 2 / 3
 }
 
-// awaitBooted waits for what happens inside. It also waits for a guest that does not answer
-// any more: an image may reboot in the middle of cloud-init.
+// awaitBooted waits until the boot has finished inside the guest. It keeps waiting if the guest
+// stops answering, because an image may reboot in the middle of cloud-init.
 func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, error) {
 	var p k3s.Probe
-	// Through the guest agent, each script would start a process on the host.
+	// Wait inside the guest only over SSH. Through the guest agent, each script starts a process on
+	// the host.
 	waitsInside := func() bool {
 		return b.sh != nil && b.sh.Conn() != nil && p.CloudInit.Known && !guest.Finished(b.want, p)
 	}
@@ -186,7 +188,7 @@ func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, erro
 		}
 		b.sh.Keep()
 		if waitsInside() {
-			_, _ = b.sh.Run(ctx, k3s.AwaitCloudInitScript, nil) // the next script has the same error
+			_, _ = b.sh.Run(ctx, k3s.AwaitCloudInitScript, nil) // the next script reports the same error
 		}
 		res, err := b.sh.Run(ctx, k3s.SystemScript, nil)
 		if err != nil {
@@ -210,7 +212,7 @@ func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, erro
 	return p, err
 }
 
-// log is the end of cloud-init's log on lines of its own, "" when it cannot be read.
+// log returns a newline and the end of cloud-init's log, or "" if the log cannot be read.
 func (b *booting) log(ctx context.Context) string {
 	if b.sh == nil {
 		return ""
@@ -221,7 +223,7 @@ func (b *booting) log(ctx context.Context) string {
 	return strings.TrimRight("\n"+strings.TrimSpace(string(res.Stdout)), "\n")
 }
 
-// verify runs the Spec's commands in the guest.
+// verify runs the Spec's verify commands in the guest.
 func (s *Steps) verify(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	want := req.GetWant()
 	sh, err := s.Guests.Open(ctx, want)
@@ -242,7 +244,7 @@ func (s *Steps) verify(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		}
 		if res.Exit != 0 {
 			text := fmt.Sprintf("%s: exit %d", command, res.Exit)
-			// What it said is on a line of its own, which viewers are not shown.
+			// The output goes on a separate line, which users with the viewer role do not see.
 			if said := cmp.Or(guest.Tail(res.Stderr, 3), guest.Tail(res.Stdout, 3)); said != "" {
 				text += "\n  " + said
 			}

@@ -17,16 +17,17 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// source is a file or an address from which a host gets k3s, and the key of the Spec that names it.
+// source is a path or URL of a k3s file, with the Spec key that sets it.
 type source struct{ key, from string }
 
-// sourcesOf are those of a release.
+// sourcesOf returns the sources of a k3s release: script, binary and images.
 func sourcesOf(want *homelabv1.K3SWant) []source {
 	return []source{{"k3s.source.script", want.GetScript()}, {"k3s.source.binary", want.GetBinary()}, {"k3s.source.images", want.GetImages()}}
 }
 
-// check finds out, before any member changes, whether this one can get the wanted k3s: whether its host has
-// the files and the snapshot to restore, and the guest the space and the addresses. It changes no guest.
+// check verifies that this member can get the wanted k3s, before any member is changed. The host
+// must have the files and the snapshot to restore, and the guest must have the disk space and the
+// addresses. check changes no guest.
 func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	j, err := s.newJoining(req, e, false)
 	if err != nil {
@@ -53,7 +54,7 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 			faults = append(faults, err.Error())
 		}
 		if req.GetSnapshot() == nil || !active(p, j.role) {
-			need = 0 // the old k3s makes room, and its removal may be the cure for a full disk
+			need = 0 // removing the old k3s frees space, and may be the fix for a full disk
 		}
 	}
 	download := ""
@@ -81,7 +82,7 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	return step.Done(false, "k3s %s is available, and %s are free", j.k3s.GetVersion(), human.Size(room.Free)), nil
 }
 
-// CheckSources refuses when this host cannot give the wanted k3s to a guest that is created again.
+// CheckSources returns ErrRefused if this host cannot supply the wanted k3s to a recreated guest.
 func (s *Steps) CheckSources(ctx context.Context, req *agentv1.RunRequest) error {
 	j, err := s.newJoining(req, nil, false)
 	if err != nil {
@@ -93,8 +94,8 @@ func (s *Steps) CheckSources(ctx context.Context, req *agentv1.RunRequest) error
 	return nil
 }
 
-// findSources returns the size of the files that the host copies into the guest in bytes, and what is wrong
-// with them.
+// findSources returns the total size of the files that the host copies into the guest, and any
+// problems with them.
 func (j *joining) findSources(ctx context.Context, host string) (bytes int64, faults []string) {
 	sources := sourcesOf(j.k3s)
 	for _, f := range j.k3s.GetFiles() {
@@ -114,7 +115,7 @@ func (j *joining) findSources(ctx context.Context, host string) (bytes int64, fa
 	return bytes, faults
 }
 
-// find returns the size of a file of the release in bytes, 0 for unknown, or what is wrong with it.
+// find returns the size of a release file in bytes (0 if unknown), or the problem with it.
 func (s *Steps) find(ctx context.Context, src source, version, host string) (size int64, fault string) {
 	if src.from == "" {
 		return 0, ""
@@ -131,7 +132,7 @@ func (s *Steps) find(ctx context.Context, src source, version, host string) (siz
 	if !local || src.key != "k3s.source.binary" {
 		return size, ""
 	}
-	// k3s has its version in clear text, outside of what it unpacks.
+	// The k3s binary contains its version as plain text, outside its compressed payload.
 	switch found, err := contains(f, version); {
 	case err != nil:
 		return 0, fmt.Sprintf("host %s cannot read %s (%s): %v", host, path, src.key, err)
@@ -141,7 +142,7 @@ func (s *Steps) find(ctx context.Context, src source, version, host string) (siz
 	return size, ""
 }
 
-// contains says whether a stream has a text in it.
+// contains reports whether the stream r contains text.
 func contains(r io.Reader, text string) (bool, error) {
 	seen := make([]byte, 0, 1<<20)
 	for {
@@ -155,7 +156,7 @@ func contains(r io.Reader, text string) (bool, error) {
 		case err != nil:
 			return false, err
 		}
-		end := seen[max(0, len(seen)-len(text)+1):] // the text may begin here
+		end := seen[max(0, len(seen)-len(text)+1):] // a match may span two reads
 		seen = seen[:copy(seen, end)]
 	}
 }

@@ -1,9 +1,8 @@
-// Package cluster runs the steps inside guests: it waits until they have booted, and has
-// them join the k3s cluster, work in it and leave it. It also looks into guests for an
-// observation. Everything goes through a shell in a guest (guest.Finder); etcd is asked
-// through a tunnel of its SSH connection, since its port is closed to other machines. What
-// a server holds may be the only copy of the cluster, so data are removed only where they
-// are known to be of no use.
+// Package cluster runs the steps inside guests: waiting for the boot, joining the k3s cluster,
+// maintenance, and leaving. It also inspects guests for an observation. All of this uses a shell in
+// the guest (guest.Finder). etcd is reached through an SSH tunnel, because its port is closed to
+// other machines. A server may hold the only copy of the cluster, so data is removed only when it
+// is known to be useless.
 package cluster
 
 import (
@@ -16,25 +15,25 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Steps run inside the guests of one host.
+// Steps runs steps inside the guests of one host.
 type Steps struct {
 	Fleet     string
 	Host      *host.Host
 	Guests    *guest.Finder
 	Looker    *Looker
-	Files     *image.Store // gives k3s's install script and binary
+	Files     *image.Store // supplies the k3s install script and binary
 	Snapshots *Snapshots
 	Now       func() time.Time
-	// WrongHostKeyGrace is how long a boot takes another SSH host key for one that
-	// cloud-init has not replaced yet.
+	// WrongHostKeyGrace is how long the boot step tolerates an unexpected SSH host key, which
+	// cloud-init may not have replaced yet.
 	WrongHostKeyGrace time.Duration
-	// SoakGrace is how long a guest that soaks may be unhealthy at once: a check that
-	// failed once may only have been slow.
+	// SoakGrace is how long a guest may be continuously unhealthy during a soak. A single failed
+	// check may only have been slow.
 	SoakGrace time.Duration
 }
 
-// Handlers run the steps by their actions. RemoveLearner is not among them: it shares its
-// action with the rollback of a VM.
+// Handlers returns the handler for each action. RemoveLearner is not included, because it shares
+// its action with the rollback of a VM.
 func (s *Steps) Handlers() map[homelabv1.Action]step.Handler {
 	return map[homelabv1.Action]step.Handler{
 		homelabv1.Action_ACTION_BOOT:     s.boot,
@@ -56,5 +55,5 @@ func (s *Steps) Handlers() map[homelabv1.Action]step.Handler {
 	}
 }
 
-// ready returns an error when the host's Proxmox must not be changed now.
+// ready returns an error if the host must not be changed now (see host.Ready).
 func (s *Steps) ready() error { return host.Ready(s.Host.Observe(s.Now())) }

@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// Credentials reads the join token or the kubeconfig in a server: a guest, or a server of a
-// cluster that was made elsewhere.
+// Credentials reads the join token or the kubeconfig from a k3s server, which is either a guest or
+// a server of an external cluster.
 func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest) (*agentv1.CredentialsResponse, error) {
 	var file string
 	switch req.GetKind() {
@@ -54,8 +54,8 @@ func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest
 	return answer, nil
 }
 
-// openServer reaches the server that is asked: a guest of ours, or user@address
-// of a cluster that was made elsewhere.
+// openServer opens a shell on the requested server: one of our guests, or user@address in an
+// external cluster.
 func (s *Steps) openServer(ctx context.Context, req *agentv1.CredentialsRequest) (*guest.Shell, error) {
 	external := req.GetExternalServer()
 	if external == "" {
@@ -79,8 +79,8 @@ func (s *Steps) openServer(ctx context.Context, req *agentv1.CredentialsRequest)
 	return sh, nil
 }
 
-// splitServer reads user@address or user@address:port; SSH's own port is 22, also
-// where the guests' is another one.
+// splitServer parses user@address or user@address:port. The port defaults to 22, even if the guests
+// use another port.
 func splitServer(s string) (user, address string, port int, err error) {
 	user, at, _ := strings.Cut(s, "@")
 	host, err := netip.ParseAddrPort(at)

@@ -15,9 +15,9 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// drain cordons a Node and moves its pods away. If some stay on a Node that is Ready, and the guest is to lose
-// its disk, the step is refused and the cordon is taken back. A dead kubelet never reports that its pods have
-// ended, so that holds nothing up.
+// drain cordons a Node and evicts its pods. If pods remain on a Ready Node and the guest is about
+// to lose its disk, drain undoes the cordon and returns ErrRefused. Pods on a Node that is not
+// Ready do not block the step, because a dead kubelet never reports that they have ended.
 func (s *Steps) drain(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	result, err := s.drainNode(ctx, req, e)
 	if err == nil {
@@ -61,7 +61,7 @@ func (s *Steps) drainNode(ctx context.Context, req *agentv1.RunRequest, e step.E
 		}
 		if now != nil && now.Ready == k3s.True {
 			if !before.Cordoned || before.CordonedBy == k3s.FieldManager {
-				_ = runOnNode(ctx, sh, e, "uncordon", name, k3s.UncordonScript(name)) // the controller tries once more
+				_ = runOnNode(ctx, sh, e, "uncordon", name, k3s.UncordonScript(name)) // on failure, the controller tries once more
 			}
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", k3s.DrainRefusal(req.GetStep().GetGuest(), why))
 		}
@@ -72,7 +72,8 @@ func (s *Steps) drainNode(ctx context.Context, req *agentv1.RunRequest, e step.E
 	return step.Done(true, "Node %s takes no new pods, but was not drained completely: %s", name, why), nil
 }
 
-// keptPods names the PodDisruptionBudgets that keep pods on a Node; empty for none, or when that cannot be read.
+// keptPods describes the PodDisruptionBudgets that block evictions from a Node. It returns "" if
+// there are none or they cannot be read.
 func keptPods(ctx context.Context, sh *guest.Shell, node string) string {
 	onNode, _ := sh.Run(ctx, k3s.PodsScript(node), nil)
 	budgets, _ := sh.Run(ctx, k3s.BudgetsScript, nil)
@@ -84,7 +85,7 @@ func keptPods(ctx context.Context, sh *guest.Shell, node string) string {
 	return fmt.Sprintf("PodDisruptionBudget %s prevents the eviction of %s\nto see what it allows: kubectl -n %s describe pdb %s", strings.Join(by, ", "), strings.Join(pods, ", "), ns, name)
 }
 
-// uncordon lets new pods onto a Node that we drained.
+// uncordon makes a drained Node schedulable again.
 func (s *Steps) uncordon(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	ref := req.GetMember()
 	sh, err := s.Guests.Open(ctx, req.GetThrough())

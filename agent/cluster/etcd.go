@@ -31,28 +31,28 @@ import (
 	"github.com/homeiac/homelab/internal/sshexec"
 )
 
-// etcdLimit bounds one call to etcd.
+// etcdLimit is the timeout of one etcd call.
 const etcdLimit = 3 * time.Second
 
-// peerLimit bounds a status call to another member, which may be switched off. A member
-// that takes longer on a LAN is not healthy.
+// peerLimit is the timeout of a status call to another member, which may be powered off. On a LAN,
+// a member that takes longer is unhealthy.
 const peerLimit = time.Second
 
-// localEtcd is where a k3s server's etcd listens for clients in its own guest.
+// localEtcd is etcd's client address as seen from inside a k3s server.
 var localEtcd = etcdAt("127.0.0.1")
 
-// etcdAt is where the etcd of the k3s server at an address listens for clients.
+// etcdAt returns etcd's client address on the k3s server at host.
 func etcdAt(host string) string { return net.JoinHostPort(host, strconv.Itoa(k3s.EtcdClientPort)) }
 
-// etcdMember is the etcd member of one k3s server, reached through SSH to that server with
-// the certificates found there. The key stays in memory.
+// etcdMember is a client for the etcd member of one k3s server. It connects through SSH, with the
+// certificates from that server. The agent keeps the private key only in memory.
 type etcdMember struct {
 	client *clientv3.Client
-	name   string // of this server's member, empty when it is not known
+	name   string // name of this server's member; empty if unknown
 }
 
-// openEtcd prepares a client; it connects with the first question. It needs
-// SSH: the guest agent has no tunnel.
+// openEtcd creates a client, which connects on its first call. It needs SSH, because the guest
+// agent cannot tunnel connections.
 func openEtcd(ctx context.Context, sh *guest.Shell) (*etcdMember, error) {
 	conn := sh.Conn()
 	if conn == nil {
@@ -78,7 +78,7 @@ func openEtcd(ctx context.Context, sh *guest.Shell) (*etcdMember, error) {
 		Endpoints: []string{"https://" + localEtcd},
 		TLS:       &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool, Certificates: []tls.Certificate{pair}},
 		Logger:    zap.NewNop(),
-		// Else it tries a member that is down a hundred times, until the deadline.
+		// By default, the client retries a member that is down 100 times, until the deadline.
 		MaxUnaryRetries: 1,
 		DialOptions: []grpc.DialOption{grpc.WithNoProxy(), grpc.WithConnectParams(redial), grpc.WithChainUnaryInterceptor(failFast), grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			return conn.DialContext(ctx, "tcp", address)
@@ -90,12 +90,12 @@ func openEtcd(ctx context.Context, sh *guest.Shell) (*etcdMember, error) {
 	return &etcdMember{client: client, name: files.Member}, nil
 }
 
-// redial is how soon a client that stays open connects again to a member that was not there.
+// redial sets how quickly a long-lived client reconnects to a member that was down.
 var redial = grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: step.FirstPoll, Multiplier: 1, MaxDelay: step.FirstPoll}, MinConnectTimeout: etcdLimit}
 
-// failFast makes a call fail when its connection does. By default the client dials
-// again until the deadline, and then reports only that the time is over; but a member whose
-// port refuses does not run. Other changing calls than a promotion keep the default.
+// failFast makes status, member list and promote calls fail as soon as the connection fails. By
+// default the client redials until the deadline and then reports only a timeout, although a refused
+// connection already shows that the member is down. All other calls keep the default.
 func failFast(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	switch method {
 	case etcdserverpb.Maintenance_Status_FullMethodName, etcdserverpb.Cluster_MemberList_FullMethodName, etcdserverpb.Cluster_MemberPromote_FullMethodName:
@@ -104,7 +104,7 @@ func failFast(ctx context.Context, method string, req, reply any, cc *grpc.Clien
 	return invoke(ctx, method, req, reply, cc, opts...)
 }
 
-// dialCause is why a connection failed, without what gRPC says around it.
+// dialCause returns the cause of a failed connection without gRPC's wrapping text.
 func dialCause(err error) error {
 	_, cause, ok := strings.Cut(status.Convert(err).Message(), `"transport: `)
 	if !ok {
@@ -112,13 +112,13 @@ func dialCause(err error) error {
 	}
 	cause = strings.TrimPrefix(cause, "Error while dialing: ")
 	cause = strings.ReplaceAll(strings.TrimSuffix(cause, `"`), `\"`, `"`)
-	return sshexec.Cause(errors.New(cause[:min(len(cause), 200)])) // a guest says it, and may say more
+	return sshexec.Cause(errors.New(cause[:min(len(cause), 200)])) // the text comes from a guest, so limit its length
 }
 
 func (m *etcdMember) close() { _ = m.client.Close() }
 
-// self returns whether this server's own member has a vote, and an error unless it follows
-// a leader. A learner answers this although it refuses most other calls.
+// self reports whether this server's member is a voter. It returns an error if the member has no
+// leader. It also works on a learner, which refuses most other calls.
 func (m *etcdMember) self(ctx context.Context) (voter bool, err error) {
 	st, err := m.status(ctx)
 	return err == nil && !st.IsLearner, err
@@ -137,9 +137,9 @@ func (m *etcdMember) status(ctx context.Context) (*clientv3.StatusResponse, erro
 	return st, nil
 }
 
-// promote gives the learner with that id its vote. It asks the server at an address, since a
-// learner refuses the call. etcd refuses it as well until the learner is in sync. k3s makes the
-// same call every 15 s, and may be first.
+// promote promotes the learner id to a voter. It sends the call to the server at through, because a
+// learner refuses it. etcd also refuses it until the learner has caught up. k3s makes the same call
+// every 15 s, and may succeed first.
 func (m *etcdMember) promote(ctx context.Context, id uint64, through string, e step.Emit) error {
 	return e.Call(step.CallEtcd, []string{"promote", fmt.Sprintf("%x", id)}, func() (int, error) {
 		ctx, cancel := context.WithTimeout(ctx, etcdLimit)
@@ -154,7 +154,7 @@ func (m *etcdMember) promote(ctx context.Context, id uint64, through string, e s
 	})
 }
 
-// members lists the members, which needs a quorum.
+// members lists the etcd members. It needs a quorum.
 func (m *etcdMember) members(ctx context.Context) (*clientv3.MemberListResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
 	defer cancel()
@@ -165,8 +165,8 @@ func (m *etcdMember) members(ctx context.Context) (*clientv3.MemberListResponse,
 	return list, nil
 }
 
-// localMembers lists the members that this server's own member knows. It needs no quorum,
-// and the list may be old: it only explains why there is none.
+// localMembers lists the members that this server's member knows. It works without a quorum, so the
+// list may be stale. Use it only to explain a lost quorum.
 func (m *etcdMember) localMembers(ctx context.Context) []*etcdserverpb.Member {
 	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
 	defer cancel()
@@ -177,10 +177,10 @@ func (m *etcdMember) localMembers(ctx context.Context) []*etcdserverpb.Member {
 	return list.Members
 }
 
-// memberStatus is what one member reported of itself.
+// memberStatus is the status that one member reported.
 type memberStatus struct {
 	healthy    *homelabv1.Fact
-	answers    bool // also one that knows no leader
+	answers    bool // true even if the member knows no leader
 	leaderless bool
 }
 
@@ -208,7 +208,7 @@ func (m *etcdMember) ask(ctx context.Context, member *etcdserverpb.Member) membe
 	return memberStatus{healthy: fact.No("it does not answer: " + dialCause(last).Error())}
 }
 
-// askAll reads the status of several members at once, by their ids.
+// askAll reads the members' statuses in parallel, and returns them by member id.
 func (m *etcdMember) askAll(ctx context.Context, members []*etcdserverpb.Member) map[uint64]memberStatus {
 	statuses := make([]memberStatus, len(members))
 	var asked sync.WaitGroup
@@ -223,8 +223,8 @@ func (m *etcdMember) askAll(ctx context.Context, members []*etcdserverpb.Member)
 	return all
 }
 
-// quorumLost explains a lost quorum with its arithmetic. It is empty when enough voters
-// answer, or when no voter is known.
+// quorumLost explains a lost quorum with the number of voters that exist, answer and are needed.
+// why is empty if enough voters answer, or if no voter is known.
 func quorumLost(members []*etcdserverpb.Member, statuses map[uint64]memberStatus) (why string, voters int) {
 	answer := 0
 	for _, member := range members {
@@ -242,7 +242,7 @@ func quorumLost(members []*etcdserverpb.Member, statuses map[uint64]memberStatus
 	return "", voters
 }
 
-// etcdView is etcd's membership as one server reports it. It never fails.
+// etcdView returns etcd's membership as one server reports it. Errors are reported in the view.
 func etcdView(ctx context.Context, sh *guest.Shell) *homelabv1.EtcdView {
 	m, err := openEtcd(ctx, sh)
 	if err != nil {
@@ -256,8 +256,8 @@ func etcdView(ctx context.Context, sh *guest.Shell) *homelabv1.EtcdView {
 	return v
 }
 
-// view lists the members and reads the status of each. It never fails. Without a quorum
-// etcd gives no list, and the view says that the quorum is lost.
+// view lists the members and reads the status of each. Errors are reported in the view. Without a
+// quorum etcd returns no list, and the view reports the lost quorum.
 func (m *etcdMember) view(ctx context.Context) *homelabv1.EtcdView {
 	var list *clientv3.MemberListResponse
 	var err error
@@ -274,8 +274,8 @@ func (m *etcdMember) view(ctx context.Context) *homelabv1.EtcdView {
 	}
 	var again []*etcdserverpb.Member
 	for _, member := range list.Members {
-		// This server did not know the member yet, or asked it in the middle of an election.
-		// The election is over: only a leader gives the list.
+		// Ask again if the member was missing from the local list, or was asked during an election.
+		// The election is over by now, because the list needs a leader.
 		if p, asked := statuses[member.ID]; !asked || p.leaderless {
 			again = append(again, member)
 		}
@@ -294,9 +294,9 @@ func (m *etcdMember) view(ctx context.Context) *homelabv1.EtcdView {
 	return v
 }
 
-// learnersAt finds the learners with that peer address: a join of the guest there left
-// them. It compares only the address, since a member that never started has no name. It
-// leaves out voters.
+// learnersAt returns the learners with the given peer address, which a failed join of that guest
+// left behind. It compares only the address, because a member that never started has no name. It
+// never returns a voter.
 func learnersAt(members []*etcdserverpb.Member, address string) []*etcdserverpb.Member {
 	var out []*etcdserverpb.Member
 	for _, m := range members {
@@ -311,8 +311,8 @@ func learnersAt(members []*etcdserverpb.Member, address string) []*etcdserverpb.
 	return out
 }
 
-// removeLearners removes the learner of a join that did not end, through a healthy server.
-// It returns the names of what it removed.
+// removeLearners removes the learners of an unfinished join through a healthy server, and returns
+// their names.
 func removeLearners(ctx context.Context, sh *guest.Shell, address string, e step.Emit) ([]string, error) {
 	m, err := openEtcd(ctx, sh)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// halt stops and disables k3s in the guest, and checks that it is stopped. One of two servers leaves
-// etcd first. A server gives up the shared address.
+// halt stops and disables k3s in the guest, and verifies that it has stopped. In a cluster of two
+// servers, the server leaves etcd first. A server also releases the virtual IP.
 func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	sh, err := s.Guests.Open(ctx, req.GetWant())
 	if err != nil {
@@ -81,16 +81,16 @@ func notHalted(ctx context.Context, sh *guest.Shell) ([]k3s.Role, error) {
 	return out, nil
 }
 
-// leftover is what there is of k3s in a guest that does not run it.
+// leftover describes what remains of k3s in a guest that no longer runs it.
 type leftover struct {
-	roles []k3s.Role // with an uninstall script
-	data  bool       // of a server or an agent
-	pass  bool       // a Node's password
+	roles []k3s.Role // roles that have an uninstall script
+	data  bool       // server or agent data exists
+	pass  bool       // the Node password exists
 }
 
 func (l leftover) none() bool { return len(l.roles) == 0 && !l.data && !l.pass }
 
-// leftovers reads it from a probe; what is not known is an error.
+// leftovers reads the remains of k3s from a probe. It returns an error if any reading is unknown.
 func leftovers(p k3s.Probe) (leftover, error) {
 	var l leftover
 	for _, r := range []k3s.Reading[bool]{p.ServerData, p.AgentData, p.NodePassword, p.ServerUninstall, p.AgentUninstall} {
@@ -108,9 +108,9 @@ func leftovers(p k3s.Probe) (leftover, error) {
 	return l, nil
 }
 
-// clean removes k3s and its data from a guest that has left the cluster, with k3s's own
-// uninstall script, and checks that nothing is left. It refuses a unit that runs: that is
-// halted first, and its Node and member removed.
+// clean removes k3s and its data from a guest that has left the cluster. It runs k3s's uninstall
+// script and verifies that nothing remains. It refuses while a unit is active or enabled: the guest
+// must be halted, and its Node and etcd member removed, first.
 func (s *Steps) clean(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	sh, err := s.Guests.Open(ctx, req.GetWant())
 	if err != nil {
@@ -159,7 +159,7 @@ func (j *joining) leftovers(ctx context.Context) (leftover, error) {
 	return leftovers(p)
 }
 
-// wipe runs the uninstall scripts that are there, and checks the result.
+// wipe runs the existing uninstall scripts and verifies the result.
 func (j *joining) wipe(ctx context.Context, l leftover) error {
 	roles := l.roles
 	if len(roles) == 0 {
@@ -186,7 +186,7 @@ func (j *joining) wipe(ctx context.Context, l leftover) error {
 			return err
 		}
 	}
-	// Our own mark goes too, or the next join would take what it finds for its own.
+	// Remove our marker file too, or the next join would treat any k3s it finds as ours.
 	res, err := j.sh.Run(ctx, "rm -f "+ownPath+" "+k3s.ScriptPath, nil)
 	if err != nil {
 		return err

@@ -23,21 +23,21 @@ import (
 )
 
 const (
-	// maxScript bounds an install script, in bytes; the official one has 40 kB.
+	// maxScript is the maximum size of an install script in bytes. The official script has 40 kB.
 	maxScript = 1 << 20
-	// worthTrying is the least time that a second attempt is begun with.
+	// worthTrying is the minimum time that must remain to start a second attempt.
 	worthTrying = 30 * time.Second
 )
 
-// reserve is kept of a join's time for reading why it failed, and for the last checks after
-// the install script.
+// reserve returns the part of the join timeout that is set aside for diagnosing a failure and for
+// the checks after the install script.
 func (j *joining) reserve() time.Duration { return min(10*time.Second, action.JoinTimeout(j.want)/5) }
 
-// install writes k3s's files and runs the install script. It first starts again what an
-// earlier attempt left. Only when that fails, and the guest was a learner (removed from
-// etcd since) or says that the cluster has removed it, install cleans it with k3s's own
-// script, once, and joins again. It never cleans a guest that was a full member or that
-// starts the cluster: its data may be the cluster's only copy.
+// install writes k3s's files and runs the install script. It first retries with the data that an
+// earlier attempt left. If that fails, and the guest was a learner (since removed from etcd) or
+// logs that the cluster removed it, install cleans the guest with k3s's own script and joins once
+// more. It never cleans a guest that was a full member or that starts the cluster, because its data
+// may be the cluster's only copy.
 func (j *joining) install(ctx context.Context, p k3s.Probe) error {
 	for attempt := 1; ; attempt++ {
 		if err := j.writeFiles(ctx, p); err != nil {
@@ -65,8 +65,8 @@ func (j *joining) install(ctx context.Context, p k3s.Probe) error {
 	}
 }
 
-// writeFiles puts everything in place before the install script runs, so that only the role
-// is on its command line.
+// writeFiles writes all files before the install script runs, so that the script's command line
+// needs only the role.
 func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
 	config, err := j.config(ctx, p)
 	if err != nil {
@@ -103,7 +103,7 @@ func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
 	return j.write(ctx, "script", k3s.ScriptPath, 0o700, bytes.NewReader(script))
 }
 
-// copyFiles copies the files of the release that the Spec names.
+// copyFiles copies the k3s binary and images that the Spec names into the guest.
 func (j *joining) copyFiles(ctx context.Context) error {
 	if err := j.copyFile(ctx, "binary", j.k3s.GetBinary(), k3s.BinaryPath, 0o755); err != nil {
 		return err
@@ -112,7 +112,8 @@ func (j *joining) copyFiles(ctx context.Context) error {
 	return j.copyFile(ctx, "images", images, path.Join(k3s.ImagesDir, path.Base(images)), 0o644)
 }
 
-// extraFiles writes what k3s reads beside its config.yaml, and takes away what an earlier Spec had.
+// extraFiles writes the files that k3s reads besides config.yaml, and removes those that only an
+// earlier Spec had.
 func (j *joining) extraFiles(ctx context.Context) error {
 	files, paths, err := j.filesToWrite(ctx)
 	if err != nil {
@@ -135,7 +136,7 @@ func (j *joining) extraFiles(ctx context.Context) error {
 	return err
 }
 
-// writeMark writes ownPath.
+// writeMark writes the marker file at ownPath, with more appended.
 func (j *joining) writeMark(ctx context.Context, more string) error {
 	return j.write(ctx, "config", ownPath, 0o600, strings.NewReader(j.own()+more+"\n"))
 }
@@ -162,11 +163,10 @@ func (j *joining) feed(ctx context.Context, file, script string, content io.Read
 	return 0, nil
 }
 
-// agentPiece is how much is sent through the guest agent at once, in bytes.
+// agentPiece is the size of one chunk sent through the guest agent, in bytes.
 const agentPiece = 768 << 10
 
-// writePieces writes a file of any size through the guest agent, which takes a
-// megabyte at once.
+// writePieces writes a file in chunks, because the guest agent accepts only a megabyte per call.
 func (j *joining) writePieces(ctx context.Context, file string, mode uint32, content io.Reader) (exit int, err error) {
 	piece := make([]byte, agentPiece)
 	for first := true; ; first = false {
@@ -189,7 +189,7 @@ func (j *joining) writePieces(ctx context.Context, file string, mode uint32, con
 	}
 }
 
-// copyFile copies a file that this agent holds into the guest.
+// copyFile copies a file from a local path or a URL into the guest.
 func (j *joining) copyFile(ctx context.Context, verb, from, to string, mode uint32) error {
 	if from == "" {
 		return nil
@@ -203,8 +203,8 @@ func (j *joining) copyFile(ctx context.Context, verb, from, to string, mode uint
 	return j.write(ctx, verb, to, mode, f)
 }
 
-// script is the install script. The agent fetches it, not the guest: so it is the same
-// however the guest reaches the internet, and is checked before it runs.
+// script returns the install script. The agent fetches it instead of the guest, so it does not
+// depend on the guest's internet access and can be checked before it runs.
 func (j *joining) script(ctx context.Context) ([]byte, error) {
 	from := j.k3s.GetScript()
 	if from == "" {
@@ -227,8 +227,8 @@ func (j *joining) script(ctx context.Context) ([]byte, error) {
 	return text, nil
 }
 
-// tokenText is the content of the token file. The first server gets a random password,
-// once: k3s encrypts its first data with it. Empty leaves the file as it is.
+// tokenText returns the content for the token file; an empty value leaves the file unchanged. The
+// first server gets a random password only once, because k3s encrypts its bootstrap data with it.
 func (j *joining) tokenText(ctx context.Context) (k3s.Secret, error) {
 	if !j.init || j.from != nil {
 		return j.token, nil
@@ -245,8 +245,9 @@ func (j *joining) tokenText(ctx context.Context) (k3s.Secret, error) {
 	return k3s.Secret{}, errdefs.Errorf(errdefs.ErrUnavailable, "%w", res.Check("look for "+k3s.TokenPath))
 }
 
-// runInstall runs the install script under its own deadline, and reports what it waits for:
-// the script ends only when k3s is ready. Without start, it only installs.
+// runInstall runs the install script with its own timeout. The script returns only when k3s is
+// ready, so runInstall reports progress meanwhile. If start is false, k3s is installed but not
+// started.
 func (j *joining) runInstall(ctx context.Context, start bool) (k3s.Failure, error) {
 	version, err := k3s.ParseVersion(j.k3s.GetVersion())
 	if err != nil {
@@ -278,13 +279,13 @@ func (j *joining) runInstall(ctx context.Context, start bool) (k3s.Failure, erro
 	}
 	kind := errdefs.ErrUnavailable
 	if why.Kind.Permanent() {
-		kind = errdefs.ErrRefused // else the controller would try again
+		kind = errdefs.ErrRefused // keeps the controller from retrying
 	}
 	return why, errdefs.Errorf(kind, "the install script ended with exit %d, the unit %s is %s: %s", in.Exit, j.role.Unit(), in.Unit, why.Error())
 }
 
-// runReporting runs the install script. Meanwhile it reports the stages of the join, and has the
-// learner promoted.
+// runReporting runs the install script. Meanwhile it reports the stages of the join, and promotes
+// the learner.
 func (j *joining) runReporting(ctx context.Context, limit time.Duration, script string) (guest.Result, error) {
 	type outcome struct {
 		res guest.Result
@@ -328,8 +329,8 @@ func (j *joining) runReporting(ctx context.Context, limit time.Duration, script 
 
 const stageStarting = "installing and starting k3s"
 
-// stage is what k3s does while its install script runs. As soon as etcd answers as a learner,
-// stage asks for its promotion. It opens m once, when k3s has written etcd's certificates.
+// stage describes what k3s is doing while its install script runs. Once etcd answers as a learner,
+// stage requests its promotion. It opens *m once, after k3s has written etcd's certificates.
 func (j *joining) stage(ctx context.Context, m **etcdMember) string {
 	if j.role != k3s.Server || j.sh.Conn() == nil {
 		return stageStarting
@@ -353,8 +354,8 @@ func (j *joining) stage(ctx context.Context, m **etcdMember) string {
 	return "waiting for the k3s API"
 }
 
-// reconnect opens a new shell after a wait that reached its limit: the command that was
-// given up may have broken the connection. After an error the old shell stays.
+// reconnect opens a new shell after a timeout, because the abandoned command may have broken the
+// connection. On error it keeps the old shell.
 func (j *joining) reconnect(ctx context.Context) error {
 	sh, err := j.s.Guests.Open(ctx, j.want)
 	if err != nil {
@@ -367,9 +368,9 @@ func (j *joining) reconnect(ctx context.Context) error {
 	return nil
 }
 
-// giveUp stops the unit of a join that failed, and returns the failure. It leaves a server
-// with a vote running: without it the cluster would lose a voter. When the agent itself
-// ends, it stops nothing either: the next run continues the join.
+// giveUp stops the k3s unit after a failed join, and returns the failure. It leaves an etcd voter
+// running, because the cluster would lose that vote. If the agent is shutting down, it stops
+// nothing: the next run continues the join.
 func (j *joining) giveUp(ctx context.Context, cause error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return cause
@@ -394,7 +395,7 @@ func (j *joining) giveUp(ctx context.Context, cause error) error {
 		return fmt.Errorf("%w; its unit did not stop: %s", cause, stopped.Reason)
 	}
 	if known && !j.joined {
-		// A learner for certain: its data is of no use once etcd has removed it.
+		// Record that the guest was only a learner. Its data is useless once etcd has removed it.
 		if err := j.writeMark(ctx, asLearner); err != nil {
 			return fmt.Errorf("%w; its unit was stopped; %w", cause, err)
 		}
@@ -402,8 +403,8 @@ func (j *joining) giveUp(ctx context.Context, cause error) error {
 	return fmt.Errorf("%w; its unit was stopped", cause)
 }
 
-// votes returns whether the server's own etcd member has a vote; known is false when it
-// does not answer.
+// votes reports whether the server's etcd member is a voter. known is false if etcd does not
+// answer.
 func (j *joining) votes(ctx context.Context) (voter, known bool) {
 	if j.role != k3s.Server || j.sh.Conn() == nil {
 		return false, false
@@ -413,7 +414,7 @@ func (j *joining) votes(ctx context.Context) (voter, known bool) {
 		return false, false
 	}
 	defer m.close()
-	// It may be starting again at this moment, and a voter must not be stopped.
+	// Retry, because etcd may be restarting and a voter must not be stopped.
 	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
 	defer cancel()
 	for {
@@ -424,9 +425,9 @@ func (j *joining) votes(ctx context.Context) (voter, known bool) {
 	}
 }
 
-// clean removes what is left of a member that the cluster has removed, or of an older k3s
-// that holds nothing to lose. The Node's password stays: the cluster may remember it, and
-// would refuse another one.
+// clean removes the remains of a member that the cluster has removed, or of an older k3s without
+// valuable data. It keeps the Node password: the cluster may remember it, and would reject a new
+// password.
 func (j *joining) clean(ctx context.Context, role k3s.Role) error {
 	j.e.Progress(j.phase, "removing what an earlier attempt left")
 	return j.e.Call(step.CallGuest, []string{"clean", role.Unit()}, func() (int, error) {
@@ -442,8 +443,8 @@ func (j *joining) clean(ctx context.Context, role k3s.Role) error {
 	})
 }
 
-// RemoveLearner removes, through a healthy server on this host, the learner
-// that a join of another guest left behind.
+// RemoveLearner removes the etcd learner that another guest's failed join left behind. It works
+// through a healthy server on this host.
 func (s *Steps) RemoveLearner(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	u, err := url.Parse(req.GetK3S().GetServerUrl())
 	if err != nil || u.Hostname() == "" {

@@ -20,7 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// joining is the join of one guest.
+// joining holds the state of one guest's join.
 type joining struct {
 	s     *Steps
 	e     step.Emit
@@ -30,34 +30,35 @@ type joining struct {
 	role  k3s.Role
 	token k3s.Secret
 	init  bool
-	from  *restoration // nil: a new cluster starts empty
-	phase string       // for people
-	until time.Time    // the Spec's timeouts.join
-	// began: an earlier attempt of this join left its mark in the guest.
-	// learner: that attempt was stopped as a learner, which was removed from etcd since.
-	// joined: it was a full member once. Its data may be the cluster's only copy, so it is
+	from  *restoration // nil unless the cluster starts from a snapshot
+	phase string       // shown in progress events
+	until time.Time    // deadline from the Spec's timeouts.join
+	// began is true if an earlier attempt left its marker file in the guest. learner is true if
+	// that attempt was stopped as an etcd learner, which has since been removed. joined is true if
+	// the guest was once a full member. Its data may then be the cluster's only copy, so it is
 	// never cleaned.
 	began, learner, joined bool
-	// returns: it was a member, and no other server could give a token, since all of them
-	// may be starting. Then nothing is installed, cleaned or restarted.
+	// returns is true for a former member that got no token, because all other servers may still be
+	// starting. Nothing is then installed, cleaned or restarted.
 	returns bool
-	// updating: a member gets another version or other settings. installed: the version is there.
+	// updating is true while a member gets a new version or new settings. installed is true if the
+	// wanted version is already installed.
 	updating, installed bool
-	// older is the role of an older k3s, which is cleaned first.
+	// older is the role of an older k3s installation that must be removed first.
 	older k3s.Role
-	// moved: its k3s was restarted to use other addresses.
+	// moved is true if k3s was restarted to use new addresses.
 	moved bool
-	// peer is where etcd is to know this server; zero for one that joins.
+	// peer is the address that etcd should have for this server. It is zero for a new member.
 	peer netip.Addr
-	// started is the latest start of k3s that was seen, and starts counts them.
+	// started is the latest k3s start time seen, and starts counts the starts.
 	started time.Time
 	starts  int
 }
 
-// join installs k3s and has the guest start or join the cluster, until its Node is Ready
-// with the right version and, for a server, its etcd member has a vote. A join that fails
-// stops its unit again, so that it does not go on unnoticed. A healthy server then removes
-// its learner (RemoveLearner).
+// join installs k3s and joins the guest to the cluster. It waits until the Node is Ready with the
+// wanted version and, on a server, the etcd member is a voter. A failed join stops the k3s unit, so
+// that it does not continue unnoticed. A healthy server then removes the learner (see
+// RemoveLearner).
 func (s *Steps) join(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	j, err := s.newJoining(req, e, false)
 	if err != nil {
@@ -66,7 +67,7 @@ func (s *Steps) join(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	return j.enter(ctx)
 }
 
-// start is join for the first server of a new cluster.
+// start creates a new cluster on its first server. Otherwise it works like join.
 func (s *Steps) start(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	j, err := s.newJoining(req, e, true)
 	if err != nil {
@@ -79,7 +80,7 @@ func (j *joining) enter(ctx context.Context) (_ *agentv1.StepResult, err error) 
 	if j.sh, err = j.s.Guests.Open(ctx, j.want); err != nil {
 		return nil, err
 	}
-	defer func() { _ = j.sh.Close() }() // it may be another one by then
+	defer func() { _ = j.sh.Close() }() // reconnect may replace j.sh
 	p, err := j.probe(ctx)
 	if err != nil {
 		return nil, err
@@ -93,8 +94,8 @@ func (j *joining) enter(ctx context.Context) (_ *agentv1.StepResult, err error) 
 			err = j.awaitReturn(ctx)
 		}
 	} else if !v.Booted {
-		// The guest must be what booting promised: on a wrong hostname or network
-		// k3s would register it wrongly, and for good.
+		// Require a completed boot. With a wrong hostname or network, k3s would permanently
+		// register the wrong Node.
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "it has not booted: %s", v.Wrong+v.Waiting)
 	} else {
 		in, err = j.isMember(ctx, p)
@@ -140,7 +141,7 @@ func (j *joining) enter(ctx context.Context) (_ *agentv1.StepResult, err error) 
 	return r, nil
 }
 
-// roleOf is the role that is wanted, "" for none.
+// roleOf returns the wanted k3s role, or "" if there is none.
 func roleOf(want *homelabv1.K3SWant) k3s.Role {
 	switch want.GetRole() {
 	case homelabv1.Role_ROLE_SERVER:
@@ -204,12 +205,12 @@ func (j *joining) probe(ctx context.Context) (k3s.Probe, error) {
 	return p, nil
 }
 
-// ownPath holds, in a guest, the mark under which this product began its join. k3s beside
-// that file is ours, k3s without it is not.
+// ownPath is the marker file that a join writes in the guest when it begins. It distinguishes our
+// k3s installation from somebody else's.
 const ownPath = "/var/lib/hl/joined-as"
 
-// isMember returns whether the guest is a member already. It refuses a guest that holds
-// another k3s than ours.
+// isMember reports whether the guest is already a member. It refuses a guest with a k3s
+// installation that is not ours.
 func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error) {
 	for _, r := range []struct {
 		known  bool
@@ -250,7 +251,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 	if !j.began && j.k3s.GetCaHash() != "" {
 		got, err := j.caHash(ctx)
 		j.began = err == nil && got == j.k3s.GetCaHash()
-		was = j.began && word == "" // it joined before it was ours
+		was = j.began && word == "" // the guest joined before we adopted it
 	}
 	if was && !j.init {
 		if err := j.follow(ctx, p); err != nil {
@@ -264,15 +265,15 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 		missing, err := j.member(ctx, false)
 		switch {
 		case errors.Is(err, errdefs.ErrRefused) && j.role == k3s.Agent && j.began && !j.joined:
-			return false, nil // an old system disk came back, with an older version
+			return false, nil // an old system disk with an older k3s was restored
 		case err != nil && !errors.Is(err, errdefs.ErrUnavailable):
 			return false, err
 		case err == nil && missing == "":
 			return true, j.checkCluster(ctx)
 		}
 		if why, known := j.explain(ctx); j.began && known && why.Kind == k3s.FailureRemoved {
-			// Its Node was deleted while it ran. k3s says itself that only a restart brings
-			// it back, and the install script restarts it, with a server to join through.
+			// The Node was deleted while k3s ran. k3s logs that only a restart brings it back. The
+			// install script restarts k3s, with a server to join through.
 			j.e.Progress(j.phase, "it was removed from the cluster while it ran: restarting k3s, so that it joins again")
 			return false, nil
 		}
@@ -290,10 +291,10 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 	return false, nil
 }
 
-// findOlder sets older when the guest holds an older k3s that can be removed without loss:
-// there are no server's data, no unit that runs or starts and no pod's volume, its
-// uninstall script is there, and this guest's own join did not install it. Anything else
-// may be the only copy of a cluster, or somebody's work.
+// findOlder sets j.older if the guest has an older k3s that can be removed without loss. That
+// requires an uninstall script, no server data, no running or starting unit and no pod volumes. The
+// installation must also not come from this guest's own join. Anything else may be the only copy of
+// a cluster, or somebody's work.
 func (j *joining) findOlder(ctx context.Context, p k3s.Probe, word string) error {
 	if p.ServerData.Value || active(p, k3s.Server) || active(p, k3s.Agent) || strings.HasPrefix(word, j.want.GetIdentity().GetMark()) {
 		return nil
@@ -317,8 +318,8 @@ func (j *joining) findOlder(ctx context.Context, p k3s.Probe, word string) error
 	return nil
 }
 
-// awaitReturn waits for a member whose k3s starts with the data that it has. A server may
-// wait for a quorum, and so for other servers that start.
+// awaitReturn waits for a member whose k3s is starting with its existing data. A server may need a
+// quorum, and so wait for other servers to start.
 func (j *joining) awaitReturn(ctx context.Context) error {
 	j.e.OnlyWaits()
 	err := j.awaitMember(ctx, time.Until(j.until))
@@ -332,7 +333,7 @@ func (j *joining) awaitReturn(ctx context.Context) error {
 	return err
 }
 
-// explain is the reason that k3s has logged, since its latest start, for not being healthy.
+// explain returns the failure that k3s has logged since its latest start.
 func (j *joining) explain(ctx context.Context) (why k3s.Failure, known bool) {
 	res, err := j.sh.Run(ctx, k3s.JournalScript(j.role), nil)
 	if err != nil || res.Exit != 0 {
@@ -345,26 +346,27 @@ func (j *joining) where() k3s.FailureContext {
 	return k3s.FailureContext{Guest: j.want.GetIdentity().GetGuest(), Node: j.want.GetNodeName()}
 }
 
-// awaitRecovery gives a member of ours that runs some time to become healthy, as after a
-// boot, before it is installed and so restarted again. It never restarts a server with a
-// vote: the cluster would lose a voter for a while.
+// awaitRecovery gives a running member time to become healthy, for example after a boot, before k3s
+// is reinstalled and restarted. It does not restart an etcd voter unless k3s keeps crashing,
+// because the cluster would lose that vote for a while.
 func (j *joining) awaitRecovery(ctx context.Context) (in bool, err error) {
 	if voter, _ := j.votes(ctx); voter {
 		if err := j.awaitMember(ctx, time.Until(j.until)); !errors.Is(err, errKeepsEnding) {
 			return true, err
 		}
-		return false, nil // its join did not end, and the Spec may be corrected by now
+		return false, nil // the join never finished, and the Spec may have been corrected since
 	}
 	return j.awaitMember(ctx, min(time.Minute, action.JoinTimeout(j.want)/3)) == nil, ctx.Err()
 }
 
-// What is added to the mark: the join was stopped as a learner, or has ended well.
+// Suffixes in the marker file: the join was stopped as a learner, or it succeeded.
 const (
 	asLearner = " learner"
 	asMember  = " member"
 )
 
-// own is the mark at ownPath. Another generation of the guest has another one.
+// own returns the content of the marker file at ownPath. It differs for each generation of the
+// guest.
 func (j *joining) own() string { return j.want.GetIdentity().GetMark() + " " + string(j.role) }
 
 func orNone(s string) string {
@@ -374,8 +376,8 @@ func orNone(s string) string {
 	return s
 }
 
-// unitExists returns whether there is a unit. systemctl calls one that does not exist
-// inactive or unknown.
+// unitExists reports whether a systemd unit exists. systemctl reports a missing unit as inactive or
+// unknown.
 func unitExists(state string) bool { return state != "inactive" && state != "unknown" }
 
 func active(p k3s.Probe, r k3s.Role) bool {
@@ -385,8 +387,8 @@ func active(p k3s.Probe, r k3s.Role) bool {
 	return p.ServerUnit.Value == "active"
 }
 
-// isStarting returns whether the unit is starting. Without a quorum a server does so until
-// the others are there.
+// isStarting reports whether the k3s unit is activating. A server without a quorum stays in that
+// state until the other servers are up.
 func isStarting(p k3s.Probe, r k3s.Role) bool {
 	if r == k3s.Agent {
 		return p.AgentUnit.Value == "activating"
@@ -394,10 +396,10 @@ func isStarting(p k3s.Probe, r k3s.Role) bool {
 	return p.ServerUnit.Value == "activating"
 }
 
-// agentCA is where an agent keeps the cluster's CA.
+// agentCA is the file in which a k3s agent stores the cluster's CA.
 const agentCA = "/var/lib/rancher/k3s/agent/server-ca.crt"
 
-// caHash is the SHA-256 of the cluster's CA as this member has it.
+// caHash returns the SHA-256 of this member's copy of the cluster's CA.
 func (j *joining) caHash(ctx context.Context) (string, error) {
 	file := k3s.CACerts
 	if j.role == k3s.Agent {
@@ -410,7 +412,7 @@ func (j *joining) caHash(ctx context.Context) (string, error) {
 	return k3s.CAHash(text), nil
 }
 
-// readFile reads a file of the guest.
+// readFile reads a file in the guest.
 func (j *joining) readFile(ctx context.Context, file string) ([]byte, error) {
 	res, err := j.sh.Run(ctx, k3s.ReadFileScript(file), nil)
 	if err != nil {
@@ -422,7 +424,7 @@ func (j *joining) readFile(ctx context.Context, file string) ([]byte, error) {
 	return res.Stdout, nil
 }
 
-// checkCluster refuses a member of another cluster.
+// checkCluster returns ErrRefused if the guest belongs to another cluster.
 func (j *joining) checkCluster(ctx context.Context) error {
 	if j.k3s.GetCaHash() == "" {
 		return nil
@@ -437,8 +439,8 @@ func (j *joining) checkCluster(ctx context.Context) error {
 	return nil
 }
 
-// through is where the guest finds the cluster: the address that the servers share if it answers,
-// else that of a server.
+// through returns the address that the guest joins through: the virtual IP if it answers, otherwise
+// a server's address.
 func (j *joining) through(ctx context.Context) (netip.Addr, error) {
 	u, err := url.Parse(j.k3s.GetServerUrl())
 	if err != nil {
@@ -454,7 +456,8 @@ func (j *joining) through(ctx context.Context) (netip.Addr, error) {
 	return server, nil
 }
 
-// addresses are those that the guest has for itself, in the order of its wanted interfaces.
+// addresses returns the guest's own addresses, without the virtual IP, in the order of its wanted
+// interfaces.
 func (j *joining) addresses(p k3s.Probe) []netip.Addr {
 	var has []netip.Addr
 	for _, text := range guest.Addresses(j.want, p.Addresses.Value) {
@@ -465,8 +468,9 @@ func (j *joining) addresses(p k3s.Probe) []netip.Addr {
 	return has
 }
 
-// settings are those of the Spec, and the addresses of the Node that follow from them. A server that is
-// a member already keeps its critical ones: only an update changes them, where that is possible.
+// settings returns the Spec's k3s settings and the Node addresses that follow from them. A server
+// that is already a member keeps its critical settings. Only an update changes those, where k3s
+// allows it.
 func (j *joining) settings(p k3s.Probe) (user map[string]any, nodeIPs []netip.Addr, err error) {
 	user = map[string]any{}
 	if err := yaml.Unmarshal([]byte(j.k3s.GetConfigYaml()), &user); err != nil {
@@ -482,7 +486,7 @@ func (j *joining) settings(p k3s.Probe) (user map[string]any, nodeIPs []netip.Ad
 	return user, nodeIPs, nil
 }
 
-// config is the member's config.yaml.
+// config returns the member's config.yaml.
 func (j *joining) config(ctx context.Context, p k3s.Probe) ([]byte, error) {
 	c := k3s.Config{Role: j.role, Init: j.init, NodeName: j.want.GetNodeName(), Labels: map[string]string{}, Taints: j.k3s.GetTaints()}
 	for _, l := range j.k3s.GetLabels() {
@@ -499,7 +503,7 @@ func (j *joining) config(ctx context.Context, p k3s.Probe) ([]byte, error) {
 	if c.User, c.NodeIPs, err = j.settings(p); err != nil {
 		return nil, err
 	}
-	// All names are in tls_sans, also those of k3s.config: the same on every server.
+	// tls_sans has all names, including those from k3s.config, so every server gets the same list.
 	if names := j.k3s.GetTlsSans(); len(names) > 0 {
 		c.User["tls-san"] = names
 	}

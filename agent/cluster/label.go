@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// label gives a Node other labels and taints through a server. What others set stays.
+// label updates a Node's labels and taints through a server. It keeps those that others have set.
 func (s *Steps) label(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	sh, err := s.Guests.Open(ctx, req.GetThrough())
 	if err != nil {

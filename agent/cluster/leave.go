@@ -20,14 +20,14 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// Limits of what is asked of the cluster.
+// Timeouts of requests to the cluster.
 const (
-	// The Node of the server that held the lease kube-system/k3s goes only when another
-	// server has the lease: up to 46 s were seen.
+	// If the server held the lease kube-system/k3s, its Node is deleted only after another server
+	// takes the lease. That was seen to take up to 46 s.
 	deleteNodeLimit = 2 * time.Minute
 )
 
-// runOnNode runs a script that changes something of a Node.
+// runOnNode runs a script that changes a Node.
 func runOnNode(ctx context.Context, sh *guest.Shell, e step.Emit, verb, name, script string) error {
 	return e.Call(step.CallNode, []string{verb, name}, func() (int, error) {
 		res, err := sh.Run(ctx, script, nil)
@@ -41,8 +41,8 @@ func runOnNode(ctx context.Context, sh *guest.Shell, e step.Emit, verb, name, sc
 	})
 }
 
-// nodeOf finds the planned Node, nil when it is not there. It is Refused when another Node
-// of that name was registered since.
+// nodeOf returns the Node that the plan names, or nil if it does not exist. It returns ErrRefused
+// if a different Node has since registered under that name.
 func nodeOf(ctx context.Context, sh *guest.Shell, ref *homelabv1.MemberRef) (*k3s.Node, error) {
 	res, err := sh.Run(ctx, k3s.NodesScript, nil)
 	if err != nil {
@@ -68,7 +68,7 @@ func nodeOf(ctx context.Context, sh *guest.Shell, ref *homelabv1.MemberRef) (*k3
 	return nil, nil
 }
 
-// secretOf returns whether the cluster remembers the Node's password.
+// secretOf reports whether the cluster still has the Node's password Secret.
 func secretOf(ctx context.Context, sh *guest.Shell, node string) (bool, error) {
 	res, err := sh.Run(ctx, k3s.SecretScript(node), nil)
 	if err != nil {
@@ -80,7 +80,7 @@ func secretOf(ctx context.Context, sh *guest.Shell, node string) (bool, error) {
 	return strings.TrimSpace(string(res.Stdout)) != "", nil
 }
 
-// peersAt says whether a member's peer address is one of these.
+// peersAt reports whether any of the member's peer URLs uses one of the addresses.
 func peersAt(m *homelabv1.EtcdMember, addresses []string) bool {
 	return slices.ContainsFunc(m.GetPeerUrls(), func(raw string) bool {
 		u, err := url.Parse(raw)
@@ -88,15 +88,15 @@ func peersAt(m *homelabv1.EtcdMember, addresses []string) bool {
 	})
 }
 
-// membership is a guest's etcd member, and how many voters there are.
+// membership holds a guest's etcd member and the cluster's voter counts.
 type membership struct {
-	goes            *homelabv1.EtcdMember // nil: it is no member
-	voters, healthy int                   // with it
+	goes            *homelabv1.EtcdMember // nil if the guest is not a member
+	voters, healthy int                   // both include the guest's member
 }
 
-// count finds the guest's member and counts the voters. The member must have the guest's
-// id, peer address and name, all three. A member that may be the guest's but was not
-// planned with is a reason to plan again.
+// count finds the guest's etcd member and counts the voters. The member's id, peer address and name
+// must all match the guest. If a member looks like the guest's but is not in the plan, count
+// returns ErrRefused, so that the controller plans again.
 func count(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membership, err error) {
 	if !fact.IsYes(v.GetKnown()) {
 		return b, errdefs.Errorf(errdefs.ErrUnavailable, "the members of etcd are unknown, so none is removed: %s", v.GetKnown().GetReason())
@@ -124,8 +124,7 @@ func count(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membership, err e
 	return b, nil
 }
 
-// mayStop decides, on values alone, whether the guest's server may be stopped so that it
-// can leave the cluster.
+// mayStop decides whether a server may be stopped to remove it from the cluster. It does no I/O.
 func mayStop(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) *homelabv1.Fact {
 	b, err := count(v, ref)
 	switch {
@@ -143,8 +142,8 @@ func mayStop(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) *homelabv1.Fact {
 	return fact.Yes(why)
 }
 
-// MayStop asks the running etcd, through a healthy server here, whether another server may
-// be stopped so that it can leave the cluster.
+// MayStop reports whether a server may be stopped to remove it from the cluster. It reads etcd's
+// current state through a healthy server on this host.
 func (s *Steps) MayStop(ctx context.Context, through *homelabv1.GuestWant, member *homelabv1.MemberRef) (*homelabv1.Fact, error) {
 	sh, err := s.Guests.Open(ctx, through)
 	if err != nil {
@@ -154,8 +153,8 @@ func (s *Steps) MayStop(ctx context.Context, through *homelabv1.GuestWant, membe
 	return mayStop(etcdView(ctx, sh), member), nil
 }
 
-// judgeLeave decides, on values alone, which member leaves etcd (nil: none is there) and
-// whether the others can do without it. reason holds the arithmetic.
+// judgeLeave returns the member to remove from etcd (nil if there is none), or an error if the
+// cluster cannot spare it. reason shows the quorum calculation. It does no I/O.
 func judgeLeave(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (goes *homelabv1.EtcdMember, reason string, err error) {
 	b, err := count(v, ref)
 	if err != nil {
@@ -189,9 +188,9 @@ func orUnnamed(m *homelabv1.EtcdMember) string {
 	return m.GetName()
 }
 
-// leave takes a guest out of the cluster through a healthy server: its etcd member, then
-// its Node, then the Node's password. It checks that all three are gone. The guest's k3s
-// was stopped before, or it would join again by itself.
+// leave removes a guest from the cluster through a healthy server: first its etcd member, then its
+// Node, then the Node's password. It verifies that all three are gone. The guest's k3s must already
+// be stopped, or it would rejoin by itself.
 func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	ref := req.GetMember()
 	sh, err := s.Guests.Open(ctx, req.GetThrough())
@@ -204,7 +203,7 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 	defer m.close()
-	// All of it is looked at before anything is done: half a leave is worse than none.
+	// Read everything before changing anything: a partial removal is worse than none.
 	node, err := nodeOf(ctx, sh, ref)
 	if err != nil {
 		return nil, err
@@ -213,7 +212,7 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	if err != nil {
 		return nil, err
 	}
-	// Judged by removeMember, immediately before.
+	// removeMember checks the quorum immediately before it removes the member.
 	var removed []string
 	what, err := m.removeMember(ctx, ref, e)
 	if err != nil {
@@ -224,14 +223,14 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	}
 	if node != nil {
 		e.Progress("leaving", "deleting Node "+node.Name)
-		// kubectl has its own limit; the finalizer may still end after it, so that
-		// only looking tells.
+		// The finalizer may finish after kubectl's timeout, so check the Node instead of the exit
+		// code.
 		err := runOnNode(ctx, sh, e, "delete", node.Name, k3s.DeleteNodeScript(node.Name, deleteNodeLimit))
 		if now, lookErr := nodeOf(ctx, sh, ref); lookErr != nil || now != nil {
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "it is unknown whether Node %s was removed (%v); see hlctl k3s status", node.Name, cmp.Or(err, lookErr, errStillThere))
 		}
 		removed = append(removed, "Node "+node.Name)
-		// The Node's end usually takes its password along.
+		// Deleting the Node usually deletes its password too.
 		if secret, err = secretOf(ctx, sh, ref.GetNode()); err != nil {
 			return nil, err
 		}
@@ -254,8 +253,8 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 
 var errStillThere = errors.New("it is still there")
 
-// removeMember removes the member that leaves, after a last check. what names it, "" when
-// there is none.
+// removeMember checks the quorum once more and removes the guest's etcd member. what describes the
+// removed member, or is "" if there was none.
 func (m *etcdMember) removeMember(ctx context.Context, ref *homelabv1.MemberRef, e step.Emit) (what string, err error) {
 	goes, reason, err := judgeLeave(m.view(ctx), ref)
 	if err != nil || goes == nil {
@@ -267,8 +266,8 @@ func (m *etcdMember) removeMember(ctx context.Context, ref *homelabv1.MemberRef,
 	return m.remove(ctx, goes, reason, e)
 }
 
-// judgeLeaveFirst decides, on values alone, whether the server that is asked may remove its own member:
-// it is one of two healthy voters. Nil means that it is a member no more.
+// judgeLeaveFirst checks that the server may remove its own member, which requires exactly two
+// healthy voters. self is nil if the server is no longer a member. It does no I/O.
 func judgeLeaveFirst(v *homelabv1.EtcdView) (self, other *homelabv1.EtcdMember, err error) {
 	if !fact.IsYes(v.GetKnown()) {
 		return nil, nil, errdefs.Errorf(errdefs.ErrUnavailable, "the members of etcd are unknown, so none is removed: %s", v.GetKnown().GetReason())
@@ -289,8 +288,9 @@ func judgeLeaveFirst(v *homelabv1.EtcdView) (self, other *homelabv1.EtcdMember, 
 	return self, other, nil
 }
 
-// leaveFirst removes the member of one of two servers while both run: the other one
-// alone has no quorum for that. k3s is stopped right after. Left running, it hangs until it is restarted.
+// leaveFirst removes one of two servers from etcd while both still run, because the other server
+// alone would have no quorum to do it. The caller must stop k3s right afterwards; otherwise k3s
+// hangs until it is restarted.
 func leaveFirst(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 	m, err := openEtcd(ctx, sh)
 	if err != nil {
@@ -301,13 +301,15 @@ func leaveFirst(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 	if err != nil || self == nil {
 		return err
 	}
-	// A leader that hands over saves the other one an election. One that is none is refused.
+	// Hand over the leadership to avoid an election. etcd refuses this if the member is not the
+	// leader.
 	if id, err := strconv.ParseUint(other.GetId(), 16, 64); err == nil {
 		ctx, cancel := context.WithTimeout(ctx, 2*etcdLimit)
 		_, _ = m.client.MoveLeader(ctx, id)
 		cancel()
 	}
-	// A member that removes itself ends before it answers, now and then.
+	// Send the removal to the other member: a member that removes itself sometimes exits before it
+	// answers.
 	for _, peer := range other.GetPeerUrls() {
 		if u, err := url.Parse(peer); err == nil {
 			m.client.SetEndpoints("https://" + etcdAt(u.Hostname()))
@@ -317,7 +319,7 @@ func leaveFirst(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 	return err
 }
 
-// remove removes a member; reason is the arithmetic, in brackets.
+// remove removes an etcd member. reason is the quorum calculation, in parentheses.
 func (m *etcdMember) remove(ctx context.Context, goes *homelabv1.EtcdMember, reason string, e step.Emit) (what string, err error) {
 	id, err := strconv.ParseUint(goes.GetId(), 16, 64)
 	if err != nil {
@@ -331,7 +333,7 @@ func (m *etcdMember) remove(ctx context.Context, goes *homelabv1.EtcdMember, rea
 		return 0, err
 	})
 	if err != nil {
-		// It may be gone all the same: the answer can be lost.
+		// The response may have been lost, so check whether the member is gone anyway.
 		v := m.view(ctx)
 		there := slices.ContainsFunc(v.GetMembers(), func(one *homelabv1.EtcdMember) bool { return one.GetId() == goes.GetId() })
 		if !fact.IsYes(v.GetKnown()) || there {
@@ -341,7 +343,7 @@ func (m *etcdMember) remove(ctx context.Context, goes *homelabv1.EtcdMember, rea
 	return fmt.Sprintf("etcd member %s%s", orUnnamed(goes), reason), nil
 }
 
-// checkLeft returns an error when anything of the guest is still in the cluster.
+// checkLeft returns an error if the guest's etcd member, Node or Node password still exists.
 func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, server string, ref *homelabv1.MemberRef) error {
 	list, err := m.members(ctx)
 	if err != nil {

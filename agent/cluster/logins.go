@@ -11,14 +11,16 @@ import (
 )
 
 const (
-	// loginAge is how long looks use one login. A login costs a slow guest seconds, and writes to its journal.
-	// A guest that still serves this login but accepts no new one is seen that much later.
+	// loginAge is how long observations reuse one SSH connection. A login takes seconds on a slow
+	// guest, and writes to its journal. The price is that a guest that stops accepting new logins
+	// is noticed up to this much later.
 	loginAge = 10 * time.Minute
-	// loginGrace is how long a login stays open for the looks that still use it.
+	// loginGrace is how long a replaced connection stays open for the observations that still use
+	// it.
 	loginGrace = 2 * slowCheckLimit
 )
 
-// logins are the connections that looks use. The zero value is ready.
+// logins caches the SSH connections for observations. The zero value is ready to use.
 type logins struct {
 	mu sync.Mutex
 	of map[string]*login // by the VM's uuid
@@ -31,7 +33,7 @@ type login struct {
 	closes *time.Timer
 }
 
-// open returns a connection to a guest, which closes by itself when no look uses it any more.
+// open returns a cached or new connection to a guest. The connection closes itself when it expires.
 func (l *logins) open(ctx context.Context, id *homelabv1.Identity, t guest.Target) (*guest.Shell, error) {
 	target := fmt.Sprint(t.User, t.Addresses, t.HostKeys)
 	l.mu.Lock()
@@ -50,7 +52,7 @@ func (l *logins) open(ctx context.Context, id *homelabv1.Identity, t guest.Targe
 	return sh, nil
 }
 
-// replace sets the login of a guest; nil is none.
+// replace sets the guest's cached connection to next, which may be nil.
 func (l *logins) replace(id *homelabv1.Identity, next *login) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

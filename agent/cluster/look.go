@@ -21,7 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// Looker looks into guests for an observation, and remembers what it learned of them.
+// Looker inspects guests for an observation, and remembers what it learns about them.
 type Looker struct {
 	Guests *guest.Finder
 	Now    func() time.Time
@@ -30,27 +30,27 @@ type Looker struct {
 	logins logins
 }
 
-// ExtraBootTime is how much longer than its boot timeout the guest may take to boot. The
-// boot step waits that long. The controller learns it too, and does not reset a guest that
-// is still waited for.
+// ExtraBootTime returns how much longer than its boot timeout the guest may take. The boot step
+// waits that long. The controller gets the value too, so that it does not reset a guest that may
+// still be booting.
 func (l *Looker) ExtraBootTime(want *homelabv1.GuestWant, cpu float64) time.Duration {
 	return longerBoot(want, cpu, l.memory.get(want.GetIdentity()).boot)
 }
 
-// lookMargin is how much earlier than the caller's deadline a look ends, so that one mute
-// guest does not cost the whole observation.
+// lookMargin is how long before the caller's deadline an inspection ends, so that one unresponsive
+// guest does not fail the whole observation.
 const lookMargin = 500 * time.Millisecond
 
-// lookTime bounds a look into a guest whose checks may take that long.
+// lookTime returns the timeout for inspecting a guest, given the timeout of one check.
 func lookTime(ctx context.Context, check time.Duration) time.Duration {
-	limit := 2 * check // to connect, and to look
+	limit := 2 * check // one to connect, one for the checks
 	if end, ok := ctx.Deadline(); ok {
 		limit = min(limit, max(time.Until(end)-lookMargin, time.Second))
 	}
 	return limit
 }
 
-// Unseen is a look into a guest of which nothing could be seen.
+// Unseen returns a GuestLook in which everything is unknown, for the given reason.
 func (l *Looker) Unseen(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, reason string) *homelabv1.GuestLook {
 	look := l.begin(req, vm)
 	look.Ssh = fact.Unknown(reason)
@@ -61,7 +61,7 @@ func (l *Looker) begin(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *
 	return &homelabv1.GuestLook{Identity: req.GetWant().GetIdentity(), At: timestamppb.New(l.Now()), GuestAgent: vm.GetGuestAgent()}
 }
 
-// unseen makes everything inside the guest unknown.
+// unseen marks all facts from inside the guest as unknown.
 func unseen(l *homelabv1.GuestLook, req *agentv1.LookRequest, reason string) *homelabv1.GuestLook {
 	l.CloudInit, l.Booted = fact.Unknown(reason), fact.Unknown(reason)
 	l.K3S = &homelabv1.K3SLook{
@@ -75,9 +75,9 @@ func unseen(l *homelabv1.GuestLook, req *agentv1.LookRequest, reason string) *ho
 	return l
 }
 
-// Look looks into a guest over SSH. It never fails: what cannot be seen is unknown. It does
-// not use the guest agent, since each script would start a process on the host; whether the
-// guest agent answers is known from the driver.
+// Look inspects a guest over SSH. It never fails: a fact that cannot be read is unknown. It does
+// not use the guest agent, because each script would start a process on the host. The driver
+// already reports whether the guest agent answers.
 func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
 	want := req.GetWant()
 	known := l.memory.get(want.GetIdentity())
@@ -102,7 +102,7 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 		seen.Addresses = vm.GetAddresses()
 		return unseen(seen, req, err.Error())
 	}
-	// Each check is a run of its own: a slow one hides none of the others.
+	// The checks run in parallel, so that a slow check does not hide the others' results.
 	var (
 		asked                 sync.WaitGroup
 		inK3s, nodes, outside []byte
@@ -147,8 +147,8 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 		return unseen(seen, req, err.Error())
 	}
 	if id := want.GetMachineId(); id != "" && p.MachineID.Known && p.MachineID.Value != id {
-		// A clone has the guest's host key and perhaps its address: what it holds,
-		// or does not hold, is not the guest's.
+		// A clone has the guest's host key and perhaps its address, but its state says nothing
+		// about the guest.
 		why := "another machine answers: its machine-id is " + p.MachineID.Value + " and should be " + id
 		unseen(seen, req, why)
 		seen.MachineId, seen.Ssh, seen.Booted, seen.SshWhy = p.MachineID.Value, fact.No(why), fact.No(why), anotherMachine
@@ -158,7 +158,7 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 		p.CloudInit = k3s.Reading[k3s.CloudInit]{Known: true, Value: *known.cloudInit}
 	}
 	l.memory.change(want.GetIdentity(), func(m *remembered) {
-		m.took(max(k3sTook, systemTook)) // not the Nodes: an API that hangs is no slow guest
+		m.took(max(k3sTook, systemTook)) // excludes the Node check: a hung API is not a slow guest
 		m.manifests = placed
 		if p.CloudInit.Known && p.CloudInit.Value.Done() {
 			m.cloudInit = &p.CloudInit.Value
@@ -178,8 +178,7 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 	return seen
 }
 
-// check runs one script and returns what it printed. For each missing part the output holds
-// the reason.
+// check runs one script and returns its output, with the reason added for each missing section.
 func check(ctx context.Context, sh *guest.Shell, script string, limit time.Duration) []byte {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -195,11 +194,11 @@ func check(ctx context.Context, sh *guest.Shell, script string, limit time.Durat
 	return k3s.ExplainMissing(script, res.Stdout, why)
 }
 
-// anotherMachine is the word for SSH that answers as another machine: a clone has the
-// guest's host key.
+// anotherMachine is the SshWhy value for a different machine that answers with the guest's host
+// key, such as a clone.
 const anotherMachine = "machine"
 
-// sshWhy is the word for how SSH failed.
+// sshWhy returns the SshWhy value for an SSH error.
 func sshWhy(err error) string {
 	var se *guest.SSHError
 	if errors.As(err, &se) {
@@ -208,11 +207,11 @@ func sshWhy(err error) string {
 	return string(guest.Broken)
 }
 
-// servingLimit bounds the look at the API's certificate.
+// servingLimit is the timeout for reading the API server's certificate.
 const servingLimit = time.Second
 
-// servingNames are the names in the certificate of the API on this server, nil when it
-// shows none. Nothing is sent to the API, so the certificate need not be trusted.
+// servingNames returns the names in the API server's certificate, or nil if it presents none. No
+// request is sent, so the certificate need not be trusted.
 func servingNames(ctx context.Context, sh *guest.Shell) []string {
 	ctx, cancel := context.WithTimeout(ctx, servingLimit)
 	defer cancel()
@@ -221,7 +220,7 @@ func servingNames(ctx context.Context, sh *guest.Shell) []string {
 		return nil
 	}
 	defer raw.Close()
-	// A tunnel through SSH knows no deadline.
+	// A connection through an SSH tunnel does not support deadlines.
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 	var names []string
 	conn := tls.Client(raw, &tls.Config{
@@ -237,12 +236,12 @@ func servingNames(ctx context.Context, sh *guest.Shell) []string {
 			return nil
 		},
 	})
-	_ = conn.HandshakeContext(ctx) // one that asks for our certificate has shown its own
+	_ = conn.HandshakeContext(ctx) // a server that rejects the client has already sent its certificate
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
-// fillLook turns what the probe saw into facts.
+// fillLook converts the probe's readings to facts.
 func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
 	l.Hostname, l.MachineId = p.Hostname.Value, p.MachineID.Value
 	for _, a := range p.Addresses.Value {
@@ -262,7 +261,7 @@ func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
 			l.CloudInit = fact.No(text)
 		}
 	}
-	// Before cloud-init has finished a guest has the image's hostname.
+	// Until cloud-init has finished, a guest has the image's hostname.
 	if finished && p.Hostname.Known && want.GetNodeName() != "" && p.Hostname.Value != want.GetNodeName() {
 		l.SshWhy = anotherMachine
 	}
@@ -323,7 +322,7 @@ func nodesView(r k3s.Reading[[]k3s.Node]) *homelabv1.NodesView {
 	return v
 }
 
-// withClaims adds the claims whose volumes exist on one Node only.
+// withClaims adds to each Node the PersistentVolumeClaims whose volumes exist only on that Node.
 func withClaims(v *homelabv1.NodesView, claims k3s.Reading[map[string][]string]) *homelabv1.NodesView {
 	if v.VolumesKnown = fact.Unknown(claims.Reason); claims.Known {
 		v.VolumesKnown = fact.Yes("")
@@ -344,8 +343,8 @@ func truthFact(t k3s.Truth, reason string) *homelabv1.Fact {
 	return fact.Unknown(reason)
 }
 
-// sshFact is the result of an attempt to log in. It is unknown only when no connection was
-// tried.
+// sshFact converts the result of a login to a fact. The fact is unknown only if no connection was
+// attempted.
 func sshFact(err error) *homelabv1.Fact {
 	var se *guest.SSHError
 	switch {

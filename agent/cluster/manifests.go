@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// placedManifests reads the manifests that a server has from us.
+// placedManifests reads the manifests that we placed on a server.
 func placedManifests(ctx context.Context, sh *guest.Shell) (k3s.Placed, error) {
 	res, err := sh.Run(ctx, k3s.ManifestsScript, nil)
 	if err != nil {
@@ -31,13 +31,14 @@ func placedManifests(ctx context.Context, sh *guest.Shell) (k3s.Placed, error) {
 	return placed, nil
 }
 
-// seenManifests are the manifests of a server as they were last read, with their checksums.
+// seenManifests caches a server's manifests with their checksums.
 type seenManifests struct {
 	sums  string
 	files k3s.Manifests
 }
 
-// manifestsView tells the manifests of a server. They can have megabytes, and are read only when they have changed.
+// manifestsView returns a server's manifests and the updated cache. Manifests can be megabytes in
+// size, so it reads them only when their checksums have changed.
 func manifestsView(ctx context.Context, sh *guest.Shell, seen seenManifests) (*homelabv1.ManifestsView, seenManifests) {
 	res, err := sh.Run(ctx, k3s.ManifestSumsScript, nil)
 	if err == nil {
@@ -63,7 +64,7 @@ func manifestsView(ctx context.Context, sh *guest.Shell, seen seenManifests) (*h
 	return view, seen
 }
 
-// losses compares the manifests of the guest with those that it is to get.
+// losses compares the guest's current manifests with the wanted manifests.
 func (j *joining) losses(ctx context.Context) (k3s.Placed, k3s.Losses, error) {
 	if j.role != k3s.Server {
 		return nil, k3s.Losses{}, nil
@@ -76,8 +77,8 @@ func (j *joining) losses(ctx context.Context) (k3s.Placed, k3s.Losses, error) {
 	return placed, placed.Manifests().Against(k3s.ManifestsOf(files)), err
 }
 
-// prepareManifests sees to it that the new manifests of an update delete exactly the objects that the plan named.
-// It comes before any file is written.
+// prepareManifests ensures that an update's new manifests delete exactly the objects that the plan
+// named. It must run before any file is written.
 func (j *joining) prepareManifests(ctx context.Context, req *agentv1.RunRequest) error {
 	placed, l, err := j.losses(ctx)
 	if err != nil {
@@ -111,8 +112,8 @@ func (j *joining) labelObjects(ctx context.Context, verb, script, names string) 
 	})
 }
 
-// filesToWrite are the files of k3s as the guest gets them, and the paths of those that stay as they are. Only an
-// update takes an object out of a manifest: no other step has a list of what it deletes.
+// filesToWrite returns the k3s files to write to the guest, and the paths to leave unchanged. Only
+// an update may remove an object from a manifest, because no other step lists what it deletes.
 func (j *joining) filesToWrite(ctx context.Context) (files []*homelabv1.K3SFile, stay []string, err error) {
 	if !j.updating {
 		_, l, err := j.losses(ctx)

@@ -14,11 +14,10 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// All steps that start k3s judge their success here.
+// Every step that starts k3s uses these checks to decide whether it succeeded.
 
-// member returns what the guest lacks to be a healthy member, "" for nothing. An
-// Unavailable error is a check that did not succeed. With wait, it gives a Node that is not Ready a
-// few seconds.
+// member returns why the guest is not yet a healthy member, or "" if it is. ErrUnavailable means
+// that the check itself failed. If wait is true, a Node that is not Ready gets a few seconds.
 func (j *joining) member(ctx context.Context, wait bool) (missing string, err error) {
 	if missing, err := j.node(ctx, wait); err != nil || missing != "" || j.role != k3s.Server {
 		return missing, err
@@ -41,13 +40,14 @@ func (j *joining) member(ctx context.Context, wait bool) (missing string, err er
 	return "", nil
 }
 
-// node returns what the guest's Node lacks, "" for nothing.
+// node returns why the guest's Node is not yet healthy, or "" if it is.
 func (j *joining) node(ctx context.Context, wait bool) (missing string, err error) {
 	listed, err := j.sh.Run(ctx, k3s.OwnNodesScript(j.role, j.want.GetNodeName(), wait), nil)
 	if err != nil {
 		return "", err
 	}
-	// This comes second: a k3s that starts again in between has then reported nothing.
+	// Read the start time after the Node, so that a restart in between makes the Node's status
+	// count as stale.
 	res, err := j.sh.Run(ctx, k3s.LifeScript(j.role), nil)
 	if err != nil {
 		return "", err
@@ -83,20 +83,20 @@ func (j *joining) node(ctx context.Context, wait bool) (missing string, err erro
 	}
 }
 
-// reported says whether the Node's status is that of the k3s that runs now. It reads the lease only
-// when the status does not tell.
+// reported reports whether the Node's status comes from the k3s process that runs now. It reads the
+// Node's lease only if the status is inconclusive.
 func (j *joining) reported(ctx context.Context, n k3s.Node, life k3s.Life) bool {
 	if !life.Reported(n) && life.Active {
 		began := time.Now()
 		res, _ := j.sh.Run(ctx, k3s.LeaseScript(j.role, n.Name), nil)
-		life.LeaseRenewed, _ = k3s.ParseLease(res.Stdout) // a lease that cannot be read shows nothing
+		life.LeaseRenewed, _ = k3s.ParseLease(res.Stdout) // an unreadable lease proves nothing
 		life.Now = life.Now.Add(time.Since(began))
 	}
 	return life.Reported(n)
 }
 
-// whySilent is why the API does not answer. Without a quorum it cannot, and other servers
-// are needed. Nor does it before etcd has learned a new address of this server (movePeer).
+// whySilent explains why the API does not answer. The API needs an etcd quorum, and so other
+// servers. It also stays down until etcd knows this server's new address (see movePeer).
 func (j *joining) whySilent(ctx context.Context, said string) string {
 	if j.role == k3s.Server && j.sh.Conn() != nil {
 		if m, err := openEtcd(ctx, j.sh); err == nil {
@@ -110,7 +110,7 @@ func (j *joining) whySilent(ctx context.Context, said string) string {
 			}
 		}
 	}
-	if strings.Contains(said, "was refused") { // usual while k3s starts
+	if strings.Contains(said, "was refused") { // a refused connection is normal while k3s starts
 		said = ""
 	}
 	return strings.TrimSuffix("the k3s API does not answer yet: "+said, ": ")
@@ -118,8 +118,8 @@ func (j *joining) whySilent(ctx context.Context, said string) string {
 
 var errKeepsEnding = errors.New("k3s ends again and again")
 
-// awaitMember waits until the guest is a healthy member. It does not wait for a k3s that ends again and
-// again, unless the member only comes back: that may be for want of the other servers.
+// awaitMember waits until the guest is a healthy member. It fails early if k3s keeps crashing,
+// except for a returning member, which may only be missing the other servers.
 func (j *joining) awaitMember(ctx context.Context, limit time.Duration) error {
 	again, patient := false, j.joined || j.returns && !j.updating
 	j.started, j.starts = time.Time{}, 0
@@ -139,7 +139,7 @@ func (j *joining) awaitMember(ctx context.Context, limit time.Duration) error {
 	})
 }
 
-// whyEnded is what k3s logged when it ended last.
+// whyEnded returns the error that k3s logged when it last exited.
 func (j *joining) whyEnded(ctx context.Context) error {
 	res, err := j.sh.Run(ctx, k3s.JournalScript(j.role), nil)
 	if err != nil {

@@ -8,28 +8,28 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// Limits of one check inside a guest.
+// Timeouts of one check inside a guest.
 const (
-	// checkLimit is enough for a guest that has some processor time.
+	// checkLimit is enough for a guest that is not starved of CPU.
 	checkLimit = 5 * time.Second
-	// slowCheckLimit is for a guest that was seen to need longer.
+	// slowCheckLimit is the maximum, for a guest that was slow before.
 	slowCheckLimit = 20 * time.Second
 )
 
-// memory is what a Looker remembers of guests: how long a guest needs to answer, and what
-// of it is final. Its zero value is ready. Several goroutines may use it.
+// memory holds what a Looker remembers about guests: their response times, and facts that no longer
+// change. The zero value is ready to use, and is safe for concurrent use.
 type memory struct {
 	mu sync.Mutex
-	of map[string]remembered // by the VM's uuid, which all generations of a guest have
+	of map[string]remembered // by the VM's uuid, which is the same in all generations of a guest
 }
 
 type remembered struct {
 	generation int32
-	// need is how long its slowest check took lately.
+	// need is the duration of the guest's slowest recent check.
 	need time.Duration
-	// boot is how long its longest boot took lately.
+	// boot is the duration of the guest's longest recent boot.
 	boot time.Duration
-	// cloudInit is how cloud-init ended; nil until it has.
+	// cloudInit is cloud-init's final result, or nil until it has finished.
 	cloudInit *k3s.CloudInit
 	manifests seenManifests
 }
@@ -39,7 +39,7 @@ func (m *memory) get(id *homelabv1.Identity) remembered {
 	defer m.mu.Unlock()
 	l := m.of[id.GetUuid()]
 	if l.generation != id.GetGeneration() {
-		l.generation, l.cloudInit = id.GetGeneration(), nil // on the same hardware
+		l.generation, l.cloudInit = id.GetGeneration(), nil // keep the timings: the hardware is the same
 	}
 	return l
 }
@@ -55,11 +55,11 @@ func (m *memory) change(id *homelabv1.Identity, f func(*remembered)) {
 	m.of[id.GetUuid()] = l
 }
 
-// limit is how long a check of the guest may take: three times of what it needed lately.
+// limit returns the timeout for a check: three times the slowest recent check, within bounds.
 func (l remembered) limit() time.Duration {
 	return min(max(3*l.need, checkLimit), slowCheckLimit)
 }
 
-// took records how long a check ran, also one that was cut off at its limit. The limit of a
-// guest that has become faster shrinks only after several checks.
+// took records the duration of a check, including a check that timed out. When a guest gets faster,
+// its timeout shrinks gradually.
 func (l *remembered) took(d time.Duration) { l.need = max(d, l.need*3/4) }

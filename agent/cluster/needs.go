@@ -16,20 +16,23 @@ import (
 )
 
 const (
-	// fullDisk is from how many percent on a guest's disk is full. The kubelet evicts pods from 90 on.
+	// fullDisk is the usage in percent at which a guest's disk counts as full. The kubelet starts
+	// to evict pods at 90.
 	fullDisk = 95
-	// wrongClock is more than two clocks differ that are set over the network.
+	// wrongClock is the offset beyond which a clock counts as wrong. Clocks synchronised over the
+	// network differ by less.
 	wrongClock = time.Minute
-	// renewBefore is when the end of the certificates is told. k3s renews them at each start in their last
-	// 90 days.
+	// renewBefore is how long before expiry the certificates are reported. k3s renews them at any
+	// start within their last 90 days.
 	renewBefore = 30 * 24 * time.Hour
-	// crashes is how often systemd starts k3s again before it counts as dead.
+	// crashes is the number of restarts by systemd after which k3s counts as dead.
 	crashes = 3
-	// logLines is how much of the log is told.
+	// logLines is the number of log lines in a report.
 	logLines = 5
 )
 
-// provided says whether k3s has what it needs of its guest.
+// provided reports whether the guest meets k3s's needs: disk space, a correct clock and valid
+// certificates.
 func provided(n k3s.Needs, now time.Time) *homelabv1.Fact {
 	off := n.Time.Sub(now)
 	no := func(cause homelabv1.Cause, format string, args ...any) *homelabv1.Fact {
@@ -55,7 +58,8 @@ func provided(n k3s.Needs, now time.Time) *homelabv1.Fact {
 	return fact.Yes("")
 }
 
-// unitFact says whether a unit of k3s runs. The end of its log stands after the first line.
+// unitFact reports whether a k3s unit runs. For a stopped unit, the last log lines follow the first
+// line of the reason.
 func unitFact(r k3s.Reading[string], n k3s.Needs, want *homelabv1.GuestWant) *homelabv1.Fact {
 	switch {
 	case !r.Known:
@@ -83,7 +87,7 @@ func unitFact(r k3s.Reading[string], n k3s.Needs, want *homelabv1.GuestWant) *ho
 	return f
 }
 
-// restart starts k3s again in a guest in which it is dead or not well. It does not wait until k3s is ready.
+// restart restarts a dead or unhealthy k3s in a guest. It does not wait until k3s is ready.
 func (s *Steps) restart(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	sh, err := s.Guests.Open(ctx, req.GetWant())
 	if err != nil {

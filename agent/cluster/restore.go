@@ -14,13 +14,13 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// restoration is the etcd snapshot with which a cluster starts.
+// restoration identifies a restore and the etcd snapshot that it uses.
 type restoration struct {
 	id   string
 	snap *homelabv1.Snapshot
 }
 
-// restore is start with the data of an etcd snapshot. The other servers join afterwards.
+// restore starts a new cluster from an etcd snapshot. The other servers join afterwards.
 func (s *Steps) restore(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	if req.GetRestoration() == "" || req.GetSnapshot().GetSha256() == "" {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "step %s names no snapshot", req.GetStep().GetId())
@@ -37,10 +37,10 @@ func (s *Steps) restore(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 	return j.enter(ctx)
 }
 
-// forRestore returns this host's copy of the snapshot to restore, and the token that opens it. It copies
-// it from another host if necessary.
+// forRestore returns this host's copy of the snapshot to restore, and the token that decrypts it.
+// It copies the snapshot from another host if necessary.
 func (k *Snapshots) forRestore(ctx context.Context, req *agentv1.RunRequest) (*homelabv1.Snapshot, k3s.Token, error) {
-	// None makes room for it: the next attempt may need another one.
+	// Prune nothing: the next attempt may need a different snapshot.
 	snap, err := k.get(ctx, req.GetSnapshot(), req.GetImagePeers(), math.MaxInt32)
 	if err != nil {
 		return nil, k3s.Token{}, err
@@ -49,7 +49,8 @@ func (k *Snapshots) forRestore(ctx context.Context, req *agentv1.RunRequest) (*h
 	return snap, token, err
 }
 
-// restoreData gives k3s the data of the snapshot before it first starts, once.
+// restoreData loads the snapshot into k3s before its first start. It does nothing if this restore
+// is already done.
 func (j *joining) restoreData(ctx context.Context) error {
 	res, err := j.sh.Run(ctx, k3s.IsRestoredScript(j.from.id), nil)
 	if err != nil || res.Exit == 0 {

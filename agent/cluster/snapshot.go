@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// snapshot copies etcd through a server into this host's state, with the server
-// token beside it. It changes nothing in the cluster.
+// snapshot saves an etcd snapshot and the server token in this host's state folder. It changes
+// nothing in the cluster.
 func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	through, name := req.GetThrough(), req.GetSnapshot().GetName()
 	if o := s.Host.Observe(s.Now()); o.GetRootUsedPercent() > host.FullRoot {
@@ -44,7 +44,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	}
 	token, err := currentToken(ctx, sh, m.tokenID(ctx), k3s.NewSecret(string(req.GetToken())))
 	if before := req.GetSnapshot().GetBefore(); errors.Is(err, errTokenRotated) && (before == "restore" || before == "destroy") {
-		// These are the ways out of a cluster whose token is lost.
+		// Restore and destroy must still work when the cluster's token is lost.
 		e.Warn("this snapshot is stored with a token that does not open it: " + err.Error())
 	} else if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	return r, nil
 }
 
-// copySnapshot gets a snapshot with its token from another host.
+// copySnapshot copies a snapshot and its token from another host.
 func (s *Steps) copySnapshot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	e.Progress("taking a snapshot", "copying "+req.GetSnapshot().GetName())
 	snap, err := s.Snapshots.get(ctx, req.GetSnapshot(), req.GetImagePeers(), int(req.GetKeepSnapshots()))
@@ -91,7 +91,7 @@ func (s *Steps) copySnapshot(ctx context.Context, req *agentv1.RunRequest, e ste
 
 var errNoVersion = errors.New("k3s does not tell its version")
 
-// versionOf runs a script that prints a version of k3s.
+// versionOf runs a script that prints a k3s version, and parses the output.
 func versionOf(ctx context.Context, sh *guest.Shell, script string) (k3s.Version, error) {
 	res, err := sh.Run(ctx, script, nil)
 	if err == nil && res.Exit == 124 {

@@ -25,21 +25,21 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// keptSnapshots is how many of them a host keeps when the request does not say.
+// keptSnapshots is how many snapshots a host keeps if the request sets no number.
 const keptSnapshots = 10
 
-// Snapshots is the folder of etcd snapshots. A snapshot is three files: NAME.db,
-// NAME.token with what a restore needs beside it, and NAME.json which describes it
-// and is written last: without it there is no snapshot.
+// Snapshots stores etcd snapshots in a folder. Each snapshot has three files: NAME.db, NAME.token
+// with the server token that a restore needs, and NAME.json with its description. NAME.json is
+// written last, and a snapshot without it does not count.
 type Snapshots struct {
 	Dir, Host string
-	// Pull gives a snapshot that another host has, and its token.
+	// Pull fetches a snapshot and its token from another host.
 	Pull func(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (io.ReadCloser, k3s.Secret, error)
 	mu   sync.Mutex
 }
 
-// keep stores a snapshot and fills in what describes it, after it has read the file back. What
-// is not whole, or not the snapshot that it should be, is not kept. Older ones make room for it.
+// keep stores a snapshot, reads it back, and fills in snap's path, size and digest. It discards a
+// file that is incomplete or has the wrong digest. Then it prunes older snapshots.
 func (k *Snapshots) keep(snap *homelabv1.Snapshot, from io.Reader, token k3s.Secret, most int) error {
 	if name := snap.GetName(); !filepath.IsLocal(name) || strings.ContainsRune(name, filepath.Separator) || strings.HasPrefix(name, ".") {
 		return errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid name for a snapshot", name)
@@ -50,11 +50,11 @@ func (k *Snapshots) keep(snap *homelabv1.Snapshot, from io.Reader, token k3s.Sec
 		return err
 	}
 	k.tidy()
-	tmp, err := os.CreateTemp(k.Dir, ".tmp-*") // 0600
+	tmp, err := os.CreateTemp(k.Dir, ".tmp-*") // mode 0600
 	if err != nil {
 		return err
 	}
-	defer os.Remove(tmp.Name()) // gone already when all went well
+	defer os.Remove(tmp.Name()) // already renamed on success
 	_, err = io.Copy(tmp, from)
 	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
 		return fmt.Errorf("etcd snapshot: %w", err)
@@ -83,8 +83,8 @@ func (k *Snapshots) keep(snap *homelabv1.Snapshot, from io.Reader, token k3s.Sec
 	return k.prune(most)
 }
 
-// readBack reads a snapshot's file, and returns its size and SHA-256. It is an error when the
-// file does not end in the sum that etcd has put there.
+// readBack returns the size and SHA-256 of a snapshot file. It returns an error if the checksum
+// that etcd appended does not match.
 func readBack(file string) (bytes int64, sha string, err error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -98,7 +98,7 @@ func readBack(file string) (bytes int64, sha string, err error) {
 	return sum.n, hex.EncodeToString(sum.whole()), err
 }
 
-// find returns a snapshot by its name or its SHA-256; nil when it is not here.
+// find returns the snapshot with the given name or SHA-256, or nil if this host does not have it.
 func (k *Snapshots) find(key string) *homelabv1.Snapshot {
 	all, err := k.List()
 	if i := slices.IndexFunc(all, func(s *homelabv1.Snapshot) bool { return s.GetName() == key || s.GetSha256() == key }); err == nil && i >= 0 {
@@ -107,8 +107,7 @@ func (k *Snapshots) find(key string) *homelabv1.Snapshot {
 	return nil
 }
 
-// get returns a snapshot that this host has, whole, after it has copied it from one of the peers
-// if necessary.
+// get returns an intact local copy of a snapshot. It copies the snapshot from a peer if necessary.
 func (k *Snapshots) get(ctx context.Context, want *homelabv1.Snapshot, peers []*agentv1.ImagePeer, most int) (*homelabv1.Snapshot, error) {
 	err := errdefs.Errorf(errdefs.ErrNotFound, "snapshot %s is not on host %s, and no other host has it; see: hlctl k3s snapshot ls", want.GetName(), k.Host)
 	if have := k.find(want.GetSha256()); have != nil {
@@ -145,8 +144,8 @@ func (k *Snapshots) copyFrom(ctx context.Context, peer *agentv1.ImagePeer, snap 
 	return k.keep(snap, from, token, most)
 }
 
-// Open returns a snapshot's file and its token, for another host that names it by its SHA-256;
-// nil when it is not here.
+// Open returns the file and token of the snapshot with the given SHA-256, to send to another host.
+// The file is nil if this host does not have the snapshot.
 func (k *Snapshots) Open(sha256 string) (*os.File, k3s.Secret, error) {
 	snap := k.find(sha256)
 	if snap == nil || sha256 == "" {
@@ -160,7 +159,7 @@ func (k *Snapshots) Open(sha256 string) (*os.File, k3s.Secret, error) {
 	return f, token, err
 }
 
-// token is the server token that a restore of the snapshot needs.
+// token returns the server token that a restore of the snapshot needs.
 func (k *Snapshots) token(snap *homelabv1.Snapshot) (k3s.Secret, error) {
 	text, err := os.ReadFile(k.tokenPath(snap))
 	return k3s.NewSecret(strings.TrimSpace(string(text))), err
@@ -170,8 +169,8 @@ func (k *Snapshots) tokenPath(snap *homelabv1.Snapshot) string {
 	return filepath.Join(k.Dir, snap.GetName()+".token")
 }
 
-// List gives the snapshots, newest first. The description is believed as far as
-// the file it describes is there in its size.
+// List returns the snapshots, newest first. It skips a description whose data file is missing or
+// has the wrong size.
 func (k *Snapshots) List() ([]*homelabv1.Snapshot, error) {
 	entries, err := os.ReadDir(k.Dir)
 	if os.IsNotExist(err) {
@@ -204,8 +203,9 @@ func (k *Snapshots) List() ([]*homelabv1.Snapshot, error) {
 	return out, nil
 }
 
-// prune removes all but the newest. Those that a person has named stay. The description goes
-// first: what has none is no snapshot. Nothing is removed when the newest is not whole.
+// prune deletes the oldest snapshots beyond most, but never those that a user named. It deletes the
+// description first, so that a partly deleted snapshot is not listed. It deletes nothing if the
+// newest snapshot is damaged.
 func (k *Snapshots) prune(most int) error {
 	all, err := k.List()
 	if err != nil {
@@ -231,8 +231,8 @@ func (k *Snapshots) prune(most int) error {
 	return nil
 }
 
-// tidy removes what a snapshot that was cut off left: half a copy, or a file
-// without the description that would make it one. Best effort.
+// tidy removes the remains of interrupted snapshots: temporary files, and files without a
+// description. It ignores errors.
 func (k *Snapshots) tidy() {
 	entries, _ := os.ReadDir(k.Dir)
 	for _, e := range entries {
@@ -248,12 +248,12 @@ func (k *Snapshots) tidy() {
 	}
 }
 
-// trailed sums a stream up that ends in the SHA-256 of all before, as an etcd
-// snapshot does, without keeping more of it than its end.
+// trailed hashes a stream that ends with the SHA-256 of its preceding bytes, as an etcd snapshot
+// does. It buffers only the end of the stream.
 type trailed struct {
 	n    int64
-	body hash.Hash // of all but the end
-	end  []byte    // the last bytes, which may be the sum
+	body hash.Hash // hash of everything before end
+	end  []byte    // the last bytes, which may be the checksum
 }
 
 func newTrailed() *trailed { return &trailed{body: sha256.New()} }
@@ -268,7 +268,7 @@ func (t *trailed) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// page is what etcd's database grows by; the sum comes after whole ones.
+// page is the unit in which etcd's database grows. The checksum follows a whole number of pages.
 const page = 512
 
 func (t *trailed) check() error {
@@ -281,7 +281,7 @@ func (t *trailed) check() error {
 	return nil
 }
 
-// whole is the SHA-256 of all that was written, its end too; it comes last.
+// whole returns the SHA-256 of the entire stream, including its checksum. It must be the last call.
 func (t *trailed) whole() []byte {
 	_, _ = t.body.Write(t.end)
 	return t.body.Sum(nil)

@@ -14,11 +14,11 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// soakCheckLimit bounds one check of a guest that soaks.
+// soakCheckLimit is the timeout of one health check during a soak.
 const soakCheckLimit = 10 * time.Second
 
-// soak checks that a guest stays healthy for a while, without a break. It fails at once
-// when the guest is not, so that the run leaves the next guest alone.
+// soak verifies that a guest stays healthy for the whole soak time. It fails early if the guest
+// becomes unhealthy, so that the run does not touch the next guest.
 func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	want, need := req.GetWant(), req.GetSoak().AsDuration()
 	j := &joining{s: s, e: e, want: want, k3s: req.GetK3S(), role: roleOf(req.GetK3S())}
@@ -36,7 +36,7 @@ func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	return step.Done(false, "stayed healthy for %s", need), nil
 }
 
-// stay waits until the guest has been healthy for that long.
+// stay waits until the guest has been continuously healthy for need.
 func (j *joining) stay(ctx context.Context, need time.Duration) error {
 	var healthySince, unhealthySince time.Time
 	j.started, j.starts = time.Time{}, 0
@@ -65,9 +65,8 @@ func (j *joining) stay(ctx context.Context, need time.Duration) error {
 	}})
 }
 
-// unhealthy returns what a guest lacks to be healthy, "" for nothing. A guest that cannot
-// be checked is not healthy either: the next guest waits until it is certain. An error is
-// what no waiting will fix.
+// unhealthy returns why the guest is unhealthy, or "" if it is healthy. A guest that cannot be
+// checked counts as unhealthy, so the next guest waits. An error means that waiting will not help.
 func (s *Steps) unhealthy(ctx context.Context, j *joining) (why string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, soakCheckLimit)
 	defer cancel()

@@ -12,10 +12,10 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// k3s token rotate changes the token in etcd, and in k3s's own file on the server where it runs. All
-// other files keep the old one, with which k3s does not start and no snapshot opens.
+// "k3s token rotate" changes the token in etcd, and in k3s's token file on the server where it
+// runs. All other files keep the old token, which can neither start k3s nor decrypt a snapshot.
 
-// tokenID identifies the cluster's present token; empty when that is not known.
+// tokenID returns the id of the cluster's current token, or "" if it is unknown.
 func (m *etcdMember) tokenID(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, etcdLimit)
 	defer cancel()
@@ -29,8 +29,8 @@ func (m *etcdMember) tokenID(ctx context.Context) string {
 var errTokenRotated = errors.New("the cluster's token was rotated, and no server that answers has the new one\n" +
 	"it is in " + k3s.ServerToken + " on the server where k3s token rotate ran; to see which servers answer: hlctl k3s status")
 
-// currentToken is the token with that id: the server's own, or the one that the controller gave. An
-// empty id stands for any.
+// currentToken returns the token with the given id: the token from the controller, or else the
+// server's own. An empty id matches any token.
 func currentToken(ctx context.Context, sh *guest.Shell, id string, given k3s.Secret) (k3s.Secret, error) {
 	if t, err := k3s.ParseToken(given); err == nil && k3s.TokenID(given) == id {
 		return t.Full(), nil
@@ -42,8 +42,8 @@ func currentToken(ctx context.Context, sh *guest.Shell, id string, given k3s.Sec
 	return own, err
 }
 
-// serverToken reads the full token, without which a snapshot cannot be restored:
-// etcd holds the cluster's keys encrypted with it.
+// serverToken reads the full server token. A restore needs it, because it encrypts the cluster's
+// keys in etcd.
 func serverToken(ctx context.Context, sh *guest.Shell) (k3s.Secret, error) {
 	res, err := sh.Run(ctx, k3s.ReadFileScript(k3s.ServerToken), nil)
 	if err != nil {
@@ -62,8 +62,7 @@ func serverToken(ctx context.Context, sh *guest.Shell) (k3s.Secret, error) {
 	return t.Full(), nil
 }
 
-// renewToken writes the cluster's present token into a member's file that holds another one, and says
-// whether it did.
+// renewToken replaces an outdated token in a member's token file, and reports whether it did.
 func (j *joining) renewToken(ctx context.Context, p k3s.Probe) (renewed bool, err error) {
 	if !k3s.TokenOutdated(p.TokenID, j.k3s.GetTokenId()) {
 		return false, nil
@@ -79,14 +78,15 @@ func (j *joining) renewToken(ctx context.Context, p k3s.Probe) (renewed bool, er
 	return true, j.write(ctx, "token", k3s.TokenPath, 0o600, strings.NewReader(token.Reveal()+"\n"))
 }
 
-// startWithToken helps a member whose k3s does not come up with the token from before a rotation.
+// startWithToken updates the token and restarts k3s on a member that cannot start with the token
+// from before a rotation.
 func (j *joining) startWithToken(ctx context.Context, p k3s.Probe) error {
 	if active(p, j.role) {
-		return nil // the next apply restarts it in its turn
+		return nil // the next apply restarts the members one at a time
 	}
 	switch renewed, err := j.renewToken(ctx, p); {
 	case errors.Is(err, errTokenRotated):
-		return nil // k3s says itself whether it needs it
+		return nil // k3s reports it if it needs the new token
 	case err != nil || !renewed:
 		return err
 	}

@@ -20,8 +20,9 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// update brings k3s in a member to the wanted version and settings. What it had is kept until the member
-// has stayed healthy for its soak time, and comes back when it does not. Pods go on running meanwhile.
+// update brings a member's k3s to the wanted version and settings. It keeps the previous
+// installation until the member has passed its soak, and rolls back otherwise. Pods keep running
+// meanwhile.
 func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	j, err := s.newJoining(req, e, false)
 	if err != nil {
@@ -31,7 +32,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if j.sh, err = s.Guests.Open(ctx, j.want); err != nil {
 		return nil, err
 	}
-	defer func() { _ = j.sh.Close() }() // it may be another one by then
+	defer func() { _ = j.sh.Close() }() // reconnect may replace j.sh
 	p, err := j.probe(ctx)
 	if err != nil {
 		return nil, err
@@ -92,7 +93,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	return r, nil
 }
 
-// relabel changes the labels in config.yaml. The Node gets them in a step of its own.
+// relabel changes the labels in config.yaml. A separate step applies them to the Node.
 func (j *joining) relabel(ctx context.Context, changes []*homelabv1.Change) error {
 	for _, c := range changes {
 		if c.GetSetting() != "k3s.config."+k3s.NodeLabel {
@@ -112,23 +113,24 @@ func (j *joining) relabel(ctx context.Context, changes []*homelabv1.Change) erro
 	return nil
 }
 
-// k3sUpdate is the update of one member.
+// k3sUpdate holds the state of one member's update.
 type k3sUpdate struct {
 	*joining
-	has     string // the version of its binary
+	has     string // version of the installed binary
 	config  []byte // the new config.yaml
 	differs bool
-	begun   bool // by an attempt that was cut off
+	begun   bool // an interrupted attempt has already begun the update
 }
 
-// prepare finds out what is to change.
+// prepare computes the new config.yaml, and whether anything must change.
 func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error {
 	wanted := map[string]any{}
 	if err := yaml.Unmarshal([]byte(u.k3s.GetConfigYaml()), &wanted); err != nil {
 		return errdefs.Errorf(errdefs.ErrInvalid, "k3s.config: %w", err)
 	}
 	wanted["tls-san"] = u.k3s.GetTlsSans()
-	// Only what the plan has shown changes: the Spec may want what a cluster cannot change.
+	// Apply only the changes that the plan showed. The Spec may also ask for settings that a
+	// running cluster cannot change.
 	user, drop := map[string]any{}, []string(nil)
 	for _, c := range req.GetStep().GetChanges() {
 		key, ok := strings.CutPrefix(c.GetSetting(), "k3s.config.")
@@ -180,11 +182,11 @@ func (u *k3sUpdate) install(ctx context.Context, script []byte) error {
 	return u.awaitMember(ctx, max(time.Until(u.until), u.reserve()))
 }
 
-// revertLimit bounds the return to what k3s was before.
+// revertLimit is the timeout for rolling back an update.
 const revertLimit = 3 * time.Minute
 
-// revert gives k3s back what it had, and returns the failure. A release that stores its data in another
-// way may have changed them already, so that one stays.
+// revert rolls k3s back after a failed update, and returns the failure. It keeps the new binary if
+// that release has a different data format, because it may already have converted the data.
 func (u *k3sUpdate) revert(ctx context.Context, cause error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return cause
@@ -194,7 +196,7 @@ func (u *k3sUpdate) revert(ctx context.Context, cause error) error {
 	_ = u.reconnect(ctx)
 	had, err1 := versionOf(ctx, u.sh, k3s.KeptVersionScript)
 	has, err2 := versionOf(ctx, u.sh, k3s.VersionScript)
-	// A binary that does not even tell its version has touched no data.
+	// A binary that cannot even print its version has not touched the data.
 	release := err1 == nil && (errors.Is(err2, errNoVersion) || err2 == nil && had.SameData(has))
 	back := "it has its earlier version and settings again"
 	if u.k3s.Version = had.String(); !release {
@@ -215,8 +217,8 @@ func (j *joining) run(ctx context.Context, verb, script string) error {
 	return change(ctx, j.sh, j.e, script, verb+" "+j.role.Unit(), verb, j.role.Unit())
 }
 
-// change runs a script that changes something in the guest. An error says what it was to do; call
-// names it in the events of the step.
+// change runs a script that changes something in the guest. what describes the change in an error,
+// and call names it in the step's events.
 func change(ctx context.Context, sh *guest.Shell, e step.Emit, script, what string, call ...string) error {
 	return e.Call(step.CallGuest, call, func() (int, error) {
 		res, err := sh.Run(ctx, script, nil)

@@ -16,7 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// Verify returns why this host's copy of a snapshot cannot be restored; nil when it can, or is not here.
+// Verify returns why this host's copy of a snapshot cannot be restored. It returns nil if the copy
+// is usable, or if this host has none.
 func (k *Snapshots) Verify(name string) error {
 	if snap := k.find(name); snap != nil && name != "" {
 		_, err := k.usable(snap)
@@ -25,7 +26,7 @@ func (k *Snapshots) Verify(name string) error {
 	return nil
 }
 
-// usable reads a snapshot back, and returns the token that opens it.
+// usable verifies a snapshot's file, and returns the token that decrypts it.
 func (k *Snapshots) usable(snap *homelabv1.Snapshot) (k3s.Token, error) {
 	_, sum, err := readBack(snap.GetPath())
 	if err == nil && sum != snap.GetSha256() {
@@ -52,7 +53,7 @@ func (k *Snapshots) usable(snap *homelabv1.Snapshot) (k3s.Token, error) {
 	return token, nil
 }
 
-// tokenIDsIn identifies the tokens with which the cluster's keys in a snapshot are encrypted.
+// tokenIDsIn returns the ids of the tokens that encrypt the cluster's keys in a snapshot.
 func tokenIDsIn(file string) ([]string, error) {
 	db, err := bbolt.Open(file, 0o600, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
 	if err != nil {
@@ -65,7 +66,7 @@ func tokenIDsIn(file string) ([]string, error) {
 		if revisions == nil {
 			return nil
 		}
-		// etcd stores all writes in order. The revision of a deletion has a t after its 17 bytes.
+		// etcd stores all writes in order. A deletion has a "t" after its 17-byte revision.
 		return revisions.ForEach(func(revision, value []byte) error {
 			if !bytes.Contains(value[:min(len(value), 32)], []byte(k3s.BootstrapPrefix)) {
 				return nil

@@ -13,10 +13,11 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// vipLimit bounds the question whether the virtual address answers.
+// vipLimit is the timeout for probing the virtual IP.
 const vipLimit = 2 * time.Second
 
-// answersAt tells whether this cluster's API answers the guest at an address. Who answers is known by the CA.
+// answersAt reports whether the guest reaches this cluster's API at vip. It identifies the cluster
+// by its CA.
 func (j *joining) answersAt(ctx context.Context, vip netip.Addr) bool {
 	conn := j.sh.Conn()
 	if conn == nil || j.k3s.GetCaHash() == "" {
@@ -42,8 +43,8 @@ func (j *joining) answersAt(ctx context.Context, vip netip.Addr) bool {
 	return err == nil && resp.StatusCode == http.StatusOK && k3s.CAHash(ca) == j.k3s.GetCaHash()
 }
 
-// releaseVIP has a server whose k3s is stopped give up the shared address. Its kube-vip still runs, and
-// would leave the address on the interface when k3s's uninstall script kills it.
+// releaseVIP removes the virtual IP from a server whose k3s is stopped. kube-vip still runs there,
+// and would leave the address on the interface when k3s's uninstall script kills it.
 func releaseVIP(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 	res, err := sh.Run(ctx, k3s.VIPManifestScript, nil)
 	vip := k3s.VIPIn(string(res.Stdout))
@@ -58,7 +59,7 @@ func releaseVIP(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 		return err
 	}
 	for _, a := range p.Addresses.Value {
-		if a.Prefix.Addr() == vip && a.Prefix.IsSingleIP() { // with its subnet it would be the guest's own
+		if a.Prefix.Addr() == vip && a.Prefix.IsSingleIP() { // an address with a subnet is the guest's own
 			return change(ctx, sh, e, k3s.DropAddressScript(a), "give up "+vip.String(), "change", "address")
 		}
 	}
