@@ -1,4 +1,4 @@
-// Package etcdtest starts real etcd members for tests, as the servers of a k3s cluster have them.
+// Package etcdtest starts real etcd members for tests, configured like those of k3s servers.
 package etcdtest
 
 import (
@@ -25,10 +25,10 @@ import (
 	"github.com/homeiac/homelab/agent/guest/guesttest"
 )
 
-// CA holds the certificates of an etcd, PEM by file name.
+// CA maps file names to the PEM certificates and keys of an etcd cluster.
 type CA map[string][]byte
 
-// NewCA makes a CA with a server and a client certificate.
+// NewCA creates a CA with a server and a client certificate.
 func NewCA(t *testing.T) CA {
 	t.Helper()
 	p := CA{}
@@ -71,7 +71,7 @@ func NewCA(t *testing.T) CA {
 	return p
 }
 
-// put writes the certificates into a folder.
+// put writes the certificates and keys to a temporary folder.
 func (p CA) put(t *testing.T) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -83,21 +83,21 @@ func (p CA) put(t *testing.T) (dir string) {
 	return dir
 }
 
-// Server starts a real etcd member with TLS and gives its client address.
+// Server starts a single etcd member with TLS, and returns its client address.
 func Server(t *testing.T, p CA) string {
 	t.Helper()
 	return Cluster(t, p, "127.0.0.1")[0].Client
 }
 
-// Node is one member of a real etcd.
+// Node is one running etcd member.
 type Node struct {
 	*embed.Etcd
 	Name   string
 	Client string // host:port
-	Stop   func() // may be called again
+	Stop   func() // safe to call more than once
 }
 
-// Cluster starts a real etcd of members k3s-1, k3s-2... at those addresses.
+// Cluster starts an etcd cluster with members k3s-1, k3s-2, ... at the given addresses.
 func Cluster(t *testing.T, p CA, hosts ...string) []*Node {
 	t.Helper()
 	dir := p.put(t)
@@ -144,7 +144,7 @@ func Cluster(t *testing.T, p CA, hosts ...string) []*Node {
 	return nodes
 }
 
-// Files prints what k3s.EtcdFilesScript prints.
+// Files writes to w the output that k3s.EtcdFilesScript would print.
 func (p CA) Files(w io.Writer) {
 	var s guesttest.Sections
 	s.Add("name", "k3s-1-0a1b2c3d", "0")
