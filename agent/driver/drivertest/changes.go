@@ -98,7 +98,7 @@ func wrongIdentity(c *caller) {
 func destroyTwice(c *caller) {
 	c.must(c.create(vmid))
 	c.must(c.create(another))
-	kept := c.w.AddVolume(vmid) // no configuration names it: not this VM's to free
+	kept := c.w.AddVolume(vmid) // not in the VM's configuration, so destroy must not free it
 	if vm := c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)})); vm.GetPower() != homelabv1.Power_POWER_ABSENT {
 		c.t.Fatalf("after the destroy: %v", vm)
 	}
@@ -153,7 +153,7 @@ func rollBack(c *caller) {
 	if got := inspect(c, vmid); !slices.Contains(got, left) || !slices.Contains(got, old) {
 		c.t.Fatalf("volumes before the rollback: %v", got)
 	}
-	// Without the intent's word it is nobody's to destroy.
+	// A half-built VM is destroyed only if the request sets HalfBuilt.
 	_, err = c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid)})
 	wantKind(c.t, err, errdefs.ErrRefused, "half-built")
 	req := &driverv1.DestroyRequest{Identity: Identity(vmid), HalfBuilt: true, VolumesBefore: []string{old}}

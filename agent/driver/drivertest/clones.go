@@ -23,24 +23,24 @@ var aboutClones = []contract{
 	{"the storages tell their space", storagesTellSpace},
 }
 
-// templateID is the VMID of the tests' template.
+// templateID is the VMID of the test template.
 const templateID = int32(9000)
 
-// Template is the identity of the tests' template.
+// Template returns the identity of the test template.
 func Template() *homelabv1.Identity {
 	id := Identity(templateID)
 	id.Guest, id.Mark = "template@0011223344aa", "hl1:home:template@0011223344aa:1:00112233445566778899aabbccddeeff"
 	return id
 }
 
-// TemplateRequest asks for the tests' template.
+// TemplateRequest returns a request that creates the test template.
 func TemplateRequest(w World) *driverv1.CreateTemplateRequest {
 	return &driverv1.CreateTemplateRequest{
 		Identity: Template(), Name: "hl-template-noble", ImagePath: w.Image, Storage: w.Storage, Deadline: durationpb.New(30 * time.Second),
 	}
 }
 
-// CloneRequest asks for a clone of the tests' template.
+// CloneRequest returns a request that clones the test template.
 func CloneRequest(w World, vmid int32, linked bool) *driverv1.CreateRequest {
 	req := Request(w, vmid)
 	req.ImagePath, req.Template, req.Linked = "", Template(), linked
@@ -200,7 +200,7 @@ func linkedCloneDestroyed(c *caller) {
 	if vm := c.must(c.start(Identity(another))); vm.GetPower() != homelabv1.Power_POWER_RUNNING {
 		c.t.Errorf("the other clone: %v", vm)
 	}
-	c.must(c.clone(vmid, true)) // and again, as a recreation does
+	c.must(c.clone(vmid, true)) // clone again, as a recreation does
 }
 
 func cdromStays(c *caller) {
@@ -222,7 +222,7 @@ func cdromStays(c *caller) {
 		}
 		c.must(c.w.Driver.Create(c.context(), req, c.report))
 		c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(id)}))
-		// The next VM finds it there.
+		// The ISO still exists for the next VM.
 		c.must(c.w.Driver.Create(c.context(), req, c.report))
 	}
 	all, err := c.w.Driver.Orphans(c.context())

@@ -1,5 +1,5 @@
-// Package drivertest is the contract of agent/driver as tests. Every driver passes
-// them, in process and as a plugin: Run with a World of its own.
+// Package drivertest tests a driver against the contract of agent/driver. Every driver must pass,
+// both in process and as a plugin. A driver's tests call Run with their own World.
 package drivertest
 
 import (
@@ -18,58 +18,58 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// World is one fresh host for a test, with the driver that manages it and the
-// hands of an administrator. Its functions fail the test when they cannot do what
-// they are asked.
+// World is a fresh host for one test: the driver that manages it, and functions that change it as
+// an administrator would. These functions fail the test on error.
 type World struct {
-	// Driver is what is tested.
+	// Driver is the driver under test.
 	Driver driver.Full
 	// Image is the path of an image on the host, smaller than 1 GiB.
 	Image string
-	// UserData is a snippet's volume; empty when the driver needs none.
+	// UserData is the volume id of a snippet, or empty if the driver needs none.
 	UserData string
-	// ISO is the volume of an ISO file.
+	// ISO is the volume id of an ISO file.
 	ISO string
-	// Storage holds disks and has some free space, less than 1 PiB.
+	// Storage names a storage for disks. It has some free space, but less than 1 PiB.
 	Storage string
-	// Bridge is a bridge that is there and up.
+	// Bridge names a bridge that exists and is up.
 	Bridge string
-	// MakeForeign makes a VM of somebody else's.
+	// MakeForeign creates a VM that does not belong to the fleet.
 	MakeForeign func(vmid int32, name string)
-	// MakeElsewhere makes a VMID be used by a guest of another host or a container.
+	// MakeElsewhere assigns the VMID to a VM on another host, or to a container.
 	MakeElsewhere func(vmid int32)
-	// BreakOff leaves what a create that was killed leaves: a half-built VM and a
-	// volume of it, whose id it gives.
+	// BreakOff simulates a killed create. It leaves a half-built VM with one volume, and returns
+	// the volume's id.
 	BreakOff func(vmid int32) (volume string)
-	// AddVolume makes a volume of that VMID that no configuration names.
+	// AddVolume creates a volume for the VMID that no configuration references.
 	AddVolume func(vmid int32) (volume string)
 	// Lock makes the VM busy until unlock is called.
 	Lock func(vmid int32) (unlock func())
 	// Protect switches the VM's protection on.
 	Protect func(vmid int32)
-	// Pause pauses the VM, which runs.
+	// Pause pauses a running VM.
 	Pause func(vmid int32)
-	// Snapshot makes a snapshot of the VM, which is stopped.
+	// Snapshot takes a snapshot of a stopped VM.
 	Snapshot func(vmid int32, name string)
-	// Fill leaves no room on Storage. Set it if disks are thin there, so that a huge one would fit.
+	// Fill uses up all space on Storage. Set it if Storage is thin-provisioned, where even a huge
+	// disk would fit.
 	Fill func()
-	// Blind makes it impossible to see VMs until see is called.
+	// Blind hides the VMs from the driver until see is called.
 	Blind func() (see func())
-	// Digest is a text that changes whenever the VM's configuration does.
+	// Digest returns a string that changes whenever the VM's configuration changes.
 	Digest func(vmid int32) string
 }
 
-// the VMIDs of the tests.
+// VMIDs and sizes that the tests use.
 const (
 	vmid    = int32(201)
 	another = int32(202)
 	gib     = int64(1) << 30
 )
 
-// limit is how long a call of a test may take.
+// limit is the timeout of one driver call.
 const limit = 60 * time.Second
 
-// caller calls a driver and keeps what it reported.
+// caller calls a driver and records its events.
 type caller struct {
 	t      *testing.T
 	w      World
@@ -78,7 +78,7 @@ type caller struct {
 
 func (c *caller) report(e *homelabv1.Event) { c.events = append(c.events, e) }
 
-// changes are the changing calls reported since the last reset.
+// changes returns the mutating calls reported since the last reset.
 func (c *caller) changes() []string {
 	var all []string
 	for _, e := range c.events {
@@ -97,13 +97,13 @@ func (c *caller) context() context.Context {
 	return ctx
 }
 
-// Identity is the identity that the tests give a VM.
+// Identity returns the identity of the test VM with the given VMID.
 func Identity(vmid int32) *homelabv1.Identity {
 	return &homelabv1.Identity{Fleet: "home", Guest: fmt.Sprintf("g-%d", vmid), Generation: 1, Vmid: vmid,
 		Uuid: fmt.Sprintf("0c5a1c9e-5b0a-4a51-9d8e-%012d", vmid), Mark: fmt.Sprintf("hl1:home:g-%d:1:00112233445566778899aabbccddeeff", vmid)}
 }
 
-// Request asks for a VM with a system disk of 1 GiB and a data disk.
+// Request returns a request that creates a VM with a 1 GiB system disk and a data disk.
 func Request(w World, vmid int32) *driverv1.CreateRequest {
 	return &driverv1.CreateRequest{
 		Identity: Identity(vmid), ImagePath: w.Image, UserData: w.UserData, User: "ubuntu", Deadline: durationpb.New(30 * time.Second),
@@ -143,7 +143,7 @@ func (c *caller) must(vm *homelabv1.VirtualMachine, err error) *homelabv1.Virtua
 	return vm
 }
 
-// wantKind fails the test when the error is not of that kind, or does not say why.
+// wantKind fails the test unless err has the given kind and contains each string in says.
 func wantKind(t *testing.T, err error, kind errdefs.Kind, says ...string) {
 	t.Helper()
 	if errdefs.KindOf(err) != kind {
@@ -166,7 +166,7 @@ func (c *caller) unchanged(before string) {
 	}
 }
 
-// contract is one sentence of the contract.
+// contract is one rule of the driver contract, with its test.
 type contract struct {
 	says string
 	test func(*caller)
@@ -203,8 +203,8 @@ var aboutTheRest = []contract{
 	{"two calls for one VM come one after the other", twoAtOnce},
 }
 
-// Run tests a driver against the whole contract; newWorld gives a fresh host for
-// each test and takes it away at the test's end.
+// Run tests a driver against the whole contract. newWorld returns a fresh host for each test, and
+// removes it when the test ends.
 func Run(t *testing.T, newWorld func(t *testing.T) World) {
 	run(t, aboutVolumes, newWorld)
 	run(t, aboutTheRest, newWorld)
@@ -212,8 +212,8 @@ func Run(t *testing.T, newWorld func(t *testing.T) World) {
 	run(t, aboutClones, newWorld)
 }
 
-// RunVolumes tests what of the contract has to do with volumes, for a driver that
-// passes the whole of it on one kind of storage and knows others.
+// RunVolumes runs only the volume tests. Use it for further storage types, once a driver passes Run
+// on one type.
 func RunVolumes(t *testing.T, newWorld func(t *testing.T) World) { run(t, aboutVolumes, newWorld) }
 
 func run(t *testing.T, all []contract, newWorld func(t *testing.T) World) {

@@ -29,10 +29,10 @@ var aboutPowers = []contract{
 	{"a VM of somebody else at a VMID of ours survives every call", foreignSurvives},
 }
 
-// holderID is the VMID of the tests' holder VM.
+// holderID is the VMID of the test holder VM.
 const holderID = int32(203)
 
-// Holder is the identity of the tests' holder VM.
+// Holder returns the identity of the test holder VM.
 func Holder() *homelabv1.Identity {
 	id := Identity(holderID)
 	id.Guest, id.Mark = "holder@g-201", "hl1:home:holder@g-201:1:00112233445566778899aabbccddeeff"
@@ -54,7 +54,7 @@ func (c *caller) resume() (*homelabv1.VirtualMachine, error) {
 		Identity: Identity(vmid), Resume: true, Deadline: durationpb.New(30 * time.Second)}, c.report)
 }
 
-// size is the size of the disk at a slot; 0 when there is none.
+// size returns the size of the disk in slot, or 0 if the slot is empty.
 func size(vm *homelabv1.VirtualMachine, slot string) int64 {
 	for _, d := range vm.GetDisks() {
 		if d.GetSlot() == slot {
@@ -119,7 +119,8 @@ func stopPaused(c *caller) {
 	}
 }
 
-// foreign makes a VM of somebody else's and gives the identity that it would have.
+// foreign creates a VM outside the fleet, and returns it with the identity that adoption would give
+// it.
 func foreign(c *caller) (*homelabv1.Identity, *homelabv1.VirtualMachine) {
 	c.t.Helper()
 	c.w.MakeForeign(vmid, "dns")
@@ -143,7 +144,7 @@ func adopts(c *caller) {
 	before := c.w.Digest(vmid)
 	c.must(c.w.Driver.Adopt(c.context(), req, c.report))
 	c.unchanged(before)
-	// From now on it is ours.
+	// The adopted VM now accepts calls with our identity.
 	if vm := c.must(c.start(id)); vm.GetPower() != homelabv1.Power_POWER_RUNNING {
 		c.t.Errorf("started: %v", vm)
 	}
@@ -236,7 +237,7 @@ func moveDiskAndBack(c *caller) {
 	}
 	// The guest is recreated while the holder keeps its data.
 	c.must(c.destroy(&driverv1.DestroyRequest{Identity: Identity(vmid), KeepSlots: []string{"scsi1"}}))
-	c.must(c.move(Identity(vmid), Holder())) // gone, but there: moved
+	c.must(c.move(Identity(vmid), Holder())) // succeeds: the source is gone, and the holder has the disk
 	req := Request(c.w, vmid)
 	req.Hardware.DataDisks = nil
 	c.must(c.w.Driver.Create(c.context(), req, c.report))
@@ -336,7 +337,8 @@ func destroyNamed(c *caller) {
 	}
 }
 
-// destroyBrokenOff is what a destroy leaves that was cut off after its VM was gone.
+// destroyBrokenOff tests the cleanup after a destroy that was interrupted when the VM was already
+// gone.
 func destroyBrokenOff(c *caller) {
 	c.must(c.create(another))
 	before := inspect(c, another)
@@ -368,7 +370,7 @@ func orphansAreUnnamed(c *caller) {
 	c.must(c.holder())
 	c.must(c.move(Identity(vmid), Holder()))
 	extra, lone := c.w.AddVolume(vmid), c.w.AddVolume(300)
-	c.w.BreakOff(another) // half-built: rolled back, no orphan
+	c.w.BreakOff(another) // a half-built VM's volume is rolled back, not listed as an orphan
 	c.reset()
 	all, err := c.w.Driver.Orphans(c.context())
 	if err != nil || all.GetKnown().GetTruth() != homelabv1.Truth_TRUTH_YES {
