@@ -19,7 +19,7 @@ import (
 )
 
 // Adopt implements driver.Optional with one qm set --digest. If the request has no digest, Adopt
-// uses that of the configuration that it reads first.
+// uses the digest of the configuration that it reads first.
 func (d *Driver) Adopt(ctx context.Context, req *driverv1.AdoptRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	id := req.GetIdentity()
 	if id.GetVmid() < 100 || !args.Mark(id.GetMark()) {
@@ -61,7 +61,7 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 	if ctx.Err() != nil && err != nil {
 		return err
 	}
-	// What counts is what stands there, whatever qm said.
+	// The configuration decides whether this succeeded, not qm's exit code.
 	c, lookErr := s.d.host.Config(vmid)
 	switch {
 	case lookErr != nil:
@@ -84,9 +84,9 @@ func described(description, mark string) string {
 	return description + "\n" + mark
 }
 
-// adoptable reads the configuration of the VM and refuses a VM that may not be adopted. A VM
-// that is adopted already is no error. replaces is the mark that it may have, of the same guest under
-// another name.
+// adoptable reads the VM's configuration and refuses a VM that may not be adopted. An already
+// adopted VM is not an error. replaces is an old mark that the VM may still have, from the guest's
+// former name.
 func (s *session) adoptable(digest, replaces string) (*pveparse.Config, error) {
 	vmid := s.id.GetVmid()
 	c, err := s.d.host.Config(vmid)
@@ -127,7 +127,7 @@ func (s *session) adoptable(digest, replaces string) (*pveparse.Config, error) {
 	return c, s.unheld(c)
 }
 
-// smbios is the value of smbios1 that adds a uuid and keeps the rest.
+// smbios returns the VM's smbios1 value with a new uuid added, for use in a shell command.
 func (s *session) smbios(c *pveparse.Config) string {
 	uuid := "uuid=$(cat /proc/sys/kernel/random/uuid)"
 	if rest := c.Main.Keys["smbios1"]; rest != "" {
@@ -136,7 +136,7 @@ func (s *session) smbios(c *pveparse.Config) string {
 	return uuid
 }
 
-// otherMark describes the mark of a VM that has another mark than expected.
+// otherMark describes an unexpected mark for an error message.
 func (s *session) otherMark(text string) string {
 	m, err := mark.Parse(text)
 	switch {

@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// CheckDestroy implements driver.Optional. Destroy and MoveDisk make the same checks again,
-// since the VM may change in between.
+// CheckDestroy implements driver.Optional. Destroy and MoveDisk repeat the same checks, because the
+// VM may change in between.
 func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyRequest) error {
 	if err := checkIdentity(req.GetIdentity()); err != nil {
 		return err
@@ -28,7 +28,7 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 	for _, slot := range req.GetMoveSlots() {
 		disk, ok := c.Drive(slot)
 		if !ok {
-			continue // it is in the holder already
+			continue // already moved to the holder VM
 		}
 		why, err := d.unmovable(s.id.GetVmid(), c, disk)
 		if err != nil {
@@ -41,8 +41,8 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 	return s.active(ctx, c)
 }
 
-// unmovable is the reason why a disk cannot be reassigned to another VM; empty when it can. It
-// checks only the disk and the VM that has it.
+// unmovable returns why a disk cannot be reassigned to another VM, or "" if it can. It checks the
+// disk and its current VM, but not the target.
 func (d *Driver) unmovable(vmid int32, c *pveparse.Config, disk pveparse.Drive) (string, error) {
 	_, waits := c.Pending.Keys[disk.Slot]
 	switch {

@@ -16,10 +16,10 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// clone is Create from a template: one pvesm status, one qm clone, one qm set that
-// gives the clone its identity and all the rest, and a resize. Between clone and set
-// the VM has our mark and nothing else that is ours; only this call, which saw it
-// being made, goes on from there. To any other it is half-built.
+// clone creates a VM from a template. It runs pvesm status, qm clone, one qm set for the identity
+// and all other settings, and a resize. Between the clone and the set, the VM has our mark but not
+// our uuid. Only the call that made the clone continues from that state; any other call treats the
+// VM as half-built.
 func (d *Driver) clone(ctx context.Context, req *driverv1.CreateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	call, err := args.Clone(req, req.GetHardware().GetSystemDisk().GetStorage())
 	if err != nil {
@@ -28,7 +28,7 @@ func (d *Driver) clone(ctx context.Context, req *driverv1.CreateRequest, report 
 	return d.change(ctx, "creating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
 			s.from = req.GetTemplate()
-			begun := false // by this call: from then on the bare clone is what was asked for
+			begun := false // true once this call starts the clone; only then is a bare clone accepted
 			there := func() (bool, error) {
 				if begun {
 					if c, err := s.d.host.Config(s.id.GetVmid()); err == nil && halfCloned(s.id, c) && c.Lock() == "" && !c.CloneBegun() {
@@ -58,7 +58,7 @@ func (d *Driver) clone(ctx context.Context, req *driverv1.CreateRequest, report 
 		})
 }
 
-// cloned tells whether the clone exists, complete and unlocked, although qm clone failed.
+// cloned reports whether the clone exists, complete and unlocked, although qm clone failed.
 func (s *session) cloned(ctx context.Context, begun bool) bool {
 	if !begun || ctx.Err() != nil {
 		return false
@@ -67,8 +67,8 @@ func (s *session) cloned(ctx context.Context, begun bool) bool {
 	return err == nil && halfCloned(s.id, c) && c.Lock() == "" && !c.CloneBegun()
 }
 
-// configure gives the clone its identity and all settings that the template lacks, in one qm set
-// with the digest of the configuration that it read.
+// configure sets the clone's identity and all settings that the template lacks. It uses one qm set,
+// guarded by the configuration's digest.
 func (s *session) configure(ctx context.Context, req *driverv1.CreateRequest, begun bool) error {
 	vmid, slot := s.id.GetVmid(), req.GetHardware().GetSystemDisk().GetSlot()
 	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
@@ -98,16 +98,16 @@ func (s *session) configure(ctx context.Context, req *driverv1.CreateRequest, be
 	case lookErr == nil && ours(s.id, c) == nil:
 		return nil
 	case lookErr == nil && begun && halfCloned(s.id, c):
-		// Not Refused, whatever it was: the clone is there.
+		// Never return ErrRefused here, because the clone already exists.
 		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d was cloned, but its settings were not applied: %w", vmid, err)
 	}
 	return err
 }
 
-// halfCloned tells whether a VM is a clone that was begun for this identity and has
-// not got it: what qm clone writes first, or our mark, alone, on a VM with another
-// uuid. A clone that anybody makes of a VM of ours looks the same, so that it is ours
-// an open intent must say.
+// halfCloned reports whether a VM is an unfinished clone for this identity. Such a VM has either
+// the stub configuration that qm clone writes first, or a different uuid and only our mark as its
+// description. Anybody's clone of one of our VMs looks the same, so only an open intent proves that
+// the VM is ours.
 func halfCloned(id *homelabv1.Identity, c *pveparse.Config) bool {
 	if c.CloneBegun() {
 		return true
@@ -116,8 +116,8 @@ func halfCloned(id *homelabv1.Identity, c *pveparse.Config) bool {
 		id.GetMark() != "" && c.Main.Description == id.GetMark() && c.UUID() != strings.ToLower(id.GetUuid())
 }
 
-// templateFaults lists the reasons why a VM cannot be cloned from its template. It reads the
-// template now.
+// templateFaults reads the template's current configuration, and lists the reasons why it cannot be
+// cloned.
 func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []pveparse.StorageConfig) ([]string, error) {
 	id, system := req.GetTemplate(), req.GetHardware().GetSystemDisk()
 	c, err := d.host.Config(id.GetVmid())

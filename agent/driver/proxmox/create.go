@@ -17,8 +17,8 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Create implements driver.Driver: one pvesm status, one qm create, and a resize
-// when the image is smaller than the system disk.
+// Create implements driver.Driver. It runs pvesm status and qm create, and resizes the system disk
+// if the image is smaller.
 func (d *Driver) Create(ctx context.Context, req *driverv1.CreateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	kept, err := d.surroundingsOf(req.GetIdentity())
 	if err != nil {
@@ -41,13 +41,13 @@ func (d *Driver) Create(ctx context.Context, req *driverv1.CreateRequest, report
 		})
 }
 
-// create makes the VM unless it is there.
+// create creates the VM unless it exists.
 func (s *session) create(ctx context.Context, req *driverv1.CreateRequest, call args.Call) error {
 	return s.make(ctx, call, "from "+req.GetImagePath(), s.there, func() error { return s.d.preflight(ctx, req, s.report) })
 }
 
-// make runs the call that creates the VM, unless isThere finds the VM. It runs check once
-// before.
+// make runs the call that creates the VM, unless isThere finds the VM. It runs check once before
+// the first attempt.
 func (s *session) make(ctx context.Context, call args.Call, how string, isThere func() (bool, error), check func() error) error {
 	checked := false
 	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
@@ -60,7 +60,7 @@ func (s *session) make(ctx context.Context, call args.Call, how string, isThere 
 				return call, true, err
 			}
 			checked = true
-			// Looking took a second; somebody may have taken the VMID meanwhile.
+			// The check takes about a second, in which somebody may have taken the VMID.
 			if there, err := isThere(); there || err != nil {
 				return call, true, err
 			}
@@ -69,10 +69,10 @@ func (s *session) make(ctx context.Context, call args.Call, how string, isThere 
 		return call, false, nil
 	})
 	if err == nil {
-		return nil // the caller looks whether it is so
+		return nil // the caller verifies the result
 	}
 	if errors.Is(err, errdefs.ErrExists) {
-		// Somebody was faster: this says who, and whether it was an earlier try of ours.
+		// The VMID was taken meanwhile. Check whether an earlier attempt of ours took it.
 		there, lookErr := isThere()
 		if there && lookErr == nil {
 			return nil
@@ -85,8 +85,8 @@ func (s *session) make(ctx context.Context, call args.Call, how string, isThere 
 	return err
 }
 
-// there tells whether the VM exists and is ours. If another guest or a half-built VM has the
-// VMID, the error is Refused.
+// there reports whether the VM exists and is ours. It returns ErrRefused if another guest or a
+// half-built VM has the VMID.
 func (s *session) there() (bool, error) {
 	_, err := s.mine()
 	if err == nil {
@@ -105,8 +105,8 @@ func (s *session) there() (bool, error) {
 	return false, nil
 }
 
-// finish grows the system disk to its size, and checks in the configuration that the VM has all
-// that was requested.
+// finish verifies that the new VM has everything that was requested, grows its system disk, and
+// restores the previous VM's surroundings.
 func (s *session) finish(ctx context.Context, req *driverv1.CreateRequest) (*homelabv1.VirtualMachine, error) {
 	c, err := s.mine()
 	if errors.Is(err, errdefs.ErrNotFound) {
@@ -128,7 +128,7 @@ func (s *session) finish(ctx context.Context, req *driverv1.CreateRequest) (*hom
 	return s.d.look(ctx, s.id.GetVmid())
 }
 
-// missingParts lists what the request has and the VM lacks; empty when nothing is missing.
+// missingParts lists the requested parts that the VM lacks. It returns "" if nothing is missing.
 func missingParts(c *pveparse.Config, req *driverv1.CreateRequest) string {
 	hw := req.GetHardware()
 	var missing []string
@@ -156,8 +156,8 @@ func missingParts(c *pveparse.Config, req *driverv1.CreateRequest) string {
 	return strings.Join(missing, ", ")
 }
 
-// grow grows a disk to at least the wanted size. A resize that fails exits with 0, so grow reads
-// the size again.
+// grow enlarges a disk to at least the wanted size. A failed resize still exits with 0, so grow
+// reads the size again.
 func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
 	var had int64
 	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
@@ -192,7 +192,7 @@ func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
 	return nil
 }
 
-// disk reads one of the VM's disks now.
+// disk reads a disk from the VM's current configuration.
 func (s *session) disk(slot string) (pveparse.Drive, error) {
 	c, err := s.mine()
 	if err != nil {

@@ -19,9 +19,9 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Destroy implements driver.Driver. It first claims a VM that is complete: qm set writes the
-// same description again, with the digest of the configuration that was checked. Then Destroy
-// reads the configuration once more, and destroys the VM.
+// Destroy implements driver.Driver. It first claims a complete VM: qm set rewrites the unchanged
+// description, guarded by the digest of the configuration that was checked. Destroy then reads the
+// configuration once more, and destroys the VM.
 func (d *Driver) Destroy(ctx context.Context, req *driverv1.DestroyRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	return d.change(ctx, "destroying", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
@@ -85,8 +85,8 @@ func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) err
 	return s.freed(ctx, own, pveparse.Warnings(out.Stdout))
 }
 
-// claim proves with the compare-and-swap of Proxmox (--digest) that the VM is still the one that
-// was checked, and returns its configuration. It returns nil when the VM no longer exists.
+// claim uses Proxmox's compare-and-swap (--digest) to prove that the VM has not changed since it
+// was checked, and returns its configuration. It returns nil if the VM no longer exists.
 func (s *session) claim(ctx context.Context, req *driverv1.DestroyRequest) (*pveparse.Config, error) {
 	vmid := s.id.GetVmid()
 	for tries := 0; ; tries++ {
@@ -105,7 +105,7 @@ func (s *session) claim(ctx context.Context, req *driverv1.DestroyRequest) (*pve
 		if seen == nil {
 			return nil, err
 		}
-		// The file changed between the look and the claim: look again.
+		// The configuration changed between the read and the claim, so try again.
 		if errors.Is(err, errdefs.ErrBusy) && tries < 3 {
 			continue
 		}
@@ -201,8 +201,8 @@ func (s *session) expendable(c *pveparse.Config, req *driverv1.DestroyRequest) e
 	return nil
 }
 
-// keeps returns a volume that the request wants to keep and that any part of the configuration
-// still names; empty when there is none.
+// keeps returns a volume that the request wants to keep but that the configuration still
+// references, or "" if there is none.
 func keeps(vmid int32, c *pveparse.Config, req *driverv1.DestroyRequest) string {
 	for _, v := range c.Volumes() {
 		if slices.Contains(req.GetKeep(), v) {
@@ -219,13 +219,13 @@ func keeps(vmid int32, c *pveparse.Config, req *driverv1.DestroyRequest) string 
 	return ""
 }
 
-// holds tells whether a VM only holds the disks of others, by its mark.
+// holds reports whether the identity or the mark identifies the VM as a holder VM.
 func holds(id *homelabv1.Identity, c *pveparse.Config) bool {
 	m, err := mark.Parse(c.Mark())
 	return strings.HasPrefix(id.GetGuest(), holderPrefix) || err == nil && strings.HasPrefix(m.Guest, holderPrefix)
 }
 
-// holderPrefix begins the guest's name in a holder VM's mark.
+// holderPrefix is the prefix of the guest name in a holder VM's mark.
 const holderPrefix = "holder@"
 
 func (s *session) refuse(c *pveparse.Config, format string, a ...any) error {

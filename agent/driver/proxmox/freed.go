@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// active refuses a VM with a volume on a storage that is not active: qm destroy would leave the
+// active refuses a VM that has a volume on an inactive storage, because qm destroy would leave the
 // volume behind and report success.
 func (s *session) active(ctx context.Context, c *pveparse.Config) error {
 	var used []string
@@ -44,8 +44,7 @@ func (s *session) active(ctx context.Context, c *pveparse.Config) error {
 	return nil
 }
 
-// freed checks that the own volumes of a destroyed VM are gone, and frees by name those that are
-// left.
+// freed verifies that a destroyed VM's own volumes are gone, and frees any that remain by name.
 func (s *session) freed(ctx context.Context, own, warnings []string) error {
 	left, err := s.still(ctx, own)
 	if err != nil || len(left) == 0 {
@@ -63,7 +62,7 @@ func (s *session) freed(ctx context.Context, own, warnings []string) error {
 		s.id.GetVmid(), strings.Join(left, ", "), strings.Join(warnings, "; "), left[0])
 }
 
-// still returns those of the volumes that still exist.
+// still returns the subset of volumes that still exist.
 func (s *session) still(ctx context.Context, volumes []string) ([]string, error) {
 	if len(volumes) == 0 {
 		return nil, nil

@@ -14,23 +14,23 @@ import (
 )
 
 const (
-	// guestExecLimit is how long a command may take whose caller names no deadline.
+	// guestExecLimit is the timeout of a command if the request sets no deadline.
 	guestExecLimit = 30 * time.Second
-	// execWait is how long one qm waits for a command. It is short beside what an
-	// installation takes: the qm that waits is the only one to know the command's
-	// process, and when it dies nobody does.
+	// execWait is how long one qm guest exec waits for a command. It is much shorter than an
+	// installation: only the waiting qm knows the command's PID, and the PID is lost if that qm
+	// dies.
 	execWait = 20 * time.Second
-	// execGrace is how long past its limit a qm may take to end.
+	// execGrace is how long qm may take to exit after its timeout.
 	execGrace = 15 * time.Second
-	// pollFirst and pollMost are the pauses between two questions after that, each of
-	// which takes most of a second of processor time.
+	// pollFirst and pollMost are the first and the longest interval between status polls after
+	// execWait. Each poll costs almost a second of CPU time.
 	pollFirst = time.Second
 	pollMost  = 8 * time.Second
 )
 
-// Exec implements driver.Driver, with qm guest exec, which waits for the command
-// and says in JSON what came of it, and qm guest exec-status for one that takes
-// longer. Their own exit codes are 0 whatever that was.
+// Exec implements driver.Driver. qm guest exec waits for the command and prints its result as JSON.
+// A command that takes longer is polled with qm guest exec-status. Both exit with 0 even if the
+// command failed.
 func (d *Driver) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 	id := req.GetIdentity()
 	if err := checkIdentity(id); err != nil {
@@ -54,7 +54,7 @@ func (d *Driver) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 		limit = guestExecLimit
 	}
 	deadline := time.Now().Add(limit)
-	// qm ends by itself at its limit; its start takes a second more.
+	// qm exits by itself at its timeout, but needs about a second to start.
 	ctx, cancel := context.WithTimeout(ctx, limit+execGrace)
 	defer cancel()
 	wait := min(limit, d.execWait)
@@ -79,8 +79,8 @@ func (d *Driver) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 	return &driverv1.ExecResponse{Stdout: []byte(got.Stdout), Stderr: []byte(got.Stderr), Exit: got.Exit, Truncated: got.Truncated}, nil
 }
 
-// outcome polls for the result of a command that took longer than qm waits, until the deadline.
-// If the guest agent does not answer, outcome asks again: the command continues without it.
+// outcome polls until the deadline for the result of a command that outlasted qm guest exec. It
+// retries if the guest agent does not answer, because the command keeps running.
 func (d *Driver) outcome(ctx context.Context, vmid int32, pid int64, deadline time.Time) (pveparse.GuestResult, error) {
 	var last error
 	for every := pollFirst; ; every = min(2*every, pollMost) {

@@ -10,17 +10,17 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// systemSlot is where the system disk of a VM of ours is.
+// systemSlot is the slot of the system disk in our VMs.
 const systemSlot = "scsi0"
 
-// named are Proxmox's settings that have a field of their own in Hardware, or that the
-// product sets by itself. All others are options.
+// named matches the Proxmox settings that have their own field in Hardware, or that the driver sets
+// itself. All other settings go into Hardware.Options.
 var named = regexp.MustCompile(`^(name|description|cores|sockets|vcpus|memory|(scsi|virtio|sata|ide|efidisk|unused|net|ipconfig|hostpci|usb)\d+|` +
 	`nameserver|bios|machine|hookscript|startup|tags|onboot|sshkeys|ciuser|cicustom|cipassword|citype|ciupgrade|smbios1|vmgenid|agent|boot|bootdisk|` +
 	`scsihw|serial0|template|lock|parent|snaptime|meta|digest|vmstate|runningcpu|runningmachine)$`)
 
-// hardware is a VM as its next start will have it. DNS is cloud-init's, and not in it. Addresses
-// are those that cloud-init gives.
+// hardware returns the VM's hardware with its pending changes applied. It includes the static
+// addresses from the cloud-init settings, but not the DNS settings.
 func hardware(vmid int32, c *pveparse.Config) *homelabv1.Hardware {
 	next := c.AtNextStart()
 	keys := next.Main.Keys
@@ -65,7 +65,7 @@ func hardware(vmid int32, c *pveparse.Config) *homelabv1.Hardware {
 func nic(n pveparse.NIC, value string) *homelabv1.Nic {
 	options := pveparse.Options(value, "model")
 	number := func(name string) int32 {
-		v, _ := strconv.ParseInt(options[name], 10, 32) // Proxmox writes numbers
+		v, _ := strconv.ParseInt(options[name], 10, 32) // Proxmox always writes a valid number here
 		return int32(v)
 	}
 	out := &homelabv1.Nic{Bridge: n.Bridge, Mac: n.MAC, Vlan: number("tag"), Mtu: number("mtu")}
@@ -76,8 +76,7 @@ func nic(n pveparse.NIC, value string) *homelabv1.Nic {
 	return out
 }
 
-// addresses fills in the static addresses of an interface. Those that DHCP or the network gives are
-// written as a word.
+// addresses fills in an interface's static addresses. It skips keywords such as dhcp and auto.
 func addresses(n *homelabv1.Nic, ipconfig map[string]string) {
 	if strings.Contains(ipconfig["ip"], "/") {
 		n.Address, n.Gateway = ipconfig["ip"], ipconfig["gw"]
@@ -87,7 +86,7 @@ func addresses(n *homelabv1.Nic, ipconfig map[string]string) {
 	}
 }
 
-// devices are the values of keys with a number, in the order of the numbers.
+// devices returns the values of the numbered keys with the given prefix, in numeric order.
 func devices(keys map[string]string, prefix string) []string {
 	var numbers []int
 	for key := range keys {
@@ -111,14 +110,14 @@ func startup(value string) *homelabv1.Startup {
 	}
 	o := pveparse.Options(value, "order")
 	number := func(name string) int32 {
-		v, _ := strconv.ParseInt(o[name], 10, 32) // Proxmox writes numbers
+		v, _ := strconv.ParseInt(o[name], 10, 32) // Proxmox always writes a valid number here
 		return int32(v)
 	}
 	_, ordered := o["order"]
 	return &homelabv1.Startup{Order: number("order"), Ordered: ordered, UpSeconds: number("up"), DownSeconds: number("down")}
 }
 
-// waiting are the settings that wait for the VM's next start.
+// waiting returns the names of the settings that are pending until the VM's next start.
 func waiting(c *pveparse.Config) []string {
 	keys := c.Deleting()
 	for key := range c.Pending.Keys {

@@ -38,7 +38,7 @@ func (d *Driver) CreateHolder(ctx context.Context, req *driverv1.CreateHolderReq
 		})
 }
 
-// writable is an error when /etc/pve has no quorum.
+// writable returns an error if /etc/pve has no quorum.
 func (d *Driver) writable() error {
 	m, err := d.host.Members()
 	if err != nil {
@@ -47,8 +47,8 @@ func (d *Driver) writable() error {
 	return d.host.Quorate(m)
 }
 
-// MoveDisk implements driver.Optional, with qm disk move, which renames the volume
-// for its new VM. Both configurations are looked at before and after.
+// MoveDisk implements driver.Optional with qm disk move, which renames the volume for its new VM.
+// It checks both configurations before and after the move.
 func (d *Driver) MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	from, to, slot := req.GetFrom(), req.GetTo(), req.GetSlot()
 	for _, id := range []*homelabv1.Identity{from, to} {
@@ -78,13 +78,13 @@ func (d *Driver) MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, re
 		})
 }
 
-// move is one disk that goes from one VM to the same slot of another. A detached disk goes to the first free
-// place for such disks.
+// move reassigns one disk to the same slot of another VM. A detached disk goes to the first free
+// unusedN slot.
 type move struct {
 	from, to *session
 	slot     string
 	toSlot   string
-	disk     pveparse.Drive // as it was seen at its old place
+	disk     pveparse.Drive // the disk as seen in the source VM
 }
 
 func (m *move) do(ctx context.Context) error {
@@ -108,8 +108,8 @@ func (m *move) do(ctx context.Context) error {
 	return m.arrived(out, err)
 }
 
-// bootFrom puts a disk first into the boot order of its VM, if it is not in there. qm takes a disk out when
-// it goes to another VM, and does not put it back.
+// bootFrom puts a disk first in the VM's boot order if it is missing there. qm removes a disk from
+// the boot order when the disk moves away, and does not add it back.
 func (s *session) bootFrom(ctx context.Context, slot string) error {
 	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
 		c, err := s.mine()
@@ -118,7 +118,7 @@ func (s *session) bootFrom(ctx context.Context, slot string) error {
 		}
 		text, ordered := strings.CutPrefix(c.Main.Keys["boot"], "order=")
 		order := strings.FieldsFunc(text, func(r rune) bool { return r == ';' })
-		if slices.Contains(order, slot) || text != "" && !ordered { // an old form names no devices
+		if slices.Contains(order, slot) || text != "" && !ordered { // the legacy format names no devices
 			return args.Call{}, true, nil
 		}
 		return args.BootFrom(s.id.GetVmid(), append([]string{slot}, order...), c.Digest), false, nil
@@ -126,7 +126,7 @@ func (s *session) bootFrom(ctx context.Context, slot string) error {
 	return err
 }
 
-// placeFor is the slot that a disk gets in the VM that it moves to.
+// placeFor returns the slot that a disk gets in the target VM.
 func placeFor(slot string, target *pveparse.Config) string {
 	for n := 0; pveparse.Unused(slot); n++ {
 		if free := fmt.Sprint("unused", n); target.Main.Keys[free] == "" {
@@ -136,7 +136,7 @@ func placeFor(slot string, target *pveparse.Config) string {
 	return slot
 }
 
-// ready reads both VMs and tells whether the disk may be moved, or is moved already.
+// ready reads both VMs and checks that the disk may be moved. done is true if it was already moved.
 func (m *move) ready() (source, target *pveparse.Config, done bool, err error) {
 	from, to := m.from.id.GetVmid(), m.to.id.GetVmid()
 	if target, err = m.to.mine(); err != nil {

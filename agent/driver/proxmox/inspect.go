@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Inspect implements driver.Driver. On a host whose images lie on directory
-// storages it starts no process.
+// Inspect implements driver.Driver. It starts no process if all of the host's disk images are on
+// directory storages.
 func (d *Driver) Inspect(ctx context.Context, vmid int32) (*driverv1.InspectResponse, error) {
 	if vmid < 100 {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "VMID %d", vmid)

@@ -14,8 +14,9 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Migrate implements driver.Optional with qm migrate. A VM that is still here was not moved. One that is gone
-// may still have failed: Proxmox resumes it on the other node after it has moved the configuration.
+// Migrate implements driver.Optional with qm migrate. If the VM is still on this node, the
+// migration failed. It may have failed even if the VM is gone, because Proxmox resumes the VM on
+// the other node only after it has moved the configuration.
 func (d *Driver) Migrate(ctx context.Context, req *driverv1.MigrateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	return d.change(ctx, "migrating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
@@ -56,7 +57,7 @@ func (s *session) migrate(ctx context.Context, to *homelabv1.Destination) error 
 		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is still here after its migration: %s", vmid, pveparse.Reason(out.Stdout, out.Stderr))
 	}
 	if err != nil {
-		// Refused, whatever it was: another attempt would find the VM gone, and call that a success.
+		// Always return ErrRefused: a retry would find the VM gone and report success.
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is on %s now, but its migration ended with an error: %v; to see whether it runs: hlctl status", vmid, to.GetNode(), err)
 	}
 	return nil

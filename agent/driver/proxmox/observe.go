@@ -17,12 +17,12 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// hungAfter is how long an observation may take before files are held to hang.
+// hungAfter is how long an observation may take before the file system counts as hung.
 const hungAfter = 5 * time.Second
 
-// Observe implements driver.Driver. It reads files and sockets only. If a file system hangs,
-// Observe returns when ctx ends, and begins no other observation while one hangs for longer than
-// hungAfter.
+// Observe implements driver.Driver. It only reads files and sockets. If a file system hangs,
+// Observe returns when ctx ends. While an observation has hung for longer than hungAfter, Observe
+// starts no new one.
 func (d *Driver) Observe(ctx context.Context, now bool) (*driverv1.ObserveResponse, error) {
 	began := time.Now()
 	d.mu.Lock()
@@ -46,7 +46,7 @@ func (d *Driver) Observe(ctx context.Context, now bool) (*driverv1.ObserveRespon
 	select {
 	case s := <-seen:
 		if err := ctx.Err(); err != nil {
-			return nil, fmt.Errorf("observe: %w", err) // sockets were cut short: not the truth
+			return nil, fmt.Errorf("observe: %w", err) // socket reads were cut short, so s is unreliable
 		}
 		return s, nil
 	case <-ctx.Done():
@@ -68,7 +68,7 @@ func (d *Driver) observe(ctx context.Context, now bool) *driverv1.ObserveRespons
 	if s.VmsKnown.GetTruth() == homelabv1.Truth_TRUTH_YES {
 		s.LeftoverVmids = d.host.LeftoverVMIDs(members.NodeName, configs, guests)
 	}
-	// pmxcfs may have gone away in the middle of it.
+	// pmxcfs may have stopped during the observation.
 	if _, err := d.host.Members(); err != nil {
 		return &driverv1.ObserveResponse{VmsKnown: fact.Unknownf("%v", err), ClusterVmidsKnown: fact.Unknownf("%v", err)}
 	}
@@ -77,7 +77,7 @@ func (d *Driver) observe(ctx context.Context, now bool) *driverv1.ObserveRespons
 	return s
 }
 
-// observeVMs lists this host's VMs, and keeps their configurations in configs.
+// observeVMs lists this host's VMs, and stores their configurations in configs.
 func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pveparse.Config) ([]*homelabv1.VirtualMachine, *homelabv1.Fact) {
 	ids, err := d.host.VMIDs()
 	if err != nil {
@@ -109,7 +109,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pv
 		}
 		configs[id] = c
 		if w := atWork[id]; c.Lock() == "clone" && len(w.Names) == 0 && d.host.Locked(id) {
-			// A clone's task goes by its template's VMID.
+			// Proxmox lists a clone task under the template's VMID.
 			w.Names = []string{"another program holds its lock file"}
 			atWork[id] = w
 		}
@@ -119,7 +119,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pv
 			vms[i] = describe(id, c, d.qemu.Probe(ctx, id, c, now), ha[id], atWork[id].Names)
 			clones, err := d.host.LinkedClones(id, c, true)
 			if err != nil {
-				clones = []string{fmt.Sprintf("not known: %v", err)} // none would be a claim
+				clones = []string{fmt.Sprintf("not known: %v", err)} // an empty list would mean that there are no clones
 			}
 			vms[i].LinkedClones, vms[i].Bound = clones, replicated[id]
 		})
@@ -132,8 +132,8 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pv
 		}
 	}
 	for id, w := range atWork {
-		// A create has begun and has not come to write the configuration yet: the
-		// VMID is taken, and somebody is at work on it.
+		// A create has started but not yet written the configuration. Report the VMID as taken and
+		// busy.
 		if w.Creating && configs[id] == nil && !slices.ContainsFunc(there, func(vm *homelabv1.VirtualMachine) bool { return vm.GetVmid() == id }) {
 			vm := describe(id, pveparse.VM(nil), qemu.Probe{State: qemu.State{Power: homelabv1.Power_POWER_STOPPED, Process: fact.Nof("it is being created")}}, ha[id], w.Names)
 			there = append(there, vm)
@@ -144,8 +144,8 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pv
 	return there, fact.Yes("")
 }
 
-// observeCluster lists the VMIDs of the PVE cluster, with names and marks as far as
-// /etc/pve shows them. Without quorum it may be out of date: unknown.
+// observeCluster lists the VMIDs of the PVE cluster, with the names and marks that /etc/pve shows.
+// Without a quorum the list may be stale, so it is reported as unknown.
 func (d *Driver) observeCluster(s *driverv1.ObserveResponse, m pveparse.Members) ([]pveparse.ClusterGuest, *homelabv1.Fact) {
 	guests, err := d.host.VMList()
 	if err != nil {
@@ -168,8 +168,8 @@ func (d *Driver) observeCluster(s *driverv1.ObserveResponse, m pveparse.Members)
 	return guests, fact.Yes("")
 }
 
-// memory is the memory in bytes of the VMs that run or start with the host. A VM whose power is
-// not known counts as running.
+// memory returns the total memory in bytes of the VMs that run or start at boot. A VM with an
+// unknown power state counts as running.
 func memory(vms []*homelabv1.VirtualMachine) int64 {
 	var sum int64
 	for _, vm := range vms {

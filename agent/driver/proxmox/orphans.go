@@ -13,9 +13,9 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Orphans implements driver.Optional. It lists the volumes before it reads the configurations,
-// so a volume that is attached meanwhile is no orphan. Volumes of a VMID with a program at work
-// or with a half-built VM are no orphans either: they are about to be attached or rolled back.
+// Orphans implements driver.Optional. It lists the volumes before it reads the configurations, so a
+// volume that is attached meanwhile is not reported. It also skips VMIDs with a running program or
+// a half-built VM, whose volumes are about to be attached or rolled back.
 func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error) {
 	members, err := d.host.Members()
 	if err != nil {
@@ -36,11 +36,11 @@ func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 	if err != nil {
 		return &driverv1.OrphansResponse{Known: fact.Unknownf("%v", err)}, nil
 	}
-	// Without quorum the other nodes may have changed since.
+	// Without a quorum, the other nodes' configurations may be stale.
 	if err := d.host.Quorate(members); err != nil {
 		return &driverv1.OrphansResponse{Known: fact.Unknownf("%v", err)}, nil
 	}
-	// pmxcfs may have gone away in the middle of it.
+	// pmxcfs may have stopped during the scan.
 	if _, err := d.host.Members(); err != nil {
 		return &driverv1.OrphansResponse{Known: fact.Unknownf("%v", err)}, nil
 	}
@@ -59,7 +59,7 @@ func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 	return seen, nil
 }
 
-// unfinished tells whether the VM of a VMID is half-built here.
+// unfinished reports whether this host has a half-built VM with that VMID.
 func (d *Driver) unfinished(vmid int32) bool {
 	c, err := d.host.Config(vmid)
 	return err == nil && c.Unfinished()

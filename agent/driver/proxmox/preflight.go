@@ -21,9 +21,9 @@ import (
 	"github.com/homeiac/homelab/internal/space"
 )
 
-// preflight refuses a create that would fail halfway, or only at the start of the VM, and lists
-// all reasons at once. qm checks neither space nor image nor snippet. preflight runs pvesm
-// status once.
+// preflight refuses a create that would fail halfway or when the VM starts, and lists all reasons
+// at once. qm itself checks neither the free space, the image nor the snippets. preflight runs
+// pvesm status once.
 func (d *Driver) preflight(ctx context.Context, req *driverv1.CreateRequest, report driver.Report) error {
 	node, faults, storages, err := d.storageCheck(ctx, func(of func(string) homelabv1.Provisioning) map[string]int64 {
 		return space.OfVM(req.GetHardware(), d.imageBytes(req), of)
@@ -57,8 +57,8 @@ func (d *Driver) preflight(ctx context.Context, req *driverv1.CreateRequest, rep
 	return nil
 }
 
-// storageCheck compares the needed bytes with the storages of this node, by one pvesm status,
-// and returns what is wrong.
+// storageCheck runs pvesm status once, and returns the faults of this node's storages for the
+// needed bytes.
 func (d *Driver) storageCheck(ctx context.Context, needed func(of func(string) homelabv1.Provisioning) map[string]int64, report driver.Report) (
 	node string, faults []string, storages []pveparse.StorageConfig, err error,
 ) {
@@ -82,8 +82,8 @@ func (d *Driver) storageCheck(ctx context.Context, needed func(of func(string) h
 	return m.NodeName, storageFaults(need, storages, pveparse.PvesmStatus(out.Stdout), out.Stderr), storages, nil
 }
 
-// imageBytes is the size of the disk that a new VM is made from; 0 when that cannot be read, which is a
-// fault of its own.
+// imageBytes returns the size of the image or template disk for a new VM. It returns 0 if the size
+// cannot be read; another check reports that.
 func (d *Driver) imageBytes(req *driverv1.CreateRequest) int64 {
 	if req.GetTemplate() == nil {
 		size, _ := d.importable(req.GetImagePath())
@@ -132,8 +132,8 @@ func names(storages []pveparse.StorageConfig) string {
 	return strings.Join(all, ", ")
 }
 
-// imageFault says what is wrong with the image. Proxmox cannot make a disk smaller
-// than its image.
+// imageFault returns what is wrong with the image, or "". Proxmox cannot make a disk smaller than
+// its image.
 func (d *Driver) imageFault(req *driverv1.CreateRequest) string {
 	size, fault := d.importable(req.GetImagePath())
 	if want := req.GetHardware().GetSystemDisk().GetSizeBytes(); fault == "" && size > want {
@@ -142,8 +142,8 @@ func (d *Driver) imageFault(req *driverv1.CreateRequest) string {
 	return fault
 }
 
-// importable returns the size of the disk in an image, or what is wrong with the file. Proxmox
-// accepts any file, also an empty one.
+// importable returns the virtual size of an image, or what is wrong with the file. Proxmox would
+// import any file, even an empty one.
 func (d *Driver) importable(path string) (size int64, fault string) {
 	size, err := files.ImageSize(d.host.Path(path))
 	switch {
@@ -157,8 +157,8 @@ func (d *Driver) importable(path string) (size int64, fault string) {
 	return size, ""
 }
 
-// fileFault is what is wrong with a file that the VM needs from the folder of a storage. Proxmox
-// checks that only when the VM starts. what names the file for people.
+// fileFault returns what is wrong with a file that the VM needs from a storage, or "". Proxmox
+// checks such files only when the VM starts. what names the file in the message.
 func (d *Driver) fileFault(what, volid, content string, storages []pveparse.StorageConfig) string {
 	if volid == "" {
 		return ""
@@ -182,7 +182,7 @@ func (d *Driver) fileFault(what, volid, content string, storages []pveparse.Stor
 	return ""
 }
 
-// hookFault is fileFault for a hook script, which must be executable too.
+// hookFault is like fileFault, but also checks that the hook script is executable.
 func (d *Driver) hookFault(volid string, storages []pveparse.StorageConfig) string {
 	const what = "the hook script"
 	if fault := d.fileFault(what, volid, "snippets", storages); fault != "" || volid == "" {
@@ -196,8 +196,8 @@ func (d *Driver) hookFault(volid string, storages []pveparse.StorageConfig) stri
 	return ""
 }
 
-// cloudInitFault reports a cloud-init volume that an earlier VM of that VMID left, which makes
-// each create fail.
+// cloudInitFault reports a cloud-init volume left by an earlier VM with the same VMID. Such a
+// volume makes every create fail.
 func (d *Driver) cloudInitFault(req *driverv1.CreateRequest, storages []pveparse.StorageConfig) string {
 	for _, s := range storages {
 		if path, _ := files.Folder(s); path == "" || s.Name != req.GetHardware().GetSystemDisk().GetStorage() {

@@ -1,35 +1,37 @@
-// Package proxmox is the driver for Proxmox VE. It creates, starts, stops and destroys VMs with
-// qm, and sees them without it: in the host's files (package files), and through short connections
-// to QEMU and the guest agent (package qemu). Package programs runs qm. Argument lists are built in
-// package args and texts are read in package pveparse, both pure.
+// Package proxmox is the driver for Proxmox VE. It creates, starts, stops and destroys VMs with qm.
+// It observes them without qm: from the host's files (package files), and through short connections
+// to QEMU and the guest agent (package qemu). Package programs runs qm. Package args builds the
+// argument lists and package pveparse parses the output; both are pure.
 //
-// Habits of Proxmox that it is built around:
+// The design follows from these behaviours of Proxmox:
 //
-//   - Exit codes say little (a failed resize exits 0), so the state afterwards counts.
-//   - A create that is killed leaves a lock and a volume.
-//   - qm destroy frees every volume that the configuration names. It also drops the VM's pool,
-//     permissions and firewall file, which are written down before and restored after the next
+//   - Exit codes are unreliable (a failed resize exits 0), so the driver checks the resulting
+//     state.
+//   - A killed create leaves a lock and a volume.
+//   - qm destroy frees every volume that the configuration references. It also drops the VM's pool,
+//     permissions and firewall file. The driver saves these first, and restores them after the next
 //     create.
-//   - Locks are busy for ten seconds and then an error.
+//   - A program waits ten seconds for a busy lock, and then fails.
 //   - An empty /etc/pve means that pmxcfs is down, not that there are no VMs.
 //
-// # What is ours
+// # Ownership
 //
-// A VM is ours when its VMID, its uuid and the mark in its description agree (package mark).
+// A VM is ours when its VMID, its uuid and the mark in its description all match (package mark).
 //
-// Before a create or destroy the agent writes an intent: the identity, and the volumes of that
-// VMID that were there before. If the program is killed, the intent says which volumes may be
-// freed, by name. Without an open intent no volume is ever freed.
+// Before a create or destroy, the agent writes an intent: the identity, and the volumes that the
+// VMID already had. If the program is killed, the intent determines which volumes may be freed by
+// name. Without an open intent, no volume is ever freed.
 //
-// Data disks are moved to a holder VM while their guest is recreated. Its mark has
-// holder@GUEST in the guest's place, so it is found again if the controller's store is lost.
+// Data disks are moved to a holder VM while their guest is recreated. The holder's mark has
+// holder@GUEST as the guest name, so it can be found even if the controller's store is lost.
 //
-// A template is a VM of ours with template@DIGEST in its mark. It is removed only when no
-// configuration of the PVE cluster names its disk. A clone that was cut off is ours only if our
-// open intent names its VMID and template, and it holds nothing but a lock or our own mark.
+// A template is one of our VMs with template@DIGEST in its mark. It is removed only when no
+// configuration in the PVE cluster references its disk. An interrupted clone is ours only if our
+// open intent names its VMID and template, and it has nothing but a lock or our own mark.
 //
-// A volume is what pvesm list shows as a disk image. It belongs to the VM that Proxmox names:
-// by its folder or by its name. Backups and the snapshot files of a volume chain are no volumes.
+// A volume is anything that pvesm list shows as a disk image. Its owner is the VM that Proxmox
+// derives from its folder or its name. Backups and the snapshot files of a volume chain are not
+// volumes.
 package proxmox
 
 import (
@@ -43,16 +45,16 @@ import (
 	"github.com/homeiac/homelab/agent/driver/proxmox/qemu"
 )
 
-// Config says where the host is.
+// Config locates the host's files and the driver's state.
 type Config struct {
-	// Root is the folder under which all the host's paths lie; "/" on a real host.
+	// Root is the prefix of all the host's paths. It is "/" on a real host.
 	Root string
-	// Proc is where processes are looked for; "/proc".
+	// Proc is the mount point of procfs. The default is "/proc".
 	Proc string
-	// State is the driver's own folder, for the outputs of the programs it runs. It
-	// is made when needed, and must survive the process.
+	// State is the folder for the output of the programs that the driver runs. It is created on
+	// demand, and must outlive the process.
 	State string
-	// Log takes one line for every program run.
+	// Log gets one line for each program that the driver runs.
 	Log *slog.Logger
 }
 
@@ -64,25 +66,25 @@ type Driver struct {
 	state    string
 
 	mu      sync.Mutex
-	turns   map[int32]chan struct{} // one changing call per VMID
-	looking time.Time               // when the observation began that runs; zero is none
+	turns   map[int32]chan struct{} // allows one mutating call per VMID at a time
+	looking time.Time               // start of the observation in progress, or zero
 
-	execWait time.Duration // execWait of a new driver; tests shorten it
+	execWait time.Duration // the constant execWait, except in tests
 }
 
 var _ driver.Full = (*Driver)(nil)
 
-// How long things may take.
+// Timeouts and intervals.
 const (
-	// defaultDeadline bounds a changing call that names none.
+	// defaultDeadline is the timeout of a mutating call if the request sets none.
 	defaultDeadline = 5 * time.Minute
-	// lookAgain is the pause between two looks while waiting.
+	// lookAgain is the polling interval during a wait.
 	lookAgain = 200 * time.Millisecond
-	// tellAgain is the pause between two words about the same wait.
+	// tellAgain is the interval between progress messages about the same wait.
 	tellAgain = 5 * time.Second
 )
 
-// New makes the driver; it touches nothing.
+// New returns a driver. It does no I/O.
 func New(c Config) *Driver {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -100,6 +102,6 @@ func New(c Config) *Driver {
 	}
 }
 
-// End begins the end of the driver: no more programs are begun, and calls that wait
-// end, but for those whose program runs. Repeating it does nothing.
+// End starts the driver's shutdown. No new programs start, and waiting calls return, except those
+// whose program is already running. End is idempotent.
 func (d *Driver) End() { d.programs.End() }

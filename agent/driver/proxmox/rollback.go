@@ -14,18 +14,17 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// rollback undoes a create that was broken off, or completes a destroy that was. A half-built VM
-// has no identity, or only the mark of a clone. The caller knows by the intent that it wrote
-// before the create that the VM is ours. qm destroy leaves the image that was being filled, so
-// rollback frees volumes by name: those of the VMID that did not exist before and that no
-// configuration names. If rollback is broken off itself, it can be repeated, and continues where
-// it was.
+// rollback undoes an interrupted create, or completes an interrupted destroy. A half-built VM has
+// no identity, or only a clone's mark, so the caller must prove from its intent that the VM is
+// ours. qm destroy leaves a partly imported disk behind, so rollback frees the VMID's volumes by
+// name: those that did not exist before and that no configuration references. An interrupted
+// rollback can be repeated, and continues where it stopped.
 func (s *session) rollback(ctx context.Context, req *driverv1.DestroyRequest) error {
 	vmid := s.id.GetVmid()
 	if err := s.idle(ctx); err != nil {
 		return err
 	}
-	// Before anything is removed it must be sure that all of it can be seen.
+	// Remove nothing unless the VM and all its volumes can be read.
 	c, err := s.remains(req)
 	if err != nil {
 		return err
@@ -61,8 +60,8 @@ func (s *session) rollback(ctx context.Context, req *driverv1.DestroyRequest) er
 	return s.freeNew(ctx, req)
 }
 
-// remains reads what is left of a half-built VM; nil when nothing is left. It refuses a VM that
-// is complete, and a VMID that another guest uses.
+// remains returns the configuration of a half-built VM, or nil if there is none. It refuses a
+// complete VM, and a VMID that another guest uses.
 func (s *session) remains(req *driverv1.DestroyRequest) (*pveparse.Config, error) {
 	vmid := s.id.GetVmid()
 	c, err := s.d.host.Config(vmid)
@@ -89,14 +88,14 @@ func (s *session) remains(req *driverv1.DestroyRequest) (*pveparse.Config, error
 	return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is whole and not half-built, so it is not rolled back; creating it again finishes it", vmid)
 }
 
-// torn tells whether a VM is what a killed qm template leaves: marked as a template, while its
-// disk is no base volume yet, or is not recorded as one.
+// torn reports whether a VM was left by a killed qm template: it is marked as a template, but its
+// configuration has no base volume yet.
 func torn(id *homelabv1.Identity, c *pveparse.Config) bool {
 	return ours(id, c) == nil && c.Template() && !slices.ContainsFunc(c.Volumes(), isBase)
 }
 
-// removable refuses a half-built VM when qm destroy would remove a volume that is not from the
-// create that was broken off.
+// removable refuses a half-built VM if qm destroy would remove a volume that the interrupted create
+// did not make.
 func (s *session) removable(c *pveparse.Config, req *driverv1.DestroyRequest) error {
 	vmid := s.id.GetVmid()
 	switch pid, _, err := s.d.qemu.AnyPID(vmid); {
@@ -123,7 +122,7 @@ func (s *session) removable(c *pveparse.Config, req *driverv1.DestroyRequest) er
 	return nil
 }
 
-// listed lists the VMID's volumes on the storages that the request is about.
+// listed lists the VMID's volumes on the request's storages, or on all storages if it names none.
 func (s *session) listed(ctx context.Context, req *driverv1.DestroyRequest) ([]pveparse.ListedVolume, error) {
 	all, unlisted, err := s.d.volumes(ctx, s.id.GetVmid(), s.report)
 	if err != nil {
@@ -150,13 +149,13 @@ func (s *session) freeNew(ctx context.Context, req *driverv1.DestroyRequest) err
 	}
 	var free []string
 	for _, v := range listed {
-		// Only volumes of a name that Proxmox gives: a file that a person put into
-		// the folder is not from a create.
+		// Free only volumes with a name that Proxmox generates. A file that a user put into the
+		// folder does not come from a create.
 		if !pveparse.Given(v.Volid) || slices.Contains(req.GetVolumesBefore(), v.Volid) ||
 			slices.Contains(req.GetKeep(), v.Volid) || named.Has(v.Volid) {
 			continue
 		}
-		// Only the rollback of a template frees what clones could stand on.
+		// Linked clones may depend on a base volume, so only a template's rollback frees it.
 		if isBase(v.Volid) && !req.GetTemplate() {
 			continue
 		}

@@ -17,19 +17,19 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// session is one changing call.
+// session holds the state of one mutating call.
 type session struct {
 	d      *Driver
 	id     *homelabv1.Identity
 	phase  string
 	report driver.Report
-	// from is the template that the VM is, or was, cloned from; nil when it is no clone.
+	// from is the template that the VM is cloned from, or nil if it is not a clone.
 	from *homelabv1.Identity
-	// overrule tells that a shutdown at work is not waited for.
+	// overrule is true if the call does not wait for a shutdown in progress.
 	overrule bool
 }
 
-// change runs one changing call: alone for its VMID, and within its deadline.
+// change runs a mutating call with its deadline, while holding the lock on its VMID.
 func (d *Driver) change(ctx context.Context, phase string, id *homelabv1.Identity, deadline time.Duration, report driver.Report,
 	call func(context.Context, *session) (*homelabv1.VirtualMachine, error),
 ) (*homelabv1.VirtualMachine, error) {
@@ -74,7 +74,7 @@ func (d *Driver) alone(ctx context.Context, vmids []int32, deadline time.Duratio
 	return call(ctx)
 }
 
-// checkIdentity refuses an identity with a missing part, which could match another VM.
+// checkIdentity rejects an incomplete identity, which could match another VM.
 func checkIdentity(id *homelabv1.Identity) error {
 	if id.GetVmid() < 100 || id.GetUuid() == "" || !args.Mark(id.GetMark()) {
 		return errdefs.Errorf(errdefs.ErrInvalid, "the identity is incomplete: VMID %d, uuid %q, mark %q", id.GetVmid(), id.GetUuid(), id.GetMark())
@@ -82,9 +82,9 @@ func checkIdentity(id *homelabv1.Identity) error {
 	return nil
 }
 
-// idle waits until no program works on the VM and its configuration has no lock, and reports
-// what it waits for. It ignores the lock of a create or clone that was broken off, which would
-// never end. At the deadline the error is Busy.
+// idle waits until no program works on the VM and its configuration is unlocked, and reports what
+// it waits for. It ignores the lock of an interrupted create or clone, which is never released. At
+// the deadline it returns ErrBusy.
 func (s *session) idle(ctx context.Context) error {
 	vmid := s.id.GetVmid()
 	var told time.Time
@@ -121,8 +121,8 @@ func (s *session) idle(ctx context.Context) error {
 	}
 }
 
-// busy is the error of a wait that ended early: by its deadline, by its caller, or because the
-// agent ends.
+// busy returns the error for a wait that was cut short by its deadline, its caller, or the agent's
+// shutdown.
 func (s *session) busy(ctx context.Context, format string, a ...any) error {
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, programs.ErrEnding):
@@ -140,9 +140,9 @@ func remaining(ctx context.Context) time.Duration {
 	return 0
 }
 
-// attempt runs a changing program when no other works on the VM, and tries again when a lock was
-// busy. Before each try, next reads the state of the VM and makes the call. An error of next
-// ends the attempts, and so does done, which means that nothing is left to do.
+// attempt waits until the VM is idle, runs a mutating program, and retries if a lock was busy.
+// Before each try, next reads the VM's state and builds the call. attempt stops if next returns an
+// error, or sets done because nothing is left to do.
 func (s *session) attempt(ctx context.Context, next func() (call args.Call, done bool, err error)) (programs.Output, error) {
 	for {
 		if err := s.idle(ctx); err != nil {
@@ -164,14 +164,14 @@ func (s *session) attempt(ctx context.Context, next func() (call args.Call, done
 	}
 }
 
-// busyText tells whether a program could not get a lock. A failed resize says so
-// with exit code 0.
+// busyText reports whether a program failed to get a lock. A resize prints that error but exits
+// with 0.
 func busyText(out programs.Output, err error) bool {
 	return errors.Is(err, errdefs.ErrBusy) || err == nil && out.Stderr != "" && pveparse.Kind("", out.Stderr) == errdefs.ErrBusy
 }
 
-// attemptOnce is attempt with a single try, for callers that must read the VM again before the
-// next one.
+// attemptOnce is like attempt but tries only once, for callers that must read the VM again before
+// they retry.
 func (s *session) attemptOnce(ctx context.Context, next func() (args.Call, bool, error)) error {
 	if err := s.idle(ctx); err != nil {
 		return err
@@ -184,8 +184,8 @@ func (s *session) attemptOnce(ctx context.Context, next func() (args.Call, bool,
 	return err
 }
 
-// ours compares the uuid and the mark of a VM with the identity. If they differ, the error is
-// Refused and describes the VM that is there.
+// ours compares a VM's uuid and mark with the identity. If they differ, it returns ErrRefused with
+// a description of the VM it found.
 func ours(id *homelabv1.Identity, c *pveparse.Config) error {
 	var differs []string
 	if c.UUID() != strings.ToLower(id.GetUuid()) {
@@ -212,7 +212,8 @@ func orNone(s string) string {
 	return s
 }
 
-// mine reads the VM's configuration now and compares it with the identity.
+// mine reads the VM's current configuration, and returns an error unless the VM is complete and
+// ours.
 func (s *session) mine() (*pveparse.Config, error) {
 	c, err := s.d.host.Config(s.id.GetVmid())
 	if err != nil {
@@ -224,7 +225,7 @@ func (s *session) mine() (*pveparse.Config, error) {
 	return c, ours(s.id, c)
 }
 
-// changeable is mine, and also refuses what unheld refuses.
+// changeable is like mine, but also refuses an HA-managed VM, a protected VM and a template.
 func (s *session) changeable() (*pveparse.Config, error) {
 	c, err := s.mine()
 	if err != nil {

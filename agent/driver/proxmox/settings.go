@@ -12,14 +12,14 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// settings gives a VM the settings that are named in the request, and grows its disks. The
-// configuration says afterwards whether they are in effect, not qm's exit code.
+// settings applies the settings that the request names, and grows the VM's disks. It verifies the
+// result in the configuration instead of trusting qm's exit code.
 func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) error {
 	hw, vmid := req.GetHardware(), s.id.GetVmid()
 	set := func(c *pveparse.Config) (args.Call, error) {
 		return args.Change(vmid, hw, req.GetSettings(), c.AtNextStart().Main.Keys, c.Digest)
 	}
-	var keys []string // what the call changed
+	var keys []string // the keys that the call changed
 	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
 		c, err := s.changeable()
 		if err != nil {

@@ -19,16 +19,16 @@ import (
 )
 
 const (
-	// settleLimit is how long after a start or stop the VM is looked for in its new
-	// state, and failedLimit when the program said that it failed.
+	// settleLimit is how long to wait for the VM's new state after a start or stop. failedLimit
+	// applies instead if qm reported an error.
 	settleLimit = 10 * time.Second
 	failedLimit = time.Second
-	// steadyFor is how long a resumed VM must go on.
+	// steadyFor is how long a resumed VM must keep running.
 	steadyFor = time.Second
 )
 
-// Start implements driver.Driver. It resumes a paused VM only when the request says so: the
-// driver cannot judge why the VM is paused (io-error, a person).
+// Start implements driver.Driver. It resumes a paused VM only if the request asks for it, because
+// the driver cannot judge why the VM was paused (an I/O error, or a user).
 func (d *Driver) Start(ctx context.Context, req *driverv1.StartRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	return d.change(ctx, "starting", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
@@ -74,7 +74,7 @@ func (s *session) start(ctx context.Context, resume bool) error {
 	if errors.Is(err, errdefs.ErrUnavailable) && ctx.Err() != nil {
 		return err
 	}
-	// What counts is whether it runs, whatever qm said.
+	// The VM's state decides whether this succeeded, not qm's exit code.
 	now, lookErr := s.settled(ctx, homelabv1.Power_POWER_RUNNING, err)
 	if now.Power == homelabv1.Power_POWER_RUNNING && paused != "" {
 		now = s.steady(ctx, now)
@@ -100,8 +100,8 @@ func (s *session) start(ctx context.Context, resume bool) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d does not run after its start: %s (%s)", vmid, why, ran.Command())
 }
 
-// lookKnown looks at a running VM until QEMU tells its state. On a busy host QEMU may answer one
-// question too late.
+// lookKnown polls a running VM until QEMU reports its state. On a busy host, a single query may
+// time out.
 func (d *Driver) lookKnown(ctx context.Context, vmid int32) (*homelabv1.VirtualMachine, error) {
 	for limit := time.Now().Add(settleLimit); ; {
 		vm, err := d.look(ctx, vmid)
@@ -111,8 +111,8 @@ func (d *Driver) lookKnown(ctx context.Context, vmid int32) (*homelabv1.VirtualM
 	}
 }
 
-// steady checks for steadyFor that a resumed VM keeps running. A VM that was paused because a
-// write failed runs until its next write.
+// steady watches a resumed VM for steadyFor. A VM that was paused by a write error runs only until
+// its next write.
 func (s *session) steady(ctx context.Context, now qemu.State) qemu.State {
 	for limit := time.Now().Add(steadyFor); now.Power == homelabv1.Power_POWER_RUNNING && time.Now().Before(limit); {
 		if !sleep.For(ctx, lookAgain) {
@@ -123,8 +123,8 @@ func (s *session) steady(ctx context.Context, now qemu.State) qemu.State {
 	return now
 }
 
-// settled looks at the VM until it has the wanted power. failed is the error of the program that
-// ran before; after an error, settled waits for a shorter time.
+// settled polls the VM until it has the wanted power state. failed is the error of the preceding
+// program; if it is set, settled gives up sooner.
 func (s *session) settled(ctx context.Context, want homelabv1.Power, failed error) (qemu.State, error) {
 	limit := time.Now().Add(settleLimit)
 	if failed != nil {
@@ -135,7 +135,7 @@ func (s *session) settled(ctx context.Context, want homelabv1.Power, failed erro
 		if now.Power == want || time.Now().After(limit) {
 			return now, nil
 		}
-		// A process that is gone does not come back by itself.
+		// Stop waiting: an exited QEMU process does not restart by itself.
 		if want == homelabv1.Power_POWER_RUNNING && now.Power == homelabv1.Power_POWER_STOPPED {
 			return now, nil
 		}
@@ -145,8 +145,8 @@ func (s *session) settled(ctx context.Context, want homelabv1.Power, failed erro
 	}
 }
 
-// Stop implements driver.Driver. A guest that does not shut down in time still runs. Only force
-// cuts its power.
+// Stop implements driver.Driver. A guest that does not shut down in time keeps running. Only a
+// forced stop cuts its power.
 func (d *Driver) Stop(ctx context.Context, req *driverv1.StopRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	return d.change(ctx, "stopping", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
@@ -165,7 +165,7 @@ func (s *session) stop(ctx context.Context, force bool) error {
 	next := func() (args.Call, bool, error) {
 		if _, err := s.mine(); err != nil {
 			if errors.Is(err, errdefs.ErrNotFound) {
-				err = nil // gone is stopped
+				err = nil // a missing VM counts as stopped
 			}
 			return args.Call{}, true, err
 		}
@@ -185,7 +185,7 @@ func (s *session) stop(ctx context.Context, force bool) error {
 	}
 	out, err := s.attempt(ctx, next)
 	if s.overrule && errors.Is(err, errdefs.ErrInvalid) && strings.Contains(err.Error(), "overrule-shutdown") {
-		s.overrule = false // a Proxmox that does not know it yet: wait for the shutdown
+		s.overrule = false // older Proxmox lacks this option, so wait for the shutdown
 		out, err = s.attempt(ctx, next)
 	}
 	if !ran {
@@ -208,14 +208,15 @@ func (s *session) stop(ctx context.Context, force bool) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d still runs (process %d): %s", vmid, now.PID, pveparse.Reason(out.Stdout, out.Stderr))
 }
 
-// stopping is the call that stops a VM whose process lives.
+// stopping returns the call that stops a VM whose QEMU process is alive.
 func (s *session) stopping(ctx context.Context, force bool) (args.Call, error) {
 	vmid := s.id.GetVmid()
 	if !force {
 		if now := s.d.qemu.State(ctx, vmid); now.Power == homelabv1.Power_POWER_PAUSED {
 			return args.Call{}, errdefs.Errorf(errdefs.ErrRefused, "VM %d is paused and cannot shut down: %s (to cut its power: qm stop %d)", vmid, now.Reason, vmid)
 		}
-		// It holds the VM's lock until then: a little before our own deadline.
+		// qm shutdown holds the VM's lock until its timeout, so make that end shortly before our
+		// deadline.
 		seconds := int((remaining(ctx) - 5*time.Second) / time.Second)
 		s.report(programs.Progress(s.phase, fmt.Sprintf("asking VM %d to shut down", vmid), remaining(ctx)))
 		return args.Shutdown(vmid, seconds), nil

@@ -23,18 +23,17 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// surroundings are what Proxmox keeps of a VM outside its configuration and removes with every
-// destroy: its pool, the permissions on it and its firewall rules. The driver writes them to a
-// file before the destroy, restores them after the next create of the guest, and only then
-// removes the file.
+// surroundings are the settings that Proxmox stores outside a VM's configuration and deletes with
+// the VM: its pool, permissions and firewall rules. The driver saves them to a file before a
+// destroy, restores them after the guest's next create, and only then deletes the file.
 type surroundings struct {
 	Fleet       string                `json:"fleet"`
 	Guest       string                `json:"guest"`
 	Pool        string                `json:"pool,omitempty"`
 	Permissions []pveparse.Permission `json:"permissions,omitempty"`
-	// Rules are the text of its firewall file.
+	// Rules is the content of the VM's firewall file.
 	Rules string `json:"rules,omitempty"`
-	// Filtered are the hardware addresses of the interfaces that the firewall filters.
+	// Filtered lists the MAC addresses of the interfaces that have the firewall enabled.
 	Filtered []string `json:"filtered,omitempty"`
 }
 
@@ -46,7 +45,7 @@ func (d *Driver) firewallPath(vmid int32) string {
 	return d.host.PVE("firewall", fmt.Sprintf("%d.fw", vmid))
 }
 
-// keepSurroundings writes the surroundings of the VM to their file.
+// keepSurroundings saves the VM's pool, permissions and firewall rules to a file.
 func (s *session) keepSurroundings(c *pveparse.Config) error {
 	vmid := s.id.GetVmid()
 	keep := surroundings{Fleet: s.id.GetFleet(), Guest: s.id.GetGuest()}
@@ -89,8 +88,8 @@ func (d *Driver) forgetSurroundings(vmid int32) error {
 	return durable.Remove(d.surroundingsPath(vmid))
 }
 
-// surroundingsOf reads the surroundings for the next VM of a guest; nil when there are none. It
-// removes those of another guest that had the VMID.
+// surroundingsOf returns the saved surroundings for a guest's next VM, or nil if there are none. It
+// deletes a file that belongs to an earlier guest with the same VMID.
 func (d *Driver) surroundingsOf(id *homelabv1.Identity) (*surroundings, error) {
 	data, err := os.ReadFile(d.surroundingsPath(id.GetVmid()))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -109,7 +108,7 @@ func (d *Driver) surroundingsOf(id *homelabv1.Identity) (*surroundings, error) {
 	return kept, nil
 }
 
-// filtered is the request with the firewall on for the interfaces that had it.
+// filtered returns req with the firewall enabled on the interfaces that had it before.
 func (k *surroundings) filtered(req *driverv1.CreateRequest) *driverv1.CreateRequest {
 	if k == nil || len(k.Filtered) == 0 {
 		return req
@@ -121,8 +120,8 @@ func (k *surroundings) filtered(req *driverv1.CreateRequest) *driverv1.CreateReq
 	return req
 }
 
-// restore gives a new VM the surroundings of the earlier one. If a part cannot be restored (its
-// pool may be gone), the create still succeeds, and a note says what to type.
+// restore applies the previous VM's surroundings to the new VM. If a part cannot be restored (the
+// pool may be gone), the create still succeeds, and a note gives the command to run.
 func (s *session) restore(ctx context.Context) error {
 	kept, err := s.d.surroundingsOf(s.id)
 	if kept == nil || err != nil {
@@ -159,8 +158,8 @@ func (s *session) restore(ctx context.Context) error {
 	return s.d.forgetSurroundings(vmid)
 }
 
-// writeRules writes a VM's firewall file unless there is one. pmxcfs replaces files as a
-// whole.
+// writeRules writes a VM's firewall file unless it exists. It renames a temporary file, because
+// pmxcfs replaces files as a whole.
 func (d *Driver) writeRules(vmid int32, rules string) error {
 	path := d.firewallPath(vmid)
 	if there, err := files.Exists(path); there || err != nil {
@@ -181,7 +180,7 @@ func (d *Driver) writeRules(vmid int32, rules string) error {
 	return nil
 }
 
-// tell reports a note for people. The call still succeeds.
+// tell sends an informational note to the user. It does not fail the call.
 func (s *session) tell(format string, a ...any) {
 	s.report(&homelabv1.Event{Time: timestamppb.Now(), Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info", Text: fmt.Sprintf(format, a...)})
 }

@@ -17,8 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// CreateTemplate implements driver.Optional: one pvesm status, one qm create, one qm
-// template.
+// CreateTemplate implements driver.Optional. It runs pvesm status, qm create and qm template.
 func (d *Driver) CreateTemplate(ctx context.Context, req *driverv1.CreateTemplateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	call, err := args.CreateTemplate(req)
 	if err != nil {
@@ -37,7 +36,7 @@ func (d *Driver) CreateTemplate(ctx context.Context, req *driverv1.CreateTemplat
 		})
 }
 
-// convert makes a template of the VM, and checks that its disk is a base volume.
+// convert turns the VM into a template, and verifies that its disk is a base volume.
 func (s *session) convert(ctx context.Context) error {
 	vmid := s.id.GetVmid()
 	out, failed := s.attempt(ctx, func() (args.Call, bool, error) {
@@ -68,7 +67,7 @@ func (s *session) convert(ctx context.Context) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is not a template after qm template: %s", vmid, pveparse.Reason(out.Stdout, out.Stderr))
 }
 
-// convertible reads the VM and refuses what is not to become a template.
+// convertible reads the VM's configuration, and refuses a VM that runs or has no system disk.
 func (s *session) convertible() (*pveparse.Config, error) {
 	vmid := s.id.GetVmid()
 	c, err := s.mine()
@@ -87,22 +86,23 @@ func (s *session) convertible() (*pveparse.Config, error) {
 	return c, nil
 }
 
-// based tells whether the system disk of a template is a base volume, which clones need. A
-// conversion that was broken off has marked the VM, but has not renamed the volume or not
+// based reports whether a template's system disk is a base volume, which clones need. An
+// interrupted conversion marks the VM as a template, but may not have renamed the volume or
 // recorded its new name.
 func based(c *pveparse.Config) bool {
 	drive, ok := c.Drive(args.SystemSlot)
 	return ok && isBase(drive.Volid)
 }
 
-// isBase tells whether a volume is a base volume, which linked clones use. Only the rollback of
-// its template frees one.
+// isBase reports whether a volume is a base volume, which linked clones use. Only its template's
+// rollback frees a base volume by name.
 func isBase(volid string) bool {
 	name := pveparse.VolumeName(volid)
 	return strings.HasPrefix(name, "base-") || strings.HasPrefix(name, "basevol-")
 }
 
-// templatePreflight is preflight for a template.
+// templatePreflight checks the image and the storage before a template is created, and lists all
+// faults at once.
 func (d *Driver) templatePreflight(ctx context.Context, req *driverv1.CreateTemplateRequest, report driver.Report) error {
 	size, fault := d.importable(req.GetImagePath())
 	node, faults, storages, err := d.storageCheck(ctx, func(func(string) homelabv1.Provisioning) map[string]int64 {
@@ -115,7 +115,7 @@ func (d *Driver) templatePreflight(ctx context.Context, req *driverv1.CreateTemp
 		faults = append(faults, fault)
 	}
 	for _, s := range storages {
-		if s.Name == req.GetStorage() && !s.Templates() { // qm template calls it done all the same
+		if s.Name == req.GetStorage() && !s.Templates() { // qm template would still report success
 			faults = append(faults, fmt.Sprintf("storage %s, of type %s, has no templates", s.Name, s.Type))
 		}
 	}

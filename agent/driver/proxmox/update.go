@@ -14,8 +14,9 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Update implements driver.Driver. Without named settings cores, memory and disks grow. On
-// a running VM some settings wait for its next start, which the VM that is given back shows.
+// Update implements driver.Driver. If the request names no settings, it only increases cores,
+// memory and disk sizes. On a running VM, some changes stay pending until the next start; the
+// returned VM lists them.
 func (d *Driver) Update(ctx context.Context, req *driverv1.UpdateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	return d.change(ctx, "updating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
@@ -56,12 +57,12 @@ func (d *Driver) Update(ctx context.Context, req *driverv1.UpdateRequest, report
 		})
 }
 
-// more is what must be raised, values that wait for the next start counted; 0
-// leaves it.
+// more returns the CPU and memory values that must be raised, taking pending changes into account.
+// Zero means no change.
 func more(c *pveparse.Config, hw *homelabv1.Hardware) (cpus args.CPUs, memory int64) {
 	next := c.AtNextStart()
 	if want := hw.GetCpus(); want > next.CPUs() {
-		// Cores count once for each socket. Those that do not spread evenly go into one.
+		// cores is a per-socket value. Use one socket if the CPUs do not divide evenly.
 		if sockets := next.Sockets(); want%sockets == 0 {
 			cpus.Cores = want / sockets
 		} else {
@@ -77,8 +78,7 @@ func more(c *pveparse.Config, hw *homelabv1.Hardware) (cpus args.CPUs, memory in
 	return cpus, memory
 }
 
-// unchangeable says what of the wanted hardware this driver does not change; empty
-// is nothing.
+// unchangeable lists the requested hardware changes that this driver does not make, or returns "".
 func unchangeable(vmid int32, c *pveparse.Config, hw *homelabv1.Hardware) string {
 	var cannot []string
 	add := func(bad bool, format string, a ...any) {

@@ -15,12 +15,12 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// absent describes a VMID that no VM of this host has.
+// absent returns the description of a VM that does not exist on this host.
 func absent(vmid int32) *homelabv1.VirtualMachine {
 	return &homelabv1.VirtualMachine{Vmid: vmid, Power: homelabv1.Power_POWER_ABSENT, Process: fact.Nof("there is no such VM"), Readable: fact.Yes("")}
 }
 
-// describe describes a VM by its configuration and its probe.
+// describe builds a VirtualMachine from a VM's configuration and probe.
 func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha bool, tasks []string) *homelabv1.VirtualMachine {
 	vm := &homelabv1.VirtualMachine{
 		Vmid: vmid, Name: c.Name(), Uuid: c.UUID(), Mark: c.Mark(), Digest: c.Digest,
@@ -34,7 +34,7 @@ func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha bool, tasks []str
 		vm.ProcessStarted = timestamppb.New(p.Started)
 	}
 	if vm.GuestAgent == nil {
-		vm.GuestAgent = fact.Unknownf("no guest agent configured") // one that is not there is not mute
+		vm.GuestAgent = fact.Unknownf("no guest agent configured") // not the same as an agent that does not answer
 	}
 	vm.Volumes = dataVolumes(c)
 	for _, drive := range c.Main.Drives() {
@@ -52,7 +52,7 @@ func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha bool, tasks []str
 	return vm
 }
 
-// dataVolumes are the volumes that may hold data: all that a VM has or gets at its next start, but for ISO
+// dataVolumes returns the volumes that may hold data: all current and pending volumes, except ISO
 // files and the cloud-init drive.
 func dataVolumes(c *pveparse.Config) []*homelabv1.Volume {
 	var all []*homelabv1.Volume
@@ -69,13 +69,13 @@ func dataVolumes(c *pveparse.Config) []*homelabv1.Volume {
 	return all
 }
 
-// ownDisk tells whether a drive is a disk of the VM. A volume of another VMID is only plugged into it,
-// unless the VM boots from that.
+// ownDisk reports whether a drive is one of the VM's own disks. Another VMID's volume counts only
+// if it is the system disk.
 func ownDisk(vmid int32, d pveparse.Drive) bool {
 	return d.Disk() && (d.Slot == systemSlot || !pveparse.Foreign(d.Volid, vmid))
 }
 
-// look reads one VM now, without the caches.
+// look reads a VM's current state, bypassing the caches.
 func (d *Driver) look(ctx context.Context, vmid int32) (*homelabv1.VirtualMachine, error) {
 	c, err := d.host.Config(vmid)
 	if errors.Is(err, errdefs.ErrNotFound) {

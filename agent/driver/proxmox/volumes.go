@@ -15,9 +15,9 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// volumes lists the volumes of a VMID (0: of all) on the storages of this node that hold disk
-// images. unlisted has the storages that could not be listed, with the reasons. All nodes share
-// storage.cfg, and a node often lacks some storages, so the caller decides which of them matter.
+// volumes lists the volumes of a VMID (or all, if vmid is 0) on this node's storages for disk
+// images. unlisted maps each storage that could not be listed to the reason. All nodes share
+// storage.cfg and a node often lacks some storages, so the caller decides which failures matter.
 func (d *Driver) volumes(ctx context.Context, vmid int32, report driver.Report) (all []pveparse.ListedVolume, unlisted map[string]string, err error) {
 	m, err := d.host.Members()
 	if err != nil {
@@ -57,7 +57,7 @@ func reasons(unlisted map[string]string, matter ...string) string {
 	return strings.Join(all, "; ")
 }
 
-// volumesOn lists the disk images of a VMID (0: of all) on one storage.
+// volumesOn lists the disk images of a VMID (or all, if vmid is 0) on one storage.
 func (d *Driver) volumesOn(ctx context.Context, s pveparse.StorageConfig, vmid int32, report driver.Report) ([]pveparse.ListedVolume, error) {
 	if s.Type == "dir" && s.MountPoint == "" {
 		if info, err := os.Stat(d.host.Path(s.Path)); err != nil || !info.IsDir() {
@@ -78,7 +78,7 @@ func (d *Driver) volumesOn(ctx context.Context, s pveparse.StorageConfig, vmid i
 	}
 	var all []pveparse.ListedVolume
 	for _, v := range pveparse.PvesmList(out.Stdout) {
-		// Backups of a VMID are listed with it, and are no disks.
+		// pvesm also lists the VMID's backups, which are not disks.
 		if (v.Type == "images" || v.Type == "rootdir") && (vmid == 0 || v.VMID == vmid) {
 			all = append(all, v)
 		}
