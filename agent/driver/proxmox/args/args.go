@@ -1,9 +1,8 @@
-// Package args builds the argument lists of Proxmox's programs, says which of
-// them change something, and masks what is secret in them. It is pure: it runs
-// nothing, and looks at nothing.
+// Package args builds the argument lists for Proxmox's programs, classifies calls as mutating or
+// read-only, and masks their secrets. It does no I/O.
 //
-// There is no way to build --destroy-unreferenced-disks: it would take every
-// volume of a VMID along, whoever made it.
+// It deliberately cannot build --destroy-unreferenced-disks, which would delete every volume of a
+// VMID, no matter who created it.
 package args
 
 import (
@@ -18,24 +17,24 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Call is one call of a program.
+// Call is one invocation of a Proxmox program.
 type Call struct {
 	// Program is qm, pvesm or pvesh.
 	Program string
-	// Args are its arguments.
+	// Args are the arguments, without the program name.
 	Args []string
-	// VMID is the VM it is about; 0 when it is about none.
+	// VMID is the VM that the call works on, or 0.
 	VMID int32
-	// Other is a second VM that it works on; 0 when there is none.
+	// Other is a second VM that the call works on, or 0.
 	Other int32
 }
 
-// VMIDs are the VMs that it is about.
+// VMIDs returns the VMs that the call works on.
 func (c Call) VMIDs() []int32 {
 	return slices.DeleteFunc([]int32{c.VMID, c.Other}, func(id int32) bool { return id == 0 })
 }
 
-// Command is the call as people type it, without its options: qm start 201.
+// Command returns the command line without its options, such as "qm start 201".
 func (c Call) Command() string {
 	words := []string{c.Program}
 	for _, a := range c.Args {
@@ -58,18 +57,18 @@ func Start(vmid int32) Call { return qm(vmid, "start") }
 // Stop cuts a VM's power.
 func Stop(vmid int32) Call { return qm(vmid, "stop") }
 
-// StopOverruling cuts a VM's power and ends shutdowns of it that are under way,
-// which hold the VM's lock until their timeout.
+// StopOverruling cuts a VM's power and aborts any shutdown in progress, which would hold the VM's
+// lock until its timeout.
 func StopOverruling(vmid int32) Call { return qm(vmid, "stop", "--overrule-shutdown", "1") }
 
 // Reset presses a VM's reset button.
 func Reset(vmid int32) Call { return qm(vmid, "reset") }
 
-// Resume lets a paused VM go on.
+// Resume resumes a paused VM.
 func Resume(vmid int32) Call { return qm(vmid, "resume") }
 
-// Shutdown asks the guest to shut down and waits that many seconds. It holds the
-// VM's lock all the while, so another call must not be made meanwhile.
+// Shutdown asks the guest to shut down, and waits up to the given seconds. It holds the VM's lock
+// meanwhile, so no other call may run on the VM.
 func Shutdown(vmid int32, seconds int) Call {
 	return qm(vmid, "shutdown", "--timeout", strconv.Itoa(max(seconds, 1)))
 }
@@ -77,9 +76,9 @@ func Shutdown(vmid int32, seconds int) Call {
 // Unlock removes the configuration's lock.
 func Unlock(vmid int32) Call { return qm(vmid, "unlock") }
 
-// Destroy removes a stopped VM and the volumes that its configuration names,
-// unused ones too. Purge also takes it out of backup jobs and the like; only who
-// deletes a guest for good wants that.
+// Destroy removes a stopped VM and the volumes that its configuration references, including unused
+// ones. purge also removes the VM from backup jobs and similar; use it only to delete a guest
+// permanently.
 func Destroy(vmid int32, purge bool) Call {
 	if purge {
 		return qm(vmid, "destroy", "--purge", "1")
@@ -87,12 +86,13 @@ func Destroy(vmid int32, purge bool) Call {
 	return qm(vmid, "destroy")
 }
 
-// nodeName is a DNS label, as names of nodes and of our VMs are.
+// domainName matches a DNS name. nodeName matches a single DNS label, the form of node names and of
+// our VM names.
 var domainName = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9.-]{0,251}[A-Za-z0-9])?$`)
 
 var nodeName = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?$`)
 
-// Migrate moves a VM with its local disks to another node, while it runs if it does.
+// Migrate moves a VM and its local disks to another node. A running VM migrates live.
 func Migrate(vmid int32, to *homelabv1.Destination) (Call, error) {
 	if !nodeName.MatchString(to.GetNode()) {
 		return Call{}, errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid node name", to.GetNode())
@@ -112,14 +112,13 @@ func Migrate(vmid int32, to *homelabv1.Destination) (Call, error) {
 	return qm(vmid, "migrate", argv...), nil
 }
 
-// Describe writes the description, if the configuration still has the digest:
-// Proxmox's compare-and-swap. With the description that is there already it is
-// how a VM is claimed.
+// Describe sets the VM's description if the configuration still has the digest (Proxmox's
+// compare-and-swap). The driver claims a VM by rewriting its unchanged description.
 func Describe(vmid int32, description, digest string) Call {
 	return qm(vmid, "set", "--description", description, "--digest", digest)
 }
 
-// Rename is Describe with another name for the VM.
+// Rename is like Describe, but also sets the VM's name.
 func Rename(vmid int32, name, description, digest string) (Call, error) {
 	if !nodeName.MatchString(name) {
 		return Call{}, errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid VM name", name)
@@ -127,13 +126,13 @@ func Rename(vmid int32, name, description, digest string) (Call, error) {
 	return qm(vmid, "set", "--name", name, "--description", description, "--digest", digest), nil
 }
 
-// BootFrom sets the devices that a VM boots from, in their order.
+// BootFrom sets a VM's boot order.
 func BootFrom(vmid int32, devices []string, digest string) Call {
 	return qm(vmid, "set", "--boot", "order="+strings.Join(devices, ";"), "--digest", digest)
 }
 
-// MoveDisk reassigns a disk to a slot of another VM, if both configurations
-// still have their digests. The volume gets a name of that VM.
+// MoveDisk reassigns a disk to a slot of another VM, if both configurations still have their
+// digests. Proxmox renames the volume for the new VM.
 func MoveDisk(from int32, slot, fromDigest string, to int32, toSlot, toDigest string) Call {
 	c := qm(from, "disk move", slot, "--target-vmid", strconv.Itoa(int(to)), "--target-disk", toSlot,
 		"--digest", fromDigest, "--target-digest", toDigest)
@@ -141,20 +140,21 @@ func MoveDisk(from int32, slot, fromDigest string, to int32, toSlot, toDigest st
 	return c
 }
 
-// Resize makes a disk as large as bytes says, rounded up to a KiB.
+// Resize sets a disk's size to bytes, rounded up to a KiB.
 func Resize(vmid int32, slot string, bytes int64) Call {
 	return qm(vmid, "disk resize", slot, Size(bytes))
 }
 
-// CPUs are what of a VM's virtual CPUs is changed; 0 leaves a part as it is.
+// CPUs are the CPU settings to change. A zero field is left unchanged.
 type CPUs struct {
-	// Cores are those of one socket.
+	// Cores is the number of cores per socket.
 	Cores, Sockets int32
-	// Plugged are how many of them there are at the start.
+	// Plugged is the number of vCPUs that are plugged in at start.
 	Plugged int32
 }
 
-// Set changes CPUs and memory (0 leaves it), if the configuration still has the digest.
+// Set changes the CPUs and memory if the configuration still has the digest. A zero value is left
+// unchanged.
 func Set(vmid int32, cpus CPUs, memoryBytes int64, digest string) Call {
 	var rest []string
 	for _, o := range []struct {
@@ -174,13 +174,13 @@ func Set(vmid int32, cpus CPUs, memoryBytes int64, digest string) Call {
 // AddToPool puts a VM into a resource pool.
 func AddToPool(vmid int32, pool string) Call {
 	argv := []string{"set", "/pools/" + pool}
-	if strings.Contains(pool, "/") { // a pool in a pool, which only newer releases know
+	if strings.Contains(pool, "/") { // a nested pool, which only newer releases support
 		argv = []string{"set", "/pools", "--poolid", pool}
 	}
 	return Call{Program: "pvesh", Args: append(argv, "--vms", strconv.Itoa(int(vmid))), VMID: vmid}
 }
 
-// Permit gives users, groups and API tokens roles on one VM.
+// Permit grants roles on one VM to users, groups and API tokens.
 func Permit(vmid int32, users, groups, tokens, roles []string, propagate bool) Call {
 	argv := []string{"set", "/access/acl", "--path", fmt.Sprintf("/vms/%d", vmid), "--roles", strings.Join(roles, ",")}
 	for _, who := range []struct {
@@ -198,7 +198,7 @@ func Permit(vmid int32, users, groups, tokens, roles []string, propagate bool) C
 	return Call{Program: "pvesh", Args: append(argv, "--propagate", below), VMID: vmid}
 }
 
-// GuestExec runs a command through the guest agent and waits that many seconds.
+// GuestExec runs a command through the guest agent, and waits up to the given seconds.
 func GuestExec(vmid int32, seconds int, stdin bool, argv []string) Call {
 	rest := []string{"--timeout", strconv.Itoa(max(seconds, 1))}
 	if stdin {
@@ -207,16 +207,16 @@ func GuestExec(vmid int32, seconds int, stdin bool, argv []string) Call {
 	return qm(vmid, "guest exec", append(append(rest, "--"), argv...)...)
 }
 
-// GuestExecStatus asks what became of a command in a guest. Once it has ended the
-// guest agent tells it one time only.
+// GuestExecStatus queries the status of a command in a guest. The guest agent reports a finished
+// command only once.
 func GuestExecStatus(vmid int32, pid int64) Call {
 	return qm(vmid, "guest exec-status", strconv.FormatInt(pid, 10))
 }
 
-// Storages tells state and space of all storages.
+// Storages lists the status and space of all storages.
 func Storages() Call { return Call{Program: "pvesm", Args: []string{"status"}} }
 
-// Volumes lists the volumes of a VMID (0: of all) on a storage.
+// Volumes lists the volumes of a VMID (or all, if vmid is 0) on a storage.
 func Volumes(storage string, vmid int32) Call {
 	if vmid == 0 {
 		return Call{Program: "pvesm", Args: []string{"list", storage}}
@@ -229,8 +229,8 @@ func Free(volid string, vmid int32) Call {
 	return Call{Program: "pvesm", Args: []string{"free", volid}, VMID: vmid}
 }
 
-// Size writes a size for Proxmox: the largest unit that divides it, a part of a
-// KiB counted whole.
+// Size formats a size for Proxmox. It rounds up to whole KiB, and uses the largest unit that
+// divides the result.
 func Size(bytes int64) string {
 	k := (bytes + 1023) / 1024
 	switch {
@@ -246,9 +246,8 @@ func mebibytes(bytes int64) int64 { return (bytes + 1<<20 - 1) >> 20 }
 
 func gibibytes(bytes int64) int64 { return (bytes + 1<<30 - 1) >> 30 }
 
-// reading are the calls that change nothing, by their first words. Whatever is not
-// here is taken for a change. guest is for the caller to judge: only he knows what
-// the command does.
+// reading lists the read-only calls by their first words. Every other call counts as mutating. "qm
+// guest" is listed because only the caller knows what its command does.
 var reading = map[string]bool{
 	"qm config": true, "qm pending": true, "qm status": true, "qm list": true, "qm listsnapshot": true,
 	"qm showcmd": true, "qm help": true, "qm cloudinit dump": true, "qm cloudinit pending": true,
@@ -257,8 +256,8 @@ var reading = map[string]bool{
 	"pvesh get": true, "pvesh ls": true, "pvesh usage": true, "pvesh help": true,
 }
 
-// Mutating tells whether a call counts as changing something, whether it succeeds
-// or not. This is the one table.
+// Mutating reports whether a call counts as a change, even if it fails. No other code classifies
+// calls.
 func (c Call) Mutating() bool {
 	for n := min(2, len(c.Args)); n > 0; n-- {
 		if reading[c.Program+" "+strings.Join(c.Args[:n], " ")] {
@@ -271,8 +270,8 @@ func (c Call) Mutating() bool {
 var secretOption = regexp.MustCompile(`(?i)^--?(cipassword|password|secret|token|key)$`)
 var secretPart = regexp.MustCompile(`(?i)((?:^|[,\s?&-])(?:cipassword|password|secret|token|passwd)=)[^,\s&]+`)
 
-// Masked are the arguments with what is secret in them as "***". A command given
-// to a guest is not shown beyond its program: its arguments are not ours to judge.
+// Masked returns the arguments with secrets replaced by "***". For a command in a guest it shows
+// only the program, because any of its arguments could be secret.
 func (c Call) Masked() []string {
 	out := make([]string, 0, len(c.Args))
 	hide, guest := false, 0

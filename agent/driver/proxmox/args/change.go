@@ -12,17 +12,17 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// change is one qm set as it grows. Several settings may be parts of one key.
+// change builds one qm set call. Several settings may be properties of the same key.
 type change struct {
 	hw   *homelabv1.Hardware
-	have map[string]string // the configuration as the next start will have it
-	next map[string]string // what it is to become
+	have map[string]string // the current configuration, with pending changes applied
+	next map[string]string // the wanted configuration
 }
 
-// Change gives a VM the named settings as hw has them, if its configuration still has the
-// digest. have is the configuration as the VM's next start will have it. The call has no
-// arguments when all is as it should be. A part of a disk or an interface is named with a dot
-// (net0.firewall), and its other parts stay. Disks that are too small are not its subject.
+// Change sets the named settings to their values in hw, if the configuration still has the digest.
+// have is the VM's configuration with pending changes applied. The call has no arguments if nothing
+// differs. A setting with a dot (net0.firewall) changes one property of a disk or interface, and
+// keeps the others. Change does not resize disks.
 func Change(vmid int32, hw *homelabv1.Hardware, settings []string, have map[string]string, digest string) (Call, error) {
 	c := &change{hw: hw, have: have, next: maps.Clone(have)}
 	for _, setting := range settings {
@@ -50,12 +50,12 @@ func Change(vmid int32, hw *homelabv1.Hardware, settings []string, have map[stri
 	return qm(vmid, "set", append(argv, "--digest", digest)...), nil
 }
 
-// Revert takes back settings that wait for the VM's next start.
+// Revert discards the pending changes of the given keys.
 func Revert(vmid int32, keys []string, digest string) Call {
 	return qm(vmid, "set", "--revert", strings.Join(keys, ","), "--digest", digest)
 }
 
-// Keys are the settings that a qm set changes or removes.
+// Keys returns the settings that a qm set call changes or removes.
 func (c Call) Keys() []string {
 	var keys []string
 	for i := 2; i+1 < len(c.Args); i += 2 {
@@ -110,7 +110,7 @@ func (c *change) add(setting string) error {
 	return nil
 }
 
-// put sets a key, or removes it where the value is empty.
+// put sets a key, or removes it if the value is empty.
 func (c *change) put(key, value string) {
 	if value == "" {
 		delete(c.next, key)
@@ -119,8 +119,7 @@ func (c *change) put(key, value string) {
 	}
 }
 
-// cpus spreads CPUs over the sockets that the VM has; what does not spread evenly goes into
-// one.
+// cpus divides the CPUs among the VM's sockets. It uses one socket if they do not divide evenly.
 func (c *change) cpus() {
 	want := int(c.hw.GetCpus())
 	number := func(key string) int {
@@ -145,8 +144,8 @@ func (c *change) cpus() {
 
 var netKey = regexp.MustCompile(`^net\d+$`)
 
-// nic changes the interface at a position, or only a part of it. The key of one that exists may
-// have another number.
+// nic changes the interface at a position, or one of its properties. The position may differ from
+// the N in an existing netN key.
 func (c *change) nic(position int, part string) error {
 	var numbers []int
 	for key := range c.have {
@@ -180,7 +179,7 @@ func (c *change) nic(position int, part string) error {
 	want := c.hw.GetNics()[position]
 	if part == "ip" {
 		value := newProperties(c.next[addresses])
-		for _, name := range []string{"", "ip", "gw"} { // an address of the other family may be somebody's
+		for _, name := range []string{"", "ip", "gw"} { // keep ip6 and gw6, which somebody else may have set
 			value.put(name, "")
 		}
 		given := newProperties(ipconfig(want))
@@ -202,7 +201,7 @@ func (c *change) nic(position int, part string) error {
 	return nil
 }
 
-// disk adds a disk, removes one, or changes an option of it. One that is removed stays in the
+// disk adds or removes a disk, or changes one of its options. A removed disk stays in the
 // configuration as unused.
 func (c *change) disk(slot, part string) error {
 	i := slices.IndexFunc(append([]*homelabv1.Disk{c.hw.GetSystemDisk()}, c.hw.GetDataDisks()...), func(d *homelabv1.Disk) bool { return d.GetSlot() == slot })
@@ -228,7 +227,7 @@ func (c *change) disk(slot, part string) error {
 	case part == "backup" && there, part == "" && !there:
 		value.put("backup", map[bool]string{true: "0"}[c.hw.GetExcludeFromBackup()])
 	case !there:
-		return nil // a disk is added only by its own setting
+		return nil // changing an option never adds a disk
 	case part != "":
 		value.put(part, want.GetOptions()[part])
 	}
@@ -247,7 +246,7 @@ func (c *change) devices(key string, want []string) {
 	}
 }
 
-// maxDevices is how many devices of a kind Proxmox takes at most.
+// maxDevices is Proxmox's limit on the number of devices of one kind.
 const maxDevices = 16
 
 func (c *change) option(name string) error {
@@ -256,7 +255,7 @@ func (c *change) option(name string) error {
 		return err
 	}
 	if value != "" && allocates.MatchString(value) && c.have[name] != "" {
-		return nil // its volume is there
+		return nil // the volume already exists
 	}
 	c.put(name, value)
 	return nil
@@ -264,9 +263,10 @@ func (c *change) option(name string) error {
 
 var (
 	optionName = regexp.MustCompile(`^[a-z][a-z0-9_-]*$`)
-	// allocates matches a value that has Proxmox create a volume: local-lvm:1,version=v2.0
+	// allocates matches a value that makes Proxmox create a volume, such as
+	// local-lvm:1,version=v2.0.
 	allocates = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*:\d+(,|$)`)
-	// identifying are the settings by which a VM is known, and those that decide who gets in.
+	// identifying matches the settings that identify a VM or control access to it.
 	identifying = regexp.MustCompile(`^(description|smbios1|name|digest|delete|revert|force|skiplock|lock|template|cicustom|ciuser|cipassword|sshkeys|vmid)$`)
 )
 
@@ -277,7 +277,7 @@ func checkOption(name, value string) error {
 	return nil
 }
 
-// properties are the parts of one value in their order: local:x,size=4G,ssd=1.
+// properties is a Proxmox property string that keeps its order, such as local:x,size=4G,ssd=1.
 type properties struct {
 	names  []string
 	values map[string]string
@@ -304,7 +304,7 @@ func (p *properties) number(name string, value int64) {
 	p.put(name, text)
 }
 
-// put sets a part, or removes it where the value is empty.
+// put sets a property, or removes it if the value is empty.
 func (p *properties) put(name, value string) {
 	if value == "" {
 		delete(p.values, name)
@@ -329,7 +329,7 @@ func (p *properties) String() string {
 	return strings.Join(parts, ",")
 }
 
-// withOptions puts options into the argument list of a create, over what the list has.
+// withOptions adds options to the arguments of qm create, overriding those already set.
 func withOptions(argv []string, options map[string]string) []string {
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		if i := slices.Index(argv, "--"+name); i >= 0 {
@@ -341,7 +341,7 @@ func withOptions(argv []string, options map[string]string) []string {
 	return argv
 }
 
-// parts tells whether options can be parts of a disk's or an interface's value.
+// parts reports whether the options are valid properties of a disk or an interface.
 func parts(options map[string]string) bool {
 	for name, value := range options {
 		if !optionName.MatchString(name) || value == "" || strings.ContainsAny(value, ",\r\n\x00") || name == "file" || name == "import-from" {

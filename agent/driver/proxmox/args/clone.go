@@ -14,8 +14,8 @@ import (
 // SystemSlot is where the only disk of a template is attached.
 const SystemSlot = "scsi0"
 
-// CreateTemplate makes the VM that becomes a template: the image imported into its
-// only disk. Its clones get all else by Configure.
+// CreateTemplate creates the VM that will become a template, with the image imported as its only
+// disk. Clones get all other settings from Configure.
 func CreateTemplate(req *driverv1.CreateTemplateRequest) (Call, error) {
 	id := req.GetIdentity()
 	faults := identityFaults(id)
@@ -47,16 +47,16 @@ func CreateTemplate(req *driverv1.CreateTemplateRequest) (Call, error) {
 	), nil
 }
 
-// Template turns a stopped VM into a template. Its volumes get other names.
+// Template turns a stopped VM into a template. Proxmox renames its volumes.
 func Template(vmid int32) Call { return qm(vmid, "template") }
 
-// TemplateDisk finishes a template whose conversion was broken off before the volume
-// of that slot had its new name.
+// TemplateDisk finishes a conversion to a template that was interrupted before the volume in slot
+// was renamed.
 func TemplateDisk(vmid int32, slot string) Call { return qm(vmid, "template", "--disk", slot) }
 
-// Clone makes a VM of a template, with the new VM's mark for its description and
-// whatever else the template has; Configure gives it the rest. Storage is where a full
-// clone's disk goes; a linked one cannot leave its template's.
+// Clone creates a VM from a template, with the new VM's mark as its description. Configure applies
+// the other settings. storage is the target for a full clone's disk; a linked clone stays on the
+// template's storage.
 func Clone(req *driverv1.CreateRequest, storage string) (Call, error) {
 	if err := checkCreate(req); err != nil {
 		return Call{}, err
@@ -77,14 +77,13 @@ func Clone(req *driverv1.CreateRequest, storage string) (Call, error) {
 	return Call{Program: "qm", Args: argv, VMID: id.GetVmid(), Other: from.GetVmid()}, nil
 }
 
-// Configure gives a clone its identity and all that Create gives a VM, in one change,
-// if the configuration still has the digest. system is the volume of its system disk,
-// which stays.
+// Configure gives a clone its identity and all the settings that Create would, in one qm set
+// guarded by the digest. system is the clone's existing system volume.
 func Configure(req *driverv1.CreateRequest, system, digest string) Call {
 	return qm(req.GetIdentity().GetVmid(), "set", append(settings(req, system), "--digest", digest)...)
 }
 
-// templateFaults says what of a template cannot be cloned.
+// templateFaults lists what is wrong with the template's identity.
 func templateFaults(id, template *homelabv1.Identity) []string {
 	faults := identityFaults(template)
 	if template.GetVmid() == id.GetVmid() {

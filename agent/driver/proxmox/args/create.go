@@ -15,11 +15,11 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// CDROMSlot is where the drive with an ISO file is attached.
+// CDROMSlot is the slot of the drive for an ISO file.
 const CDROMSlot = "ide0"
 
-// CloudInitSlot is where a new VM's cloud-init drive is attached: at the last SCSI slot
-// that no disk has. Some images see no IDE or SATA drive on a q35 machine.
+// CloudInitSlot returns the slot for a new VM's cloud-init drive: the last free SCSI slot. Some
+// images cannot see IDE or SATA drives on a q35 machine.
 func CloudInitSlot(hw *homelabv1.Hardware) string {
 	taken := map[string]bool{hw.GetSystemDisk().GetSlot(): true}
 	for _, d := range hw.GetDataDisks() {
@@ -32,7 +32,7 @@ func CloudInitSlot(hw *homelabv1.Hardware) string {
 	return fmt.Sprintf("scsi%d", n)
 }
 
-// Proxmox's own sizes of the small volumes that a create allocates, in bytes.
+// Sizes in bytes of the small volumes that Proxmox allocates during a create.
 const (
 	CloudInitBytes = 4 << 20
 	EFIBytes       = 4 << 20
@@ -49,16 +49,16 @@ var (
 	volumeID   = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*:(?:iso|snippets)/[A-Za-z0-9_][A-Za-z0-9_.+-]*$`)
 	userName   = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
 	tagName    = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_+.-]*$`)
-	// A machine's and a device's properties are qm's to know, but for the file of a
-	// ROM, which is read below /usr/share/kvm and given to the guest.
+	// qm validates machine and device properties. These patterns only exclude paths: a ROM file is
+	// read relative to /usr/share/kvm and handed to the guest.
 	machineText = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.+-]*(?:,[a-z0-9-]+=[A-Za-z0-9_.-]+)*$`)
 	deviceText  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.:;=-]*(?:,[a-z0-9-]+=[A-Za-z0-9_.:-]+)*$`)
 )
 
-// Create is the one qm create that makes a whole VM: the image imported into its
-// system disk, data disks, cloud-init drive, user-data, addresses, identity. Only
-// the system disk's size is missing, which an import takes from the image. What
-// Proxmox would only notice halfway, or at the start, is Invalid here.
+// Create builds a single qm create for a complete VM: system disk imported from the image, data
+// disks, cloud-init drive, user-data, addresses and identity. Only the system disk's size is
+// missing, because an import uses the image's size. Create returns ErrInvalid for errors that
+// Proxmox would notice only halfway, or when the VM starts.
 func Create(req *driverv1.CreateRequest) (Call, error) {
 	id, hw := req.GetIdentity(), req.GetHardware()
 	if err := checkCreate(req); err != nil {
@@ -69,8 +69,8 @@ func Create(req *driverv1.CreateRequest) (Call, error) {
 	return qm(id.GetVmid(), "create", argv...), nil
 }
 
-// settings are what a new VM gets beside its name and its mark. system is what its
-// system disk is, or is made of.
+// settings returns a new VM's arguments, apart from its name and mark. system is the volume or
+// import source of its system disk.
 func settings(req *driverv1.CreateRequest, system string) []string {
 	id, hw := req.GetIdentity(), req.GetHardware()
 	backup := ""
@@ -81,7 +81,8 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 	argv := []string{
 		"--smbios1", "uuid=" + id.GetUuid(),
 		"--ostype", "l26",
-		// Guests do not migrate live, and the default model hides AES from k3s.
+		// The default CPU model hides AES from k3s. With "host", a VM can migrate live only between
+		// hosts with the same CPU features.
 		"--cpu", "host",
 		"--cores", strconv.Itoa(int(hw.GetCpus())),
 		"--memory", strconv.FormatInt(mebibytes(hw.GetMemoryBytes()), 10),
@@ -146,7 +147,7 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 	return withOptions(argv, hw.GetOptions())
 }
 
-// drive is what follows the volume of a new disk.
+// drive returns the properties that follow the volume of a new disk.
 func drive(d *homelabv1.Disk, backup string) string {
 	p := newProperties("discard=on" + backup)
 	for _, name := range slices.Sorted(maps.Keys(d.GetOptions())) {
@@ -161,12 +162,12 @@ func tags(list []string) string {
 	return strings.Join(slices.Compact(tags), ";")
 }
 
-// controller is the SCSI controller of every VM of ours: a disk that moves from one
-// to another finds the same.
+// controller is the SCSI controller of all our VMs, so a disk that moves between them keeps its
+// controller type.
 const controller = "virtio-scsi-single"
 
-// CreateHolder makes a VM that only holds disks for a while: none yet, no network,
-// as little memory as Proxmox allows, and not started with its host.
+// CreateHolder creates a VM that only holds disks temporarily. It has no disks yet, no network and
+// the minimum memory that Proxmox allows, and does not start at boot.
 func CreateHolder(req *driverv1.CreateHolderRequest) (Call, error) {
 	id := req.GetIdentity()
 	faults := identityFaults(id)
@@ -188,7 +189,7 @@ func CreateHolder(req *driverv1.CreateHolderRequest) (Call, error) {
 	), nil
 }
 
-// identityFaults says what of an identity cannot stand in a configuration.
+// identityFaults lists the parts of an identity that are not valid in a configuration.
 func identityFaults(id *homelabv1.Identity) []string {
 	var faults []string
 	if id.GetVmid() < 100 || id.GetVmid() > 999999999 {
@@ -203,15 +204,15 @@ func identityFaults(id *homelabv1.Identity) []string {
 	return faults
 }
 
-// Mark tells whether a text can stand as a mark in a description.
+// Mark reports whether text can be written into a description as a mark.
 func Mark(text string) bool {
 	return strings.HasPrefix(text, "hl1:") && strings.IndexFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }) < 0
 }
 
-// Slot tells whether a text names a place for a disk.
+// Slot reports whether text is a disk slot, such as scsi1.
 func Slot(text string) bool { return diskSlot.MatchString(text) }
 
-// UnusedSlot tells whether a text names the place of a disk that was detached.
+// UnusedSlot reports whether text is the slot of a detached disk, such as unused0.
 func UnusedSlot(text string) bool { return unusedSlot.MatchString(text) }
 
 func nic(n *homelabv1.Nic) string {
@@ -225,7 +226,8 @@ func nic(n *homelabv1.Nic) string {
 	return p.String()
 }
 
-// ipconfig are a NIC's addresses for cloud-init, each under the key of its family.
+// ipconfig returns a NIC's ipconfigN value for cloud-init, with IPv4 in ip and gw, and IPv6 in ip6
+// and gw6.
 func ipconfig(n *homelabv1.Nic) string {
 	var parts []string
 	if n.GetAddress() == "" {
@@ -252,7 +254,7 @@ func startup(s *homelabv1.Startup) string {
 	for _, p := range []struct {
 		key   string
 		value int32
-		zero  bool // 0 is a value
+		zero  bool // write the value even if it is 0
 	}{{"order", s.GetOrder(), s.GetOrdered()}, {"up", s.GetUpSeconds(), false}, {"down", s.GetDownSeconds(), false}} {
 		if p.value > 0 || p.zero {
 			parts = append(parts, fmt.Sprintf("%s=%d", p.key, p.value))
@@ -261,7 +263,7 @@ func startup(s *homelabv1.Startup) string {
 	return strings.Join(parts, ",")
 }
 
-// bad says whether something is there and is not of the form.
+// bad reports whether text is set and does not match form.
 func bad(form *regexp.Regexp, text string) bool { return text != "" && !form.MatchString(text) }
 
 func addressText(s string) bool {
@@ -269,7 +271,7 @@ func addressText(s string) bool {
 	return err == nil && a.Zone() == ""
 }
 
-// checkCreate finds what cannot be asked of qm, all of it at once.
+// checkCreate validates a create request, and reports all faults at once.
 func checkCreate(req *driverv1.CreateRequest) error {
 	id, hw := req.GetIdentity(), req.GetHardware()
 	faults := identityFaults(id)
@@ -318,7 +320,7 @@ func checkCreate(req *driverv1.CreateRequest) error {
 		slots[d.GetSlot()] = true
 	}
 	for i, n := range hw.GetNics() {
-		// A NIC without its address would get a new one each time.
+		// A NIC without a fixed MAC address would get a new one at each create.
 		fault(!macText.MatchString(n.GetMac()), "net%d: hardware address %q (upper case, with colons)", i, n.GetMac())
 		fault(!bridgeID.MatchString(n.GetBridge()), "net%d: bridge %q", i, n.GetBridge())
 		fault(!parts(n.GetOptions()), "net%d: options %v", i, n.GetOptions())
