@@ -10,9 +10,8 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// cache keeps what files were parsed into, as long as the files are the same by
-// time, size and inode: a file of /etc/pve is replaced as a whole, never written
-// in place. Observing an idle host then parses nothing.
+// cache keeps parsed files while their mtime, size and inode are unchanged. Files in /etc/pve are
+// replaced as a whole, never written in place. Observing an idle host therefore parses nothing.
 type cache[T any] struct {
 	parse func([]byte) T
 
@@ -25,14 +24,14 @@ type parsed[T any] struct {
 	size  int64
 	inode uint64
 	value T
-	used  bool // since the last sweep
+	used  bool // read since the last sweep
 }
 
 func newCache[T any](parse func([]byte) T) *cache[T] {
 	return &cache[T]{parse: parse, held: map[string]*parsed[T]{}}
 }
 
-// read gives the parsed file.
+// read returns the parsed file, from the cache if it is unchanged.
 func (c *cache[T]) read(path string) (T, error) {
 	var none T
 	info, err := os.Stat(path)
@@ -53,15 +52,15 @@ func (c *cache[T]) read(path string) (T, error) {
 	if err != nil {
 		return none, err
 	}
-	// A file replaced between the two looks is kept under the old stamp, and read
-	// again at the next.
+	// If the file was replaced between Stat and ReadFile, it is cached with the old metadata, and
+	// the next call reads it again.
 	p := &parsed[T]{mtime: info.ModTime(), size: info.Size(), inode: inode, value: c.parse(text), used: true}
 	c.held[path] = p
 	return p.value, nil
 }
 
-// fresh reads and parses a file past the cache: before something is removed for
-// good, a file that was replaced within one tick of its clock must not be missed.
+// fresh reads and parses a file without the cache. Use it before deleting anything, because the
+// cache can miss a file that was replaced within one clock tick.
 func fresh[T any](parse func([]byte) T, path string) (T, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -71,10 +70,10 @@ func fresh[T any](parse func([]byte) T, path string) (T, error) {
 	return parse(text), nil
 }
 
-// freshVM is fresh for a VM's configuration.
+// freshVM reads a VM's configuration without the cache.
 func freshVM(path string) (*pveparse.Config, error) { return fresh(pveparse.VM, path) }
 
-// sweep forgets files that nobody asked for since the last sweep.
+// sweep evicts the files that were not read since the last sweep.
 func (c *cache[T]) sweep() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,8 +85,8 @@ func (c *cache[T]) sweep() {
 	}
 }
 
-// CachedVM gives the configuration of a VM on a node, parsed again only when the file changed. An
-// empty node is this host.
+// CachedVM returns the configuration of a VM on a node, and parses it again only if the file has
+// changed. An empty node means this host.
 func (h *Host) CachedVM(node string, vmid int32) (*pveparse.Config, error) {
 	name := fmt.Sprintf("%d.conf", vmid)
 	if node == "" {
@@ -96,12 +95,12 @@ func (h *Host) CachedVM(node string, vmid int32) (*pveparse.Config, error) {
 	return h.configs.read(h.PVE("nodes", node, "qemu-server", name))
 }
 
-// CachedContainer is CachedVM for a container.
+// CachedContainer returns the configuration of a container on a node, cached like CachedVM.
 func (h *Host) CachedContainer(node string, vmid int32) (pveparse.Container, error) {
 	return h.containers.read(h.PVE("nodes", node, "lxc", fmt.Sprintf("%d.conf", vmid)))
 }
 
-// Sweep forgets the files that nobody read since the last Sweep.
+// Sweep evicts the cached files that were not read since the last Sweep.
 func (h *Host) Sweep() {
 	h.configs.sweep()
 	h.containers.sweep()

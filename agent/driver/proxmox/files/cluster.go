@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Members reads .members, which pmxcfs always has. An /etc/pve without it is an
-// empty mount point: pmxcfs is down, and nothing can be said of VMs.
+// Members reads /etc/pve/.members, which pmxcfs always provides. If it is missing, /etc/pve is an
+// empty mount point: pmxcfs is down, and the state of the VMs is unknown.
 func (h *Host) Members() (pveparse.Members, error) {
 	text, err := os.ReadFile(h.PVE(".members"))
 	if err != nil {
@@ -29,9 +29,8 @@ func (h *Host) Members() (pveparse.Members, error) {
 	return m, nil
 }
 
-// Quorate says whether /etc/pve can be written and tells of other nodes as they
-// are now. A node with a corosync.conf whose .members knows no cluster has lost
-// corosync altogether.
+// Quorate returns an error unless /etc/pve is writable and up to date with the other nodes. If a
+// node has a corosync.conf but .members names no cluster, corosync is down.
 func (h *Host) Quorate(m pveparse.Members) error {
 	if m.Cluster == "" {
 		if _, err := os.Stat(h.PVE("corosync.conf")); err == nil {
@@ -58,8 +57,8 @@ func (h *Host) VMList() ([]pveparse.ClusterGuest, error) {
 	return guests, nil
 }
 
-// HAManaged reads which VMIDs the HA manager manages; a host without HA has no
-// such file.
+// HAManaged returns the VMIDs that Proxmox HA manages. A host without HA has no resources.cfg,
+// which is not an error.
 func (h *Host) HAManaged() (map[int32]bool, error) {
 	text, err := os.ReadFile(h.PVE("ha/resources.cfg"))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -71,8 +70,8 @@ func (h *Host) HAManaged() (map[int32]bool, error) {
 	return pveparse.HAManaged(text), nil
 }
 
-// Replicated gives the VMs with a replication job, and for each the reason why it cannot be
-// recreated: Proxmox destroys such a VM only after its job is deleted.
+// Replicated maps each VM with a replication job to the reason why it cannot be recreated. Proxmox
+// destroys such a VM only after its job is deleted.
 func (h *Host) Replicated() (map[int32]string, error) {
 	text, err := os.ReadFile(h.PVE("replication.cfg"))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -92,7 +91,7 @@ func (h *Host) Replicated() (map[int32]string, error) {
 	return why, nil
 }
 
-// VMIDs lists the VMs of this host, by their files.
+// VMIDs lists this host's VMs from their configuration files.
 func (h *Host) VMIDs() ([]int32, error) {
 	entries, err := os.ReadDir(h.PVE("qemu-server"))
 	if err != nil {
@@ -108,8 +107,8 @@ func (h *Host) VMIDs() ([]int32, error) {
 	return ids, nil
 }
 
-// Config reads a VM's configuration now, without the cache. The error is NotFound only when
-// /etc/pve is mounted and has no such VM. All other errors are Unavailable.
+// Config reads a VM's configuration without the cache. It returns ErrNotFound only if /etc/pve is
+// mounted and has no such VM. All other errors are ErrUnavailable.
 func (h *Host) Config(vmid int32) (*pveparse.Config, error) {
 	text, err := h.ConfigText(vmid)
 	if err != nil {
@@ -159,7 +158,7 @@ func (h *Host) Elsewhere(vmid int32) (string, error) {
 			return fmt.Sprintf("container%s on node %s", name, g.Node), nil
 		}
 		if g.Node == m.NodeName {
-			continue // this host's own file was just seen not to be there
+			continue // the caller has just found no such VM on this host
 		}
 		name := ""
 		if c, err := h.CachedVM(g.Node, vmid); err == nil {
@@ -170,8 +169,8 @@ func (h *Host) Elsewhere(vmid int32) (string, error) {
 	return "", nil
 }
 
-// ContainerMemory is the memory in bytes that this host's containers have which run, or start with
-// the host. One runs when it has a control group or when pvestatd saw it running.
+// ContainerMemory returns the total memory in bytes of this host's containers that run or start at
+// boot. A container counts as running if it has a cgroup or pvestatd saw it running.
 func (h *Host) ContainerMemory(node string, guests []pveparse.ClusterGuest) int64 {
 	var sum int64
 	var running map[int32]bool

@@ -1,9 +1,9 @@
-// Package files reads the files of one Proxmox host: /etc/pve, the tasks, the storages' folders
+// Package files reads the files of one Proxmox host: /etc/pve, the task lists, the storage folders
 // and /proc. It runs no program and changes nothing, so an observation may use it at any time. A
 // file system can hang, so callers must limit how long they wait.
 //
-// An empty /etc/pve means that pmxcfs is down, not that there are no VMs: what cannot be read is
-// an error of the kind Unavailable, never an absent VM.
+// An empty /etc/pve means that pmxcfs is down, not that there are no VMs. A failed read is reported
+// as ErrUnavailable, never as an absent VM.
 package files
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Host is where the files of one host are, with what they held when they were read last.
+// Host reads and caches the files of one host.
 type Host struct {
 	root, proc string
 
@@ -25,8 +25,8 @@ type Host struct {
 	leftover   leftovers
 }
 
-// New gives the host whose paths lie under root ("/" on a real host) and whose processes are in
-// proc ("/proc").
+// New returns a Host whose paths are below root ("/" on a real host) and whose procfs is at proc
+// ("/proc").
 func New(root, proc string) *Host {
 	return &Host{
 		root: root, proc: proc,
@@ -36,27 +36,27 @@ func New(root, proc string) *Host {
 	}
 }
 
-// Path is a path of the host, where this process finds it.
+// Path joins elem to the host's root.
 func (h *Host) Path(elem ...string) string {
 	return filepath.Join(append([]string{h.root}, elem...)...)
 }
 
-// PVE is a path under /etc/pve.
+// PVE returns a path under /etc/pve.
 func (h *Host) PVE(elem ...string) string {
 	return filepath.Join(append([]string{h.root, "etc/pve"}, elem...)...)
 }
 
-// Run is a VM's file in /run/qemu-server.
+// Run returns the path of a VM's file in /run/qemu-server.
 func (h *Host) Run(vmid int32, suffix string) string {
 	return h.Path("run/qemu-server", strconv.Itoa(int(vmid))+"."+suffix)
 }
 
-// Proc is a path under /proc.
+// Proc returns a path under /proc.
 func (h *Host) Proc(elem ...string) string {
 	return filepath.Join(append([]string{h.proc}, elem...)...)
 }
 
-// Alive tells whether the process with that id is the one that was started at that tick.
+// Alive reports whether the process with that PID and start time (in clock ticks) still runs.
 func (h *Host) Alive(pid, start int64) bool {
 	if pid <= 0 {
 		return false
@@ -65,8 +65,8 @@ func (h *Host) Alive(pid, start int64) bool {
 	return ok && now == start
 }
 
-// StartTime is when a process was started, in clock ticks since boot. It is false for one that
-// has ended.
+// StartTime returns when a process started, in clock ticks since boot. It returns false if the
+// process has exited.
 func (h *Host) StartTime(pid int64) (int64, bool) {
 	stat, err := os.ReadFile(h.Proc(strconv.FormatInt(pid, 10), "stat"))
 	if err != nil {
@@ -75,7 +75,7 @@ func (h *Host) StartTime(pid int64) (int64, bool) {
 	return pveparse.StartTime(string(stat))
 }
 
-// Exists tells whether a file is there.
+// Exists reports whether a file exists.
 func Exists(path string) (bool, error) {
 	_, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// leftovers is the latest list of VMIDs with volumes that no configuration names.
+// leftovers caches the VMIDs that have volumes which no configuration references.
 type leftovers struct {
 	mu      sync.Mutex
 	looking bool
@@ -18,9 +18,9 @@ type leftovers struct {
 // leftoverLimit is how long an observation waits for folders to be listed.
 const leftoverLimit = 500 * time.Millisecond
 
-// LeftoverVMIDs lists VMIDs with volumes here that no configuration names, but for
-// those of Kubernetes. The folders may lie on a mount that hangs: then it tells what it knew before, and
-// does not look again until the hanging look ends.
+// LeftoverVMIDs lists the VMIDs with volumes on this host that no configuration references, except
+// Kubernetes volumes. If a storage's mount hangs, it returns the previous result, and starts no new
+// scan until the hung scan ends.
 func (h *Host) LeftoverVMIDs(node string, configs map[int32]*pveparse.Config, guests []pveparse.ClusterGuest) []int32 {
 	named, err := h.references(0, h.configs.read, h.containers.read)
 	h.leftover.mu.Lock()
@@ -32,12 +32,12 @@ func (h *Host) LeftoverVMIDs(node string, configs map[int32]*pveparse.Config, gu
 	}
 	unfinished := map[int32]bool{}
 	for id, c := range configs {
-		// What a create works on, or left, is told as a half-built VM.
+		// The volumes of a running or interrupted create are reported as a half-built VM instead.
 		unfinished[id] = c.Unfinished()
 	}
 	elsewhere := map[int32]bool{}
 	for _, g := range guests {
-		// Volumes of other nodes' guests lie here too when a storage is shared.
+		// A shared storage also holds the volumes of other nodes' guests.
 		elsewhere[g.VMID] = configs[g.VMID] == nil
 	}
 	done := make(chan []int32, 1)

@@ -11,23 +11,24 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// References are the volumes and paths that the configurations of the PVE cluster name.
+// References holds the volumes and paths that the PVE cluster's configurations reference.
 type References struct {
 	volumes map[string]bool
 	paths   map[string]bool
-	// storages are all of storage.cfg, those that are off too: one place may be
-	// known by several names.
+	// storages has every storage in storage.cfg, even if disabled, because several storages may
+	// point to the same location.
 	storages map[string]pveparse.StorageConfig
 }
 
-// References reads all configurations of the PVE cluster now, without the cache. It leaves out the
-// VM except (0: none). If one cannot be read, that is an error.
+// References reads all configurations of the PVE cluster without the cache, except that of the VMID
+// except (0 skips none). It fails if any configuration cannot be read.
 func (h *Host) References(except int32) (*References, error) {
 	return h.references(except, freshVM, func(path string) (pveparse.Container, error) { return fresh(pveparse.LXC, path) })
 }
 
-// references is References with the functions that read a file, which may use the cache. A guest can be
-// destroyed or migrated after the list was read. A missing file proves neither, so it begins again.
+// references implements References with the given read functions, which may use the cache. A guest
+// can be destroyed or migrated after the list was read. A missing file does not show which
+// happened, so references starts over.
 func (h *Host) references(except int32, readVM func(path string) (*pveparse.Config, error), readContainer func(path string) (pveparse.Container, error)) (*References, error) {
 	const attempts = 5
 	for n := 1; ; n++ {
@@ -72,7 +73,7 @@ func (h *Host) readReferences(except int32, readVM func(path string) (*pveparse.
 		for _, v := range volumes {
 			n.volumes[v] = true
 			if base := pveparse.BaseVolume(v); base != "" {
-				n.volumes[base] = true // a linked clone's name holds the volume it stands on
+				n.volumes[base] = true // a linked clone also references its base volume
 			}
 		}
 		for _, p := range paths {
@@ -82,8 +83,8 @@ func (h *Host) readReferences(except int32, readVM func(path string) (*pveparse.
 	return n, nil
 }
 
-// Has tells whether a configuration names the volume: as it is, by a linked clone's
-// longer name, by another storage with the same folder, pool or group, or by its path.
+// Has reports whether any configuration references the volume: by its id, by its longer name as a
+// linked clone, through another storage with the same folder, pool or volume group, or by its path.
 func (n *References) Has(volid string) bool {
 	if n.volumes[volid] || NamedAs(n.volumes, volid) || n.atPath(volid) {
 		return true
@@ -100,7 +101,7 @@ func (n *References) Has(volid string) bool {
 	return false
 }
 
-// atPath tells whether a configuration names the file or device that the volume is.
+// atPath reports whether a configuration references the volume's file or device by path.
 func (n *References) atPath(volid string) bool {
 	storage, name, _ := strings.Cut(volid, ":")
 	s := n.storages[storage]
@@ -112,8 +113,8 @@ func (n *References) atPath(volid string) bool {
 	return n.paths[filepath.Join(base, name)] || s.VG != "" && n.paths["/dev/mapper/"+mapper(s.VG)+"-"+mapper(name)]
 }
 
-// samePlace tells whether two storages may show the same volumes. Of kinds that
-// are not looked into it is assumed of any two.
+// samePlace reports whether two storages may contain the same volumes. If it cannot compare their
+// locations, it assumes so for any two of the same type.
 func samePlace(a, b pveparse.StorageConfig) bool {
 	switch {
 	case a.Path != "" && b.Path != "":
@@ -126,8 +127,8 @@ func samePlace(a, b pveparse.StorageConfig) bool {
 	return a.Type == b.Type
 }
 
-// NamedAs tells whether a configuration names the volume as a linked clone
-// (local:9/base-9-disk-0.raw/201/vm-201-disk-0.qcow2 is local:201/vm-201-disk-0.qcow2).
+// NamedAs reports whether named contains the volume under its name as a linked clone. For example,
+// local:9/base-9-disk-0.raw/201/vm-201-disk-0.qcow2 is local:201/vm-201-disk-0.qcow2.
 func NamedAs(named map[string]bool, volid string) bool {
 	storage, name, _ := strings.Cut(volid, ":")
 	for n := range named {
@@ -138,9 +139,9 @@ func NamedAs(named map[string]bool, volid string) bool {
 	return false
 }
 
-// LinkedClones names the VMs of the PVE cluster whose disks are linked clones of this VM's base
-// volumes. It reads nothing when the VM has no base volume. With cached, the configurations may
-// come from the cache; before a VM is destroyed they must not.
+// LinkedClones lists the VMs of the PVE cluster whose disks are linked clones of this VM's base
+// volumes. It reads nothing if the VM has no base volume. cached allows cached configurations, and
+// must be false before a destroy.
 func (h *Host) LinkedClones(vmid int32, c *pveparse.Config, cached bool) ([]string, error) {
 	bases := map[string]bool{}
 	for _, v := range c.Volumes() {

@@ -13,13 +13,14 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Storages reads storage.cfg: the storages that are for this node.
+// Storages returns the storages in storage.cfg that are enabled for the node.
 func (h *Host) Storages(node string) ([]pveparse.StorageConfig, error) {
 	all, err := h.AllStorages()
 	return slices.DeleteFunc(all, func(s pveparse.StorageConfig) bool { return !s.For(node) }), err
 }
 
-// AllStorages reads storage.cfg, with the storages that are disabled or for other nodes.
+// AllStorages returns all storages in storage.cfg, including those that are disabled or restricted
+// to other nodes.
 func (h *Host) AllStorages() ([]pveparse.StorageConfig, error) {
 	text, err := os.ReadFile(h.PVE("storage.cfg"))
 	if err != nil {
@@ -28,9 +29,9 @@ func (h *Host) AllStorages() ([]pveparse.StorageConfig, error) {
 	return pveparse.Storages(text), nil
 }
 
-// Folder is where a storage's volumes lie as files or devices of this host; empty
-// when they can only be asked for. nested tells that each VMID has a folder of its
-// own. Network file systems are left out: a look may hang.
+// Folder returns the folder in which a storage's volumes appear as files or devices, or "" if only
+// pvesm can list them. nested is true if each VMID has its own subfolder. Network file systems are
+// excluded, because reading them may hang.
 func Folder(s pveparse.StorageConfig) (path string, nested bool) {
 	switch s.Type {
 	case "dir", "btrfs":
@@ -49,7 +50,7 @@ func Folder(s pveparse.StorageConfig) (path string, nested bool) {
 	return "", false
 }
 
-// Visible lists the volumes of a VMID (0: of all) that a storage's folder shows.
+// Visible lists the volumes of a VMID (or all, if vmid is 0) in a storage's folder.
 func (h *Host) Visible(s pveparse.StorageConfig, vmid int32) ([]pveparse.ListedVolume, error) {
 	path, nested := Folder(s)
 	if !nested {
@@ -81,11 +82,11 @@ func (h *Host) Visible(s pveparse.StorageConfig, vmid int32) ([]pveparse.ListedV
 	return all, nil
 }
 
-// partition ends the name of a partition's device, which stands beside its volume's.
+// partition matches the suffix of a partition's device, which appears next to its volume's device.
 var partition = regexp.MustCompile(`-part\d+$`)
 
-// visibleIn lists the volumes of a VMID (0: of all) in one folder. What Proxmox takes
-// for no disk image, as the snapshot files that a disk stands on, is none.
+// visibleIn lists the volumes of a VMID (or all, if vmid is 0) in one folder. It skips files that
+// Proxmox does not treat as disk images, such as the snapshot files that back a disk.
 func (h *Host) visibleIn(s pveparse.StorageConfig, path, prefix string, vmid int32) ([]pveparse.ListedVolume, error) {
 	entries, err := os.ReadDir(h.Path(path))
 	if errors.Is(err, os.ErrNotExist) {
@@ -106,8 +107,8 @@ func (h *Host) visibleIn(s pveparse.StorageConfig, path, prefix string, vmid int
 	return all, nil
 }
 
-// ImageSize is the size that a disk image gives a VM: of a qcow2 or a vmdk the one in
-// its header, of others the file's.
+// ImageSize returns the virtual size of a disk image: the size in the header of a qcow2 or vmdk
+// file, otherwise the file size.
 func ImageSize(path string) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {

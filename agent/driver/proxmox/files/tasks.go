@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// Tasks are the tasks of Proxmox on this host whose worker lives, but for open consoles.
-// The list names workers that were killed too, so each is looked for in /proc.
+// Tasks returns the running Proxmox tasks on this host, except open consoles. Proxmox's list also
+// contains killed workers, so Tasks looks each one up in /proc.
 func (h *Host) Tasks() ([]pveparse.UPID, error) {
 	text, err := os.ReadFile(h.Path("var/log/pve/tasks/active"))
 	if errors.Is(err, os.ErrNotExist) {
@@ -32,8 +32,8 @@ func (h *Host) Tasks() ([]pveparse.UPID, error) {
 	return alive, nil
 }
 
-// Locked tells whether a program holds the VM's lock file. It takes a shared lock and releases it
-// at once. Proxmox waits ten seconds for the lock, so that disturbs nobody.
+// Locked reports whether a program holds the VM's lock file. It takes a shared lock and releases it
+// at once. That is harmless, because Proxmox waits ten seconds for the lock.
 func (h *Host) Locked(vmid int32) bool {
 	f, err := os.Open(h.Path("var/lock/qemu-server", fmt.Sprintf("lock-%d.conf", vmid)))
 	if err != nil {
@@ -47,9 +47,9 @@ func (h *Host) Locked(vmid int32) bool {
 	return false
 }
 
-// LastStops says of stopped VMs which task stopped them. The index of ended tasks
-// grows with every task of the host, so it is read only when a VM is stopped, and
-// only when it has changed. An index that cannot be read tells nothing.
+// LastStops sets each stopped VM's LastStop to the task that stopped it. The task index grows with
+// every task on the host, so it is read only if a VM is stopped and the index has changed. An
+// unreadable index is ignored.
 func (h *Host) LastStops(vms []*homelabv1.VirtualMachine) {
 	var last map[int32]pveparse.EndedTask
 	for _, vm := range vms {
