@@ -1,9 +1,9 @@
-// Package forkserver runs Proxmox's programs without their startup. Loading Perl modules is most
-// of what qm, pvesm and pvesh do, so a Perl process (server.pl) loads them once and forks for each
-// command. It starts with the first command and ends after a minute without one.
+// Package forkserver runs Proxmox's programs without their startup cost. qm, pvesm and pvesh spend
+// most of their time loading Perl modules, so one Perl process (server.pl) loads them once and
+// forks for each command. It starts with the first command, and exits after an idle minute.
 //
-// A command's process has a session of its own, and lives on when the driver or the Perl process
-// ends, like a program that the driver starts itself.
+// Each command runs in its own session and outlives both the driver and the Perl process, just like
+// a program that the driver starts directly.
 package forkserver
 
 import (
@@ -33,41 +33,41 @@ import (
 var script string
 
 const (
-	// idle is how long the Perl process stays without a command.
+	// idle is how long the Perl process waits for a command before it exits.
 	idle = time.Minute
-	// readyLimit is how long it may take until a command's process is there. Loading the modules
-	// took up to 2 s.
+	// readyLimit is the timeout for forking a command's process. Loading the modules was seen to
+	// take up to 2 s.
 	readyLimit = 30 * time.Second
-	// pause is how long the programs are started one by one after the Perl process has failed.
+	// pause is how long programs are started directly after the Perl process has failed.
 	pause = 10 * time.Minute
 )
 
-// watched are the files by which a change of Proxmox's packages is seen, beside the modules
-// themselves: dpkg writes into updates before it replaces a file. Custom has storage plugins that
-// Proxmox loads when they are there.
+// watched lists the paths that reveal a change of Proxmox's packages, in addition to the loaded
+// modules. dpkg writes to "updates" before it replaces a file. "Custom" holds optional storage
+// plugins that Proxmox loads.
 var watched = []string{"var/lib/dpkg/status", "var/lib/dpkg/updates", "usr/share/perl5/PVE/Storage/Custom"}
 
-// Server starts commands of one host's programs.
+// Server starts one host's Proxmox programs through a preloaded Perl process.
 type Server struct {
 	host        *files.Host
-	folder      string // for the socket; only its owner may enter it
+	folder      string // holds the socket; accessible only to its owner
 	environment []string
 	idle        time.Duration
 	log         *slog.Logger
 
 	mu     sync.Mutex
-	perl   *perl // the one that runs; nil is none
+	perl   *perl // the running Perl process, or nil
 	failed time.Time
-	told   []string // reasons that were logged
+	told   []string // failure reasons that were already logged
 	closed bool
 }
 
-// New makes a Server whose own folder is made when it is needed. Commands get the environment.
+// New returns a Server that creates folder on demand. Commands run with the given environment.
 func New(host *files.Host, folder string, environment []string, log *slog.Logger) *Server {
 	return &Server{host: host, folder: folder, environment: environment, idle: idle, log: log}
 }
 
-// Command is a command's process.
+// Command is a process that the fork server started.
 type Command struct {
 	PID    int64
 	start  int64
@@ -76,9 +76,9 @@ type Command struct {
 	lines  *bufio.Reader
 }
 
-// Start starts a program of the host, such as usr/sbin/qm, with its standard input, output and
-// error. When that is not possible it returns nil, and the program was not run: the caller starts
-// it. The log says why, once for each reason.
+// Start starts one of the host's programs, such as usr/sbin/qm, with the given stdin, stdout and
+// stderr. If that fails, it returns nil: the program has not run, and the caller must start it
+// directly. Each failure reason is logged once.
 func (s *Server) Start(program string, args []string, std [3]*os.File) *Command {
 	c, err := s.start(program, args, std)
 	if err != nil {
@@ -108,7 +108,7 @@ func (s *Server) start(program string, args []string, std [3]*os.File) (*Command
 		}
 		switch retired := p.retired(); {
 		case retired && tries == 1:
-			continue // it had been without work
+			continue // the Perl process had exited because it was idle
 		case retired:
 			err = errors.New("packages of Proxmox are changing")
 		default:
@@ -128,8 +128,8 @@ func (s *Server) start(program string, args []string, std [3]*os.File) (*Command
 	}
 }
 
-// interpreter reads the first line of a program, which names Perl and its options. A program that
-// does more than call its module, such as a wrapper, is an error.
+// interpreter returns the Perl path and options from a program's shebang line. It returns an error
+// if the program does more than call its module, as a wrapper script would.
 func (s *Server) interpreter(program string) (string, error) {
 	f, err := os.Open(s.host.Path(program))
 	if err != nil {
@@ -156,16 +156,16 @@ func (s *Server) interpreter(program string) (string, error) {
 	return strings.TrimSpace(interpreter), nil
 }
 
-// perl is one Perl process.
+// perl is a running server.pl.
 type perl struct {
 	interpreter string
 	cmd         *exec.Cmd
 	stderr      *os.File
-	done        chan struct{} // closed when it has ended
+	done        chan struct{} // closed when the process has exited
 }
 
-// running returns the Perl process, and starts one if there is none. It returns nil while none is
-// to be started.
+// running returns the Perl process, and starts it if necessary. It returns nil after Close, and
+// during the pause after a failure.
 func (s *Server) running(interpreter string) (*perl, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -216,7 +216,7 @@ func (s *Server) launch(interpreter string) (*perl, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The kernel gives an interpreter all its options as one argument.
+	// Pass all options as one argument, as the kernel does for a shebang line.
 	name, option, _ := strings.Cut(interpreter, " ")
 	var argv []string
 	if option = strings.TrimSpace(option); option != "" {
@@ -232,7 +232,7 @@ func (s *Server) launch(interpreter string) (*perl, error) {
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	p.cmd.ExtraFiles = []*os.File{listener}
 	p.cmd.Stderr = p.stderr
-	// Nothing is written to it: it is open as long as this process lives.
+	// Nothing is written to this pipe. It stays open as long as the driver lives.
 	if _, err := p.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
@@ -246,8 +246,8 @@ func (s *Server) launch(interpreter string) (*perl, error) {
 	return p, nil
 }
 
-// socket calls a function with the socket's name. The kernel takes 107 characters, so the folder
-// is named by its descriptor.
+// socket passes the socket's path to call. A socket path is limited to 107 characters, so it refers
+// to the folder by file descriptor.
 func (s *Server) socket(call func(name string) error) error {
 	dir, err := os.Open(s.folder)
 	if err != nil {
@@ -257,8 +257,8 @@ func (s *Server) socket(call func(name string) error) error {
 	return call(fmt.Sprintf("/proc/self/fd/%d/socket", dir.Fd()))
 }
 
-// retired tells whether the process has ended by itself, as it does without work and when
-// Proxmox's packages change.
+// retired reports whether the process exited normally, as it does when it is idle or Proxmox's
+// packages change.
 func (p *perl) retired() bool {
 	select {
 	case <-p.done:
@@ -268,14 +268,14 @@ func (p *perl) retired() bool {
 	}
 }
 
-// said is what the process wrote to standard error.
+// said returns what the process wrote to stderr.
 func (p *perl) said() string {
 	text := make([]byte, 1000)
 	n, _ := p.stderr.ReadAt(text, 0)
 	return strings.TrimSpace(string(text[:n]))
 }
 
-// command starts one command. After an error it was not run, and never will be.
+// command starts one command. After an error, the command has not run and never will.
 func (s *Server) command(program string, args []string, std [3]*os.File) (*Command, error) {
 	c := &Command{host: s.host}
 	if err := s.socket(func(name string) (err error) {
@@ -291,7 +291,7 @@ func (s *Server) command(program string, args []string, std [3]*os.File) (*Comma
 	return c, nil
 }
 
-// path is a name by which another process opens a file of this one.
+// path returns a /proc path through which another process can open f.
 func path(f *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd()) }
 
 func (c *Command) begin(request []string) error {
@@ -316,7 +316,7 @@ func (c *Command) begin(request []string) error {
 	return err
 }
 
-// Wait waits for the command's end. The error says that nobody knows how it ended.
+// Wait waits for the command to exit. An error means that its exit status is unknown.
 func (c *Command) Wait() (syscall.WaitStatus, error) {
 	defer c.driver.Close()
 	var status uint32
@@ -329,7 +329,8 @@ func (c *Command) Wait() (syscall.WaitStatus, error) {
 	return 0, errors.New("the process that waited for it was killed")
 }
 
-// Close ends the Perl process and starts no other. Commands at work go on, and can be waited for.
+// Close kills the Perl process and prevents a new one. Running commands continue, and can still be
+// waited for.
 func (s *Server) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
