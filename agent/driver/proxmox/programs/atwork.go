@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// Workers are the programs that are at work on one VMID.
+// Workers are the programs that currently work on one VMID.
 type Workers struct {
-	Names    []string // UPIDs, or programs of this driver that have no task yet
+	Names    []string // UPIDs, or this driver's programs that have no task yet
 	Creating bool     // one of them creates the VM
 }
 
-// AtWork lists the programs at work on VMIDs, as far as files show it.
+// AtWork returns the running programs by VMID, as far as Proxmox's task list and our records show
+// them.
 func (r *Runner) AtWork() (map[int32]Workers, error) {
 	tasks, err := r.host.Tasks()
 	if err != nil {
@@ -41,13 +42,13 @@ func (r *Runner) AtWork() (map[int32]Workers, error) {
 	return all, nil
 }
 
-// Worker is a program that is at work on a VMID; without a text there is none.
+// Worker describes a program that works on a VMID. An empty Text means that there is none.
 type Worker struct {
 	Text     string
-	Shutdown bool // it is a shutdown, which a stop may overrule
+	Shutdown bool // the program is a shutdown, which a forced stop may overrule
 }
 
-// Worker looks for a program that is at work on a VMID.
+// Worker returns a program that currently works on the VMID, if there is one.
 func (r *Runner) Worker(vmid int32) (Worker, error) {
 	r.mu.Lock()
 	p := r.working[vmid]

@@ -13,27 +13,27 @@ import (
 	"github.com/homeiac/homelab/agent/driver/proxmox/files"
 )
 
-// process is a program that runs, or ran. It may survive this process. Its record in the state
-// folder is how the next one finds it, also in the half second before qm has registered a task
-// with Proxmox.
+// process is a running or finished program, which may outlive the driver. The next driver finds it
+// through its record in the state folder, even in the half second before qm registers a Proxmox
+// task.
 type process struct {
 	call                 args.Call
 	base, stdout, stderr string
 	pid, start           int64
-	done                 chan struct{} // closed when out is there
+	done                 chan struct{} // closed when out is set
 	out                  Output
 }
 
-// record is what is written of a process.
+// record is the on-disk description of a process.
 type record struct {
 	VMID  int32  `json:"vmid"`
-	Other int32  `json:"other,omitempty"` // a second VM that it works on
+	Other int32  `json:"other,omitempty"` // a second VM that the program works on
 	PID   int64  `json:"pid"`
-	Start int64  `json:"start"` // clock ticks since boot, against reuse of the pid
+	Start int64  `json:"start"` // clock ticks since boot; guards against PID reuse
 	Call  string `json:"call"`
 }
 
-// vmids are the VMs that the program works on.
+// vmids returns the VMs that the program works on.
 func (r record) vmids() []int32 {
 	if r.Other == 0 {
 		return []int32{r.VMID}
@@ -41,8 +41,8 @@ func (r record) vmids() []int32 {
 	return []int32{r.VMID, r.Other}
 }
 
-// writeRecord writes the record. A crash right before it leaves a qm that nobody knows
-// of, which its task and its lock still show.
+// writeRecord writes the process's record. After a crash just before this call, qm has no record,
+// but its task and its lock still reveal it.
 func (p *process) writeRecord() {
 	data, err := json.Marshal(record{VMID: p.call.VMID, Other: p.call.Other, PID: p.pid, Start: p.start, Call: p.call.Command()})
 	if err == nil {
@@ -57,7 +57,7 @@ func (p *process) remove() {
 	}
 }
 
-// records reads the records of programs on a VMID (0: of all) that still run.
+// records returns the records of the programs that still run on a VMID (or on any, if vmid is 0).
 func (r *Runner) records(vmid int32) []record {
 	entries, err := os.ReadDir(r.calls)
 	if err != nil {
@@ -80,9 +80,8 @@ func (r *Runner) records(vmid int32) []record {
 	return alive
 }
 
-// sweepCalls removes what programs of an earlier process left: those that have
-// ended since, and outputs that nobody waits for any more. What a guest printed may
-// be among them, and be a secret.
+// sweepCalls removes the files that an earlier driver left: those of finished programs, and output
+// that nobody waits for. The output may include secrets that a guest printed.
 func (r *Runner) sweepCalls() {
 	entries, err := os.ReadDir(r.calls)
 	if err != nil {
@@ -105,8 +104,8 @@ func (r *Runner) sweepCalls() {
 	}
 }
 
-// waitedFor tells whether an output file may still be read: its program has a
-// record, or the process that began it lives, whose id is in the file's name.
+// waitedFor reports whether an output file may still be read. That is so if its program has a
+// record, or if the driver that started it is alive. The driver's PID is in the file name.
 func (r *Runner) waitedFor(path string) bool {
 	if there, err := files.Exists(strings.TrimSuffix(path, filepath.Ext(path)) + ".run"); there || err != nil {
 		return true

@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// phaseOf is the phase that a call belongs to.
+// phaseOf returns the progress phase for a call.
 func phaseOf(call args.Call) string {
 	switch {
 	case len(call.Args) == 0:
@@ -36,7 +36,7 @@ func phaseOf(call args.Call) string {
 	return call.Program
 }
 
-// reportCall reports one call, also one that could not be started or was left at work.
+// reportCall emits the event for one call, even if the program failed to start or is still running.
 func reportCall(call args.Call, out Output, err error, report func(*homelabv1.Event)) {
 	e := &homelabv1.Event{
 		Time: timestamppb.Now(),
@@ -52,7 +52,7 @@ func reportCall(call args.Call, out Output, err error, report func(*homelabv1.Ev
 	report(e)
 }
 
-// Progress is the event of a step that goes on; limit is how long it may still take, 0 for no limit.
+// Progress returns a progress event. limit is how long the step may still take, or 0 for no limit.
 func Progress(phase, text string, limit time.Duration) *homelabv1.Event {
 	e := &homelabv1.Event{
 		Time: timestamppb.Now(), Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: text,
@@ -63,7 +63,7 @@ func Progress(phase, text string, limit time.Duration) *homelabv1.Event {
 	return e
 }
 
-// lastProgress is the latest word of a copy in an output file; empty is none.
+// lastProgress returns the latest progress of a disk copy from an output file, or "".
 func lastProgress(path string) string {
 	lines := strings.Split(strings.TrimRight(readEnd(path, 4096), "\n"), "\n")
 	for i := len(lines) - 1; i >= 0; i-- {
@@ -74,7 +74,7 @@ func lastProgress(path string) string {
 	return ""
 }
 
-// readTail reads an output file, or its last part.
+// readTail returns at most the last outputLimit bytes of an output file.
 func readTail(path string) string { return readEnd(path, outputLimit) }
 
 func readEnd(path string, limit int64) string {

@@ -1,8 +1,8 @@
-// Package programs runs qm, pvesm and pvesh, and knows which of them are at work on a VM.
+// Package programs runs qm, pvesm and pvesh, and tracks which of them work on a VM.
 //
-// A qm that dies halfway leaves half a VM. So a program survives its caller, the driver and the
-// agent: it has a session and output files of its own, and a record by which the next process
-// finds it. Package forkserver spares programs their startup.
+// A qm that dies halfway leaves a half-built VM, so a program outlives its caller, the driver and
+// the agent. It gets its own session and output files, and a record through which the next driver
+// finds it. Package forkserver shortens the programs' startup.
 package programs
 
 import (
@@ -32,12 +32,12 @@ import (
 // Runner runs Proxmox's programs on one host.
 type Runner struct {
 	host  *files.Host
-	calls string // the folder of the programs' outputs and records
+	calls string // folder for the programs' output and records
 	forks *forkserver.Server
 	log   *slog.Logger
 
 	mu      sync.Mutex
-	working map[int32]*process // changing programs that run, by VMID
+	working map[int32]*process // running mutating programs, by VMID
 	swept   sync.Once
 	seq     int64
 
@@ -45,8 +45,8 @@ type Runner struct {
 	end    sync.Once
 }
 
-// New makes a Runner whose own folder is state. The folder is made when it is needed, and must
-// survive the process.
+// New returns a Runner that keeps its files in the folder state. The folder is created on demand,
+// and must outlive the process.
 func New(host *files.Host, state string, log *slog.Logger) *Runner {
 	return &Runner{
 		host: host, calls: filepath.Join(state, "calls"), log: log,
@@ -55,11 +55,11 @@ func New(host *files.Host, state string, log *slog.Logger) *Runner {
 	}
 }
 
-// ErrEnding is the cause when a call that waits ends because the agent ends.
+// ErrEnding is the cause with which waiting calls are canceled when the agent shuts down.
 var ErrEnding = errors.New("the agent is ending")
 
-// End lets no more programs begin, and ends the contexts of UnlessEnding. Programs that run are
-// still waited for. Repeating it does nothing.
+// End prevents new programs from starting, and cancels the contexts from UnlessEnding. Run still
+// waits for running programs. End is idempotent.
 func (r *Runner) End() {
 	r.end.Do(func() {
 		close(r.ending)
@@ -67,7 +67,7 @@ func (r *Runner) End() {
 	})
 }
 
-// UnlessEnding gives a context that End ends too, with ErrEnding as its cause.
+// UnlessEnding returns a child of ctx that End cancels with the cause ErrEnding.
 func (r *Runner) UnlessEnding(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
@@ -80,29 +80,29 @@ func (r *Runner) UnlessEnding(ctx context.Context) (context.Context, func()) {
 	return ctx, func() { cancel(nil) }
 }
 
-// programs are where Proxmox's programs lie.
+// programs maps Proxmox's programs to their paths below the host's root.
 var programs = map[string]string{
 	"qm":    "usr/sbin/qm",
 	"pvesm": "usr/sbin/pvesm",
 	"pvesh": "usr/bin/pvesh",
 }
 
-// environment is all that a program is given: with a locale of the caller's Perl
-// warns on stderr, and whatever else is in ours is not the program's business. qm sets TERM when it
-// is missing. In the fork server, that would reach the other programs too.
+// environment is the programs' entire environment. They inherit nothing, not least because Perl may
+// warn on stderr about the caller's locale. TERM is set because qm would otherwise set it, and in
+// the fork server that would leak to the other programs.
 var environment = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME=/root", "TERM=dumb"}
 
-// outputLimit bounds what is kept of each stream.
+// outputLimit is the maximum number of bytes kept of stdout, and of stderr.
 const outputLimit = 1 << 20
 
 const (
-	// tailEvery is the pause between two looks at the output of a program that runs.
+	// tailEvery is the interval for reading a running program's output.
 	tailEvery = 200 * time.Millisecond
-	// tellProgress is the least time between two reports of a copy's progress.
+	// tellProgress is the minimum interval between progress reports of a disk copy.
 	tellProgress = 500 * time.Millisecond
 )
 
-// Output is what a program that ended left.
+// Output is the result of a finished program.
 type Output struct {
 	Exit           int
 	Stdout, Stderr string
@@ -110,14 +110,13 @@ type Output struct {
 	took time.Duration
 }
 
-// Run runs a program and waits for its end. The program has a session and output
-// files of its own, so that it lives on when ctx ends, when this process is killed
-// and when the agent is: a qm that dies halfway leaves half a VM. When ctx ends
-// first the error is Unavailable, and the program is found by later calls; but a
-// Runner that is to end (End) still waits for it.
+// Run runs a program and waits for it to exit. The program has its own session and output files, so
+// it keeps running if ctx ends or if the driver or the agent is killed. A qm that died halfway
+// would leave a half-built VM. If ctx ends first, Run returns ErrUnavailable, and later calls find
+// the running program. If End canceled ctx, Run keeps waiting.
 //
-// A failure's error has the kind that its texts tell. An exit code of 0 is no
-// proof: the caller looks again.
+// The error kind of a failure is derived from the program's output. An exit code of 0 does not
+// prove success: the caller must check the resulting state.
 func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report func(*homelabv1.Event)) (Output, error) {
 	select {
 	case <-r.ending:
@@ -149,7 +148,7 @@ func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report f
 			return p.out, err
 		case <-over:
 			if errors.Is(context.Cause(ctx), ErrEnding) {
-				over = nil // how long it is waited for is the agent's to bound
+				over = nil // the agent limits how long shutdown waits
 				continue
 			}
 			err := errdefs.Errorf(errdefs.ErrUnavailable, "%s is still running (process %d): %w", call.Command(), p.pid, ctx.Err())
@@ -164,7 +163,8 @@ func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report f
 	}
 }
 
-// launch starts a program and leaves a record of it beside its output files.
+// launch starts a program. For a mutating call on a VM, it also writes a record next to the output
+// files.
 func (r *Runner) launch(call args.Call, stdin []byte) (*process, error) {
 	path, ok := programs[call.Program]
 	if !ok {
@@ -244,8 +244,8 @@ func (r *Runner) launch(call args.Call, stdin []byte) (*process, error) {
 	return p, nil
 }
 
-// start starts a program with its standard input, output and error: by a process that has its
-// modules loaded, or else as it is.
+// start starts a program with the given stdin, stdout and stderr: through the fork server if
+// possible, otherwise directly.
 func (r *Runner) start(p *process, program string, std [3]*os.File) (wait func() (syscall.WaitStatus, error), err error) {
 	if c := r.forks.Start(program, p.call.Args, std); c != nil {
 		p.pid = c.PID
@@ -261,7 +261,7 @@ func (r *Runner) start(p *process, program string, std [3]*os.File) (wait func()
 	}
 	p.pid = int64(cmd.Process.Pid)
 	return func() (syscall.WaitStatus, error) {
-		_ = cmd.Wait() // the status tells the same
+		_ = cmd.Wait() // the wait status has the same information
 		status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus)
 		if !ok {
 			return 0, errors.New("the system does not report it")
@@ -270,7 +270,7 @@ func (r *Runner) start(p *process, program string, std [3]*os.File) (wait func()
 	}, nil
 }
 
-// input is a program's standard input.
+// input returns the file to use as a program's stdin.
 func input(data []byte) (*os.File, error) {
 	if data == nil {
 		return os.Open(os.DevNull)
@@ -278,8 +278,8 @@ func input(data []byte) (*os.File, error) {
 	return nameless(data)
 }
 
-// nameless is a file in memory alone: what is given to a guest may be a secret and
-// must not lie on a disk, and a pipe would end with this process.
+// nameless returns an in-memory file with data. Input for a guest may be secret and must not be
+// written to disk, and a pipe would close when the driver exits.
 func nameless(data []byte) (*os.File, error) {
 	fd, err := unix.MemfdCreate("stdin", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -304,7 +304,7 @@ func errorText(out Output) slog.Value {
 	return slog.StringValue(pveparse.Reason(out.Stdout, out.Stderr))
 }
 
-// failure is the error of a program that said it failed.
+// failure builds the error for a program with a nonzero exit code.
 func failure(call args.Call, out Output) error {
 	reason := pveparse.Reason(out.Stdout, out.Stderr)
 	if reason == "" {
@@ -314,7 +314,7 @@ func failure(call args.Call, out Output) error {
 		return errdefs.Errorf(kind, "%s: %s", call.Command(), reason)
 	}
 	if out.Exit < 0 {
-		// Killed: what it had begun may be half done.
+		// The program was killed, so its work may be half done.
 		return errdefs.Errorf(errdefs.ErrUnavailable, "%s: %s", call.Command(), reason)
 	}
 	return fmt.Errorf("%s: %s", call.Command(), reason)
