@@ -1,6 +1,6 @@
-// Package qemu looks at the process of a VM and talks to its sockets: QMP, and the guest agent's.
-// Proxmox's own programs take most of a second for that, and their sockets take one client at a
-// time, so each conversation is short and its answer is kept for a while.
+// Package qemu inspects a VM's process and queries its QMP and guest agent sockets. Proxmox's own
+// programs need almost a second for that. The sockets accept only one client at a time, so each
+// connection is short and its result is cached for a while.
 package qemu
 
 import (
@@ -22,58 +22,57 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// VMs looks at the QEMU processes of one host's VMs.
+// VMs inspects the QEMU processes of one host.
 type VMs struct {
 	host *files.Host
 
 	mu     sync.Mutex
-	probes map[int32]Probe // the latest answers
+	probes map[int32]Probe // the latest result for each VMID
 }
 
-// New looks at the VMs of a host.
+// New returns a VMs for the given host.
 func New(host *files.Host) *VMs { return &VMs{host: host, probes: map[int32]Probe{}} }
 
-// State is whether a VM's process lives, and what QEMU says of it.
+// State is the state of a VM's process, and the status that QEMU reports.
 type State struct {
 	Power homelabv1.Power
-	// Reason is why the VM is paused, or why its power is not known.
+	// Reason is why the VM is paused, or why its power state is unknown.
 	Reason string
 	PID    int // 0 when there is no process
-	// Status is QEMU's own word for it; empty when it did not answer.
+	// Status is QEMU's run state, or empty if QEMU did not answer.
 	Status string
-	// Process is whether there is a process.
+	// Process reports whether the VM has a process.
 	Process *homelabv1.Fact
 }
 
-// Probe is what a VM's process and sockets said.
+// Probe is the result of inspecting a VM's process and sockets.
 type Probe struct {
 	State State
-	// Started is when the process was started; zero is not known.
+	// Started is when the process started, or zero if unknown.
 	Started time.Time
-	// Agent is whether the guest agent answers; nil when none is configured.
+	// Agent reports whether the guest agent answers. It is nil if none is configured.
 	Agent     *homelabv1.Fact
 	Addresses []string
 
 	at    time.Time
 	pid   int
-	ticks int64 // when the process was started, since boot
+	ticks int64 // process start time in clock ticks since boot
 }
 
 const (
-	// probeAge is how old an answer of the sockets may be in an observation.
+	// probeAge is the maximum age of a cached probe in an observation.
 	probeAge = 10 * time.Second
-	// silenceAge is the same when QEMU did not answer: it may have been busy, or talking
-	// to pvestatd, for a moment.
+	// silenceAge replaces probeAge if QEMU did not answer. It may only have been busy for a moment,
+	// or serving pvestatd.
 	silenceAge = time.Second
-	// agentStart is how long after its VM's start a guest agent does not answer yet, and bootTime
-	// how long it may do so at any moment.
+	// agentStart is the time after a VM's start in which its guest agent cannot answer yet. Until
+	// bootTime the agent may come up at any moment, so it is probed more often.
 	agentStart = time.Second
 	bootTime   = 5 * time.Minute
 )
 
-// PID finds the VM's kvm as Proxmox does: the pid file, and a process of that
-// id whose command line names that pid file. A pid file that is left over, or whose
-// number was given to another process, is no VM.
+// PID returns the VM's kvm process, or 0. Like Proxmox, it reads the pid file and checks that the
+// process's command line names that file. It therefore ignores a stale pid file and a reused PID.
 func (v *VMs) PID(vmid int32) (pid int, err error) {
 	text, err := os.ReadFile(v.host.Run(vmid, "pid"))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -82,7 +81,7 @@ func (v *VMs) PID(vmid int32) (pid int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	pid, _ = strconv.Atoi(strings.TrimSpace(string(text))) // what is no number is no process
+	pid, _ = strconv.Atoi(strings.TrimSpace(string(text))) // invalid content means no process
 	if pid <= 0 {
 		return 0, nil
 	}
@@ -96,9 +95,9 @@ func (v *VMs) PID(vmid int32) (pid int, err error) {
 	return pid, nil
 }
 
-// AnyPID is PID, and also finds a kvm whose pid file is lost (stray). Proxmox takes such a VM for
-// stopped, and would remove its disks while it runs. AnyPID reads all of /proc, so it is only for
-// changes that cannot be undone.
+// AnyPID is like PID, but also finds a kvm process whose pid file is lost (stray). Proxmox
+// considers such a VM stopped, and would delete its disks while it runs. AnyPID scans all of /proc,
+// so use it only before irreversible changes.
 func (v *VMs) AnyPID(vmid int32) (pid int, stray bool, err error) {
 	if pid, err := v.PID(vmid); pid != 0 || err != nil {
 		return pid, false, err
@@ -113,7 +112,7 @@ func (v *VMs) AnyPID(vmid int32) (pid int, stray bool, err error) {
 		if err != nil {
 			continue
 		}
-		// One that cannot be read has ended.
+		// An unreadable process has exited.
 		cmdline, _ := os.ReadFile(v.host.Proc(e.Name(), "cmdline"))
 		if strings.HasPrefix(string(cmdline), kvm) && pveparse.KVM(cmdline, vmid) {
 			return pid, true, nil
@@ -122,7 +121,7 @@ func (v *VMs) AnyPID(vmid int32) (pid int, stray bool, err error) {
 	return 0, false, nil
 }
 
-// State looks at the VM's process and asks QEMU.
+// State checks the VM's process and asks QEMU for its status.
 func (v *VMs) State(ctx context.Context, vmid int32) State {
 	pid, err := v.PID(vmid)
 	if err != nil {
@@ -141,8 +140,8 @@ func (v *VMs) State(ctx context.Context, vmid int32) State {
 	return State{PID: pid, Process: fact.Yes(""), Status: status, Power: homelabv1.Power_POWER_PAUSED, Reason: "QEMU says " + status}
 }
 
-// Probe asks the sockets of a VM, or returns their latest answer. An observation asks every
-// probeAge, and at once when the process changed. With fresh, Probe always asks.
+// Probe queries a VM's sockets, or returns the cached result. The cache expires after probeAge, or
+// when the process changes. fresh bypasses the cache.
 func (v *VMs) Probe(ctx context.Context, vmid int32, config *pveparse.Config, fresh bool) Probe {
 	pid, err := v.PID(vmid)
 	v.mu.Lock()
@@ -168,7 +167,7 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *pveparse.Config, fr
 	case p.State.Power == homelabv1.Power_POWER_PAUSED:
 		p.Agent = fact.Nof("the VM is paused")
 	case asked && last.pid == 0 && v.age(p.ticks) < agentStart:
-		p.Agent = fact.Nof("the VM was just started") // asked now, it would cost socketLimit
+		p.Agent = fact.Nof("the VM was just started") // a query now would only wait for socketLimit
 	default:
 		if p.Addresses, err = queryAgent(ctx, v.host.Run(vmid, "qga")); err != nil {
 			p.Agent = fact.Nof("%v", err)
@@ -177,7 +176,7 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *pveparse.Config, fr
 		}
 	}
 	if ctx.Err() != nil {
-		return p // cut short: not worth remembering
+		return p // do not cache an interrupted probe
 	}
 	v.mu.Lock()
 	v.probes[vmid] = p
@@ -185,7 +184,7 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *pveparse.Config, fr
 	return p
 }
 
-// Forget drops the answers of VMs that no longer exist.
+// Forget drops the cached probes of VMs that are not in configs.
 func (v *VMs) Forget(configs map[int32]*pveparse.Config) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -196,8 +195,8 @@ func (v *VMs) Forget(configs map[int32]*pveparse.Config) {
 	}
 }
 
-// started is when a process was started. What was found of the same process before
-// is kept: by the clock, which may be set, it would move.
+// started returns when a process started. It reuses the earlier value for the same process, which
+// would otherwise shift whenever the clock is set.
 func (v *VMs) started(pid int, last Probe) (ticks int64, at time.Time) {
 	ticks, ok := v.host.StartTime(int64(pid))
 	if !ok {
@@ -217,7 +216,7 @@ func (v *VMs) started(pid int, last Probe) (ticks int64, at time.Time) {
 	return ticks, boot.Add(time.Duration(ticks) * (time.Second / ticksPerSecond))
 }
 
-// age is how long ago a process was started; very long when that is not known.
+// age returns how long ago a process started, or the maximum duration if that is unknown.
 func (v *VMs) age(ticks int64) time.Duration {
 	text, _ := os.ReadFile(v.host.Proc("uptime"))
 	first, _, _ := strings.Cut(string(text), " ")
@@ -228,5 +227,5 @@ func (v *VMs) age(ticks int64) time.Duration {
 	return time.Duration((up - float64(ticks)/ticksPerSecond) * float64(time.Second))
 }
 
-// ticksPerSecond is the unit of times in /proc: USER_HZ, which Linux fixes.
+// ticksPerSecond is USER_HZ, the fixed unit of times in /proc.
 const ticksPerSecond = 100

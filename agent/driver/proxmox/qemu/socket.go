@@ -17,22 +17,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socketLimit bounds one short conversation with QEMU or the guest agent.
+// socketLimit is the timeout of one exchange with QEMU or the guest agent.
 const socketLimit = 300 * time.Millisecond
 
-// lateLimit is how long a connection stays open for an answer of QEMU that was given up.
+// lateLimit is how long a connection stays open to drain a late answer from QEMU.
 const lateLimit = 5 * time.Second
 
-// socketPath is the longest path that is connected to as it is; the kernel takes
-// 107 characters.
+// socketPath is the longest socket path that dial uses directly. The kernel's limit is 107
+// characters.
 const socketPath = 100
 
-// talkLimit bounds what is read in one conversation, in bytes. The guest agent is
-// the guest's: one that sends without end is not to take the host's memory.
+// talkLimit is the maximum number of bytes read in one exchange. The guest controls its agent, and
+// must not be able to exhaust the host's memory.
 const talkLimit = 1 << 20
 
-// dial connects to a socket file. One whose path is too long is reached through
-// its opened folder.
+// dial connects to a Unix socket. If the path is too long, it connects through a file descriptor of
+// the socket's folder.
 func dial(ctx context.Context, path string) (net.Conn, error) {
 	var d net.Dialer
 	if len(path) > socketPath {
@@ -46,8 +46,8 @@ func dial(ctx context.Context, path string) (net.Conn, error) {
 	return d.DialContext(ctx, "unix", path)
 }
 
-// talk has one short conversation over a socket: it is given up after
-// socketLimit, and closed as soon as possible. Proxmox's sockets take one client at a time.
+// talk runs one exchange over a socket, with the timeout socketLimit. It closes the connection as
+// early as possible, because Proxmox's sockets accept one client at a time.
 func talk(ctx context.Context, path string, what func(*conversation) error) error {
 	ctx, cancel := context.WithTimeout(ctx, socketLimit)
 	defer cancel()
@@ -62,7 +62,7 @@ func talk(ctx context.Context, path string, what func(*conversation) error) erro
 	return plainError(what(c))
 }
 
-// plainError is the error of a conversation, without addresses and paths.
+// plainError strips addresses and paths from a socket error.
 func plainError(err error) error {
 	var op *net.OpError
 	switch {
@@ -74,16 +74,17 @@ func plainError(err error) error {
 	return err
 }
 
-// conversation is a conversation in JSON lines.
+// conversation is a connection that exchanges JSON lines.
 type conversation struct {
 	conn net.Conn
 	in   *bufio.Reader
-	// owed says that QEMU has yet to answer a command.
+	// owed is true if QEMU has not yet answered a command.
 	owed bool
 }
 
-// close ends the conversation. A busy QEMU would send a late answer to its next client, and Proxmox's
-// command fails then: "received response without command id". So that answer is awaited in the background.
+// close closes the connection, after draining any outstanding answer in the background. A busy QEMU
+// would otherwise send that answer to its next client, and Proxmox's command would fail with
+// "received response without command id".
 func (c *conversation) close() {
 	if !c.owed {
 		_ = c.conn.Close()
@@ -96,10 +97,10 @@ func (c *conversation) close() {
 	}()
 }
 
-// message is what QEMU and the guest agent say.
+// message is one JSON message from QEMU or the guest agent.
 type message struct {
 	QMP    json.RawMessage `json:"QMP"`
-	ID     json.RawMessage `json:"id"` // only in a late answer to Proxmox: our commands have none
+	ID     json.RawMessage `json:"id"` // set only in a late answer to Proxmox; our commands have no id
 	Event  string          `json:"event"`
 	Return json.RawMessage `json:"return"`
 	Error  *struct {
@@ -126,7 +127,8 @@ func (c *conversation) receive() (message, error) {
 		if err != nil {
 			return message{}, err
 		}
-		// An agent may begin with what is left of a conversation that was broken off.
+		// Skip invalid lines: the guest agent may first send the remains of an interrupted
+		// exchange.
 		var m message
 		if json.Unmarshal(line, &m) != nil || m.Event != "" || m.ID != nil {
 			continue
@@ -144,7 +146,7 @@ func (c *conversation) query(command string, answer any) error {
 	case err != nil:
 		return err
 	case m.Error != nil:
-		return fmt.Errorf("%s: %q", command, m.Error.Desc) // quoted: it is the guest that speaks
+		return fmt.Errorf("%s: %q", command, m.Error.Desc) // quoted, because the guest controls this text
 	case answer == nil:
 		return nil
 	}
@@ -176,12 +178,12 @@ func queryStatus(ctx context.Context, path string) (status string, err error) {
 	return status, err
 }
 
-// queryAgent pings the guest agent and asks it for addresses, without loopback and
-// link-local ones. An agent that answers but does not tell addresses is no error.
+// queryAgent pings the guest agent, and returns the guest's addresses except those of the loopback
+// interface and link-local ones. It is not an error if the agent answers but reports no addresses.
 func queryAgent(ctx context.Context, path string) (addresses []string, err error) {
 	err = talk(ctx, path, func(c *conversation) error {
-		// The channel may still hold the answer to a question that somebody else
-		// gave up on: it is in step when the number comes back.
+		// The channel may still hold the answer to another client's abandoned request. It is in
+		// sync once our id comes back.
 		id := time.Now().UnixNano() & 0x7fffffff
 		if err := c.send("guest-sync", map[string]int64{"id": id}); err != nil {
 			return err
@@ -193,7 +195,7 @@ func queryAgent(ctx context.Context, path string) (addresses []string, err error
 			}
 			var got int64
 			if m.Error != nil || json.Unmarshal(m.Return, &got) == nil && got == id {
-				break // an agent that does not know the question is there all the same
+				break // an agent without guest-sync has still answered
 			}
 		}
 		if err := c.query("guest-ping", nil); err != nil {
@@ -205,7 +207,7 @@ func queryAgent(ctx context.Context, path string) (addresses []string, err error
 				IP string `json:"ip-address"`
 			} `json:"ip-addresses"`
 		}
-		// An agent that may not tell its addresses leaves the list empty.
+		// If the agent blocks this command, the list stays empty.
 		_ = c.query("guest-network-get-interfaces", &interfaces)
 		for _, i := range interfaces {
 			for _, a := range i.Addresses {
