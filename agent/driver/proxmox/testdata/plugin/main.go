@@ -1,4 +1,4 @@
-// Command plugin is the driver as a plugin process: plugin ROOT STATE.
+// Command plugin serves the Proxmox driver as a plugin. Usage: plugin ROOT STATE.
 package main
 
 import (
