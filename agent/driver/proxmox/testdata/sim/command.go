@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// commands are what the guest agent was asked to run: on this machine, without
-// harm, as the tests choose them.
+// commands holds the commands started through the simulated guest agent. They really run on this
+// machine, so tests must choose harmless ones.
 var commands running
 
 type running struct {
@@ -23,8 +23,8 @@ type command struct {
 	cmd      *exec.Cmd
 }
 
-// answer is what a guest agent says to guest-exec and guest-exec-status. What became
-// of a command it tells once.
+// answer handles guest-exec and guest-exec-status. Like a real guest agent, it reports a finished
+// command only once.
 func (r *running) answer(question string, arguments json.RawMessage) any {
 	var a struct {
 		PID  int      `json:"pid"`

@@ -14,13 +14,16 @@ import (
 	"syscall"
 )
 
-// kvm stands in for QEMU: it writes its pid file, answers on its QMP socket, and on
-// the guest agent's when there is one, and ends when it is told to. A file
-// status-N beside the host's root is what query-status says; mute-qmp-N and
-// mute-qga-N silence the sockets, and deaf-N makes the guest not shut down. stop and
-// cont change the status, but not for longer than the next question when there is a
-// file sticky-N; resets-N holds a letter for each reset. Of as many conversations of
-// QMP as busy-N says, and one more, the last gets no answer.
+// kvm simulates QEMU. It writes its pid file, serves the QMP socket and the guest agent's socket if
+// there is one, and exits on request. Files next to the host's root control it, where N is the
+// VMID:
+//
+//   - status-N is the answer to query-status. The commands stop and cont change it.
+//   - sticky-N resets the status to its content after each query.
+//   - mute-qmp-N and mute-qga-N silence the sockets.
+//   - deaf-N makes the guest ignore a shutdown.
+//   - busy-N is the number of QMP connections to serve before one gets no answer.
+//   - resets-N gets one letter for each reset.
 func kvm(argv []string) int {
 	flag := func(name string) string {
 		for i, a := range argv[:len(argv)-1] {
@@ -47,7 +50,7 @@ func kvm(argv []string) int {
 			_ = f.Close()
 		}
 	}
-	if err := os.Chdir(run); err != nil { // short names for the sockets
+	if err := os.Chdir(run); err != nil { // keeps the socket paths short
 		return 1
 	}
 	var once sync.Once
@@ -72,7 +75,7 @@ func kvm(argv []string) int {
 				if err != nil {
 					return
 				}
-				// One client at a time, as QEMU.
+				// Serve one client at a time, like QEMU.
 				if say("mute-"+kind) != "" {
 					_, _ = bufio.NewReader(c).ReadString(0)
 					c.Close()
@@ -112,7 +115,7 @@ func kvm(argv []string) int {
 		case "query-status":
 			status := strings.TrimSpace(say("status"))
 			if sticky := strings.TrimSpace(say("sticky")); sticky != "" {
-				set("status", sticky, os.O_TRUNC) // the next question finds it so
+				set("status", sticky, os.O_TRUNC) // takes effect at the next query
 			}
 			if status == "" {
 				status = "running"
@@ -130,8 +133,7 @@ func kvm(argv []string) int {
 		return 1
 	}
 	if strings.Contains(strings.Join(argv, " "), id+".qga") {
-		// What is left of a conversation that somebody broke off comes first, unless
-		// there is a file clean-N.
+		// Start with the remains of an interrupted exchange, unless the file clean-N exists.
 		left := "{\"return\": 4711}\n"
 		if say("clean") != "" {
 			left = ""

@@ -1,5 +1,5 @@
-// Command sim stands in for Proxmox's programs and for kvm in the driver's tests, by
-// the name it is called as.
+// Command sim simulates Proxmox's programs and kvm in the driver's tests. The name under which it
+// is called selects the program.
 package main
 
 import (
@@ -25,8 +25,8 @@ func main() {
 	}
 }
 
-// hold keeps a program from beginning as long as the file hold-VERB lies beside its
-// host's root, and says in held-VERB that it does.
+// hold blocks the program while the file hold-VERB exists next to the host's root. It writes its
+// PID to held-VERB to show that it is blocked.
 func hold(argv []string) {
 	if len(argv) < 2 {
 		return
