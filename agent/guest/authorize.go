@@ -7,15 +7,14 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// authorizeOne adds the key $1 to the authorized_keys of the user who runs it, who then
-// owns the files, and leaves alone what is there. sshd ignores a file that others can
-// write.
+// authorizeOne adds the key $1 to the calling user's authorized_keys, and keeps the existing keys.
+// It runs as that user so that the user owns the files. sshd ignores a file that others can write.
 //
 //go:embed scripts/authorize.sh
 var authorizeOne string
 
-// AuthorizeScript lets the agent's key into a guest, as the first of the users who exists
-// and may become root without a password, else as root, and prints as whom.
+// AuthorizeScript returns a script that authorizes the agent's key in a guest, and prints the
+// chosen user. It picks the first of users who exists and has passwordless sudo, otherwise root.
 func (k *Keys) AuthorizeScript(users ...string) string {
 	add := "sh -c " + sh.Quote(authorizeOne) + " sh " + sh.Quote(line(k.agent.PublicKey()))
 	var b strings.Builder

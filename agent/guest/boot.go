@@ -10,22 +10,21 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// Verdict is whether a guest has booted. Exactly one of Booted, Waiting and
-// Wrong says something.
+// Verdict reports whether a guest has booted. Exactly one of Booted, Waiting and Wrong is set.
 type Verdict struct {
 	Booted bool
-	// Waiting is what is not so yet.
+	// Waiting describes what has not happened yet.
 	Waiting string
-	// Wrong is what no waiting will fix.
+	// Wrong describes a problem that waiting will not fix.
 	Wrong string
-	// Cause is the reason in Wrong, for the decisions that depend on it.
+	// Cause classifies Wrong for code that decides on it.
 	Cause homelabv1.Cause
 }
 
-// Finished says whether cloud-init has ended well in this guest, now or at an earlier
-// boot. At an earlier one is enough: its last stage waits for all services of the boot,
-// and k3s is not ready before other servers run, which may wait for this guest. The
-// machine-id is remembered of guests that have booted once, and of adopted ones.
+// Finished reports whether cloud-init has succeeded in this guest, in this boot or an earlier one.
+// An earlier boot must be enough: cloud-init's last stage waits for all services, and k3s waits for
+// other servers, which may be waiting for this guest. A matching machine-id also counts, because it
+// is recorded only for guests that have booted once or were adopted.
 func Finished(want *homelabv1.GuestWant, p k3s.Probe) bool {
 	ci, id := p.CloudInit, want.GetIdentity()
 	return ci.Known && (ci.Value.Done() || ci.Value.Before) ||
@@ -33,9 +32,9 @@ func Finished(want *homelabv1.GuestWant, p k3s.Probe) bool {
 		id != nil && id.GetGeneration() == 0
 }
 
-// Judge says whether a guest that could be looked into has booted: cloud-init has
-// finished, its hostname is the node name, its addresses are the expected ones.
-// Hostname and addresses are judged when cloud-init has finished, which sets them.
+// Judge decides from a probe whether a guest has booted: cloud-init has finished, the hostname is
+// the node name, and the addresses are as expected. cloud-init sets the hostname and addresses, so
+// they count only after it has finished.
 func Judge(want *homelabv1.GuestWant, p k3s.Probe) Verdict {
 	switch {
 	case Finished(want, p):
@@ -46,7 +45,7 @@ func Judge(want *homelabv1.GuestWant, p k3s.Probe) Verdict {
 	case p.CloudInit.Value.Absent():
 		return Verdict{Wrong: "its image has no cloud-init, so the guest got no hostname and no keys; use a cloud image"}
 	default:
-		// It may wait for the network itself, for minutes.
+		// cloud-init itself may wait minutes for the network, so report network problems too.
 		text := "cloud-init is " + cloudInitText(p.CloudInit.Value)
 		if v := judgeNics(want, p); v.Wrong+v.Waiting != "" {
 			text += "; " + v.Wrong + v.Waiting
@@ -71,7 +70,7 @@ func Judge(want *homelabv1.GuestWant, p k3s.Probe) Verdict {
 	return Verdict{Booted: true}
 }
 
-// judgeNics compares all interfaces; the zero verdict finds nothing wrong.
+// judgeNics checks all interfaces, and returns the zero Verdict if they are correct.
 func judgeNics(want *homelabv1.GuestWant, p k3s.Probe) Verdict {
 	if !p.Addresses.Known {
 		return Verdict{}
@@ -94,8 +93,8 @@ func cloudInitText(c k3s.CloudInit) string {
 	return text
 }
 
-// judgeNic compares one interface; the zero verdict finds nothing wrong. One that is to get another
-// address may have either.
+// judgeNic checks one interface, and returns the zero Verdict if it is correct. An interface whose
+// address is changing may have the old or the new address.
 func judgeNic(nic *homelabv1.Nic, all []k3s.Address) Verdict {
 	v := judgeAddress(nic, nic.GetAddress(), all)
 	if next := nic.GetNextAddress(); next != "" && v != (Verdict{}) {
@@ -106,7 +105,7 @@ func judgeNic(nic *homelabv1.Nic, all []k3s.Address) Verdict {
 	return v
 }
 
-// dhcp is what Nic.next_address says of an interface that will have no static address.
+// dhcp is the value of Nic.next_address for an interface without a static address.
 const dhcp = "dhcp"
 
 func judgeAddress(nic *homelabv1.Nic, address string, all []k3s.Address) Verdict {
@@ -151,8 +150,8 @@ func judgeAddress(nic *homelabv1.Nic, address string, all []k3s.Address) Verdict
 	return Verdict{Wrong: fmt.Sprintf("on network %s it has %s, outside of the subnet %s", nic.GetNetwork(), has, subnet), Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS}
 }
 
-// Addresses orders the guest's addresses by its wanted interfaces, first those
-// that are wanted or in the wanted subnet. Without prefix length.
+// Addresses returns the guest's addresses without prefix length, in the order of its wanted
+// interfaces. Addresses that are wanted, or in a wanted subnet, come first.
 func Addresses(want *homelabv1.GuestWant, all []k3s.Address) []string {
 	var first, rest []string
 	for _, nic := range want.GetHardware().GetNics() {
@@ -180,10 +179,9 @@ func Addresses(want *homelabv1.GuestWant, all []k3s.Address) []string {
 	return out
 }
 
-// WhereToLook returns the addresses at which a guest may be found before the agent has
-// looked into it: the static ones if it has any. Without them, and where others take their
-// place, also those at which it was seen and those that its guest agent tells, in the subnets
-// of its networks. Without prefix length.
+// WhereToLook returns the addresses to try for a guest, without prefix length. These are its static
+// addresses. If it has none, or they are changing, WhereToLook adds its last known addresses, and
+// those in told (from its guest agent) that are in its networks' subnets.
 func WhereToLook(want *homelabv1.GuestWant, told []string) []string {
 	var out []string
 	add := func(a string) {
@@ -222,5 +220,5 @@ func WhereToLook(want *homelabv1.GuestWant, told []string) []string {
 	return out
 }
 
-// CloudInitLog is a script that prints the end of cloud-init's log, 4 kB at most.
+// CloudInitLog is a script that prints at most the last 4 kB of cloud-init's log.
 const CloudInitLog = "tail -n 15 /var/log/cloud-init-output.log | tail -c 4096\n"

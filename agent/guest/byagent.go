@@ -17,23 +17,23 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// agentDeadline is for commands through the guest agent whose context has none.
+// agentDeadline is the timeout of a guest agent command whose context has no deadline.
 const agentDeadline = time.Minute
 
-// maxAgentInput bounds what can be sent through the guest agent, in bytes; it is
-// `qm guest exec --pass-stdin`'s own limit.
+// maxAgentInput is the maximum input through the guest agent, in bytes. It is the limit of qm guest
+// exec --pass-stdin.
 const maxAgentInput = 1 << 20
 
-// ExecBlocked is said of a guest whose agent answers and runs no commands, as the
-// packages of RHEL and its relatives have it.
+// ExecBlocked is the message for a guest agent that answers but refuses to run commands, which is
+// the default on RHEL and its derivatives.
 const ExecBlocked = "its guest agent runs no commands (guest-exec is blocked); allow guest-exec and guest-exec-status " +
 	"in /etc/sysconfig/qemu-ga in the guest, then there: systemctl restart qemu-guest-agent"
 
-// blocked matches what guest agents of all ages answer then.
+// blocked matches that refusal from old and new guest agents.
 var blocked = regexp.MustCompile(`ommand guest-exec(-status)? has (been disabled|not been found)`)
 
-// runByAgent runs argv and takes its output as the guest agent passes it on, which
-// has a limit: for scripts that print little.
+// runByAgent runs argv through the guest agent. The guest agent limits the output, so use it only
+// for scripts that print little.
 func (s *Shell) runByAgent(ctx context.Context, argv []string, stdin io.Reader) (Result, error) {
 	var input []byte
 	if stdin != nil {
@@ -62,22 +62,21 @@ func (s *Shell) runByAgent(ctx context.Context, argv []string, stdin io.Reader) 
 	return Result{Stdout: res.GetStdout(), Stderr: res.GetStderr(), Exit: int(res.GetExit())}, nil
 }
 
-// agentChunk is how much of a file is fetched through the guest agent at once, in
-// bytes: well below what it passes on, and base64 makes a third more of it.
+// agentChunk is how many bytes of a file are fetched through the guest agent per call. It is well
+// below the guest agent's limit, even after base64 adds a third.
 const agentChunk = 512 << 10
 
-// Limits of a command through the guest agent.
+// Timeouts of a command through the guest agent.
 const (
-	// longCommand is for one whose context has no deadline.
+	// longCommand applies if the context has no deadline.
 	longCommand = time.Hour
-	// cleanLimit bounds the removal of its output in the guest.
+	// cleanLimit is the timeout for removing the output files in the guest.
 	cleanLimit = 15 * time.Second
 )
 
-// commandByAgent runs argv with its output going into files in the guest that only
-// root can read, and fetches those afterwards, piece by piece: the guest agent cuts
-// off what is longer than its limit, and when that is seen the command has had its
-// effect already and cannot be run again.
+// commandByAgent runs argv with its output redirected to root-only files in the guest, and then
+// fetches those files in chunks. The guest agent truncates long output, and by then the command has
+// taken effect and cannot be repeated.
 func (s *Shell) commandByAgent(ctx context.Context, argv []string, stdin io.Reader, stdout, stderr io.Writer) (int, error) {
 	res, err := s.runByAgent(ctx, []string{"/bin/sh", "-c", "umask 077 && mktemp -d /run/hl.XXXXXXXX"}, nil)
 	if err != nil {
@@ -91,7 +90,7 @@ func (s *Shell) commandByAgent(ctx context.Context, argv []string, stdin io.Read
 		return 0, errdefs.Errorf(errdefs.ErrUnavailable, "the guest did not create a folder for the output: %s", firstLine(res.Stdout))
 	}
 	defer func() {
-		// Also when the caller has gone: what the command printed may be secret.
+		// Clean up even if the caller has canceled, because the output may be secret.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanLimit)
 		defer cancel()
 		_, _ = s.runByAgent(ctx, []string{"/bin/rm", "-rf", dir}, nil)
@@ -111,7 +110,7 @@ func (s *Shell) commandByAgent(ctx context.Context, argv []string, stdin io.Read
 	if err := s.fetch(ctx, dir+"/out", stdout); err != nil {
 		return 0, err
 	}
-	// What the shell itself says: that there is no such command.
+	// This is the shell's own output, such as "command not found".
 	_, _ = stderr.Write(res.Stderr)
 	return exit, s.fetch(ctx, dir+"/err", stderr)
 }

@@ -11,19 +11,19 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// How long after the start of a wait something is no longer a matter of course.
+// Waiting times after which a missing answer suggests a problem.
 const (
 	leaseAfter  = 15 * time.Second // DHCP answers within seconds
 	silentAfter = time.Minute      // most guests answer by then
 )
 
-// BusyHost is the share of a host's CPU in use from which on its guests are slow.
+// BusyHost is the fraction of a host's CPU in use at which its guests become slow.
 const BusyHost = 0.9
 
-// Diagnose says what a guest that runs and cannot be reached over SSH is waited for,
-// and what is probably wrong as soon as that can be known. vm is what its host shows of
-// it, ssh why SSH failed, waited how long it is waited for, beyond what it needed the last
-// time, cpu the share of the host's CPU in use. The same state gives the same text.
+// Diagnose describes what a running but unreachable guest is waiting for, and the likely fault once
+// that can be known. vm is the host's view of the guest, and ssh is the SSH error. waited is the
+// time spent beyond the guest's last boot time. cpu is the fraction of the host's CPU in use. The
+// same state always gives the same text.
 func Diagnose(want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, ssh error, waited time.Duration, cpu float64) string {
 	var se *SSHError
 	_ = errors.As(ssh, &se)
@@ -62,7 +62,8 @@ func Diagnose(want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, ssh error
 	return "waiting for SSH at " + at[0]
 }
 
-// wrongNetwork compares the addresses that a guest agent tells with the wanted networks.
+// wrongNetwork describes a mismatch between the addresses from the guest agent and the wanted
+// networks, or returns "".
 func wrongNetwork(want *homelabv1.GuestWant, told []string, waited time.Duration) string {
 	var has []netip.Addr
 	for _, a := range told {

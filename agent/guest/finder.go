@@ -13,18 +13,18 @@ import (
 
 // Finder finds the VMs of guests on this host, and opens shells in the guests.
 type Finder struct {
-	// Driver shows the VMs, and runs commands through their guest agents.
+	// Driver lists the VMs, and runs commands through their guest agents.
 	Driver interface {
 		Execer
 		Observe(ctx context.Context, fresh bool) (*driverv1.ObserveResponse, error)
 	}
 	Keys    *Keys
-	SSHPort int // of the guests
+	SSHPort int // the guests' SSH port
 }
 
-// Target is where SSH reaches a guest, and the host keys that it must have: those that the
-// controller remembers, else the one that this agent made for it. told are the addresses
-// that its guest agent tells.
+// Target returns a guest's SSH addresses and expected host keys. The keys are those that the
+// controller remembers, or else the key that this agent generated for the guest. told lists the
+// addresses from its guest agent.
 func (f *Finder) Target(want *homelabv1.GuestWant, told []string) (Target, error) {
 	t := Target{
 		User: want.GetUser(), Addresses: WhereToLook(want, told), Port: f.SSHPort,
@@ -43,14 +43,13 @@ func (f *Finder) Target(want *homelabv1.GuestWant, told []string) (Target, error
 	return t, nil
 }
 
-// VM finds the guest's VM as the driver shows it. Its error is Unavailable when the VMs
-// cannot be listed, NotFound when there is none with that VMID, and Refused when another
-// VM has it.
+// VM returns the guest's VM from the driver. It returns ErrUnavailable if the VMs cannot be listed,
+// ErrNotFound if no VM has the VMID, and ErrRefused if another VM has it.
 func (f *Finder) VM(ctx context.Context, id *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
 	return f.own(ctx, id, false)
 }
 
-// VMNow is VM with a fresh answer of QEMU, for changes that depend on the VM's power.
+// VMNow is like VM but queries QEMU afresh, for changes that depend on the VM's power state.
 func (f *Finder) VMNow(ctx context.Context, id *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
 	return f.own(ctx, id, true)
 }
@@ -66,8 +65,8 @@ func (f *Finder) own(ctx context.Context, id *homelabv1.Identity, fresh bool) (*
 	return vm, CheckIdentity(vm, id)
 }
 
-// At finds the VM that has a VMID on this host, ours or not; nil when there is none. QEMU
-// gives a fresh answer.
+// At returns the VM with that VMID on this host, whether it is ours or not, or nil. It queries QEMU
+// afresh.
 func (f *Finder) At(ctx context.Context, vmid int32) (*homelabv1.VirtualMachine, *driverv1.ObserveResponse, error) {
 	return f.find(ctx, vmid, true)
 }
@@ -88,7 +87,8 @@ func (f *Finder) find(ctx context.Context, vmid int32, fresh bool) (*homelabv1.V
 	return nil, seen, nil
 }
 
-// Open opens a shell in a guest that runs here. It is Denied when another machine answers.
+// Open opens a shell in a guest that runs on this host. It returns ErrDenied if another machine
+// answers.
 func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, error) {
 	vm, err := f.VM(ctx, want.GetIdentity())
 	if err != nil {
@@ -108,8 +108,8 @@ func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, e
 	return sh, nil
 }
 
-// Agent is the VM's guest agent, or nil as long as it has not answered the driver's ping:
-// each attempt is a process on the host, which waits for seconds when nothing answers.
+// Agent returns the VM's guest agent, or nil if it has not answered the driver's ping. Each command
+// starts a process on the host, which would wait seconds for a silent agent.
 func (f *Finder) Agent(vm *homelabv1.VirtualMachine) Execer {
 	if fact.IsYes(vm.GetGuestAgent()) {
 		return f.Driver
@@ -117,8 +117,8 @@ func (f *Finder) Agent(vm *homelabv1.VirtualMachine) Execer {
 	return nil
 }
 
-// CheckFree returns an error when another node of the PVE cluster, or a container, uses a
-// VMID that no VM of this host has.
+// CheckFree returns an error if any VM or container in the PVE cluster uses the VMID. Call it when
+// this host has no such VM.
 func CheckFree(seen *driverv1.ObserveResponse, vmid int32) error {
 	if !fact.IsYes(seen.GetClusterVmidsKnown()) {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the VMIDs of the PVE cluster cannot be listed: %s", seen.GetClusterVmidsKnown().GetReason())
@@ -146,13 +146,13 @@ func CheckIdentity(vm *homelabv1.VirtualMachine, id *homelabv1.Identity) error {
 	return nil
 }
 
-// IsOff is true for a VM that is known not to run. When QEMU did not answer in time, which
-// happens on a busy host, the guest may run.
+// IsOff reports whether a VM is known not to run. It is false if QEMU did not answer in time, which
+// happens on a busy host.
 func IsOff(vm *homelabv1.VirtualMachine) bool {
 	return vm.GetPower() != homelabv1.Power_POWER_RUNNING && vm.GetPower() != homelabv1.Power_POWER_UNSPECIFIED
 }
 
-// PowerText is a VM's power for people, with its reason.
+// PowerText formats a VM's power state and its reason for a message.
 func PowerText(vm *homelabv1.VirtualMachine) string {
 	text := "in an unknown state"
 	switch vm.GetPower() {

@@ -19,19 +19,19 @@ import (
 )
 
 const (
-	// keptLoop runs one script for each line that it reads. After the script's output it prints a line with its
-	// first argument and the exit code.
+	// keptLoop runs one script for each line that it reads. After each script's output, it prints a
+	// line with its first argument and the exit code.
 	keptLoop = `nl='
 '; while IFS= read -r line; do (eval "eval $line") </dev/null 2>&1; printf '\n%s %s\n' "$1" $?; done`
-	// keptPatience is how long a script waits for a busy shell before it gets another one. So a script that hangs
-	// does not hold up the others.
+	// keptPatience is how long a script waits for a busy shell before it opens a new one, so that a
+	// hung script does not block the others.
 	keptPatience = 500 * time.Millisecond
-	// keptMost is how many shells stay open. sshd allows ten channels.
+	// keptMost is the maximum number of idle shells. sshd allows ten channels.
 	keptMost = 4
 )
 
-// keptShells are root shells that stay open on one connection. A new channel with sudo starts three
-// programs in the guest, and writes to its journal. A script in an open shell does neither.
+// keptShells is a pool of open root shells on one connection. A new channel with sudo starts three
+// programs in the guest and writes to its journal; a script in an open shell does neither.
 type keptShells struct {
 	conn *Conn
 	open atomic.Int32
@@ -42,18 +42,18 @@ type keptShells struct {
 type keptShell struct {
 	scripts io.Writer
 	output  *bufio.Reader
-	end     string // starts the line after a script's output
+	end     string // prefix of the line that follows a script's output
 	close   func()
 
-	// How the loop ended. They are set before output ends.
+	// The loop's result. These fields are set before output reaches EOF.
 	exit   int
 	stderr sshexec.Output
 	err    error
 }
 
-// Keep makes Run use a shell that stays open until Close, for scripts without input that only read.
-// Their standard error becomes a part of Stdout. Call it before the first Run. Through the guest agent it
-// changes nothing.
+// Keep makes Run reuse shells that stay open until Close. It applies to scripts without stdin,
+// which must be read-only; their stderr is merged into Stdout. Call it before the first Run. It has
+// no effect on a shell through the guest agent.
 func (s *Shell) Keep() {
 	if s.conn != nil && s.kept == nil {
 		s.kept = &keptShells{conn: s.conn, idle: make(chan *keptShell, keptMost)}
@@ -75,11 +75,11 @@ func (k *keptShells) run(ctx context.Context, script string) (Result, error) {
 			res.Exit, res.Stderr = max(shell.exit, 1), shell.stderr.Bytes() // sudo may have refused
 			return res, shell.err
 		}
-		// Somebody in the guest has ended the idle shell.
+		// The idle shell was killed inside the guest, so try another.
 	}
 }
 
-// take returns an idle shell, or a fresh one.
+// take returns an idle shell, or opens a new one.
 func (k *keptShells) take(ctx context.Context) (shell *keptShell, fresh bool) {
 	if !k.open.CompareAndSwap(0, 1) {
 		select {
@@ -128,9 +128,9 @@ func (k *keptShells) close() {
 	}
 }
 
-// run returns what the script printed, and whether it came to its end.
+// run runs a script, and returns its output and whether it completed.
 func (s *keptShell) run(script string) (res Result, ended bool) {
-	// If the shell has ended, its output ends too.
+	// Ignore a write error: if the shell has exited, the read below fails too.
 	_, _ = fmt.Fprintln(s.scripts, strings.ReplaceAll(sh.Quote(script), "\n", `'"$nl"'`))
 	var out sshexec.Output
 	for {

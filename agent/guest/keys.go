@@ -17,15 +17,14 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Keys are the SSH keys in an agent's state folder: its own, and the host keys
-// that it made for its guests, one per guest and generation.
+// Keys manages the SSH keys in the agent's state folder: the agent's own key, and one host key for
+// each guest and generation.
 type Keys struct {
 	dir   string
 	agent ssh.Signer
 }
 
-// OpenKeys reads the keys below the state folder and makes the agent's own at
-// the first start.
+// OpenKeys opens the keys in the state folder, and generates the agent's key at the first start.
 func OpenKeys(state, agentName string) (*Keys, error) {
 	k := &Keys{dir: state}
 	data, err := k.make(filepath.Join(state, "ssh_key"), "hl-agent@"+agentName)
@@ -38,10 +37,10 @@ func OpenKeys(state, agentName string) (*Keys, error) {
 	return k, nil
 }
 
-// Agent is the key with which this agent logs in.
+// Agent returns the key with which this agent logs in to guests.
 func (k *Keys) Agent() ssh.Signer { return k.agent }
 
-// AgentLine is the agent's public key for authorized_keys.
+// AgentLine returns the agent's public key as a line for authorized_keys.
 func (k *Keys) AgentLine() string { return line(k.agent.PublicKey()) + " hl-agent" }
 
 // HostKey is a guest's SSH host key.
@@ -50,8 +49,7 @@ type HostKey struct {
 	Public  string // authorized_keys format, without comment
 }
 
-// MakeHostKey gives the host key of a guest's generation, and makes it the
-// first time.
+// MakeHostKey returns the host key for a guest's generation, and generates it on first use.
 func (k *Keys) MakeHostKey(fleet, guest string, generation int32) (HostKey, error) {
 	path, err := k.hostKeyPath(fleet, guest, generation)
 	if err != nil {
@@ -67,7 +65,7 @@ func (k *Keys) MakeHostKey(fleet, guest string, generation int32) (HostKey, erro
 	return parseHostKey(path, data)
 }
 
-// HostKey gives the host key of a guest's generation if this agent made one.
+// HostKey returns the host key for a guest's generation, if this agent has generated one.
 func (k *Keys) HostKey(fleet, guest string, generation int32) (HostKey, bool, error) {
 	path, err := k.hostKeyPath(fleet, guest, generation)
 	if err != nil {
@@ -104,8 +102,8 @@ func line(key ssh.PublicKey) string {
 	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key)))
 }
 
-// make reads the private key in a file, or writes a new one there. It never
-// leaves half a key: a guest would be born with a key that nobody knows.
+// make reads the private key in path, or generates and stores a new key. It writes atomically, so
+// that no guest is created with a key that was not saved.
 func (k *Keys) make(path, comment string) ([]byte, error) {
 	data, err := os.ReadFile(path)
 	if err == nil || !errors.Is(err, fs.ErrNotExist) {

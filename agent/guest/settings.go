@@ -14,14 +14,14 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// The keys of the Spec stand between these lines of a user's authorized_keys.
+// These lines enclose the Spec's keys in a user's authorized_keys.
 const (
 	keysBegin = "# begin of the keys that hl-agent manages"
 	keysEnd   = "# end of the keys that hl-agent manages"
 )
 
-// Authorize gives the guest's user the keys, and takes the removed ones away. What people added
-// there by hand stays, and so does this agent's own key.
+// Authorize adds keys to the user's authorized_keys in the guest, and deletes the removed keys. It
+// keeps keys that were added by hand, and this agent's own key.
 func (k *Keys) Authorize(ctx context.Context, s *Shell, user string, keys, removed []string) error {
 	as := func(script string) string {
 		if user == "root" {
@@ -47,14 +47,15 @@ func (k *Keys) Authorize(ctx context.Context, s *Shell, user string, keys, remov
 	return res.Check("write authorized_keys of " + user)
 }
 
-// writeKeys replaces authorized_keys with its input, if that came whole: whoever loses the
-// connection in between must still get in.
+// writeKeys replaces authorized_keys with its input only if the input is complete, so that a lost
+// connection cannot lock anybody out.
 //
 //go:embed scripts/write-keys.sh
 var writeKeys string
 
-// authorized is the text of an authorized_keys file with the keys in a block of its own. Lines
-// of theirs that cloud-init wrote move there. A line of one of them with options stays as it is.
+// authorized returns the new content of authorized_keys, with keys in a managed block. It moves
+// wanted keys that cloud-init wrote into that block. A wanted key on a line with options stays
+// where it is.
 func (k *Keys) authorized(old string, keys, removed []string) (string, error) {
 	wanted, err := parseKeys(keys)
 	if err != nil {
@@ -76,7 +77,7 @@ func (k *Keys) authorized(old string, keys, removed []string) (string, error) {
 		}
 		key, _, options, _, err := ssh.ParseAuthorizedKey([]byte(line))
 		switch {
-		case err != nil: // a comment, or what sshd does not read either
+		case err != nil: // a comment, or a line that sshd ignores too
 		case has([]ssh.PublicKey{k.agent.PublicKey()}, key) == 0:
 			mine = true
 		case has(gone, key) >= 0:
@@ -98,15 +99,14 @@ func (k *Keys) authorized(old string, keys, removed []string) (string, error) {
 	return outside.String() + keysBegin + "\n" + strings.Join(keys, "\n") + "\n" + keysEnd + "\n", nil
 }
 
-// SetResolvers has the guest ask these DNS servers, and not those that it was created with, and look up
-// short names in these domains. Without servers it asks the earlier ones. The settings are in a file of
-// their own.
+// SetResolvers sets the guest's DNS servers and search domains, in a separate configuration file.
+// The servers override those from the guest's creation, which stay in use if servers is empty.
 func SetResolvers(ctx context.Context, s *Shell, servers, domains []string) error {
 	resolved, manager := "[Resolve]\n", ""
 	if len(servers) > 0 {
 		resolved += "DNS=" + strings.Join(servers, " ") + "\n"
 		manager = "[global-dns]\nsearches=" + strings.Join(domains, ",") + "\n[global-dns-domain-*]\nservers=" + strings.Join(servers, ",") + "\n"
-		domains = append(slices.Clone(domains), "~.") // else it would ask the servers of the interface too
+		domains = append(slices.Clone(domains), "~.") // otherwise the interface's servers would be queried too
 	}
 	resolved += "Domains=" + strings.Join(domains, " ") + "\n"
 	res, err := s.Run(ctx, sh.WithArgs(resolversScript, resolved, manager), nil)
@@ -116,13 +116,13 @@ func SetResolvers(ctx context.Context, s *Shell, servers, domains []string) erro
 	return res.Check("set the DNS servers")
 }
 
-// NetworkManager is what guests without systemd-resolved have.
+// resolversScript configures systemd-resolved, or NetworkManager on guests without it.
 //
 //go:embed scripts/resolvers.sh
 var resolversScript string
 
-// TakeAddresses has the guest's cloud-init set up the network at each boot as Proxmox says then. It
-// does that only at the first one unless told otherwise.
+// TakeAddresses configures the guest's cloud-init to apply Proxmox's network settings at every
+// boot. By default it does so only at the first boot.
 func TakeAddresses(ctx context.Context, s *Shell) error {
 	res, err := s.Run(ctx, addressesScript, nil)
 	if err != nil {
@@ -134,7 +134,7 @@ func TakeAddresses(ctx context.Context, s *Shell) error {
 	return nil
 }
 
-// The setting exists since cloud-init 21.3.
+// addressesScript enables a cloud-init setting that exists since version 21.3.
 //
 //go:embed scripts/addresses.sh
 var addressesScript string

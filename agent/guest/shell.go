@@ -15,39 +15,38 @@ import (
 	"github.com/homeiac/homelab/internal/sshexec"
 )
 
-// Execer runs a command in a guest through its guest agent; a driver is one.
+// Execer runs a command in a guest through its guest agent. Drivers implement it.
 type Execer interface {
 	Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1.ExecResponse, error)
 }
 
-// Result is what a command in a guest left.
+// Result is the output and exit code of a command in a guest.
 type Result struct {
 	Stdout, Stderr []byte // at most 4 MiB each
 	Exit           int
 }
 
-// Shell runs scripts as root in one guest, over SSH or through the guest agent.
-// It may be used by several goroutines, and is to be closed.
+// Shell runs scripts as root in one guest, over SSH or through the guest agent. It is safe for
+// concurrent use, and must be closed.
 type Shell struct {
-	conn   *Conn       // nil: guest agent
-	sshErr error       // why not SSH
+	conn   *Conn       // nil if the guest agent is used
+	sshErr error       // why SSH is not used
 	kept   *keptShells // nil without Keep
 	agent  Execer
 	id     *homelabv1.Identity
 }
 
-// Who is the identity that a guest must have. Empty fields are not compared.
+// Who is the identity that a guest must report. Empty fields are not compared.
 type Who struct {
 	Hostname  string
 	MachineID string
 }
 
-// Open reaches a guest: over SSH, or else through the guest agent (agent nil:
-// SSH only). It runs nothing on a machine that is not the guest: when another one
-// answers SSH (another host key, Denied), the guest agent is the way in, since it
-// goes through the VM's own channel and cannot be the wrong one; SSHError tells of
-// it. Whichever way, a hostname or machine-id other than who says ends it
-// (Denied). When both ways fail the error tells both.
+// Open connects to a guest over SSH, and falls back to the guest agent unless agent is nil. It runs
+// nothing on the wrong machine. If SSH presents an unexpected host key, Open uses the guest agent,
+// whose channel always leads to the right VM; SSHError then reports the problem. Either way, Open
+// returns ErrDenied if the hostname or machine-id differs from who. If both ways fail, the error
+// includes both causes.
 func Open(ctx context.Context, t Target, agent Execer, id *homelabv1.Identity, who Who) (*Shell, error) {
 	s := &Shell{agent: agent, id: id}
 	conn, err := Dial(ctx, t)
@@ -73,8 +72,8 @@ func Open(ctx context.Context, t Target, agent Execer, id *homelabv1.Identity, w
 	return s, nil
 }
 
-// OpenAgent reaches a guest through its guest agent only: for one of which
-// nothing is known by which it could be recognised over SSH.
+// OpenAgent connects to a guest through its guest agent only. Use it for a guest that cannot yet be
+// authenticated over SSH.
 func OpenAgent(ctx context.Context, agent Execer, id *homelabv1.Identity) (*Shell, error) {
 	s := &Shell{agent: agent, id: id, sshErr: errdefs.Errorf(errdefs.ErrUnavailable, "ssh: not tried")}
 	if _, err := s.Run(ctx, ":", nil); err != nil {
@@ -83,7 +82,7 @@ func OpenAgent(ctx context.Context, agent Execer, id *homelabv1.Identity) (*Shel
 	return s, nil
 }
 
-// recognise compares the identity that the guest reports.
+// recognise compares the guest's hostname and machine-id with who.
 func (s *Shell) recognise(ctx context.Context, who Who) error {
 	if who == (Who{}) {
 		return nil
@@ -109,10 +108,10 @@ func (w Who) check(hostname, machineID string) error {
 	return nil
 }
 
-// Conn is the SSH connection, nil when the shell goes through the guest agent.
+// Conn returns the SSH connection, or nil if the shell uses the guest agent.
 func (s *Shell) Conn() *Conn { return s.conn }
 
-// Way says how the guest is reached, for people.
+// Way returns "ssh" or "guest agent", for messages.
 func (s *Shell) Way() string {
 	if s.conn != nil {
 		return "ssh"
@@ -120,10 +119,10 @@ func (s *Shell) Way() string {
 	return "guest agent"
 }
 
-// SSHError is why SSH is not used, nil when it is.
+// SSHError returns why SSH is not used, or nil if it is.
 func (s *Shell) SSHError() error { return s.sshErr }
 
-// Close ends an SSH connection.
+// Close closes the SSH connection, if there is one.
 func (s *Shell) Close() error {
 	if s.conn == nil {
 		return nil
@@ -134,10 +133,9 @@ func (s *Shell) Close() error {
 	return s.conn.Close()
 }
 
-// Run runs a POSIX sh script as root and gives what it left. The script's own
-// failure is an exit code, not an error; with an error the result holds what came
-// until then. Secrets go through stdin, never into
-// the script, which shows in the guest's process list.
+// Run runs a POSIX sh script as root. A failing script yields an exit code, not an error. On error,
+// the result holds the output so far. Pass secrets through stdin, never in the script, which is
+// visible in the guest's process list.
 func (s *Shell) Run(ctx context.Context, script string, stdin io.Reader) (Result, error) {
 	if s.conn == nil {
 		return s.runByAgent(ctx, []string{"/bin/sh", "-c", script}, stdin)
@@ -147,8 +145,8 @@ func (s *Shell) Run(ctx context.Context, script string, stdin io.Reader) (Result
 	}
 	line := s.conn.sudo() + "sh -c " + sh.Quote(script)
 	if sudo := s.conn.sudo(); sudo != "" && stdin == nil {
-		// sudo writes its arguments into the guest's journal. In braces, the script is read as a
-		// whole before it begins, so that no command in it reads the rest.
+		// Pipe the script in, because sudo logs its arguments to the guest's journal. The braces
+		// make sh read the whole script first, so that no command can consume the rest as input.
 		line = "printf '{\\n%s\\n}\\n' " + sh.Quote(script) + " | " + sudo + "sh"
 	}
 	var out, errs sshexec.Output
@@ -156,8 +154,8 @@ func (s *Shell) Run(ctx context.Context, script string, stdin io.Reader) (Result
 	return Result{Stdout: out.Bytes(), Stderr: errs.Bytes(), Exit: exit}, err
 }
 
-// Command runs argv as it is, as root, and streams its output; through the guest
-// agent the output comes when the command has ended, however long it is.
+// Command runs argv unchanged as root, and streams its output. Through the guest agent, the output
+// arrives in full after the command has exited.
 func (s *Shell) Command(ctx context.Context, argv []string, stdin io.Reader, stdout, stderr io.Writer) (exit int, err error) {
 	if len(argv) == 0 || argv[0] == "" {
 		return 0, errdefs.Errorf(errdefs.ErrInvalid, "no command")
@@ -165,12 +163,12 @@ func (s *Shell) Command(ctx context.Context, argv []string, stdin io.Reader, std
 	if s.conn == nil {
 		return s.commandByAgent(ctx, argv, stdin, stdout, stderr)
 	}
-	// Through sh: sudo itself would read A=b and -x before the command as its own.
+	// Run through sh, because sudo would take a leading A=b or -x as its own argument.
 	line := s.conn.sudo() + `sh -c 'exec "$@"' sh ` + sh.Line(argv)
 	return s.conn.Exec(ctx, line, stdin, stdout, stderr)
 }
 
-// Check makes a failed script an error that holds its last words.
+// Check returns an error with the last lines of output if the script failed.
 func (r Result) Check(what string) error {
 	if r.Exit == 0 {
 		return nil
@@ -182,10 +180,10 @@ func (r Result) Check(what string) error {
 	return fmt.Errorf("%s: exit %d: %s", what, r.Exit, Tail(text, 3))
 }
 
-// longLine bounds one line in an error, in bytes.
+// longLine is the maximum length of one line in an error, in bytes.
 const longLine = 1000
 
-// Tail gives the last lines that are not empty, on one line.
+// Tail returns the last n non-empty lines of text, joined into one line.
 func Tail(text []byte, n int) string {
 	var lines []string
 	for l := range strings.Lines(string(text)) {

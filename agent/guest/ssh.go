@@ -1,7 +1,6 @@
-// Package guest is the way into a guest: a shell over SSH or, where that fails,
-// through the guest agent; the user-data that a guest is born with; the keys of
-// both sides; and the wait until a guest has booted. What is run inside, and
-// when, it leaves to others.
+// Package guest gives access to guests. It provides a shell over SSH, with the guest agent as a
+// fallback; the cloud-init user-data for new guests; the SSH keys of both sides; and the check
+// whether a guest has booted. Other packages decide what runs inside a guest, and when.
 package guest
 
 import (
@@ -24,28 +23,28 @@ import (
 	"github.com/homeiac/homelab/internal/sshexec"
 )
 
-// Why says how reaching a guest over SSH failed.
+// Why classifies a failed SSH connection to a guest.
 type Why string
 
-// The ways in which it fails.
+// The kinds of SSH failure.
 const (
-	// Refused: the machine answers, nothing listens on the port.
+	// Refused means that the machine answers, but nothing listens on the port.
 	Refused Why = "refused"
-	// Filtered: nothing answered on the port at all.
+	// Filtered means that the connection attempt got no answer at all.
 	Filtered Why = "filtered"
-	// Unreachable: there is no way to the address.
+	// Unreachable means that there is no route to the address.
 	Unreachable Why = "unreachable"
-	// Timeout: something took the connection and then did not speak in time.
+	// Timeout means that the connection was accepted, but the handshake timed out.
 	Timeout Why = "timeout"
-	// Auth: the guest does not accept this agent's key.
+	// Auth means that the guest rejects this agent's key.
 	Auth Why = "auth"
-	// WrongHostKey: another machine than the guest answers at its address.
+	// WrongHostKey means that another machine answers at the guest's address.
 	WrongHostKey Why = "host key"
-	// NoAddress: no address of the guest is known.
+	// NoAddress means that no address of the guest is known.
 	NoAddress Why = "no address"
-	// NoHostKey: no host key is known, so nobody could be recognised.
+	// NoHostKey means that no host key is known, so the guest cannot be authenticated.
 	NoHostKey Why = "no host key known"
-	// Broken: it spoke something else than SSH, or ended the connection.
+	// Broken means that the peer does not speak SSH, or closed the connection.
 	Broken Why = "broken"
 )
 
@@ -67,8 +66,8 @@ func (e *SSHError) Error() string {
 	return fmt.Sprintf("ssh%s: %s: %v", at, e.Why, e.Err)
 }
 
-// Unwrap gives the kind first: another machine at the guest's address is
-// Denied, all else may be over in a moment.
+// Unwrap returns the error kind and the cause. The kind is ErrDenied for a wrong host key, and
+// ErrUnavailable for all other failures, which may be temporary.
 func (e *SSHError) Unwrap() []error {
 	kind := errdefs.ErrUnavailable
 	if e.Why == WrongHostKey {
@@ -80,40 +79,37 @@ func (e *SSHError) Unwrap() []error {
 	return []error{kind, e.Err}
 }
 
-// Target says where a guest is and how it is recognised.
+// Target describes how to reach and authenticate a guest over SSH.
 type Target struct {
 	User string
-	// Addresses are tried in this order, without port or prefix length.
+	// Addresses are tried in order. They have no port or prefix length.
 	Addresses []string
 	Port      int
-	// HostKeys are the keys of which one must be the guest's, authorized_keys
-	// format. None means that nobody is let in.
+	// HostKeys are the accepted host keys, in authorized_keys format. If it is empty, Dial fails.
 	HostKeys []string
-	// Key is this agent's.
+	// Key is this agent's login key.
 	Key ssh.Signer
-	// Patience is how long the handshake may take; 0 is 5 s, which a loaded guest may
-	// exceed.
+	// Patience is the handshake timeout. The default is 5 s, which a loaded guest may exceed.
 	Patience time.Duration
-	// Dial opens the TCP connection; nil is net.Dialer's.
+	// Dial opens the TCP connection. If it is nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Limits of one connection.
+// Timeouts of one connection attempt.
 const (
 	connectTimeout   = 3 * time.Second
 	handshakeTimeout = 5 * time.Second
 )
 
-// Conn is an SSH connection to a guest. Its host key was verified. It may be
-// used by several goroutines.
+// Conn is an SSH connection to a guest whose host key was verified. It is safe for concurrent use.
 type Conn struct {
 	client  *ssh.Client
 	address string
 	user    string
 }
 
-// Dial connects to the first address that lets us in. The error is an
-// *SSHError: of the address that came furthest.
+// Dial tries the addresses in order, and returns the first successful login. If all fail, it
+// returns the *SSHError of the attempt that got furthest.
 func Dial(ctx context.Context, t Target) (*Conn, error) {
 	if len(t.HostKeys) == 0 {
 		return nil, &SSHError{Why: NoHostKey}
@@ -138,7 +134,7 @@ func Dial(ctx context.Context, t Target) (*Conn, error) {
 	return nil, worst
 }
 
-// rank orders failures by how much they tell.
+// rank orders failures by how informative they are.
 var rank = map[Why]int{Unreachable: 0, Filtered: 1, Refused: 2, Broken: 3, Timeout: 4, WrongHostKey: 5, Auth: 6}
 
 func parseKeys(lines []string) ([]ssh.PublicKey, error) {
@@ -153,7 +149,7 @@ func parseKeys(lines []string) ([]ssh.PublicKey, error) {
 	return keys, nil
 }
 
-// errWrongKey is what the host key callback ends the handshake with.
+// errWrongKey is returned by the host key callback for an unknown key.
 var errWrongKey = errors.New("another machine answers there")
 
 func dialOne(ctx context.Context, t Target, keys []ssh.PublicKey, address string) (*Conn, *SSHError) {
@@ -174,8 +170,8 @@ func dialOne(ctx context.Context, t Target, keys []ssh.PublicKey, address string
 	cfg := &ssh.ClientConfig{
 		User: t.User,
 		Auth: []ssh.AuthMethod{ssh.PublicKeys(t.Key)},
-		// Only what we can verify is asked for, or a guest with several host
-		// keys would show another one than the pinned.
+		// Offer only the algorithms of the pinned keys. Otherwise a guest with several host keys
+		// might present one that is not pinned.
 		HostKeyAlgorithms: algorithms,
 		HostKeyCallback: func(_ string, _ net.Addr, got ssh.PublicKey) error {
 			known := slices.ContainsFunc(keys, func(k ssh.PublicKey) bool { return bytes.Equal(k.Marshal(), got.Marshal()) })
@@ -191,7 +187,7 @@ func dialOne(ctx context.Context, t Target, keys []ssh.PublicKey, address string
 	stop := context.AfterFunc(shake, func() { _ = raw.Close() })
 	conn, chans, reqs, err := ssh.NewClientConn(raw, address, cfg)
 	if !stop() && err == nil {
-		err = shake.Err() // closed under our hands
+		err = shake.Err() // the timeout closed the connection just as the handshake ended
 		_ = conn.Close()
 	}
 	if err != nil {
@@ -201,7 +197,7 @@ func dialOne(ctx context.Context, t Target, keys []ssh.PublicKey, address string
 	return &Conn{client: ssh.NewClient(conn, chans, reqs), address: address, user: t.User}, nil
 }
 
-// keyAlgorithms are the signature algorithms for a type of key.
+// keyAlgorithms returns the signature algorithms for a key type.
 func keyAlgorithms(kind string) []string {
 	if kind == ssh.KeyAlgoRSA {
 		return []string{ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256}
@@ -234,7 +230,7 @@ func whyNoHandshake(ctx context.Context, err error) Why {
 	return Broken
 }
 
-// plain is the cause without the operation and address that are said already.
+// plain strips the operation and address from a dial error, because SSHError already has them.
 func plain(err error) error {
 	var oe *net.OpError
 	if errors.As(err, &oe) {
@@ -250,7 +246,7 @@ func plain(err error) error {
 	return err
 }
 
-// shorter drops what x/crypto/ssh puts before the cause.
+// shorter strips the prefixes that x/crypto/ssh adds to a handshake error.
 func shorter(err error, patience time.Duration) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, net.ErrClosed) {
 		return fmt.Errorf("no answer within %s", patience)
@@ -259,11 +255,11 @@ func shorter(err error, patience time.Duration) error {
 	return errors.New(strings.TrimPrefix(text, "handshake failed: "))
 }
 
-// Address is where the guest was reached, host:port.
+// Address returns the host:port at which the guest was reached.
 func (c *Conn) Address() string { return c.address }
 
-// sudo begins a command line that is to run as root. A machine where people log in as
-// root need not have sudo.
+// sudo returns the prefix for running a command as root. It is empty for a root login, because such
+// a machine may have no sudo.
 func (c *Conn) sudo() string {
 	if c.user == "root" {
 		return ""
@@ -274,10 +270,10 @@ func (c *Conn) sudo() string {
 // Close ends the connection and whatever runs over it.
 func (c *Conn) Close() error { return c.client.Close() }
 
-// aliveLimit bounds Alive: a guest that takes longer is connected to anew.
+// aliveLimit is the timeout of Alive. A slower guest gets a new connection.
 const aliveLimit = 500 * time.Millisecond
 
-// Alive returns whether sshd still answers on this connection.
+// Alive reports whether sshd still answers on this connection.
 func (c *Conn) Alive() bool {
 	answered := make(chan error, 1)
 	go func() {
@@ -292,18 +288,17 @@ func (c *Conn) Alive() bool {
 	}
 }
 
-// DialContext opens a connection from inside the guest, as its sshd allows
-// (direct-tcpip). It fits gRPC and HTTP clients.
+// DialContext opens a connection from inside the guest (direct-tcpip), if its sshd allows that. It
+// can serve as the dialer of a gRPC or HTTP client.
 func (c *Conn) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	return c.client.DialContext(ctx, network, address)
 }
 
-// Exec runs one command line under the login shell of the guest's user. The
-// streams may be nil. A command that a signal ended has exit code 128 and more,
-// as in a shell. An error means that it is not known how the command ended:
-// Unavailable. When ctx ends the command is given up, and the connection too if
-// the guest does not let go of it at once; what was started in the guest may go
-// on there.
+// Exec runs one command line in the login shell of the guest's user. The streams may be nil. A
+// command killed by a signal has an exit code of 128 or more, as in a shell. If the command's
+// result is unknown, Exec returns ErrUnavailable. When ctx ends, Exec abandons the command, and
+// closes the connection unless the guest responds at once. The command may keep running in the
+// guest.
 func (c *Conn) Exec(ctx context.Context, command string, stdin io.Reader, stdout, stderr io.Writer) (exit int, err error) {
 	at := "ssh at " + c.address
 	return sshexec.Run(ctx, c.client, sshexec.Command{Line: command, Stdin: stdin, Stdout: stdout, Stderr: stderr}, sshexec.ErrorTexts{

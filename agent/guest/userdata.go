@@ -13,19 +13,19 @@ import (
 	"github.com/homeiac/homelab/internal/cloudinit"
 )
 
-// UserData is what a guest's cloud-init user-data is made of. There is no join
-// token in it: the snippet stays on the host as long as the guest.
+// UserData is the input for a guest's cloud-init user-data. It has no join token, because the
+// snippet stays on the host as long as the guest exists.
 type UserData struct {
 	Hostname       string
 	User           string
-	AuthorizedKeys []string // people's and the agent's
+	AuthorizedKeys []string // the users' keys and the agent's key
 	HostKey        HostKey
 	K3s            bool // prepare the kernel for k3s
-	// Custom is what people add: see package cloudinit. nil is nothing.
+	// Custom is the user's own cloud-init configuration, or nil. See package cloudinit.
 	Custom *cloudinit.Config
 }
 
-// cloudConfig is the part of cloud-init's format that we use, in its order.
+// cloudConfig is the subset of cloud-config that we use. Its field order is the output order.
 type cloudConfig struct {
 	Hostname         string      `yaml:"hostname"`
 	FQDN             string      `yaml:"fqdn"`
@@ -59,8 +59,8 @@ type cloudFile struct {
 	Content     string `yaml:"content"`
 }
 
-// What k3s and the pod network want of the kernel. Its unit loads the modules
-// too, but a guest that boots with them shows at boot what is missing.
+// Kernel modules and settings that k3s and the pod network need. The k3s unit loads the modules
+// too, but loading them at boot reveals a missing module early.
 const (
 	k3sModules = "br_netfilter\noverlay\n"
 	k3sSysctls = "net.bridge.bridge-nf-call-iptables = 1\n" +
@@ -70,30 +70,29 @@ const (
 		"fs.inotify.max_user_watches = 524288\n"
 )
 
-// agentScript starts the guest agent, and installs it only where the image has none:
-// cloud-init's own list of packages asks the internet also for those that are there, and
-// fails without it. A guest without one is reached over SSH.
+// agentScript starts the guest agent, and installs it only if the image lacks it. cloud-init's own
+// package list needs the internet even for installed packages, and fails without it. A guest
+// without the agent is still reachable over SSH.
 //
 //go:embed scripts/userdata-guest-agent.sh
 var agentScript string
 
-// kernelScript loads what k3s wants. RHEL 10 and its relatives have br_netfilter in a
-// package of its own, one for each kernel. When there is none for the running one any
-// more, the latest comes with a newer kernel, which must be booted.
+// kernelScript loads the kernel modules and settings for k3s. RHEL 10 and its derivatives ship
+// br_netfilter in a separate package for each kernel. If the package for the running kernel is
+// gone, the latest one brings a newer kernel, which needs a reboot.
 //
 //go:embed scripts/userdata-kernel.sh
 var kernelScript string
 
-// Render gives the user-data. The same input gives the same bytes: a change of
-// one of them would change the instance-id, and cloud-init would run everything
-// again at the next boot.
+// Render returns the user-data. The same input gives the same bytes. Any difference would change
+// the instance-id, and cloud-init would run everything again at the next boot.
 func (u UserData) Render() ([]byte, error) {
 	c := cloudConfig{
 		Hostname: u.Hostname,
 		FQDN:     u.Hostname,
 		// Without its own name in /etc/hosts every sudo waits for DNS.
 		ManageEtcHosts: "localhost",
-		// Images without locales end with an error status otherwise.
+		// Without this, cloud-init ends with an error on images that have no locales.
 		Locale: "C.UTF-8",
 		Users: []cloudUser{{
 			Name: u.User, Shell: cloudinit.LoginShell, LockPasswd: true,
@@ -108,7 +107,7 @@ func (u UserData) Render() ([]byte, error) {
 			{Path: cloudinit.ModulesFile, Permissions: "0644", Content: k3sModules},
 			{Path: cloudinit.SysctlFile, Permissions: "0644", Content: k3sSysctls},
 		}
-		c.Runcmd = append(c.Runcmd, []string{"sh", "-c", kernelScript}) // last: it may reboot
+		c.Runcmd = append(c.Runcmd, []string{"sh", "-c", kernelScript}) // must be last, because it may reboot
 	}
 	var all yaml.Node
 	if err := all.Encode(c); err != nil {
@@ -127,12 +126,12 @@ func (u UserData) Render() ([]byte, error) {
 	return b.Bytes(), enc.Close()
 }
 
-// heldFile holds, in a guest, the id with which HoldK3s was last obeyed.
+// heldFile is the file in a guest that records the id of the last HoldK3s that took effect.
 const heldFile = "/var/lib/hl/k3s-held"
 
-// HoldK3s adds to user-data that a k3s server does not start by itself at the next boot, once for each
-// id: it would start with the old etcd data of the disk that the VM gets back. cloud-init runs bootcmd at
-// every boot, before network-online.target, and k3s starts after that.
+// HoldK3s adds a bootcmd to userData that stops and disables the k3s server at the next boot, once
+// for each id. Otherwise k3s would start with the stale etcd data on a restored disk. cloud-init
+// runs bootcmd at every boot, before network-online.target and so before k3s.
 func HoldK3s(userData []byte, id string) ([]byte, error) {
 	var config map[string]any
 	if err := yaml.Unmarshal(userData, &config); err != nil {
