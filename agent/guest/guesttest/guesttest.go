@@ -1,5 +1,5 @@
-// Package guesttest is what a guest for tests answers, as far as a shell in it is
-// concerned; its SSH server is sshtest's.
+// Package guesttest simulates the shell of a guest for tests. Package sshtest provides the SSH
+// server.
 package guesttest
 
 import (
@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/sshexec/sshtest"
 )
 
-// Script gives the script that a command line runs as root, and whether it does: with
-// `sudo -n sh -c 'SCRIPT'` or, where the script has no input, through a pipe.
+// Script extracts the script that a command line runs as root, and reports whether there is one. It
+// recognises `sudo -n sh -c 'SCRIPT'`, and the piped form for scripts without stdin.
 func Script(c sshtest.Command) (string, bool) {
 	quoted, ok := strings.CutPrefix(c.Line, "sudo -n sh -c '")
 	if !ok {
@@ -27,7 +27,7 @@ func Script(c sshtest.Command) (string, bool) {
 	return strings.ReplaceAll(strings.TrimSuffix(quoted, "'"), `'\''`, "'"), true
 }
 
-// Sections prints what a script of internal/k3s prints for the named sections.
+// Sections builds the sectioned output that the scripts of internal/k3s print.
 type Sections struct{ bytes.Buffer }
 
 // Add adds a section with its text and exit code.
@@ -35,7 +35,7 @@ func (s *Sections) Add(name, text string, exit string) {
 	s.WriteString("@@hl begin " + name + "\n" + text + "\n@@hl end " + name + " " + exit + "\n")
 }
 
-// Of leaves those sections that a script asks for.
+// Of returns only the sections that the script requests.
 func (s *Sections) Of(script string) []byte {
 	var out []byte
 	for _, section := range strings.Split("\n"+s.String(), "\n@@hl begin ")[1:] {
@@ -47,7 +47,7 @@ func (s *Sections) Of(script string) []byte {
 	return out
 }
 
-// Parse reads a private key in PEM.
+// Parse parses a PEM private key, and fails the test on error.
 func Parse(t testing.TB, private string) ssh.Signer {
 	t.Helper()
 	signer, err := ssh.ParsePrivateKey([]byte(private))
@@ -57,7 +57,8 @@ func Parse(t testing.TB, private string) ssh.Signer {
 	return signer
 }
 
-// Keeping answers like run, and also serves a shell that stays open: run gets each of its scripts as a command.
+// Keeping wraps run so that it also serves the open shells of Shell.Keep. run gets each of their
+// scripts as a command.
 func Keeping(run func(sshtest.Command) int) func(sshtest.Command) int {
 	return func(c sshtest.Command) int {
 		_, end, kept := strings.Cut(c.Line, "; done' hl-agent ")
