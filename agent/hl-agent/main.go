@@ -1,5 +1,5 @@
-// Command hl-agent is the agent on a Proxmox host, and in a process of its own
-// the driver that it manages VMs with.
+// Command hl-agent is the agent on a Proxmox host. It also runs the agent's VM driver, as a
+// separate process.
 package main
 
 import (
@@ -40,11 +40,11 @@ func driverCommand() *cobra.Command {
 	one := &cobra.Command{
 		Use: "proxmox", Short: "The driver for Proxmox VE", Args: cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) {
-			// A Ctrl-C in the agent's terminal is the agent's to act on.
+			// Leave a Ctrl-C in the terminal to the agent.
 			signal.Ignore(os.Interrupt)
 			cfg.Log = driver.PluginLog()
 			d := proxmox.New(cfg)
-			// SIGTERM, from the agent.
+			// The context ends when the agent sends SIGTERM.
 			context.AfterFunc(cmd.Context(), d.End)
 			driver.Serve(d)
 		},
