@@ -12,8 +12,8 @@ import (
 
 const netFolder = "sys/class/net"
 
-// guestPorts begin the names of the interfaces that Proxmox makes for guests
-// and their firewall: their carrier says nothing about the network outside.
+// guestPorts are the name prefixes of the interfaces that Proxmox creates for guests and their
+// firewalls. Their carrier says nothing about the physical network.
 var guestPorts = []string{"tap", "veth", "fwpr", "fwln"}
 
 // bridges lists the Linux bridges. A bridge is an interface with a folder
@@ -57,8 +57,8 @@ func (h *Host) bridge(name string) *homelabv1.Bridge {
 	return b
 }
 
-// bridgeUp reads operstate. A bridge that was set up but has no port at all is
-// "down" until its first guest's interface arrives; that one counts as up.
+// bridgeUp reports whether a bridge is up. A configured bridge without ports has the operstate
+// "down" until its first guest starts; bridgeUp counts it as up.
 func (h *Host) bridgeUp(name string, outerPorts bool) *homelabv1.Fact {
 	state, err := h.text(netFolder, name, "operstate")
 	switch {
@@ -72,7 +72,7 @@ func (h *Host) bridgeUp(name string, outerPorts bool) *homelabv1.Fact {
 	return fact.Nof("%s is %s", name, state)
 }
 
-// adminUp says whether IFF_UP (0x1) is set.
+// adminUp reports whether IFF_UP (0x1) is set.
 func (h *Host) adminUp(name string) bool {
 	v, err := h.text(netFolder, name, "flags")
 	if err != nil {
@@ -82,7 +82,7 @@ func (h *Host) adminUp(name string) bool {
 	return err == nil && flags&1 != 0
 }
 
-// outerPorts are the bridge's ports that are not guests'.
+// outerPorts returns the bridge's ports that do not belong to guests.
 func (h *Host) outerPorts(name string) ([]string, error) {
 	entries, err := os.ReadDir(h.Path(netFolder, name, "brif"))
 	if err != nil {
@@ -98,8 +98,8 @@ func (h *Host) outerPorts(name string) ([]string, error) {
 	return ports, nil
 }
 
-// carrier says whether one of the ports has a carrier. Reading the carrier of
-// an interface that is down is an error (EINVAL) and means there is none.
+// carrier reports whether any of the ports has a carrier. Reading the carrier of an interface that
+// is down fails with EINVAL, which counts as no carrier.
 func (h *Host) carrier(ports []string) *homelabv1.Fact {
 	if len(ports) == 0 {
 		return fact.Nof("no physical port")

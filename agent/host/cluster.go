@@ -8,9 +8,8 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// cluster fills in whether pve-cluster runs, the node's name and the PVE
-// cluster. An empty /etc/pve means that pmxcfs is not mounted, not that the
-// host holds nothing.
+// cluster fills in the state of pve-cluster, the node name and the PVE cluster. An empty /etc/pve
+// means that pmxcfs is not mounted, not that the host has no guests.
 func (h *Host) cluster(o *homelabv1.Observation) {
 	o.NodeName, _ = h.text("etc/hostname")
 	entries, err := os.ReadDir(h.Path("etc/pve"))
@@ -36,7 +35,7 @@ func (h *Host) cluster(o *homelabv1.Observation) {
 	o.PveCluster, o.NodeName = fact.Yes(""), m.NodeName
 	if m.Cluster == "" {
 		o.Quorate = fact.Yes("no PVE cluster")
-		// .members of a node whose corosync is gone looks as if there never was one.
+		// When corosync is down, .members looks like that of a standalone node.
 		if _, err := os.Stat(h.Path("etc/pve/corosync.conf")); err == nil {
 			o.Quorate = fact.Nof("corosync does not run (systemctl status corosync)")
 		}

@@ -15,21 +15,21 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// The rules of the datacenter, and those of this host, which go before them.
+// The firewall files of the datacenter and of this host. The host's rules are evaluated first.
 const (
 	allRules = "/etc/pve/firewall/cluster.fw"
 	ownRules = "/etc/pve/local/host.fw"
 )
 
-// Port is one on which others reach this host.
+// Port is a port on which other machines must reach this host.
 type Port struct {
 	Proto  string // tcp or udp
 	Number int
 }
 
-// PortsOpen says whether Proxmox's firewall lets other hosts reach these ports. self is
-// this host's address: whoever may come from its network may come. A no ends with the
-// rule to add. What else may filter packets is not looked at.
+// PortsOpen reports whether Proxmox's firewall lets other hosts reach the ports. self is this
+// host's address; a rule that admits its network counts as open. The reason of a "no" ends with the
+// rule to add. Other packet filters are not checked.
 func (h *Host) PortsOpen(self netip.Addr, ports ...Port) *homelabv1.Fact {
 	if entries, err := os.ReadDir(h.Path("etc/pve")); err != nil || len(entries) == 0 {
 		return fact.Unknownf("/etc/pve is not there")
@@ -38,7 +38,7 @@ func (h *Host) PortsOpen(self netip.Addr, ports ...Port) *homelabv1.Fact {
 	if err != nil {
 		return fact.Unknownf("%s", h.cause(err))
 	}
-	// Proxmox's firewall is off until it is switched on for the datacenter.
+	// Proxmox's firewall is off until it is enabled for the datacenter.
 	if on := cluster.Options["enable"]; on == "" || on == "0" {
 		return fact.Yes("Proxmox's firewall is off")
 	}
@@ -60,13 +60,13 @@ func (h *Host) firewall(file string) (pveparse.Firewall, error) {
 	return pveparse.ReadFirewall(string(data)), err
 }
 
-// firewall is what decides about packets to this host.
+// firewall holds the rules that apply to packets for this host.
 type firewall struct {
 	cluster, own pveparse.Firewall
 	self         netip.Addr
 }
 
-// judgePorts says which ports are closed.
+// judgePorts reports whether all ports are open, and names those that are not.
 func judgePorts(f firewall, ports []Port) *homelabv1.Fact {
 	closed, some, byHost := map[string][]string{}, []string(nil), false
 	for _, p := range ports {
@@ -77,7 +77,7 @@ func judgePorts(f firewall, ports []Port) *homelabv1.Fact {
 			some = append(some, p.Proto+" "+strconv.Itoa(p.Number))
 		}
 	}
-	page, file := "Datacenter > Firewall", allRules // one rule will do for all hosts
+	page, file := "Datacenter > Firewall", allRules // one datacenter rule covers all hosts
 	if byHost {
 		page, file = "the host > Firewall", ownRules
 	}
@@ -98,8 +98,8 @@ func judgePorts(f firewall, ports []Port) *homelabv1.Fact {
 	return fact.Yes("")
 }
 
-// open says whether others may reach a port; unknown is that only some may, who may be all
-// that need to. byHost is whether a rule of this host closes it.
+// open reports whether other machines may reach a port. It is unknown if only some sources may,
+// because those may be all that need to. byHost is true if a rule of this host closes the port.
 func (f firewall) open(p Port) (open homelabv1.Truth, byHost bool) {
 	closed := homelabv1.Truth_TRUTH_NO
 	own := len(f.expand(f.own.Rules))
@@ -122,7 +122,7 @@ func (f firewall) open(p Port) (open homelabv1.Truth, byHost bool) {
 	return closed, false
 }
 
-// expand puts the rules of security groups in the groups' places.
+// expand replaces each reference to a security group with the group's rules.
 func (f firewall) expand(rules []pveparse.FirewallRule) []pveparse.FirewallRule {
 	var all []pveparse.FirewallRule
 	for _, r := range rules {
@@ -135,12 +135,12 @@ func (f firewall) expand(rules []pveparse.FirewallRule) []pveparse.FirewallRule 
 	return all
 }
 
-// covers says whether this host's address is among those of a rule: an IP set, an alias,
-// a range, or a list of addresses and networks.
+// covers reports whether a rule's addresses include this host. They may be an IP set, an alias, a
+// range, or a list of addresses and networks.
 func (f firewall) covers(addresses string) bool {
 	if set, ok := strings.CutPrefix(addresses, "+"); ok {
 		set = strings.ToLower(strings.TrimPrefix(set, "dc/"))
-		// Proxmox adds the network of the host to the set management.
+		// Proxmox adds the host's network to the IP set "management".
 		return set == "management" || slices.ContainsFunc(f.cluster.Sets[set], f.covers)
 	}
 	if first, last, ok := strings.Cut(addresses, "-"); ok {

@@ -1,8 +1,7 @@
-// Package host reads what one Proxmox machine is: bridges, storages, memory,
-// CPUs, its Proxmox cluster and devices. It reads files below a root and starts
-// no process, so that looking costs nothing and works when Proxmox does not. What
-// Proxmox's files say is read by package pveparse. It knows no guests; those are the
-// driver's. It decides nothing.
+// Package host reads the facts of one Proxmox machine: bridges, storages, memory, CPUs, devices and
+// its PVE cluster. It only reads files below a root and starts no process, so an observation is
+// cheap and works when Proxmox does not. Package pveparse parses Proxmox's files. Guests are left
+// to the driver, and decisions to the controller.
 package host
 
 import (
@@ -18,23 +17,22 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Host reads one machine. It keeps nothing between two looks.
+// Host reads the facts of one machine. It caches nothing.
 type Host struct {
 	root string
 }
 
-// New reads the machine whose file system is at root ("/" on a real one).
+// New returns a Host for the file system at root ("/" on a real machine).
 func New(root string) *Host { return &Host{root: root} }
 
-// Path is where a file of the host lies for this process: host paths, as
-// Proxmox prints them, are absolute on the host and so relative to its root.
+// Path joins elem to the host's root. Use it for the absolute paths that Proxmox prints.
 func (h *Host) Path(elem ...string) string {
 	return filepath.Join(append([]string{h.root}, elem...)...)
 }
 
-// Observe fills in what this package knows of an observation: everything about
-// the machine, nothing about guests, steps or the agent. What could not be read
-// is unknown with its reason, or zero where the field says so.
+// Observe returns an observation with the facts of the machine, and nothing about guests, steps or
+// the agent. A fact that cannot be read is unknown with a reason, or has the fallback value that
+// its field documents.
 func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 	o := &homelabv1.Observation{
 		At:              timestamppb.New(now),
@@ -59,8 +57,7 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 	return o
 }
 
-// cause is an error of the file system as people should read it: with the path
-// as the host names it, not with the root in front of it.
+// cause formats a file system error for users, with the host's root removed from the path.
 func (h *Host) cause(err error) string {
 	var pe *fs.PathError
 	if !errors.As(err, &pe) {
@@ -76,7 +73,7 @@ func (h *Host) cause(err error) string {
 	return name + ": " + pe.Err.Error()
 }
 
-// text is a small file's content without the white space around it.
+// text returns the content of a small file, without surrounding white space.
 func (h *Host) text(elem ...string) (string, error) {
 	data, err := os.ReadFile(h.Path(elem...))
 	return strings.TrimSpace(string(data)), err

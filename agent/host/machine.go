@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// memory is MemTotal in bytes, 0 when it could not be read.
+// memory returns MemTotal in bytes, or 0 if it cannot be read.
 func (h *Host) memory() int64 {
 	for line := range h.lines("proc/meminfo") {
 		if rest, ok := strings.CutPrefix(line, "MemTotal:"); ok {
@@ -32,7 +32,7 @@ func (h *Host) memory() int64 {
 	return 0
 }
 
-// cpus counts the processors, 0 when they could not be read.
+// cpus returns the number of logical CPUs, or 0 if it cannot be read.
 func (h *Host) cpus() int32 {
 	var n int32
 	for line := range h.lines("proc/cpuinfo") {
@@ -43,7 +43,7 @@ func (h *Host) cpus() int32 {
 	return n
 }
 
-// processor describes the first CPU; nil when its flags could not be read.
+// processor describes the first CPU. It returns nil if the CPU flags cannot be read.
 func (h *Host) processor() *homelabv1.Processor {
 	info := map[string]string{}
 	for line := range h.lines("proc/cpuinfo") {
@@ -62,7 +62,7 @@ func (h *Host) processor() *homelabv1.Processor {
 	return &homelabv1.Processor{Model: info["model name"], Features: hex.EncodeToString(sum[:])}
 }
 
-// uptime is in seconds, 0 when the boot time could not be read.
+// uptime returns the seconds since boot, or 0 if the boot time cannot be read.
 func (h *Host) uptime(now time.Time) int64 {
 	for line := range h.lines("proc/stat") {
 		rest, ok := strings.CutPrefix(line, "btime ")
@@ -78,7 +78,7 @@ func (h *Host) uptime(now time.Time) int64 {
 	return 0
 }
 
-// lines gives the lines of a file, none when it cannot be read.
+// lines iterates over the lines of a file. An unreadable file has no lines.
 func (h *Host) lines(name string) func(yield func(string) bool) {
 	return func(yield func(string) bool) {
 		f, err := os.Open(h.Path(name))
@@ -97,8 +97,8 @@ func (h *Host) lines(name string) func(yield func(string) bool) {
 	}
 }
 
-// shuttingDown looks for systemd's scheduled shutdown and for the file that
-// stops logins while the machine goes down (or is not up yet).
+// shuttingDown checks for a shutdown scheduled in systemd, and for /run/nologin, which exists while
+// the machine shuts down or boots.
 func (h *Host) shuttingDown() *homelabv1.Fact {
 	for _, f := range []string{"run/systemd/shutdown/scheduled", "run/nologin"} {
 		if _, err := os.Stat(h.Path(f)); err == nil {
@@ -111,8 +111,8 @@ func (h *Host) shuttingDown() *homelabv1.Fact {
 	return fact.Nof("no shutdown is scheduled")
 }
 
-// rootUsed is what df shows for the root file system in percent, -1 when it
-// could not be asked. Blocks kept for root count as not there, as in df.
+// rootUsed returns the usage of the root file system in percent, or -1 on error. Like df, it
+// excludes the blocks reserved for root.
 func (h *Host) rootUsed() float64 {
 	var st unix.Statfs_t
 	if err := unix.Statfs(h.root, &st); err != nil {
@@ -126,11 +126,11 @@ func (h *Host) rootUsed() float64 {
 	return 100 * float64(used) / float64(all)
 }
 
-// versionSub is how pve-manager's PVE/pvecfg.pm states its version (seen on
-// PVE 7 to 9: sub version { return '9.2.11'; } over one or three lines).
+// versionSub matches the version in pve-manager's PVE/pvecfg.pm. On PVE 7 to 9 it was seen as sub
+// version { return '9.2.11'; } on one or three lines.
 var versionSub = regexp.MustCompile(`sub\s+version\s*\{\s*return\s+'([^']+)'`)
 
-// pveVersion is pve-manager's version, empty when it could not be read.
+// pveVersion returns pve-manager's version, or "" if it cannot be read.
 func (h *Host) pveVersion() string {
 	if data, err := os.ReadFile(h.Path("usr/share/perl5/PVE/pvecfg.pm")); err == nil {
 		if m := versionSub.FindSubmatch(data); m != nil {
@@ -148,7 +148,7 @@ func (h *Host) pveVersion() string {
 	return ""
 }
 
-// pciDevices are PCI addresses (0000:b3:00.0), sorted.
+// pciDevices returns the sorted PCI addresses, such as 0000:b3:00.0.
 func (h *Host) pciDevices() []string {
 	entries, err := os.ReadDir(h.Path("sys/bus/pci/devices"))
 	if err != nil {
@@ -161,7 +161,7 @@ func (h *Host) pciDevices() []string {
 	return out
 }
 
-// usbDevices are vendor:product (18d1:9302), sorted, each once.
+// usbDevices returns the sorted, distinct vendor:product ids, such as 18d1:9302.
 func (h *Host) usbDevices() []string {
 	vendors, err := filepath.Glob(h.Path("sys/bus/usb/devices/*/idVendor"))
 	if err != nil {

@@ -12,10 +12,9 @@ import (
 	"strings"
 )
 
-// NamedBy are the VMs, as "VM 310", that name a file of a storage by its path's last
-// part anywhere in their configuration: pending changes and snapshots too. It looks
-// at those of one node of the PVE cluster, or with no node at those of all. One
-// that cannot be read is an error, since what it names is not known.
+// NamedBy returns the VMs, such as "VM 310", whose configuration mentions the base name of file,
+// including in pending changes and snapshots. It searches one node, or the whole PVE cluster if
+// node is empty. An unreadable configuration is an error, because it might mention the file.
 func (h *Host) NamedBy(file, node string) ([]string, error) {
 	nodes := []string{node}
 	if node == "" {
@@ -43,7 +42,7 @@ func (h *Host) NamedBy(file, node string) ([]string, error) {
 			text, err := os.ReadFile(filepath.Join(dir, e.Name()))
 			switch {
 			case errors.Is(err, fs.ErrNotExist):
-				continue // it went meanwhile
+				continue // the VM was removed meanwhile
 			case err != nil:
 				return nil, fmt.Errorf("VM %s: %s", vmid, h.cause(err))
 			case bytes.Contains(text, []byte("/"+path.Base(file))):

@@ -9,12 +9,12 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// FullRoot is the share of the root file system, in percent, above which
-// nothing is begun on a host: Proxmox itself fails in odd ways then.
+// FullRoot is the usage of the root file system, in percent, above which no change starts on a
+// host. Proxmox itself fails in odd ways at that level.
 const FullRoot = 95
 
-// Ready returns an error when the host's Proxmox must not be changed now: its cluster has
-// no quorum, the host shuts down, or its root file system is full.
+// Ready returns an error if the host must not be changed now: pve-cluster is down or has no quorum,
+// the host is shutting down, or its root file system is full.
 func Ready(o *homelabv1.Observation) error {
 	switch {
 	case !fact.IsYes(o.GetPveCluster()):
@@ -29,8 +29,8 @@ func Ready(o *homelabv1.Observation) error {
 	return nil
 }
 
-// UsableStorage finds a storage that is active and may hold that content ("" is any). It
-// does not check the free space: the driver does, with one fresh pvesm status.
+// UsableStorage returns the named storage if it is active and allows the content type ("" matches
+// any). It leaves the free space to the driver, which runs a fresh pvesm status.
 func UsableStorage(o *homelabv1.Observation, name, content string) (*homelabv1.Storage, error) {
 	if !fact.IsYes(o.GetStoragesKnown()) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the storages of this host cannot be listed: %s", o.GetStoragesKnown().GetReason())

@@ -2,8 +2,8 @@ package host
 
 import "golang.org/x/sys/unix"
 
-// RootSpace is how many bytes of the root file system are used, and how many there
-// are, as df counts them; ok is whether it could be asked.
+// RootSpace returns the used and total bytes of the root file system, as df counts them. ok is
+// false on error.
 func (h *Host) RootSpace() (used, all int64, ok bool) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(h.root, &st); err != nil {
@@ -13,8 +13,8 @@ func (h *Host) RootSpace() (used, all int64, ok bool) {
 	return u, u + int64(st.Bavail)*st.Bsize, true //nolint:gosec // the same
 }
 
-// OnRoot says whether a folder of the host lies on its root file system; one that
-// cannot be looked at is taken to.
+// OnRoot reports whether a folder is on the host's root file system. It returns true if it cannot
+// tell.
 func (h *Host) OnRoot(path string) bool {
 	var root, at unix.Stat_t
 	if unix.Stat(h.root, &root) != nil || unix.Stat(h.Path(path), &at) != nil {

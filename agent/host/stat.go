@@ -7,20 +7,19 @@ import (
 	"time"
 )
 
-// statStale is the age from which pvestatd's figures say nothing any more. It
-// writes them every 10 s.
+// statStale is the age at which pvestatd's figures count as stale. It writes them every 10 s.
 const statStale = time.Minute
 
-// stat is what pvestatd wrote into /etc/pve/.rrd.
+// stat holds the figures that pvestatd writes to /etc/pve/.rrd.
 type stat struct {
-	err      error // why it could not be read
+	err      error // set if the file could not be read
 	nodes    map[string]nodeStat
 	storages map[string]storageStat // by NODE/STORAGE
 }
 
 type nodeStat struct {
 	at         time.Time
-	cpu        float64 // share in use, 0 to 1
+	cpu        float64 // fraction in use, 0 to 1
 	memoryUsed int64
 }
 
@@ -37,11 +36,11 @@ func (h *Host) stat() stat {
 	return parseStat(string(data))
 }
 
-// parseStat reads the lines of nodes and storages. Proxmox VE 9 writes
-// pve-node-9.0/ and pve-storage-9.0/ (seen: transcript 727), older releases
-// pve2-node/ and pve2-storage/ with the same leading fields. Both may be there for
-// minutes, after an upgrade or a fresh install: the latest counts. The file ends in a
-// zero byte on some releases. Lines that do not parse are left out.
+// parseStat parses the node and storage lines, and skips invalid lines. Proxmox VE 9 writes
+// pve-node-9.0/ and pve-storage-9.0/ (seen in transcript 727); older releases write pve2-node/ and
+// pve2-storage/ with the same leading fields. Both forms may be present for minutes after an
+// upgrade or a fresh install, so the newest entry wins. On some releases the file ends with a zero
+// byte.
 func parseStat(text string) stat {
 	s := stat{nodes: make(map[string]nodeStat), storages: make(map[string]storageStat)}
 	for line := range strings.Lines(strings.TrimRight(text, "\x00")) {

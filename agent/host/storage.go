@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/space"
 )
 
-// onNode says whether the storage is for that node, and if not why.
+// onNode reports whether the storage is enabled for the node, and the reason if it is not.
 func onNode(s pveparse.StorageConfig, node string) (bool, string) {
 	switch {
 	case s.Disabled:
@@ -25,7 +25,7 @@ func onNode(s pveparse.StorageConfig, node string) (bool, string) {
 	return true, ""
 }
 
-// storages lists what storage.cfg holds, with what pvestatd said of it lately.
+// storages lists the storages in storage.cfg, with pvestatd's latest figures for each.
 func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*homelabv1.Storage, *homelabv1.Fact) {
 	if o.GetPveCluster().GetTruth() != homelabv1.Truth_TRUTH_YES {
 		return nil, fact.Unknownf("%s", o.GetPveCluster().GetReason())
@@ -65,8 +65,8 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 	return out, fact.Yes("")
 }
 
-// hookScripts lists the executable files among the snippets of a storage. Like reserved, it does
-// not ask a file system of the network.
+// hookScripts lists the executable files among a storage's snippets. It skips network file systems,
+// which may hang.
 func (h *Host) hookScripts(s pveparse.StorageConfig) ([]string, *homelabv1.Fact) {
 	if !s.Holds("snippets") || s.Type != "dir" && s.Type != "btrfs" {
 		return nil, nil
@@ -77,7 +77,7 @@ func (h *Host) hookScripts(s pveparse.StorageConfig) ([]string, *homelabv1.Fact)
 	}
 	var scripts []string
 	for _, f := range files {
-		// Stat, as Proxmox does: a link to a script is one.
+		// Follow symlinks, as Proxmox does.
 		if info, err := os.Stat(h.Path(s.Folder("snippets"), f.Name())); err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
 			scripts = append(scripts, f.Name())
 		}
@@ -85,10 +85,9 @@ func (h *Host) hookScripts(s pveparse.StorageConfig) ([]string, *homelabv1.Fact)
 	return scripts, fact.Yes("")
 }
 
-// reserved is what of a folder's file system only root's processes may use. pvestatd
-// does not tell it, and pvesm status does not count it as available. It is 0 when the
-// file system is not the one whose size pvestatd told. One of the network is not asked:
-// it may hang.
+// reserved returns the bytes of a directory storage that are reserved for root. pvestatd does not
+// report them, and pvesm status does not count them as available. It returns 0 if the file system's
+// size differs from pvestatd's figure, and for a network file system, which may hang.
 func (h *Host) reserved(s pveparse.StorageConfig, total int64) int64 {
 	var st unix.Statfs_t
 	if s.Type != "dir" && s.Type != "btrfs" || unix.Statfs(h.Path(s.Path), &st) != nil || int64(st.Blocks)*st.Bsize != total { //nolint:gosec // sizes of disks
@@ -97,9 +96,9 @@ func (h *Host) reserved(s pveparse.StorageConfig, total int64) int64 {
 	return int64(st.Bfree-st.Bavail) * st.Bsize //nolint:gosec // the same
 }
 
-// active says whether the storage can be used on this node. pvestatd tells the
-// sizes of active storages only, so a fresh figure proves it; the absence of one
-// proves the contrary only while it tells others'.
+// active reports whether the storage can be used on this node. pvestatd reports sizes only for
+// active storages, so a fresh figure means yes. A missing figure means no only if pvestatd reports
+// other storages.
 func (h *Host) active(s pveparse.StorageConfig, node string, st stat, now time.Time) *homelabv1.Fact {
 	if ok, why := onNode(s, node); !ok {
 		return fact.Nof("%s", why)
