@@ -12,22 +12,21 @@ import (
 )
 
 var (
-	// gnuLine is "DIGEST  NAME" or "DIGEST *NAME", as sha256sum prints it, or the digest alone.
+	// gnuLine matches "DIGEST  NAME" or "DIGEST *NAME", as sha256sum prints it, or a bare digest.
 	gnuLine = regexp.MustCompile(`^(?:[Ss][Hh][Aa](?:256|512):)?([0-9A-Fa-f]{32,128})(?:\s+\*?(.*))?$`)
-	// bsdLine is "SHA256 (NAME) = DIGEST", as BSD's sha256 prints it (Fedora, Rocky);
-	// openssl leaves out the spaces and may write SHA2-256.
+	// bsdLine matches "SHA256 (NAME) = DIGEST", the BSD format that Fedora and Rocky use. openssl
+	// omits the spaces and may write SHA2-256.
 	bsdLine = regexp.MustCompile(`^([A-Za-z0-9/-]+) ?\((.+)\) ?= ?([0-9A-Fa-f]{32,128})$`)
 	sha2    = regexp.MustCompile(`^(?i:sha(?:2-)?(?:256|512))$`)
 )
 
-// checksum is one line of a list. One of another kind than SHA-256 and SHA-512 only tells
-// that the file is listed.
+// checksum is one line of a checksum list. For an algorithm other than SHA-256 or SHA-512, only
+// name is set.
 type checksum struct{ name, sha256, sha512 string }
 
-// fromList returns the digests that a list of checksums gives the file at a path of the
-// same server. A list of one file is believed whatever it calls the file: the address
-// often names the latest build, and the list the build itself. At worst the digest is
-// another file's, and the image is refused.
+// fromList returns the digests that a checksum list has for file, a path on the same server. If the
+// list has only one file, its name is ignored: the URL often says "latest", while the list names
+// the exact build. At worst the digest belongs to another file, and the image is refused.
 func fromList(r io.Reader, file string) (Digests, error) {
 	text, err := io.ReadAll(r)
 	if err != nil {
@@ -71,7 +70,8 @@ func fromList(r io.Reader, file string) (Digests, error) {
 	return d, nil
 }
 
-// readChecksum reads one line of a list; many lists have comments and signatures too.
+// readChecksum parses one line of a list. ok is false for other lines, such as comments and
+// signatures.
 func readChecksum(line string) (c checksum, ok bool) {
 	digest, known := "", true
 	if m := bsdLine.FindStringSubmatch(line); m != nil {
@@ -89,9 +89,8 @@ func readChecksum(line string) (c checksum, ok bool) {
 	return c, digest != ""
 }
 
-// chooseName returns the name in a list that means the file at a path: the only one, or
-// the one that agrees with most of the path. Lists of whole folders have several files of
-// one name.
+// chooseName picks the name in a checksum list that refers to file: the only name, or the longest
+// match of the path's end. A list for a whole tree can have several files with the same base name.
 func chooseName(names []string, file string) (string, bool) {
 	if len(names) == 1 {
 		return names[0], true

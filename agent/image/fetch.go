@@ -14,65 +14,64 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// Seen is what is known of a file before most of it is there.
+// Seen is what is known about a file from its first bytes.
 type Seen struct {
 	Head
-	// Bytes is its size as published, 0 when not known; Done is how much is there.
+	// Bytes is the published size, or 0 if unknown. Done is the number of bytes received.
 	Bytes, Done int64
 }
 
-// Progress is how far a fetch is.
+// Progress is the progress of a fetch.
 type Progress struct {
-	// Done and Total are in bytes; Total is 0 when not known.
+	// Done and Total are in bytes. Total is 0 if unknown.
 	Done, Total int64
-	// From is who sends: "its source", or a host's name.
+	// From names the sender: "its source", or a host's name.
 	From string
 }
 
-// Job is a file to fetch.
+// Job describes a file to fetch.
 type Job struct {
 	Source *homelabv1.ImageSource
 	To     Folder
-	// Peers have the file or are getting it, best first. Without a digest none is
-	// asked: nothing could be told of what they send.
+	// Peers are the hosts that have the file or are fetching it, best first. They are used only if
+	// the digest is known, because their data could not be verified otherwise.
 	Peers []Peer
-	// WAN is whether the file may be read from its source.
+	// WAN allows downloading the file from its source.
 	WAN bool
-	// Refresh is whether the source is read although a file of its address is there, when
-	// nothing is known of the file that it has now.
+	// Refresh downloads the file again even if a file from the same URL exists. It applies only if
+	// Source has no digest.
 	Refresh bool
-	// Check judges what is known of the file before it is fetched, and says how many
-	// bytes it may have (negative: what is free on the file system); its error ends
-	// the fetch. Nil is a check of what is free there.
+	// Check inspects the file's first bytes, and returns its maximum size in bytes. A negative
+	// size, or a nil Check, means the free space on the file system. An error ends the fetch.
 	Check func(Seen) (allowed int64, err error)
-	// Progress is told often how far it is; nil is nobody.
+	// Progress receives frequent progress updates. It may be nil.
 	Progress func(Progress)
-	// Wrong is told that a peer sent bytes that are not the file's, and why; nil is
-	// nobody. It is not to be asked again in this run.
+	// Wrong is called with the reason when a peer has sent wrong data, so that the peer is not
+	// asked again in this run. It may be nil.
 	Wrong func(peer, text string)
 }
 
-// readsSource returns whether the source is read whatever is there.
+// readsSource reports whether the file must be downloaded even if a local copy exists.
 func (j Job) readsSource() bool {
 	return j.Refresh && j.Source.GetSha256() == "" && j.Source.GetSha512() == ""
 }
 
-// fetch is one Fetch at work.
+// fetch holds the state of one Fetch call.
 type fetch struct {
 	Job
 	s     *Store
 	p     *part
 	proof homelabv1.Verification
-	url   string // who gave the file, for its record
-	alone bool   // each source gives the whole file or nothing: one of them lies
+	url   string // where the file came from, for its record
+	alone bool   // do not mix data from several sources, because one of them sent wrong data
 	out   map[string]bool
 	why   reasons
 }
 
-// Fetch makes sure that the file is in the folder, and gives it. changed is whether
-// anything had to be written, from whom its bytes come. What is not what its
-// checksum says, or no image, is not kept: Refused. After Unavailable the part that
-// is there stays when it can be gone on from.
+// Fetch ensures that the file is in the folder, and returns it. changed reports whether anything
+// was written, and from names the senders. Fetch discards a file that has the wrong checksum or is
+// not an image, and returns ErrRefused. After ErrUnavailable, it keeps the partial download if that
+// can be resumed.
 func (s *Store) Fetch(ctx context.Context, job Job) (img Image, changed bool, from string, err error) {
 	src := job.Source
 	if !nameRE.MatchString(src.GetName()) {
@@ -103,7 +102,7 @@ func (s *Store) Fetch(ctx context.Context, job Job) (img Image, changed bool, fr
 		return Image{}, false, "", err
 	}
 	if img, ok := Find(src, job.To); ok && !job.readsSource() {
-		s.closePart(p, false, false) // another host of its storage brought it
+		s.closePart(p, false, false) // another host on the same storage has fetched it
 		return img, false, "", nil
 	}
 	f := &fetch{Job: job, s: s, p: p, proof: proof, out: make(map[string]bool)}
@@ -118,15 +117,15 @@ func (s *Store) Fetch(ctx context.Context, job Job) (img Image, changed bool, fr
 	s.closePart(p, err == nil, keep)
 	if err != nil {
 		if !keep && made {
-			_ = os.Remove(job.To.Local) // only when it is empty
+			_ = os.Remove(job.To.Local) // succeeds only if the folder is empty
 		}
 		return Image{}, true, "", fmt.Errorf("image %s: %w", src.GetName(), err)
 	}
-	_ = s.dropParts(job.To, src.GetName(), true) // else they are dropped next time
+	_ = s.dropParts(job.To, src.GetName(), true) // the next fetch tries again
 	return img, true, strings.Join(p.from, ", "), nil
 }
 
-// madeFolder makes a folder and says whether it had to.
+// madeFolder creates a folder if it is missing, and reports whether it was.
 func madeFolder(dir string) (bool, error) {
 	if _, err := os.Stat(dir); err == nil {
 		return false, nil
@@ -134,7 +133,7 @@ func madeFolder(dir string) (bool, error) {
 	return true, os.MkdirAll(dir, 0o755)
 }
 
-// expected is what the file must have, and what stands behind that.
+// expected returns the digests that the file must have, and how they were obtained.
 func (s *Store) expected(ctx context.Context, job Job) (Digests, homelabv1.Verification, error) {
 	src := job.Source
 	want, err := digestsOf(src)
@@ -173,7 +172,7 @@ func (f *fetch) run(ctx context.Context) (Image, error) {
 	return Image{}, errdefs.Errorf(errdefs.ErrUnavailable, "%s; the other hosts did not send it: %s", ofTotal(done, total), f.why)
 }
 
-// ofTotal is how much of a file is there, as people read it.
+// ofTotal formats the received and total size for a message.
 func ofTotal(done, total int64) string {
 	if total == 0 {
 		return human.Size(done) + " of an unknown size"
@@ -181,7 +180,7 @@ func ofTotal(done, total int64) string {
 	return human.Size(done) + " of " + human.Size(total)
 }
 
-// reasons are why those who were asked did not give the file, each once.
+// reasons holds the latest error from each source or peer that did not deliver the file.
 type reasons []reason
 
 type reason struct {
@@ -199,7 +198,7 @@ func (r *reasons) add(who string, err error) {
 	*r = append(*r, reason{who, err})
 }
 
-// of is why who did not give it; nil when nobody asked.
+// of returns the error from who, or nil if there is none.
 func (r reasons) of(who string) error {
 	for _, one := range r {
 		if one.who == who {
@@ -217,7 +216,8 @@ func (r reasons) String() string {
 	return strings.Join(out, "; ")
 }
 
-// kind is Refused when anybody refused, NotFound when nobody had it.
+// kind returns ErrRefused if any sender was refused, ErrNotFound if none had the file, and
+// ErrUnavailable otherwise.
 func (r reasons) kind() errdefs.Kind {
 	missing := 0
 	for _, one := range r {
@@ -234,13 +234,14 @@ func (r reasons) kind() errdefs.Kind {
 	return errdefs.ErrUnavailable
 }
 
-// errChecked is what Check says: nobody else will have another file.
+// errChecked wraps an error from Job.Check. It ends the fetch, because every sender has the same
+// file.
 type errChecked struct{ error }
 
 func (e errChecked) Unwrap() error { return e.error }
 
-// SourceFault says whether a fetch failed because of what its sources gave, so that
-// another host would get no better from them. What lies in files is each host's own.
+// SourceFault reports whether a fetch failed because of the data from its sources, so that another
+// host would fail too. It is false for file: sources, which differ from host to host.
 func SourceFault(src *homelabv1.ImageSource, err error) bool {
 	if errors.As(err, new(errChecked)) {
 		return false
@@ -253,7 +254,7 @@ func SourceFault(src *homelabv1.ImageSource, err error) bool {
 	return errors.Is(err, errdefs.ErrRefused)
 }
 
-// allowed is how many bytes the file may have.
+// allowed returns the maximum size of the file in bytes.
 func (f *fetch) allowed(seen Seen) (int64, error) {
 	if f.Check == nil {
 		free, err := freeIn(f.To)
@@ -273,8 +274,8 @@ func (f *fetch) allowed(seen Seen) (int64, error) {
 	return n, err
 }
 
-// judge says whether what is there is the file, and gives it its name if so. The
-// second result is how it is not what the digest says.
+// judge verifies the completed download, and stores it under its final name if it is correct. The
+// second result describes a digest mismatch.
 func (f *fetch) judge() (Image, string, error) {
 	got := f.p.digests()
 	if text := f.p.want.differs(got); text != "" {
@@ -285,7 +286,7 @@ func (f *fetch) judge() (Image, string, error) {
 	if err != nil {
 		return Image{}, "", err
 	}
-	// Only now is known for certain what a compressed file holds.
+	// Check the size again: only now is the content of a compressed file known for certain.
 	if _, err := f.allowed(Seen{Head: head, Bytes: size, Done: size}); err != nil {
 		return Image{}, "", err
 	}
@@ -293,8 +294,8 @@ func (f *fetch) judge() (Image, string, error) {
 	return img, "", err
 }
 
-// keep gives the file its name. The record is written first: a record without a
-// file says nothing, but a file without a record would lie there for ever.
+// keep renames the download to its final name. It writes the record first: a record without a file
+// is ignored, but a file without a record could stay forever.
 func (f *fetch) keep(got Digests, head Head, size int64) (Image, error) {
 	f.p.settle()
 	file := fmt.Sprintf("%s-%s.%s", f.p.name, got.SHA256[:12], head.Format)
@@ -330,7 +331,7 @@ func (f *fetch) keep(got Digests, head Head, size int64) (Image, error) {
 	if err := os.Rename(f.p.path, img.local); err != nil {
 		return Image{}, err
 	}
-	_ = os.Remove(f.p.side) // one without a part says nothing
+	_ = os.Remove(f.p.side) // a sidecar without its part is ignored
 	img.Record = rec
 	return img, errors.Join(durable.Sync(filepath.Dir(img.local)), durable.Sync(f.To.Local))
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// headBytes is how much of a file's beginning tells what it is.
+// headBytes is how many leading bytes are used to identify a file.
 const headBytes = 64 << 10
 
-// Formats, as records and protos have them.
+// Format names, as used in records and protos.
 const (
 	formatQcow2 = "qcow2"
 	formatRaw   = "raw"
@@ -20,21 +20,21 @@ const (
 	formatISO   = "iso"
 )
 
-// Head is what the beginning of a file tells of it.
+// Head describes a file, based on its first bytes.
 type Head struct {
-	// Format is qcow2, raw, vmdk or iso; of a compressed file that of what is in it,
-	// and empty when its first 64 KiB do not tell.
+	// Format is qcow2, raw, vmdk or iso. For a compressed file it is the format of the content, or
+	// empty if the first 64 KiB do not show it.
 	Format string
 	// Compression is gz, xz, zst or bz2, or empty.
 	Compression string
-	// VirtualBytes is the size of the disk in it, 0 when not known.
+	// VirtualBytes is the virtual size of the disk, or 0 if unknown.
 	VirtualBytes int64
-	// UnpackedBytes is the size of what is in a compressed file, 0 when not known.
+	// UnpackedBytes is the uncompressed size of a compressed file, or 0 if unknown.
 	UnpackedBytes int64
 }
 
-// archives are beginnings of files that may hold an image but are none, and that
-// are not unpacked here.
+// archives lists the signatures of archive formats that may contain an image, but that this package
+// does not unpack.
 var archives = []struct {
 	at          int
 	magic, what string
@@ -42,9 +42,9 @@ var archives = []struct {
 	{0, "PK\x03\x04", "zip"}, {0, "7z\xbc\xaf", "7z"}, {257, "ustar", "tar"}, {0, "Rar!", "rar"}, {0, "\x04\x22\x4d\x18", "lz4"},
 }
 
-// readHead tells what a file is from its first 64 KiB (all of it when it is
-// shorter) and its size, 0 when that is not known. It takes any bytes: they come
-// from the network. What is no image is Refused.
+// readHead identifies a file from its first 64 KiB (or all of a shorter file) and its size, which
+// is 0 if unknown. It must cope with arbitrary bytes, because they come from the network. It
+// returns ErrRefused if the file is not an image.
 func readHead(head []byte, size int64, iso bool) (Head, error) {
 	head = head[:min(len(head), headBytes)]
 	if len(head) == 0 {
@@ -67,8 +67,8 @@ func readHead(head []byte, size int64, iso bool) (Head, error) {
 		return Head{}, err
 	}
 	if len(inner) < headBytes {
-		// The first 64 KiB were packed too well to hold 64 KiB of what is in them: what
-		// is inside is judged when all of it is there.
+		// The first 64 KiB unpack to less than 64 KiB, so the content is checked when the file is
+		// complete.
 		return h, nil
 	}
 	in, err := readPlain(inner, h.UnpackedBytes, false)
@@ -79,9 +79,8 @@ func readHead(head []byte, size int64, iso bool) (Head, error) {
 	return h, nil
 }
 
-// readPlain tells the format of a file that is not compressed, from its content
-// and never from its name. Proxmox takes whatever it does not know for a raw disk
-// and imports an error page or an empty file without a word.
+// readPlain identifies an uncompressed file by its content, never by its name. Proxmox treats any
+// unknown file as a raw disk, and would silently import an error page or an empty file.
 func readPlain(head []byte, size int64, iso bool) (Head, error) {
 	if iso {
 		return readISO(head, size)
@@ -111,7 +110,7 @@ func readPlain(head []byte, size int64, iso bool) (Head, error) {
 	return Head{Format: formatRaw, VirtualBytes: max(size, gptSize(head))}, nil
 }
 
-// isoMagic is where the first volume descriptor of an ISO 9660 file has its name.
+// isoMagic is the offset of the identifier in the first ISO 9660 volume descriptor.
 const isoMagic = 32769
 
 func readISO(head []byte, size int64) (Head, error) {
@@ -125,15 +124,15 @@ func at(b []byte, offset int, magic string) bool {
 	return len(b) >= offset+len(magic) && string(b[offset:offset+len(magic)]) == magic
 }
 
-// gptSize is the size of the disk that a GPT says it stands on, in bytes, 0 when
-// there is none: the size of a raw disk that is still packed.
+// gptSize returns the disk size in bytes that a GPT header implies, or 0 if there is no GPT. It
+// gives the size of a raw disk that is still compressed.
 func gptSize(head []byte) int64 {
 	for _, sector := range []int64{512, 4096} {
 		h := int(sector)
 		if !at(head, h, "EFI PART") || len(head) < h+40 {
 			continue
 		}
-		// The backup header lies in the last sector.
+		// The backup header is in the last sector.
 		last := binary.LittleEndian.Uint64(head[h+32:])
 		if last < 1<<40 {
 			return (int64(last) + 1) * sector //nolint:gosec // it is below 2^40
@@ -142,8 +141,8 @@ func gptSize(head []byte) int64 {
 	return 0
 }
 
-// isHTML says whether this is the beginning of a web page: mirrors and logins
-// answer with one where a file should be.
+// isHTML reports whether head starts like a web page. Mirrors and login portals often send a page
+// instead of the file.
 func isHTML(head []byte) bool {
 	start := bytes.TrimLeft(bytes.TrimPrefix(head, []byte("\xef\xbb\xbf")), " \t\r\n")
 	start = bytes.ToLower(start[:min(len(start), 16)])
@@ -155,8 +154,8 @@ func isHTML(head []byte) bool {
 	return false
 }
 
-// readQcow2 refuses an image that is not whole in itself. Such a header can name
-// any file of the host as its backing file, whose content the guest would then read.
+// readQcow2 parses a qcow2 header, and refuses an image that is not self-contained. Such an image
+// could name any file on the host as its backing file, and the guest could then read that file.
 func readQcow2(head []byte) (Head, error) {
 	if len(head) < 72 {
 		return Head{}, errdefs.Errorf(errdefs.ErrRefused, "its qcow2 header is incomplete")
@@ -194,8 +193,8 @@ func readQcow2(head []byte) (Head, error) {
 
 var errExternal = errdefs.Errorf(errdefs.ErrRefused, "it is a qcow2 image whose data lies in another file")
 
-// checkExtensions walks the header extensions, which may name a data file or hold
-// a key of LUKS. QEMU keeps them in the first cluster; nobody fills 64 KiB.
+// checkExtensions refuses header extensions that name an external data file or hold a LUKS key.
+// QEMU keeps extensions in the first cluster, and no real image fills 64 KiB with them.
 func checkExtensions(head []byte, from int) error {
 	const dataFile, crypto = 0x44415441, 0x0537be77
 	for len(head) >= from+8 {
@@ -217,7 +216,7 @@ func checkExtensions(head []byte, from int) error {
 	return nil
 }
 
-// headOf tells what a whole file is.
+// headOf identifies a complete file.
 func headOf(r io.ReaderAt, size int64, iso bool) (Head, error) {
 	buf := make([]byte, headBytes)
 	n, err := r.ReadAt(buf, 0)
@@ -228,7 +227,7 @@ func headOf(r io.ReaderAt, size int64, iso bool) (Head, error) {
 	if err != nil || h.Compression == "" {
 		return h, err
 	}
-	// A compressed file tells only now for certain what is in it.
+	// The content of a compressed file can be identified for certain only now that it is complete.
 	inner, err := beginning(h.Compression, io.NewSectionReader(r, 0, size))
 	if err != nil {
 		return h, err

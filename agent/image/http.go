@@ -20,15 +20,14 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// newClient makes the client for addresses of a Spec. Proxies come from the
-// agent's environment, which its unit sets.
+// newClient returns the HTTP client for URLs in a Spec. It takes proxies from the agent's
+// environment, which the systemd unit sets.
 func newClient() *http.Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
-	// A disk image is not text; asking for gzip would hide its length.
+	// Do not ask for gzip: it would hide the image's length.
 	transport.DisableCompression = true
-	// One connection for one answer: only then can be told whether a server goes on
-	// past the length that it states. HTTP/2 would bring nothing to a single file, and
-	// must not be offered either: a server that speaks it then does.
+	// Use one connection per response, so that data past the Content-Length can be detected. HTTP/2
+	// does not help with a single file, and must not be offered, or servers would use it.
 	transport.DisableKeepAlives = true
 	transport.Protocols = new(http.Protocols)
 	transport.Protocols.SetHTTP1(true)
@@ -42,7 +41,7 @@ func newClient() *http.Client {
 		}
 		return newLine(conn), nil
 	}
-	// Without a proxy in between; with one net/http encrypts by itself.
+	// This is used only without a proxy. With a proxy, net/http sets up TLS itself.
 	transport.DialTLSContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
 		if err != nil {
@@ -63,14 +62,14 @@ func newClient() *http.Client {
 	return &http.Client{Transport: transport, CheckRedirect: checkRedirect}
 }
 
-// digestKnown is the context key of a request whose answer is compared with a digest.
+// digestKnown is a context key that marks a request whose response is verified against a digest.
 type digestKnown struct{}
 
-// errDowngrade: a file whose digest is not known would come over http.
+// errDowngrade is returned when a file without a known digest would be redirected to http.
 var errDowngrade = errdefs.Errorf(errdefs.ErrRefused, "it redirects from https to http, which is not safe")
 
-// checkRedirect keeps an https address from ending at an http one, unless a digest
-// proves what comes: download servers pass their users on to mirrors.
+// checkRedirect forbids a redirect from https to http unless the content is verified by a digest.
+// Download servers often redirect to http mirrors.
 func checkRedirect(req *http.Request, via []*http.Request) error {
 	if len(via) >= 10 {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "it redirected ten times")
@@ -81,22 +80,21 @@ func checkRedirect(req *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// incoming is a file as a source sends it.
+// incoming is a file that a source is sending.
 type incoming struct {
 	body io.ReadCloser
-	// from is the first byte that is sent.
+	// from is the offset of the first byte in body.
 	from int64
-	// total is the size of the whole in bytes, 0 when not known.
+	// total is the size of the whole file in bytes, or 0 if unknown.
 	total int64
 	// etag is the strong ETag, or empty.
 	etag string
-	// goesOn says, after the end of body, whether more was sent than was stated.
+	// goesOn reports whether the server sent more than it announced. Call it after body has ended.
 	goesOn func() bool
 }
 
-// get asks for a file from an offset on. The answer may begin at 0 all the same,
-// when the server cannot do that or the file is not the one of that ETag any more
-// (which may be empty: then whatever the server has is taken).
+// get requests a file from offset on. The response may still start at 0, if the server does not
+// support ranges or the file no longer has the ETag. An empty etag accepts any version of the file.
 func (s *Store) get(ctx context.Context, address string, offset int64, etag string) (*incoming, error) {
 	if !strings.HasPrefix(address, "http://") && !strings.HasPrefix(address, "https://") {
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "address %s: only file:, http: and https: are known", Masked(address))
@@ -141,7 +139,7 @@ func (s *Store) get(ctx context.Context, address string, offset int64, etag stri
 	return in, nil
 }
 
-// answered reads the header of an answer.
+// answered interprets the status and headers of a response.
 func answered(resp *http.Response, offset int64) (*incoming, error) {
 	in := &incoming{total: max(resp.ContentLength, 0)}
 	if e := resp.Header.Get("ETag"); strings.HasPrefix(e, `"`) {
@@ -169,16 +167,16 @@ func answered(resp *http.Response, offset int64) (*incoming, error) {
 	return nil, &statusError{text: "the server answers " + resp.Status}
 }
 
-// errOtherRange: the server has no such range, or sent another one.
+// errOtherRange means that the server rejected the requested range, or sent a different one.
 var errOtherRange = errdefs.Errorf(errdefs.ErrUnavailable, "the server sends another range of the file than was asked for")
 
-// statusError is an answer that asking again will not change.
+// statusError is an HTTP status that a retry will not change.
 type statusError struct{ text string }
 
 func (e *statusError) Error() string { return e.text }
 func (e *statusError) Unwrap() error { return errdefs.ErrUnavailable }
 
-// contentRange reads "bytes FROM-TO/TOTAL"; TOTAL may be * and is 0 then.
+// contentRange parses "bytes FROM-TO/TOTAL". It returns a total of 0 for "*".
 func contentRange(s string) (from, to, total int64, err error) {
 	rest, ok := strings.CutPrefix(s, "bytes ")
 	span, size, ok2 := strings.Cut(rest, "/")
@@ -197,14 +195,14 @@ func contentRange(s string) (from, to, total int64, err error) {
 	return from, to, total, err
 }
 
-// cause is an error of net/http or net/url without the address that it quotes,
-// which may hold a password or a signature.
+// cause strips the URL from an error of net/http or net/url, because the URL may contain a password
+// or a signature.
 func cause(err error) error {
 	var ue *url.Error
 	if !errors.As(err, &ue) {
 		return plain(err)
 	}
-	// Of these two net/http quotes the whole address in the text.
+	// For these two errors, net/http quotes the whole URL in the message.
 	switch text := ue.Err.Error(); {
 	case strings.HasPrefix(text, "failed to parse Location header"):
 		return errors.New("it redirects to an invalid URL")
@@ -214,8 +212,8 @@ func cause(err error) error {
 	return plain(ue.Err)
 }
 
-// plain is err, but for what a connection says of being closed on this side, which is no
-// reason.
+// plain replaces net.ErrClosed, which only says that our side closed the connection, with a neutral
+// message.
 func plain(err error) error {
 	if errors.Is(err, net.ErrClosed) {
 		return errors.New("the connection ended")
@@ -223,11 +221,11 @@ func plain(err error) error {
 	return err
 }
 
-// watched ends a transfer that stands still. Only reading counts: who reads may
-// take its time.
+// watched is a body that cancels a stalled transfer. Only the time spent inside Read counts, so the
+// caller may be slow.
 type watched struct {
 	body   io.ReadCloser
-	ctx    context.Context // of this one request, to tell why it ended
+	ctx    context.Context // the request's context, which holds the cause of a cancellation
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 	limit  time.Duration
@@ -242,11 +240,12 @@ func (w *watched) Read(p []byte) (int, error) {
 	w.timer.Reset(w.limit)
 	n, err := w.body.Read(p)
 	w.timer.Stop()
-	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, errdefs.ErrRefused) { // a peer takes back what it sent
+	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, errdefs.ErrRefused) { // with ErrRefused, a peer withdraws the data it sent
 		if cause := context.Cause(w.ctx); cause != nil {
 			err = cause
 		}
-		// Also a connection that was cut: io.ReadFull must not take it for the end.
+		// This also hides io.ErrUnexpectedEOF, so that a cut connection is not mistaken for the end
+		// of the file.
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "after a part of it: %v", plain(err))
 	}
 	return n, err
@@ -259,13 +258,13 @@ func (w *watched) Close() error {
 	return err
 }
 
-// line counts what comes over a connection that carries one answer, because
-// net/http hides what a server sends past its stated length.
+// line is a connection for one response that counts the bytes received. net/http hides any data
+// that a server sends past its Content-Length.
 type line struct {
 	net.Conn
 	mu     sync.Mutex
-	begin  []byte // the answer's header so far, nil when it was seen whole
-	header int64  // its length
+	begin  []byte // the response header so far; nil once it is complete
+	header int64  // length of the header
 	got    int64
 	closed chan struct{}
 	once   sync.Once
@@ -301,11 +300,11 @@ func (l *line) count(p []byte) {
 	}
 }
 
-// lastLook is how long a connection is listened to after the last byte that was
-// stated. A server that keeps its word has closed it by then.
+// lastLook is how long Close waits for data past the announced length. A correct server has closed
+// the connection by then.
 const lastLook = 200 * time.Millisecond
 
-// Close listens once more before it closes.
+// Close checks for extra data, and then closes the connection.
 func (l *line) Close() error {
 	l.once.Do(func() {
 		defer close(l.closed)
@@ -318,7 +317,7 @@ func (l *line) Close() error {
 	return l.Conn.Close()
 }
 
-// wentOn says whether more came than the answer's header and a body of that length.
+// wentOn reports whether the server sent more than the header and a body of the given length.
 func (l *line) wentOn(body int64) bool {
 	select {
 	case <-l.closed: // net/http closes it after the last byte of the body

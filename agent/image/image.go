@@ -1,20 +1,20 @@
-// Package image keeps verified disk images and ISO files on a host. It fetches them from a
-// file, over HTTP and from other hosts, checks them, and remembers their digest beside them.
-// Which image a guest needs, and when, is decided elsewhere.
+// Package image stores verified disk images and ISO files on a host. It fetches them from local
+// files, over HTTP and from other hosts, verifies them, and records their digests next to them.
+// Other packages decide which image a guest needs, and when.
 //
-// The file is kept as it was published, in template/homelab of a directory storage (an ISO
-// file in template/iso), named by its digest. A compressed image is unpacked beside it.
+// A file is stored as published and named by its digest, in template/homelab of a directory storage
+// (template/iso for an ISO file). A compressed image is unpacked next to it.
 //
-// A transfer writes a part (.NAME-KEY.part) and a sidecar with the number of synced bytes and
-// their hash. After a crash it goes on from there only if the bytes still have that hash.
-// Other agents can read the part while it grows. The part gets its name when this host's own
-// hash of the whole file is the expected digest. Until then nothing that a server or another
-// agent says is believed. A transfer from a server is continued only with a checksum or a
-// strong ETag, since nothing else proves that it is still the same file.
+// A transfer writes a part (.NAME-KEY.part), and a sidecar with the number of synced bytes and
+// their hash. After a crash, the transfer resumes only if those bytes still have that hash. Other
+// agents can read the part while it grows. The part gets its final name only when this host has
+// hashed the whole file and found the expected digest. Until then, no claim from a server or
+// another agent is trusted. A download from a server is resumed only with a checksum or a strong
+// ETag, because nothing else proves that the file is unchanged.
 //
-// If another agent sent wrong bytes, they are dropped. If they came from one agent alone, it is
-// not asked again in this run. A redirect from https to http is followed only if a digest
-// proves the content.
+// Wrong data from other agents is discarded. If it came from a single agent, that agent is not
+// asked again in this run. A redirect from https to http is followed only if a digest verifies the
+// content.
 package image
 
 import (
@@ -34,26 +34,26 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 )
 
-// Folder is where the images of one storage lie.
+// Folder is the folder that holds one storage's images.
 type Folder struct {
 	// Storage is the storage's id.
 	Storage string
-	// Host is the folder as the host names it, Local as this process does.
+	// Host is the folder's path on the host. Local is that path with the host's root prepended.
 	Host, Local string
 
-	isoHost, isoLocal string // the same of its folder for ISO files
+	isoHost, isoLocal string // the same two paths for the ISO folder
 }
 
-// FolderOf gives the folder for images on a directory storage: one of our own,
-// which Proxmox does not list and nobody cleans. isoFolder is where the storage keeps ISO
-// files; empty is Proxmox's usual folder.
+// FolderOf returns the image folder on a directory storage. It is our own folder, which Proxmox
+// does not list and nothing else cleans. isoFolder is the storage's ISO folder, or empty for
+// Proxmox's default.
 func FolderOf(root, storage, storagePath, isoFolder string) Folder {
 	host := filepath.Join("/", storagePath, "template", "homelab")
 	iso := cmp.Or(isoFolder, filepath.Join("/", storagePath, "template", "iso"))
 	return Folder{Storage: storage, Host: host, Local: filepath.Join(root, host), isoHost: iso, isoLocal: filepath.Join(root, iso)}
 }
 
-// files is where whole files lie: ISO files where Proxmox looks for them.
+// files returns the folder for complete files. ISO files go where Proxmox looks for them.
 func (f Folder) files(iso bool) Folder {
 	if !iso {
 		return f
@@ -62,39 +62,38 @@ func (f Folder) files(iso bool) Folder {
 	return f
 }
 
-// Store fetches images and passes them on. It may be used by several goroutines.
+// Store fetches images and serves them to other hosts. It is safe for concurrent use.
 type Store struct {
-	// Received gets the number of bytes that came, and whether an image's own source sent them. It is
-	// set before the first fetch; nil is nobody.
+	// Received is called with the number of bytes received, and whether they came from the image's
+	// source rather than a peer. Set it before the first fetch. It may be nil.
 	Received func(bytes int, origin bool)
 
 	files  Roots
 	client *http.Client
-	stall  time.Duration // longest silence of who sends
-	every  time.Duration // how often it is noted how far a part is
-	// patience is how long peers are asked again that have nothing for us yet, lull
-	// that when they gave something and have no more; retry is the pause before
-	// somebody is asked again.
+	stall  time.Duration // how long a sender may be silent
+	every  time.Duration // how often a part's progress is saved
+	// patience is how long to retry peers that have no data yet. lull is how long to retry peers
+	// that sent some data and then ran out. retry is the pause between attempts.
 	patience, lull, retry time.Duration
-	// dry is how long a part that does not grow is passed on: who asks may be the one
-	// that it waits for.
+	// dry is how long a part that has stopped growing is still served. Without this limit, two
+	// hosts could wait for each other.
 	dry                time.Duration
 	sending, receiving *rate.Limiter
 
-	born time.Time // what was written before is another process's
-	tag  string    // of our unpacked copies: another host's may lie beside them
+	born time.Time // older files were written by an earlier process
+	tag  string    // names our unpacked copies, because other hosts may share the folder
 
 	mu       sync.Mutex
 	parts    map[string]*part // by path
 	unpacked map[string]*copyOf
-	using    map[string]int // pulls and unpackings that read a whole file, by path
+	using    map[string]int // number of pulls and unpackings that read each complete file, by path
 	pulls    int
 }
 
-// New makes a Store that reads file: addresses below files only.
+// New returns a Store that reads file: URLs only below the given roots.
 func New(files Roots) *Store {
 	tag := make([]byte, 4)
-	_, _ = rand.Read(tag) // it never fails
+	_, _ = rand.Read(tag) // crypto/rand.Read never fails
 	return &Store{
 		files: files, client: newClient(), born: time.Now(), tag: hex.EncodeToString(tag), stall: time.Minute, every: time.Second, patience: 5 * time.Second, lull: 2 * time.Second, retry: 300 * time.Millisecond,
 		dry:     5 * time.Second,
@@ -103,31 +102,31 @@ func New(files Roots) *Store {
 	}
 }
 
-// Image is one verified file.
+// Image is a verified image file on this host.
 type Image struct {
-	// Path is the file as the host names it.
+	// Path is the file's path on the host.
 	Path string
-	// Volume is an ISO file as Proxmox names it (local:iso/x.iso), else empty.
+	// Volume is the Proxmox volume id of an ISO file (local:iso/x.iso), and empty otherwise.
 	Volume string
-	// Record is what is known of it.
+	// Record is the file's stored metadata.
 	Record Record
 
-	local string // the file, for this process
-	in    Folder // where its record is
+	local string // Path with the host's root prepended
+	in    Folder // the folder that holds the record
 }
 
 var nameRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
-// ours is how the files in our folder are named: NAME-DIGEST.FORMAT, a copy that
-// was unpacked NAME-DIGEST.unpacked.TAG.FORMAT.
+// ours matches the file names in our folder: NAME-DIGEST.FORMAT, and
+// NAME-DIGEST.unpacked.TAG.FORMAT for an unpacked copy.
 var ours = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*-[0-9a-f]{12}(\.[a-z0-9]+)+$`)
 
 const unpackedMark = ".unpacked."
 
-// sweep removes what a killed agent left: unpacked copies that nobody uses, files
-// whose record is gone, and records that were not written to their end.
+// sweep removes what a killed agent left: unused unpacked copies, files without a record, and
+// partly written records.
 func (s *Store) sweep(f Folder) {
-	_ = durable.RemoveTemp(f.Local, s.born) // it is tried again next time
+	_ = durable.RemoveTemp(f.Local, s.born) // the next sweep tries again
 	entries, err := os.ReadDir(f.Local)
 	if err != nil {
 		return
@@ -143,6 +142,6 @@ func (s *Store) sweep(f Folder) {
 		if unpacked := strings.Contains(e.Name(), unpackedMark); unpacked && lockedElsewhere(path) || !unpacked && !os.IsNotExist(err) {
 			continue
 		}
-		_ = os.Remove(path) // it is tried again next time
+		_ = os.Remove(path) // the next sweep tries again
 	}
 }

@@ -14,18 +14,17 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// copyOf is an unpacked copy of an image that is in use, or being made.
+// copyOf is a reference-counted unpacked copy of an image.
 type copyOf struct {
 	users int
-	ready chan struct{} // closed when it is made, or could not be
-	f     *os.File      // has it locked for as long as it is used; nil when there is none
+	ready chan struct{} // closed when unpacking has finished or failed
+	f     *os.File      // holds the file lock while the copy is in use; may be nil
 	err   error
 }
 
-// Importable gives the file that a VM's disk can be made of, as the host names it:
-// the published one, or of a compressed one a copy that is unpacked for this, of at
-// most room bytes (negative: what is free on the file system). It stays until
-// release is called by the last of those who use it at the same time.
+// Importable returns the host path of a file that Proxmox can import as a disk. For a compressed
+// image, it unpacks a temporary copy of at most room bytes (a negative room means the free space).
+// Concurrent callers share the copy, and the last call of release deletes it.
 func (s *Store) Importable(ctx context.Context, img Image, room int64) (path string, release func(), err error) {
 	if img.local == "" {
 		return "", nil, errdefs.Errorf(errdefs.ErrInvalid, "image %s was not found by this store", img.Record.Name)
@@ -51,7 +50,8 @@ func (s *Store) Importable(ctx context.Context, img Image, room int64) (path str
 	return filepath.Join(img.in.Host, name), func() { s.leave(local); done() }, nil
 }
 
-// unpackTo makes the copy, or waits for who makes it, and counts a user more.
+// unpackTo takes a reference to the unpacked copy. It creates the copy, or waits for the goroutine
+// that is creating it.
 func (s *Store) unpackTo(ctx context.Context, img Image, local string, room int64) error {
 	for {
 		s.mu.Lock()
@@ -83,14 +83,14 @@ func (s *Store) unpackTo(ctx context.Context, img Image, local string, room int6
 		if errors.Is(c.err, errdefs.ErrRefused) {
 			return c.err
 		}
-		// Who made it was ended; we are not.
+		// The other goroutine failed or was canceled, so try again.
 		if err := ctx.Err(); err != nil {
 			return err
 		}
 	}
 }
 
-// leave counts a user less; the last one removes the copy.
+// leave drops a reference to an unpacked copy, and deletes the copy after the last reference.
 func (s *Store) leave(local string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,7 +127,7 @@ func (s *Store) unpack(ctx context.Context, img Image, local string, room int64,
 	if err != nil {
 		return err
 	}
-	lock(to) // else another host of this storage sweeps it away
+	lock(to) // keeps other hosts on this storage from sweeping the copy away
 	c.f = to
 	size, err := unpackInto(ctx, to, z, room)
 	if err != nil {
@@ -145,7 +145,7 @@ func (s *Store) unpack(ctx context.Context, img Image, local string, room int64,
 	}
 	if r := img.Record; r.Unpacked != size || !r.Proved {
 		r.unpacked(size)
-		_ = r.write(img.in.Local) // else it is learned again next time
+		_ = r.write(img.in.Local) // on failure, the size is measured again next time
 	}
 	return durable.Sync(img.in.Local)
 }
@@ -173,10 +173,9 @@ func unpackInto(ctx context.Context, to *os.File, z io.Reader, room int64) (int6
 	}
 }
 
-// Prove unpacks a compressed file to its end, once, and keeps nothing of it: only then
-// is known that it can be unpacked, and how large it gets. A raw disk of more than most
-// bytes is Refused, since more of it need not be known; so is what cannot be unpacked.
-// A file that is not compressed gives nothing to prove.
+// Prove unpacks a compressed image once and discards the output, to verify that it unpacks and to
+// learn its size. It returns ErrRefused if unpacking fails, or as soon as a raw disk exceeds most
+// bytes. It does nothing for an uncompressed image.
 func (s *Store) Prove(ctx context.Context, img Image, most int64) (Image, error) {
 	r := img.Record
 	if r.Compression == "" || r.Proved {
@@ -210,12 +209,12 @@ func (s *Store) Prove(ctx context.Context, img Image, most int64) (Image, error)
 		}
 	}
 	img.Record.unpacked(size)
-	_ = img.Record.write(img.in.Local) // else it is learned again next time
+	_ = img.Record.write(img.in.Local) // on failure, the size is measured again next time
 	return img, nil
 }
 
-// Where are the files with that SHA-256, as the host names them: as a disk image and
-// as an ISO file one may be there twice, and what nobody goes on fetching of it.
+// Where returns the host paths of the files with that SHA-256, including abandoned parts. The same
+// content can exist twice, as a disk image and as an ISO file.
 func (s *Store) Where(sha256 string, in Folder) []string {
 	var paths []string
 	for _, r := range records(in) {
@@ -229,9 +228,9 @@ func (s *Store) Where(sha256 string, in Folder) []string {
 	return paths
 }
 
-// Remove removes the files with that SHA-256 and their records, and parts that nobody
-// fetches; what is gone is removed already. While anybody takes or unpacks one, it is Busy. The record goes
-// first: a file without one is swept away.
+// Remove deletes the files with that SHA-256, their records and their abandoned parts. A missing
+// file is not an error. It returns ErrBusy while a file is being read or unpacked. It deletes the
+// record first, because sweep removes a file without a record.
 func (s *Store) Remove(sha256 string, in Folder) error {
 	for _, r := range records(in) {
 		if r.SHA256 != sha256 {
@@ -260,7 +259,7 @@ func (s *Store) Remove(sha256 string, in Folder) error {
 	return nil
 }
 
-// Fetching says whether the file with that digest is being fetched.
+// Fetching reports whether the file with that digest is being fetched.
 func (s *Store) Fetching(sha256 string) bool {
 	return sha256 != "" && s.partOf(Digests{SHA256: sha256}) != nil
 }

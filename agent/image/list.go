@@ -11,16 +11,15 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Digests is what is known of a file's content; empty strings say nothing. They
-// are in lower-case hex.
+// Digests are a file's digests in lower-case hex. An empty string means unknown.
 type Digests struct {
 	SHA256, SHA512 string
 }
 
-// Known is whether there is one.
+// Known reports whether at least one digest is set.
 func (d Digests) Known() bool { return d.SHA256 != "" || d.SHA512 != "" }
 
-// String is the digest as people read it.
+// String formats one of the digests for a message.
 func (d Digests) String() string {
 	if d.SHA256 == "" {
 		return "SHA-512 " + d.SHA512
@@ -28,7 +27,7 @@ func (d Digests) String() string {
 	return "SHA-256 " + d.SHA256
 }
 
-// differs says how what was got is not this, empty when it is.
+// differs describes how got differs from d, or returns "" if it matches.
 func (d Digests) differs(got Digests) string {
 	switch {
 	case d.SHA256 != "" && d.SHA256 != got.SHA256:
@@ -39,7 +38,7 @@ func (d Digests) differs(got Digests) string {
 	return ""
 }
 
-// digestsOf are those that a source gives.
+// digestsOf returns the digests that src specifies.
 func digestsOf(src *homelabv1.ImageSource) (Digests, error) {
 	d := Digests{SHA256: strings.ToLower(src.GetSha256()), SHA512: strings.ToLower(src.GetSha512())}
 	return d, d.check()
@@ -52,17 +51,17 @@ func (d Digests) check() error {
 	return nil
 }
 
-// hexOf says whether s is empty or that many hex digits in lower case.
+// hexOf reports whether s is empty or has exactly that many lower-case hex digits.
 func hexOf(s string, digits int) bool {
 	return s == "" || len(s) == digits && strings.Trim(s, "0123456789abcdef") == ""
 }
 
-// maxList bounds a checksum list, in bytes.
+// maxList is the maximum size of a checksum list, in bytes.
 const maxList = 1 << 20
 
-// Resolve reads the list of checksums of a source and returns the digest that it gives
-// the file, or none if the source has no list. The file's path is that in the source's
-// own address, for its mirrors too.
+// Resolve looks up the image's digests in the source's checksum list, and returns none if the
+// source has no list. It looks the file up by the path of the primary URL, even if a mirror
+// delivers it.
 func (s *Store) Resolve(ctx context.Context, src *homelabv1.ImageSource) (Digests, error) {
 	if src.GetChecksumsUrl() == "" {
 		return Digests{}, nil

@@ -13,25 +13,27 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// On shared storage the agents of several hosts have one folder, and would write one
-// part at once. The agent that adds to a part has it locked, until its process ends.
+// On shared storage, the agents of several hosts use the same folder and could write the same part
+// at once. The agent that writes a part therefore locks it. The lock is released at the latest when
+// that agent exits.
 
-// lockAt lies beyond what any file has: on some file systems (CIFS) nobody else could
-// read what is locked.
+// lockAt is the offset of the locked byte, beyond the end of any file. On some file systems (CIFS),
+// other hosts cannot read a locked range.
 const lockAt = 1 << 62
 
 func lockOf() *unix.Flock_t {
 	return &unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart, Start: lockAt, Len: 1}
 }
 
-// lock takes a file until it is closed, and says whether nobody else has it. Where the
-// file system has no locks there is nobody to ask.
+// lock locks a file until it is closed, and returns false if somebody else holds the lock. It
+// returns true on a file system without locks.
 func lock(f *os.File) bool {
 	err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, lockOf())
 	return !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EACCES)
 }
 
-// lockedElsewhere says whether somebody has a file, who is not this process.
+// lockedElsewhere reports whether another open file, normally of another host, holds the lock on
+// path.
 func lockedElsewhere(path string) bool {
 	f, err := os.Open(path)
 	if err != nil {
@@ -42,8 +44,8 @@ func lockedElsewhere(path string) bool {
 	return unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, l) == nil && l.Type != unix.F_UNLCK
 }
 
-// isAt says whether an open file is still the one at a path: the agent that had it may
-// have renamed or removed it.
+// isAt reports whether f is still the file at path. The agent that held the lock may have renamed
+// or removed it.
 func isAt(f *os.File, path string) bool {
 	open, err := f.Stat()
 	if err != nil {
@@ -53,20 +55,20 @@ func isAt(f *os.File, path string) bool {
 	return err == nil && os.SameFile(open, there)
 }
 
-// errElsewhere is that another host adds to a part.
+// errElsewhere means that another host is writing the part.
 type errElsewhere struct{ path string }
 
 func (e errElsewhere) Error() string { return "another host fetches to " + e.path }
 
-// elsewhere waits for as long as a part that another host adds to grows, and tells how
-// far it is.
+// elsewhere waits while another host writes a part, and reports its progress. It fails if the part
+// stops growing.
 func (s *Store) elsewhere(ctx context.Context, job Job, path string) error {
 	size, last, wait := int64(-1), time.Now(), s.retry
 	if !job.WAN {
-		wait *= 8 // who may read the source goes first: the others would wait for it, with the part
+		wait *= 8 // let a host that may use the source take over first; others would only hold the part and wait
 	}
 	for lockedElsewhere(path) {
-		// What another host sees of a file may be old, on NFS by up to a minute.
+		// The size that this host sees may be stale, on NFS by up to a minute.
 		if st, err := os.Stat(path); err == nil && st.Size() != size {
 			size, last = st.Size(), time.Now()
 			if job.Progress != nil {

@@ -22,32 +22,32 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// sidecar is what is remembered of a part, in a file beside it. The part's first
-// Done bytes were on the disk before it was written.
+// sidecar is the resume state of a part, stored in a file next to it. The part's first Done bytes
+// are synced before the sidecar is written.
 type sidecar struct {
 	Name string `json:"name"`
 	Type string `json:"type,omitempty"`
-	// Origin is the hash of the address that ETag is of: it may hold a password.
+	// Origin is the hash of the URL that ETag belongs to. The URL itself may contain a password.
 	Origin string `json:"origin,omitempty"`
 	ETag   string `json:"etag,omitempty"`
-	// SHA256 and SHA512 are what the whole is to have; empty when not known.
+	// SHA256 and SHA512 are the expected digests of the whole file, or empty if unknown.
 	SHA256 string   `json:"sha256,omitempty"`
 	SHA512 string   `json:"sha512,omitempty"`
-	Total  int64    `json:"total,omitempty"` // size of the whole, 0 when not known
+	Total  int64    `json:"total,omitempty"` // size of the whole file; 0 if unknown
 	Done   int64    `json:"done"`
 	Sum    string   `json:"sum"`            // SHA-256 of the first Done bytes
-	From   []string `json:"from,omitempty"` // who gave them
+	From   []string `json:"from,omitempty"` // the senders of those bytes
 }
 
 const (
 	partSuffix = ".part"
 	sideSuffix = ".part.json"
-	// partAge is after how long nobody resumes a part any more.
+	// partAge is the age at which a part counts as abandoned.
 	partAge = 7 * 24 * time.Hour
 )
 
-// part is a file that is being fetched: its first done bytes are there. One
-// goroutine adds to it; others may read what is there, and wait for more.
+// part is a file that is being fetched, of which the first done bytes are present. One goroutine
+// appends to it. Others may read the present bytes and wait for more.
 type part struct {
 	path, side string
 	name       string
@@ -55,24 +55,23 @@ type part struct {
 	want       Digests
 	every      time.Duration // how often the sidecar is written
 	f          *os.File
-	h256, h512 hash.Hash // of the first done bytes; h512 is nil when nobody wants it
+	h256, h512 hash.Hash // hashes of the first done bytes; h512 is nil unless it is needed
 
-	// Of the one who adds to it.
+	// Only the appending goroutine uses these fields.
 	origin, etag string
 	from         []string
-	pieces       int // answers that it was put together from
+	pieces       int // number of responses that the data came from
 	saved        time.Time
-	saving       chan struct{} // closed when the sidecar that is being written is
+	saving       chan struct{} // closed when the sidecar write in progress has finished
 
 	mu          sync.Mutex
 	moved       chan struct{} // closed and replaced with each change
 	done, total int64
-	began       int // how often it was begun again
+	began       int // number of restarts
 	over, whole bool
 }
 
-// partKey tells apart parts of one name: by what the whole is to have, or where
-// it comes from.
+// partKey distinguishes parts with the same image name: by the expected digest, or else by the URL.
 func partKey(src *homelabv1.ImageSource, want Digests) string {
 	key := "url " + src.GetUrl()
 	if want.Known() {
@@ -86,9 +85,9 @@ func hashText(s string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// openPart opens the part of a file, with what an earlier fetch left of it as far
-// as that is whole. It is registered until it is closed; a second one is Busy, and one
-// that another host has on shared storage errElsewhere.
+// openPart opens a file's part, and keeps the data of an earlier fetch if it is intact. The part
+// stays registered until closePart. openPart returns ErrBusy if the part is already open, and
+// errElsewhere if another host holds it on shared storage.
 func (s *Store) openPart(ctx context.Context, src *homelabv1.ImageSource, want Digests, to Folder) (*part, error) {
 	base := filepath.Join(to.Local, "."+src.GetName()+"-"+partKey(src, want))
 	p := &part{
@@ -96,7 +95,7 @@ func (s *Store) openPart(ctx context.Context, src *homelabv1.ImageSource, want D
 		moved: make(chan struct{}), total: src.GetBytes(), saved: time.Now(),
 	}
 	if !want.Known() {
-		p.total = 0 // a size that was seen once is no promise
+		p.total = 0 // without a digest, the size may have changed
 	}
 	s.mu.Lock()
 	if s.parts[p.path] != nil {
@@ -105,7 +104,7 @@ func (s *Store) openPart(ctx context.Context, src *homelabv1.ImageSource, want D
 	}
 	s.parts[p.path] = p
 	s.mu.Unlock()
-	// Another host may have removed the folder that it made, in vain.
+	// Another host may have removed the empty folder after its own fetch failed.
 	err := os.MkdirAll(to.Local, 0o755)
 	var f *os.File
 	if err == nil {
@@ -115,7 +114,7 @@ func (s *Store) openPart(ctx context.Context, src *homelabv1.ImageSource, want D
 		_ = f.Close()
 		err = errElsewhere{p.path}
 	}
-	if err != nil { // nothing of it is ours
+	if err != nil { // we do not own the file, so leave it
 		s.mu.Lock()
 		delete(s.parts, p.path)
 		s.mu.Unlock()
@@ -129,7 +128,7 @@ func (s *Store) openPart(ctx context.Context, src *homelabv1.ImageSource, want D
 	return p, nil
 }
 
-// closePart ends it. What is not whole stays only to be resumed.
+// closePart closes a part. It deletes an incomplete part unless keep is set.
 func (s *Store) closePart(p *part, whole, keep bool) {
 	p.settle()
 	if !keep && !whole {
@@ -146,7 +145,7 @@ func (s *Store) closePart(p *part, whole, keep bool) {
 	p.wake()
 }
 
-// load reads back what the sidecar says that is there.
+// load verifies the part's data against its sidecar, and truncates the part to the verified bytes.
 func (p *part) load(ctx context.Context) error {
 	p.fresh()
 	side, ok := readSide(p.side)
@@ -187,7 +186,7 @@ func (p *part) read(ctx context.Context, n int64) error {
 }
 
 func (p *part) hash(b []byte) {
-	_, _ = p.h256.Write(b) // a hash takes everything
+	_, _ = p.h256.Write(b) // a hash never returns an error
 	if p.h512 != nil {
 		_, _ = p.h512.Write(b)
 	}
@@ -206,7 +205,7 @@ func readSide(path string) (sidecar, bool) {
 	return s, err == nil && json.Unmarshal(data, &s) == nil
 }
 
-// restart drops all that is there.
+// restart discards the part's data.
 func (p *part) restart() error {
 	p.settle()
 	p.fresh()
@@ -222,7 +221,7 @@ func (p *part) restart() error {
 	return p.f.Truncate(0)
 }
 
-// wake tells those who wait; mu is held.
+// wake notifies the waiting readers. p.mu must be held.
 func (p *part) wake() {
 	close(p.moved)
 	p.moved = make(chan struct{})
@@ -248,14 +247,14 @@ func (p *part) setTotal(n int64) {
 	p.total = n
 }
 
-// gave notes who the bytes come from.
+// gave records a sender of the part's data.
 func (p *part) gave(who string) {
 	if !slices.Contains(p.from, who) {
 		p.from = append(p.from, who)
 	}
 }
 
-// digests of what is there. SHA-512 is empty when nobody wants it.
+// digests returns the digests of the data so far. SHA512 is empty unless it is needed.
 func (p *part) digests() Digests {
 	d := Digests{SHA256: hex.EncodeToString(p.h256.Sum(nil))}
 	if p.h512 != nil {
@@ -264,10 +263,10 @@ func (p *part) digests() Digests {
 	return d
 }
 
-// resumable is whether a later fetch can go on from what is there.
+// resumable reports whether a later fetch can resume from the part's data.
 func (p *part) resumable() bool { return p.done > 0 && (p.want.Known() || p.etag != "") }
 
-// note writes the sidecar now and then, beside what goes on: data first.
+// note syncs the data and then writes the sidecar, in the background and at most once per p.every.
 func (p *part) note() {
 	if !p.resumable() || time.Since(p.saved) < p.every {
 		return
@@ -283,18 +282,18 @@ func (p *part) note() {
 	p.saved, p.saving = time.Now(), saving
 	go func() {
 		defer close(saving)
-		_ = p.write(side) // else less is resumed
+		_ = p.write(side) // on failure, a resume starts from an earlier offset
 	}()
 }
 
-// settle waits until the sidecar that is being written is.
+// settle waits for a sidecar write in progress.
 func (p *part) settle() {
 	if p.saving != nil {
 		<-p.saving
 	}
 }
 
-// save writes the sidecar now.
+// save writes the sidecar synchronously.
 func (p *part) save() error {
 	p.settle()
 	return p.write(p.state())
@@ -323,7 +322,7 @@ func (p *part) write(side sidecar) error {
 	return durable.Write(p.side, data)
 }
 
-// Parts tells the image files of which a part is there.
+// Parts lists the partly fetched image files.
 func (s *Store) Parts(folders []Folder) []*homelabv1.ImagePart {
 	var out []*homelabv1.ImagePart
 	for _, f := range folders {
@@ -366,8 +365,8 @@ func (s *Store) partAt(f Folder, path string) *homelabv1.ImagePart {
 	return one
 }
 
-// dropParts removes the parts of an image that nobody will resume: those that no
-// sidecar is of, old ones, and with all every one that nobody is at.
+// dropParts removes an image's parts that will not be resumed: those without a sidecar, and those
+// older than partAge. If all is set, it removes every part that is not being fetched.
 func (s *Store) dropParts(to Folder, name string, all bool) error {
 	paths, err := filepath.Glob(filepath.Join(to.Local, "."+name+"*"+partSuffix))
 	if err != nil {
@@ -377,7 +376,7 @@ func (s *Store) dropParts(to Folder, name string, all bool) error {
 		side := strings.TrimSuffix(path, partSuffix) + sideSuffix
 		known, ok := readSide(side)
 		if ok && known.Name != name {
-			continue // an image whose name begins with this one's
+			continue // another image whose name starts with this name
 		}
 		if !ok && !isPartOf(filepath.Base(path), name) {
 			continue
@@ -393,7 +392,7 @@ func (s *Store) dropParts(to Folder, name string, all bool) error {
 	return nil
 }
 
-// dropPart removes a part and its sidecar, unless it is being fetched, here or elsewhere.
+// dropPart removes a part and its sidecar, unless this host or another host is fetching it.
 func (s *Store) dropPart(path string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -403,9 +402,9 @@ func (s *Store) dropPart(path string) error {
 	return errors.Join(durable.Remove(path), durable.Remove(strings.TrimSuffix(path, partSuffix)+sideSuffix))
 }
 
-// leftParts are the parts of the file with that SHA-256 that nobody fetches.
+// leftParts returns the parts with that SHA-256 that no host is fetching.
 func (s *Store) leftParts(sha256 string, in Folder) []string {
-	paths, _ := filepath.Glob(filepath.Join(in.Local, ".*"+partSuffix)) // the pattern is well
+	paths, _ := filepath.Glob(filepath.Join(in.Local, ".*"+partSuffix)) // the pattern is valid
 	return slices.DeleteFunc(paths, func(path string) bool {
 		s.mu.Lock()
 		active := s.parts[path] != nil
@@ -415,8 +414,8 @@ func (s *Store) leftParts(sha256 string, in Folder) []string {
 	})
 }
 
-// isPartOf says whether a file is a part of that very image: .NAME-KEY.part, or
-// .NAME.RANDOM.part as agents before peers had them.
+// isPartOf reports whether file is a part of exactly this image: .NAME-KEY.part, or
+// .NAME.RANDOM.part from older agents.
 func isPartOf(file, name string) bool {
 	rest := strings.TrimSuffix(strings.TrimPrefix(file, "."+name), partSuffix)
 	if rest == "" || strings.Contains(rest[1:], "-") {

@@ -15,30 +15,30 @@ import (
 
 const verificationSpec = homelabv1.Verification_VERIFICATION_SPEC
 
-// Peer is another host that has a file, or is getting it.
+// Peer is another host that has a file, or is fetching it.
 type Peer interface {
-	// Name is the host's.
+	// Name returns the host's name.
 	Name() string
-	// Pull gives the file with that digest from an offset on, until ctx ends. The
-	// bytes may be anybody's: only the digest of the whole tells.
+	// Pull streams the file with that digest from offset on, until ctx ends. The data is untrusted
+	// until the digest of the whole file matches.
 	Pull(ctx context.Context, want Digests, offset int64) (Pulled, error)
 }
 
-// Pulled is a file as a peer sends it. Its Read ends in io.EOF only when the peer
-// has sent the file to its end.
+// Pulled is a file that a peer is sending. Read returns io.EOF only after the peer has sent the
+// file to its end.
 type Pulled struct {
 	io.ReadCloser
-	// Bytes is the size of the whole, 0 when not known.
+	// Bytes is the size of the whole file, or 0 if unknown.
 	Bytes int64
-	// Whole is whether the peer says that it holds all of it, verified.
+	// Whole is true if the peer claims to have the complete, verified file.
 	Whole bool
 }
 
-// fromPeers takes the file from the peers, as long as anybody gives anything. The
-// second result is whether it is there now; without it and without an error it may be
-// somewhere else.
+// fromPeers fetches the file from the peers for as long as any of them delivers data. The second
+// result reports whether the file is complete. If it is false and there is no error, the caller may
+// try the source.
 func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
-	// Who may read the source need not wait for those who have nothing yet.
+	// A host that may use the source does not wait for peers that have no data yet.
 	patience := f.s.patience
 	if f.WAN {
 		patience = 0
@@ -58,7 +58,7 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 			}
 			progress = progress || gave
 			if together && f.alone {
-				break // from the first one on, so that the bad peer is found
+				break // start again at the first peer, to find the bad one
 			}
 			if i == 0 && f.mayBegin(peer, began) {
 				break
@@ -68,8 +68,8 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 			return Image{}, false, ctx.Err()
 		}
 		if progress {
-			// From now on somebody who has more is soon found, or nobody is: then it is
-			// for the controller to say who reads on.
+			// After some progress, wait only briefly for a peer with more data. If there is none,
+			// the controller decides which host continues the download.
 			last, patience = time.Now(), min(patience, f.s.lull)
 			continue
 		}
@@ -77,7 +77,7 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 		if !left || time.Since(last) >= patience {
 			return Image{}, false, nil
 		}
-		// The first peer to send has usually just begun.
+		// Back off from a short wait, because the first peer has usually just started.
 		if !sleep.For(ctx, wait) {
 			return Image{}, false, ctx.Err()
 		}
@@ -85,15 +85,14 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 	}
 }
 
-// mayBegin says whether a peer has nothing yet because it is about to begin: all hosts
-// of a run begin at once. The first is not given up for the others before it had a
-// moment, else they would all take the file from the one that was the quickest.
+// mayBegin reports whether a peer without the file is probably about to start, because all hosts of
+// a run start at once. The first peer gets this grace period so that the hosts do not all pull from
+// whichever host was fastest.
 func (f *fetch) mayBegin(peer Peer, began time.Time) bool {
 	return !f.WAN && errors.Is(f.why.of(peer.Name()), errdefs.ErrNotFound) && time.Since(began) < f.s.patience/5
 }
 
-// fromPeer takes from one peer what it gives, and judges the file when that was
-// the last of it.
+// fromPeer fetches what one peer delivers, and verifies the file once it is complete.
 func (f *fetch) fromPeer(ctx context.Context, peer Peer) (img Image, gave, ok bool, err error) {
 	if f.alone {
 		if err := f.p.restart(); err != nil {
@@ -114,11 +113,11 @@ func (f *fetch) fromPeer(ctx context.Context, peer Peer) (img Image, gave, ok bo
 		}
 		f.why.add(peer.Name(), err)
 		if errors.Is(err, errdefs.ErrRefused) {
-			// Its beginning was no image, or it was too long.
+			// The data did not start like an image, or was too long.
 			f.out[peer.Name()] = true
 			return Image{}, false, false, f.p.restart()
 		}
-		// With one source at a time what it gave is of no use to the next.
+		// When senders are not mixed, the next peer cannot use this data, so it is no progress.
 		return Image{}, gave && !f.alone, false, nil
 	}
 	f.url = f.Source.GetUrl()
@@ -132,7 +131,8 @@ func (f *fetch) fromPeer(ctx context.Context, peer Peer) (img Image, gave, ok bo
 	return Image{}, true, false, f.blame(peer.Name(), whole, f.p.digests())
 }
 
-// pull asks a peer for what is missing. Whole is whether it says that it has all.
+// pull requests the missing bytes from a peer. whole is true if the peer claims to have the
+// complete file.
 func (f *fetch) pull(ctx context.Context, peer Peer) (whole bool, err error) {
 	done, total := f.p.size()
 	if total > 0 && done == total {
@@ -160,8 +160,8 @@ func (f *fetch) pull(ctx context.Context, peer Peer) (whole bool, err error) {
 	return got.Whole, f.take(ctx, in, peer.Name())
 }
 
-// blame drops a file that was not the one, names who sent it, and takes it from one
-// source at a time when there were several.
+// blame discards a file with the wrong digest, and reports who sent it. If several peers
+// contributed, it switches to one sender at a time.
 func (f *fetch) blame(last string, whole bool, got Digests) error {
 	from := f.p.from
 	if err := f.p.restart(); err != nil {
@@ -185,7 +185,7 @@ func (f *fetch) blame(last string, whole bool, got Digests) error {
 	if whole {
 		f.wrong(last, text)
 	} else {
-		// It passed on what it got, and will find out by itself.
+		// The peer only relayed its own unfinished download, and will detect the error itself.
 		f.wrong("", text+"; it passed on what it was getting itself")
 	}
 	return nil
@@ -197,7 +197,7 @@ func (f *fetch) wrong(peer, text string) {
 	}
 }
 
-// list is "a, b and c".
+// list joins names as "a, b and c".
 func list(names []string) string {
 	out := ""
 	for i, n := range names {

@@ -6,13 +6,13 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// burst is how many bytes may pass at once, whatever the rate.
+// burst is the burst size of the rate limiters, in bytes.
 const burst = 256 << 10
 
 func newLimiter() *rate.Limiter { return rate.NewLimiter(rate.Inf, burst) }
 
-// SetRate bounds what this host sends and what it receives, each in bytes a second
-// for all transfers together; 0 is no bound. It holds for those at work too.
+// SetRate limits this host's total sending rate, and its total receiving rate, in bytes per second.
+// 0 means no limit. The limit also applies to running transfers.
 func (s *Store) SetRate(bytes int64) {
 	limit := rate.Inf
 	if bytes > 0 {
@@ -25,7 +25,7 @@ func (s *Store) SetRate(bytes int64) {
 	}
 }
 
-// pass waits until n bytes may pass.
+// pass blocks until the limiter allows n bytes.
 func pass(ctx context.Context, l *rate.Limiter, n int) error {
 	for n > 0 && l.Limit() != rate.Inf {
 		k := min(n, burst)

@@ -13,36 +13,35 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// A transfer keeps at most ringBytes that came and are not hashed yet, and takes
-// at most pieceBytes at once.
+// A transfer buffers at most ringBytes of unhashed data, and handles at most pieceBytes at a time.
 const (
 	ringBytes  = 2 << 20
 	pieceBytes = 256 << 10
-	// pushBytes is after how many the disk has to begin: else all of it waits for
-	// the sync at the end.
+	// pushBytes is how many bytes are written before writeback is started. Otherwise all data would
+	// wait for the final sync.
 	pushBytes = 8 << 20
 )
 
-// ring is what came and is not yet written, or not yet hashed: the network, the
-// disk and the hash each work on another piece of it. Positions count all bytes
-// that ever came.
+// ring is a ring buffer that lets reading, writing and hashing run in parallel. Its positions count
+// bytes since the start of the transfer.
 type ring struct {
 	mu                    sync.Mutex
 	turned                *sync.Cond
 	buf                   []byte
 	came, written, hashed int64
-	ended                 bool  // nothing more comes
-	err                   error // why; nil is the end of the file
-	broken                error // why nothing more is written
+	ended                 bool  // no more data will arrive
+	err                   error // the read error; nil at the end of the file
+	broken                error // the error that stopped the writer
 }
 
-// stretch is the piece from a position to another, as far as it lies in one row.
+// stretch returns the contiguous part of the buffer between two positions, at most pieceBytes long.
 func (r *ring) stretch(from, to int64) []byte {
 	start := from % int64(len(r.buf))
 	return r.buf[start : start+min(to-from, int64(len(r.buf))-start, pieceBytes)]
 }
 
-// await waits until ready says so, and gives that piece; mu is not held.
+// await waits until ready returns a non-empty range, and returns its bytes. It returns nil when the
+// transfer is over. r.mu must not be held.
 func (r *ring) await(ready func() (from, to int64, over bool)) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -68,9 +67,8 @@ func (r *ring) turn(change func()) {
 	r.turned.Broadcast()
 }
 
-// receive adds to the part what comes from body, to its end. More than limit bytes
-// in all are Refused. An error of body comes back after all that came before it was
-// added. Body is closed.
+// receive appends body to the part, and closes body. It returns ErrRefused if the part would exceed
+// limit bytes. It returns a read error only after appending all data before it.
 func (f *fetch) receive(ctx context.Context, body io.ReadCloser, limit int64, who string) error {
 	r := &ring{buf: make([]byte, ringBytes)}
 	r.turned = sync.NewCond(&r.mu)
@@ -84,13 +82,13 @@ func (f *fetch) receive(ctx context.Context, body io.ReadCloser, limit int64, wh
 			if b == nil {
 				return
 			}
-			err := f.overlong(start+r.written+int64(len(b)), limit) // written is ours alone to change
+			err := f.overlong(start+r.written+int64(len(b)), limit) // only this goroutine changes r.written
 			if err == nil {
 				err = writeSparse(f.p.f, b, start+r.written)
 			}
 			if err != nil {
 				r.turn(func() { r.broken = err })
-				_ = body.Close() // nobody need wait for more
+				_ = body.Close() // unblocks the reader
 				return
 			}
 			r.turn(func() { r.written += int64(len(b)) })
@@ -124,7 +122,7 @@ func (f *fetch) receive(ctx context.Context, body io.ReadCloser, limit int64, wh
 	return r.err
 }
 
-// read takes what comes, as fast as it may.
+// read copies body into the ring, within the rate limit.
 func (s *Store) read(ctx context.Context, body io.Reader, r *ring) {
 	for {
 		b := r.await(func() (int64, int64, bool) { return r.came, r.hashed + int64(len(r.buf)), false })
@@ -150,7 +148,7 @@ func (s *Store) read(ctx context.Context, body io.Reader, r *ring) {
 	}
 }
 
-// overlong is the end of a transfer of more bytes than there may be.
+// overlong returns an error if n exceeds the announced size or limit.
 func (f *fetch) overlong(n, limit int64) error {
 	_, total := f.p.size()
 	switch {
@@ -166,14 +164,14 @@ func errGoesOn(total int64) error {
 	return errdefs.Errorf(errdefs.ErrRefused, "it is longer than its stated length of %d bytes", total)
 }
 
-// writeSparse skips blocks of zeroes, so that a sparse image stays sparse; the file
-// is as long as what was written to it all the same.
+// writeSparse writes data but skips blocks of zeroes, so that a sparse image stays sparse. It
+// extends the file if the data ends in a hole.
 func writeSparse(to *os.File, data []byte, at int64) error {
 	const block = 64 << 10
 	hole := false
 	for len(data) > 0 {
 		b := data[:min(block, len(data))]
-		// What lies in one row is written in one call.
+		// Write consecutive non-zero blocks in one call.
 		if hole = zero(b); !hole {
 			for len(b) < len(data) && !zero(data[len(b):min(len(b)+block, len(data))]) {
 				b = data[:min(len(b)+block, len(data))]
@@ -199,8 +197,8 @@ func zero(b []byte) bool {
 	return true
 }
 
-// freeIn is how many bytes are free where a folder's files lie: what sends without
-// end must not fill the host's disk.
+// freeIn returns the free bytes on a folder's file system. Fetches use it as a limit, so that an
+// endless sender cannot fill the host's disk.
 func freeIn(f Folder) (int64, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(f.Local, &st); err != nil {
@@ -209,8 +207,7 @@ func freeIn(f Folder) (int64, error) {
 	return int64(st.Bavail) * st.Bsize, nil //nolint:gosec // a file system has less than 2^63 bytes
 }
 
-// push has the disk begin with a stretch; it does not wait for it, and nothing
-// depends on it.
+// push starts the writeback of a range without waiting for it. It is only an optimisation.
 func push(f *os.File, from, n int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), from, n, unix.SYNC_FILE_RANGE_WRITE)
 }

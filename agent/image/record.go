@@ -19,31 +19,29 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 )
 
-// Record is what is remembered of an image, in a file in the folder for images. It
-// is there before its file is, so that no file is without one; a record whose file
-// is not there, or has another size, says nothing.
+// Record is an image's metadata, stored in the image folder. It is written before the image file,
+// so every file has a record. A record is ignored if its file is missing or has a different size.
 type Record struct {
 	Name string `json:"name"`
 	URL  string `json:"url"` // without user, password and query
-	// Query stands for the query, which URL is without; empty when there was none. Two
-	// files may differ in nothing else.
+	// Query is a hash of the query that URL omits, or empty if there was none. The URLs of two
+	// files may differ only in the query.
 	Query  string `json:"query,omitempty"`
 	SHA256 string `json:"sha256"`
-	SHA512 string `json:"sha512,omitempty"` // only when it was asked for
-	// Verified is whether it was compared with a checksum; Verification with which:
-	// spec, list or no. Agents before templates wrote only the former.
+	SHA512 string `json:"sha512,omitempty"` // set only if it was requested
+	// Verified is true if the file was compared with a checksum. Verification is the checksum's
+	// origin: spec, list or no. Older agents wrote only Verified.
 	Verified     bool   `json:"verified"`
 	Verification string `json:"verification,omitempty"`
-	Type         string `json:"type,omitempty"` // iso; empty is a disk image
-	Format       string `json:"format"`         // of what is in it
+	Type         string `json:"type,omitempty"` // "iso", or empty for a disk image
+	Format       string `json:"format"`         // format of the uncompressed content
 	Compression  string `json:"compression,omitempty"`
 	Bytes        int64  `json:"bytes"`
-	Virtual      int64  `json:"virtual,omitempty"`  // size of the disk in it
-	Unpacked     int64  `json:"unpacked,omitempty"` // size of what is in it, when it is compressed
-	// Proved is whether a compressed file was unpacked to its end, here.
+	Virtual      int64  `json:"virtual,omitempty"`  // virtual size of the disk
+	Unpacked     int64  `json:"unpacked,omitempty"` // uncompressed size of a compressed file
+	// Proved is true once this host has unpacked the compressed file completely.
 	Proved bool `json:"proved,omitempty"`
-	// File is its name, in the folder for images; an ISO file's is in the storage's
-	// own folder for them.
+	// File is the file's name in the image folder, or in the storage's ISO folder for an ISO file.
 	File    string    `json:"file"`
 	Changed time.Time `json:"changed"` // the file's modification time when it was hashed
 }
@@ -53,7 +51,7 @@ const (
 	typeISO      = "iso"
 )
 
-// Proof is what the digest was compared with.
+// Proof returns how the file's digest was verified.
 func (r Record) Proof() homelabv1.Verification {
 	switch {
 	case r.Verification == "list":
@@ -74,7 +72,7 @@ func proofText(v homelabv1.Verification) string {
 	return "no"
 }
 
-// unpacked notes how large the file got when it was unpacked to its end.
+// unpacked records the size of the completely unpacked file.
 func (r *Record) unpacked(size int64) {
 	r.Unpacked, r.Proved = size, true
 	if r.Format == formatRaw {
@@ -90,7 +88,7 @@ func (r Record) write(dir string) error {
 	return durable.Write(filepath.Join(dir, r.File+recordSuffix), data)
 }
 
-// Copy is the record as the protos have it.
+// Copy converts the record to its proto message.
 func (r Record) Copy(storage string) *homelabv1.ImageCopy {
 	c := &homelabv1.ImageCopy{
 		Name: r.Name, Storage: storage, Sha256: r.SHA256, Sha512: r.SHA512, Bytes: r.Bytes, Verified: r.Verified, Url: r.URL,
@@ -98,7 +96,7 @@ func (r Record) Copy(storage string) *homelabv1.ImageCopy {
 		VirtualBytes: r.Virtual, UnpackedBytes: r.Unpacked,
 	}
 	if r.Query != "" {
-		c.Url = "" // nobody else could tell by it which file this is
+		c.Url = "" // without its query, the URL does not identify the file
 	}
 	if r.Type == typeISO {
 		c.Type = homelabv1.ImageType_IMAGE_TYPE_ISO
@@ -106,7 +104,7 @@ func (r Record) Copy(storage string) *homelabv1.ImageCopy {
 	return c
 }
 
-// image is the file of a record.
+// image returns the Image that the record describes.
 func (r Record) image(in Folder) Image {
 	dir := in.files(r.Type == typeISO)
 	img := Image{Path: filepath.Join(dir.Host, r.File), Record: r, local: filepath.Join(dir.Local, r.File), in: in}
@@ -116,7 +114,7 @@ func (r Record) image(in Folder) Image {
 	return img
 }
 
-// records gives the records of whole files in a folder, by name.
+// records returns the valid records in a folder, sorted by name.
 func records(f Folder) []Record {
 	entries, err := os.ReadDir(f.Local)
 	if err != nil {
@@ -142,7 +140,7 @@ func records(f Folder) []Record {
 	return out
 }
 
-// List tells the images in the folders. It reads no image.
+// List lists the images in the folders, without reading the image files.
 func List(folders []Folder) []*homelabv1.ImageCopy {
 	var out []*homelabv1.ImageCopy
 	for _, f := range folders {
@@ -153,9 +151,9 @@ func List(folders []Folder) []*homelabv1.ImageCopy {
 	return out
 }
 
-// Find gives the image if the folder holds it as the source wants it. With a
-// SHA-256 only that content counts, under whatever name it was fetched; without a
-// checksum, what was fetched first from one of its addresses. A file that was touched since it was hashed is hashed again.
+// Find returns the image in the folder that matches src. If src has a SHA-256, only the content
+// counts, not the name. Without a checksum, a file that was fetched from one of src's URLs matches.
+// Find hashes a file again if it was modified since it was last hashed.
 func Find(src *homelabv1.ImageSource, in Folder) (Image, bool) {
 	for _, r := range records(in) {
 		if r.answers(src, in) && r.intact(in) {
@@ -165,7 +163,7 @@ func Find(src *homelabv1.ImageSource, in Folder) (Image, bool) {
 	return Image{}, false
 }
 
-// findDigest gives a file with that content, whatever its name is.
+// findDigest returns a file with the given digest, regardless of its name.
 func findDigest(want Digests, folders []Folder) (Image, bool) {
 	for _, f := range folders {
 		for _, r := range records(f) {
@@ -204,13 +202,13 @@ func (r Record) answers(src *homelabv1.ImageSource, in Folder) bool {
 	return false
 }
 
-// addresses are those that a source has, in order.
+// addresses returns a source's URL, followed by its mirrors.
 func addresses(src *homelabv1.ImageSource) []string {
 	return append([]string{src.GetUrl()}, src.GetMirrors()...)
 }
 
-// queryOf stands for the query of an address, which may hold a signature; empty when
-// it has none.
+// queryOf returns a hash of a URL's query, or "" if there is none. The query itself may contain a
+// signature.
 func queryOf(address string) string {
 	u, err := url.Parse(address)
 	if err != nil || u.RawQuery == "" {
@@ -219,14 +217,14 @@ func queryOf(address string) string {
 	return hashText(u.RawQuery)
 }
 
-// sha512 is computed now when nobody asked for it before.
+// sha512 returns the file's SHA-512, and computes it on first use.
 func (r *Record) sha512(in Folder) string {
 	if r.SHA512 != "" {
 		return r.SHA512
 	}
 	if sum, err := hashFile(r.image(in).local, sha512.New()); err == nil {
 		r.SHA512 = sum
-		_ = r.write(in.Local) // else it is computed again next time
+		_ = r.write(in.Local) // on failure, it is computed again next time
 	}
 	return r.SHA512
 }
@@ -244,7 +242,7 @@ func (r Record) intact(in Folder) bool {
 		return false
 	}
 	r.Changed = st.ModTime()
-	_ = r.write(in.Local) // else it is hashed again next time
+	_ = r.write(in.Local) // on failure, the file is hashed again next time
 	return true
 }
 

@@ -9,27 +9,27 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// maxPulls is how many pulls are served at once.
+// maxPulls is the maximum number of pulls served at once.
 const maxPulls = 8
 
-// Passing is a file on its way to another host.
+// Passing is a file that is being sent to another host.
 type Passing struct {
-	// Bytes is the size of the whole, 0 when not known.
+	// Bytes is the size of the whole file, or 0 if unknown.
 	Bytes int64
-	// Whole is whether all of it is here, verified.
+	// Whole is true if this host has the complete, verified file.
 	Whole bool
 
 	s     *Store
 	f     *os.File
-	p     *part // while it is being fetched
+	p     *part // set if the file is still being fetched
 	began int
 	path  string
 	at    int64
 }
 
-// Pass finds the file with that digest in the folders, or the part of it that is
-// being fetched, to send it from an offset on. It is to be closed. No such file is
-// NotFound, too many at once are Busy.
+// Pass opens the file with that digest, complete or still being fetched, to send it from offset on.
+// The caller must close the result. Pass returns ErrNotFound if there is no such file, and ErrBusy
+// if too many pulls are running.
 func (s *Store) Pass(want Digests, offset int64, folders []Folder) (*Passing, error) {
 	if err := want.check(); err != nil || !want.Known() {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "a file is asked for by its SHA-256 or SHA-512 in lower-case hex")
@@ -55,7 +55,7 @@ func (s *Store) Pass(want Digests, offset int64, folders []Folder) (*Passing, er
 
 func (s *Store) pass(want Digests, offset int64, folders []Folder) (*Passing, error) {
 	out := &Passing{s: s, at: offset}
-	// The part first: it becomes a whole file while we look, and not the other way.
+	// Look for the part first: a part can become a complete file meanwhile, but not the reverse.
 	if p := s.partOf(want); p != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -101,9 +101,8 @@ func (s *Store) partOf(want Digests) *part {
 	return nil
 }
 
-// Ready waits until the file's size is known, or that of a source which states none is
-// not: a host that asks as soon as this one would else never know how much is left.
-// It fails as Next does.
+// Ready waits until the file's size is known, or data arrives from a source that states no size.
+// Otherwise a host that asks right at the start would never learn the size. Ready fails like Next.
 func (t *Passing) Ready(ctx context.Context) error {
 	if t.p == nil || t.Bytes > 0 {
 		return nil
@@ -115,8 +114,8 @@ func (t *Passing) Ready(ctx context.Context) error {
 	return nil
 }
 
-// Next reads the next bytes into buf, and waits for them when the file is still
-// being fetched. It ends in io.EOF, or in Unavailable when that fetch failed.
+// Next reads the next bytes into buf, and waits for them if the file is still being fetched. It
+// returns io.EOF at the end, or ErrUnavailable if that fetch failed.
 func (t *Passing) Next(ctx context.Context, buf []byte) (int, error) {
 	n := int64(len(buf))
 	if t.p != nil {
@@ -134,7 +133,7 @@ func (t *Passing) Next(ctx context.Context, buf []byte) (int, error) {
 	k, err := t.f.ReadAt(buf[:n], t.at)
 	if int64(k) < n && t.p != nil {
 		if _, err := t.p.after(ctx, t.at, t.began, t.s.dry); err != nil {
-			return 0, err // it was dropped between the two looks
+			return 0, err // the part was discarded between the wait and the read
 		}
 	}
 	if int64(k) < n {
@@ -144,7 +143,7 @@ func (t *Passing) Next(ctx context.Context, buf []byte) (int, error) {
 	return k, pass(ctx, t.s.sending, k)
 }
 
-// Close ends it.
+// Close closes the file and frees its pull slot.
 func (t *Passing) Close() {
 	_ = t.f.Close()
 	t.s.mu.Lock()
@@ -155,16 +154,16 @@ func (t *Passing) Close() {
 	}
 }
 
-// release says that a whole file is used once less; mu is held.
+// release drops a reference to a complete file. s.mu must be held.
 func (s *Store) release(path string) {
 	if s.using[path]--; s.using[path] <= 0 {
 		delete(s.using, path)
 	}
 }
 
-// after waits until there is something after an offset and says how much; 0 is the
-// end of the file. A part that does not grow is not waited for longer than dry: when
-// the host that reads the source was lost, each of two hosts would wait for the other.
+// after waits until the part has data past at, and returns how many bytes; 0 means the end of the
+// file. It waits at most dry for the part to grow. Otherwise, two hosts could wait for each other
+// after losing the host that reads the source.
 func (p *part) after(ctx context.Context, at int64, began int, dry time.Duration) (int64, error) {
 	limit := time.NewTimer(dry)
 	defer limit.Stop()
@@ -174,7 +173,7 @@ func (p *part) after(ctx context.Context, at int64, began int, dry time.Duration
 		p.mu.Unlock()
 		switch {
 		case now != began:
-			// What it dropped was no good, so what it passed on of it is not either.
+			// The part's data was discarded as wrong, so the bytes already sent are wrong too.
 			return 0, errdefs.Errorf(errdefs.ErrRefused, "it restarted its download")
 		case done > at:
 			return done - at, nil

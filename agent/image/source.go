@@ -12,12 +12,12 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Roots are the folders below which files named by a Spec may be read. A Spec
-// comes from people who may not read all of the host.
+// Roots are the folders from which a Spec may read files. The author of a Spec is not entitled to
+// read every file on the host.
 type Roots []string
 
-// Open opens a regular file below one of the roots; links that lead out of it
-// are Refused. The path is this process's, not relative to a simulated host's root.
+// Open opens a regular file below one of the roots. It returns ErrRefused for a symlink that leaves
+// the root. The path is not relative to a simulated host's root.
 func (r Roots) Open(name string) (*os.File, error) {
 	if !filepath.IsAbs(name) {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "file %s: the path is not absolute", name)
@@ -32,13 +32,14 @@ func (r Roots) Open(name string) (*os.File, error) {
 		if err != nil {
 			return nil, errdefs.Errorf(errdefs.ErrNotFound, "file %s: %w", name, err)
 		}
-		// A pipe would be waited for, for ever: see what it is first.
+		// Use O_NONBLOCK, because opening a FIFO would block forever. The file type is checked
+		// below.
 		f, err := root.OpenFile(rel, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-		_ = root.Close() // the file stays open without it
+		_ = root.Close() // closing the root leaves f open
 		if os.IsNotExist(err) {
 			return nil, errdefs.Errorf(errdefs.ErrNotFound, "file %s does not exist", name)
 		}
-		// The one error of os.Root that is no errno has no name.
+		// os.Root does not export this error, so compare its text.
 		if err != nil && strings.Contains(err.Error(), "path escapes from parent") {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "file %s is a link that leads out of %s; put the file itself there", name, dir)
 		}
@@ -54,7 +55,8 @@ func (r Roots) Open(name string) (*os.File, error) {
 	return nil, errdefs.Errorf(errdefs.ErrRefused, "file %s is not below the agent's fileRoots (%s)", name, strings.Join(r, ", "))
 }
 
-// FilePath is the path in a file: address (file:/x, file:///x), if it is one.
+// FilePath returns the path in a file: URL (file:/x or file:///x), and whether address is such a
+// URL.
 func FilePath(address string) (string, bool) {
 	rest, ok := strings.CutPrefix(address, "file:")
 	if !ok {
@@ -66,8 +68,7 @@ func FilePath(address string) (string, bool) {
 	return rest, true
 }
 
-// Masked is the address without user and password, and without a query, which
-// may hold a signature.
+// Masked returns a URL without its user, password and query. The query may contain a signature.
 func Masked(address string) string {
 	u, err := url.Parse(address)
 	if err != nil {
@@ -77,8 +78,8 @@ func Masked(address string) string {
 	return u.String()
 }
 
-// Open gives the content at an address (file:, http:, https:, or an absolute
-// path) and its length in bytes, 0 when it is not known.
+// Open opens a file:, http: or https: URL, or an absolute path. It also returns the length in
+// bytes, or 0 if unknown.
 func (s *Store) Open(ctx context.Context, address string) (io.ReadCloser, int64, error) {
 	if p, ok := LocalPath(address); ok {
 		return s.openFile(p)
@@ -90,7 +91,7 @@ func (s *Store) Open(ctx context.Context, address string) (io.ReadCloser, int64,
 	return got.body, got.total, nil
 }
 
-// LocalPath is the path of an address that is a file of this machine.
+// LocalPath returns the path of an absolute path or a file: URL, and whether address is either.
 func LocalPath(address string) (string, bool) {
 	if filepath.IsAbs(address) {
 		return address, true

@@ -11,14 +11,13 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// fruitless is how often in a row a source may be asked that gives nothing new.
+// fruitless is the maximum number of consecutive attempts without progress for one source.
 const fruitless = 5
 
-// itsSource is who sends when no host does.
+// itsSource is the sender name for data that does not come from a peer.
 const itsSource = "its source"
 
-// fromSources reads the file from its address and its mirrors, the first that
-// gives it.
+// fromSources tries the image's URL and then its mirrors, until one delivers the file.
 func (f *fetch) fromSources(ctx context.Context) (Image, error) {
 	var why reasons
 	for _, address := range addresses(f.Source) {
@@ -51,7 +50,7 @@ func (f *fetch) fromSources(ctx context.Context) (Image, error) {
 	return Image{}, errdefs.Errorf(kind, "no source has it: %s%s", why, hint)
 }
 
-// hint is what to type when the source has another file than it had.
+// hint returns the command to suggest when the source's file has changed, or "".
 func (f *fetch) hint() string {
 	if f.Source.GetSha256() == "" && f.Source.GetSha512() == "" || f.proof == verificationSpec {
 		return ""
@@ -59,14 +58,14 @@ func (f *fetch) hint() string {
 	return "\n  its source has a new file; to use that: hlctl images fetch " + f.Source.GetName() + " --newest"
 }
 
-// wrongDigest: the file that came is another one.
+// wrongDigest is the error for a download with an unexpected digest.
 type wrongDigest struct{ text string }
 
 func (e *wrongDigest) Error() string { return e.text }
 func (e *wrongDigest) Unwrap() error { return errdefs.ErrRefused }
 
-// fromSource reads the file from one address, and goes on where a connection broke
-// off, as long as each brings something.
+// fromSource downloads the file from one URL. It resumes after a broken connection for as long as
+// the attempts make progress.
 func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 	if f.alone {
 		if err := f.p.restart(); err != nil {
@@ -85,7 +84,8 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 			if differs == "" {
 				return img, err
 			}
-			// It may be several files, one end put to the other's beginning.
+			// A resumed download may have joined two versions of the file, so try once from the
+			// start.
 			several := f.p.pieces > 1
 			if err := f.p.restart(); err != nil {
 				return Image{}, err
@@ -112,8 +112,7 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 	}
 }
 
-// dropRefused drops what a source sent that was no image: the next one must not
-// go on from there.
+// dropRefused discards the data after ErrRefused, so that the next source does not resume from it.
 func (f *fetch) dropRefused(err error) error {
 	if errors.Is(err, errdefs.ErrRefused) {
 		return errors.Join(err, f.p.restart())
@@ -121,7 +120,7 @@ func (f *fetch) dropRefused(err error) error {
 	return err
 }
 
-// short is the error of a source that gave only a part.
+// short adds the received size to the error of an incomplete download.
 func (f *fetch) short(err error) error {
 	done, total := f.p.size()
 	if done == 0 {
@@ -130,14 +129,14 @@ func (f *fetch) short(err error) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "%s came: %w", ofTotal(done, total), err)
 }
 
-// mayGoOn says whether that address may go on from the part that is there: when a
-// checksum will tell whether it was right, or the server that it is the same file.
+// mayGoOn reports whether a download from address may resume the part. That needs a checksum to
+// verify the result, or an ETag from the same URL.
 func (f *fetch) mayGoOn(address string) bool {
 	done, _ := f.p.size()
 	return done > 0 && (f.p.want.Known() || f.p.etag != "" && f.p.origin == hashText(address))
 }
 
-// attempt asks once, and takes what comes.
+// attempt makes one request, and appends the response to the part.
 func (f *fetch) attempt(ctx context.Context, address string) error {
 	done, total := f.p.size()
 	if !f.mayGoOn(address) {
@@ -162,7 +161,7 @@ func (f *fetch) attempt(ctx context.Context, address string) error {
 	defer in.body.Close()
 	same := f.p.origin == hashText(address)
 	if in.from != done || same && f.p.etag != "" && in.from > 0 && in.etag != f.p.etag {
-		wrong := in.from > 0 // another file, and the end of it is of no use
+		wrong := in.from > 0 // the rest of a different file is useless
 		if err := f.p.restart(); err != nil {
 			return err
 		}
@@ -175,7 +174,7 @@ func (f *fetch) attempt(ctx context.Context, address string) error {
 	return f.take(ctx, in, itsSource)
 }
 
-// open asks an address for the file from an offset on.
+// open requests the file at address from offset on.
 func (f *fetch) open(ctx context.Context, address string, offset int64) (*incoming, error) {
 	p, ok := LocalPath(address)
 	if !ok {
@@ -206,7 +205,7 @@ func (f *fetch) open(ctx context.Context, address string, offset int64) (*incomi
 	return &incoming{body: file, from: offset, total: size, goesOn: func() bool { return false }}, nil
 }
 
-// take adds what comes to the part, after its beginning was judged.
+// take checks the file's first bytes, and then appends the incoming data to the part.
 func (f *fetch) take(ctx context.Context, in *incoming, who string) error {
 	if _, total := f.p.size(); in.total > 0 && in.total != total {
 		f.p.setTotal(in.total)
@@ -230,8 +229,8 @@ func (f *fetch) take(ctx context.Context, in *incoming, who string) error {
 	return nil
 }
 
-// begin judges the first 64 KiB and how much there will be, before the rest is
-// read, and gives the whole of what comes again.
+// begin checks the first 64 KiB and the announced size before the rest is read. It returns a body
+// that still includes the bytes it read, and the size limit.
 func (f *fetch) begin(in *incoming, done, total int64) (io.ReadCloser, int64, error) {
 	head := make([]byte, headBytes)
 	old := int(min(done, headBytes))
@@ -243,10 +242,10 @@ func (f *fetch) begin(in *incoming, done, total int64) (io.ReadCloser, int64, er
 	all := old + n
 	body := putBack(head[old:all], err, in.body)
 	if err != nil && !ended || ended && total > int64(all) {
-		return body, int64(all), nil // it broke off; the next attempt will tell
+		return body, int64(all), nil // the transfer broke off; the next attempt checks the head
 	}
 	if ended {
-		total = max(total, int64(all)) // an empty one stays 0
+		total = max(total, int64(all)) // stays 0 for an empty file
 	}
 	h, err := readHead(head[:all], total, f.p.iso)
 	if err != nil {
@@ -259,8 +258,8 @@ func (f *fetch) begin(in *incoming, done, total int64) (io.ReadCloser, int64, er
 	return body, limit, nil
 }
 
-// putBack is a body of which the beginning was read already, with the error that
-// reading it ended in.
+// putBack returns a body that yields the bytes already read, and then either the rest or the read
+// error.
 func putBack(begin []byte, err error, rest io.ReadCloser) io.ReadCloser {
 	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return again{io.MultiReader(strings.NewReader(string(begin)), rest), rest}

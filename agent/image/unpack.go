@@ -15,11 +15,11 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// maxWindow bounds what a decoder may keep in memory, in bytes. A file can ask for
-// gigabytes; those that are published ask for 8 MiB, and 64 MiB at most (xz -9).
+// maxWindow limits a decoder's memory, in bytes. A file can demand gigabytes; published images need
+// 8 MiB, or at most 64 MiB (xz -9).
 const maxWindow = 64 << 20
 
-// compressions are known by how they begin.
+// compressions lists the supported compression formats with their magic bytes.
 var compressions = []struct{ magic, name string }{
 	{"\x1f\x8b", "gz"}, {"\xfd7zXZ\x00", "xz"}, {"(\xb5/\xfd", "zst"}, {"BZh", "bz2"},
 }
@@ -33,7 +33,7 @@ func compressionOf(head []byte) string {
 	return ""
 }
 
-// unpacker reads what is in a compressed file.
+// unpacker returns a reader that decompresses r.
 func unpacker(kind string, r io.Reader) (io.ReadCloser, error) {
 	switch kind {
 	case "gz":
@@ -51,8 +51,8 @@ func unpacker(kind string, r io.Reader) (io.ReadCloser, error) {
 		}
 		return unpacking{Reader: z, kind: kind}, nil
 	case "zst":
-		// WithDecoderConcurrency(1): no goroutines, and one window. MaxMemory is not
-		// the bound of a stream; it is of a block that is decoded at once.
+		// A concurrency of 1 means no goroutines and a single window. WithDecoderMaxMemory would
+		// not limit a stream, only a block that is decoded at once.
 		z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(maxWindow))
 		if err != nil {
 			return nil, packed(kind, err)
@@ -62,7 +62,7 @@ func unpacker(kind string, r io.Reader) (io.ReadCloser, error) {
 	return nil, errdefs.Errorf(errdefs.ErrUnsupported, "compression %q", kind)
 }
 
-// unpacking gives the errors of a decoder their kind.
+// unpacking wraps a decoder, and adds an error kind to its errors.
 type unpacking struct {
 	io.Reader
 	kind string
@@ -91,9 +91,8 @@ func packed(kind string, err error) error {
 	return errdefs.Errorf(errdefs.ErrRefused, "it cannot be unpacked (%s): %w", kind, err)
 }
 
-// beginning gives up to 64 KiB of what is in a compressed file of which only a
-// beginning may be there: what comes out before it ends counts. Only a decoder
-// that would need too much memory is an error.
+// beginning decompresses up to 64 KiB from a file that may be truncated, and returns as much as it
+// gets. It fails only if the decoder would need too much memory.
 func beginning(kind string, r io.Reader) ([]byte, error) {
 	z, err := unpacker(kind, r)
 	if err != nil {
@@ -105,7 +104,7 @@ func beginning(kind string, r io.Reader) ([]byte, error) {
 	return out[:n], tooLarge(err)
 }
 
-// tooLarge is err when a decoder said that it would need too much memory.
+// tooLarge returns err if it is a decoder's memory limit error, and nil otherwise.
 func tooLarge(err error) error {
 	if errors.Is(err, zstd.ErrWindowSizeExceeded) || errors.Is(err, zstd.ErrDecoderSizeExceeded) || errors.Is(err, xz.ErrMemlimit) {
 		return err
@@ -113,8 +112,8 @@ func tooLarge(err error) error {
 	return nil
 }
 
-// unpackedSize is what the beginning of a compressed file says of the size of what
-// is in it, 0 when it says nothing.
+// unpackedSize returns the uncompressed size from a compressed file's header, or 0 if the header
+// has none.
 func unpackedSize(kind string, head []byte) int64 {
 	if kind != "zst" {
 		return 0
@@ -126,8 +125,8 @@ func unpackedSize(kind string, head []byte) int64 {
 	return int64(h.FrameContentSize) //nolint:gosec // it is below 2^50
 }
 
-// trailingSize is what the end of a compressed file says of that, -1 when it says
-// nothing. It is a claim: nothing is allowed or believed because of it.
+// trailingSize returns the uncompressed size from a gzip trailer, or -1 if there is no plausible
+// value. The size is only a hint, and no safety check may rely on it.
 func trailingSize(kind string, r io.ReaderAt, size int64) int64 {
 	if kind != "gz" || size < 18 {
 		return -1

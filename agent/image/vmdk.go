@@ -9,11 +9,11 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// whole are the kinds of VMDK that lie in one file; all others name others.
+// whole lists the single-file VMDK types. All other types reference more files.
 var whole = []string{"monolithicsparse", "streamoptimized"}
 
-// readVMDK reads the header of a sparse extent and the description in it, which
-// can name any file of the host as an extent or a parent.
+// readVMDK parses the header of a sparse extent and its embedded descriptor. It refuses references
+// to other files, because a descriptor can name any file on the host as an extent or a parent.
 func readVMDK(head []byte) (Head, error) {
 	switch {
 	case !bytes.HasPrefix(head, []byte("KDMV")):
@@ -27,8 +27,8 @@ func readVMDK(head []byte) (Head, error) {
 	if capacity > 1<<50 {
 		return Head{}, errdefs.Errorf(errdefs.ErrRefused, "its VMDK header says that the disk has %d sectors", capacity)
 	}
-	// QEMU then takes all from the description on for a list of files, up to 1 MiB and
-	// by rules of its own (block/vmdk.c, vmdk_open_vmdk4).
+	// With a capacity of 0, QEMU reads up to 1 MiB from the descriptor on as a list of files, by
+	// its own rules (block/vmdk.c, vmdk_open_vmdk4).
 	if capacity == 0 {
 		return Head{}, errdefs.Errorf(errdefs.ErrRefused, "it is a VMDK without a size, whose data lies in other files")
 	}
@@ -49,15 +49,15 @@ func readVMDK(head []byte) (Head, error) {
 
 var errParent = errdefs.Errorf(errdefs.ErrRefused, "it is a VMDK that needs another one (its parent)")
 
-// namesParent says whether QEMU would find a parent in what begins with the second
-// sector. It looks there, in twenty sectors, wherever the header says that the
-// description is, and for the word alone, in a comment too (vmdk_parent_open).
+// namesParent reports whether QEMU would find a parent in text, which starts at the second sector.
+// QEMU searches twenty sectors from there, wherever the header puts the descriptor, and matches the
+// bare keyword even in a comment (vmdk_parent_open).
 func namesParent(text []byte) bool {
 	text, _, _ = bytes.Cut(text[:min(len(text), 20*512)], []byte{0})
 	return bytes.Contains(text, []byte("parentFileNameHint"))
 }
 
-// checkDescription refuses a description that names another file than its own.
+// checkDescription refuses a VMDK descriptor that references another file.
 func checkDescription(text []byte) error {
 	text, _, _ = bytes.Cut(text, []byte{0})
 	extents, kind := 0, ""
@@ -93,7 +93,7 @@ func checkDescription(text []byte) error {
 	return nil
 }
 
-// isExtent says whether a line is like: RW 83886080 SPARSE "disk.vmdk".
+// isExtent reports whether line is an extent line, such as: RW 83886080 SPARSE "disk.vmdk".
 func isExtent(line string) bool {
 	first, _, _ := strings.Cut(strings.ReplaceAll(line, "\t", " "), " ")
 	switch strings.ToUpper(first) {
