@@ -9,35 +9,35 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Program is what a call runs, as events name it.
+// Program is the name of the program in a call event.
 type Program string
 
-// What the agent itself calls; qm, pvesm and pvesh are the driver's.
+// The agent's own kinds of call. The driver reports qm, pvesm and pvesh.
 const (
 	CallImage   Program = "image"   // writes or removes an image file
 	CallSnippet Program = "snippet" // writes or removes a user-data snippet
 	CallGuest   Program = "guest"   // runs a script in a guest
-	CallEtcd    Program = "etcd"    // changes etcd's membership, or copies it
+	CallEtcd    Program = "etcd"    // changes etcd's membership, or takes a snapshot
 	CallNode    Program = "node"    // changes a Node through a server
 )
 
-// mutatingCalls lists, by their first argument, which of the agent's own calls change
-// something. The driver marks its own calls. A call that is not listed changes nothing.
+// mutatingCalls lists the agent's own mutating calls by their first argument. All its other calls
+// count as read-only. The driver marks its calls itself.
 var mutatingCalls = map[Program][]string{
 	CallImage:   {"fetch", "remove"},
 	CallSnippet: {"write", "remove"},
 	CallGuest:   {"config", "token", "script", "binary", "images", "install", "stop", "clean", "authorize", "change", "grow", "protect", "unprotect"},
-	CallEtcd:    {"promote", "remove-learner", "remove-member", "update-member"}, // a snapshot changes nothing there
+	CallEtcd:    {"promote", "remove-learner", "remove-member", "update-member"}, // a snapshot does not change etcd
 	CallNode:    {"cordon", "drain", "delete", "delete-password"},
 }
 
 func mutating(p Program, verb string) bool { return slices.Contains(mutatingCalls[p], verb) }
 
-// Emit takes the events of one step, and adds its run, step, guest and host.
+// Emit sends an event of one step, and fills in its run, step, guest and host.
 type Emit func(*homelabv1.Event)
 
-// Call does something and reports it as a CALL event, whether it failed or not. People see
-// args, the first of which is the verb: no secret may be in them.
+// Call runs do and reports it as a CALL event, whether it fails or not. args starts with the verb.
+// Users see args, so it must not contain secrets.
 func (e Emit) Call(p Program, args []string, do func() (exit int, err error)) error {
 	began := time.Now()
 	exit, err := do()
@@ -52,12 +52,12 @@ func (e Emit) Call(p Program, args []string, do func() (exit int, err error)) er
 	return err
 }
 
-// Progress reports what the step does now.
+// Progress reports what the step is doing.
 func (e Emit) Progress(phase, text string) {
 	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: text})
 }
 
-// Warn reports what a person should know of a step that succeeds.
+// Warn sends the user a warning without failing the step.
 func (e Emit) Warn(text string) {
 	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Text: text})
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 )
 
-// Intents are the creations and destructions that were begun and not seen to end, one file
-// for each VMID. Only an intent proves that a configuration which holds nothing but a lock
-// is ours, and which volumes are not.
+// Intents records the creates and destroys that were started but not seen to finish, in one file
+// per VMID. Only an intent proves that a configuration with nothing but a lock is ours, and which
+// of the VMID's volumes are not.
 type Intents struct {
 	dir string
 
@@ -28,8 +28,8 @@ type Intents struct {
 	open map[int32]*homelabv1.Intent
 }
 
-// OpenIntents reads the intents in a folder. A broken one is an error: without it the proof
-// of ownership would be lost.
+// OpenIntents reads the intents in a folder. A corrupt intent is an error, because skipping it
+// would lose the proof of ownership.
 func OpenIntents(dir string) (*Intents, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -53,7 +53,6 @@ func OpenIntents(dir string) (*Intents, error) {
 		}
 		i := new(homelabv1.Intent)
 		if err := protojson.Unmarshal(data, i); err != nil {
-			// Not to be skipped: with it the proof of ownership would be lost.
 			return nil, fmt.Errorf("intent %s: %w", filepath.Join(dir, e.Name()), err)
 		}
 		if vmid, err := strconv.ParseInt(name, 10, 32); err != nil || int32(vmid) != i.GetIdentity().GetVmid() {
@@ -107,7 +106,7 @@ func (s *Intents) Close(vmid int32) error {
 	return nil
 }
 
-// Of returns the open intent of a VMID, nil when there is none.
+// Of returns the open intent of a VMID, or nil.
 func (s *Intents) Of(vmid int32) *homelabv1.Intent {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -117,7 +116,7 @@ func (s *Intents) Of(vmid int32) *homelabv1.Intent {
 	return nil
 }
 
-// List returns all open intents, by VMID.
+// List returns all open intents, sorted by VMID.
 func (s *Intents) List() []*homelabv1.Intent {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,7 +130,7 @@ func (s *Intents) List() []*homelabv1.Intent {
 	return out
 }
 
-// SameVM returns whether two identities are of one VM and generation.
+// SameVM reports whether two identities name the same VM and generation.
 func SameVM(a, b *homelabv1.Identity) bool {
 	return a.GetVmid() == b.GetVmid() && a.GetUuid() == b.GetUuid() && a.GetMark() == b.GetMark()
 }

@@ -1,5 +1,5 @@
-// Package step is what the steps of all kinds have in common: the events that they report,
-// their waits, their results, and the record of what was begun on a VM. It knows no action.
+// Package step has what all steps share: their events, waits and results, and the intents that
+// record unfinished work on a VM. It implements no action itself.
 package step
 
 import (
@@ -16,18 +16,18 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// Handler runs a step of one action. It checks the present state first and does only what
-// is missing, so that a step may be repeated at any time, and judges its success by
-// checking again. Its errors do not name the step or the guest: the caller knows them.
+// Handler runs a step of one action. It checks the current state first and does only what is
+// missing, so a step can be repeated at any time. It verifies its success by checking the state
+// again. Its errors omit the step and the guest, which the caller knows.
 type Handler func(context.Context, *agentv1.RunRequest, Emit) (*agentv1.StepResult, error)
 
-// Done is the result of a step that succeeded.
+// Done returns the result of a successful step.
 func Done(changed bool, format string, args ...any) *agentv1.StepResult {
 	return &agentv1.StepResult{Changed: changed, Text: fmt.Sprintf(format, args...), Learned: &agentv1.Learned{}}
 }
 
-// Remaining is what is left of the step's deadline, for the driver. The driver ends a
-// little before the step, so that its reason arrives.
+// Remaining returns the timeout for a driver call. It ends shortly before the step's deadline, so
+// that the driver's own error still arrives.
 func Remaining(ctx context.Context) *durationpb.Duration {
 	end, ok := ctx.Deadline()
 	if !ok {
@@ -37,14 +37,14 @@ func Remaining(ctx context.Context) *durationpb.Duration {
 	return durationpb.New(left - min(left/10, 10*time.Second))
 }
 
-// StopGrace is how long an agent that ends waits for a program that works on a VM. The
+// StopGrace is how long the agent waits at shutdown for a program that works on a VM. The systemd
 // unit's TimeoutStopSec is longer.
 const StopGrace = 90 * time.Second
 
-// ChangeVM makes a changing call of the driver, which goes on for StopGrace after ctx was
-// cancelled. The agent cancels it when it ends, and a qm that may finish leaves nothing to
-// clean up. Anything else that the call waits for ends by itself then (driver.Process.End).
-// When ctx has ended already, ChangeVM begins nothing. The step's deadline stays in force.
+// ChangeVM makes a mutating driver call that continues for up to StopGrace after ctx is canceled.
+// The agent cancels ctx at shutdown, and a qm that is allowed to finish leaves nothing to clean up.
+// The call's other waits end at shutdown anyway (see driver.Process.End). The step's deadline still
+// applies. If ctx has already ended, ChangeVM does not make the call.
 func ChangeVM[Req any](
 	ctx context.Context, call func(context.Context, Req, driver.Report) (*homelabv1.VirtualMachine, error), req Req, e Emit,
 ) (*homelabv1.VirtualMachine, error) {

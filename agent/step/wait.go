@@ -10,39 +10,40 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// sayEvery is the longest time between two events of a wait.
+// sayEvery is the maximum interval between the progress events of a wait.
 const sayEvery = 5 * time.Second
 
-// The pauses between two checks of a wait grow from FirstPoll to lastPoll: most waits end
-// soon. ShortPoll is the longest pause where a check is cheap and people wait for the result.
+// The polling interval of a wait grows from FirstPoll to lastPoll, because most waits end soon.
+// ShortPoll is the maximum for cheap checks whose result a user is waiting for.
 const (
 	FirstPoll = 100 * time.Millisecond
 	ShortPoll = 500 * time.Millisecond
 	lastPoll  = 2 * time.Second
 )
 
-// Waiting is a condition to wait for.
+// Waiting describes a condition to wait for.
 type Waiting struct {
-	// Phase is the word for it (booting), Limit the longest wait.
+	// Phase names the wait in progress events ("booting"). Limit is its timeout.
 	Phase string
 	Limit time.Duration
-	// Before is how long the phase has lasted already. People see the limit of all of it.
+	// Before is how long the phase has already lasted. Events show Before plus Limit as the limit.
 	Before time.Duration
-	// Check returns whether the condition holds, or what is missing. An error ends the
+	// Check reports whether the condition holds, or describes what is missing. An error ends the
 	// wait.
 	Check func(context.Context) (done bool, text string, err error)
-	// Overdue makes the error of a wait that reached its limit, from what was missing last.
+	// Overdue builds the timeout error from the last text that Check returned.
 	Overdue func(text string) error
-	// Wake, when it is not nil, ends a pause at once.
+	// Wake, if set, triggers the next check at once.
 	Wake <-chan struct{}
-	// Pause is the longest pause between two checks; 0 is 2 s.
+	// Pause is the maximum interval between checks. The default is 2 s.
 	Pause time.Duration
-	// Soon, when it is not nil, says whether the result is about to come. The pause is FirstPoll then.
+	// Soon, if set, reports whether the condition is about to hold. The interval then drops to
+	// FirstPoll.
 	Soon func() bool
 }
 
-// Wait checks until the condition holds. It reports what is missing when that changes, and
-// every 5 seconds.
+// Wait polls until the condition holds. It reports what is missing whenever that changes, and at
+// least every 5 seconds.
 func (e Emit) Wait(ctx context.Context, w Waiting) error {
 	ctx, cancel := context.WithTimeout(ctx, w.Limit)
 	defer cancel()
@@ -81,8 +82,7 @@ func (e Emit) Wait(ctx context.Context, w Waiting) error {
 	}
 }
 
-// end is the error of a wait that did not succeed: it reached its limit, or ctx was
-// cancelled.
+// end returns the error for a wait that timed out or was canceled.
 func (w Waiting) end(ctx context.Context, began time.Time, said string) error {
 	if time.Since(began) < w.Limit {
 		return ctx.Err()
@@ -90,8 +90,9 @@ func (w Waiting) end(ctx context.Context, began time.Time, said string) error {
 	return OverdueError(w.Overdue(said).Error())
 }
 
-// OverdueError is a wait that reached its limit. It is context.DeadlineExceeded and has no
-// other kind: the controller repeats what is Unavailable, which would take as long again.
+// OverdueError is the error of a wait that timed out. It wraps context.DeadlineExceeded and
+// deliberately has no other kind: the controller retries ErrUnavailable, and a retry would take
+// just as long.
 type OverdueError string
 
 func (e OverdueError) Error() string { return string(e) }
