@@ -19,10 +19,10 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// adopt takes over a VM that was made elsewhere: its description gets the mark, and the
-// guest this agent's SSH key. Nothing else is changed. A guest of ours that Proxmox moved here
-// has its mark, and gets the rest. What is learned of the guest
-// itself is read through its guest agent, if that answers.
+// adopt takes over an existing VM. It writes the mark into the VM's description and adds this
+// agent's SSH key to the guest, and changes nothing else. A guest of ours that Proxmox migrated
+// here already has its mark, and gets only the rest. Facts about the guest are read through its
+// guest agent, if that answers.
 func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id, before := req.GetWant().GetIdentity(), req.GetRenamed().GetMark()
 	vm, _, err := s.guests.At(ctx, id.GetVmid())
@@ -44,7 +44,8 @@ func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		if err := s.ready(); err != nil {
 			return nil, err
 		}
-		// The digest of what was looked at: with another one by then it is refused.
+		// The digest makes the driver refuse if the configuration has changed since the checks
+		// above.
 		adopt := &driverv1.AdoptRequest{Identity: id, Digest: vm.GetDigest(), Deadline: step.Remaining(ctx), Replaces: before}
 		if before != "" {
 			adopt.Name = id.GetGuest()
@@ -64,18 +65,18 @@ func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	return r, nil
 }
 
-// learnLimit bounds each thing that is asked of a guest that was adopted.
+// learnLimit is the timeout of each request to an adopted guest.
 const learnLimit = 20 * time.Second
 
-// learnScript prints who a guest is; it changes nothing.
+// learnScript prints a guest's machine-id and SSH host keys. It changes nothing.
 const learnScript = `cat /etc/machine-id
 cat /etc/ssh/ssh_host_*_key.pub
 exit 0
 `
 
-// learn reads what the VM and its guest agent tell, all of which may be missing, and lets
-// this agent into the guest. It returns a sentence on whether the agent can look into the
-// guest from now on, and what to do when it cannot.
+// learn collects what it can from the VM and its guest agent, and authorizes this agent's SSH key
+// in the guest. It returns a sentence that says whether the agent can now log in, and what to do if
+// it cannot.
 func (s *adoption) learn(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, l *agentv1.Learned, e step.Emit) string {
 	id := want.GetIdentity()
 	l.Macs, l.Volumes, l.Addresses = vm.GetMacs(), vm.GetVolumes(), vm.GetAddresses()
@@ -133,8 +134,8 @@ func (s *adoption) learn(ctx context.Context, vm *homelabv1.VirtualMachine, want
 	return "this agent's key was added to ~" + reached.GetUser() + "/.ssh/authorized_keys in it"
 }
 
-// logsIn returns why this agent cannot log in to a guest and become root there, nil when it
-// can.
+// logsIn returns nil if this agent can log in to the guest and become root, and the reason
+// otherwise.
 func (s *adoption) logsIn(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant) error {
 	ctx, cancel := context.WithTimeout(ctx, learnLimit)
 	defer cancel()
@@ -154,11 +155,11 @@ func (s *adoption) logsIn(ctx context.Context, vm *homelabv1.VirtualMachine, wan
 	return res.Check("become root")
 }
 
-// ciUser is the login user that a VM's configuration gives to cloud-init.
+// ciUser returns the cloud-init user from a VM's configuration.
 func ciUser(config []byte) string {
 	for line := range strings.Lines(string(config)) {
 		if strings.HasPrefix(line, "[") {
-			break // a snapshot's section, or what is pending
+			break // start of a snapshot or pending section
 		}
 		if user, ok := strings.CutPrefix(line, "ciuser:"); ok {
 			return strings.TrimSpace(user)

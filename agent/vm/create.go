@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// create creates the VM. It changes nothing before it has checked everything that it needs.
+// create creates the guest's VM. It checks all preconditions before it changes anything.
 func (s *creation) create(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	want := req.GetWant()
 	id := want.GetIdentity()
@@ -61,7 +61,7 @@ func (s *creation) create(ctx context.Context, req *agentv1.RunRequest, e step.E
 	}, e)
 	if err != nil {
 		if errors.Is(err, errdefs.ErrRefused) && !there {
-			// Refused means that nothing was changed, so that neither must we have.
+			// ErrRefused promises that nothing was changed, so undo our own preparations too.
 			return nil, errors.Join(err, s.cancelCreate(ctx, intent, snip, e))
 		}
 		return nil, s.createFailed(ctx, id, err)
@@ -82,18 +82,18 @@ func (s *creation) create(ctx context.Context, req *agentv1.RunRequest, e step.E
 	return r, nil
 }
 
-// source is what a VM is made of.
+// source is the image or template, and the ISO file, from which a VM is created.
 type source struct {
-	path     string              // the file that its disk is imported from; empty for a clone
-	template *homelabv1.Identity // what it is cloned from; nil for an import
-	sha256   string              // of the image, in hex
-	// cdrom is the volume in its drive, and the SHA-256 of that file; empty is none.
+	path     string              // the file to import; empty for a clone
+	template *homelabv1.Identity // the template to clone; nil for an import
+	sha256   string              // the image's digest, in hex
+	// cdrom is the volume id of the ISO file, and cdromSHA256 its digest. Both may be empty.
 	cdrom, cdromSHA256 string
-	release            func() // to be called when the VM is made
+	release            func() // must be called after the VM is created
 }
 
-// sourceOf finds what the VM is made of: the image, or the template of it, and the ISO
-// file. All of them must be here. Nothing is unpacked for a VM that exists.
+// sourceOf finds the VM's image or template, and its ISO file. They must already be on this host.
+// It unpacks nothing if the VM already exists.
 func (s *creation) sourceOf(
 	ctx context.Context, o *homelabv1.Observation, seen *driverv1.ObserveResponse, want *homelabv1.GuestWant, there bool,
 ) (*source, error) {

@@ -21,10 +21,10 @@ import (
 	"github.com/homeiac/homelab/internal/loss"
 )
 
-// destroy removes the VM and checks that its volumes are gone. Before that it checks that
-// the VM is ours, stopped and without its data disks, and, unless the guest is deleted for
-// good, that the guest could be created again here and now. It records the destruction
-// first: one that was cut off is continued, or finished by a rollback.
+// destroy removes the VM and verifies that its volumes are gone. It first checks that the VM is
+// ours, is stopped and no longer has its data disks. Unless the guest is deleted permanently, it
+// also checks that this host could recreate the guest now. It writes an intent first, so that an
+// interrupted destroy can be continued, or finished by a rollback.
 func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	open := s.intents.Of(id.GetVmid())
@@ -62,7 +62,7 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 		}
 		moved = append(moved, kept.GetSlot())
 	}
-	used, _ := s.snippetInUse(ctx, o, req.GetWant()) // if unknown, that of its present name is still removed
+	used, _ := s.snippetInUse(ctx, o, req.GetWant()) // on error, the snippet with the guest's current name is still removed
 	intent, err := s.beginDestroy(ctx, id, req.GetStep().GetId(), open)
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 	return step.Done(true, "destroyed VM %d", id.GetVmid()), s.intents.Close(id.GetVmid())
 }
 
-// keepSystemDisk moves the system disk to the VM that keeps it, before the guest's VM is destroyed.
+// keepSystemDisk moves the system disk to a holder VM before the guest's VM is destroyed.
 func (s *destruction) keepSystemDisk(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
 	kept := req.GetStep().GetKept()
 	_, err := (&holders{s.unfinished}).detach(ctx, &agentv1.RunRequest{
@@ -102,8 +102,7 @@ func (s *destruction) keepSystemDisk(ctx context.Context, req *agentv1.RunReques
 	return nil
 }
 
-// checkDestroy checks, on values alone, everything that must hold before the VM is
-// destroyed.
+// checkDestroy checks all preconditions for destroying the VM, against the given observations.
 func (s *destruction) checkDestroy(o *homelabv1.Observation, seen *driverv1.ObserveResponse, vm *homelabv1.VirtualMachine, req *agentv1.RunRequest) error {
 	want := req.GetWant()
 	if err := guest.CheckIdentity(vm, want.GetIdentity()); err != nil {
@@ -126,8 +125,8 @@ func (s *destruction) checkDestroy(o *homelabv1.Observation, seen *driverv1.Obse
 	return s.checkReplaceable(o, seen, vm, req)
 }
 
-// checkLoss refuses a VM whose destruction would take more than the plan listed. The disks in the slots
-// of moved leave it before.
+// checkLoss refuses to destroy a VM that holds more than the plan listed. It ignores the disks in
+// the slots in moved, which leave the VM first.
 func checkLoss(vm *homelabv1.VirtualMachine, listed *homelabv1.Loss, moved ...string) error {
 	if more := loss.Beyond(listed, loss.Of(vm, moved...)); more != "" {
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not destroyed, because it holds what the plan did not name: %s; for a new plan, run the same hlctl command again", vm.GetVmid(), more)
@@ -135,8 +134,8 @@ func checkLoss(vm *homelabv1.VirtualMachine, listed *homelabv1.Loss, moved ...st
 	return nil
 }
 
-// checkReplaceable checks what must hold before a VM is destroyed and, unless the guest is
-// deleted for good, created again. The VM may still run.
+// checkReplaceable checks that the VM can be destroyed and, unless the guest is deleted
+// permanently, created again. The VM may still be running.
 func (s *destruction) checkReplaceable(o *homelabv1.Observation, seen *driverv1.ObserveResponse, vm *homelabv1.VirtualMachine, req *agentv1.RunRequest) error {
 	if err := host.Ready(o); err != nil {
 		return err
@@ -150,9 +149,9 @@ func (s *destruction) checkReplaceable(o *homelabv1.Observation, seen *driverv1.
 	return s.checkCreatable(o, seen, vm, req)
 }
 
-// checkRecreation checks everything that the later steps of a recreation or deletion need
-// of this host, before anything is done to the guest. The guest must not end up stopped, or
-// out of the cluster, for a reason that was foreseeable.
+// checkRecreation checks everything that the later steps of a recreation or deletion need on this
+// host, before the guest is touched. A foreseeable failure must not leave the guest stopped or out
+// of the cluster.
 func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunRequest) error {
 	want, id := req.GetWant(), req.GetWant().GetIdentity()
 	o := s.observe()
@@ -161,7 +160,7 @@ func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunReque
 	}
 	vm, seen, err := s.guests.At(ctx, id.GetVmid())
 	if err != nil || vm == nil || isRemnant(vm) {
-		return err // an earlier attempt got further
+		return err // without an error, an earlier attempt is already past this step
 	}
 	if err := guest.CheckIdentity(vm, id); err != nil {
 		return err
@@ -193,12 +192,12 @@ func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunReque
 	return nil
 }
 
-// volumesUsable returns an error when a storage with a volume of the VM cannot be reached:
-// nobody could check that the volume is gone.
+// volumesUsable returns an error if one of the VM's volumes is on an unavailable storage, where its
+// deletion could not be verified.
 func volumesUsable(o *homelabv1.Observation, vm *homelabv1.VirtualMachine) error {
 	for _, v := range vm.GetVolumes() {
 		if !strings.Contains(v.GetVolid(), ":") {
-			continue // none, cdrom or a path: nothing of it would go
+			continue // none, cdrom or a path, which a destroy does not delete
 		}
 		if _, err := host.UsableStorage(o, storageOf(v.GetVolid()), ""); err != nil {
 			return fmt.Errorf("volume %s: %w", v.GetVolid(), err)
@@ -207,7 +206,7 @@ func volumesUsable(o *homelabv1.Observation, vm *homelabv1.VirtualMachine) error
 	return nil
 }
 
-// checkCreatable returns why the guest could not be created again now: nothing is destroyed
+// checkCreatable returns why the guest could not be created again now. The agent destroys nothing
 // that this host could not bring back.
 func (s *destruction) checkCreatable(o *homelabv1.Observation, seen *driverv1.ObserveResponse, vm *homelabv1.VirtualMachine, req *agentv1.RunRequest) error {
 	want := req.GetWant()
@@ -220,7 +219,7 @@ func (s *destruction) checkCreatable(o *homelabv1.Observation, seen *driverv1.Ob
 		}
 		for _, d := range req.GetDataDisks() {
 			if d.GetStorage() == "" {
-				continue // only its slot is remembered
+				continue // only the disk's slot is known
 			}
 			if _, err := host.UsableStorage(o, d.GetStorage(), "images"); err != nil {
 				return err
@@ -237,7 +236,8 @@ func (s *destruction) checkCreatable(o *homelabv1.Observation, seen *driverv1.Ob
 				return err
 			}
 		}
-		// A template serves as well as the image; of the image it can be made.
+		// Either the template or the image is enough, because the template can be built from the
+		// image.
 		img, err := s.images.find(o, want.GetImage(), want.GetImagesStorage())
 		content := img.Record.Virtual
 		if t := templateOf(seen, want.GetTemplate()); want.GetTemplate() != nil && t != nil {
@@ -250,7 +250,7 @@ func (s *destruction) checkCreatable(o *homelabv1.Observation, seen *driverv1.Ob
 		}
 		others := seen.GetGuestsMemoryBytes()
 		if vm.GetOnboot() || vm.GetPower() != homelabv1.Power_POWER_STOPPED {
-			others -= vm.GetMemoryBytes() // counted, and free once it is gone
+			others -= vm.GetMemoryBytes() // this VM's memory is freed by the destroy
 		}
 		return roomFor(o, want, others)
 	}()
@@ -260,8 +260,8 @@ func (s *destruction) checkCreatable(o *homelabv1.Observation, seen *driverv1.Ob
 	return nil
 }
 
-// checkHookScript checks that a hook script is there and executable: Proxmox refuses to
-// create the VM without it.
+// checkHookScript checks that a hook script exists and is executable. Otherwise Proxmox refuses to
+// create the VM.
 func (s *destruction) checkHookScript(o *homelabv1.Observation, volid string) error {
 	if volid == "" {
 		return nil
@@ -277,13 +277,12 @@ func (s *destruction) checkHookScript(o *homelabv1.Observation, volid string) er
 	return nil
 }
 
-// checkImage checks that a guest's disk can be made of its image, for a guest that is
-// created again. Of a compressed image that is known only after it was unpacked to its end,
-// and after the destruction it is too late. Whether the image has to be there,
-// checkCreatable decides.
+// checkImage checks that a recreated guest's image unpacks and fits its system disk. For a
+// compressed image that takes a complete unpacking, which must happen before the destroy. A missing
+// image is left to checkCreatable.
 func (s *destruction) checkImage(ctx context.Context, o *homelabv1.Observation, want *homelabv1.GuestWant) error {
 	if want.GetClone() == homelabv1.CloneKind_CLONE_KIND_UNSPECIFIED {
-		return nil // it is not made again
+		return nil // the guest is not recreated
 	}
 	img, err := s.images.find(o, want.GetImage(), want.GetImagesStorage())
 	if err != nil {
@@ -300,8 +299,8 @@ func (s *destruction) checkImage(ctx context.Context, o *homelabv1.Observation, 
 	return nil
 }
 
-// save checks that the steps after it can succeed, and keeps the VM's configuration
-// outside the VM: beside the agent's state, and in what the controller learns.
+// save checks that the following steps can succeed, and backs up the VM's configuration: in the
+// agent's state folder, and in the result for the controller.
 func (s *destruction) save(ctx context.Context, req *agentv1.RunRequest, _ step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	name := fmt.Sprintf("%s-%d-%d.conf", id.GetGuest(), id.GetGeneration(), id.GetVmid())
@@ -315,7 +314,7 @@ func (s *destruction) save(ctx context.Context, req *agentv1.RunRequest, _ step.
 	old, oldErr := os.ReadFile(path)
 	text, err := s.driver.Config(ctx, id)
 	if errors.Is(err, errdefs.ErrNotFound) && oldErr == nil {
-		// An earlier attempt saved it, and went on.
+		// An earlier attempt saved the configuration, and then destroyed the VM.
 		r := step.Done(false, "VM %d no longer exists; its configuration was saved in %s", id.GetVmid(), path)
 		r.Learned.Config = old
 		return r, nil

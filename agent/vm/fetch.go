@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// fetch brings an image to this host: from other hosts as far as they have it, and from its
-// source when the step allows that.
+// fetch gets an image onto this host. It prefers other hosts that have it, and uses the image's
+// source if the step allows that.
 func (s *Images) fetch(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	src := req.GetImage()
 	o := s.Host.Observe(s.Now())
@@ -77,7 +77,7 @@ func (s *Images) fetch(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	return fetched(img, folder.Storage, step.Done(true, text, src.GetName(), human.Size(img.Record.Bytes), format, from)), nil
 }
 
-// refresh returns whether the source is read although a file of it is there.
+// refresh reports whether the image must be downloaded again even if a copy exists.
 func refresh(req *agentv1.RunRequest) bool {
 	return req.GetStep().GetNewest() && req.GetImage().GetSha256() == "" && req.GetImage().GetSha512() == ""
 }
@@ -87,7 +87,7 @@ func fetched(img image.Image, storage string, r *agentv1.StepResult) *agentv1.St
 	return r
 }
 
-// reportProgress reports how far a fetch is, at most twice a second.
+// reportProgress returns a callback that emits a fetch's progress at most twice a second.
 func reportProgress(e step.Emit) func(image.Progress) {
 	var said time.Time
 	var m meter
@@ -102,10 +102,10 @@ func reportProgress(e step.Emit) func(image.Progress) {
 	}
 }
 
-// meterSpan is the time over which a rate is measured.
+// meterSpan is the window over which a transfer rate is measured.
 const meterSpan = 4 * time.Second
 
-// meter measures the rate of a transfer over its last seconds.
+// meter measures a transfer's rate over the last meterSpan.
 type meter struct {
 	at   []time.Time
 	done []int64
@@ -117,7 +117,7 @@ func (m *meter) add(now time.Time, done int64) {
 		if done >= m.done[n-1] {
 			return
 		}
-		m.at, m.done = nil, nil // it began again
+		m.at, m.done = nil, nil // the transfer restarted
 	}
 	m.at, m.done = append(m.at, now), append(m.done, done)
 	for len(m.at) > 2 && now.Sub(m.at[0]) > meterSpan {
@@ -125,7 +125,7 @@ func (m *meter) add(now time.Time, done int64) {
 	}
 }
 
-// rate is in bytes a second, 0 when it is not known yet.
+// rate returns the bytes per second, or 0 if that is not known yet.
 func (m *meter) rate() float64 {
 	n := len(m.at)
 	if n < 2 {
@@ -134,7 +134,7 @@ func (m *meter) rate() float64 {
 	return float64(m.done[n-1]-m.done[0]) / m.at[n-1].Sub(m.at[0]).Seconds()
 }
 
-// text is like: 212 MiB of 512 MiB, 48 MiB/s, 0:06 left, from pve2.
+// text formats the progress, such as "212 MiB of 512 MiB, 48 MiB/s, 0:06 left, from pve2".
 func (m *meter) text(t image.Progress) string {
 	out := human.Size(t.Done) + " of " + totalSize(t.Total)
 	if r := m.rate(); r > 0 {
@@ -146,7 +146,7 @@ func (m *meter) text(t image.Progress) string {
 	return out + ", from " + t.From
 }
 
-// peersFor are the peers of a step without the bad ones.
+// peersFor returns the step's peers, except this host and those in bad.
 func (s *Images) peersFor(all []*agentv1.ImagePeer, bad map[string]bool) []image.Peer {
 	var out []image.Peer
 	for _, p := range all {
@@ -168,8 +168,7 @@ func (p onePeer) Pull(ctx context.Context, want image.Digests, offset int64) (im
 	return p.images.Pull(ctx, p.peer, &agentv1.PullRequest{Sha256: want.SHA256, Sha512: want.SHA512, Offset: offset})
 }
 
-// badPeers are the hosts that sent wrong bytes of an image in the present run, by its
-// digest.
+// badPeers records, by image digest, the hosts that sent wrong data in the current run.
 type badPeers struct {
 	mu  sync.Mutex
 	run int64

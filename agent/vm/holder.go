@@ -21,10 +21,10 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// pair is a guest's VM and its holder as they are now, nil where there is none.
+// pair is the current state of a guest's VM and its holder VM. Either is nil if it does not exist.
 type pair struct{ vm, holder *homelabv1.VirtualMachine }
 
-// seePair reads both VMs. It is an error when one of their VMIDs has another VM.
+// seePair reads both VMs. It returns an error if another VM has one of their VMIDs.
 func (s *holders) seePair(ctx context.Context, req *agentv1.RunRequest) (pair, *driverv1.ObserveResponse, error) {
 	id, holder := req.GetWant().GetIdentity(), req.GetHolder()
 	var p pair
@@ -51,7 +51,7 @@ func (s *holders) seePair(ctx context.Context, req *agentv1.RunRequest) (pair, *
 	return p, seen, nil
 }
 
-// slotOf gives the VM's own volume in a slot, "" when there is none.
+// slotOf returns the id of the VM's own volume in a slot, or "" if there is none.
 func slotOf(vm *homelabv1.VirtualMachine, slot string) string {
 	for _, v := range vm.GetVolumes() {
 		if v.GetSlot() == slot && !pveparse.Foreign(v.GetVolid(), vm.GetVmid()) {
@@ -61,7 +61,7 @@ func slotOf(vm *homelabv1.VirtualMachine, slot string) string {
 	return ""
 }
 
-// storagesAt are the storages of the disks that a VM has in the slots.
+// storagesAt returns the storages of the VM's volumes in the slots of disks.
 func storagesAt(vm *homelabv1.VirtualMachine, disks []*homelabv1.Disk) []string {
 	var there []*homelabv1.Disk
 	for _, d := range disks {
@@ -72,13 +72,13 @@ func storagesAt(vm *homelabv1.VirtualMachine, disks []*homelabv1.Disk) []string 
 	return storagesOf(there...)
 }
 
-// toMove returns the data disks that are still to go from one VM to the other. A disk that
-// neither VM has, or both have, is a reason to do nothing at all.
+// toMove returns the data disks that still have to move from one VM to the other. It refuses the
+// whole move if a disk is in both VMs or in neither.
 func (p pair) toMove(disks []*homelabv1.Disk, from, to *homelabv1.VirtualMachine) (rest []*homelabv1.Disk, err error) {
 	for _, d := range disks {
 		here, there := slotOf(from, d.GetSlot()) != "", slotOf(to, d.GetSlot()) != ""
 		switch {
-		case pveparse.Unused(d.GetSlot()): // it gets any free place there
+		case pveparse.Unused(d.GetSlot()): // a detached disk moves to any free unusedN slot
 			if here {
 				rest = append(rest, d)
 			}
@@ -94,8 +94,8 @@ func (p pair) toMove(disks []*homelabv1.Disk, from, to *homelabv1.VirtualMachine
 	return rest, nil
 }
 
-// stillAndStored says whether disks can be moved: both VMs are stopped, and the
-// storages of the disks are there.
+// stillAndStored checks that disks can be moved: both VMs must be stopped, and the disks' storages
+// active.
 func (p pair) stillAndStored(o *homelabv1.Observation, from *homelabv1.VirtualMachine, disks []*homelabv1.Disk) error {
 	for _, vm := range []*homelabv1.VirtualMachine{p.vm, p.holder} {
 		if vm != nil && vm.GetPower() != homelabv1.Power_POWER_STOPPED {
@@ -110,14 +110,14 @@ func (p pair) stillAndStored(o *homelabv1.Observation, from *homelabv1.VirtualMa
 	return nil
 }
 
-// storageOf is the storage in a volume's id.
+// storageOf returns the storage part of a volume id.
 func storageOf(volid string) string {
 	name, _, _ := strings.Cut(volid, ":")
 	return name
 }
 
-// detach moves the data disks to the guest's holder VM and checks that they are there.
-// Nothing that destroys the guest's VM can reach them then.
+// detach moves the data disks to the guest's holder VM, and verifies that they arrived. Destroying
+// the guest's VM then cannot affect them.
 func (s *holders) detach(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	p, seen, err := s.seePair(ctx, req)
 	if err != nil {
@@ -156,7 +156,7 @@ func (s *holders) detach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	}
 	for _, d := range req.GetDataDisks() {
 		if pveparse.Unused(d.GetSlot()) {
-			continue // the driver saw it arrive
+			continue // the driver has already verified this move
 		}
 		volid := slotOf(p.holder, d.GetSlot())
 		if volid == "" {
@@ -175,7 +175,7 @@ func slots(disks []*homelabv1.Disk) []string {
 	return names
 }
 
-// sizeOf is a disk's size as its VM's configuration tells it, else as it was asked for.
+// sizeOf returns a disk's size from the VM's configuration, or else its requested size.
 func sizeOf(vm *homelabv1.VirtualMachine, d *homelabv1.Disk) int64 {
 	for _, have := range vm.GetDisks() {
 		if have.GetSlot() == d.GetSlot() && have.GetSizeBytes() > 0 {
@@ -185,8 +185,8 @@ func sizeOf(vm *homelabv1.VirtualMachine, d *homelabv1.Disk) int64 {
 	return d.GetSizeBytes()
 }
 
-// move moves disks one after the other; each is seen in its new place by the driver. With boots, the VM boots
-// from them again.
+// move moves the disks one at a time; the driver verifies each move. If boots is set, it also adds
+// them to the target VM's boot order.
 func (s *holders) move(ctx context.Context, from, to *homelabv1.Identity, disks []*homelabv1.Disk, boots bool, e step.Emit) error {
 	for _, d := range disks {
 		e.Progress("moving disks", fmt.Sprintf("moving %s of VM %d to VM %d", d.GetSlot(), from.GetVmid(), to.GetVmid()))
@@ -198,12 +198,12 @@ func (s *holders) move(ctx context.Context, from, to *homelabv1.Identity, disks 
 	return nil
 }
 
-// makeHolder creates the holder VM when there is none. A half-built one is created again if
-// an intent proves that it is ours.
+// makeHolder creates the holder VM if it is missing. It replaces a half-built holder if an intent
+// proves that it is ours.
 func (s *holders) makeHolder(ctx context.Context, req *agentv1.RunRequest, p pair, seen *driverv1.ObserveResponse, e step.Emit) error {
 	id, there := req.GetHolder(), p.holder
 	if open := s.intents.Of(id.GetVmid()); open.GetDestroying() && open.GetIdentity().GetGuest() == id.GetGuest() && (there == nil || isRemnant(there)) {
-		// The end of an earlier holder, which was cut off.
+		// Finish the interrupted destroy of an earlier holder.
 		if _, err := s.finishDestroy(ctx, open, e); err != nil {
 			return err
 		}
@@ -257,8 +257,8 @@ func (s *holders) makeHolder(ctx context.Context, req *agentv1.RunRequest, p pai
 	return s.intents.Close(id.GetVmid())
 }
 
-// attach moves the data disks back into the guest's VM and checks that they are there. Then
-// it removes the holder if that is empty.
+// attach moves the data disks back into the guest's VM, and verifies that they arrived. Then it
+// removes the holder VM if it is empty.
 func (s *holders) attach(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	p, _, err := s.seePair(ctx, req)
 	if err != nil {
@@ -308,9 +308,9 @@ func (s *holders) attach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	return r, nil
 }
 
-// free frees an earlier system disk of a guest, with the VM that keeps it. The driver compares that
-// VM's mark right before, and only a VM whose mark says that its time is over is freed. A holder with
-// data disks goes only when a person wants that.
+// free deletes a guest's kept system disk together with its holder VM. The expiry time in the
+// holder's mark must have passed, and the driver verifies that mark right before the destroy. A
+// holder with data disks is deleted only if the user asked for it by name.
 func (s *holders) free(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetHolder()
 	kept, ok := mark.KeptOf(id.GetGuest())
@@ -321,9 +321,9 @@ func (s *holders) free(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	return s.removeVM(ctx, req.GetStep().GetId(), "VM", &driverv1.DestroyRequest{Identity: id, Purge: true, Named: data, Loss: req.GetStep().GetLoss()}, e)
 }
 
-// removeHolder removes an empty holder. One that has any volume stays, and so does one
-// whose volumes cannot be listed; left says so. It records the destruction as for a guest:
-// cut off, it leaves a configuration without a name.
+// removeHolder destroys the holder VM if it is empty. A holder stays if it has a volume or its
+// volumes cannot be listed, and left then says why. removeHolder writes an intent first, because an
+// interrupted destroy leaves a configuration without a name.
 func (s *holders) removeHolder(ctx context.Context, req *agentv1.RunRequest, p pair, e step.Emit) (removed bool, left string, err error) {
 	id, holder := req.GetHolder(), p.holder
 	if open := s.intents.Of(id.GetVmid()); open.GetDestroying() && step.SameVM(open.GetIdentity(), id) && (holder == nil || isRemnant(holder)) {
@@ -359,8 +359,7 @@ func (s *holders) removeHolder(ctx context.Context, req *agentv1.RunRequest, p p
 	if err := s.intents.Write(&homelabv1.Intent{Identity: id, Step: req.GetStep().GetId(), At: timestamppb.New(s.now()), Destroying: true, Storages: storages}); err != nil {
 		return false, "", err
 	}
-	// What was seen is not what will be there: the list is empty, so that a disk
-	// which came since makes the driver refuse.
+	// The empty Loss makes the driver refuse if a disk has arrived since the check above.
 	_, err = step.ChangeVM(ctx, s.driver.Destroy, &driverv1.DestroyRequest{Identity: id, KeepSlots: slots(req.GetDataDisks()), Loss: &homelabv1.Loss{}, Purge: req.GetStep().GetKept() != nil, Deadline: step.Remaining(ctx)}, e)
 	if errors.Is(err, errdefs.ErrRefused) {
 		err = errors.Join(err, s.closeIntentIfIntact(ctx, id))

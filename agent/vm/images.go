@@ -17,21 +17,20 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// Images are the image files of this host, which are fetched from their sources or from
-// other hosts.
+// Images manages this host's image files, which it fetches from their sources or from other hosts.
 type Images struct {
-	Name   string // of this host
+	Name   string // this host's name
 	Driver driver.Full
 	Host   *host.Host
 	Store  *image.Store
 	Now    func() time.Time
-	// Pull gives an image file from another host; nil asks none.
+	// Pull fetches an image file from another host. If it is nil, no peers are used.
 	Pull func(ctx context.Context, peer *agentv1.ImagePeer, req *agentv1.PullRequest) (image.Pulled, error)
 
 	badPeers badPeers
 }
 
-// Folders are the folders for images on all directory storages.
+// Folders returns the image folders of all active directory storages.
 func (s *Images) Folders(o *homelabv1.Observation) []image.Folder {
 	var out []image.Folder
 	for _, st := range o.GetStorages() {
@@ -46,7 +45,7 @@ func (s *Images) folderOn(st *homelabv1.Storage) image.Folder {
 	return image.FolderOf(s.Host.Path(), st.GetName(), st.GetPath(), st.GetFolders()["iso"])
 }
 
-// remove removes an image file that no guest is made of.
+// remove deletes an image file that no guest uses.
 func (s *Images) remove(req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	src := req.GetImage()
 	if len(src.GetSha256()) != 64 {
@@ -81,15 +80,15 @@ func (s *Images) remove(req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResu
 	return step.Done(true, "removed image %s from storage %s", src.GetName(), folder.Storage), nil
 }
 
-// checkNoDrive returns an error when any VM has the ISO file in a drive: Proxmox starts no
-// VM whose ISO file is gone.
+// checkNoDrive returns an error if any VM has the ISO file in a drive, because Proxmox does not
+// start a VM whose ISO file is missing.
 func (s *Images) checkNoDrive(o *homelabv1.Observation, src *homelabv1.ImageSource, in image.Folder, path string) error {
 	if filepath.Ext(path) != ".iso" {
-		return nil // a disk image is in no drive: its bytes were copied out of it
+		return nil // VMs use a copy of a disk image, not the file itself
 	}
 	node := o.GetNodeName()
 	if i := slices.IndexFunc(o.GetStorages(), func(st *homelabv1.Storage) bool { return st.GetName() == in.Storage }); i >= 0 && o.GetStorages()[i].GetShared() {
-		node = "" // VMs of all nodes may have it
+		node = "" // on shared storage, check the VMs of all nodes
 	}
 	vms, err := s.Host.NamedBy(path, node)
 	switch {
@@ -102,7 +101,7 @@ func (s *Images) checkNoDrive(o *homelabv1.Observation, src *homelabv1.ImageSour
 	return nil
 }
 
-// find finds an image on a storage.
+// find returns an image on a storage, or ErrRefused if it has not been fetched.
 func (s *Images) find(o *homelabv1.Observation, src *homelabv1.ImageSource, storage string) (image.Image, error) {
 	folder, _, err := s.folder(o, storage)
 	if err != nil {
@@ -115,7 +114,7 @@ func (s *Images) find(o *homelabv1.Observation, src *homelabv1.ImageSource, stor
 	return img, nil
 }
 
-// importable returns the file that a disk is imported from. It stays until release is
+// importable returns the file from which a disk is imported. The file exists until release is
 // called.
 func (s *Images) importable(ctx context.Context, o *homelabv1.Observation, img image.Image, storage string) (path string, release func(), err error) {
 	_, free, err := s.folder(o, storage)
@@ -128,9 +127,9 @@ func (s *Images) importable(ctx context.Context, o *homelabv1.Observation, img i
 	return s.Store.Importable(ctx, img, free)
 }
 
-// unpackRoom is how many bytes an unpacked copy may have on the root file system, of
-// which used of all bytes are used: how large it gets is often not known before. What
-// is free on its storage is negative when that is not known.
+// unpackRoom returns the maximum size of an unpacked copy on the root file system, because the real
+// size is often unknown in advance. used and all are that file system's bytes. free is the
+// storage's free space, or negative if unknown.
 func unpackRoom(free, used, all int64) int64 {
 	room := max(0, all/100*host.FullRoot-used)
 	if free < 0 {
@@ -139,8 +138,7 @@ func unpackRoom(free, used, all int64) int64 {
 	return min(free, room)
 }
 
-// folder is where images lie on a storage, with its free bytes (-1 when
-// they are not known).
+// folder returns a storage's image folder and its free bytes, or -1 if those are unknown.
 func (s *Images) folder(o *homelabv1.Observation, storage string) (image.Folder, int64, error) {
 	st, err := host.UsableStorage(o, storage, "")
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// beginDestroy records the destruction on disk. Volumes that an earlier attempt saw beside
-// the VM's own are not ours.
+// beginDestroy writes the intent for a destroy. It records the VMID's volumes that are outside the
+// VM's configuration, including those from an earlier attempt, as not ours.
 func (s *unfinished) beginDestroy(ctx context.Context, id *homelabv1.Identity, stepID string, open *homelabv1.Intent) (*homelabv1.Intent, error) {
 	now, storages, err := s.inspectOwn(ctx, id)
 	if err != nil {
@@ -38,8 +38,8 @@ func (s *unfinished) beginDestroy(ctx context.Context, id *homelabv1.Identity, s
 	return intent, s.intents.Write(intent)
 }
 
-// closeIntentIfIntact closes the intent of a destruction that was refused, if the VM is
-// still whole. A refusal means that nothing was changed.
+// closeIntentIfIntact closes the intent of a refused destroy if the VM is still intact. A refusal
+// means that nothing was changed.
 func (s *unfinished) closeIntentIfIntact(ctx context.Context, id *homelabv1.Identity) error {
 	vm, _, err := s.guests.At(ctx, id.GetVmid())
 	if err != nil || vm == nil || guest.CheckIdentity(vm, id) != nil {
@@ -48,8 +48,8 @@ func (s *unfinished) closeIntentIfIntact(ctx context.Context, id *homelabv1.Iden
 	return s.intents.Close(id.GetVmid())
 }
 
-// closeIntentIfRunning closes the intent of a destruction that was given up. The VM is
-// whole and runs, so volumes that are found at its VMID much later are not its leftovers.
+// closeIntentIfRunning closes the intent of an abandoned destroy once the VM runs again. Otherwise,
+// volumes found at its VMID much later would count as its leftovers.
 func (s *unfinished) closeIntentIfRunning(id *homelabv1.Identity) error {
 	if i := s.intents.Of(id.GetVmid()); i.GetDestroying() && step.SameVM(i.GetIdentity(), id) {
 		return s.intents.Close(id.GetVmid())
@@ -57,14 +57,14 @@ func (s *unfinished) closeIntentIfRunning(id *homelabv1.Identity) error {
 	return nil
 }
 
-// isRemnant recognises what a destruction that was cut off leaves: a configuration that
-// holds nothing but a lock. Our open intent proves that it is ours.
+// isRemnant reports whether a VM is the remains of an interrupted destroy: a configuration with
+// nothing but a lock. Only an open intent proves that it is ours.
 func isRemnant(vm *homelabv1.VirtualMachine) bool {
 	return vm.GetHalfBuilt() && (vm.GetLock() == "destroyed" || vm.GetLock() == "")
 }
 
-// leftoverVolumes are the volumes that a VM left which is gone, without those that were
-// there before.
+// leftoverVolumes returns the volumes that a destroyed VM left behind, except those in the intent's
+// VolumesBefore.
 func (s *unfinished) leftoverVolumes(ctx context.Context, intent *homelabv1.Intent) (left []string, err error) {
 	vmid := intent.GetIdentity().GetVmid()
 	now, err := s.inspect(ctx, vmid, intent.GetStorages())
@@ -92,9 +92,9 @@ func (s *unfinished) checkGone(ctx context.Context, intent *homelabv1.Intent) er
 		intent.GetIdentity().GetVmid(), strings.Join(left, ", "))
 }
 
-// finishDestroy finishes a destruction that was cut off: it frees the VM's remaining
-// volumes by name. It never destroys a whole VM, which the controller has to decide again.
-// When another VM has the VMID by now, it removes nothing.
+// finishDestroy completes an interrupted destroy by freeing the VM's remaining volumes by name. It
+// never destroys an intact VM; the controller must decide that again. It removes nothing if another
+// VM now has the VMID.
 func (s *unfinished) finishDestroy(ctx context.Context, intent *homelabv1.Intent, e step.Emit) (*agentv1.StepResult, error) {
 	id := intent.GetIdentity()
 	vm, seen, err := s.guests.At(ctx, id.GetVmid())
@@ -102,7 +102,7 @@ func (s *unfinished) finishDestroy(ctx context.Context, intent *homelabv1.Intent
 	case err != nil:
 		return nil, err
 	case vm != nil && isRemnant(vm):
-		// Its configuration is what qm leaves last.
+		// qm removes the configuration last.
 	case vm != nil && guest.CheckIdentity(vm, id) == nil:
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is complete, so it is not removed; to see what apply does with it: hlctl plan", id.GetVmid())
 	case vm != nil && !fact.IsYes(vm.GetReadable()):
@@ -142,8 +142,8 @@ func (s *unfinished) finishDestroy(ctx context.Context, intent *homelabv1.Intent
 	return step.Done(changed, "nothing of VM %d is left", id.GetVmid()), s.intents.Close(id.GetVmid())
 }
 
-// removeVM removes a VM of ours that is no guest: a template, or one that keeps a disk. what says
-// which. Like a guest's destruction it is recorded first.
+// removeVM destroys one of our VMs that is not a guest: a template or a holder VM. what names it in
+// messages. As for a guest, removeVM writes an intent first.
 func (s *unfinished) removeVM(ctx context.Context, stepID, what string, destroy *driverv1.DestroyRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := destroy.GetIdentity()
 	open := s.intents.Of(id.GetVmid())
@@ -187,7 +187,7 @@ func (s *unfinished) removeVM(ctx context.Context, stepID, what string, destroy 
 	return step.Done(true, "removed %s %d", what, id.GetVmid()), s.intents.Close(id.GetVmid())
 }
 
-// checkRemovable checks, on values alone, everything that must hold before such a VM is removed.
+// checkRemovable checks all preconditions for removeVM. It does no I/O.
 func checkRemovable(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, id *homelabv1.Identity, what string) error {
 	if err := guest.CheckIdentity(vm, id); err != nil {
 		return err

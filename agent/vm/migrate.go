@@ -10,8 +10,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// migrate has Proxmox move a VM to another host of its PVE cluster. If that fails, the VM runs on
-// here.
+// migrate has Proxmox move a VM to another host of its PVE cluster. If the migration fails, the VM
+// keeps running on this host.
 func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id, to := req.GetWant().GetIdentity(), req.GetDestination()
 	if to.GetNode() == "" {
@@ -21,7 +21,7 @@ func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step
 	switch {
 	case err != nil:
 		return nil, err
-	case vm == nil: // an earlier attempt moved it; the next step proves that it is there
+	case vm == nil: // an earlier attempt moved it; the next step verifies that it arrived
 		return step.Done(false, "VM %d is no longer on this host", id.GetVmid()), nil
 	}
 	if err := guest.CheckIdentity(vm, id); err != nil {

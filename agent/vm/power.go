@@ -18,12 +18,12 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// reachLimit is how long a guest may take to let us in before its VM is stopped.
+// reachLimit is the timeout for opening a shell in a guest before its VM is stopped.
 const reachLimit = 10 * time.Second
 
-// stop stops the VM and checks that it is stopped. It first asks k3s in the guest to stop,
-// which leaves the other servers in order, and then the guest to shut down. It cuts the
-// power of a guest that does not answer, or does not shut down within a minute.
+// stop stops the VM and verifies that it has stopped. It first stops k3s in the guest, so that the
+// other servers see an orderly exit, and then shuts the guest down. It cuts the power if the guest
+// does not answer, or does not shut down within a minute.
 func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	vm, seen, err := s.guests.At(ctx, id.GetVmid())
@@ -41,7 +41,8 @@ func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 		return step.Done(false, "VM %d is stopped", id.GetVmid()), nil
 	case homelabv1.Power_POWER_RUNNING, homelabv1.Power_POWER_PAUSED:
 	default:
-		// With a process that lives, QEMU is mute: that is what may be wrong with it.
+		// A live process with an unknown state means that QEMU does not answer, which may be the
+		// reason for this stop.
 		if !fact.IsYes(vm.GetProcess()) {
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is %s, so it is not changed", id.GetVmid(), guest.PowerText(vm))
 		}
@@ -63,7 +64,7 @@ func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 			e.Progress("stopping", fmt.Sprintf("it did not shut down (%v), so its power is cut", err))
 		}
 	}
-	// Also after a good end: only looking tells that it was one.
+	// Verify the state even after a successful shutdown.
 	if vm, _, err = s.guests.At(ctx, id.GetVmid()); err != nil {
 		return nil, err
 	}
@@ -81,8 +82,8 @@ func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	return step.Done(true, text, id.GetVmid()), nil
 }
 
-// stopK3s asks the guest's k3s to stop, as far as that is possible, and returns whether the
-// guest can be asked to shut down too.
+// stopK3s tries to stop k3s in the guest, and reports whether the guest is responsive enough for a
+// shutdown.
 func (s *power) stopK3s(ctx context.Context, want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, e step.Emit) (answers bool) {
 	reach, cancel := context.WithTimeout(ctx, reachLimit)
 	defer cancel()
@@ -108,7 +109,7 @@ func (s *power) stopK3s(ctx context.Context, want *homelabv1.GuestWant, vm *home
 	return true
 }
 
-// reset presses the reset button of a VM that runs, or has crashed and is paused.
+// reset resets a VM that is running, or is paused after a crash.
 func (s *power) reset(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	vm, err := s.guests.VMNow(ctx, id)
@@ -125,7 +126,7 @@ func (s *power) reset(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 	if vm.GetPower() == homelabv1.Power_POWER_PAUSED {
-		// A crash stops it, and a reset alone does not let it go on.
+		// QEMU pauses a crashed VM, and a reset alone does not resume it.
 		if vm, err = step.ChangeVM(ctx, s.driver.Start, &driverv1.StartRequest{Identity: id, Resume: true, Deadline: step.Remaining(ctx)}, e); err != nil {
 			return nil, err
 		}
@@ -136,7 +137,7 @@ func (s *power) reset(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	return step.Done(true, "reset VM %d", id.GetVmid()), nil
 }
 
-// resume lets a paused VM go on.
+// resume resumes a paused VM.
 func (s *power) resume(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	vm, err := s.guests.VMNow(ctx, id)
@@ -161,7 +162,7 @@ func (s *power) resume(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	return step.Done(true, "VM %d is running again", id.GetVmid()), nil
 }
 
-// start starts the VM.
+// start checks the VM's bridges, restores its user-data if that is missing, and starts the VM.
 func (s *power) start(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	vm, err := s.guests.VMNow(ctx, id)

@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/space"
 )
 
-// checkCreate checks all that creating a guest needs, on values alone. there is
-// whether the VM exists already, with all of its identity.
+// checkCreate checks all preconditions for creating a guest. It does no I/O. there is true if the
+// VM already exists with the full identity.
 func checkCreate(o *homelabv1.Observation, seen *driverv1.ObserveResponse, want *homelabv1.GuestWant) (there bool, err error) {
 	if err := host.Ready(o); err != nil {
 		return false, err
@@ -31,12 +31,12 @@ func checkCreate(o *homelabv1.Observation, seen *driverv1.ObserveResponse, want 
 		return there, err
 	}
 	if there {
-		return there, nil // its memory is counted already
+		return there, nil // its memory is already counted
 	}
 	return there, roomFor(o, want, seen.GetGuestsMemoryBytes())
 }
 
-// resources checks what a VM stands on: bridges, storages, devices.
+// resources checks the bridges, storages and devices that a VM needs.
 func resources(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	if err := networksReady(o, hw.GetNics()); err != nil {
 		return err
@@ -49,7 +49,8 @@ func resources(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	return devicesThere(o, hw)
 }
 
-// roomFor checks CPUs and memory, beside the memory of other guests.
+// roomFor checks that the host has enough CPUs and memory. others is the memory of the other
+// guests.
 func roomFor(o *homelabv1.Observation, want *homelabv1.GuestWant, others int64) error {
 	if n := want.GetHardware().GetCpus(); o.GetCpus() > 0 && n > o.GetCpus() {
 		return errdefs.Errorf(errdefs.ErrRefused, "CPUs: %d needed, the host has %d", n, o.GetCpus())
@@ -57,10 +58,11 @@ func roomFor(o *homelabv1.Observation, want *homelabv1.GuestWant, others int64) 
 	return memoryFor(o, want, others)
 }
 
-// spaceFor checks that the storages can take the disks of the VM that replaces vm. image is the size of the
-// disk in its image.
+// spaceFor checks that there is space for the system disk of the VM that replaces vm. image is the
+// virtual size of its image.
 func spaceFor(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, req *agentv1.RunRequest, image int64) error {
-	// The data disks that exist travel through the holder, so only the system disk is sure to be new.
+	// Existing data disks come back from the holder VM, so only the system disk is certain to be
+	// new.
 	system := req.GetWant().GetHardware().GetSystemDisk()
 	st, err := host.UsableStorage(o, system.GetStorage(), "images")
 	if err != nil {
@@ -78,8 +80,8 @@ func spaceFor(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, req *agent
 	return nil
 }
 
-// freeOrOurs says whether the VMID is free, on this host and in its whole PVE
-// cluster, or holds the very VM that is wanted.
+// freeOrOurs returns an error unless the VMID is free in the whole PVE cluster, or belongs to the
+// wanted VM. there is true in the second case.
 func freeOrOurs(o *homelabv1.Observation, seen *driverv1.ObserveResponse, id *homelabv1.Identity) (there bool, err error) {
 	switch {
 	case !fact.IsYes(seen.GetVmsKnown()):
@@ -111,7 +113,7 @@ func orUnknown(node, self string) string {
 	return node
 }
 
-// networksReady checks the bridges.
+// networksReady checks that each NIC's bridge exists, is up, and supports the NIC's VLAN and MTU.
 func networksReady(o *homelabv1.Observation, nics []*homelabv1.Nic) error {
 	if !fact.IsYes(o.GetBridgesKnown()) {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the bridges of this host cannot be listed: %s", o.GetBridgesKnown().GetReason())
@@ -149,7 +151,8 @@ func bridgeNames(o *homelabv1.Observation) string {
 	return strings.Join(names, ", ")
 }
 
-// memoryFor compares what is asked with total - reserve - other guests.
+// memoryFor checks that the wanted memory fits into the host's total, minus the reserve and the
+// other guests.
 func memoryFor(o *homelabv1.Observation, want *homelabv1.GuestWant, others int64) error {
 	if o.GetMemoryBytes() == 0 {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the host's memory is unknown")
@@ -167,8 +170,8 @@ var (
 	usbID      = regexp.MustCompile(`^(?:host=)?(?:0x)?([0-9a-fA-F]{4}):(?:0x)?([0-9a-fA-F]{4})$`)
 )
 
-// devicesThere checks devices that are named by address or id; mappings and USB
-// ports are Proxmox's to resolve.
+// devicesThere checks that the PCI and USB devices named by address or id exist. It leaves mappings
+// and USB ports to Proxmox.
 func devicesThere(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	for _, d := range hw.GetPci() {
 		first, _, _ := strings.Cut(d, ",")
@@ -181,7 +184,7 @@ func devicesThere(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 			if len(address) < len("0000:00:00") || address[4] != ':' {
 				address = "0000:" + address
 			}
-			// Without a function all functions of the device are meant.
+			// An address without a function number means all functions of the device.
 			if !slices.ContainsFunc(o.GetPciDevices(), func(have string) bool {
 				return have == address || strings.HasPrefix(have, address+".")
 			}) {

@@ -18,18 +18,18 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// room is what there is for an image and for what will be made of it.
+// room holds the free space for an image and for the disks that will be created from it.
 type room struct {
 	req      *agentv1.RunRequest
 	storages []*homelabv1.Storage
-	// onRoot says of which storages the folder lies on the root file system, of which
-	// rootUsed of rootAll bytes are used; rootAll is 0 when that is not known.
+	// onRoot is true for each storage whose folder is on the root file system. rootUsed and rootAll
+	// are that file system's used and total bytes; rootAll is 0 if unknown.
 	onRoot            map[string]bool
 	rootUsed, rootAll int64
 }
 
-// roomOf asks Proxmox once for the free space of each storage. When the driver cannot ask,
-// pvestatd's latest figures serve.
+// roomOf asks Proxmox once for the free space of each storage. If the driver does not support that,
+// it uses pvestatd's latest figures.
 func (s *Images) roomOf(ctx context.Context, o *homelabv1.Observation, req *agentv1.RunRequest) (room, error) {
 	r := room{req: req, storages: o.GetStorages(), onRoot: make(map[string]bool)}
 	now, err := s.storagesNow(ctx)
@@ -45,7 +45,7 @@ func (s *Images) roomOf(ctx context.Context, o *homelabv1.Observation, req *agen
 		}
 	}
 	for _, st := range r.storages {
-		// Proxmox's own answer may leave out the folder, which storage.cfg has.
+		// The driver's answer may lack the folder, so fall back to storage.cfg.
 		path := st.GetPath()
 		for _, other := range o.GetStorages() {
 			if path == "" && other.GetName() == st.GetName() {
@@ -61,14 +61,13 @@ func (s *Images) roomOf(ctx context.Context, o *homelabv1.Observation, req *agen
 	return r, nil
 }
 
-// storagesLimit bounds the question for the free space. Proxmox checks all storages of a
-// host, and one whose server is gone blocks the answer; a fetch has no deadline that would
-// end it.
+// storagesLimit is the timeout for querying the free space. Proxmox checks all of a host's
+// storages, and blocks if one storage's server is down. A fetch has no deadline of its own that
+// would end the wait.
 const storagesLimit = 2 * time.Minute
 
-// storagesNow are the storages as Proxmox sees them now. When Proxmox does not answer, the
-// error is Refused: the problem is on this host, and no other attempt or source would fix
-// it.
+// storagesNow returns the storages as Proxmox sees them now. A timeout is ErrRefused, because the
+// problem is on this host, and neither a retry nor another source would fix it.
 func (s *Images) storagesNow(ctx context.Context) ([]*homelabv1.Storage, error) {
 	asking, cancel := context.WithTimeout(ctx, storagesLimit)
 	defer cancel()
@@ -79,8 +78,8 @@ func (s *Images) storagesNow(ctx context.Context) ([]*homelabv1.Storage, error) 
 	return now, err
 }
 
-// holdsISO says whether Proxmox looks for ISO files on the images' storage. The
-// storage is not changed from here.
+// holdsISO returns an error unless the image storage allows ISO content. The agent does not change
+// a storage's settings itself.
 func (r room) holdsISO(host string) error {
 	st := r.storage(r.req.GetImagesStorage())
 	if st == nil || slices.Contains(st.GetContent(), "iso") {
@@ -99,13 +98,13 @@ func (r room) storage(name string) *homelabv1.Storage {
 	return r.storages[i]
 }
 
-// The image's own files, in words.
+// Labels for the image's own files in messages.
 const (
 	theImage    = "the image"
 	itsUnpacked = "its unpacked copy"
 )
 
-// need is a part of what is needed.
+// need is one item of the required space.
 type need struct {
 	bytes int64
 	what  string
@@ -128,8 +127,8 @@ func texts(needs []need) string {
 	return strings.Join(out, ", ")
 }
 
-// check judges what is known of an image before it is fetched, on values alone, and
-// says how many bytes it may have (negative: any).
+// check verifies that there is space for an image before it is fetched, and returns the image's
+// maximum size in bytes (negative if there is no known limit). It does no I/O.
 func (r room) check(seen image.Seen) (int64, error) {
 	if err := fits(seen.VirtualBytes, r.req); err != nil {
 		return 0, err
@@ -141,7 +140,7 @@ func (r room) check(seen image.Seen) (int64, error) {
 	}
 	for _, n := range r.req.GetNeeds() {
 		bytes := n.GetBytes()
-		if bytes == 0 { // a template, which is as large as the disk in the image
+		if bytes == 0 { // a template, whose size is the image's virtual size
 			bytes = seen.VirtualBytes
 		}
 		if bytes > 0 {
@@ -181,10 +180,9 @@ func (r room) check(seen image.Seen) (int64, error) {
 	return max(0, allowed) + seen.Done, nil
 }
 
-// written is what of the needs is really written at once: disks are files with holes,
-// into which no more comes than the image has: at most its own disk, since what is in a
-// qcow2, a VMDK or a packed file may be larger than that. Its own files, which come first
-// where they lie, are written whole.
+// written returns the space that the needs take up right away. Disks are sparse files, so each
+// takes at most content bytes. content covers the image's virtual size, because a qcow2, VMDK or
+// compressed file expands on import. The image's own files count in full.
 func written(needs []need, images bool, content int64) []need {
 	var out []need
 	for _, n := range needs {
@@ -196,7 +194,8 @@ func written(needs []need, images bool, content int64) []need {
 	return out
 }
 
-// fits refuses an image whose disk is larger than the guest's: its end would be cut.
+// fits refuses an image whose virtual size exceeds the guest's disk, because the image would be
+// truncated.
 func fits(virtual int64, req *agentv1.RunRequest) error {
 	disk := req.GetDiskBytes()
 	if disk == 0 || virtual <= disk || req.GetImage().GetType() == homelabv1.ImageType_IMAGE_TYPE_ISO {

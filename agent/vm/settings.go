@@ -18,8 +18,8 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// change gives a VM the settings that the step names. What it can have at once it must have at
-// once; the rest waits for its next start.
+// change applies the settings that the step names to a VM. A setting that needs no restart must
+// take effect at once. The others stay pending until the VM's next start.
 func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	vm, seen, err := s.guests.At(ctx, id.GetVmid())
@@ -58,7 +58,8 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 		}
 	}
 	if len(addresses) > 0 {
-		// First, since a guest may refuse: it would start with its old address for ever.
+		// Prepare the guest first, because it may refuse. It would then keep booting with its old
+		// address.
 		if err := s.changeInside(ctx, req.GetWant(), map[string]bool{addressesInside: true}, nil, e); err != nil {
 			return nil, err
 		}
@@ -91,10 +92,11 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 	return result, nil
 }
 
-// addressesInside is the setting in the guest that another address needs.
+// addressesInside names the change inside the guest that a new address requires.
 const addressesInside = "addresses"
 
-// addressed are the settings of a VM for changes of its addresses. The gateway stands beside one.
+// addressed returns the VM settings to update for address changes. The gateway is part of an
+// interface's netN.ip setting.
 func addressed(changes []*homelabv1.Change, h *homelabv1.Hardware) []string {
 	var settings []string
 	for _, c := range changes {
@@ -111,10 +113,10 @@ func addressed(changes []*homelabv1.Change, h *homelabv1.Hardware) []string {
 	return settings
 }
 
-// insideLimit is how long the settings inside a guest may take.
+// insideLimit is the timeout for changing settings inside a guest.
 const insideLimit = time.Minute
 
-// changeInside changes settings of the guest itself, by the names that the step has for them.
+// changeInside applies the named settings inside the guest: SSH keys, addresses and DNS.
 func (s *settings) changeInside(ctx context.Context, want *homelabv1.GuestWant, settings map[string]bool, removed []string, e step.Emit) error {
 	if len(settings) == 0 {
 		return nil
@@ -140,11 +142,12 @@ func (s *settings) changeInside(ctx context.Context, want *homelabv1.GuestWant, 
 	})
 }
 
-// growLimit is how long a guest may take to grow its file systems.
+// growLimit is the timeout for growing a guest's file systems.
 const growLimit = time.Minute
 
-// growFileSystems has a running guest use disks that have grown. It says why one does not: cloud-
-// init grows the system disk's at the next boot.
+// growFileSystems grows the file systems on a running guest's enlarged disks, and returns the
+// reason if that fails. A failure does not fail the step: cloud-init grows the system disk's file
+// system at the next boot.
 func (s *settings) growFileSystems(ctx context.Context, req *agentv1.RunRequest, vm *homelabv1.VirtualMachine, e step.Emit) string {
 	var grown []string
 	for _, c := range req.GetStep().GetChanges() {
@@ -180,8 +183,8 @@ func (s *settings) growFileSystems(ctx context.Context, req *agentv1.RunRequest,
 	return ""
 }
 
-// growScript grows the last partition of a disk, if it has any, and the file system on it. A
-// disk that is not mounted, or is encrypted or in a volume group, is left to its owner.
+// growScript grows a disk's last partition, if it has any, and the file system on it. It skips a
+// disk that is unmounted, encrypted or in a volume group.
 //
 //go:embed grow.sh
 var growScript string

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// site is the host that the steps work on.
+// site bundles what the steps need to work on this host.
 type site struct {
 	fleet   string
 	driver  driver.Full
@@ -27,15 +27,14 @@ type site struct {
 	now     func() time.Time
 }
 
-// observe reads the host's files.
+// observe reads the host's current facts from its files.
 func (s *site) observe() *homelabv1.Observation { return s.host.Observe(s.now()) }
 
-// ready returns an error when the host's Proxmox must not be changed now.
+// ready returns an error if the host must not be changed now (see host.Ready).
 func (s *site) ready() error { return host.Ready(s.observe()) }
 
-// inspect reads a VMID with its volumes on the storages that matter (none: all). Other
-// storages may be down, or belong to another host: storage.cfg is one for the whole PVE
-// cluster.
+// inspect returns a VMID's VM and its volumes on the given storages (all, if none are given). Other
+// storages may be down or belong to another host, because the whole PVE cluster shares storage.cfg.
 func (s *site) inspect(ctx context.Context, vmid int32, storages []string) (*driverv1.InspectResponse, error) {
 	now, err := s.driver.Inspect(ctx, vmid)
 	if err != nil {
@@ -44,8 +43,8 @@ func (s *site) inspect(ctx context.Context, vmid int32, storages []string) (*dri
 	return now, narrow(now, storages)
 }
 
-// narrow keeps the volumes on the storages that matter (none: all do), and returns an error
-// when one of those storages could not be listed.
+// narrow keeps only the volumes on the given storages (all, if none are given). It returns an error
+// if one of those storages could not be listed.
 func narrow(now *driverv1.InspectResponse, storages []string) error {
 	matters := func(storage string) bool { return len(storages) == 0 || slices.Contains(storages, storage) }
 	var why []string
@@ -55,7 +54,7 @@ func narrow(now *driverv1.InspectResponse, storages []string) error {
 		}
 	}
 	if !fact.IsYes(now.GetVolumesKnown()) && len(now.GetUnlisted()) == 0 {
-		why = append(why, now.GetVolumesKnown().GetReason()) // it is not known of which storages
+		why = append(why, now.GetVolumesKnown().GetReason()) // the driver did not say which storages failed
 	}
 	if len(why) > 0 {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the volumes of VMID %d cannot be listed: %s", now.GetVm().GetVmid(), strings.Join(why, "; "))
@@ -64,7 +63,7 @@ func narrow(now *driverv1.InspectResponse, storages []string) error {
 	return nil
 }
 
-// storagesOf are the storages of disks, each once.
+// storagesOf returns the distinct storages of the disks, sorted.
 func storagesOf(disks ...*homelabv1.Disk) []string {
 	var names []string
 	for _, d := range disks {
@@ -76,8 +75,7 @@ func storagesOf(disks ...*homelabv1.Disk) []string {
 	return slices.Compact(names)
 }
 
-// checkUnused returns an error when this host or its PVE cluster has anything but volumes
-// with that VMID.
+// checkUnused returns an error if any VM or container in the PVE cluster has the VMID.
 func (s *site) checkUnused(ctx context.Context, vmid int32) error {
 	vm, seen, err := s.guests.At(ctx, vmid)
 	switch {
@@ -89,9 +87,8 @@ func (s *site) checkUnused(ctx context.Context, vmid int32) error {
 	return guest.CheckFree(seen, vmid)
 }
 
-// inspectOwn reads a VM of ours with the volumes of its VMID on the storages that its
-// configuration names. A storage that cannot be listed must be noticed before the VM is
-// gone.
+// inspectOwn returns one of our VMs, with its VMID's volumes on the storages that its configuration
+// uses. It fails if one of them cannot be listed, which must be noticed before the VM is destroyed.
 func (s *site) inspectOwn(ctx context.Context, id *homelabv1.Identity) (now *driverv1.InspectResponse, storages []string, err error) {
 	if now, err = s.driver.Inspect(ctx, id.GetVmid()); err != nil {
 		return nil, nil, err

@@ -17,7 +17,8 @@ import (
 	"github.com/homeiac/homelab/internal/mark"
 )
 
-// create makes a template of an image, or finishes one, in the same way as a guest's VM.
+// create builds a template from an image, or finishes an interrupted one. It uses an intent, like
+// the creation of a guest's VM.
 func (s *templates) create(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id, src := req.GetTemplate(), req.GetImage()
 	if id == nil {
@@ -82,8 +83,8 @@ func (s *templates) create(ctx context.Context, req *agentv1.RunRequest, e step.
 	return r, nil
 }
 
-// templateVMName is what a template is called in Proxmox, which takes DNS names. That
-// it is ours its mark says.
+// templateVMName returns a template's VM name, which Proxmox requires to be a DNS name. Ownership
+// comes from the mark, not from this name.
 func templateVMName(image string) string {
 	name := strings.Map(func(r rune) rune {
 		switch {
@@ -92,11 +93,11 @@ func templateVMName(image string) string {
 		}
 		return '-'
 	}, "hl-template-"+image)
-	const longest = 63 // of a label
+	const longest = 63 // maximum length of a DNS label
 	return strings.TrimRight(name[:min(len(name), longest)], "-")
 }
 
-// templateOf finds the whole template of an identity, nil when it is not there.
+// templateOf returns the complete template with that identity, or nil.
 func templateOf(seen *driverv1.ObserveResponse, id *homelabv1.Identity) *homelabv1.VirtualMachine {
 	for _, vm := range seen.GetVms() {
 		if vm.GetVmid() == id.GetVmid() && vm.GetTemplate() && guest.CheckIdentity(vm, id) == nil && !isBrokenTemplate(vm) {
@@ -106,8 +107,8 @@ func templateOf(seen *driverv1.ObserveResponse, id *homelabv1.Identity) *homelab
 	return nil
 }
 
-// isBrokenTemplate returns whether a VM is marked as a template and has no disk to clone
-// from: its conversion was cut off.
+// isBrokenTemplate reports whether a VM is marked as a template but has no base volume, because its
+// conversion was interrupted.
 func isBrokenTemplate(vm *homelabv1.VirtualMachine) bool {
 	for _, v := range vm.GetVolumes() {
 		if name := v.GetVolid()[strings.LastIndexAny(v.GetVolid(), ":/")+1:]; strings.HasPrefix(name, "base") {
@@ -117,18 +118,19 @@ func isBrokenTemplate(vm *homelabv1.VirtualMachine) bool {
 	return vm.GetTemplate()
 }
 
-// isTemplate says whether an identity is a template's.
+// isTemplate reports whether an identity belongs to a template.
 func isTemplate(id *homelabv1.Identity) bool {
 	_, ok := mark.TemplateOf(id.GetGuest())
 	return ok
 }
 
-// isoVolume is how Proxmox names an ISO file that we keep on a storage.
+// isoVolume returns the Proxmox volume id of one of our ISO files.
 func isoVolume(storage string, img image.Image) string {
 	return storage + ":iso/" + img.Path[strings.LastIndexByte(img.Path, '/')+1:]
 }
 
-// remove removes a template that no VM depends on, which the driver checks in all configurations.
+// remove destroys a template. The driver checks all configurations, and refuses if a VM depends on
+// the template.
 func (s *templates) remove(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	return s.removeVM(ctx, req.GetStep().GetId(), "template", &driverv1.DestroyRequest{Identity: req.GetTemplate(), Template: true, Loss: req.GetStep().GetLoss()}, e)
 }

@@ -16,10 +16,9 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// beginCreate records the creation on disk before anything of the VM exists. An intent that
-// is open for the same VM stays: only it knows which volumes were there before the first
-// attempt. The storages are those that will hold the VM's volumes. template is what the VM
-// is cloned from, or nil.
+// beginCreate writes the intent for a create, before any part of the VM exists. It keeps an open
+// intent for the same VM, because only that intent knows which volumes existed before the first
+// attempt. storages will hold the VM's volumes. template is the VM to clone, or nil.
 func (s *unfinished) beginCreate(ctx context.Context, id *homelabv1.Identity, stepID string, storages []string, template *homelabv1.Identity) (*homelabv1.Intent, error) {
 	if open := s.intents.Of(id.GetVmid()); open != nil {
 		switch {
@@ -38,8 +37,8 @@ func (s *unfinished) beginCreate(ctx context.Context, id *homelabv1.Identity, st
 	return s.extend(ctx, &homelabv1.Intent{Identity: id, Step: stepID, At: timestamppb.New(s.now()), Template: template}, storages)
 }
 
-// extend adds storages to an intent and records it. Volumes that are on a new one already
-// are not ours.
+// extend adds storages to an intent and writes it. It records the VMID's existing volumes on those
+// storages as not ours.
 func (s *unfinished) extend(ctx context.Context, intent *homelabv1.Intent, storages []string) (*homelabv1.Intent, error) {
 	more := slices.DeleteFunc(slices.Clone(storages), func(name string) bool { return slices.Contains(intent.GetStorages(), name) })
 	begun := s.intents.Of(intent.GetIdentity().GetVmid()) != nil
@@ -56,8 +55,8 @@ func (s *unfinished) extend(ctx context.Context, intent *homelabv1.Intent, stora
 	return intent, s.intents.Write(intent)
 }
 
-// cancelCreate removes what a refused creation had prepared. When anything of that VMID is
-// there, the intent stays.
+// cancelCreate removes the snippet and the intent of a refused create. It keeps both if the VMID
+// has a VM or a new volume.
 func (s *unfinished) cancelCreate(ctx context.Context, intent *homelabv1.Intent, snip snippet, e step.Emit) error {
 	vmid := intent.GetIdentity().GetVmid()
 	now, err := s.driver.Inspect(ctx, vmid)
@@ -77,16 +76,16 @@ func (s *unfinished) cancelCreate(ctx context.Context, intent *homelabv1.Intent,
 	return s.intents.Close(vmid)
 }
 
-// createFailed records why a creation failed. When it left a half-built VM on which no task
-// works, the error has no kind: another attempt would only find that VM, and hide the
-// reason.
+// createFailed records why a create failed. If the create left a half-built VM with no running
+// task, the returned error has no kind, to prevent a retry. A retry would only find that VM and
+// hide the real cause.
 func (s *unfinished) createFailed(ctx context.Context, id *homelabv1.Identity, failed error) error {
 	if err := s.intents.Failed(id.GetVmid(), failed); err != nil {
 		return errors.Join(failed, err)
 	}
 	seen, err := s.driver.Observe(ctx, false)
 	if err != nil {
-		return failed // what is there is not known
+		return failed // the VM's state is unknown
 	}
 	MarkHalfBuilt(s.intents, seen)
 	for _, vm := range seen.GetVms() {
@@ -97,7 +96,8 @@ func (s *unfinished) createFailed(ctx context.Context, id *homelabv1.Identity, f
 	return failed
 }
 
-// withLastFailure adds the reason of the last failure to the refusal of a half-built VM.
+// withLastFailure adds the cause of the last failed create to the error that refuses a half-built
+// VM.
 func (s *unfinished) withLastFailure(id *homelabv1.Identity, refused error) error {
 	if i := s.intents.Of(id.GetVmid()); i.GetFailure() != "" && step.SameVM(i.GetIdentity(), id) {
 		return fmt.Errorf("%w; the last attempt failed: %s", refused, i.GetFailure())
@@ -105,11 +105,11 @@ func (s *unfinished) withLastFailure(id *homelabv1.Identity, refused error) erro
 	return refused
 }
 
-// rollingBack stands for the step in the intent of a VM whose rollback was begun.
+// rollingBack replaces the step id in an intent once its rollback has begun.
 const rollingBack = "rollback"
 
-// rollback removes a half-built VM. Only an open intent of this very VM proves that it is
-// ours; without one nothing is touched.
+// rollback removes a half-built VM. Only an open intent for that VM proves that it is ours; without
+// an intent, rollback changes nothing.
 func (s *unfinished) rollback(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	intent := s.intents.Of(id.GetVmid())
@@ -138,18 +138,19 @@ func (s *unfinished) rollback(ctx context.Context, req *agentv1.RunRequest, e st
 	case gone && (left == "" || !req.GetNamed()):
 		return step.Done(false, "half-created VM %d no longer exists%s", id.GetVmid(), left), s.intents.Close(id.GetVmid())
 	case gone:
-		// They were asked for by name, so they go if nobody has the VMID now.
+		// The user explicitly named this guest for destruction, so delete its volumes unless the
+		// VMID is in use again.
 		if err := s.checkUnused(ctx, id.GetVmid()); err != nil {
 			return nil, err
 		}
 	}
-	// From here on what is left of it is ours, also when the VM itself is gone.
+	// From here on the remains count as ours, even once the VM itself is gone.
 	intent.Step = rollingBack
 	if err := s.intents.Write(intent); err != nil {
 		return nil, err
 	}
 	e.Progress("rolling back", fmt.Sprintf("removing half-built VM %d", id.GetVmid()))
-	// The intent's identity, not the request's: what was begun is what is undone.
+	// Use the intent's identity instead of the request's, to undo exactly what was started.
 	_, err = step.ChangeVM(ctx, s.driver.Destroy, &driverv1.DestroyRequest{
 		Identity: intent.GetIdentity(), HalfBuilt: true, VolumesBefore: intent.GetVolumesBefore(), Deadline: step.Remaining(ctx),
 		ClonedFrom: intent.GetTemplate(), Template: isTemplate(intent.GetIdentity()), Storages: intent.GetStorages(),
@@ -163,9 +164,9 @@ func (s *unfinished) rollback(ctx context.Context, req *agentv1.RunRequest, e st
 	return step.Done(true, "removed half-built VM %d", id.GetVmid()), nil
 }
 
-// removedByHand returns whether the half-built VM is gone without a rollback of ours. Then
-// a person removed it, and may have used the VMID since: volumes that were not there before
-// our creation may not be ours, and stay. left names them.
+// removedByHand reports whether the half-built VM disappeared without our rollback. A user then
+// removed it, and may have reused the VMID. New volumes may therefore not be ours, so they are
+// kept, and left lists them.
 func (s *unfinished) removedByHand(ctx context.Context, intent *homelabv1.Intent) (left string, gone bool, err error) {
 	if intent.GetStep() == rollingBack {
 		return "", false, nil
@@ -185,7 +186,7 @@ func (s *unfinished) removedByHand(ctx context.Context, intent *homelabv1.Intent
 	return left, true, nil
 }
 
-// closeIntentOf closes the intent of a VM that was found complete.
+// closeIntentOf closes the intent of a VM that turned out to be complete.
 func (s *unfinished) closeIntentOf(id *homelabv1.Identity) error {
 	if i := s.intents.Of(id.GetVmid()); i != nil && step.SameVM(i.GetIdentity(), id) {
 		return s.intents.Close(id.GetVmid())
@@ -193,9 +194,9 @@ func (s *unfinished) closeIntentOf(id *homelabv1.Identity) error {
 	return nil
 }
 
-// MarkHalfBuilt marks the VMs that only an open intent of ours shows to be half-built: a
-// clone that has our mark and not yet its uuid, and a template whose conversion was cut
-// off. It leaves out a VM on which a task of Proxmox works.
+// MarkHalfBuilt sets HalfBuilt on the VMs that only our open intents reveal as half-built: a clone
+// that has our mark but not yet its uuid, and a template whose conversion was interrupted. It skips
+// VMs with a running Proxmox task.
 func MarkHalfBuilt(intents *step.Intents, seen *driverv1.ObserveResponse) {
 	for _, vm := range seen.GetVms() {
 		i := intents.Of(vm.GetVmid())

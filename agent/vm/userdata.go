@@ -21,35 +21,35 @@ import (
 	"github.com/homeiac/homelab/internal/mark"
 )
 
-// snippet is the user-data file of a guest's generation. Its meta-data lies beside it.
+// snippet is the user-data file for one generation of a guest. The meta-data file is next to it.
 type snippet struct {
-	volume  string // as Proxmox names it: local:snippets/x.yaml
-	local   string // the file, for this process
-	host    string // the file, as the host names it
-	written bool   // by this step
+	volume  string // Proxmox volume id, such as local:snippets/x.yaml
+	local   string // path with the host's root prepended
+	host    string // path on the host
+	written bool   // true if this step wrote the file
 }
 
-// meta is the file with the meta-data.
+// meta returns the snippet's meta-data file.
 func (s snippet) meta() snippet {
 	other := func(name string) string { return strings.TrimSuffix(name, ".yaml") + ".meta" }
 	return snippet{volume: other(s.volume), local: other(s.local), host: other(s.host)}
 }
 
-// metaData gives a guest an instance-id that changes only with its system disk. Proxmox's own
-// is a hash of user-data and network settings: after a change of the host's DNS servers, or a
-// move of the VM to another host, cloud-init would run everything again.
+// metaData returns meta-data with an instance-id that changes only with the guest's system disk.
+// Proxmox's default is a hash of the user-data and network settings. With that, cloud-init would
+// run everything again after the host's DNS servers change, or the VM moves to another host.
 func metaData(want *homelabv1.GuestWant) string {
 	id := want.GetIdentity()
 	return fmt.Sprintf("instance-id: %s-%d\n", cmp.Or(want.GetDiskUuid(), id.GetUuid()), cmp.Or(want.GetDiskGeneration(), id.GetGeneration()))
 }
 
-// belongsTo says whether the meta-data proves that the snippet was written for this very guest.
+// belongsTo reports whether the meta-data proves that the snippet was written for this guest.
 func (s snippet) belongsTo(want *homelabv1.GuestWant) bool {
 	text, err := os.ReadFile(s.meta().local)
 	return err == nil && string(text) == metaData(want)
 }
 
-// snippetsIn is the folder of a storage for snippets.
+// snippetsIn returns a storage's snippets folder.
 func snippetsIn(st *homelabv1.Storage) string {
 	return cmp.Or(st.GetFolders()["snippets"], filepath.Join(st.GetPath(), "snippets"))
 }
@@ -71,13 +71,13 @@ func (s *site) snippetOn(st *homelabv1.Storage, name string) snippet {
 	return snippet{volume: st.GetName() + ":snippets/" + name, host: host, local: s.host.Path(host)}
 }
 
-// snippetInUse returns the snippet that a VM's configuration names, or nil if it names none of ours that this host
-// can hold. It can differ from snippetOf: a VM keeps its snippet when the guest is renamed, or gets a host with
-// another storage for snippets.
+// snippetInUse returns our snippet that the VM's configuration references, or nil if there is none
+// on a usable storage. It can differ from snippetOf, because a VM keeps its snippet when the guest
+// is renamed or its host uses another snippets storage.
 func (s *site) snippetInUse(ctx context.Context, o *homelabv1.Observation, want *homelabv1.GuestWant) (*snippet, error) {
 	id := want.GetIdentity()
 	config, err := s.driver.Config(ctx, id)
-	if errors.Is(err, errdefs.ErrUnsupported) { // then only its present name is known
+	if errors.Is(err, errdefs.ErrUnsupported) { // assume the guest's current name
 		config, err = []byte(want.GetSnippetsStorage()+":snippets/"+snippetName(id)), nil
 	}
 	if err != nil {
@@ -96,9 +96,9 @@ func (s *site) snippetInUse(ctx context.Context, o *homelabv1.Observation, want 
 	return &snip, nil
 }
 
-// writeUserData writes the snippet and its meta-data, once per generation: a VM without
-// meta-data of ours would run everything again at its next boot if the user-data changed.
-// While there is no VM that could have read it, one left by an earlier attempt is replaced.
+// writeUserData writes the snippet and its meta-data. It does not change an existing VM's snippet:
+// a VM without our meta-data would run all of cloud-init again if its user-data changed. If the VM
+// does not exist yet, it replaces a snippet from an earlier attempt.
 func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.HostKey, vmThere bool, e step.Emit) (_ snippet, err error) {
 	var custom *cloudinit.Config
 	if want.GetCloudInit() != "" {
@@ -115,7 +115,7 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 	}
 	meta := metaData(want)
 	old, err := os.ReadFile(snip.local)
-	oldMeta, _ := os.ReadFile(snip.meta().local) // when it cannot be read, it is written
+	oldMeta, _ := os.ReadFile(snip.meta().local) // an unreadable file is rewritten
 	switch {
 	case err == nil && (vmThere || string(old) == string(text) && string(oldMeta) == meta):
 		return snip, nil
@@ -135,9 +135,9 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 	return snip, err
 }
 
-// writeDataOfDisk writes the meta-data for an earlier system disk that a VM gets back: with the
-// instance-id that it knows, cloud-init runs nothing again. On the disk of a cluster member, k3s must
-// not start by itself. A VM without meta-data of ours gets none.
+// writeDataOfDisk writes the meta-data for a kept system disk that a VM gets back. It restores the
+// disk's instance-id, so that cloud-init does not run again. If the disk belonged to a cluster
+// member, it also keeps k3s from starting. It skips a VM without our meta-data.
 func (s *site) writeDataOfDisk(ctx context.Context, want *homelabv1.GuestWant, keeper *homelabv1.Identity, e step.Emit) error {
 	o := s.observe()
 	if _, err := host.UsableStorage(o, want.GetSnippetsStorage(), "snippets"); err != nil {
@@ -159,7 +159,7 @@ func (s *site) writeDataOfDisk(ctx context.Context, want *homelabv1.GuestWant, k
 	return e.Call(step.CallSnippet, []string{"write", meta.host}, func() (int, error) { return 0, durable.Write(meta.local, []byte(text)) })
 }
 
-// holdK3s changes the user-data so that the next boot starts no k3s server.
+// holdK3s changes the user-data so that the k3s server does not start at the next boot.
 func holdK3s(snip snippet, id string, e step.Emit) error {
 	old, err := os.ReadFile(snip.local)
 	if err != nil {
@@ -172,9 +172,9 @@ func holdK3s(snip snippet, id string, e step.Emit) error {
 	return e.Call(step.CallSnippet, []string{"write", snip.host}, func() (int, error) { return 0, durable.Write(snip.local, text) })
 }
 
-// restoreUserData writes the user-data of a VM that Proxmox moved here: it leaves snippets on the
-// old host, and without them the VM does not start again. The guest does not read it again, since
-// its instance-id is the same, so it keeps the SSH host key that it has.
+// restoreUserData writes the missing user-data of a VM that Proxmox migrated here. Proxmox leaves
+// snippets on the old host, and the VM cannot start without them. The instance-id is unchanged, so
+// the guest ignores the new file and keeps its SSH host key.
 func (s *site) restoreUserData(ctx context.Context, o *homelabv1.Observation, want *homelabv1.GuestWant, e step.Emit) error {
 	id := want.GetIdentity()
 	snip, err := s.snippetInUse(ctx, o, want)
@@ -191,7 +191,7 @@ func (s *site) restoreUserData(ctx context.Context, o *homelabv1.Observation, wa
 	return err
 }
 
-// remove removes the snippet and its meta-data, if it exists.
+// remove deletes the snippet and its meta-data, if the snippet exists.
 func (s snippet) remove(e step.Emit) error {
 	if _, err := os.Stat(s.local); os.IsNotExist(err) {
 		return nil
@@ -201,9 +201,8 @@ func (s snippet) remove(e step.Emit) error {
 	})
 }
 
-// removeUserData removes the user-data of a generation whose VM is gone, since it holds
-// that generation's private host key. When the storage is gone too, there is nothing to
-// remove.
+// removeUserData deletes the user-data of a destroyed VM, because it contains that generation's
+// private host key. It does nothing if the storage is unavailable.
 func (s *site) removeUserData(want *homelabv1.GuestWant, e step.Emit) error {
 	st, err := host.UsableStorage(s.observe(), want.GetSnippetsStorage(), "")
 	if err != nil || st.GetPath() == "" {

@@ -1,8 +1,7 @@
-// Package vm runs the steps on the VMs of one host, and on the images and templates that
-// they are made of. A guest's data must survive whatever is cut off in the middle, so each
-// step proves first that a VM is ours, and records on disk what it begins (step.Intents):
-// the next attempt finishes that or undoes it, and touches nothing else. The package decides
-// nothing: which step comes next is the controller's plan.
+// Package vm runs the steps on one host's VMs, and on their images and templates. A guest's data
+// must survive an interruption at any point. Each step therefore first proves that the VM is ours,
+// and records on disk what it starts (step.Intents). The next attempt finishes or undoes that work,
+// and touches nothing else. The controller's plan decides which step runs next.
 package vm
 
 import (
@@ -17,7 +16,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Config is what the steps work with.
+// Config holds the dependencies of the steps.
 type Config struct {
 	Fleet   string
 	Driver  driver.Full
@@ -25,11 +24,11 @@ type Config struct {
 	Guests  *guest.Finder
 	Intents *step.Intents
 	Images  *Images
-	Saved   string // folder of saved configurations
+	Saved   string // folder for saved VM configurations
 	Now     func() time.Time
 }
 
-// Handlers run the steps on VMs and images.
+// Handlers returns the handler for each action on VMs and images.
 func Handlers(c Config) map[homelabv1.Action]step.Handler {
 	open := &unfinished{site{c.Fleet, c.Driver, c.Host, c.Guests, c.Intents, c.Now}}
 	destruction := &destruction{open, c.Images, c.Saved}
@@ -60,7 +59,8 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 	}
 }
 
-// The steps by subject. All of them can finish or undo what was begun on a VM.
+// These types group the steps by subject. Each embeds unfinished, so it can finish or undo
+// interrupted work on a VM.
 type (
 	creation struct {
 		*unfinished
@@ -82,6 +82,6 @@ type (
 	migration struct{ *unfinished }
 )
 
-// unfinished records which creations and destructions were begun, and finishes or undoes
-// those that were cut off.
+// unfinished writes the intents for creates and destroys, and finishes or undoes those that were
+// interrupted.
 type unfinished struct{ site }
