@@ -52,7 +52,7 @@ func (s *service) Why(ctx context.Context, req *controllerv1.WhyRequest) (*contr
 		}
 	}
 	// After the look, so that what it found is in it.
-	story, err := c.Store.Story(ctx, name, limit)
+	story, err := c.Store.Stories.Latest(ctx, name, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (s *service) Pause(ctx context.Context, req *controllerv1.PauseRequest) (*c
 		return nil, err
 	}
 	p := store.Pause{By: id.String(), Reason: req.GetReason(), At: s.c.Now().UTC()}
-	if err := s.c.Store.PutPause(ctx, p); err != nil {
+	if err := s.c.Store.Pause.Put(ctx, p); err != nil {
 		return nil, err
 	}
 	s.c.Log.Info("paused", "by", p.By, "reason", p.Reason)
@@ -87,20 +87,20 @@ func (s *service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (
 	}
 	c, name := s.c, req.GetGuest()
 	if name == "" {
-		paused, err := c.Paused(ctx)
+		paused, err := c.PauseReason(ctx)
 		if err != nil {
 			return nil, err
 		}
 		if paused == "" {
 			return &controllerv1.ResumeResponse{Text: "changes were not paused"}, nil
 		}
-		if err := c.Store.EndPause(ctx); err != nil {
+		if err := c.Store.Pause.End(ctx); err != nil {
 			return nil, err
 		}
 		c.Log.Info("resumed", "by", id.String())
 		return &controllerv1.ResumeResponse{Text: "Changes are allowed again. They were paused: " + strings.TrimSuffix(paused, fleet.ResumeHint)}, nil
 	}
-	_, err = c.Store.ChangeGuest(ctx, nil, name, func(g *records.Guest) error {
+	_, err = c.Store.Guests.Change(ctx, nil, name, func(g *records.Guest) error {
 		if g.UUID == "" {
 			return errdefs.Errorf(errdefs.ErrNotFound, "guest %s was never created, so there is nothing to retry; see: hlctl guests", name)
 		}
@@ -111,8 +111,8 @@ func (s *service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (
 		return nil, err
 	}
 	text := name + " is tried again: earlier failures no longer count"
-	c.Tracker.Resumed(name)
-	if err := c.Store.AppendStory(ctx, name, store.Entry{At: c.Now(), Kind: fleet.KindDone, Text: "resumed by " + id.String(), State: fleet.StateResumed}); err != nil {
+	c.Tracker.MarkResumed(name)
+	if err := c.Store.Stories.Append(ctx, name, store.StoryEntry{At: c.Now(), Kind: fleet.KindDone, Text: "resumed by " + id.String(), State: fleet.StateResumed}); err != nil {
 		return nil, err
 	}
 	return &controllerv1.ResumeResponse{Text: text}, nil
@@ -139,7 +139,7 @@ func (s *service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (
 			resp.Orphans = append(resp.Orphans, o)
 		}
 		if !fact.IsYes(got.GetKnown()) {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "%s", fleet.Because("not all of its volumes are known", got.GetKnown()))
+			return errdefs.Errorf(errdefs.ErrUnavailable, "%s", fleet.WithReason("not all of its volumes are known", got.GetKnown()))
 		}
 		return nil
 	})

@@ -92,7 +92,7 @@ func TestAGuestIsTakenOutOfItsPark(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(1), "", true).did(t)
-	_, err := c.Store.ChangeGuest(t.Context(), nil, "k3s-1", func(g *records.Guest) error {
+	_, err := c.Store.Guests.Change(t.Context(), nil, "k3s-1", func(g *records.Guest) error {
 		g.Failures, g.Attempts = 3, []records.Attempt{{Action: homelabv1.Action_ACTION_START, At: fleettest.Noon}}
 		return nil
 	})
@@ -123,7 +123,7 @@ func TestAGuestThatNeverGetsWellIsParkedWithOneNotice(t *testing.T) {
 	c := whole(t, f)
 	f.stopped()
 	// The third making in a row came to nothing.
-	rec, err := c.Store.ChangeGuest(t.Context(), nil, "k3s-2", func(g *records.Guest) error {
+	rec, err := c.Store.Guests.Change(t.Context(), nil, "k3s-2", func(g *records.Guest) error {
 		g.Generation, g.ReadyAt, g.Failures, g.Began = 4, time.Time{}, 2, c.Now()
 		return nil
 	})

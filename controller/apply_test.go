@@ -393,7 +393,7 @@ func TestCtrlCGivesUpWhatOnlyWaits(t *testing.T) {
 		t.Fatalf("%v, %v", runs, err)
 	}
 	var said []string
-	if _, err := c.Store.Follow(t.Context(), runs.GetRuns()[0].GetRun(), false, func(e *homelabv1.Event) error {
+	if _, err := c.Store.Events.Follow(t.Context(), runs.GetRuns()[0].GetRun(), false, func(e *homelabv1.Event) error {
 		if k := e.GetKind(); k == homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED || k == homelabv1.EventKind_EVENT_KIND_RUN_ENDED {
 			said = append(said, e.GetText())
 		}

@@ -40,7 +40,7 @@ func (c *Controller) auditor() *rpc.Auditor {
 		},
 		Denied: func(call rpc.Call, err error, n int) {
 			now := c.Now().UTC()
-			a := store.Act{
+			a := store.AuditEntry{
 				Time: now, Ended: now, Who: call.Caller.String(), Method: methodName(call.Method),
 				Result: rpc.KindName(err), Text: cut(err.Error(), auditText), Count: n,
 			}
@@ -52,10 +52,10 @@ func (c *Controller) auditor() *rpc.Auditor {
 // act writes down that something begins; what cannot be written down must not begin.
 // The function that it returns writes down the end.
 func (c *Controller) act(ctx context.Context, who, method, what string, on []string) (func(rpc.Outcome), error) {
-	a := store.Act{
+	a := store.AuditEntry{
 		Time: c.Now().UTC(), Who: who, Method: method, What: what, On: on, Result: store.ResultRunning, Count: 1,
 	}
-	n, err := c.Store.AppendAct(ctx, a)
+	n, err := c.Store.Audit.Append(ctx, a)
 	if err != nil {
 		return nil, fmt.Errorf("nothing was done, because the audit log cannot be written: %w", err)
 	}
@@ -76,13 +76,13 @@ func (c *Controller) act(ctx context.Context, who, method, what string, on []str
 		c.logAct(a)
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditTimeout)
 		defer cancel()
-		if err := c.Store.EndAct(ctx, n, a); err != nil {
+		if err := c.Store.Audit.End(ctx, n, a); err != nil {
 			c.Log.Error("audit not written", "error", err)
 		}
 	}, nil
 }
 
-func (c *Controller) logAct(a store.Act) {
+func (c *Controller) logAct(a store.AuditEntry) {
 	level := slog.LevelInfo
 	if a.Result != store.ResultOK && a.Result != store.ResultRunning {
 		level = slog.LevelWarn
@@ -169,14 +169,14 @@ func holders(who string) []string {
 // had: those calls come without one that says who they are.
 func (c *Controller) enrolled(who, method, what string) {
 	now := c.Now().UTC()
-	c.appendAct(store.Act{Time: now, Ended: now, Who: who, Method: method, What: what, On: holders(who), Result: store.ResultOK, Count: 1})
+	c.appendAct(store.AuditEntry{Time: now, Ended: now, Who: who, Method: method, What: what, On: holders(who), Result: store.ResultOK, Count: 1})
 }
 
-func (c *Controller) appendAct(a store.Act) {
+func (c *Controller) appendAct(a store.AuditEntry) {
 	c.logAct(a)
 	ctx, cancel := context.WithTimeout(c.life, auditTimeout)
 	defer cancel()
-	if _, err := c.Store.AppendAct(ctx, a); err != nil {
+	if _, err := c.Store.Audit.Append(ctx, a); err != nil {
 		c.Log.Error("audit not written", "error", err)
 	}
 }
@@ -284,7 +284,7 @@ func (s *service) ListAudit(ctx context.Context, req *controllerv1.ListAuditRequ
 	if req.GetSince() != nil {
 		since = req.GetSince().AsTime()
 	}
-	acts, err := s.c.Store.Acts(ctx, limit, since, req.GetBy())
+	acts, err := s.c.Store.Audit.Latest(ctx, limit, since, req.GetBy())
 	if err != nil {
 		return nil, err
 	}

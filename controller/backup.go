@@ -37,11 +37,11 @@ func (b *backups) take(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	if w.Paused != "" || b.taking.Load() {
 		return
 	}
-	last, err := c.Store.Snapshots(ctx)
+	last, err := c.Store.Snapshots.Get(ctx)
 	if err != nil || !c.snapshotDue(sp, w, last) {
 		return
 	}
-	if _, held, err := c.Store.Held(ctx); err != nil || held {
+	if _, held, err := c.Store.RunLock.Holder(ctx); err != nil || held {
 		return
 	}
 	w.Request = fleet.Request{Op: &plan.Operation{Kind: plan.OpSnapshot}}
@@ -59,14 +59,14 @@ func (b *backups) take(ctx context.Context, sp *spec.Spec, w fleet.State) {
 			return // the run has remembered the snapshot
 		}
 		last.Failed, last.Tried = why, c.Now().UTC()
-		if err := c.Store.PutSnapshots(context.WithoutCancel(ctx), last); err != nil {
+		if err := c.Store.Snapshots.Put(context.WithoutCancel(ctx), last); err != nil {
 			c.Log.Warn("failed snapshot not stored", "error", err)
 		}
 	})
 }
 
 // snapshotDue says whether the last snapshot is too old, and the last attempt not too young.
-func (c *Controller) snapshotDue(sp *spec.Spec, w fleet.State, last store.Snapshots) bool {
+func (c *Controller) snapshotDue(sp *spec.Spec, w fleet.State, last store.SnapshotStatus) bool {
 	since := snapshotsSince(sp, w, last)
 	if since.IsZero() || c.Now().Sub(last.Tried) < c.pace.backup {
 		return false
@@ -90,7 +90,7 @@ func answering(sp *spec.Spec, w fleet.State) (n int) {
 
 // snapshotsSince is when the time until the next snapshot began: with the last one, or with the
 // cluster. It is zero when none is to be taken: there is no cluster yet, or it is being restored.
-func snapshotsSince(sp *spec.Spec, w fleet.State, last store.Snapshots) time.Time {
+func snapshotsSince(sp *spec.Spec, w fleet.State, last store.SnapshotStatus) time.Time {
 	server := slices.ContainsFunc(sp.GuestNames(), func(name string) bool { return sp.Guests[name].IsServer() })
 	if sp.K3s == nil || sp.K3s.Snapshots.Every == 0 || w.Cluster.GetCaHash() == "" || w.Cluster.GetRestoration() != nil || !server {
 		return time.Time{}
@@ -111,7 +111,7 @@ func (c *Controller) addSnapshots(ctx context.Context, sp *spec.Spec, w fleet.St
 	if s == nil {
 		return nil
 	}
-	last, err := c.Store.Snapshots(ctx)
+	last, err := c.Store.Snapshots.Get(ctx)
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
 		t.Fatal("a new cluster was copied at once")
 	}
 	lastOne := func(ago time.Duration) {
-		if err := c.Store.PutSnapshots(t.Context(), store.Snapshots{Name: "old", At: time.Now().Add(-ago)}); err != nil {
+		if err := c.Store.Snapshots.Put(t.Context(), store.SnapshotStatus{Name: "old", At: time.Now().Add(-ago)}); err != nil {
 			t.Fatal(err)
 		}
 	}

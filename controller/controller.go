@@ -176,7 +176,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	if err := c.authority.Open(ctx, st); err != nil {
 		return err
 	}
-	c.portal.Use(st)
+	c.portal.Use(st.Sessions)
 	calls := rpc.ServerConfig{
 		Address:     net.JoinHostPort(c.cfg.Advertise, strconv.Itoa(c.cfg.Port)),
 		Credentials: c.creds,
@@ -228,27 +228,27 @@ var errEnding = fmt.Errorf("the controller is ending; run it again when it is ba
 // recall reads what was remembered: a new epoch begins, runs of a life that was
 // killed are marked, and hosts and guests have their last state.
 func (c *Controller) recall(ctx context.Context) error {
-	if _, err := c.Store.RaiseEpoch(ctx, 0); err != nil {
+	if _, err := c.Store.Epoch.Raise(ctx, 0); err != nil {
 		return err
 	}
-	if err := c.Store.Interrupt(ctx, c.Now()); err != nil {
+	if err := c.Store.Runs.MarkInterrupted(ctx, c.Now()); err != nil {
 		return err
 	}
-	if err := c.Store.InterruptActs(ctx); err != nil {
+	if err := c.Store.Audit.MarkInterrupted(ctx); err != nil {
 		return err
 	}
-	hosts, err := c.Store.Hosts(ctx)
+	hosts, err := c.Store.Hosts.All(ctx)
 	if err != nil {
 		return err
 	}
-	histories, err := c.Store.Histories(ctx)
+	histories, err := c.Store.Histories.All(ctx)
 	if err != nil {
 		return err
 	}
-	c.Tracker.Recall(histories)
+	c.Tracker.Restore(histories)
 	c.stored = hosts
 	for name, h := range hosts {
-		c.Observer.Remember(name, h)
+		c.Observer.Restore(name, h)
 	}
 	return nil
 }

@@ -88,8 +88,8 @@ func TestAChangeThatFailsLiftsOurCordonAndNoOther(t *testing.T) {
 func TestTheRecordOfACordonThatHasEndedClaimsNoLaterOne(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
-	lock := must(c.Store.Lock(t.Context(), "an earlier release", c.Now()))
-	must(c.Store.ChangeGuest(t.Context(), lock, "k3s-2", func(g *records.Guest) error {
+	lock := must(c.Store.RunLock.Acquire(t.Context(), "an earlier release", c.Now()))
+	must(c.Store.Guests.Change(t.Context(), lock, "k3s-2", func(g *records.Guest) error {
 		g.Cordoned = true
 		return nil
 	}))

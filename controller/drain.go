@@ -17,7 +17,7 @@ import (
 // that a person ended that.
 func (r *run) rememberDrain(ctx context.Context, w fleet.State, drain *homelabv1.HostDrain) error {
 	if drain != nil {
-		return r.c.Store.PutDrain(ctx, r.lock, drain.GetHost(), records.Drain{At: r.c.Now().UTC(), By: r.req.by, Guests: drain.GetGuests()})
+		return r.c.Store.Drains.Put(ctx, r.lock, drain.GetHost(), records.Drain{At: r.c.Now().UTC(), By: r.req.by, Guests: drain.GetGuests()})
 	}
 	op := r.req.asked.Op
 	if op == nil || op.Kind != plan.OpUndrain {
@@ -29,7 +29,7 @@ func (r *run) rememberDrain(ctx context.Context, w fleet.State, drain *homelabv1
 	}
 	d.Ended = true
 	w.Drained[op.Host] = d
-	return r.c.Store.PutDrain(ctx, r.lock, op.Host, d)
+	return r.c.Store.Drains.Put(ctx, r.lock, op.Host, d)
 }
 
 // forgetDrains forgets the drains of hosts that are back, once a run has started their guests. If
@@ -44,7 +44,7 @@ func (r *run) forgetDrains(w fleet.State) {
 		if op != nil && op.Host != host {
 			continue
 		}
-		if err := r.c.Store.ForgetDrain(r.c.life, r.lock, host); err != nil {
+		if err := r.c.Store.Drains.Forget(r.c.life, r.lock, host); err != nil {
 			r.c.Log.Warn("drain not forgotten", "host", host, "error", err)
 		}
 	}

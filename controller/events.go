@@ -85,7 +85,7 @@ func (j *journal) write() {
 		if len(events) > 0 {
 			// Not the run's context: what happened is written down also when the
 			// run was cancelled. The store bounds its calls itself.
-			if err := j.store.AppendEvents(context.Background(), j.run, n, j.by, events); err != nil {
+			if err := j.store.Events.Append(context.Background(), j.run, n, j.by, events); err != nil {
 				j.log.Warn("events not stored", "run", j.run, "events", len(events), "error", err)
 			}
 			n += int64(len(events))
@@ -117,23 +117,23 @@ func (j *journal) stories(guest string, events []*homelabv1.Event) {
 }
 
 // story writes an entry into the story of a guest.
-func (j *journal) story(guest string, e store.Entry) {
-	if err := j.store.AppendStory(context.Background(), guest, e); err != nil {
+func (j *journal) story(guest string, e store.StoryEntry) {
+	if err := j.store.Stories.Append(context.Background(), guest, e); err != nil {
 		j.log.Warn("story not stored", "run", j.run, "guest", guest, "error", err)
 	}
 }
 
 // toldLast says whether a guest's story ends in the same words: each run comes to
 // the same note as long as nothing changes.
-func (j *journal) toldLast(guest string, e store.Entry) bool {
-	last, err := j.store.Story(context.Background(), guest, 1)
+func (j *journal) toldLast(guest string, e store.StoryEntry) bool {
+	last, err := j.store.Stories.Latest(context.Background(), guest, 1)
 	return err == nil && len(last) == 1 && last[0].Kind == e.Kind && last[0].Text == e.Text
 }
 
 // storyOf is what an event is in the story of its guest; ok is false for one that
 // is not told there. A guest that is left alone for a while needs no word.
-func storyOf(e *homelabv1.Event) (entry store.Entry, ok bool) {
-	entry = store.Entry{At: e.GetTime().AsTime(), Text: e.GetText(), Run: e.GetRun()}
+func storyOf(e *homelabv1.Event) (entry store.StoryEntry, ok bool) {
+	entry = store.StoryEntry{At: e.GetTime().AsTime(), Text: e.GetText(), Run: e.GetRun()}
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
 		entry.Kind = fleet.KindDone

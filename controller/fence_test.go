@@ -20,7 +20,7 @@ func TestEveryStartOfAControllerIsANewEpoch(t *testing.T) {
 	f := newFleet(t, "pve1")
 	for want := int64(1); want <= 3; want++ {
 		c := f.up()
-		if got, err := c.Store.Epoch(t.Context()); err != nil || got != want {
+		if got, err := c.Store.Epoch.Get(t.Context()); err != nil || got != want {
 			t.Errorf("epoch %d, %v, want %d", got, err, want)
 		}
 		c.kill()
@@ -54,14 +54,14 @@ func TestAControllerThatLostItsMemoryRecoversFromTheMarksAndDoesNothing(t *testi
 	if o.err != nil || o.summary.GetFailed()+o.summary.GetRefused()+o.summary.GetSkipped() != 0 {
 		t.Fatalf("%v, %v\n%s%s", o.err, o.summary, o.texts(homelabv1.EventKind_EVENT_KIND_STEP_FAILED), o.texts(homelabv1.EventKind_EVENT_KIND_NOTE))
 	}
-	if epoch, err := c.Store.Epoch(t.Context()); err != nil || epoch != 8 {
+	if epoch, err := c.Store.Epoch.Get(t.Context()); err != nil || epoch != 8 {
 		t.Errorf("epoch %d, %v", epoch, err)
 	}
 	f.well(3, 3)
 	if o := c.apply(t.Context(), fleettest.Spec(3), "", true); o.err != nil || len(o.plan.GetSteps()) != 0 {
 		t.Errorf("second: %v, %v", o.err, o.plan)
 	}
-	guests, err := c.Store.Guests(t.Context())
+	guests, err := c.Store.Guests.All(t.Context())
 	if err != nil || len(guests) != 3 || guests["k3s-1"].UUID == "" || guests["k3s-1"].Made {
 		t.Errorf("remembered again: %v, %v", guests, err)
 	}
@@ -84,7 +84,7 @@ func TestAFreshControllerShowsTheAgentsInTheGossip(t *testing.T) {
 func TestTheLockOfADeadControllerIsWaitedForAndThatOfALiveOneIsNot(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.up()
-	lock, err := c.Store.Lock(t.Context(), "admin@laptop", fleettest.Noon)
+	lock, err := c.Store.RunLock.Acquire(t.Context(), "admin@laptop", fleettest.Noon)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func TestTheLockOfADeadControllerIsWaitedForAndThatOfALiveOneIsNot(t *testing.T)
 // Nobody knows when the controller takes a snapshot, so that must not fail a command.
 func TestTheLockOfAnAutomaticSnapshotIsWaitedFor(t *testing.T) {
 	c := newFleet(t, "pve1").up()
-	lock, err := c.Store.Lock(t.Context(), backedUpBy, fleettest.Noon)
+	lock, err := c.Store.RunLock.Acquire(t.Context(), backedUpBy, fleettest.Noon)
 	if err != nil {
 		t.Fatal(err)
 	}

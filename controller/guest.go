@@ -29,7 +29,7 @@ func (c *Controller) guestAgent(ctx context.Context, name string) (*homelabv1.Gu
 	if sp.Guests[name] == nil {
 		return nil, "", nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s in the Spec (there are %s); see: hlctl guests", name, strings.Join(sp.GuestNames(), ", "))
 	}
-	guests, err := c.Store.Guests(ctx)
+	guests, err := c.Store.Guests.All(ctx)
 	if err != nil {
 		return nil, "", nil, err
 	}

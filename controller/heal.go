@@ -35,7 +35,7 @@ func (h *healer) heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	if !h.on || w.Paused != "" || h.healing.Load() || c.Now().UnixNano() < h.rest.Load() {
 		return
 	}
-	if _, held, err := c.Store.Held(ctx); err != nil || held {
+	if _, held, err := c.Store.RunLock.Holder(ctx); err != nil || held {
 		return
 	}
 	w.Request = fleet.Request{Heal: true}

@@ -65,7 +65,7 @@ func TestAControllerThatMayHealBeginsARunByItself(t *testing.T) {
 	f.anew(before, c.guest(t, "k3s-2"))
 	entries, _ := c.story(t, "k3s-2")
 	inOrder(t, entries, "seen unwell (stopped)", "planned run 2 by heal: ", "seen healthy")
-	if text, _, err := c.Store.Spec(t.Context()); err != nil || text.By != "admin@admin-1" {
+	if text, _, err := c.Store.Specs.Last(t.Context()); err != nil || text.By != "admin@admin-1" {
 		t.Errorf("the Spec is by %s, %v", text.By, err)
 	}
 }
@@ -110,7 +110,7 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 	if runs := c.listed(t); len(runs) != 3 {
 		t.Errorf("it did not try again: %v", runs)
 	}
-	lock, err := c.Store.Lock(t.Context(), "admin@laptop", fleettest.Noon)
+	lock, err := c.Store.RunLock.Acquire(t.Context(), "admin@laptop", fleettest.Noon)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -91,17 +91,17 @@ func TestNewestResolvesANameAnewAndLeavesGuestsAsTheyAre(t *testing.T) {
 	f.source = oldDigest
 	c := f.up()
 	c.apply(t.Context(), moving(3), "", true).did(t)
-	before, err := c.Store.Guests(t.Context())
+	before, err := c.Store.Guests.All(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.source = newDigest
 	c.images(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).did(t)
-	images, err := c.Store.Images(t.Context())
+	images, err := c.Store.Images.All(t.Context())
 	if err != nil || images["noble"].SHA256 != newDigest {
 		t.Errorf("it stands for %+v, %v", images["noble"], err)
 	}
-	after, err := c.Store.Guests(t.Context())
+	after, err := c.Store.Guests.All(t.Context())
 	if err != nil || after["k3s-1"].ImageSHA256 != oldDigest || after["k3s-1"].Generation != before["k3s-1"].Generation {
 		t.Errorf("k3s-1 %+v, %v", after["k3s-1"], err)
 	}

@@ -84,7 +84,7 @@ func TestARotatedCAIsAcceptedOfTheSameClusterOnly(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	f.kubeSystem, f.kubeSystemAt = "uid-of-the-cluster", time.Now()
 	c := whole(t, f)
-	if r, err := c.Store.Cluster(t.Context()); err != nil || r.GetUid() != "uid-of-the-cluster" {
+	if r, err := c.Store.Cluster.Get(t.Context()); err != nil || r.GetUid() != "uid-of-the-cluster" {
 		t.Fatalf("remembered %v, %v", r, err)
 	}
 	f.mu.Lock()
@@ -100,7 +100,7 @@ func TestARotatedCAIsAcceptedOfTheSameClusterOnly(t *testing.T) {
 	if o := c.apply(t.Context(), withDisk(), "", true); o.err != nil || o.summary.GetFailed() != 0 {
 		t.Errorf("%v, %v\n%s", o.err, o.summary, o.texts(homelabv1.EventKind_EVENT_KIND_STEP_FAILED))
 	}
-	if r, err := c.Store.Cluster(t.Context()); err != nil || !strings.HasPrefix(r.GetCaHash(), "bbbb") || r.GetUid() != "uid-of-the-cluster" {
+	if r, err := c.Store.Cluster.Get(t.Context()); err != nil || !strings.HasPrefix(r.GetCaHash(), "bbbb") || r.GetUid() != "uid-of-the-cluster" {
 		t.Errorf("remembered %v, %v", r, err)
 	}
 }

@@ -141,11 +141,11 @@ func TestWhoHasTheGossipsKeyAloneCanOnlyMakeHostsLookSilent(t *testing.T) {
 }
 
 func TestAnObservationNamesItsHost(t *testing.T) {
-	err := fleet.OfHost(&homelabv1.Observation{Host: "pve1"}, "pve2")
+	err := fleet.CheckObservedHost(&homelabv1.Observation{Host: "pve1"}, "pve2")
 	if !errors.Is(err, errdefs.ErrDenied) || !strings.Contains(err.Error(), "pve1") || !strings.Contains(err.Error(), "pve2") {
 		t.Error(err)
 	}
-	if err := fleet.OfHost(nil, "pve2"); !errors.Is(err, errdefs.ErrDenied) {
+	if err := fleet.CheckObservedHost(nil, "pve2"); !errors.Is(err, errdefs.ErrDenied) {
 		t.Error(err)
 	}
 }

@@ -156,7 +156,7 @@ func TestAGuestIsRenamed(t *testing.T) {
 	if diff := cmp.Diff(before, after, protocmp.Transform()); diff != "" {
 		t.Errorf("remembered (-before +after):\n%s", diff)
 	}
-	if all := must(c.Store.Guests(t.Context())); len(all) != 4 {
+	if all := must(c.Store.Guests.All(t.Context())); len(all) != 4 {
 		t.Errorf("%d guests are remembered", len(all))
 	}
 }

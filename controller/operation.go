@@ -131,8 +131,8 @@ func known(sp *spec.Spec, w fleet.State) error {
 		return knownImages(sp, op)
 	case op != nil && op.Kind == plan.OpUndo:
 		return nil // only its old disk may be left of it
-	case op != nil && op.Kind == plan.OpForgetCluster && w.Replaced(sp) != nil:
-		return errdefs.Errorf(errdefs.ErrRefused, "the cluster that would be given up is of Spec %s, and this is %s; apply this one first: hlctl apply --new-spec %[2]s", w.Last.Name, sp.Name)
+	case op != nil && op.Kind == plan.OpForgetCluster && w.ReplacedSpec(sp) != nil:
+		return errdefs.Errorf(errdefs.ErrRefused, "the cluster that would be given up is of Spec %s, and this is %s; apply this one first: hlctl apply --new-spec %[2]s", w.LastSpec.Name, sp.Name)
 	}
 	named := slices.Concat(op.On(), slices.Sorted(maps.Keys(w.Request.IgnoreBudgets)))
 	i := slices.IndexFunc(named, func(name string) bool {
@@ -199,7 +199,7 @@ func parseSpec(name string, text []byte) (*spec.Spec, error) {
 func (c *Controller) plan(sp *spec.Spec, w fleet.State) *homelabv1.Plan {
 	p := c.make(c.Want(sp, w), fleet.Seen(sp, w), c.Now())
 	if w.Request.Op == nil && !w.Request.Heal {
-		p.SpecChange = specChange(sp, w.Last, w.Guests, c.Observer.All())
+		p.SpecChange = specChange(sp, w.LastSpec, w.Guests, c.Observer.All())
 	}
 	return p
 }

@@ -76,7 +76,7 @@ func TestAnOperationNeedsASpecAndAGuestThatIsKnown(t *testing.T) {
 func TestAnOperationIsOfTheLastSpecAndLeavesItAsItIs(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
-	before, _, err := c.Store.Spec(t.Context())
+	before, _, err := c.Store.Specs.Last(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestAnOperationIsOfTheLastSpecAndLeavesItAsItIs(t *testing.T) {
 	if rec := c.guest(t, "k3s-2"); rec.Resting || len(rec.Attempts) != 1 {
 		t.Errorf("remembered %+v", rec)
 	}
-	if after, _, err := c.Store.Spec(t.Context()); err != nil || !after.At.Equal(before.At) || string(after.Text) != string(before.Text) {
+	if after, _, err := c.Store.Specs.Last(t.Context()); err != nil || !after.At.Equal(before.At) || string(after.Text) != string(before.Text) {
 		t.Errorf("the Spec became %v, %v", after, err)
 	}
 }
@@ -99,7 +99,7 @@ func TestAnOperationIsOfTheLastSpecAndLeavesItAsItIs(t *testing.T) {
 func TestARequestWithoutASpecIsAboutTheOneThatWasAppliedLast(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
-	before, _, err := c.Store.Spec(t.Context())
+	before, _, err := c.Store.Specs.Last(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestARequestWithoutASpecIsAboutTheOneThatWasAppliedLast(t *testing.T) {
 	if again.err != nil || again.summary.GetUnchanged() != 3 || again.summary.GetDone() != 0 {
 		t.Errorf("%v, %v", again.err, again.summary)
 	}
-	if after, _, err := c.Store.Spec(t.Context()); err != nil || string(after.Text) != string(before.Text) || !after.At.Equal(before.At) {
+	if after, _, err := c.Store.Specs.Last(t.Context()); err != nil || string(after.Text) != string(before.Text) || !after.At.Equal(before.At) {
 		t.Errorf("the stored Spec has changed: %v, %s", err, after.Text)
 	}
 }
@@ -135,7 +135,7 @@ func TestAllGuestsAreDestroyedAndMadeAgain(t *testing.T) {
 		t.Fatalf("%v, did %v", o.err, f.steps)
 	}
 	c.operate(t, opDestroy, "", "lab").did(t)
-	if cluster, err := c.Store.Cluster(t.Context()); cluster != nil || err != nil {
+	if cluster, err := c.Store.Cluster.Get(t.Context()); cluster != nil || err != nil {
 		t.Errorf("still remembered: %v, %v", cluster, err)
 	}
 	if slices.ContainsFunc(f.steps, func(s string) bool { return strings.HasPrefix(s, "leave/") }) {
@@ -259,7 +259,7 @@ func TestAnAdoptedVMThatIsMadeAnewIsOursFromThen(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.up()
 	c.apply(t.Context(), standalone(), "", true).did(t)
-	if err := c.Store.ForgetGuest(t.Context(), nil, "k3s-1"); err != nil {
+	if err := c.Store.Guests.Forget(t.Context(), nil, "k3s-1"); err != nil {
 		t.Fatal(err)
 	}
 	f.mu.Lock()
@@ -380,7 +380,7 @@ func TestTheStoreHoldsNoSecret(t *testing.T) {
 	if o := c.apply(t.Context(), fleettest.Spec(2), "", true); o.err != nil || o.summary.GetFailed() != 0 {
 		t.Fatalf("%v, %v", o.err, o.summary)
 	}
-	guests, err := c.Store.Guests(t.Context())
+	guests, err := c.Store.Guests.All(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

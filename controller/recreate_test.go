@@ -76,7 +76,7 @@ func (f *fakeFleet) anew(before records.Guest, after records.Guest) {
 
 func (r *running) guest(t *testing.T, name string) records.Guest {
 	t.Helper()
-	guests, err := r.Store.Guests(t.Context())
+	guests, err := r.Store.Guests.All(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +146,7 @@ func TestAGuestThatIsMuteIsWaitedForAndThenMadeAnew(t *testing.T) {
 	}
 	f.well(3, 3)
 	f.anew(before, c.guest(t, "k3s-2"))
-	if h, err := c.Store.Histories(t.Context()); err != nil || slices.ContainsFunc(h["k3s-2"], func(s plan.Sighting) bool { return s.Signal == plan.SignalSilent }) {
+	if h, err := c.Store.Histories.All(t.Context()); err != nil || slices.ContainsFunc(h["k3s-2"], func(s plan.Sighting) bool { return s.Signal == plan.SignalSilent }) {
 		t.Errorf("what was seen of the one before is held against it: %v, %v", h["k3s-2"], err)
 	}
 }

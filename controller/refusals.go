@@ -17,16 +17,16 @@ func (c *Controller) refused(r authority.Refusal) {
 		// chooses, who could fill the audit with them.
 		key += " " + r.Reason
 	}
-	write := func(a store.Act) func(int) {
+	write := func(a store.AuditEntry) func(int) {
 		return func(count int) {
 			a.Time, a.Result, a.Count = c.Now().UTC(), string(errdefs.ErrDenied), count
 			a.Ended = a.Time
 			c.appendAct(a)
 		}
 	}
-	a := store.Act{Who: "stranger at " + word(r.Source), Method: strings.ToLower(r.Call), Text: cut(r.Reason, auditText)}
+	a := store.AuditEntry{Who: "stranger at " + word(r.Source), Method: strings.ToLower(r.Call), Text: cut(r.Reason, auditText)}
 	if r.Who != "" {
 		a.What, a.On = "as "+word(r.Who), holders(r.Who)
 	}
-	c.refusals.Report(key, write(a), write(store.Act{Who: "strangers", Method: a.Method, Text: "from too many addresses to name them"}))
+	c.refusals.Report(key, write(a), write(store.AuditEntry{Who: "strangers", Method: a.Method, Text: "from too many addresses to name them"}))
 }

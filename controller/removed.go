@@ -23,7 +23,7 @@ func (c *Controller) forgetRemoved(ctx context.Context, sp *spec.Spec) error {
 		if !stored {
 			continue
 		}
-		if err := c.Store.ForgetHost(ctx, name); err != nil {
+		if err := c.Store.Hosts.Forget(ctx, name); err != nil {
 			return err
 		}
 	}

@@ -74,11 +74,11 @@ func TestAHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
 	// controller that starts afresh.
 	c.background(t.Context(), nil, false)
 	for range 2 {
-		hosts, err := c.Store.Hosts(context.Background())
+		hosts, err := c.Store.Hosts.All(context.Background())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := hosts["pve3"]; ok || len(hosts) == 0 || !c.Observer.All()["pve3"].Seen.IsZero() {
+		if _, ok := hosts["pve3"]; ok || len(hosts) == 0 || !c.Observer.All()["pve3"].LastSeen.IsZero() {
 			t.Errorf("remembered: %v", hosts)
 		}
 		c.kill()

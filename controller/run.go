@@ -104,11 +104,11 @@ func (c *Controller) apply(call context.Context, req request, send func(*control
 func (c *Controller) takeLock(ctx context.Context, by string) (*store.Lock, error) {
 	until := c.Now().Add(c.pace.lock)
 	for {
-		lock, err := c.Store.Lock(ctx, by, c.Now())
+		lock, err := c.Store.RunLock.Acquire(ctx, by, c.Now())
 		if !errors.Is(err, errdefs.ErrBusy) {
 			return lock, err
 		}
-		holder, held, heldErr := c.Store.Held(ctx)
+		holder, held, heldErr := c.Store.RunLock.Holder(ctx)
 		if heldErr != nil {
 			return nil, heldErr
 		}
@@ -210,7 +210,7 @@ func guestsOf(p *homelabv1.Plan) map[string]bool {
 // paused is why no further step is begun; empty when one may be. A pause that
 // cannot be asked for may be on.
 func (r *run) paused() string {
-	reason, err := r.c.Paused(r.c.life)
+	reason, err := r.c.PauseReason(r.c.life)
 	switch {
 	case err != nil:
 		return "whether changes are paused cannot be read: " + err.Error()
@@ -230,7 +230,7 @@ func (r *run) forgetCluster(w fleet.State) *homelabv1.ClusterRecord {
 		next = &homelabv1.ClusterRecord{Restoration: &homelabv1.Restoration{Id: rand.Text(), Snapshot: op.Snapshot, Hosts: op.SnapshotOn}}
 		next.Restoring = op.Snapshot.GetName()
 	}
-	if err := r.c.Store.ForgetCluster(r.c.life, r.lock, members, next); err != nil {
+	if err := r.c.Store.Cluster.Forget(r.c.life, r.lock, members, next); err != nil {
 		r.c.Log.Warn("cluster not forgotten", "error", err)
 	}
 	return next
@@ -247,10 +247,10 @@ func (r *run) endRestore(w fleet.State) {
 	if !r.finishesRestore(w) {
 		return
 	}
-	record, err := r.c.Store.Cluster(r.c.life)
+	record, err := r.c.Store.Cluster.Get(r.c.life)
 	if record != nil {
 		record.Restoring = ""
-		err = r.c.Store.PutCluster(r.c.life, r.lock, record)
+		err = r.c.Store.Cluster.Put(r.c.life, r.lock, record)
 	}
 	if err != nil {
 		r.c.Log.Warn("end of the restore not stored", "error", err)
@@ -276,7 +276,7 @@ func (r *run) forgetDeleted(w fleet.State) {
 	if !ok || rec.Keeper.UUID != "" || !fleet.Answers(host) || !fact.IsYes(host.Observation.GetVmsKnown()) || fleet.VMOf(host, rec) != nil {
 		return
 	}
-	if err := r.c.Store.ForgetGuest(r.c.life, r.lock, op.Guest); err != nil {
+	if err := r.c.Store.Guests.Forget(r.c.life, r.lock, op.Guest); err != nil {
 		r.c.Log.Warn("deleted guest not forgotten", "guest", op.Guest, "error", err)
 	}
 }
@@ -286,7 +286,7 @@ func (r *run) begin(ctx context.Context) error {
 	if r.record != nil {
 		return nil
 	}
-	record, err := r.c.Store.BeginRun(ctx, r.lock, r.req.by, r.req.what, r.began)
+	record, err := r.c.Store.Runs.Begin(ctx, r.lock, r.req.by, r.req.what, r.began)
 	if err != nil {
 		return err
 	}
@@ -308,9 +308,9 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 	if err := r.rememberSpec(ctx, w, p); err != nil {
 		return err
 	}
-	for _, name := range w.Learned {
+	for _, name := range w.CorrectedGuests {
 		rec := w.Guests[name]
-		kept, err := c.Store.ChangeGuest(ctx, r.lock, name, func(g *records.Guest) error {
+		kept, err := c.Store.Guests.Change(ctx, r.lock, name, func(g *records.Guest) error {
 			if rec.UUID == "" { // a holder was found of a guest that is not there
 				rec.Generation = g.Generation
 			}
@@ -322,8 +322,8 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 		}
 		w.Guests[name] = kept
 	}
-	for _, name := range w.LearnedImages {
-		if err := c.Store.PutImage(ctx, r.lock, w.Images[name]); err != nil {
+	for _, name := range w.CorrectedImages {
+		if err := c.Store.Images.Put(ctx, r.lock, w.Images[name]); err != nil {
 			return err
 		}
 	}
@@ -352,10 +352,10 @@ func (r *run) rememberSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan
 		return nil
 	}
 	text := store.Spec{Name: r.req.name, Text: r.req.text, By: r.req.by, At: c.Now().UTC()}
-	if last := w.Replaced(sp); last != nil {
-		return c.Store.SwitchSpec(ctx, r.lock, text, last.Name, sp.Name, last.GuestNames())
+	if last := w.ReplacedSpec(sp); last != nil {
+		return c.Store.Specs.Switch(ctx, r.lock, text, last.Name, sp.Name, last.GuestNames())
 	}
-	return c.Store.PutSpec(ctx, r.lock, text)
+	return c.Store.Specs.Put(ctx, r.lock, text)
 }
 
 func (r *run) tellPlan(p *homelabv1.Plan) {
@@ -399,7 +399,7 @@ func (r *run) tellPlanned(p *homelabv1.Plan) {
 		if reasons[guest] != "" {
 			text += ": " + reasons[guest]
 		}
-		r.journal.story(guest, store.Entry{At: r.c.Now(), Kind: fleet.KindPlanned, Text: text, Run: r.record.GetRun()})
+		r.journal.story(guest, store.StoryEntry{At: r.c.Now(), Kind: fleet.KindPlanned, Text: text, Run: r.record.GetRun()})
 	}
 }
 
@@ -501,11 +501,11 @@ func (r *run) finish(state, text string, sum *homelabv1.Summary) {
 	r.journal.close()
 	r.record.State, r.record.Ended, r.record.Summary = state, timestamppb.New(now), sum
 	// Without the lock's condition when it is lost: the number is this run's own.
-	if err := r.c.Store.PutRun(context.Background(), nil, r.record); err != nil {
+	if err := r.c.Store.Runs.Put(context.Background(), nil, r.record); err != nil {
 		r.c.Log.Warn("end of the run not stored", "run", r.record.GetRun(), "error", err)
 	}
 	r.c.Log.Info("run ended", "run", r.record.GetRun(), "state", state, "text", text)
-	r.c.notifier.RunEnded(context.WithoutCancel(r.c.life), r.c.Store, r.record)
+	r.c.notifier.RunEnded(context.WithoutCancel(r.c.life), r.c.Store.Notices, r.record)
 }
 
 // abandon ends a run that had begun to wait and does not come to carry anything

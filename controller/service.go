@@ -99,7 +99,7 @@ func (s *service) ListRuns(ctx context.Context, req *controllerv1.ListRunsReques
 	if limit <= 0 {
 		limit = 20
 	}
-	runs, err := s.c.Store.Runs(ctx, limit)
+	runs, err := s.c.Store.Runs.Latest(ctx, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (s *service) FollowRun(req *controllerv1.FollowRunRequest, stream controlle
 	ctx := stream.Context()
 	run := req.GetRun()
 	if run == 0 {
-		latest, err := s.c.Store.Runs(ctx, 1)
+		latest, err := s.c.Store.Runs.Latest(ctx, 1)
 		if err != nil {
 			return err
 		}
@@ -124,7 +124,7 @@ func (s *service) FollowRun(req *controllerv1.FollowRunRequest, stream controlle
 	defer end()
 	defer context.AfterFunc(s.c.life, end)() // a follower must not hold up the controller's end
 	send := func(part *controllerv1.FollowRunResponse) error { return stream.Send(part) }
-	record, err := s.c.Store.Follow(ctx, run, req.GetFollow(), func(e *homelabv1.Event) error {
+	record, err := s.c.Store.Events.Follow(ctx, run, req.GetFollow(), func(e *homelabv1.Event) error {
 		return send(&controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Event{Event: e}})
 	})
 	if err != nil {

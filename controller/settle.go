@@ -33,8 +33,8 @@ type allWell struct {
 
 // nothingToDo says whether a run of the plan would have nothing to change, to store or to wait for.
 func nothingToDo(w fleet.State, p *homelabv1.Plan) bool {
-	stores := len(w.Learned)+len(w.LearnedImages)+len(w.Drained) > 0 || w.Cluster.GetRestoring() != "" || p.GetSpecChange() != nil
-	waits := len(fleet.InFlight(w.Hosts)) > 0 || slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool {
+	stores := len(w.CorrectedGuests)+len(w.CorrectedImages)+len(w.Drained) > 0 || w.Cluster.GetRestoring() != "" || p.GetSpecChange() != nil
+	waits := len(fleet.StepsInFlight(w.Hosts)) > 0 || slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool {
 		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY
 	})
 	return len(p.GetSteps()) == 0 && w.Request.Op == nil && !stores && !waits
@@ -76,7 +76,7 @@ func (r *run) settle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) 
 			}
 		}
 		wait := waiting{pace: r.c.pace.poll}
-		if steps := fleet.InFlight(w.Hosts); len(steps) > 0 {
+		if steps := fleet.StepsInFlight(w.Hosts); len(steps) > 0 {
 			wait.text, wait.until = waitingFor(steps[0]), flight
 			wait.what = wait.text
 		} else if note := busyNote(p); note != "" {
@@ -119,7 +119,7 @@ func (r *run) announce(p *homelabv1.Plan, w fleet.State) {
 			r.announced[n.GetGuest()] = true
 		}
 	}
-	for _, s := range fleet.InFlight(w.Hosts) {
+	for _, s := range fleet.StepsInFlight(w.Hosts) {
 		r.announced[s.GetGuest()] = true
 	}
 }

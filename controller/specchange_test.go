@@ -19,13 +19,13 @@ func TestASecondSpecHasAClusterOfItsOwn(t *testing.T) {
 	c := f.up()
 	production := fleettest.Spec(3)
 	c.apply(t.Context(), production, "", true).did(t)
-	cluster := must(c.Store.Cluster(t.Context()))
+	cluster := must(c.Store.Cluster.Get(t.Context()))
 	staging := bytes.Replace(bytes.ReplaceAll(fleettest.Spec(1), []byte("k3s-1"), []byte("stage-1")), []byte("\nname: lab"), []byte("\nname: staging"), 1)
 	staging = bytes.ReplaceAll(staging, []byte("vmid: 201"), []byte("vmid: 206"))
 	staging = bytes.ReplaceAll(staging, []byte("10.0.0.11/"), []byte("10.0.0.17/"))
 
 	o := c.apply(t.Context(), staging, "", true)
-	if !errors.Is(o.err, errdefs.ErrRefused) || must(c.Store.Cluster(t.Context())).GetCaHash() != cluster.GetCaHash() {
+	if !errors.Is(o.err, errdefs.ErrRefused) || must(c.Store.Cluster.Get(t.Context())).GetCaHash() != cluster.GetCaHash() {
 		t.Fatalf("another Spec without its name: %v", o.err)
 	}
 	planned, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: staging, SpecName: "staging.yaml"})
@@ -44,7 +44,7 @@ func TestASecondSpecHasAClusterOfItsOwn(t *testing.T) {
 		t.Errorf("production's server is deleted from the staging Spec: %v, %v", o.summary, stepIDs(o))
 	}
 	o = confirmed(production, "lab")
-	if o.err != nil || len(o.plan.GetSteps()) != 0 || o.summary.GetUnchanged() != 3 || !proto.Equal(must(c.Store.Cluster(t.Context())), cluster) {
+	if o.err != nil || len(o.plan.GetSteps()) != 0 || o.summary.GetUnchanged() != 3 || !proto.Equal(must(c.Store.Cluster.Get(t.Context())), cluster) {
 		t.Errorf("back to production: %v, %v, %v", o.err, o.summary, o.plan)
 	}
 }
@@ -60,7 +60,7 @@ func TestASpecThatLacksRunningGuestsSaysSo(t *testing.T) {
 	}
 	renamed := bytes.Replace(fleettest.Spec(4), []byte("\nname: lab"), []byte("\nname: home"), 1)
 	o := c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: renamed, SpecName: "homelab.yaml", Yes: true, NewSpec: "home"})
-	if o.err != nil || len(o.plan.GetSteps()) != 0 || o.summary.GetUnchanged() != 4 || must(c.Store.Cluster(t.Context())) == nil {
+	if o.err != nil || len(o.plan.GetSteps()) != 0 || o.summary.GetUnchanged() != 4 || must(c.Store.Cluster.Get(t.Context())) == nil {
 		t.Errorf("only renamed: %v, %v, %v", o.err, o.summary, o.plan)
 	}
 }

@@ -31,7 +31,7 @@ func (c *Controller) status(ctx context.Context, fresh, looks bool) (*controller
 	if err != nil {
 		return nil, err
 	}
-	paused, err := c.Paused(ctx)
+	paused, err := c.PauseReason(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -40,16 +40,16 @@ func (c *Controller) status(ctx context.Context, fresh, looks bool) (*controller
 		return nil, err
 	}
 	resp := &controllerv1.StatusResponse{Run: run, Paused: paused, Ending: ending}
-	fresh = fresh || c.Observer.Unasked()
+	fresh = fresh || c.Observer.HasUncheckedHosts()
 	if sp == nil {
 		// Before the first Spec there are only the agents in the gossip.
 		targets := c.targets(ctx, nil)
-		hosts := c.Observer.Snapshot(ctx, targets)
+		hosts := c.Observer.Cached(ctx, targets)
 		if fresh {
 			hosts = c.Observer.Observe(ctx, targets)
 		}
 		resp.Hosts, resp.At = hostStatuses(hosts), oldest(hosts, c.Now())
-		images, err := c.Store.Images(ctx)
+		images, err := c.Store.Images.All(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -102,17 +102,17 @@ func (c *Controller) lately() *controllerv1.StatusResponse {
 	for _, name := range sp.HostNames() {
 		targets = append(targets, fleet.TargetOf(sp.Hosts[name]))
 	}
-	w.Hosts = c.Observer.Snapshot(c.life, targets)
+	w.Hosts = c.Observer.Cached(c.life, targets)
 	return c.overview(sp, w)
 }
 
 // goingOn is the run that is going on, at whichever controller; 0 is none.
 func (c *Controller) goingOn(ctx context.Context) (int64, error) {
-	_, held, err := c.Store.Held(ctx)
+	_, held, err := c.Store.RunLock.Holder(ctx)
 	if err != nil || !held {
 		return 0, err
 	}
-	latest, err := c.Store.Runs(ctx, 1)
+	latest, err := c.Store.Runs.Latest(ctx, 1)
 	if err != nil || len(latest) == 0 || latest[0].GetState() != store.StateRunning {
 		return 0, err
 	}
@@ -133,7 +133,7 @@ func (c *Controller) present(ctx context.Context, sp *spec.Spec, fresh, looks bo
 	if fresh {
 		w.Hosts = c.Observer.Observe(ctx, targets)
 	} else {
-		w.Hosts = c.Observer.Snapshot(ctx, targets)
+		w.Hosts = c.Observer.Cached(ctx, targets)
 	}
 	return w, ctx.Err()
 }
@@ -144,7 +144,7 @@ func hostStatuses(hosts map[string]fleet.HostState) []*homelabv1.HostStatus {
 	for name, s := range hosts {
 		h := &homelabv1.HostStatus{
 			Name: name, State: s.State, Address: s.Address, Version: s.Version, Reason: s.Reason, Observation: s.Observation,
-			ClockOffsetMs: s.Offset.Milliseconds(), Since: stamp(s.Since), OnlineSince: stamp(s.OnlineSince),
+			ClockOffsetMs: s.ClockOffset.Milliseconds(), Since: stamp(s.Since), OnlineSince: stamp(s.OnlineSince),
 		}
 		list = append(list, h)
 	}
@@ -163,8 +163,8 @@ func stamp(t time.Time) *timestamppb.Timestamp {
 func oldest(hosts map[string]fleet.HostState, now time.Time) *timestamppb.Timestamp {
 	at := now
 	for _, s := range hosts {
-		if fleet.Answers(s) && s.At.Before(at) {
-			at = s.At
+		if fleet.Answers(s) && s.ObservedAt.Before(at) {
+			at = s.ObservedAt
 		}
 	}
 	return timestamppb.New(at)
@@ -183,7 +183,7 @@ func (c *Controller) guestStatuses(sp *spec.Spec, w fleet.State) []*controllerv1
 func guestStatus(g plan.GuestState, rec records.Guest) *controllerv1.GuestStatus {
 	s := &controllerv1.GuestStatus{
 		Name: g.Name, Host: g.Want.Host, Vmid: rec.VMID, Uuid: rec.UUID, Generation: g.Generation,
-		Health: healths[g.Health], Reason: g.Reason, Role: fleet.Role(g.Want), Look: g.Look,
+		Health: healths[g.Health], Reason: g.Reason, Role: fleet.ProtoRole(g.Want), Look: g.Look,
 		Addresses: statusAddresses(g),
 		Since:     stamp(g.Since), Signal: string(g.Signal), Until: stamp(g.Until),
 		Parked: g.Parked, Policy: string(g.Policy), Adopted: g.Adopted, Outdated: g.Outdated,

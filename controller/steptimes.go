@@ -67,12 +67,12 @@ func (t *stepTimes) medians() map[string]time.Duration {
 // timed calls steps with the times of earlier runs at hand, and stores those of this run.
 func (r *run) timed(steps func()) {
 	var err error
-	if r.times.earlier, err = r.c.Store.StepTimes(r.c.life); err != nil {
+	if r.times.earlier, err = r.c.Store.StepTimes.All(r.c.life); err != nil {
 		r.c.Log.Warn("times of earlier steps not read", "error", err)
 	}
 	steps()
 	if medians := r.times.medians(); len(medians) > 0 && r.c.life.Err() == nil {
-		if err := r.c.Store.AddStepTimes(r.c.life, medians); err != nil {
+		if err := r.c.Store.StepTimes.Add(r.c.life, medians); err != nil {
 			r.c.Log.Warn("times of the steps not stored", "error", err)
 		}
 	}

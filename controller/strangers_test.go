@@ -38,7 +38,7 @@ func TestAControllerDoesNothingForStrangers(t *testing.T) {
 	if len(f.steps) != steps || f.calls != calls {
 		t.Errorf("something was done: %v", f.steps[steps:])
 	}
-	if paused, err := c.Paused(t.Context()); err != nil || paused != "" {
+	if paused, err := c.PauseReason(t.Context()); err != nil || paused != "" {
 		t.Errorf("a stranger paused everything: %s, %v", paused, err)
 	}
 	runs, err := c.client.ListRuns(t.Context(), &controllerv1.ListRunsRequest{})
@@ -70,7 +70,7 @@ func TestTheEnrolmentsPortHasNothingElseAndRenewsForNobodyWhoMayNot(t *testing.T
 	at.Address, at.Services = c.token(t, "pve9").GetEnrol(), []string{trustv1.EnrolService_ServiceDesc.ServiceName}
 	at.Elsewhere(t)
 	at.NotRenewed(t, trustv1.EnrolService_Renew_FullMethodName)
-	issued, err := c.Store.Issued(t.Context())
+	issued, err := c.Store.Certificates.All(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ func (r *run) takeBack(w fleet.State, p *homelabv1.Plan) {
 		if before || r.did("", homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_MIGRATE) {
 			return // the end of the drain lifts the cordons
 		}
-		if err := r.c.Store.ForgetDrain(r.c.life, r.lock, drain.GetHost()); err != nil {
+		if err := r.c.Store.Drains.Forget(r.c.life, r.lock, drain.GetHost()); err != nil {
 			r.c.Log.Warn("drain not forgotten", "host", drain.GetHost(), "error", err)
 		}
 	}
@@ -43,7 +43,7 @@ func (r *run) forgetEndedCordons(ctx context.Context, w fleet.State) error {
 		if node := plan.NodeOf(r.c.Want(r.req.sp, w), fleet.Seen(r.req.sp, w), name); node == nil || node.GetCordoned() {
 			continue
 		}
-		kept, err := r.c.Store.ChangeGuest(ctx, r.lock, name, func(g *records.Guest) error {
+		kept, err := r.c.Store.Guests.Change(ctx, r.lock, name, func(g *records.Guest) error {
 			g.Cordoned, g.CordonManaged = false, false
 			return nil
 		})

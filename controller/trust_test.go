@@ -51,7 +51,7 @@ func TestWhoRevokesItselfIsTakenBackToTheEndAndTheAuditSaysSo(t *testing.T) {
 		t.Error("it was not taken back")
 	}
 	for deadline := time.Now().Add(10 * time.Second); ; {
-		acts := must(c.Store.Acts(t.Context(), 1, time.Time{}, ""))
+		acts := must(c.Store.Audit.Latest(t.Context(), 1, time.Time{}, ""))
 		if len(acts) == 1 && acts[0].Result == store.ResultRunning && time.Now().Before(deadline) {
 			continue
 		}

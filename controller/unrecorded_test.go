@@ -21,12 +21,12 @@ func TestADrainOfAHostThatStopsNoGuestIsNotRecorded(t *testing.T) {
 		return nil
 	}
 	o := c.ask(t.Context(), drain)
-	if drains := must(c.Store.Drains(t.Context())); o.summary.GetFailed() != 1 || len(drains) != 0 || f.cordoned("k3s-2") {
+	if drains := must(c.Store.Drains.All(t.Context())); o.summary.GetFailed() != 1 || len(drains) != 0 || f.cordoned("k3s-2") {
 		t.Errorf("%v, %v: recorded %v, cordoned %t", o.err, o.summary, drains, f.cordoned("k3s-2"))
 	}
 	f.fail = nil
 	c.ask(t.Context(), drain).did(t)
-	if drains := must(c.Store.Drains(t.Context())); len(drains) != 1 || !f.cordoned("k3s-2") {
+	if drains := must(c.Store.Drains.All(t.Context())); len(drains) != 1 || !f.cordoned("k3s-2") {
 		t.Errorf("recorded %v, cordoned %t", drains, f.cordoned("k3s-2"))
 	}
 }

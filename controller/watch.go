@@ -38,14 +38,14 @@ func (c *Controller) watchHosts(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		looks := c.Now().Sub(looked) >= c.pace.look || c.Tracker.AnyIll() || healer.on
+		looks := c.Now().Sub(looked) >= c.pace.look || c.Tracker.AnyUnhealthy() || healer.on
 		if looks {
 			looked = c.Now()
 		}
 		sp, w := c.background(ctx, nil, looks)
 		if w != nil && ctx.Err() == nil {
 			if c.notifier != nil {
-				c.notifier.Looked(ctx, c.Store, c.overview(sp, *w), c.Busy)
+				c.notifier.Looked(ctx, c.Store.Notices, c.overview(sp, *w), c.Busy)
 			}
 			healer.heal(ctx, sp, *w)
 			backups.take(ctx, sp, *w)
@@ -83,7 +83,7 @@ func (c *Controller) gossipNews(alive map[string]bool) []string {
 		alive[name] = p.Alive
 		names = append(names, name)
 		if !p.Alive {
-			c.Observer.Lost(name, p)
+			c.Observer.MarkLost(name, p)
 		}
 	}
 	slices.Sort(names)
@@ -166,11 +166,11 @@ func (c *Controller) targets(ctx context.Context, sp *spec.Spec) []fleet.Target 
 // rememberHosts writes down hosts whose state changed, or whose last sight is old.
 func (c *Controller) rememberHosts(ctx context.Context) error {
 	for name, s := range c.Observer.All() {
-		if s.Seen.IsZero() {
+		if s.LastSeen.IsZero() {
 			continue
 		}
 		h := store.Host{
-			Seen: s.Seen.UTC(), State: int32(s.State), Since: s.Since.UTC(), Reason: s.Reason,
+			Seen: s.LastSeen.UTC(), State: int32(s.State), Since: s.Since.UTC(), Reason: s.Reason,
 			Address: s.Address, Version: s.Version, VMIDs: s.VMIDs,
 		}
 		c.mu.Lock()
@@ -180,7 +180,7 @@ func (c *Controller) rememberHosts(ctx context.Context) error {
 			slices.Equal(old.VMIDs, h.VMIDs) && h.Seen.Sub(old.Seen) < seenEvery {
 			continue
 		}
-		if err := c.Store.PutHost(ctx, name, h); err != nil {
+		if err := c.Store.Hosts.Put(ctx, name, h); err != nil {
 			return err
 		}
 		c.mu.Lock()

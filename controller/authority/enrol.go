@@ -92,7 +92,7 @@ func (a enrolService) Enrol(ctx context.Context, req *trustv1.EnrolRequest) (*tr
 func (a *Authority) useToken(ctx context.Context, secret []byte, key crypto.PublicKey) (t store.Token, why string, err error) {
 	hash, by := pki.SecretHash(secret), keyHash(key)
 	for range enrolAttempts {
-		t, err = a.store.Token(ctx, pki.TokenID(hash))
+		t, err = a.store.Tokens.Get(ctx, pki.TokenID(hash))
 		if errors.Is(err, errdefs.ErrNotFound) || err == nil && t.Hash != hash {
 			return store.Token{}, "unknown token", nil
 		}
@@ -128,7 +128,7 @@ func (a *Authority) useToken(ctx context.Context, secret []byte, key crypto.Publ
 			return t, "", err
 		}
 		t.UsedBy, t.At, t.Serial, t.Certificate = by, a.now().UTC(), given.Serial, cert
-		if ok, err := a.store.UseToken(ctx, t, given); ok || err != nil {
+		if ok, err := a.store.Tokens.Use(ctx, t, given); ok || err != nil {
 			return t, "", err
 		}
 	}
@@ -145,24 +145,24 @@ func keyHash(key crypto.PublicKey) string {
 }
 
 // sign issues a certificate. It returns the PEM and the record for the store.
-func (a *Authority) sign(key crypto.PublicKey, id pki.Identity, addresses []string, how string) ([]byte, store.Issued, error) {
+func (a *Authority) sign(key crypto.PublicKey, id pki.Identity, addresses []string, how string) ([]byte, store.Certificate, error) {
 	var ips []netip.Addr
 	for _, address := range addresses {
 		ip, err := netip.ParseAddr(address)
 		if err != nil {
-			return nil, store.Issued{}, errdefs.Errorf(errdefs.ErrInvalid, "address %q: %w", address, err)
+			return nil, store.Certificate{}, errdefs.Errorf(errdefs.ErrInvalid, "address %q: %w", address, err)
 		}
 		ips = append(ips, ip)
 	}
 	ca, roots := a.issuing.signing()
 	cert, err := ca.Sign(key, id, ips, a.cfg.CertificateLife, a.now())
 	if err != nil {
-		return nil, store.Issued{}, err
+		return nil, store.Certificate{}, err
 	}
 	block, _ := pem.Decode(cert)
 	leaf, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
-		return nil, store.Issued{}, fmt.Errorf("read what was signed: %w", err)
+		return nil, store.Certificate{}, fmt.Errorf("read what was signed: %w", err)
 	}
 	// Not of those that we trust: an agent that another controller told of a new root may
 	// ask while we are about to trust it, and does not ask again.
@@ -170,13 +170,13 @@ func (a *Authority) sign(key crypto.PublicKey, id pki.Identity, addresses []stri
 }
 
 // issuedRecord is the record of a certificate that came with its chain.
-func (a *Authority) issuedRecord(shown []*x509.Certificate, id pki.Identity, how string) store.Issued {
+func (a *Authority) issuedRecord(shown []*x509.Certificate, id pki.Identity, how string) store.Certificate {
 	return newIssued(a.creds.RootsOf(shown), shown[0], id, how)
 }
 
 // newIssued is the record of a certificate that chains to these roots, given by their hashes.
-func newIssued(roots []string, cert *x509.Certificate, id pki.Identity, how string) store.Issued {
-	return store.Issued{
+func newIssued(roots []string, cert *x509.Certificate, id pki.Identity, how string) store.Certificate {
+	return store.Certificate{
 		Roots:  roots,
 		Serial: pki.Serial(cert), Name: id.Name, Role: id.Role, Issuer: cert.Issuer.CommonName,
 		NotBefore: cert.NotBefore.UTC(), NotAfter: cert.NotAfter.UTC(), How: how,
@@ -211,7 +211,7 @@ func (a enrolService) Renew(ctx context.Context, _ *trustv1.RenewRequest) (*trus
 	if err != nil {
 		return nil, err
 	}
-	if err := a.store.PutIssued(ctx, given); err != nil {
+	if err := a.store.Certificates.Put(ctx, given); err != nil {
 		return nil, err
 	}
 	// Whoever revokes the old one finds the new one from here on; and if that was
@@ -249,7 +249,7 @@ func (a *Authority) renewOwnBelow(ctx context.Context, bundle []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := a.store.PutIssued(ctx, given); err != nil {
+	if err := a.store.Certificates.Put(ctx, given); err != nil {
 		return err
 	}
 	_, err = a.creds.SetCertificateAndRoots(cert, bundle)

@@ -53,8 +53,8 @@ func (a *Authority) Ending(ctx context.Context) ([]*controllerv1.CertificateStat
 
 // overdue returns the certificates that should have been renewed by now, of each holder the
 // one that ends last. They are sorted by role and name.
-func overdue(issued []store.Issued, revoked func(serial string) bool, now time.Time) []store.Issued {
-	var last []store.Issued
+func overdue(issued []store.Certificate, revoked func(serial string) bool, now time.Time) []store.Certificate {
+	var last []store.Certificate
 	for _, i := range issued {
 		n := len(last)
 		switch {
@@ -65,7 +65,7 @@ func overdue(issued []store.Issued, revoked func(serial string) bool, now time.T
 			last[n-1] = i
 		}
 	}
-	var late []store.Issued
+	var late []store.Certificate
 	for _, i := range last {
 		at := pki.OverdueAt(i.NotBefore, i.NotAfter)
 		if i.Role != pki.RoleAgent && i.Role != pki.RoleController {

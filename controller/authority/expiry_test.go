@@ -13,11 +13,11 @@ import (
 func TestWhichCertificatesShouldHaveBeenRenewed(t *testing.T) {
 	const day = 24 * time.Hour
 	now := time.Now()
-	cert := func(role, name, serial string, life, left time.Duration) store.Issued {
+	cert := func(role, name, serial string, life, left time.Duration) store.Certificate {
 		end := now.Add(left)
-		return store.Issued{Role: role, Name: name, Serial: serial, NotBefore: end.Add(-life - time.Hour), NotAfter: end}
+		return store.Certificate{Role: role, Name: name, Serial: serial, NotBefore: end.Add(-life - time.Hour), NotAfter: end}
 	}
-	got := overdue([]store.Issued{
+	got := overdue([]store.Certificate{
 		cert(pki.RoleAdmin, "day", "1", day, 5*time.Hour), cert(pki.RoleAdmin, "day-old", "2", day, 3*time.Hour),
 		cert(pki.RoleAdmin, "gone", "3", 365*day, -day), cert(pki.RoleAdmin, "month", "4", 365*day, 30*day), cert(pki.RoleAdmin, "soon", "5", 365*day, 13*day),
 		cert(pki.RoleAdmin, "twice", "6", 365*day, 13*day), cert(pki.RoleAdmin, "twice", "7", 365*day, 300*day),

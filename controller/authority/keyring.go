@@ -85,7 +85,7 @@ func openKeyring(fleet mark.Key, sealed []byte) ([][]byte, error) {
 
 // syncKeyring adopts the gossip keys in the store, if there are any.
 func (a *Authority) syncKeyring(ctx context.Context) error {
-	sealed, err := a.store.Ring(ctx)
+	sealed, err := a.store.Trust.KeyRing(ctx)
 	if err != nil || len(sealed) == 0 || a.cfg.GossipKeys == "" {
 		return err
 	}
@@ -124,7 +124,7 @@ func (a *Authority) RotateGossip(ctx context.Context, _ *controllerv1.RotateGoss
 		if err != nil {
 			return nil, err
 		}
-		if err := a.store.PutRing(ctx, sealed); err != nil {
+		if err := a.store.Trust.PutKeyRing(ctx, sealed); err != nil {
 			return nil, err
 		}
 		if err := a.syncKeyring(ctx); err != nil {

@@ -241,7 +241,7 @@ func (p *pusher) tell(ctx context.Context, host, address string, t *trustv1.Trus
 	}
 	// Certificates that the root or a lost store gave are known from here on.
 	if shown := rpc.PresentedBy(&far); len(shown) > 0 {
-		if err := p.a.store.PutIssued(ctx, p.a.issuedRecord(shown, pki.Identity{Role: pki.RoleAgent, Name: host}, "seen")); err != nil {
+		if err := p.a.store.Certificates.Put(ctx, p.a.issuedRecord(shown, pki.Identity{Role: pki.RoleAgent, Name: host}, "seen")); err != nil {
 			return err
 		}
 	}

@@ -137,7 +137,7 @@ func (a *Authority) deleteUnusedTokens(ctx context.Context, role, name string) e
 	}
 	for _, t := range all {
 		if t.Role == role && t.Name == name && t.UsedBy == "" {
-			if err := a.store.DropToken(ctx, t.ID); err != nil {
+			if err := a.store.Tokens.Forget(ctx, t.ID); err != nil {
 				return err
 			}
 			a.log.Info("token dropped: its holder was revoked", "token", t.ID, "name", name, "role", role)
@@ -157,7 +157,7 @@ func (a *Authority) issuingCAs(ctx context.Context, own *pki.CA) ([]*x509.Certif
 	if own != nil {
 		all = append(all, own.Certificates()...)
 	}
-	told, err := a.store.Issuing(ctx)
+	told, err := a.store.Trust.IssuingCAs(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -217,7 +217,7 @@ func (a *Authority) Removed(ctx context.Context) map[string]bool {
 	if list.Number() == 0 {
 		return nil
 	}
-	issued, err := a.store.Issued(ctx)
+	issued, err := a.store.Certificates.All(ctx)
 	if err != nil {
 		a.log.Debug("certificates not read", "error", err)
 		return nil

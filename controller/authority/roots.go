@@ -96,7 +96,7 @@ func (a *Authority) roots() ([]*x509.Certificate, error) {
 // storedRoots returns the bundle of roots that all controllers use; nothing if the roots were
 // never changed.
 func (a *Authority) storedRoots(ctx context.Context) (bundle []byte, version int64, err error) {
-	sealed, version, err := a.store.Roots(ctx)
+	sealed, version, err := a.store.Trust.Roots(ctx)
 	if err != nil || len(sealed) == 0 {
 		return nil, version, err
 	}
@@ -109,7 +109,7 @@ func (a *Authority) putRoots(ctx context.Context, bundle []byte, version int64) 
 	if err != nil {
 		return false, err
 	}
-	return a.store.PutRoots(ctx, sealed, version)
+	return a.store.Trust.PutRoots(ctx, sealed, version)
 }
 
 // offer is a new root that an admin has offered.
@@ -121,7 +121,7 @@ type offer struct {
 // lastOffer returns the root that was offered last; nil if there was none.
 func (a *Authority) lastOffer(ctx context.Context) (offer, *x509.Certificate, error) {
 	var o offer
-	sealed, err := a.store.Offer(ctx)
+	sealed, err := a.store.Trust.Offer(ctx)
 	if err != nil || len(sealed) == 0 {
 		return o, nil, err
 	}
@@ -183,7 +183,7 @@ func (a *Authority) adoptCrossCertificate(ctx context.Context, lastOffer *x509.C
 	if ca == nil {
 		return nil
 	}
-	text, err := a.store.Given(ctx, a.cfg.Name)
+	text, err := a.store.Trust.NewIssuingCert(ctx, a.cfg.Name)
 	if err != nil || len(text) == 0 {
 		return err
 	}
@@ -249,15 +249,15 @@ func (a *Authority) publishIssuing(ctx context.Context, offer string) error {
 	if err != nil {
 		return err
 	}
-	own := store.Issuing{Controller: a.cfg.Name, Offer: offer, Bundle: pki.BundleNumber(mine)}
+	own := store.IssuingCA{Controller: a.cfg.Name, Offer: offer, Bundle: pki.BundleNumber(mine)}
 	ca := a.issuing.full()
 	if ca != nil {
 		own.Certificates = pki.EncodeCertificates(ca.Certificates())
 	}
-	if err := a.store.PutIssuing(ctx, own); err != nil {
+	if err := a.store.Trust.PutIssuingCA(ctx, own); err != nil {
 		return err
 	}
-	if err := a.store.PutIssued(ctx, a.issuedRecord(a.creds.PresentedChain(), a.creds.Identity(), "own")); err != nil {
+	if err := a.store.Certificates.Put(ctx, a.issuedRecord(a.creds.PresentedChain(), a.creds.Identity(), "own")); err != nil {
 		return err
 	}
 	between, err := a.issuingCAs(ctx, ca)

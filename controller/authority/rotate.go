@@ -56,13 +56,13 @@ func (a *Authority) OfferRoot(ctx context.Context, req *controllerv1.OfferRootRe
 	if err != nil {
 		return nil, err
 	}
-	if err := a.store.PutOffer(ctx, sealed); err != nil {
+	if err := a.store.Trust.PutOffer(ctx, sealed); err != nil {
 		return nil, err
 	}
 	if err := a.syncTrust(ctx); err != nil {
 		return nil, err
 	}
-	all, err := a.awaitControllers(ctx, func(i store.Issuing) bool { return i.Offer == o.ID })
+	all, err := a.awaitControllers(ctx, func(i store.IssuingCA) bool { return i.Offer == o.ID })
 	if err != nil {
 		return nil, err
 	}
@@ -104,21 +104,21 @@ func (a *Authority) checkEndorsed(root *x509.Certificate, voucher []byte) error 
 
 // awaitControllers waits until done holds for all controllers. ErrUnavailable names those
 // that are late.
-func (a *Authority) awaitControllers(ctx context.Context, done func(store.Issuing) bool) ([]store.Issuing, error) {
+func (a *Authority) awaitControllers(ctx context.Context, done func(store.IssuingCA) bool) ([]store.IssuingCA, error) {
 	var missing []string
 	for began := time.Now(); ; {
 		known, err := a.controllerNames(ctx)
 		if err != nil {
 			return nil, err
 		}
-		told, err := a.store.Issuing(ctx)
+		told, err := a.store.Trust.IssuingCAs(ctx)
 		if err != nil {
 			return nil, err
 		}
-		var all []store.Issuing
+		var all []store.IssuingCA
 		missing = nil
 		for _, name := range known {
-			i := slices.IndexFunc(told, func(t store.Issuing) bool { return t.Controller == name })
+			i := slices.IndexFunc(told, func(t store.IssuingCA) bool { return t.Controller == name })
 			if i < 0 || !done(told[i]) {
 				missing = append(missing, name)
 			} else {
@@ -141,7 +141,7 @@ func (a *Authority) awaitControllers(ctx context.Context, done func(store.Issuin
 
 // awaitCrossSigned waits until a root has signed the issuing CAs of all controllers.
 func (a *Authority) awaitCrossSigned(ctx context.Context, root *x509.Certificate) error {
-	_, err := a.awaitControllers(ctx, func(i store.Issuing) bool { return anySignedBy(parseCertificates(i.Certificates), root) })
+	_, err := a.awaitControllers(ctx, func(i store.IssuingCA) bool { return anySignedBy(parseCertificates(i.Certificates), root) })
 	return err
 }
 
@@ -179,7 +179,7 @@ func (a *Authority) AddRoot(ctx context.Context, req *controllerv1.AddRootReques
 		}
 	}
 	for _, i := range req.GetIssuing() {
-		if err := a.store.PutGiven(ctx, i.GetController(), i.GetCertificate()); err != nil {
+		if err := a.store.Trust.PutNewIssuingCert(ctx, i.GetController(), i.GetCertificate()); err != nil {
 			return nil, err
 		}
 	}
@@ -260,7 +260,7 @@ func (a *Authority) changeRoots(ctx context.Context, change func([]*x509.Certifi
 			return err
 		}
 		number := pki.BundleNumber(changed)
-		_, err = a.awaitControllers(ctx, func(i store.Issuing) bool { return i.Bundle >= number })
+		_, err = a.awaitControllers(ctx, func(i store.IssuingCA) bool { return i.Bundle >= number })
 		return err
 	}
 	return errdefs.Errorf(errdefs.ErrBusy, "other controllers keep changing the roots; try again")
@@ -355,7 +355,7 @@ func (a *Authority) holderStates(ctx context.Context, root *x509.Certificate) ([
 // trustHolders says of each holder whether a certificate of it chains to a new root. The
 // certificates are sorted by role and name. A person's expired certificate does not count; a
 // host's can still be renewed.
-func trustHolders(all []store.Issued, root string, alive map[string]bool, now time.Time) []*controllerv1.TrustHolder {
+func trustHolders(all []store.Certificate, root string, alive map[string]bool, now time.Time) []*controllerv1.TrustHolder {
 	var holders []*controllerv1.TrustHolder
 	for _, i := range all {
 		person := i.Role != pki.RoleAgent && i.Role != pki.RoleController

@@ -195,7 +195,7 @@ func TestARotationGoesOnWhereverTheControllerWasKilled(t *testing.T) {
 	offered := must(a.offer(c.client))
 	again()
 	// The certificate of the issuing CA is given, and nothing more.
-	if err := c.store.PutGiven(t.Context(), "controller-1", a.give(offered.GetIssuing()[0], clk)); err != nil {
+	if err := c.store.Trust.PutNewIssuingCert(t.Context(), "controller-1", a.give(offered.GetIssuing()[0], clk)); err != nil {
 		t.Fatal(err)
 	}
 	again()
@@ -231,7 +231,7 @@ func TestARotationGoesOnWhereverTheControllerWasKilled(t *testing.T) {
 	if roots := must(c.roots()); len(roots) != 1 || !roots[0].Equal(a.next.Certificate()) {
 		t.Errorf("%d roots", len(roots))
 	}
-	if _, err := c.putRoots(t.Context(), pki.EncodeBundle(1, []*x509.Certificate{f.CA.Certificate(), a.next.Certificate()}), must2(c.store.Roots(t.Context()))); err != nil {
+	if _, err := c.putRoots(t.Context(), pki.EncodeBundle(1, []*x509.Certificate{f.CA.Certificate(), a.next.Certificate()}), must2(c.store.Trust.Roots(t.Context()))); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.syncTrust(t.Context()); err != nil || len(must(c.roots())) != 1 {
@@ -249,7 +249,7 @@ func TestWhoComesToRenewKnowsOfANewRootBeforeTheControllerDoes(t *testing.T) {
 	f.stop("pve1")
 	a := f.rotating(clk)
 	given := a.give(must(a.offer(c.client)).GetIssuing()[0], clk)
-	if err := errors.Join(c.store.PutGiven(t.Context(), "controller-1", given), c.syncTrust(t.Context())); err != nil {
+	if err := errors.Join(c.store.Trust.PutNewIssuingCert(t.Context(), "controller-1", given), c.syncTrust(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	both := []*x509.Certificate{f.CA.Certificate(), a.next.Certificate()}
@@ -257,7 +257,7 @@ func TestWhoComesToRenewKnowsOfANewRootBeforeTheControllerDoes(t *testing.T) {
 	func() {
 		c.rootsLock.Lock() // it does not hear of it yet
 		defer c.rootsLock.Unlock()
-		if ok, err := c.putRoots(t.Context(), pki.EncodeBundle(1, both), must2(c.store.Roots(t.Context()))); !ok || err != nil {
+		if ok, err := c.putRoots(t.Context(), pki.EncodeBundle(1, both), must2(c.store.Trust.Roots(t.Context()))); !ok || err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -265,7 +265,7 @@ func TestWhoComesToRenewKnowsOfANewRootBeforeTheControllerDoes(t *testing.T) {
 		if err := fleettest.Renew(ctx, c.enrolAddress, host); err == nil {
 			t.Error("it is renewed by who does not know what is in the store")
 		}
-		for _, i := range must(c.store.Issued(t.Context())) {
+		for _, i := range must(c.store.Certificates.All(t.Context())) {
 			if strings.HasPrefix(i.How, "renewal") {
 				t.Errorf("%s: %s, below %d roots", i.Name, i.How, len(i.Roots))
 			}
@@ -342,7 +342,7 @@ func TestAControllerThatIsTakenBackStaysSoWhileTheRootChanges(t *testing.T) {
 	}
 	other := must(f.CA.NewIssuing("controller-2", time.Hour, clk.now()))
 	list := must(other.SignRevocations(1, map[string]time.Time{revoked: clk.now()}, clk.now()))
-	if ok, err := c.store.PutRevocations(t.Context(), list.PEM(), 0); !ok || err != nil {
+	if ok, err := c.store.Trust.PutRevocations(t.Context(), list.PEM(), 0); !ok || err != nil {
 		t.Fatal(ok, err)
 	}
 	c.kill()
@@ -465,8 +465,8 @@ func TestARotationWithoutAllControllersIsRefusedBeforeAnything(t *testing.T) {
 	f.twoLevels(clk)
 	f.tune = func(a *Authority) { a.pace.agree = 300 * time.Millisecond }
 	c := f.up()
-	two := store.Issued{Serial: "2c", Name: "controller-2", Role: pki.RoleController, NotBefore: clk.now(), NotAfter: clk.now().Add(time.Hour)}
-	if err := c.store.PutIssued(t.Context(), two); err != nil {
+	two := store.Certificate{Serial: "2c", Name: "controller-2", Role: pki.RoleController, NotBefore: clk.now(), NotAfter: clk.now().Add(time.Hour)}
+	if err := c.store.Certificates.Put(t.Context(), two); err != nil {
 		t.Fatal(err)
 	}
 	a := f.rotating(clk)
@@ -497,10 +497,10 @@ func TestARotationWithoutAllControllersIsRefusedBeforeAnything(t *testing.T) {
 
 func TestHowFarEachHolderIsWithANewRoot(t *testing.T) {
 	now := time.Now()
-	cert := func(role, name string, ends time.Duration, roots ...string) store.Issued {
-		return store.Issued{Role: role, Name: name, NotAfter: now.Add(ends), Roots: roots}
+	cert := func(role, name string, ends time.Duration, roots ...string) store.Certificate {
+		return store.Certificate{Role: role, Name: name, NotAfter: now.Add(ends), Roots: roots}
 	}
-	got := trustHolders([]store.Issued{
+	got := trustHolders([]store.Certificate{
 		cert(pki.RoleAdmin, "gone", -time.Hour), cert(pki.RoleAdmin, "me", time.Hour, "new"), cert(pki.RoleAdmin, "me", time.Minute, "old"),
 		cert(pki.RoleAgent, "pve1", time.Hour, "old"), cert(pki.RoleAgent, "pve2", time.Minute, "old"), cert(pki.RoleAgent, "pve2", time.Hour, "old", "new"),
 		cert(pki.RoleAgent, "pve3", -time.Hour), cert(pki.RoleController, "c1", time.Hour), cert(pki.RoleViewer, "me", time.Hour, "old"),

@@ -98,7 +98,7 @@ func (a *Authority) createToken(ctx context.Context, id pki.Identity, t store.To
 	}
 	t.Hash = pki.SecretHash(token.Secret)
 	t.ID, t.Name, t.Role = pki.TokenID(t.Hash), id.Name, id.Role
-	if err := a.store.PutToken(ctx, t); err != nil {
+	if err := a.store.Tokens.Put(ctx, t); err != nil {
 		return nil, err
 	}
 	return &controllerv1.CreateTokenResponse{Token: token.Text(), Status: tokenStatus(t), Enrol: a.enrolAddress}, nil
@@ -126,7 +126,7 @@ func (a *Authority) ownRoot() (*x509.Certificate, error) {
 
 // tokens returns the tokens, and deletes those that ended long ago.
 func (a *Authority) tokens(ctx context.Context) ([]store.Token, error) {
-	all, err := a.store.Tokens(ctx)
+	all, err := a.store.Tokens.All(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func (a *Authority) tokens(ctx context.Context) ([]store.Token, error) {
 			kept = append(kept, t)
 			continue
 		}
-		if err := a.store.DropToken(ctx, t.ID); err != nil {
+		if err := a.store.Tokens.Forget(ctx, t.ID); err != nil {
 			return nil, err
 		}
 	}
@@ -170,10 +170,10 @@ func (a *Authority) ListTokens(ctx context.Context, _ *controllerv1.ListTokensRe
 
 // RevokeToken deletes a token.
 func (a *Authority) RevokeToken(ctx context.Context, req *controllerv1.RevokeTokenRequest) (*controllerv1.RevokeTokenResponse, error) {
-	if _, err := a.store.Token(ctx, req.GetId()); err != nil {
+	if _, err := a.store.Tokens.Get(ctx, req.GetId()); err != nil {
 		return nil, err
 	}
-	return new(controllerv1.RevokeTokenResponse), a.store.DropToken(ctx, req.GetId())
+	return new(controllerv1.RevokeTokenResponse), a.store.Tokens.Forget(ctx, req.GetId())
 }
 
 // Trust returns all roots, issuing CAs and certificates.
@@ -214,7 +214,7 @@ func (a *Authority) Trust(ctx context.Context, _ *controllerv1.TrustRequest) (*c
 	return resp, nil
 }
 
-func certificateStatus(i store.Issued, roots []*x509.Certificate) *controllerv1.CertificateStatus {
+func certificateStatus(i store.Certificate, roots []*x509.Certificate) *controllerv1.CertificateStatus {
 	s := &controllerv1.CertificateStatus{
 		Serial: i.Serial, Name: i.Name, Role: i.Role, Issuer: i.Issuer, How: i.How,
 		NotBefore: timestamppb.New(i.NotBefore), NotAfter: timestamppb.New(i.NotAfter),
@@ -237,7 +237,7 @@ func authorityStatus(ca *x509.Certificate, role string) *controllerv1.Certificat
 // recordCertificates records the certificates of the caller and of this controller, which the
 // root may have issued.
 func (a *Authority) recordCertificates(ctx context.Context) error {
-	if err := a.store.PutIssued(ctx, a.issuedRecord(a.creds.PresentedChain(), a.creds.Identity(), "own")); err != nil {
+	if err := a.store.Certificates.Put(ctx, a.issuedRecord(a.creds.PresentedChain(), a.creds.Identity(), "own")); err != nil {
 		return err
 	}
 	p, ok := peer.FromContext(ctx)
@@ -248,7 +248,7 @@ func (a *Authority) recordCertificates(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return a.store.PutIssued(ctx, a.issuedRecord(rpc.PresentedBy(p), id, "seen"))
+	return a.store.Certificates.Put(ctx, a.issuedRecord(rpc.PresentedBy(p), id, "seen"))
 }
 
 // RecordCaller records the certificate of a caller, once and in the background.
@@ -271,7 +271,7 @@ func (a *Authority) RecordCaller(ctx context.Context) {
 		return
 	}
 	a.controller.Go(func(life context.Context) {
-		if err := a.store.PutIssued(life, seen); err != nil {
+		if err := a.store.Certificates.Put(life, seen); err != nil {
 			a.log.Debug("caller not stored", "error", err)
 			a.mu.Lock()
 			delete(a.callers, key)
@@ -282,40 +282,40 @@ func (a *Authority) RecordCaller(ctx context.Context) {
 
 // issued returns the recorded certificates by role and name, the latest first. It deletes
 // those that nobody can use or renew any more.
-func (a *Authority) issued(ctx context.Context) ([]store.Issued, error) {
-	all, err := a.store.Issued(ctx)
+func (a *Authority) issued(ctx context.Context) ([]store.Certificate, error) {
+	all, err := a.store.Certificates.All(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var kept []store.Issued
+	var kept []store.Certificate
 	for _, i := range all {
 		if a.now().Sub(i.NotAfter) <= renewalGrace {
 			kept = append(kept, i)
 			continue
 		}
-		if err := a.store.DropIssued(ctx, i.Serial); err != nil {
+		if err := a.store.Certificates.Forget(ctx, i.Serial); err != nil {
 			return nil, err
 		}
 	}
-	slices.SortFunc(kept, func(a, b store.Issued) int {
+	slices.SortFunc(kept, func(a, b store.Certificate) int {
 		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Name, b.Name), b.NotBefore.Compare(a.NotBefore), cmp.Compare(a.Serial, b.Serial))
 	})
 	return kept, nil
 }
 
 // notRevoked returns the recorded certificates that are not revoked.
-func (a *Authority) notRevoked(ctx context.Context) ([]store.Issued, error) {
+func (a *Authority) notRevoked(ctx context.Context) ([]store.Certificate, error) {
 	all, err := a.issued(ctx)
 	if err != nil {
 		return nil, err
 	}
 	list := a.creds.Revocations()
-	return slices.DeleteFunc(all, func(i store.Issued) bool { return list.Has(i.Serial) }), nil
+	return slices.DeleteFunc(all, func(i store.Certificate) bool { return list.Has(i.Serial) }), nil
 }
 
 // validOf returns the certificates with which a name can still get in. An expired one is
 // among them, since it can be renewed.
-func (a *Authority) validOf(ctx context.Context, role, name string) ([]store.Issued, error) {
+func (a *Authority) validOf(ctx context.Context, role, name string) ([]store.Certificate, error) {
 	all, err := a.notRevoked(ctx)
-	return slices.DeleteFunc(all, func(i store.Issued) bool { return i.Role != role || i.Name != name }), err
+	return slices.DeleteFunc(all, func(i store.Certificate) bool { return i.Role != role || i.Name != name }), err
 }

@@ -81,7 +81,7 @@ func (a *Authority) trust() (*trustv1.Trust, error) {
 // before it is ours.
 func (a *Authority) checkRemoved(ctx context.Context) error {
 	lists := []*pki.Revocations{a.creds.Revocations()}
-	if text, _, err := a.store.Revocations(ctx); err == nil {
+	if text, _, err := a.store.Trust.Revocations(ctx); err == nil {
 		if list, err := parseCRL(text); err == nil {
 			lists = append(lists, list)
 		}
@@ -164,7 +164,7 @@ func (a *Authority) updateCRL(ctx context.Context, more map[string]time.Time, ab
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this controller has no issuing CA, and cannot sign a list of revoked certificates")
 	}
 	for range revocationAttempts {
-		text, version, err := a.store.Revocations(ctx)
+		text, version, err := a.store.Trust.Revocations(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -195,7 +195,7 @@ func (a *Authority) updateCRL(ctx context.Context, more map[string]time.Time, ab
 		if err != nil {
 			return nil, err
 		}
-		ok, err := a.store.PutRevocations(ctx, list.PEM(), version)
+		ok, err := a.store.Trust.PutRevocations(ctx, list.PEM(), version)
 		if err != nil {
 			return nil, err
 		}
@@ -257,7 +257,7 @@ func (a *Authority) syncTrust(ctx context.Context) error {
 		return err
 	}
 	for range revocationAttempts {
-		text, version, err := a.store.Revocations(ctx)
+		text, version, err := a.store.Trust.Revocations(ctx)
 		if err != nil {
 			return err
 		}
@@ -272,7 +272,7 @@ func (a *Authority) syncTrust(ctx context.Context) error {
 		if stored.Number() >= mine.Number() {
 			return nil
 		}
-		if ok, err := a.store.PutRevocations(ctx, mine.PEM(), version); ok || err != nil {
+		if ok, err := a.store.Trust.PutRevocations(ctx, mine.PEM(), version); ok || err != nil {
 			return err
 		}
 	}
@@ -285,7 +285,7 @@ func (a *Authority) watchTrust(ctx context.Context) error {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	number := a.creds.Revocations().Number()
-	for range a.store.WatchTrust(ctx) {
+	for range a.store.Trust.Watch(ctx) {
 		if err := a.syncTrust(ctx); err != nil && ctx.Err() == nil {
 			a.log.Warn("trust", "error", err)
 		}

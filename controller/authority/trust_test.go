@@ -124,7 +124,7 @@ func TestAControllerThatIsTakenBackEndsAndStaysSo(t *testing.T) {
 	// As another controller does it, with the store that they share.
 	other := must(f.CA.NewIssuing("controller-2", time.Hour, time.Now()))
 	list := must(other.SignRevocations(1, map[string]time.Time{f.Serial("controller-1"): time.Now()}, time.Now()))
-	if ok, err := c.store.PutRevocations(t.Context(), list.PEM(), 0); !ok || err != nil {
+	if ok, err := c.store.Trust.PutRevocations(t.Context(), list.PEM(), 0); !ok || err != nil {
 		t.Fatal(ok, err)
 	}
 	ended := func(when string, err error) {
@@ -144,7 +144,7 @@ func TestAControllerThatIsTakenBackEndsAndStaysSo(t *testing.T) {
 	st := must(f.openStore())
 	next := must(pki.NextCA(f.CA.Certificate(), time.Hour, time.Now()))
 	sealed := must(seal(f.Key(), rootsPurpose, pki.EncodeBundle(1, []*x509.Certificate{next.Certificate()})))
-	if ok, err := st.PutRoots(t.Context(), sealed, 0); !ok || err != nil {
+	if ok, err := st.Trust.PutRoots(t.Context(), sealed, 0); !ok || err != nil {
 		t.Fatal(ok, err)
 	}
 	st.Close()
@@ -162,13 +162,13 @@ func TestAControllerThatIsTakenBackSignsNoList(t *testing.T) {
 	other := must(f.CA.NewIssuing("controller-2", time.Hour, now))
 	gone := map[string]time.Time{f.Serial("controller-1"): now, pki.Serial(c.issuing.current().Certificate()): now}
 	list := must(other.SignRevocations(1, gone, now))
-	if ok, err := c.store.PutRevocations(t.Context(), list.PEM(), 0); !ok || err != nil {
+	if ok, err := c.store.Trust.PutRevocations(t.Context(), list.PEM(), 0); !ok || err != nil {
 		t.Fatal(ok, err)
 	}
 	if _, err := c.revoke(t.Context(), unknown); !errors.Is(err, errdefs.ErrInvalid) || !strings.Contains(err.Error(), "was revoked") {
 		t.Error(err)
 	}
-	text, _, err := c.store.Revocations(t.Context())
+	text, _, err := c.store.Trust.Revocations(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,16 +183,16 @@ func TestTheIssuingCAOfARemovedControllerGoesWhenNobodyNeedsIt(t *testing.T) {
 	c := f.up()
 	other := must(f.CA.NewIssuing("controller-2", time.Hour, time.Now()))
 	ca := pki.Serial(other.Certificate())
-	told := store.Issuing{Controller: "controller-2", Certificates: other.Cert()}
+	told := store.IssuingCA{Controller: "controller-2", Certificates: other.Cert()}
 	now := time.Now().UTC()
 	issued := func(serial, role, name, by string, at time.Time) {
 		t.Helper()
-		err := c.store.PutIssued(t.Context(), store.Issued{Serial: serial, Role: role, Name: name, Issuer: pki.IssuingName(by, fleetName), NotBefore: at, NotAfter: at.Add(time.Hour)})
+		err := c.store.Certificates.Put(t.Context(), store.Certificate{Serial: serial, Role: role, Name: name, Issuer: pki.IssuingName(by, fleetName), NotBefore: at, NotAfter: at.Add(time.Hour)})
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := c.store.PutIssuing(t.Context(), told); err != nil {
+	if err := c.store.Trust.PutIssuingCA(t.Context(), told); err != nil {
 		t.Fatal(err)
 	}
 	issued("2c", pki.RoleController, "controller-2", "controller-2", now)

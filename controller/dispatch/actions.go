@@ -185,7 +185,7 @@ func (d *Dispatcher) Learned(ctx context.Context, s *homelabv1.Step, l *agentv1.
 		d.fleet.Tracker.Forget(guest)
 		if d.purges(guest) && d.guests[guest].Keeper.UUID == "" { // a kept disk sets up the network by the MACs
 			delete(d.guests, guest)
-			return d.fleet.Store.ForgetGuest(ctx, d.lock, guest)
+			return d.fleet.Store.Guests.Forget(ctx, d.lock, guest)
 		}
 		return nil
 	case homelabv1.Action_ACTION_CREATE:
@@ -251,7 +251,7 @@ func (d *Dispatcher) Learned(ctx context.Context, s *homelabv1.Step, l *agentv1.
 	}
 	if was := s.GetWas(); was != "" {
 		delete(d.guests, was)
-		if err := d.fleet.Store.ForgetGuest(ctx, d.lock, was); err != nil {
+		if err := d.fleet.Store.Guests.Forget(ctx, d.lock, was); err != nil {
 			return err
 		}
 	}

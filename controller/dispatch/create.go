@@ -28,7 +28,7 @@ func (d *Dispatcher) prepare(ctx context.Context, s *homelabv1.Step) (records.Gu
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	rec, err := d.fleet.Store.ChangeGuest(ctx, d.lock, s.GetGuest(), func(rec *records.Guest) error {
+	rec, err := d.fleet.Store.Guests.Change(ctx, d.lock, s.GetGuest(), func(rec *records.Guest) error {
 		// A VM recovered from its mark stays one of which nothing is proved.
 		if s.GetUuid() != "" && rec.UUID == s.GetUuid() && rec.Generation == s.GetGeneration() && !rec.Made {
 			return nil

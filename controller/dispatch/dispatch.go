@@ -220,7 +220,7 @@ func (d *Dispatcher) clusterBegun(ctx context.Context, guest string) error {
 		FirstGuest: guest, Version: d.sp.K3s.Version, Created: d.fleet.Now().UTC().Format(time.RFC3339),
 		Restoration: d.cluster.GetRestoration(), Restoring: d.cluster.GetRestoring(),
 	}
-	if err := d.fleet.Store.PutCluster(ctx, d.lock, record); err != nil {
+	if err := d.fleet.Store.Cluster.Put(ctx, d.lock, record); err != nil {
 		return err
 	}
 	d.cluster = record
@@ -244,7 +244,7 @@ func (d *Dispatcher) rememberCluster(ctx context.Context, caHash, uid string) er
 		CaHash: caHash, Uid: uid, Version: d.sp.K3s.Version, FirstGuest: d.cluster.GetFirstGuest(), Created: d.cluster.GetCreated(),
 		Restoring: d.cluster.GetRestoring(),
 	}
-	if err := d.fleet.Store.PutCluster(ctx, d.lock, record); err != nil {
+	if err := d.fleet.Store.Cluster.Put(ctx, d.lock, record); err != nil {
 		return err
 	}
 	d.cluster = record

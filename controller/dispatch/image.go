@@ -43,7 +43,7 @@ func (d *Dispatcher) fetch(ctx context.Context, s *homelabv1.Step, image *spec.I
 	if err != nil {
 		return err
 	}
-	src := fleet.Source(image, r.digest)
+	src := fleet.ImageSource(image, r.digest)
 	if t.old {
 		src.Url, src.Mirrors = "", nil
 	}
@@ -120,7 +120,7 @@ func (d *Dispatcher) readList(ctx context.Context, host string, image *spec.Imag
 	}
 	ctx, cancel := context.WithTimeout(ctx, listLimit)
 	defer cancel()
-	src := fleet.Source(image, records.Image{})
+	src := fleet.ImageSource(image, records.Image{})
 	resp, err := client.ResolveImage(ctx, &agentv1.ResolveImageRequest{Image: src})
 	if err != nil {
 		return records.Image{}, err
@@ -188,7 +188,7 @@ func (d *Dispatcher) template(s *homelabv1.Step, image *spec.Image, host *spec.H
 		d.templates[s.GetId()] = id
 	}
 	req.Template = id
-	req.Image = fleet.Source(image, records.Image{SHA256: digest})
+	req.Image = fleet.ImageSource(image, records.Image{SHA256: digest})
 	req.DisksStorage, _ = host.Storage("disks")
 	for _, step := range d.steps {
 		if g := d.sp.Guests[step.GetGuest()]; g != nil && step.GetTemplateVmid() == s.GetVmid() && step.GetHost() == s.GetHost() && (req.GetDiskBytes() == 0 || g.Disk < req.GetDiskBytes()) {
@@ -225,10 +225,10 @@ func (d *Dispatcher) madeOf(s *homelabv1.Step, rec records.Guest, want *homelabv
 	defer d.mu.Unlock()
 	g := d.sp.Guests[s.GetGuest()]
 	if image := d.sp.Images[s.GetImage()]; image != nil && rec.ImageSHA256 != "" {
-		want.Image = fleet.Source(image, records.Image{SHA256: rec.ImageSHA256})
+		want.Image = fleet.ImageSource(image, records.Image{SHA256: rec.ImageSHA256})
 	}
 	if image := d.sp.Images[g.CDROM]; image != nil {
-		want.Cdrom = fleet.Source(image, records.Image{SHA256: rec.CDROMSHA256})
+		want.Cdrom = fleet.ImageSource(image, records.Image{SHA256: rec.CDROMSHA256})
 		want.IsoStorage, _ = d.sp.Hosts[s.GetHost()].Storage("iso")
 	}
 	want.Clone = s.GetClone()
@@ -282,7 +282,7 @@ func (d *Dispatcher) imageLearned(ctx context.Context, s *homelabv1.Step, l *age
 	}
 	known := d.known[image.Name]
 	if !t.old && (known.SHA256 != digest || known.Source != rec.Source || known.Bytes == 0 && rec.Bytes > 0) {
-		if err := d.fleet.Store.PutImage(ctx, d.lock, rec); err != nil {
+		if err := d.fleet.Store.Images.Put(ctx, d.lock, rec); err != nil {
 			return err
 		}
 		d.known[image.Name] = rec

@@ -164,7 +164,7 @@ func (d *Dispatcher) askToken(ctx context.Context, joining string) (k3s.Secret, 
 		if err == nil {
 			return secret, sv, nil
 		}
-		last = fmt.Errorf("read the join token from %s on %s: %w", sv.Guest, sv.Rec.Host, err)
+		last = fmt.Errorf("read the join token from %s on %s: %w", sv.Guest, sv.Record.Host, err)
 	}
 	if e := d.sp.K3s.Existing; e != nil {
 		resp, err := d.fleet.AskExternal(ctx, d.sp, d.state.Hosts)
@@ -188,7 +188,7 @@ func (d *Dispatcher) lookForServers(ctx context.Context) {
 	if err != nil {
 		return // asked again, like what it is for
 	}
-	names := d.fleet.HealthyGuests(d.sp, d.fleet.Survey(ctx, d.sp, mem, nil, false))
+	names := d.fleet.HealthyServerNames(d.sp, d.fleet.Survey(ctx, d.sp, mem, nil, false))
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.recovered = names
@@ -200,7 +200,7 @@ func (d *Dispatcher) healthyServers(joining string) []fleet.Server {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	names := slices.Clone(d.servers)
-	for _, name := range append(d.fleet.HealthyGuests(d.sp, d.state), d.recovered...) {
+	for _, name := range append(d.fleet.HealthyServerNames(d.sp, d.state), d.recovered...) {
 		if !slices.Contains(names, name) {
 			names = append(names, name)
 		}
@@ -244,11 +244,11 @@ func (d *Dispatcher) removeStaleLearner(ctx context.Context, s *homelabv1.Step, 
 	if !known {
 		return nil // it never had an address, so it never joined
 	}
-	want, err := d.fleet.Signer.GuestWant(d.sp, through.Rec)
+	want, err := d.fleet.Signer.GuestWant(d.sp, through.Record)
 	if err != nil {
 		return err
 	}
-	client, err := d.fleet.Agents.Client(through.Rec.Host, through.Agent)
+	client, err := d.fleet.Agents.Client(through.Record.Host, through.AgentAddress)
 	if err != nil {
 		return err
 	}
@@ -256,7 +256,7 @@ func (d *Dispatcher) removeStaleLearner(ctx context.Context, s *homelabv1.Step, 
 	defer cancel()
 	_, err = fleet.RunStep(ctx, client, &agentv1.RunRequest{
 		Fence: d.fence, Want: want,
-		Step: removesLearner(s.GetGuest(), through.Rec.Host, rec.Generation),
+		Step: removesLearner(s.GetGuest(), through.Record.Host, rec.Generation),
 		K3S:  &homelabv1.K3SWant{Role: homelabv1.Role_ROLE_SERVER, Version: d.sp.K3s.Version, ServerUrl: k3s.ServerURL(address)},
 	}, func(e *homelabv1.Event) { d.Emit(e) })
 	return err

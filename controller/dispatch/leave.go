@@ -30,13 +30,13 @@ func (d *Dispatcher) mayLeave(ctx context.Context, s *homelabv1.Step, w fleet.St
 		return nil
 	}
 	var last error
-	for _, name := range d.fleet.HealthyGuests(d.sp, w) {
+	for _, name := range d.fleet.HealthyServerNames(d.sp, w) {
 		if name == s.GetGuest() {
 			continue
 		}
 		allowed, err := d.askMayLeave(ctx, name, w, member)
 		switch {
-		case fleet.UnknownCall(err):
+		case fleet.IsUnknownCall(err):
 			// An older agent: the plan's arithmetic is all there is.
 		case err != nil:
 			last = errdefs.Errorf(errdefs.ErrUnavailable, "not stopped: etcd on %s did not say whether the cluster keeps its quorum: %w", name, err)

@@ -290,7 +290,7 @@ func (d *Dispatcher) change(ctx context.Context, guest string, change func(*reco
 // for, since other guests go on then. The steps of one guest come one after the other.
 func (d *Dispatcher) write(ctx context.Context, guest string, change func(*records.Guest) error) (records.Guest, error) {
 	d.mu.Unlock()
-	rec, err := d.fleet.Store.ChangeGuest(ctx, d.lock, guest, func(rec *records.Guest) error {
+	rec, err := d.fleet.Store.Guests.Change(ctx, d.lock, guest, func(rec *records.Guest) error {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		return change(rec)
@@ -382,7 +382,7 @@ func (d *Dispatcher) adopted(s *homelabv1.Step) records.Guest {
 	rec.NodeName, rec.Role = g.NodeName(), fleet.RoleOf(g)
 	if vm := fleet.VMOf(d.state.Hosts[s.GetHost()], rec); vm != nil {
 		rec.MACs, rec.MemoryBytes, rec.Addresses = vm.GetMacs(), vm.GetMemoryBytes(), vm.GetAddresses()
-		rec.DataDisks = fleet.Attached(fleet.DataDisks(d.sp, g), vm)
+		rec.DataDisks = fleet.AttachedDisks(fleet.DataDisks(d.sp, g), vm)
 	}
 	return rec
 }

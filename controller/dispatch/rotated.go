@@ -36,7 +36,7 @@ func (d *Dispatcher) sameCluster(ctx context.Context, through fleet.Server, hash
 	case same:
 	case err == nil && isCluster(cluster, id):
 		d.Emit(&homelabv1.Event{
-			Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: "joining", Guest: through.Guest, Host: through.Rec.Host,
+			Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: "joining", Guest: through.Guest, Host: through.Record.Host,
 			Text: fmt.Sprintf("the cluster has a new CA (%.12s…); it is the same cluster, by its namespace kube-system", hash),
 		})
 	default:
@@ -66,11 +66,11 @@ func (d *Dispatcher) identity(ctx context.Context, sv fleet.Server) (k3s.Cluster
 	if sv.Guest == "" {
 		return k3s.ClusterID{}, errdefs.Errorf(errdefs.ErrUnsupported, "no server of this Spec answers")
 	}
-	want, err := d.fleet.Signer.GuestWant(d.sp, sv.Rec)
+	want, err := d.fleet.Signer.GuestWant(d.sp, sv.Record)
 	if err != nil {
 		return k3s.ClusterID{}, err
 	}
-	client, err := d.fleet.Agents.Client(sv.Rec.Host, sv.Agent)
+	client, err := d.fleet.Agents.Client(sv.Record.Host, sv.AgentAddress)
 	if err != nil {
 		return k3s.ClusterID{}, err
 	}

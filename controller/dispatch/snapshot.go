@@ -48,7 +48,7 @@ func (d *Dispatcher) snapshotTaken(ctx context.Context, s *homelabv1.Step, snap 
 	if snap == nil {
 		return nil
 	}
-	taken := store.Snapshots{Name: snap.GetName(), At: snap.GetAt().AsTime(), Hosts: []string{s.GetHost()}}
+	taken := store.SnapshotStatus{Name: snap.GetName(), At: snap.GetAt().AsTime(), Hosts: []string{s.GetHost()}}
 	err := errdefs.Errorf(errdefs.ErrUnavailable, "there is no other host that answers")
 	text := ""
 	for _, host := range d.sp.HostNames() {
@@ -75,7 +75,7 @@ func (d *Dispatcher) snapshotTaken(ctx context.Context, s *homelabv1.Step, snap 
 		Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info", Step: s.GetId(), Host: s.GetHost(),
 		Text: "etcd snapshot " + taken.Name + " is kept on " + strings.Join(taken.Hosts, " and "),
 	})
-	return d.fleet.Store.PutSnapshots(ctx, taken)
+	return d.fleet.Store.Snapshots.Put(ctx, taken)
 }
 
 // copySnapshot has one host copy a snapshot from the host that took it.

@@ -72,9 +72,9 @@ func (a *Agents) Close() {
 	}
 }
 
-// UnknownCall says whether an agent is too old to know a call. Agents deny calls that
+// IsUnknownCall says whether an agent is too old to know a call. Agents deny calls that
 // their table of roles does not name.
-func UnknownCall(err error) bool {
+func IsUnknownCall(err error) bool {
 	return errors.Is(err, errdefs.ErrUnsupported) || errors.Is(err, errdefs.ErrDenied) && strings.HasSuffix(err.Error(), ": nobody may")
 }
 

@@ -55,10 +55,10 @@ type Request struct {
 	IgnoreBudgets map[string]bool
 }
 
-// Paused is why all changes are paused, with who and since when; empty when they
+// PauseReason is why all changes are paused, with who and since when; empty when they
 // are not.
-func (f *Fleet) Paused(ctx context.Context) (string, error) {
-	p, on, err := f.Store.Pause(ctx)
+func (f *Fleet) PauseReason(ctx context.Context) (string, error) {
+	p, on, err := f.Store.Pause.Get(ctx)
 	if err != nil || !on {
 		return "", err
 	}

@@ -12,7 +12,7 @@ import (
 // asRemoved is how a host is seen that was removed and that the Spec still names.
 func asRemoved(s HostState, now time.Time) HostState {
 	const reason = "removed: its certificate is revoked; remove it from the Spec, or add it again: hlctl hosts add"
-	if s.Seen.IsZero() {
+	if s.LastSeen.IsZero() {
 		return enter(s, homelabv1.HostState_HOST_STATE_UNKNOWN, reason, time.Time{})
 	}
 	return enter(s, homelabv1.HostState_HOST_STATE_AGENT_GONE, reason, now)
@@ -24,7 +24,7 @@ func (o *Observer) Forget(name string) (seen bool) {
 	defer o.mu.Unlock()
 	s := o.hosts[name]
 	delete(o.hosts, name)
-	return !s.Seen.IsZero()
+	return !s.LastSeen.IsZero()
 }
 
 // TargetOf says how the agent of a host of the Spec is reached.
@@ -40,9 +40,9 @@ func TargetOf(h *spec.Host) Target {
 // controller has seen.
 const notAsked = "not checked yet since this controller started"
 
-// Unasked says whether there is a host that this life has not asked yet, so that
+// HasUncheckedHosts says whether there is a host that this life has not asked yet, so that
 // what was seen lately says less than could be known.
-func (o *Observer) Unasked() bool {
+func (o *Observer) HasUncheckedHosts() bool {
 	for _, s := range o.All() {
 		if s.Reason == notAsked {
 			return true
@@ -51,11 +51,11 @@ func (o *Observer) Unasked() bool {
 	return false
 }
 
-// Remember sets what an earlier life of the controller saw of a host.
-func (o *Observer) Remember(name string, h store.Host) {
+// Restore sets what an earlier life of the controller saw of a host.
+func (o *Observer) Restore(name string, h store.Host) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s := HostState{name: name, Seen: h.Seen, Address: h.Address, Version: h.Version, VMIDs: h.VMIDs, Reason: h.Reason}
+	s := HostState{name: name, LastSeen: h.Seen, Address: h.Address, Version: h.Version, VMIDs: h.VMIDs, Reason: h.Reason}
 	s.State, s.Since = homelabv1.HostState(h.State), h.Since
 	if s.State == homelabv1.HostState_HOST_STATE_ONLINE || s.State == homelabv1.HostState_HOST_STATE_DEGRADED {
 		// It was there then; whether it is now is not known until it is asked.
@@ -64,11 +64,11 @@ func (o *Observer) Remember(name string, h store.Host) {
 	o.hosts[name] = s
 }
 
-// Lost notes that the gossip lost an agent. It is silent until a connection
+// MarkLost notes that the gossip lost an agent. It is silent until a connection
 // shows that its host answers.
-func (o *Observer) Lost(name string, p gossip.Peer) {
+func (o *Observer) MarkLost(name string, p gossip.Peer) {
 	o.update(name, func(s HostState) HostState {
-		if s.Seen.IsZero() {
+		if s.LastSeen.IsZero() {
 			return s
 		}
 		return enter(s, homelabv1.HostState_HOST_STATE_SILENT, "nothing answers at "+p.Address, silentSince(s, p, o.now()))

@@ -41,7 +41,7 @@ func (f *Fleet) recoverImages(sp *spec.Spec, w *State) {
 			w.Images = make(map[string]records.Image)
 		}
 		w.Images[name] = ImageRecord(i, found, f.Now())
-		w.LearnedImages = append(w.LearnedImages, name)
+		w.CorrectedImages = append(w.CorrectedImages, name)
 	}
 }
 
@@ -72,8 +72,8 @@ func ImageRecord(i *spec.Image, held *homelabv1.ImageCopy, now time.Time) record
 	}
 }
 
-// Source is where an image comes from, with the digest that it must have.
-func Source(i *spec.Image, digest records.Image) *homelabv1.ImageSource {
+// ImageSource is where an image comes from, with the digest that it must have.
+func ImageSource(i *spec.Image, digest records.Image) *homelabv1.ImageSource {
 	src := &homelabv1.ImageSource{
 		Name: i.Name, Url: i.URL, Mirrors: i.Mirrors, ChecksumsUrl: i.Checksums, Type: homelabv1.ImageType_IMAGE_TYPE_DISK,
 		Sha256: digest.SHA256, Sha512: digest.SHA512, Verification: digest.Verification, Bytes: digest.Bytes,

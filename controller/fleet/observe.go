@@ -70,15 +70,15 @@ type HostState struct {
 	State       homelabv1.HostState
 	Since       time.Time // of a state other than online; zero when not known
 	OnlineSince time.Time
-	Seen        time.Time // when its agent last answered; zero for never
+	LastSeen    time.Time // when its agent last answered; zero for never
 	Reason      string
 	Address     string // IP:PORT of its agent
 	Version     string
 	Observation *homelabv1.Observation // the latest, its looks left out; nil for never
-	At          time.Time              // when obs was asked for
+	ObservedAt  time.Time              // when obs was asked for
 	Looks       map[string]*homelabv1.GuestLook
 	looksAt     time.Time
-	Offset      time.Duration // the host's clock minus ours
+	ClockOffset time.Duration // the host's clock minus ours
 	offsetAt    time.Time
 	VMIDs       []int32 // in use when it was last seen
 	removed     bool    // only of a snapshot: its agent has no certificate any more
@@ -132,7 +132,7 @@ func (o *Observer) AgentPeers() map[string]gossip.Peer {
 // It takes as long as the slowest, which is bounded.
 func (o *Observer) Observe(ctx context.Context, targets []Target) map[string]HostState {
 	peers := o.AgentPeers()
-	before := o.Snapshot(ctx, targets)
+	before := o.Cached(ctx, targets)
 	answered := maps.Clone(before)
 	var mu sync.Mutex // of answered
 	var wg sync.WaitGroup
@@ -154,7 +154,7 @@ func (o *Observer) Observe(ctx context.Context, targets []Target) map[string]Hos
 			var now HostState
 			o.update(t.Name, func(s HostState) HostState {
 				now = judge(s, a, o.now())
-				if a.at.Before(s.At) {
+				if a.at.Before(s.ObservedAt) {
 					return s // overtaken by a later question
 				}
 				return now
@@ -169,8 +169,8 @@ func (o *Observer) Observe(ctx context.Context, targets []Target) map[string]Hos
 	return answered
 }
 
-// Snapshot gives what was last seen of the targets, without asking any agent.
-func (o *Observer) Snapshot(ctx context.Context, targets []Target) map[string]HostState {
+// Cached gives what was last seen of the targets, without asking any agent.
+func (o *Observer) Cached(ctx context.Context, targets []Target) map[string]HostState {
 	var removed map[string]bool
 	if o.Removed != nil {
 		removed = o.Removed(ctx)
@@ -285,7 +285,7 @@ func (o *Observer) call(ctx context.Context, client agentv1.AgentServiceClient, 
 		a.err = err
 		return a
 	}
-	if err := OfHost(resp.GetObservation(), t.Name); err != nil {
+	if err := CheckObservedHost(resp.GetObservation(), t.Name); err != nil {
 		a.err = err
 		return a
 	}
@@ -295,9 +295,9 @@ func (o *Observer) call(ctx context.Context, client agentv1.AgentServiceClient, 
 	return a
 }
 
-// OfHost refuses an observation of another host than was asked, whoever gave it: what
+// CheckObservedHost refuses an observation of another host than was asked, whoever gave it: what
 // one host holds would be taken for what another does.
-func OfHost(obs *homelabv1.Observation, host string) error {
+func CheckObservedHost(obs *homelabv1.Observation, host string) error {
 	if obs.GetHost() == host {
 		return nil
 	}
@@ -326,10 +326,10 @@ func judge(s HostState, a answer, now time.Time) HostState {
 	if a.err != nil {
 		return enter(s, failed(s, a), failure(s, a), silentSince(s, a.peer, now))
 	}
-	s.Seen, s.Observation, s.At, s.Version = now, withoutLooks(a.obs), a.at, a.obs.GetAgentVersion()
+	s.LastSeen, s.Observation, s.ObservedAt, s.Version = now, withoutLooks(a.obs), a.at, a.obs.GetAgentVersion()
 	s.VMIDs = usedVMIDs(s.VMIDs, a.obs)
 	if a.rtt <= quick || now.Sub(s.offsetAt) > offsetAge {
-		s.Offset, s.offsetAt = a.offset, now
+		s.ClockOffset, s.offsetAt = a.offset, now
 	}
 	if a.looked {
 		s.looksAt = a.at
@@ -363,7 +363,7 @@ func enter(s HostState, state homelabv1.HostState, reason string, since time.Tim
 // silentSince is when a host that does not answer was last known to be there:
 // when it last answered, or when the gossip lost it.
 func silentSince(s HostState, p gossip.Peer, now time.Time) time.Time {
-	since := s.Seen
+	since := s.LastSeen
 	if !p.Alive && p.Since.After(since) {
 		since = p.Since
 	}
@@ -376,7 +376,7 @@ func silentSince(s HostState, p gossip.Peer, now time.Time) time.Time {
 // failed is the state of a host that gave no observation.
 func failed(s HostState, a answer) homelabv1.HostState {
 	switch {
-	case s.Seen.IsZero():
+	case s.LastSeen.IsZero():
 		return homelabv1.HostState_HOST_STATE_UNKNOWN
 	case a.reach == gossip.Silent:
 		return homelabv1.HostState_HOST_STATE_SILENT
@@ -386,7 +386,7 @@ func failed(s HostState, a answer) homelabv1.HostState {
 
 func failure(s HostState, a answer) string {
 	switch {
-	case s.Seen.IsZero():
+	case s.LastSeen.IsZero():
 		return a.err.Error()
 	case a.reach == gossip.Silent:
 		return "nothing answers at " + a.address
@@ -411,15 +411,15 @@ func degraded(obs *homelabv1.Observation) string {
 		case homelabv1.Truth_TRUTH_YES:
 			continue
 		case homelabv1.Truth_TRUTH_NO:
-			return Because(f.what, f.fact)
+			return WithReason(f.what, f.fact)
 		}
-		return Because("not known whether "+f.what, f.fact)
+		return WithReason("not known whether "+f.what, f.fact)
 	}
 	return ""
 }
 
-// Because adds the reason of a fact to a text.
-func Because(what string, f *homelabv1.Fact) string {
+// WithReason adds the reason of a fact to a text.
+func WithReason(what string, f *homelabv1.Fact) string {
 	if f.GetReason() == "" {
 		return what
 	}

@@ -23,7 +23,7 @@ func wellObservation() *homelabv1.Observation {
 
 func TestTheStateOfAHostFollowsItsAnswers(t *testing.T) {
 	mute := errors.New("no answer")
-	was := HostState{State: homelabv1.HostState_HOST_STATE_ONLINE, Seen: fleettest.Noon.Add(-10 * time.Second), OnlineSince: fleettest.Noon.Add(-time.Hour)}
+	was := HostState{State: homelabv1.HostState_HOST_STATE_ONLINE, LastSeen: fleettest.Noon.Add(-10 * time.Second), OnlineSince: fleettest.Noon.Add(-time.Hour)}
 	lostAt := gossip.Peer{Alive: false, Since: fleettest.Noon.Add(-3 * time.Second)}
 	noDriver, noPVE, notTold := wellObservation(), wellObservation(), wellObservation()
 	noDriver.Driver, noPVE.PveCluster, notTold.Quorate = fact.No(""), fact.No(""), nil
@@ -38,12 +38,12 @@ func TestTheStateOfAHostFollowsItsAnswers(t *testing.T) {
 		{"driver down", was, answer{at: fleettest.Noon, obs: noDriver}, homelabv1.HostState_HOST_STATE_DEGRADED, fleettest.Noon},
 		{"/etc/pve gone", was, answer{at: fleettest.Noon, obs: noPVE}, homelabv1.HostState_HOST_STATE_DEGRADED, fleettest.Noon},
 		{"a missing fact is unknown, not well", was, answer{at: fleettest.Noon, obs: notTold}, homelabv1.HostState_HOST_STATE_DEGRADED, fleettest.Noon},
-		{"refused", was, answer{at: fleettest.Noon, err: mute, reach: gossip.AgentGone}, homelabv1.HostState_HOST_STATE_AGENT_GONE, was.Seen},
-		{"open but mute", was, answer{at: fleettest.Noon, err: mute, reach: gossip.Online}, homelabv1.HostState_HOST_STATE_AGENT_GONE, was.Seen},
-		{"silent", was, answer{at: fleettest.Noon, err: mute, reach: gossip.Silent}, homelabv1.HostState_HOST_STATE_SILENT, was.Seen},
+		{"refused", was, answer{at: fleettest.Noon, err: mute, reach: gossip.AgentGone}, homelabv1.HostState_HOST_STATE_AGENT_GONE, was.LastSeen},
+		{"open but mute", was, answer{at: fleettest.Noon, err: mute, reach: gossip.Online}, homelabv1.HostState_HOST_STATE_AGENT_GONE, was.LastSeen},
+		{"silent", was, answer{at: fleettest.Noon, err: mute, reach: gossip.Silent}, homelabv1.HostState_HOST_STATE_SILENT, was.LastSeen},
 		{"silent since the gossip lost it", was, answer{at: fleettest.Noon, err: mute, reach: gossip.Silent, peer: lostAt}, homelabv1.HostState_HOST_STATE_SILENT, lostAt.Since},
 		{
-			"still silent", HostState{State: homelabv1.HostState_HOST_STATE_SILENT, Seen: fleettest.Noon.Add(-time.Hour), Since: fleettest.Noon.Add(-time.Minute)},
+			"still silent", HostState{State: homelabv1.HostState_HOST_STATE_SILENT, LastSeen: fleettest.Noon.Add(-time.Hour), Since: fleettest.Noon.Add(-time.Minute)},
 			answer{at: fleettest.Noon, err: mute, reach: gossip.Silent}, homelabv1.HostState_HOST_STATE_SILENT, fleettest.Noon.Add(-time.Minute),
 		},
 		{"never seen", HostState{}, answer{at: fleettest.Noon, err: mute, reach: gossip.Silent}, homelabv1.HostState_HOST_STATE_UNKNOWN, time.Time{}},

@@ -25,7 +25,7 @@ func (f *Fleet) recover(sp *spec.Spec, w *State) map[string]bool {
 		if known && rec.UUID == g.VM.GetUuid() && rec.VMID == g.VM.GetVmid() && rec.Generation == g.Generation && rec.Host != g.Want.Host {
 			rec.MovedFrom, rec.Host = rec.Host, g.Want.Host // by Proxmox, and the Spec follows
 			w.Guests[g.Name] = rec
-			w.Learned = append(w.Learned, g.Name)
+			w.CorrectedGuests = append(w.CorrectedGuests, g.Name)
 			again[rec.Host] = true
 			continue
 		}
@@ -36,9 +36,9 @@ func (f *Fleet) recover(sp *spec.Spec, w *State) map[string]bool {
 		w.Guests[g.Name] = records.Guest{
 			Name: g.Name, Host: g.Want.Host, VMID: g.VM.GetVmid(), UUID: g.VM.GetUuid(), Generation: g.Generation,
 			MACs: g.VM.GetMacs(), MemoryBytes: g.VM.GetMemoryBytes(), Addresses: g.VM.GetAddresses(), Holder: rec.Holder,
-			NodeName: g.Want.NodeName(), Role: RoleOf(g.Want), DataDisks: Attached(DataDisks(sp, g.Want), g.VM),
+			NodeName: g.Want.NodeName(), Role: RoleOf(g.Want), DataDisks: AttachedDisks(DataDisks(sp, g.Want), g.VM),
 		}
-		w.Learned = append(w.Learned, g.Name)
+		w.CorrectedGuests = append(w.CorrectedGuests, g.Name)
 		again[g.Want.Host] = again[g.Want.Host] || g.VM.GetPower() == homelabv1.Power_POWER_RUNNING
 	}
 	return again
@@ -65,7 +65,7 @@ func (f *Fleet) recoverHolders(sp *spec.Spec, w *State) {
 		rec.Holder = records.Holder{VMID: h.VM.GetVmid(), UUID: h.VM.GetUuid(), Generation: owner.Generation}
 		w.Guests[h.Guest] = rec
 		if known || sp.Guests[h.Guest] != nil {
-			w.Learned = append(w.Learned, h.Guest)
+			w.CorrectedGuests = append(w.CorrectedGuests, h.Guest)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func (f *Fleet) recoverDropped(sp *spec.Spec, w *State) {
 					Name: m.Guest, Host: host, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: owner.Generation,
 					MACs: vm.GetMacs(), MemoryBytes: vm.GetMemoryBytes(), Addresses: vm.GetAddresses(), Holder: w.Guests[m.Guest].Holder,
 				}
-				w.Learned = append(w.Learned, m.Guest)
+				w.CorrectedGuests = append(w.CorrectedGuests, m.Guest)
 			}
 		}
 	}
@@ -112,7 +112,7 @@ func learnFromSight(sp *spec.Spec, w State) map[string]records.Guest {
 		if rec.NodeName == "" && rec.UUID != "" { // remembered by an older version
 			rec.NodeName, rec.Role, rec.User, changed = g.NodeName(), RoleOf(g), g.User, true
 			if sp.Hosts[g.Host] != nil {
-				rec.DataDisks = Attached(DataDisks(sp, g), vm)
+				rec.DataDisks = AttachedDisks(DataDisks(sp, g), vm)
 			}
 		}
 		switch {
@@ -155,7 +155,7 @@ func learnFromSight(sp *spec.Spec, w State) map[string]records.Guest {
 // holder to be gone.
 func broughtBack(s HostState, rec records.Guest) bool {
 	vm := VMOf(s, rec)
-	if vm == nil || !Answers(s) || !fact.IsYes(s.Observation.GetVmsKnown()) || len(Attached(slices.Clone(rec.DataDisks), vm)) < len(rec.DataDisks) {
+	if vm == nil || !Answers(s) || !fact.IsYes(s.Observation.GetVmsKnown()) || len(AttachedDisks(slices.Clone(rec.DataDisks), vm)) < len(rec.DataDisks) {
 		return false
 	}
 	return !slices.ContainsFunc(s.Observation.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetUuid() == rec.Holder.UUID })

@@ -114,7 +114,7 @@ func image(sp *spec.Spec, name string) *homelabv1.ImageSource {
 	if i == nil {
 		return nil
 	}
-	return Source(i, records.Image{SHA256: i.SHA256})
+	return ImageSource(i, records.Image{SHA256: i.SHA256})
 }
 
 // protoDisks are remembered disks as agents and the planner are told of them.
@@ -132,7 +132,7 @@ func K3sWant(sp *spec.Spec, g *spec.Guest, cluster *homelabv1.ClusterRecord) (*h
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the Spec does not have it in a cluster")
 	}
 	want := &homelabv1.K3SWant{
-		Role: Role(g), Version: sp.K3s.Version, Labels: g.K3s.LabelList(), Taints: g.K3s.Taints,
+		Role: ProtoRole(g), Version: sp.K3s.Version, Labels: g.K3s.LabelList(), Taints: g.K3s.Taints,
 		Script: sp.K3s.Source.Script, Binary: sp.K3s.Source.Binary, Images: sp.K3s.Source.Images, CaHash: cluster.GetCaHash(),
 	}
 	user := sp.K3s.ConfigOf(g.K3s)
@@ -159,8 +159,8 @@ func K3sWant(sp *spec.Spec, g *spec.Guest, cluster *homelabv1.ClusterRecord) (*h
 	return want, nil
 }
 
-// Role is a guest's role in the cluster, as agents get it.
-func Role(g *spec.Guest) homelabv1.Role {
+// ProtoRole is a guest's role in the cluster, as agents get it.
+func ProtoRole(g *spec.Guest) homelabv1.Role {
 	switch {
 	case g.IsServer():
 		return homelabv1.Role_ROLE_SERVER
@@ -207,8 +207,8 @@ func RoleOf(g *spec.Guest) spec.Role {
 	return g.K3s.Role
 }
 
-// Attached are those of the disks that a VM has.
-func Attached(disks []records.Disk, vm *homelabv1.VirtualMachine) []records.Disk {
+// AttachedDisks are those of the disks that a VM has.
+func AttachedDisks(disks []records.Disk, vm *homelabv1.VirtualMachine) []records.Disk {
 	return slices.DeleteFunc(disks, func(d records.Disk) bool {
 		return !slices.ContainsFunc(vm.GetDisks(), func(have *homelabv1.Disk) bool { return have.GetSlot() == d.Slot })
 	})

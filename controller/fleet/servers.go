@@ -15,15 +15,15 @@ import (
 
 // Server is a member that others can join through.
 type Server struct {
-	Guest   string
-	Rec     records.Guest
-	Address netip.Addr
-	Agent   string // IP:PORT of its host's agent
+	Guest        string
+	Record       records.Guest
+	Address      netip.Addr
+	AgentAddress string // IP:PORT of its host's agent
 }
 
 // HealthyServers are the servers that others can join through, as they were seen.
 func (f *Fleet) HealthyServers(sp *spec.Spec, w State) []Server {
-	return f.Servers(sp, f.HealthyGuests(sp, w), w.Guests)
+	return f.Servers(sp, f.HealthyServerNames(sp, w), w.Guests)
 }
 
 // Servers are the guests of those names whose addresses are known.
@@ -32,7 +32,7 @@ func (f *Fleet) Servers(sp *spec.Spec, names []string, guests map[string]records
 	for _, name := range names {
 		rec := guests[name]
 		if address, known := GuestAddress(sp, rec.AsCreated(sp.Guests[name]), rec.Addresses); known {
-			servers = append(servers, Server{Guest: name, Rec: rec, Address: address, Agent: f.AddressOf(rec.Host)})
+			servers = append(servers, Server{Guest: name, Record: rec, Address: address, AgentAddress: f.AddressOf(rec.Host)})
 		}
 	}
 	return servers
@@ -40,11 +40,11 @@ func (f *Fleet) Servers(sp *spec.Spec, names []string, guests map[string]records
 
 // Credentials reads a secret from a server guest.
 func (f *Fleet) Credentials(ctx context.Context, sp *spec.Spec, sv Server, kind agentv1.CredentialsKind) (k3s.Secret, error) {
-	want, err := f.Signer.GuestWant(sp, sv.Rec)
+	want, err := f.Signer.GuestWant(sp, sv.Record)
 	if err != nil {
 		return k3s.Secret{}, err
 	}
-	client, err := f.Agents.Client(sv.Rec.Host, sv.Agent)
+	client, err := f.Agents.Client(sv.Record.Host, sv.AgentAddress)
 	if err != nil {
 		return k3s.Secret{}, err
 	}
@@ -62,9 +62,9 @@ func (f *Fleet) AddressOf(host string) string {
 	return f.Observer.addressOf(Target{Name: host}, f.Observer.AgentPeers()[host])
 }
 
-// HealthyGuests are the server guests whose Node is Ready and whose etcd member
+// HealthyServerNames are the server guests whose Node is Ready and whose etcd member
 // is a healthy voter, as seen, the cluster's first guest first.
-func (f *Fleet) HealthyGuests(sp *spec.Spec, w State) []string {
+func (f *Fleet) HealthyServerNames(sp *spec.Spec, w State) []string {
 	cluster := plan.ClusterOf(f.Want(sp, w), Seen(sp, w))
 	var names []string
 	for _, name := range sp.GuestNames() {

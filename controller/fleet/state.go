@@ -27,23 +27,23 @@ const CredentialsTimeout = 15 * time.Second
 type Stored struct {
 	Guests    map[string]records.Guest
 	Images    map[string]records.Image
-	Cluster   *homelabv1.ClusterRecord // nil for none
-	Paused    string                   // why all changes are paused; empty when they are not
-	Drained   map[string]records.Drain // by host
-	histories map[string]plan.History  // since when guests are as they are
-	asides    map[string]store.Aside   // Specs that the fleet followed once, by name
+	Cluster   *homelabv1.ClusterRecord      // nil for none
+	Paused    string                        // why all changes are paused; empty when they are not
+	Drained   map[string]records.Drain      // by host
+	histories map[string]plan.History       // since when guests are as they are
+	asides    map[string]store.InactiveSpec // Specs that the fleet followed once, by name
 	Request   Request
-	// Last is the Spec that the fleet follows; nil for none, or when it was not asked for.
-	Last *spec.Spec
+	// LastSpec is the Spec that the fleet follows; nil for none, or when it was not asked for.
+	LastSpec *spec.Spec
 }
 
-// Replaced is the Spec that the fleet would follow no longer with sp; nil when sp is a later version
+// ReplacedSpec is the Spec that the fleet would follow no longer with sp; nil when sp is a later version
 // of it. With another name and one of the same guests it was only renamed.
-func (s Stored) Replaced(sp *spec.Spec) *spec.Spec {
-	if s.Last == nil || s.Last.Name == sp.Name || slices.ContainsFunc(s.Last.GuestNames(), func(name string) bool { return sp.Guests[name] != nil }) {
+func (s Stored) ReplacedSpec(sp *spec.Spec) *spec.Spec {
+	if s.LastSpec == nil || s.LastSpec.Name == sp.Name || slices.ContainsFunc(s.LastSpec.GuestNames(), func(name string) bool { return sp.Guests[name] != nil }) {
 		return nil
 	}
-	return s.Last
+	return s.LastSpec
 }
 
 // ofOthers are the guests of other Specs. They have clusters of their own.
@@ -54,7 +54,7 @@ func (s Stored) ofOthers(sp *spec.Spec) map[string]bool {
 			others[guest] = name != sp.Name && sp.Guests[guest] == nil
 		}
 	}
-	if last := s.Replaced(sp); last != nil {
+	if last := s.ReplacedSpec(sp); last != nil {
 		for _, guest := range last.GuestNames() {
 			others[guest] = true
 		}
@@ -65,38 +65,38 @@ func (s Stored) ofOthers(sp *spec.Spec) map[string]bool {
 // State is the fleet at one moment: what is remembered and what was seen.
 type State struct {
 	Stored
-	// Learned are guests of which more was seen than was remembered: recovered
+	// CorrectedGuests are guests of which more was seen than was remembered: recovered
 	// from their mark, or a step's answer never came back.
-	Learned []string
-	// LearnedImages are names of images likewise.
-	LearnedImages []string
-	Hosts         map[string]HostState // every host of the Spec, and the spare ones
-	external      *homelabv1.K3SLook
+	CorrectedGuests []string
+	// CorrectedImages are names of images likewise.
+	CorrectedImages []string
+	Hosts           map[string]HostState // every host of the Spec, and the spare ones
+	external        *homelabv1.K3SLook
 }
 
 // Stored reads what is remembered of earlier runs.
 func (f *Fleet) Stored(ctx context.Context) (Stored, error) {
-	guests, err := f.Store.Guests(ctx)
+	guests, err := f.Store.Guests.All(ctx)
 	if err != nil {
 		return Stored{}, err
 	}
-	images, err := f.Store.Images(ctx)
+	images, err := f.Store.Images.All(ctx)
 	if err != nil {
 		return Stored{}, err
 	}
-	cluster, err := f.Store.Cluster(ctx)
+	cluster, err := f.Store.Cluster.Get(ctx)
 	if err != nil {
 		return Stored{}, err
 	}
-	paused, err := f.Paused(ctx)
+	paused, err := f.PauseReason(ctx)
 	if err != nil {
 		return Stored{}, err
 	}
-	asides, err := f.Store.Asides(ctx)
+	asides, err := f.Store.Specs.Inactive(ctx)
 	if err != nil {
 		return Stored{}, err
 	}
-	drained, err := f.Store.Drains(ctx)
+	drained, err := f.Store.Drains.All(ctx)
 	if err != nil {
 		return Stored{}, err
 	}
@@ -105,7 +105,7 @@ func (f *Fleet) Stored(ctx context.Context) (Stored, error) {
 
 // LastSpec is the Spec of the last run; nil before the first.
 func (f *Fleet) LastSpec(ctx context.Context) (*spec.Spec, error) {
-	text, ok, err := f.Store.Spec(ctx)
+	text, ok, err := f.Store.Specs.Last(ctx)
 	if err != nil || !ok {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func (f *Fleet) Observe(ctx context.Context, sp *spec.Spec, ask Request, keep bo
 		return State{}, err
 	}
 	mem.Request = ask
-	if mem.Last, err = f.LastSpec(ctx); err != nil {
+	if mem.LastSpec, err = f.LastSpec(ctx); err != nil {
 		return State{}, err
 	}
 	// A rename was cut off after the VM had its new name.
@@ -134,7 +134,7 @@ func (f *Fleet) Observe(ctx context.Context, sp *spec.Spec, ask Request, keep bo
 			return sp.Guests[now].Was == name && old.UUID != "" && mem.Guests[now].UUID == old.UUID
 		})
 	})
-	if mem.Replaced(sp) != nil {
+	if mem.ReplacedSpec(sp) != nil {
 		mem.Cluster = mem.asides[sp.Name].Cluster // the one that is remembered is the other Spec's
 	}
 	return f.Survey(ctx, sp, mem, nil, keep), nil
@@ -179,7 +179,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	w.external = f.external(ctx, sp, w.Hosts)
 	for name, rec := range learnFromSight(sp, w) {
 		w.Guests[name] = rec
-		w.Learned = append(w.Learned, name)
+		w.CorrectedGuests = append(w.CorrectedGuests, name)
 	}
 	f.TrackGuests(ctx, sp, &w, keep)
 	return w
@@ -289,7 +289,7 @@ func (f *Fleet) Want(sp *spec.Spec, w State) plan.Want {
 		vmids[name] = s.VMIDs
 	}
 	return plan.Want{
-		Spec: sp, Last: w.Last, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, LastVMIDs: vmids,
+		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, LastVMIDs: vmids,
 		OfOthers: w.ofOthers(sp), Paused: w.Paused, Drained: w.Drained, History: w.histories,
 		Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: plan.VerifyWith(f.Signer.Key, f.Name),
@@ -302,14 +302,14 @@ func Seen(sp *spec.Spec, w State) plan.Seen {
 	for name := range sp.Hosts {
 		s := w.Hosts[name]
 		hosts[name] = inventory.Observed{
-			State: s.State, Since: s.Since, Reason: s.Reason, Observation: s.Observation, ClockOffset: s.Offset, Looked: s.Looks,
+			State: s.State, Since: s.Since, Reason: s.Reason, Observation: s.Observation, ClockOffset: s.ClockOffset, Looked: s.Looks,
 		}
 	}
 	return plan.Seen{Hosts: hosts, External: w.external}
 }
 
-// InFlight are the steps that agents carry out now, by host and step.
-func InFlight(hosts map[string]HostState) []*homelabv1.StepInFlight {
+// StepsInFlight are the steps that agents carry out now, by host and step.
+func StepsInFlight(hosts map[string]HostState) []*homelabv1.StepInFlight {
 	var steps []*homelabv1.StepInFlight
 	for _, name := range slices.Sorted(maps.Keys(hosts)) {
 		if s := hosts[name]; Answers(s) {
@@ -337,13 +337,13 @@ func compareFences(a, b *homelabv1.Fence) int {
 // Fence is what orders the run before all that agents have seen: the present
 // epoch, or a new one when the store was lost and agents know of later runs.
 func (f *Fleet) Fence(ctx context.Context, run int64, hosts map[string]HostState) (*homelabv1.Fence, error) {
-	epoch, err := f.Store.Epoch(ctx)
+	epoch, err := f.Store.Epoch.Get(ctx)
 	if err != nil {
 		return nil, err
 	}
 	next := &homelabv1.Fence{Fleet: f.Name, Epoch: epoch, Run: run}
 	if high := newest(f.Name, hosts); compareFences(next, high) <= 0 {
-		if next.Epoch, err = f.Store.RaiseEpoch(ctx, high.GetEpoch()+1); err != nil {
+		if next.Epoch, err = f.Store.Epoch.Raise(ctx, high.GetEpoch()+1); err != nil {
 			return nil, fmt.Errorf("a new epoch after %d: %w", high.GetEpoch(), err)
 		}
 	}

@@ -61,8 +61,8 @@ func newTracker() *Tracker {
 	return &Tracker{now: make(map[string]plan.History), stored: make(map[string]kept), told: make(map[string]told)}
 }
 
-// Recall sets what an earlier life of the controller saw.
-func (t *Tracker) Recall(histories map[string]plan.History) {
+// Restore sets what an earlier life of the controller saw.
+func (t *Tracker) Restore(histories map[string]plan.History) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.now = maps.Clone(histories)
@@ -77,15 +77,15 @@ func (t *Tracker) histories() map[string]plan.History {
 	return maps.Clone(t.now)
 }
 
-// AnyIll says whether some guest was unhealthy at the last look.
-func (t *Tracker) AnyIll() bool {
+// AnyUnhealthy says whether some guest was unhealthy at the last look.
+func (t *Tracker) AnyUnhealthy() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.ill
 }
 
-// Resumed notes that a guest was taken out of its park: it may be told again.
-func (t *Tracker) Resumed(guest string) {
+// MarkResumed notes that a guest was taken out of its park: it may be told again.
+func (t *Tracker) MarkResumed(guest string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if last, known := t.told[guest]; known {
@@ -164,7 +164,7 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep b
 	defer writes.Wait()
 	for name, h := range changed {
 		writes.Go(func() {
-			if err := f.Store.PutHistory(ctx, name, h); err != nil {
+			if err := f.Store.Histories.Put(ctx, name, h); err != nil {
 				f.Log.Warn("history not stored", "guest", name, "error", err)
 			}
 		})
@@ -183,7 +183,7 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep b
 		}
 		writes.Go(func() {
 			if well != nil {
-				if _, err := f.Store.ChangeGuest(ctx, nil, g.Name, well); err != nil && !errors.Is(err, errNothingNew) {
+				if _, err := f.Store.Guests.Change(ctx, nil, g.Name, well); err != nil && !errors.Is(err, errNothingNew) {
 					f.Log.Warn("guest's health not stored", "guest", g.Name, "error", err)
 				}
 			}
@@ -262,24 +262,24 @@ func (f *Fleet) tellState(ctx context.Context, g plan.GuestState) error {
 		return nil
 	}
 	// A run of another controller may be at work on it, and tells it.
-	if holder, held, err := f.Store.Held(ctx); err != nil || held && holder.Controller != f.controller {
+	if holder, held, err := f.Store.RunLock.Holder(ctx); err != nil || held && holder.Controller != f.controller {
 		return err
 	}
 	if !known {
-		story, err := f.Store.Story(ctx, g.Name, 0)
+		story, err := f.Store.Stories.Latest(ctx, g.Name, 0)
 		if err != nil {
 			return err
 		}
 		last = toldBy(story)
 	}
 	if last.state != now.state && (last.state != "" || g.VM != nil) {
-		if err := f.Store.AppendStory(ctx, g.Name, store.Entry{At: f.Now(), Kind: kindSeen, Text: text, State: state}); err != nil {
+		if err := f.Store.Stories.Append(ctx, g.Name, store.StoryEntry{At: f.Now(), Kind: kindSeen, Text: text, State: state}); err != nil {
 			return err
 		}
 	}
 	if now.parked && !last.parked {
 		f.Log.Warn("guest parked", "guest", g.Name, "reason", g.Parked)
-		if err := f.Store.AppendStory(ctx, g.Name, store.Entry{At: f.Now(), Kind: kindParked, Text: strings.TrimPrefix(g.Parked, "parked: "), State: stateParked}); err != nil {
+		if err := f.Store.Stories.Append(ctx, g.Name, store.StoryEntry{At: f.Now(), Kind: kindParked, Text: strings.TrimPrefix(g.Parked, "parked: "), State: stateParked}); err != nil {
 			return err
 		}
 	}
@@ -290,7 +290,7 @@ func (f *Fleet) tellState(ctx context.Context, g plan.GuestState) error {
 }
 
 // toldBy is what a story says last of its guest.
-func toldBy(story []store.Entry) told {
+func toldBy(story []store.StoryEntry) told {
 	var t told
 	for _, e := range story {
 		switch {

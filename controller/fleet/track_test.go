@@ -53,18 +53,18 @@ func TestAHistoryIsWrittenDownWhenItChangesAndNowAndThen(t *testing.T) {
 }
 
 func TestWhatAStoryTellsLast(t *testing.T) {
-	seen := func(state string) store.Entry { return store.Entry{Kind: kindSeen, State: state} }
-	parked, resumed := store.Entry{Kind: kindParked, State: stateParked}, store.Entry{Kind: KindDone, State: StateResumed}
+	seen := func(state string) store.StoryEntry { return store.StoryEntry{Kind: kindSeen, State: state} }
+	parked, resumed := store.StoryEntry{Kind: kindParked, State: stateParked}, store.StoryEntry{Kind: KindDone, State: StateResumed}
 	for _, c := range []struct {
 		name  string
-		story []store.Entry
+		story []store.StoryEntry
 		want  told
 	}{
 		{"nothing", nil, told{}},
-		{"seen", []store.Entry{seen("healthy"), {Kind: KindDone, Text: "x"}, seen("unwell/stopped")}, told{state: "unwell/stopped"}},
-		{"parked", []store.Entry{seen("unwell/stopped"), parked}, told{state: "unwell/stopped", parked: true}},
-		{"parked and resumed", []store.Entry{seen("unwell/stopped"), parked, resumed}, told{state: "unwell/stopped"}},
-		{"parked and well again", []store.Entry{parked, seen("healthy")}, told{state: "healthy"}},
+		{"seen", []store.StoryEntry{seen("healthy"), {Kind: KindDone, Text: "x"}, seen("unwell/stopped")}, told{state: "unwell/stopped"}},
+		{"parked", []store.StoryEntry{seen("unwell/stopped"), parked}, told{state: "unwell/stopped", parked: true}},
+		{"parked and resumed", []store.StoryEntry{seen("unwell/stopped"), parked, resumed}, told{state: "unwell/stopped"}},
+		{"parked and well again", []store.StoryEntry{parked, seen("healthy")}, told{state: "healthy"}},
 	} {
 		if got := toldBy(c.story); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)

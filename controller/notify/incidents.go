@@ -162,16 +162,16 @@ func compare(open map[string]store.Incident, now []subject, all bool, at time.Ti
 				next.Since = at
 			}
 			changes = append(changes, change{key: s.key, now: next, text: s.text})
-		case s.is == ill && !was.Well.IsZero():
-			next.Well = time.Time{}
+		case s.is == ill && !was.Resolved.IsZero():
+			next.Resolved = time.Time{}
 			changes = append(changes, change{key: s.key, now: next})
 		case s.is == well && is && s.key == runs: // the next run may be far
 			ends(s.key, s.over, at)
-		case s.is == well && is && was.Well.IsZero():
-			next.Well = at
+		case s.is == well && is && was.Resolved.IsZero():
+			next.Resolved = at
 			changes = append(changes, change{key: s.key, now: next})
-		case s.is == well && is && at.Sub(was.Well) >= settle:
-			ends(s.key, s.over, was.Well)
+		case s.is == well && is && at.Sub(was.Resolved) >= settle:
+			ends(s.key, s.over, was.Resolved)
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(open)) {

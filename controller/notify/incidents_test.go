@@ -87,7 +87,7 @@ func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 				key, long := strings.CutSuffix(key, " well") // for long enough
 				inc := store.Incident{Since: noon.Add(-time.Hour - settle)}
 				if long {
-					inc.Well = noon.Add(-settle)
+					inc.Resolved = noon.Add(-settle)
 				}
 				open[key] = inc
 			}

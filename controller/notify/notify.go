@@ -33,8 +33,8 @@ const (
 
 // Notices is the part of the store that is needed.
 type Notices interface {
-	// ChangeNotices changes the notices and returns them. It can call change several times.
-	ChangeNotices(ctx context.Context, change func(*store.Notices)) (store.Notices, error)
+	// Change changes the notices and returns them. It can call change several times.
+	Change(ctx context.Context, change func(*store.Notices)) (store.Notices, error)
 }
 
 // Notifier notifies people. Nil notifies nobody.
@@ -100,7 +100,7 @@ func (n *Notifier) update(ctx context.Context, st Notices, now []subject, all bo
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.last == nil || len(compare(n.last.Open, now, all, at)) > 0 {
-		last, err := st.ChangeNotices(ctx, func(s *store.Notices) { n.apply(s, compare(s.Open, now, all, at), at) })
+		last, err := st.Change(ctx, func(s *store.Notices) { n.apply(s, compare(s.Open, now, all, at), at) })
 		if err != nil {
 			n.Log.Warn("notifications not stored", "error", err)
 			return
@@ -138,7 +138,7 @@ func (n *Notifier) due(s store.Notices, at time.Time) []store.Notice {
 	var list []store.Notice
 	for _, q := range s.Queue {
 		ours := slices.ContainsFunc(n.services, func(to service) bool { return to.id == q.To })
-		if ours && !at.Before(s.Held[q.To]) && (q.Urgent || !n.quiet.holds(at)) {
+		if ours && !at.Before(s.BlockedUntil[q.To]) && (q.Urgent || !n.quiet.holds(at)) {
 			list = append(list, q)
 		}
 	}
@@ -151,7 +151,7 @@ func (n *Notifier) deliver(ctx context.Context, st Notices) {
 	if !n.change(ctx, st, func(s *store.Notices) {
 		mine = n.due(*s, n.Now())
 		for _, q := range mine {
-			s.Held[q.To] = n.Now().Add(claim)
+			s.BlockedUntil[q.To] = n.Now().Add(claim)
 		}
 	}) || len(mine) == 0 {
 		return
@@ -172,15 +172,15 @@ func (n *Notifier) deliver(ctx context.Context, st Notices) {
 	n.change(context.WithoutCancel(ctx), st, func(s *store.Notices) {
 		s.Queue = slices.DeleteFunc(s.Queue, func(q store.Notice) bool { return sent[q.ID] })
 		for _, q := range mine {
-			if delete(s.Held, q.To); failed[q.To] {
-				s.Held[q.To] = n.Now().Add(retry)
+			if delete(s.BlockedUntil, q.To); failed[q.To] {
+				s.BlockedUntil[q.To] = n.Now().Add(retry)
 			}
 		}
 	})
 }
 
 func (n *Notifier) change(ctx context.Context, st Notices, change func(*store.Notices)) bool {
-	last, err := st.ChangeNotices(ctx, change)
+	last, err := st.Change(ctx, change)
 	if err != nil {
 		n.Log.Warn("notifications not stored", "error", err)
 		return false

@@ -62,15 +62,15 @@ type memory struct {
 	changes int
 }
 
-func (m *memory) ChangeNotices(_ context.Context, change func(*store.Notices)) (store.Notices, error) {
+func (m *memory) Change(_ context.Context, change func(*store.Notices)) (store.Notices, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	next := store.Notices{Open: map[string]store.Incident{}, Held: map[string]time.Time{}, Last: m.notices.Last, Queue: slices.Clone(m.notices.Queue)}
+	next := store.Notices{Open: map[string]store.Incident{}, BlockedUntil: map[string]time.Time{}, Last: m.notices.Last, Queue: slices.Clone(m.notices.Queue)}
 	for k, v := range m.notices.Open {
 		next.Open[k] = v
 	}
-	for k, v := range m.notices.Held {
-		next.Held[k] = v
+	for k, v := range m.notices.BlockedUntil {
+		next.BlockedUntil[k] = v
 	}
 	change(&next)
 	m.changes++
@@ -162,7 +162,7 @@ func TestEachIncidentGivesOneNotificationAndOneWhenItIsOver(t *testing.T) {
 	n.look(t, settle, ok)
 	second.look(t, 2*time.Minute, ok)
 	took(t, r, began, "home: Guest k3s-2 is well again, after 4 min")
-	if len(st.notices.Queue)+len(st.notices.Open)+len(st.notices.Held) != 0 {
+	if len(st.notices.Queue)+len(st.notices.Open)+len(st.notices.BlockedUntil) != 0 {
 		t.Errorf("left over: %+v", st.notices)
 	}
 }

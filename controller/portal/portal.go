@@ -71,7 +71,7 @@ type Portal struct {
 	creds *rpc.Credentials
 	now   func() time.Time
 	log   *slog.Logger
-	store *store.Store
+	table store.SessionTable
 	calls *rpc.Inside
 
 	mu   sync.Mutex
@@ -90,7 +90,7 @@ func New(cfg Config, creds *rpc.Credentials, now func() time.Time, log *slog.Log
 }
 
 // Use gives it the store, before any call.
-func (p *Portal) Use(st *store.Store) { p.store = st }
+func (p *Portal) Use(table store.SessionTable) { p.table = table }
 
 // Serve serves the pages until ctx ends. calls is the configuration of their calls, and register adds
 // the controller's service.
@@ -191,7 +191,7 @@ func (p *Portal) check(ctx context.Context) error {
 	}()
 	for sleep.For(ctx, checkEvery) {
 		for _, id := range p.ids() {
-			s, err := p.store.Session(ctx, id)
+			s, err := p.table.Get(ctx, id)
 			if errors.Is(err, errdefs.ErrNotFound) || err == nil && !p.now().Before(s.Expires) {
 				p.end(id)
 			}

@@ -55,7 +55,7 @@ func (p *Portal) CreateSession(ctx context.Context, req *controllerv1.CreateSess
 		ID: strings.ToLower(rand.Text()[:12]), Hash: pki.SecretHash([]byte(secret)), Name: req.GetName(), Role: req.GetRole(), By: by.String(),
 		Created: now, Expires: now.Add(linkLife),
 	}
-	if _, err := p.store.PutSession(ctx, s); err != nil {
+	if _, err := p.table.Put(ctx, s); err != nil {
 		return nil, err
 	}
 	return &controllerv1.CreateSessionResponse{Url: p.url() + "/invitation?token=" + s.ID + "." + secret, Status: sessionStatus(s)}, nil
@@ -76,10 +76,10 @@ func (p *Portal) ListSessions(ctx context.Context, _ *controllerv1.ListSessionsR
 
 // RevokeSession ends the access of one browser, and closes its pages.
 func (p *Portal) RevokeSession(ctx context.Context, req *controllerv1.RevokeSessionRequest) (*controllerv1.RevokeSessionResponse, error) {
-	if _, err := p.store.Session(ctx, req.GetId()); err != nil {
+	if _, err := p.table.Get(ctx, req.GetId()); err != nil {
 		return nil, err
 	}
-	if err := p.store.DropSession(ctx, req.GetId()); err != nil {
+	if err := p.table.Forget(ctx, req.GetId()); err != nil {
 		return nil, err
 	}
 	p.end(req.GetId())
@@ -88,7 +88,7 @@ func (p *Portal) RevokeSession(ctx context.Context, req *controllerv1.RevokeSess
 
 // sessions returns the sessions, newest first, and deletes those that have expired.
 func (p *Portal) sessions(ctx context.Context) ([]store.Session, error) {
-	all, err := p.store.Sessions(ctx)
+	all, err := p.table.All(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (p *Portal) sessions(ctx context.Context) ([]store.Session, error) {
 	for _, s := range all {
 		if p.now().Before(s.Expires) {
 			valid = append(valid, s)
-		} else if err := p.store.DropSession(ctx, s.ID); err != nil {
+		} else if err := p.table.Forget(ctx, s.ID); err != nil {
 			return nil, err
 		}
 	}
@@ -120,7 +120,7 @@ func (p *Portal) find(ctx context.Context, text string, opened bool) (store.Sess
 	if len(id) != 12 || !spec.IsName(id) {
 		return store.Session{}, denied
 	}
-	s, err := p.store.Session(ctx, id)
+	s, err := p.table.Get(ctx, id)
 	switch {
 	case errdefs.KindOf(err) == errdefs.ErrNotFound:
 		return s, denied
@@ -180,7 +180,7 @@ func (p *Portal) invitation(w http.ResponseWriter, r *http.Request) {
 	}
 	secret := rand.Text()
 	s.Hash, s.Opened, s.Expires = pki.SecretHash([]byte(secret)), p.now().UTC(), p.now().Add(sessionLife).UTC()
-	if ok, err := p.store.PutSession(r.Context(), s); err != nil || !ok {
+	if ok, err := p.table.Put(r.Context(), s); err != nil || !ok {
 		refusal("This link was just used.").ServeHTTP(w, r)
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -13,9 +14,9 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// keepTrail is how many entries of the audit are kept. A number and not an age: a
+// keepAuditEntries is how many entries of the audit are kept. A number and not an age: a
 // clock that is wrong for a moment would take everything.
-const keepTrail = 10_000
+const keepAuditEntries = 10_000
 
 // The results of an audited call beside the kinds of errors.
 const (
@@ -24,9 +25,9 @@ const (
 	ResultInterrupted = "interrupted"
 )
 
-// Act is one entry of the audit: one call that changes something or reveals a
+// AuditEntry is one entry of the audit: one call that changes something or reveals a
 // secret, or several that were denied.
-type Act struct {
+type AuditEntry struct {
 	Time time.Time `json:"time"`
 	// Ended is the zero time while it runs and when it is not known.
 	Ended      time.Time `json:"ended"`
@@ -50,18 +51,24 @@ const (
 func trailKey(n int64) string { return fmt.Sprintf("%s%012d", trailPrefix, n) }
 func openKey(n int64) string  { return fmt.Sprintf("%s%012d", openPrefix, n) }
 
-// AppendAct adds an entry to the audit and gives its number; the oldest go. One that
+// AuditTable holds the audit log.
+type AuditTable struct {
+	db *db
+	mu sync.Mutex // keeps the entries of one process from racing for a number
+}
+
+// Append adds an entry to the audit and gives its number; the oldest go. One that
 // runs is to be ended by EndAct.
-func (s *Store) AppendAct(ctx context.Context, a Act) (int64, error) {
-	a.Controller = s.name
+func (t *AuditTable) Append(ctx context.Context, a AuditEntry) (int64, error) {
+	a.Controller = t.db.controller
 	data, err := json.Marshal(a)
 	if err != nil {
 		return 0, fmt.Errorf("store: audit: %w", err)
 	}
-	s.auditing.Lock()
-	defer s.auditing.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for range changeAttempts {
-		last, _, err := s.list(ctx, trailPrefix, clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend), clientv3.WithLimit(1), clientv3.WithKeysOnly())
+		last, _, err := t.db.list(ctx, trailPrefix, clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend), clientv3.WithLimit(1), clientv3.WithKeysOnly())
 		if err != nil {
 			return 0, err
 		}
@@ -74,16 +81,16 @@ func (s *Store) AppendAct(ctx context.Context, a Act) (int64, error) {
 			n = before + 1
 		}
 		key := trailKey(n)
-		ops := []clientv3.Op{s.put(key, data)}
+		ops := []clientv3.Op{t.db.put(key, data)}
 		if a.Result == ResultRunning {
-			ops = append(ops, s.put(openKey(n), []byte(s.name)))
+			ops = append(ops, t.db.put(openKey(n), []byte(t.db.controller)))
 		}
-		if n > keepTrail {
+		if n > keepAuditEntries {
 			ops = append(ops,
-				deleteOp(s.key(trailPrefix), clientv3.WithRange(s.key(trailKey(n-keepTrail+1)))),
-				deleteOp(s.key(openPrefix), clientv3.WithRange(s.key(openKey(n-keepTrail+1)))))
+				deleteOp(t.db.key(trailPrefix), clientv3.WithRange(t.db.key(trailKey(n-keepAuditEntries+1)))),
+				deleteOp(t.db.key(openPrefix), clientv3.WithRange(t.db.key(openKey(n-keepAuditEntries+1)))))
 		}
-		ok, err := s.commit(ctx, "write "+key, []clientv3.Cmp{s.unchanged(value{key: key})}, ops...)
+		ok, err := t.db.commit(ctx, "write "+key, []clientv3.Cmp{t.db.unchanged(value{key: key})}, ops...)
 		if err != nil {
 			return 0, err
 		}
@@ -94,21 +101,21 @@ func (s *Store) AppendAct(ctx context.Context, a Act) (int64, error) {
 	return 0, errdefs.Errorf(errdefs.ErrBusy, "store: other controllers keep writing the audit log")
 }
 
-// EndAct writes how an act ended. One that was dropped meanwhile stays so.
-func (s *Store) EndAct(ctx context.Context, n int64, a Act) error {
-	a.Controller = s.name
+// End writes how an act ended. One that was dropped meanwhile stays so.
+func (t *AuditTable) End(ctx context.Context, n int64, a AuditEntry) error {
+	a.Controller = t.db.controller
 	data, err := json.Marshal(a)
 	if err != nil {
 		return fmt.Errorf("store: audit: %w", err)
 	}
-	there := clientv3.Compare(clientv3.ModRevision(s.key(openKey(n))), ">", 0)
-	_, err = s.commit(ctx, "write "+trailKey(n), []clientv3.Cmp{there}, s.put(trailKey(n), data), deleteOp(s.key(openKey(n))))
+	there := clientv3.Compare(clientv3.ModRevision(t.db.key(openKey(n))), ">", 0)
+	_, err = t.db.commit(ctx, "write "+trailKey(n), []clientv3.Cmp{there}, t.db.put(trailKey(n), data), deleteOp(t.db.key(openKey(n))))
 	return err
 }
 
-// InterruptActs marks what earlier lives of this controller left running.
-func (s *Store) InterruptActs(ctx context.Context) error {
-	open, _, err := s.list(ctx, openPrefix)
+// MarkInterrupted marks what earlier lives of this controller left running.
+func (t *AuditTable) MarkInterrupted(ctx context.Context) error {
+	open, _, err := t.db.list(ctx, openPrefix)
 	if err != nil {
 		return err
 	}
@@ -117,40 +124,40 @@ func (s *Store) InterruptActs(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if string(v.data) != s.name {
+		if string(v.data) != t.db.controller {
 			continue
 		}
-		old, err := s.get(ctx, trailKey(n))
+		old, err := t.db.get(ctx, trailKey(n))
 		if err != nil {
 			return err
 		}
-		var a Act
+		var a AuditEntry
 		if old.rev != 0 {
 			if err := json.Unmarshal(old.data, &a); err != nil {
 				return fmt.Errorf("store: %s: %w", old.key, err)
 			}
 		}
 		a.Result, a.Text = ResultInterrupted, "its controller ended first"
-		if err := s.EndAct(ctx, n, a); err != nil {
+		if err := t.End(ctx, n, a); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Acts are the latest entries of the audit, latest first: at most limit, since a
+// Latest are the latest entries of the audit, latest first: at most limit, since a
 // time, and by somebody (a name, or role@name) where these are given.
-func (s *Store) Acts(ctx context.Context, limit int, since time.Time, by string) ([]Act, error) {
-	values, _, err := s.list(ctx, trailPrefix, clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend))
+func (t *AuditTable) Latest(ctx context.Context, limit int, since time.Time, by string) ([]AuditEntry, error) {
+	values, _, err := t.db.list(ctx, trailPrefix, clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend))
 	if err != nil {
 		return nil, err
 	}
-	var acts []Act
+	var acts []AuditEntry
 	for _, v := range values {
 		if len(acts) >= limit {
 			break
 		}
-		var a Act
+		var a AuditEntry
 		if err := json.Unmarshal(v.data, &a); err != nil {
 			return nil, fmt.Errorf("store: %s: %w", v.key, err)
 		}

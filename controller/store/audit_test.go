@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 )
 
-func act(who, method string, at time.Time) store.Act {
-	return store.Act{Time: at, Who: who, Method: method, Result: store.ResultOK, Count: 1}
+func act(who, method string, at time.Time) store.AuditEntry {
+	return store.AuditEntry{Time: at, Who: who, Method: method, Result: store.ResultOK, Count: 1}
 }
 
 func TestTheAuditIsToldLatestFirstAndBySomebody(t *testing.T) {
@@ -20,7 +20,7 @@ func TestTheAuditIsToldLatestFirstAndBySomebody(t *testing.T) {
 	s := open(t, dir)
 	for i := range 6 {
 		who := []string{"admin@laptop", "admin@ci"}[i%2]
-		if _, err := s.AppendAct(ctx, act(who, fmt.Sprint(i), noon.Add(time.Duration(i)*time.Minute))); err != nil {
+		if _, err := s.Audit.Append(ctx, act(who, fmt.Sprint(i), noon.Add(time.Duration(i)*time.Minute))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -39,7 +39,7 @@ func TestTheAuditIsToldLatestFirstAndBySomebody(t *testing.T) {
 		{9, time.Time{}, "admin@ci", []string{"5", "3", "1"}},
 		{9, time.Time{}, "nobody", nil},
 	} {
-		acts, err := s.Acts(ctx, c.limit, c.since, c.by)
+		acts, err := s.Audit.Latest(ctx, c.limit, c.since, c.by)
 		var got []string
 		for _, a := range acts {
 			got = append(got, a.Method)
@@ -55,17 +55,17 @@ func TestAnActThatWasCutOffIsInterruptedAfterTheNextStart(t *testing.T) {
 	s := open(t, dir)
 	running := act("admin@laptop", "apply", noon)
 	running.Result = store.ResultRunning
-	first, err := s.AppendAct(ctx, running)
+	first, err := s.Audit.Append(ctx, running)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.AppendAct(ctx, running); err != nil {
+	if _, err := s.Audit.Append(ctx, running); err != nil {
 		t.Fatal(err)
 	}
 	ended := act("admin@laptop", "apply", noon)
 	ended.Ended = noon.Add(time.Minute)
 	for range 2 { // the second changes nothing
-		if err := s.EndAct(ctx, first, ended); err != nil {
+		if err := s.Audit.End(ctx, first, ended); err != nil {
 			t.Fatal(err)
 		}
 		ended.Text = "written twice"
@@ -74,11 +74,11 @@ func TestAnActThatWasCutOffIsInterruptedAfterTheNextStart(t *testing.T) {
 	s = open(t, dir)
 	defer s.Close()
 	for range 2 {
-		if err := s.InterruptActs(ctx); err != nil {
+		if err := s.Audit.MarkInterrupted(ctx); err != nil {
 			t.Fatal(err)
 		}
 	}
-	acts, err := s.Acts(ctx, 10, time.Time{}, "")
+	acts, err := s.Audit.Latest(ctx, 10, time.Time{}, "")
 	if err != nil || len(acts) != 2 || acts[0].Result != store.ResultInterrupted || acts[1].Result != store.ResultOK || acts[1].Text != "" || !acts[1].Ended.Equal(noon.Add(time.Minute)) {
 		t.Errorf("%+v, %v", acts, err)
 	}
@@ -90,13 +90,13 @@ func TestActsWrittenAtOnceAreAllKept(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 50 {
 		wg.Go(func() {
-			if _, err := s.AppendAct(t.Context(), act("admin@laptop", "pause", noon)); err != nil {
+			if _, err := s.Audit.Append(t.Context(), act("admin@laptop", "pause", noon)); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 	wg.Wait()
-	if acts, err := s.Acts(t.Context(), 100, time.Time{}, ""); err != nil || len(acts) != 50 {
+	if acts, err := s.Audit.Latest(t.Context(), 100, time.Time{}, ""); err != nil || len(acts) != 50 {
 		t.Errorf("%d, %v", len(acts), err)
 	}
 }

@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"fmt"
 	"net/url"
 	"os"
@@ -24,7 +22,7 @@ const embedStart = 30 * time.Second
 
 // embed starts a single etcd member in this process. It listens nowhere: the
 // client speaks to it by function calls, so nobody else gets in.
-func (s *Store) embed(ctx context.Context, cfg Config) error {
+func (d *db) embed(ctx context.Context, cfg Config) error {
 	if cfg.Dir == "" {
 		return errdefs.Errorf(errdefs.ErrInvalid, "store: neither a folder nor endpoints are configured")
 	}
@@ -40,15 +38,15 @@ func (s *Store) embed(ctx context.Context, cfg Config) error {
 		unlock()
 		return err
 	}
-	s.client = v3client.New(server.Server)
-	s.stop = func() {
+	d.client = v3client.New(server.Server)
+	d.stop = func() {
 		server.Close()
 		unlock()
 	}
 	// Nobody but this process can hold a lock in here, so one that is there was
 	// left by an earlier life that was killed.
-	if _, err := s.commit(ctx, "free the lock", nil, deleteOp(s.key(lockKey))); err != nil {
-		s.Close()
+	if _, err := d.commit(ctx, "free the lock", nil, deleteOp(d.key(lockKey))); err != nil {
+		d.close()
 		return err
 	}
 	return nil
@@ -104,10 +102,4 @@ func lockDir(dir string) (unlock func(), err error) {
 		return nil, errdefs.Errorf(errdefs.ErrBusy, "store: %s is in use by another controller process (%w); see it with: fuser %s", dir, err, name)
 	}
 	return func() { _ = f.Close() }, nil
-}
-
-func newLife() string {
-	b := make([]byte, 8)
-	_, _ = rand.Read(b) // does not fail since Go 1.24
-	return hex.EncodeToString(b)
 }

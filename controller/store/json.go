@@ -24,8 +24,8 @@ func decode[T any](v value) (record T, err error) {
 }
 
 // getJSON reads a key. found says whether there is one.
-func getJSON[T any](ctx context.Context, s *Store, name string) (record T, found bool, err error) {
-	v, err := s.get(ctx, name)
+func getJSON[T any](ctx context.Context, d *db, name string) (record T, found bool, err error) {
+	v, err := d.get(ctx, name)
 	if err == nil {
 		record, err = decode[T](v)
 	}
@@ -33,8 +33,8 @@ func getJSON[T any](ctx context.Context, s *Store, name string) (record T, found
 }
 
 // listJSON reads all keys with a prefix, in their order.
-func listJSON[T any](ctx context.Context, s *Store, prefix string) ([]T, error) {
-	values, _, err := s.list(ctx, prefix)
+func listJSON[T any](ctx context.Context, d *db, prefix string) ([]T, error) {
+	values, _, err := d.list(ctx, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -48,8 +48,8 @@ func listJSON[T any](ctx context.Context, s *Store, prefix string) ([]T, error) 
 }
 
 // mapJSON reads all keys with a prefix, by the rest of their names.
-func mapJSON[T any](ctx context.Context, s *Store, prefix string) (map[string]T, error) {
-	values, _, err := s.list(ctx, prefix)
+func mapJSON[T any](ctx context.Context, d *db, prefix string) (map[string]T, error) {
+	values, _, err := d.list(ctx, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -68,10 +68,10 @@ const changeAttempts = 16
 
 // changeJSON reads a key, lets change work on it, and writes it back when nobody
 // else did meanwhile; else it starts again. found says whether there was one.
-func changeJSON[T any](ctx context.Context, s *Store, name string, change func(v *T, found bool) error, extra ...clientv3.Cmp) (T, error) {
+func changeJSON[T any](ctx context.Context, d *db, name string, change func(v *T, found bool) error, extra ...clientv3.Cmp) (T, error) {
 	var zero T
 	for range changeAttempts {
-		old, err := s.get(ctx, name)
+		old, err := d.get(ctx, name)
 		if err != nil {
 			return zero, err
 		}
@@ -86,7 +86,7 @@ func changeJSON[T any](ctx context.Context, s *Store, name string, change func(v
 		if err != nil {
 			return zero, fmt.Errorf("store: %s: %w", name, err)
 		}
-		ok, err := s.commit(ctx, "write "+name, append([]clientv3.Cmp{s.unchanged(old)}, extra...), s.put(name, data))
+		ok, err := d.commit(ctx, "write "+name, append([]clientv3.Cmp{d.unchanged(old)}, extra...), d.put(name, data))
 		if err != nil {
 			return zero, err
 		}

@@ -2,6 +2,8 @@ package store
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,14 +22,14 @@ const (
 	lockTTL = 10 * time.Second
 )
 
-// Holder is who holds the run lock.
-type Holder struct {
+// LockHolder is who holds the run lock.
+type LockHolder struct {
 	// By is the person or certificate that asked: admin@laptop.
 	By string `json:"by"`
 	// Controller is the controller that works for them.
 	Controller string `json:"controller"`
-	// Life differs between two starts of one controller.
-	Life string `json:"life"`
+	// Instance differs between two starts of one controller.
+	Instance string `json:"life"`
 	// Since is when it was taken.
 	Since time.Time `json:"since"`
 }
@@ -38,7 +40,7 @@ var ErrLockLost = errdefs.Errorf(errdefs.ErrBusy, "the run lock was lost, so ano
 
 // Lock is the right to carry out a run. There is one per fleet.
 type Lock struct {
-	s       *Store
+	db      *db
 	lease   clientv3.LeaseID
 	created int64
 	lost    chan struct{}
@@ -46,29 +48,32 @@ type Lock struct {
 	once    sync.Once
 }
 
-// Lock takes the run lock, or is ErrBusy and says who has it since when. A lock
+// LockTable holds the run lock.
+type LockTable struct{ db *db }
+
+// Acquire takes the run lock, or is ErrBusy and says who has it since when. A lock
 // left by an earlier life of this same controller is taken over: that life is
 // gone, and the fence keeps what it may still have sent from counting.
-func (s *Store) Lock(ctx context.Context, by string, now time.Time) (*Lock, error) {
-	holder := Holder{By: by, Controller: s.name, Life: s.life, Since: now.UTC()}
+func (t LockTable) Acquire(ctx context.Context, by string, now time.Time) (*Lock, error) {
+	holder := LockHolder{By: by, Controller: t.db.controller, Instance: t.db.instance, Since: now.UTC()}
 	data, err := json.Marshal(holder)
 	if err != nil {
 		return nil, fmt.Errorf("store: %w", err)
 	}
 	grantCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	lease, err := s.client.Grant(grantCtx, int64(lockTTL/time.Second))
+	lease, err := t.db.client.Grant(grantCtx, int64(lockTTL/time.Second))
 	if err != nil {
 		return nil, unavailable("take the run lock", err)
 	}
-	l := &Lock{s: s, lease: lease.ID, lost: make(chan struct{})}
+	l := &Lock{db: t.db, lease: lease.ID, lost: make(chan struct{})}
 	if err := l.take(ctx, data); err != nil {
 		l.revoke()
 		return nil, err
 	}
 	keep, stop := context.WithCancel(context.Background())
 	l.stop = stop
-	alive, err := s.client.KeepAlive(keep, lease.ID)
+	alive, err := t.db.client.KeepAlive(keep, lease.ID)
 	if err != nil {
 		stop()
 		l.revoke()
@@ -84,22 +89,22 @@ func (s *Store) Lock(ctx context.Context, by string, now time.Time) (*Lock, erro
 
 func (l *Lock) take(ctx context.Context, data []byte) error {
 	for range changeAttempts {
-		old, err := l.s.get(ctx, lockKey)
+		old, err := l.db.get(ctx, lockKey)
 		if err != nil {
 			return err
 		}
 		if old.rev != 0 {
-			var h Holder
+			var h LockHolder
 			if err := json.Unmarshal(old.data, &h); err != nil {
 				return fmt.Errorf("store: the run lock: %w", err)
 			}
-			if h.Controller != l.s.name || h.Life == l.s.life {
-				return busy(h)
+			if h.Controller != l.db.controller || h.Instance == l.db.instance {
+				return busyError(h)
 			}
 		}
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
-		resp, err := l.s.client.Txn(ctx).If(l.s.unchanged(old)).Then(
-			clientv3.OpPut(l.s.key(lockKey), string(data), clientv3.WithLease(l.lease))).Commit()
+		resp, err := l.db.client.Txn(ctx).If(l.db.unchanged(old)).Then(
+			clientv3.OpPut(l.db.key(lockKey), string(data), clientv3.WithLease(l.lease))).Commit()
 		cancel()
 		if err != nil {
 			return unavailable("take the run lock", err)
@@ -112,14 +117,14 @@ func (l *Lock) take(ctx context.Context, data []byte) error {
 	return errdefs.Errorf(errdefs.ErrBusy, "another run is just starting; try again")
 }
 
-func busy(h Holder) error {
+func busyError(h LockHolder) error {
 	return errdefs.Errorf(errdefs.ErrBusy, "another run is still running, started by %s at %s (%s); to watch it: hlctl runs follow",
 		h.By, h.Since.Local().Format("15:04:05"), h.Controller)
 }
 
-// Held tells who holds the run lock; ok is false when nobody does.
-func (s *Store) Held(ctx context.Context) (h Holder, ok bool, err error) {
-	return getJSON[Holder](ctx, s, lockKey)
+// Holder tells who holds the run lock; ok is false when nobody does.
+func (t LockTable) Holder(ctx context.Context) (h LockHolder, ok bool, err error) {
+	return getJSON[LockHolder](ctx, t.db, lockKey)
 }
 
 // Lost is closed when the lock is no longer held: nothing new may start then.
@@ -127,7 +132,7 @@ func (l *Lock) Lost() <-chan struct{} { return l.lost }
 
 // held is the condition that the lock is still this one.
 func (l *Lock) held() clientv3.Cmp {
-	return clientv3.Compare(clientv3.ModRevision(l.s.key(lockKey)), "=", l.created)
+	return clientv3.Compare(clientv3.ModRevision(l.db.key(lockKey)), "=", l.created)
 }
 
 // Unlock gives the lock back. It may be called more than once.
@@ -142,11 +147,33 @@ func (l *Lock) Unlock() {
 func (l *Lock) revoke() {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
-	if _, err := l.s.client.Revoke(ctx, l.lease); err != nil && !errors.Is(err, context.Canceled) {
-		l.s.log.Warn("run lock not released, it expires by itself", "error", err, "after", lockTTL)
+	if _, err := l.db.client.Revoke(ctx, l.lease); err != nil && !errors.Is(err, context.Canceled) {
+		l.db.log.Warn("run lock not released, it expires by itself", "error", err, "after", lockTTL)
 	}
 }
 
-func deleteOp(key string, opts ...clientv3.OpOption) clientv3.Op {
-	return clientv3.OpDelete(key, opts...)
+// guard adds the condition that the lock is held; a nil lock adds none.
+func (l *Lock) guard(cmps ...clientv3.Cmp) []clientv3.Cmp {
+	if l == nil {
+		return cmps
+	}
+	return append(cmps, l.held())
+}
+
+func (l *Lock) isLost() bool {
+	if l == nil {
+		return false
+	}
+	select {
+	case <-l.lost:
+		return true
+	default:
+		return false
+	}
+}
+
+func newInstanceID() string {
+	b := make([]byte, 8)
+	_, _ = rand.Read(b) // does not fail since Go 1.24
+	return hex.EncodeToString(b)
 }

@@ -9,8 +9,8 @@ import (
 type Incident struct {
 	// Since is when it began.
 	Since time.Time `json:"since"`
-	// Well is since when all is well again; zero while it is not.
-	Well time.Time `json:"well,omitzero"`
+	// Resolved is since when all is well again; zero while it is not.
+	Resolved time.Time `json:"well,omitzero"`
 	// Urgent ones are told in quiet hours too.
 	Urgent bool `json:"urgent,omitempty"`
 }
@@ -29,21 +29,24 @@ type Notice struct {
 type Notices struct {
 	Open  map[string]Incident `json:"open,omitempty"`
 	Queue []Notice            `json:"queue,omitempty"`
-	// Held are services that get nothing before that time: somebody is sending to them, or they
+	// BlockedUntil are services that get nothing before that time: somebody is sending to them, or they
 	// did not take the last notice. So notices arrive in their order.
-	Held map[string]time.Time `json:"held,omitempty"`
+	BlockedUntil map[string]time.Time `json:"held,omitempty"`
 	// Last is the ID of the newest notice.
 	Last int64 `json:"last,omitempty"`
 }
 
-// ChangeNotices changes the notices. change is called again when another controller was faster.
-func (s *Store) ChangeNotices(ctx context.Context, change func(*Notices)) (Notices, error) {
-	return changeJSON(ctx, s, "notices", func(n *Notices, _ bool) error {
+// NoticeTable holds the open incidents and the queue of notifications.
+type NoticeTable struct{ db *db }
+
+// Change changes the notices. change is called again when another controller was faster.
+func (t NoticeTable) Change(ctx context.Context, change func(*Notices)) (Notices, error) {
+	return changeJSON(ctx, t.db, "notices", func(n *Notices, _ bool) error {
 		if n.Open == nil {
 			n.Open = make(map[string]Incident)
 		}
-		if n.Held == nil {
-			n.Held = make(map[string]time.Time)
+		if n.BlockedUntil == nil {
+			n.BlockedUntil = make(map[string]time.Time)
 		}
 		change(n)
 		return nil

@@ -29,20 +29,23 @@ type Session struct {
 	rev int64
 }
 
-// PutSession remembers a session: a new one, or one as it was read with a change. It says no when
+// SessionTable holds the sessions of the dashboard.
+type SessionTable struct{ db *db }
+
+// Put remembers a session: a new one, or one as it was read with a change. It says no when
 // somebody else changed or revoked it meanwhile.
-func (s *Store) PutSession(ctx context.Context, session Session) (ok bool, err error) {
+func (t SessionTable) Put(ctx context.Context, session Session) (ok bool, err error) {
 	data, err := json.Marshal(session)
 	if err != nil {
 		return false, fmt.Errorf("store: %w", err)
 	}
 	key := sessionsPrefix + session.ID
-	return s.commit(ctx, "write a session", []clientv3.Cmp{s.unchanged(value{key: key, rev: session.rev})}, s.put(key, data))
+	return t.db.commit(ctx, "write a session", []clientv3.Cmp{t.db.unchanged(value{key: key, rev: session.rev})}, t.db.put(key, data))
 }
 
-// Session returns the session with that id, or ErrNotFound.
-func (s *Store) Session(ctx context.Context, id string) (Session, error) {
-	v, err := s.get(ctx, sessionsPrefix+id)
+// Get returns the session with that id, or ErrNotFound.
+func (t SessionTable) Get(ctx context.Context, id string) (Session, error) {
+	v, err := t.db.get(ctx, sessionsPrefix+id)
 	if err != nil {
 		return Session{}, err
 	}
@@ -61,9 +64,9 @@ func readSession(v value) (Session, error) {
 	return session, nil
 }
 
-// Sessions returns all sessions.
-func (s *Store) Sessions(ctx context.Context) ([]Session, error) {
-	values, _, err := s.list(ctx, sessionsPrefix)
+// All returns all sessions.
+func (t SessionTable) All(ctx context.Context) ([]Session, error) {
+	values, _, err := t.db.list(ctx, sessionsPrefix)
 	if err != nil {
 		return nil, err
 	}
@@ -78,8 +81,8 @@ func (s *Store) Sessions(ctx context.Context) ([]Session, error) {
 	return all, nil
 }
 
-// DropSession forgets a session.
-func (s *Store) DropSession(ctx context.Context, id string) error {
-	_, err := s.commit(ctx, "forget a session", nil, deleteOp(s.key(sessionsPrefix+id)))
+// Forget forgets a session.
+func (t SessionTable) Forget(ctx context.Context, id string) error {
+	_, err := t.db.commit(ctx, "forget a session", nil, deleteOp(t.db.key(sessionsPrefix+id)))
 	return err
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Snapshots is what is remembered of the etcd snapshots.
-type Snapshots struct {
+// SnapshotStatus is what is remembered of the etcd snapshots.
+type SnapshotStatus struct {
 	// Name is that of the last one, At when it was taken, and Hosts who has it.
 	Name  string    `json:"name,omitempty"`
 	At    time.Time `json:"at,omitzero"`
@@ -18,17 +18,20 @@ type Snapshots struct {
 	Tried  time.Time `json:"tried,omitzero"`
 }
 
-// Snapshots is empty when none was ever taken.
-func (s *Store) Snapshots(ctx context.Context) (snapshots Snapshots, err error) {
-	snapshots, _, err = getJSON[Snapshots](ctx, s, "snapshots")
+// SnapshotTable holds the status of the etcd snapshots of the k3s cluster.
+type SnapshotTable struct{ db *db }
+
+// Get is empty when none was ever taken.
+func (t SnapshotTable) Get(ctx context.Context) (snapshots SnapshotStatus, err error) {
+	snapshots, _, err = getJSON[SnapshotStatus](ctx, t.db, "snapshots")
 	return snapshots, err
 }
 
-// PutSnapshots remembers them.
-func (s *Store) PutSnapshots(ctx context.Context, snapshots Snapshots) error {
+// Put remembers them.
+func (t SnapshotTable) Put(ctx context.Context, snapshots SnapshotStatus) error {
 	data, err := json.Marshal(snapshots)
 	if err != nil {
 		return fmt.Errorf("store: snapshots: %w", err)
 	}
-	return s.putHeld(ctx, nil, "snapshots", data)
+	return t.db.putHeld(ctx, nil, "snapshots", data)
 }

@@ -6,15 +6,18 @@ import (
 	"time"
 )
 
-// StepTimes are how long kinds of steps took in earlier runs.
-func (s *Store) StepTimes(ctx context.Context) (map[string]time.Duration, error) {
-	times, _, err := getJSON[map[string]time.Duration](ctx, s, "step-times")
+// StepTimeTable holds how long each kind of step took in earlier runs.
+type StepTimeTable struct{ db *db }
+
+// All are how long kinds of steps took in earlier runs.
+func (t StepTimeTable) All(ctx context.Context) (map[string]time.Duration, error) {
+	times, _, err := getJSON[map[string]time.Duration](ctx, t.db, "step-times")
 	return times, err
 }
 
-// AddStepTimes replaces the times of these kinds, and keeps all others.
-func (s *Store) AddStepTimes(ctx context.Context, times map[string]time.Duration) error {
-	_, err := changeJSON(ctx, s, "step-times", func(all *map[string]time.Duration, found bool) error {
+// Add replaces the times of these kinds, and keeps all others.
+func (t StepTimeTable) Add(ctx context.Context, times map[string]time.Duration) error {
+	_, err := changeJSON(ctx, t.db, "step-times", func(all *map[string]time.Duration, found bool) error {
 		if !found {
 			*all = make(map[string]time.Duration)
 		}

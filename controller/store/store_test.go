@@ -37,7 +37,7 @@ func open(t *testing.T, dir string) *store.Store {
 
 func lock(t *testing.T, s *store.Store) *store.Lock {
 	t.Helper()
-	l, err := s.Lock(t.Context(), "admin@laptop", noon)
+	l, err := s.RunLock.Acquire(t.Context(), "admin@laptop", noon)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestWhatWasWrittenIsThereAfterARestart(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
 	s := open(t, dir)
 	l := lock(t, s)
-	guest, err := s.ChangeGuest(ctx, l, "k3s-1", func(g *records.Guest) error {
+	guest, err := s.Guests.Change(ctx, l, "k3s-1", func(g *records.Guest) error {
 		g.Host, g.VMID, g.UUID, g.MACs = "pve1", 201, "u-1", []string{"BC:24:11:00:00:01"}
 		return nil
 	})
@@ -60,13 +60,13 @@ func TestWhatWasWrittenIsThereAfterARestart(t *testing.T) {
 	host := store.Host{Seen: noon, State: 1, Since: noon, VMIDs: []int32{100, 201}}
 	text := store.Spec{Name: "homelab.yaml", Text: []byte("name: x\n"), By: "admin@laptop", At: noon}
 	for _, err := range []error{
-		s.PutCluster(ctx, l, cluster), s.PutHost(ctx, "pve1", host), s.PutSpec(ctx, l, text),
+		s.Cluster.Put(ctx, l, cluster), s.Hosts.Put(ctx, "pve1", host), s.Specs.Put(ctx, l, text),
 	} {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	epoch, err := s.RaiseEpoch(ctx, 0)
+	epoch, err := s.Epoch.Raise(ctx, 0)
 	if err != nil || epoch != 1 {
 		t.Fatalf("first epoch %d, %v", epoch, err)
 	}
@@ -74,19 +74,19 @@ func TestWhatWasWrittenIsThereAfterARestart(t *testing.T) {
 
 	s = open(t, dir)
 	defer s.Close()
-	if guests, err := s.Guests(ctx); err != nil || !cmp.Equal(guests, map[string]records.Guest{"k3s-1": guest}) {
+	if guests, err := s.Guests.All(ctx); err != nil || !cmp.Equal(guests, map[string]records.Guest{"k3s-1": guest}) {
 		t.Errorf("guests %v, %v", guests, err)
 	}
-	if c, err := s.Cluster(ctx); err != nil || c.GetCaHash() != "abc" {
+	if c, err := s.Cluster.Get(ctx); err != nil || c.GetCaHash() != "abc" {
 		t.Errorf("cluster %v, %v", c, err)
 	}
-	if hosts, err := s.Hosts(ctx); err != nil || !cmp.Equal(hosts["pve1"], host) {
+	if hosts, err := s.Hosts.All(ctx); err != nil || !cmp.Equal(hosts["pve1"], host) {
 		t.Errorf("hosts %v, %v", hosts, err)
 	}
-	if got, ok, err := s.Spec(ctx); err != nil || !ok || !cmp.Equal(got, text) {
+	if got, ok, err := s.Specs.Last(ctx); err != nil || !ok || !cmp.Equal(got, text) {
 		t.Errorf("spec %v %v %v", got, ok, err)
 	}
-	if epoch, err := s.RaiseEpoch(ctx, 9); err != nil || epoch != 9 {
+	if epoch, err := s.Epoch.Raise(ctx, 9); err != nil || epoch != 9 {
 		t.Errorf("epoch raised to what agents have seen: %d, %v", epoch, err)
 	}
 }
@@ -98,7 +98,7 @@ func TestTheStoreStartsAfterItWasCutOff(t *testing.T) {
 	for life := range 4 {
 		s := open(t, dir)
 		for i := range 120 {
-			if err := s.PutHost(t.Context(), "pve1", store.Host{Seen: noon, VMIDs: []int32{int32(life), int32(i)}}); err != nil {
+			if err := s.Hosts.Put(t.Context(), "pve1", store.Host{Seen: noon, VMIDs: []int32{int32(life), int32(i)}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -111,7 +111,7 @@ func TestTheStoreStartsAfterItWasCutOff(t *testing.T) {
 	}
 	s := open(t, dir)
 	defer s.Close()
-	if hosts, err := s.Hosts(t.Context()); err != nil || !slices.Equal(hosts["pve1"].VMIDs, []int32{3, 119}) {
+	if hosts, err := s.Hosts.All(t.Context()); err != nil || !slices.Equal(hosts["pve1"].VMIDs, []int32{3, 119}) {
 		t.Errorf("%+v, %v", hosts, err)
 	}
 }
@@ -162,24 +162,24 @@ func TestOneRunAtATime(t *testing.T) {
 	s := open(t, t.TempDir())
 	defer s.Close()
 	first := lock(t, s)
-	_, err := s.Lock(t.Context(), "cron@nas", noon)
+	_, err := s.RunLock.Acquire(t.Context(), "cron@nas", noon)
 	if !errors.Is(err, errdefs.ErrBusy) || !strings.Contains(err.Error(), "admin@laptop") {
 		t.Fatalf("second lock: %v", err)
 	}
 	first.Unlock()
 	first.Unlock()
-	second, err := s.Lock(t.Context(), "cron@nas", noon)
+	second, err := s.RunLock.Acquire(t.Context(), "cron@nas", noon)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer second.Unlock()
 
 	// What the first run still tries to write after it lost the lock is refused.
-	_, err = s.ChangeGuest(t.Context(), first, "k3s-1", func(*records.Guest) error { return nil })
+	_, err = s.Guests.Change(t.Context(), first, "k3s-1", func(*records.Guest) error { return nil })
 	if !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("write without the lock: %v", err)
 	}
-	if _, err := s.BeginRun(t.Context(), first, "admin@laptop", "apply", noon); !errors.Is(err, errdefs.ErrBusy) {
+	if _, err := s.Runs.Begin(t.Context(), first, "admin@laptop", "apply", noon); !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("run without the lock: %v", err)
 	}
 }
@@ -188,7 +188,7 @@ func TestALockLeftByAKilledControllerIsFree(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir)
 	l := lock(t, s)
-	run, err := s.BeginRun(t.Context(), l, "admin@laptop", "apply", noon)
+	run, err := s.Runs.Begin(t.Context(), l, "admin@laptop", "apply", noon)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,14 +196,14 @@ func TestALockLeftByAKilledControllerIsFree(t *testing.T) {
 
 	s = open(t, dir)
 	defer s.Close()
-	if err := s.Interrupt(t.Context(), noon.Add(time.Minute)); err != nil {
+	if err := s.Runs.MarkInterrupted(t.Context(), noon.Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	got, err := s.Run(t.Context(), run.GetRun())
+	got, err := s.Runs.Get(t.Context(), run.GetRun())
 	if err != nil || got.GetState() != store.StateInterrupted {
 		t.Errorf("the killed controller's run: %v, %v", got, err)
 	}
-	next, err := s.BeginRun(t.Context(), lock(t, s), "admin@laptop", "apply", noon)
+	next, err := s.Runs.Begin(t.Context(), lock(t, s), "admin@laptop", "apply", noon)
 	if err != nil || next.GetRun() != run.GetRun()+1 {
 		t.Errorf("next run: %v, %v", next, err)
 	}
@@ -214,7 +214,7 @@ func TestAGenerationNeverComesBack(t *testing.T) {
 	defer s.Close()
 	ctx := t.Context()
 	set := func(n int32) error {
-		_, err := s.ChangeGuest(ctx, nil, "k3s-1", func(g *records.Guest) error { g.Generation = n; return nil })
+		_, err := s.Guests.Change(ctx, nil, "k3s-1", func(g *records.Guest) error { g.Generation = n; return nil })
 		return err
 	}
 	if err := set(3); err != nil {
@@ -223,10 +223,10 @@ func TestAGenerationNeverComesBack(t *testing.T) {
 	if err := set(2); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("back to generation 2: %v", err)
 	}
-	if err := s.ForgetGuest(ctx, nil, "k3s-1"); err != nil {
+	if err := s.Guests.Forget(ctx, nil, "k3s-1"); err != nil {
 		t.Fatal(err)
 	}
-	g, err := s.ChangeGuest(ctx, nil, "k3s-1", func(*records.Guest) error { return nil })
+	g, err := s.Guests.Change(ctx, nil, "k3s-1", func(*records.Guest) error { return nil })
 	if err != nil || g.Generation != 4 {
 		t.Errorf("after it was forgotten: %+v, %v", g, err)
 	}
@@ -238,7 +238,7 @@ func TestConcurrentChangesAreAllKept(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range 4 {
 		wg.Go(func() {
-			_, err := s.ChangeGuest(t.Context(), nil, "k3s-1", func(g *records.Guest) error {
+			_, err := s.Guests.Change(t.Context(), nil, "k3s-1", func(g *records.Guest) error {
 				g.Addresses = append(g.Addresses, fmt.Sprint(i))
 				return nil
 			})
@@ -248,7 +248,7 @@ func TestConcurrentChangesAreAllKept(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if g, err := s.Guests(t.Context()); err != nil || len(g["k3s-1"].Addresses) != 4 {
+	if g, err := s.Guests.All(t.Context()); err != nil || len(g["k3s-1"].Addresses) != 4 {
 		t.Errorf("%+v, %v", g, err)
 	}
 }
@@ -262,12 +262,12 @@ func TestARunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
 	defer s.Close()
 	ctx := t.Context()
 	l := lock(t, s)
-	run, err := s.BeginRun(ctx, l, "admin@laptop", "apply", noon)
+	run, err := s.Runs.Begin(ctx, l, "admin@laptop", "apply", noon)
 	if err != nil {
 		t.Fatal(err)
 	}
 	progress := homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS
-	if err := s.AppendEvents(ctx, run.GetRun(), 0, "a", []*homelabv1.Event{event(0, progress), event(1, progress)}); err != nil {
+	if err := s.Events.Append(ctx, run.GetRun(), 0, "a", []*homelabv1.Event{event(0, progress), event(1, progress)}); err != nil {
 		t.Fatal(err)
 	}
 	var got []string
@@ -278,7 +278,7 @@ func TestARunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
 	}
 	done := make(chan end)
 	go func() {
-		r, err := s.Follow(ctx, run.GetRun(), true, func(e *homelabv1.Event) error {
+		r, err := s.Events.Follow(ctx, run.GetRun(), true, func(e *homelabv1.Event) error {
 			got = append(got, e.GetText())
 			seen <- struct{}{}
 			return nil
@@ -289,11 +289,11 @@ func TestARunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
 	<-seen
 	call := event(2, homelabv1.EventKind_EVENT_KIND_CALL)
 	call.Call = &homelabv1.Call{Program: "qm", Args: []string{"create"}, Mutating: true}
-	if err := s.AppendEvents(ctx, run.GetRun(), 2, "admin@laptop", []*homelabv1.Event{call}); err != nil {
+	if err := s.Events.Append(ctx, run.GetRun(), 2, "admin@laptop", []*homelabv1.Event{call}); err != nil {
 		t.Fatal(err)
 	}
 	run.State = store.StateDone
-	if err := s.PutRun(ctx, l, run); err != nil {
+	if err := s.Runs.Put(ctx, l, run); err != nil {
 		t.Fatal(err)
 	}
 	e := <-done
@@ -303,7 +303,7 @@ func TestARunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
 	if want := []string{"0", "1", "2"}; !cmp.Equal(got, want) {
 		t.Errorf("followed %v", got)
 	}
-	audit, err := s.Audit(ctx, 1, 1)
+	audit, err := s.Events.MutatingCalls(ctx, 1, 1)
 	if err != nil || len(audit) != 1 || audit[0].Program != "qm" || audit[0].By != "admin@laptop" {
 		t.Errorf("audit %+v, %v", audit, err)
 	}
@@ -315,28 +315,28 @@ func TestOldRunsAreDropped(t *testing.T) {
 	ctx := t.Context()
 	l := lock(t, s)
 	for i := range 103 {
-		run, err := s.BeginRun(ctx, l, "a", "apply", noon)
+		run, err := s.Runs.Begin(ctx, l, "a", "apply", noon)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.AppendEvents(ctx, run.GetRun(), 0, "a", []*homelabv1.Event{event(i, homelabv1.EventKind_EVENT_KIND_NOTE)}); err != nil {
+		if err := s.Events.Append(ctx, run.GetRun(), 0, "a", []*homelabv1.Event{event(i, homelabv1.EventKind_EVENT_KIND_NOTE)}); err != nil {
 			t.Fatal(err)
 		}
 		run.State = store.StateDone
-		if err := s.PutRun(ctx, l, run); err != nil {
+		if err := s.Runs.Put(ctx, l, run); err != nil {
 			t.Fatal(err)
 		}
 	}
-	runs, err := s.Runs(ctx, 1000)
+	runs, err := s.Runs.Latest(ctx, 1000)
 	if err != nil || len(runs) != 100 || runs[0].GetRun() != 103 {
 		t.Fatalf("%d runs kept, %v", len(runs), err)
 	}
-	if _, err := s.Run(ctx, 3); !errors.Is(err, errdefs.ErrNotFound) {
+	if _, err := s.Runs.Get(ctx, 3); !errors.Is(err, errdefs.ErrNotFound) {
 		t.Errorf("run 3: %v", err)
 	}
 	var events int
 	for n := int64(1); n <= 103; n++ {
-		if _, err := s.Follow(ctx, n, false, func(*homelabv1.Event) error { events++; return nil }); err != nil && n > 3 {
+		if _, err := s.Events.Follow(ctx, n, false, func(*homelabv1.Event) error { events++; return nil }); err != nil && n > 3 {
 			t.Fatal(err)
 		}
 	}
@@ -348,13 +348,13 @@ func TestOldRunsAreDropped(t *testing.T) {
 func TestAFollowerThatGoesAwayEnds(t *testing.T) {
 	s := open(t, t.TempDir())
 	defer s.Close()
-	run, err := s.BeginRun(t.Context(), lock(t, s), "a", "apply", noon)
+	run, err := s.Runs.Begin(t.Context(), lock(t, s), "a", "apply", noon)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := s.Follow(ctx, run.GetRun(), true, func(*homelabv1.Event) error { return nil }); err == nil {
+	if _, err := s.Events.Follow(ctx, run.GetRun(), true, func(*homelabv1.Event) error { return nil }); err == nil {
 		t.Error("no error")
 	}
 }

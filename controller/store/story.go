@@ -11,15 +11,14 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
 // keepStory is how many entries of one guest's story are kept.
 const keepStory = 200
 
-// Entry is one line of a guest's story.
-type Entry struct {
+// StoryEntry is one line of a guest's story.
+type StoryEntry struct {
 	At time.Time `json:"at"`
 	// Kind is seen, planned, done, failed, skipped, refused or parked.
 	Kind string `json:"kind"`
@@ -34,14 +33,17 @@ type Entry struct {
 func storyPrefix(guest string) string       { return "why/" + guest + "/" }
 func storyKey(guest string, n int64) string { return fmt.Sprintf("%s%012d", storyPrefix(guest), n) }
 
-// AppendStory adds an entry to a guest's story. The oldest go.
-func (s *Store) AppendStory(ctx context.Context, guest string, e Entry) error {
+// StoryTable holds the story of each guest, which hlctl why prints.
+type StoryTable struct{ db *db }
+
+// Append adds an entry to a guest's story. The oldest go.
+func (t StoryTable) Append(ctx context.Context, guest string, e StoryEntry) error {
 	data, err := json.Marshal(e)
 	if err != nil {
 		return fmt.Errorf("store: story of %s: %w", guest, err)
 	}
 	for range changeAttempts {
-		last, _, err := s.list(ctx, storyPrefix(guest), clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend), clientv3.WithLimit(1))
+		last, _, err := t.db.list(ctx, storyPrefix(guest), clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend), clientv3.WithLimit(1))
 		if err != nil {
 			return err
 		}
@@ -53,11 +55,11 @@ func (s *Store) AppendStory(ctx context.Context, guest string, e Entry) error {
 			n++
 		}
 		key := storyKey(guest, n)
-		ops := []clientv3.Op{s.put(key, data)}
+		ops := []clientv3.Op{t.db.put(key, data)}
 		if n > keepStory {
-			ops = append(ops, deleteOp(s.key(storyPrefix(guest)), clientv3.WithRange(s.key(storyKey(guest, n-keepStory+1)))))
+			ops = append(ops, deleteOp(t.db.key(storyPrefix(guest)), clientv3.WithRange(t.db.key(storyKey(guest, n-keepStory+1)))))
 		}
-		ok, err := s.commit(ctx, "write "+key, []clientv3.Cmp{s.unchanged(value{key: key})}, ops...)
+		ok, err := t.db.commit(ctx, "write "+key, []clientv3.Cmp{t.db.unchanged(value{key: key})}, ops...)
 		if err != nil || ok {
 			return err
 		}
@@ -65,63 +67,17 @@ func (s *Store) AppendStory(ctx context.Context, guest string, e Entry) error {
 	return errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps writing the history of %s", guest)
 }
 
-// Story is a guest's story, the latest limit entries of it, oldest first; all
+// Latest is a guest's story, the latest limit entries of it, oldest first; all
 // that are kept with a limit of 0.
-func (s *Store) Story(ctx context.Context, guest string, limit int) ([]Entry, error) {
-	entries, err := listJSON[Entry](ctx, s, storyPrefix(guest))
+func (t StoryTable) Latest(ctx context.Context, guest string, limit int) ([]StoryEntry, error) {
+	entries, err := listJSON[StoryEntry](ctx, t.db, storyPrefix(guest))
 	if err != nil {
 		return nil, err
 	}
 	// What a run did is written down a little later than it was seen to be over.
-	slices.SortStableFunc(entries, func(a, b Entry) int { return a.At.Compare(b.At) })
+	slices.SortStableFunc(entries, func(a, b StoryEntry) int { return a.At.Compare(b.At) })
 	if limit > 0 && len(entries) > limit {
 		entries = entries[len(entries)-limit:]
 	}
 	return entries, nil
-}
-
-// Histories are since when each guest was seen as it is.
-func (s *Store) Histories(ctx context.Context) (map[string]plan.History, error) {
-	return mapJSON[plan.History](ctx, s, "history/")
-}
-
-// PutHistory remembers a guest's history; an empty one is forgotten.
-func (s *Store) PutHistory(ctx context.Context, guest string, h plan.History) error {
-	if len(h) == 0 {
-		_, err := s.commit(ctx, "forget the history of "+guest, nil, deleteOp(s.key("history/"+guest)))
-		return err
-	}
-	data, err := json.Marshal(h)
-	if err != nil {
-		return fmt.Errorf("store: history of %s: %w", guest, err)
-	}
-	return s.putHeld(ctx, nil, "history/"+guest, data)
-}
-
-// Pause is that all changes are paused.
-type Pause struct {
-	// By is who asked for it, At when, and Reason why; that may be empty.
-	By     string    `json:"by"`
-	Reason string    `json:"reason,omitempty"`
-	At     time.Time `json:"at"`
-}
-
-// Pause is the pause that is on; ok is false when there is none.
-func (s *Store) Pause(ctx context.Context) (p Pause, ok bool, err error) {
-	return getJSON[Pause](ctx, s, "pause")
-}
-
-// PutPause begins a pause. It needs no lock: it is how people stop a run.
-func (s *Store) PutPause(ctx context.Context, p Pause) error {
-	data, err := json.Marshal(p)
-	if err != nil {
-		return fmt.Errorf("store: pause: %w", err)
-	}
-	return s.putHeld(ctx, nil, "pause", data)
-}
-
-// EndPause ends it; one that is not there has ended.
-func (s *Store) EndPause(ctx context.Context) error {
-	_, err := s.commit(ctx, "end the pause", nil, deleteOp(s.key("pause")))
-	return err
 }

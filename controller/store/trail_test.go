@@ -15,22 +15,22 @@ func TestOnlyTheLatestOfTheAuditAreKept(t *testing.T) {
 	defer s.Close()
 	// As if so many had been written before; the first two are to go.
 	for n := int64(1); n <= 2; n++ {
-		if _, err := s.commit(ctx, "test", nil, s.put(trailKey(n), []byte(`{"who":"admin@old"}`)), s.put(openKey(n), []byte("controller-1"))); err != nil {
+		if _, err := s.db.commit(ctx, "test", nil, s.db.put(trailKey(n), []byte(`{"who":"admin@old"}`)), s.db.put(openKey(n), []byte("controller-1"))); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := s.commit(ctx, "test", nil, s.put(trailKey(keepTrail+1), []byte(`{"who":"admin@late"}`))); err != nil {
+	if _, err := s.db.commit(ctx, "test", nil, s.db.put(trailKey(keepAuditEntries+1), []byte(`{"who":"admin@late"}`))); err != nil {
 		t.Fatal(err)
 	}
-	n, err := s.AppendAct(ctx, Act{Who: "admin@now", Text: fmt.Sprint(1)})
-	if err != nil || n != keepTrail+2 {
+	n, err := s.Audit.Append(ctx, AuditEntry{Who: "admin@now", Text: fmt.Sprint(1)})
+	if err != nil || n != keepAuditEntries+2 {
 		t.Fatalf("%d, %v", n, err)
 	}
-	acts, err := s.Acts(ctx, keepTrail, time.Time{}, "")
+	acts, err := s.Audit.Latest(ctx, keepAuditEntries, time.Time{}, "")
 	if err != nil || len(acts) != 2 || acts[0].Who != "admin@now" || acts[1].Who != "admin@late" {
 		t.Errorf("%+v, %v", acts, err)
 	}
-	if open, _, err := s.list(ctx, openPrefix); err != nil || len(open) != 0 {
+	if open, _, err := s.db.list(ctx, openPrefix); err != nil || len(open) != 0 {
 		t.Errorf("%v, %v", open, err)
 	}
 }

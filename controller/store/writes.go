@@ -2,9 +2,9 @@ package store
 
 import "golang.org/x/sync/errgroup"
 
-// atOnce is how many writes run beside each other. etcd puts what comes together on the disk at once, which
+// maxParallelWrites is how many writes run beside each other. etcd puts what comes together on the disk at once, which
 // takes as long as for one.
-const atOnce = 32
+const maxParallelWrites = 32
 
 // Writes are writes of which none needs another one.
 type Writes struct{ group errgroup.Group }
@@ -12,7 +12,7 @@ type Writes struct{ group errgroup.Group }
 // NewWrites begins some.
 func NewWrites() *Writes {
 	w := &Writes{}
-	w.group.SetLimit(atOnce)
+	w.group.SetLimit(maxParallelWrites)
 	return w
 }
 

@@ -1,0 +1,160 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// callTimeout bounds one call to etcd. A store that does not answer must end
+// a run in bounded time.
+const callTimeout = 5 * time.Second
+
+// db is the connection to etcd that all tables share. It keeps their keys below the fleet's prefix.
+type db struct {
+	client     *clientv3.Client
+	prefix     string
+	controller string // the name of this controller
+	instance   string // differs between two starts of the same controller
+	log        *slog.Logger
+	stop       func() // stops the embedded etcd; nil with an external etcd
+}
+
+func (d *db) close() {
+	_ = d.client.Close()
+	if d.stop != nil {
+		d.stop()
+	}
+}
+
+// value is one key's content; rev is 0 when there is none.
+type value struct {
+	key     string
+	data    []byte
+	rev     int64
+	readRev int64 // the store's revision when get read it
+}
+
+func (d *db) key(name string) string { return d.prefix + name }
+
+func (d *db) get(ctx context.Context, name string) (value, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	resp, err := d.client.Get(ctx, d.key(name))
+	if err != nil {
+		return value{}, unavailable("read "+name, err)
+	}
+	if len(resp.Kvs) == 0 {
+		return value{key: name, readRev: resp.Header.Revision}, nil
+	}
+	return value{key: name, data: resp.Kvs[0].Value, rev: resp.Kvs[0].ModRevision, readRev: resp.Header.Revision}, nil
+}
+
+// list reads all keys that begin with name, in their order, names without the
+// store's prefix.
+func (d *db) list(ctx context.Context, name string, opts ...clientv3.OpOption) ([]value, int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	resp, err := d.client.Get(ctx, d.key(name), append([]clientv3.OpOption{clientv3.WithPrefix()}, opts...)...)
+	if err != nil {
+		return nil, 0, unavailable("read "+name, err)
+	}
+	return d.values(resp), resp.Header.Revision, nil
+}
+
+func (d *db) values(resp *clientv3.GetResponse) []value {
+	values := make([]value, 0, len(resp.Kvs))
+	for _, kv := range resp.Kvs {
+		values = append(values, value{key: string(kv.Key)[len(d.prefix):], data: kv.Value, rev: kv.ModRevision})
+	}
+	return values
+}
+
+// between reads the keys from first up to, not including, end.
+func (d *db) between(ctx context.Context, first, end string) ([]value, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	resp, err := d.client.Get(ctx, d.key(first), clientv3.WithRange(d.key(end)))
+	if err != nil {
+		return nil, unavailable("read "+first, err)
+	}
+	return d.values(resp), nil
+}
+
+// commit does all of then when every condition of cmps holds; ok says whether.
+func (d *db) commit(ctx context.Context, what string, cmps []clientv3.Cmp, then ...clientv3.Op) (ok bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	resp, err := d.client.Txn(ctx).If(cmps...).Then(then...).Commit()
+	if err != nil {
+		return false, unavailable(what, err)
+	}
+	return resp.Succeeded, nil
+}
+
+// unchanged is the condition that v is still as it was read.
+func (d *db) unchanged(v value) clientv3.Cmp {
+	return clientv3.Compare(clientv3.ModRevision(d.key(v.key)), "=", v.rev)
+}
+
+func (d *db) put(name string, data []byte) clientv3.Op {
+	return clientv3.OpPut(d.key(name), string(data))
+}
+
+func (d *db) putMessage(ctx context.Context, lock *Lock, name string, m proto.Message) error {
+	data, err := marshal(m)
+	if err != nil {
+		return err
+	}
+	return d.putHeld(ctx, lock, name, data)
+}
+
+func (d *db) putHeld(ctx context.Context, lock *Lock, name string, data []byte) error {
+	ok, err := d.commit(ctx, "write "+name, lock.guard(), d.put(name, data))
+	if err == nil && !ok {
+		err = ErrLockLost
+	}
+	return err
+}
+
+func deleteOp(key string, opts ...clientv3.OpOption) clientv3.Op {
+	return clientv3.OpDelete(key, opts...)
+}
+
+func parseInt(v value) (int64, error) {
+	n, err := strconv.ParseInt(strings.TrimSpace(string(v.data)), 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("store: %s: %w", v.key, err)
+	}
+	return n, nil
+}
+
+func marshal(m proto.Message) ([]byte, error) {
+	data, err := protojson.Marshal(m)
+	if err != nil {
+		return nil, fmt.Errorf("store: %w", err)
+	}
+	return data, nil
+}
+
+// unmarshal passes over fields that a newer controller wrote: an older one must
+// still start.
+func unmarshal(data []byte, m proto.Message) error {
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, m); err != nil {
+		return fmt.Errorf("store: %w", err)
+	}
+	return nil
+}
+
+func unavailable(what string, err error) error {
+	return errdefs.Errorf(errdefs.ErrUnavailable, "store: %s: %w", what, err)
+}

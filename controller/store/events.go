@@ -1,0 +1,153 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// MutatingCall is one changing call for the audit log.
+type MutatingCall struct {
+	Time    time.Time `json:"time"`
+	Run     int64     `json:"run"`
+	By      string    `json:"by"`
+	Step    string    `json:"step"`
+	Guest   string    `json:"guest,omitempty"`
+	Host    string    `json:"host"`
+	Program string    `json:"program"`
+	Args    []string  `json:"args,omitempty"`
+	Exit    int32     `json:"exit"`
+	Error   string    `json:"error,omitempty"`
+}
+
+// EventTable holds the events of each run, and its mutating calls.
+type EventTable struct{ db *db }
+
+// Append writes events of a run in their order, the first as number from
+// (counted from 0), and an audit entry for each changing call among them. Who
+// asked for the run is by.
+func (t EventTable) Append(ctx context.Context, run, from int64, by string, events []*homelabv1.Event) error {
+	var ops []clientv3.Op
+	for i, e := range events {
+		data, err := marshal(e)
+		if err != nil {
+			return err
+		}
+		number := fmt.Sprintf("%08d", from+int64(i))
+		ops = append(ops, t.db.put(eventsPrefix(run)+number, data))
+		if call := e.GetCall(); e.GetKind() == homelabv1.EventKind_EVENT_KIND_CALL && call.GetMutating() {
+			entry, err := json.Marshal(MutatingCall{
+				Time: e.GetTime().AsTime(), Run: run, By: by, Step: e.GetStep(), Guest: e.GetGuest(), Host: e.GetHost(),
+				Program: call.GetProgram(), Args: call.GetArgs(), Exit: call.GetExit(), Error: call.GetError(),
+			})
+			if err != nil {
+				return fmt.Errorf("store: audit: %w", err)
+			}
+			ops = append(ops, t.db.put(callsPrefix(run)+number, entry))
+		}
+	}
+	for len(ops) > 0 {
+		n := min(len(ops), maxTxnOps)
+		if _, err := t.db.commit(ctx, "write events", nil, ops[:n]...); err != nil {
+			return err
+		}
+		ops = ops[n:]
+	}
+	return nil
+}
+
+// MutatingCalls is the changing calls of the runs from first to last, both included, in
+// their order.
+func (t EventTable) MutatingCalls(ctx context.Context, first, last int64) ([]MutatingCall, error) {
+	values, err := t.db.between(ctx, callsPrefix(first), callsPrefix(last+1))
+	if err != nil {
+		return nil, err
+	}
+	entries := make([]MutatingCall, 0, len(values))
+	for _, v := range values {
+		var a MutatingCall
+		if err := json.Unmarshal(v.data, &a); err != nil {
+			return nil, fmt.Errorf("store: %s: %w", v.key, err)
+		}
+		entries = append(entries, a)
+	}
+	return entries, nil
+}
+
+// Follow calls each for a run's events from the first, in order. With follow it
+// goes on until the run has ended; without, it ends with what there is. It
+// returns the record as it is then.
+func (t EventTable) Follow(ctx context.Context, run int64, follow bool, each func(*homelabv1.Event) error) (*controllerv1.RunRecord, error) {
+	record, err := RunTable{t.db}.Get(ctx, run)
+	if err != nil {
+		return nil, err
+	}
+	values, rev, err := t.db.list(ctx, eventsPrefix(run))
+	if err != nil {
+		return nil, err
+	}
+	if err := emitEvents(values, each); err != nil {
+		return nil, err
+	}
+	if !follow || record.GetState() != StateRunning {
+		return record, nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	// One watch over both prefixes, so that the end of the run is told after
+	// the events that were written before it.
+	watch := t.db.client.Watch(clientv3.WithRequireLeader(ctx), t.db.prefix, clientv3.WithPrefix(), clientv3.WithRev(rev+1), clientv3.WithFilterDelete())
+	if record, err = (RunTable{t.db}).Get(ctx, run); err != nil { // it may have ended between the two
+		return nil, err
+	}
+	for {
+		if record.GetState() != StateRunning {
+			values, _, err := t.db.list(ctx, eventsPrefix(run), clientv3.WithMinModRev(rev+1))
+			if err != nil {
+				return nil, err
+			}
+			return record, emitEvents(values, each)
+		}
+		resp, ok := <-watch
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		if !ok || resp.Err() != nil {
+			return nil, unavailable(fmt.Sprintf("follow run %d", run), resp.Err())
+		}
+		for _, e := range resp.Events {
+			v := value{key: strings.TrimPrefix(string(e.Kv.Key), t.db.prefix), data: e.Kv.Value}
+			switch {
+			case strings.HasPrefix(v.key, eventsPrefix(run)):
+				if err := emitEvents([]value{v}, each); err != nil {
+					return nil, err
+				}
+				rev = e.Kv.ModRevision
+			case v.key == runKey(run):
+				if err := unmarshal(v.data, record); err != nil {
+					return nil, err
+				}
+			}
+		}
+	}
+}
+
+func emitEvents(values []value, each func(*homelabv1.Event) error) error {
+	for _, v := range values {
+		e := new(homelabv1.Event)
+		if err := unmarshal(v.data, e); err != nil {
+			return err
+		}
+		if err := each(e); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,30 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan"
+)
+
+// HistoryTable holds since when each guest has shown its health signals.
+type HistoryTable struct{ db *db }
+
+// All are since when each guest was seen as it is.
+func (t HistoryTable) All(ctx context.Context) (map[string]plan.History, error) {
+	return mapJSON[plan.History](ctx, t.db, "history/")
+}
+
+// Put remembers a guest's history; an empty one is forgotten.
+func (t HistoryTable) Put(ctx context.Context, guest string, h plan.History) error {
+	if len(h) == 0 {
+		_, err := t.db.commit(ctx, "forget the history of "+guest, nil, deleteOp(t.db.key("history/"+guest)))
+		return err
+	}
+	data, err := json.Marshal(h)
+	if err != nil {
+		return fmt.Errorf("store: history of %s: %w", guest, err)
+	}
+	return t.db.putHeld(ctx, nil, "history/"+guest, data)
+}
