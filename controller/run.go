@@ -65,6 +65,7 @@ type run struct {
 	journal  *journal
 	times    stepTimes
 	dispatch *dispatch.Dispatcher
+	stopped  <-chan struct{} // closed when the run must start nothing new
 	// announced are guests that were said to be waited for.
 	announced map[string]bool
 
@@ -333,8 +334,11 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 	if err := r.rememberDrain(ctx, w, p.GetDrain()); err != nil {
 		return err
 	}
-	r.dispatch = dispatch.New(c.Fleet, r.req.sp, r.lock, fence, w, p, c.pace.poll, c.pace.gone)
-	r.dispatch.Emit, r.dispatch.Stopped = r.pass, ctx.Done()
+	r.stopped = ctx.Done()
+	r.dispatch = dispatch.New(dispatch.Config{
+		Fleet: c.Fleet, Spec: r.req.sp, State: w, Plan: p, Lock: r.lock, Fence: fence,
+		Emit: r.pass, Stopped: r.stopped, Poll: c.pace.poll, HostTimeout: c.pace.gone,
+	})
 	return nil
 }
 

@@ -63,16 +63,16 @@ func (r *run) step(s *homelabv1.Step) verdict {
 	span := r.span.Child("step "+action.Of(s.GetAction()).Phase, "step", s.GetId(), "guest", s.GetGuest(), "host", s.GetHost())
 	result, v := r.attempts(s, span)
 	span.End(v.err)
-	if err := r.dispatch.Tried(r.c.life, s, v.err); err != nil && v.err == nil {
+	if err := r.dispatch.Results.RecordAttempt(r.c.life, s, v.err); err != nil && v.err == nil {
 		v.err = err
 	}
 	if v.err == nil {
-		v.err = r.dispatch.Drained(r.c.life, s, result)
+		v.err = r.dispatch.Cordons.RecordDrain(r.c.life, s, result)
 	}
 	if v.err == nil {
-		v.err = r.dispatch.Learned(r.c.life, s, result.GetLearned())
+		v.err = r.dispatch.Results.Record(r.c.life, s, result.GetLearned())
 	}
-	r.dispatch.ImageEnded(s)
+	r.dispatch.Fetches.StepEnded(s)
 	lasted := r.c.Now().Sub(start)
 	took := durationpb.New(lasted)
 	if errors.Is(v.err, errGivenUp) {
@@ -100,7 +100,7 @@ func (r *run) step(s *homelabv1.Step) verdict {
 		// Nobody saw its unit stopped: its learner may be promoted this moment. The
 		// next join takes it back, once it is seen that nobody serves it.
 		r.c.Log.Info("the next run checks what the step left", "step", s.GetId())
-	} else if err := r.dispatch.RemoveFailedLearner(r.c.life, s); err != nil {
+	} else if err := r.dispatch.Learners.RemoveAfterFailedJoin(r.c.life, s); err != nil {
 		r.tell(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: "the etcd member of the failed join is not removed yet: " + err.Error()})
 	}
 	r.c.metrics.StepEnded(s.GetAction(), gauges.Failed, lasted)
@@ -180,7 +180,7 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agen
 		if e.GetOnlyWaits() {
 			go func() {
 				select {
-				case <-r.dispatch.Stopped:
+				case <-r.stopped:
 					giveUp(errGivenUp)
 				case <-ctx.Done():
 				}
@@ -189,7 +189,7 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agen
 		r.pass(e)
 	})
 	if err != nil {
-		r.dispatch.ImageBroke(ctx, s, err)
+		r.dispatch.Fetches.AttemptFailed(ctx, s, err)
 	}
 	switch {
 	case err == nil:
@@ -205,11 +205,11 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agen
 		return nil, v, false
 	}
 	select {
-	case <-r.dispatch.Stopped: // it ended, and trying again would begin it anew
+	case <-r.stopped: // it ended, and trying again would begin it anew
 		return nil, verdict{err: err}, false
 	default:
 	}
-	if !r.dispatch.Again(s, n) {
+	if !r.dispatch.ShouldRetry(s, n) {
 		return nil, verdict{err: err}, false
 	}
 	r.tell(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "trying again after: " + err.Error()})
@@ -234,7 +234,7 @@ func (r *run) call(ctx context.Context, s *homelabv1.Step, req *agentv1.RunReque
 // pass takes an agent's event. How a step begins and ends is told here and not
 // there: only here it is known whether it is tried again.
 func (r *run) pass(e *homelabv1.Event) {
-	r.dispatch.ImageEvent(e)
+	r.dispatch.Fetches.NoteEvent(e)
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED, homelabv1.EventKind_EVENT_KIND_STEP_DONE, homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
 		return

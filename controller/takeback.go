@@ -25,7 +25,7 @@ func (r *run) takeBack(w fleet.State, p *homelabv1.Plan) {
 		}
 	}
 	for _, drain := range p.GetSteps() {
-		s := r.dispatch.TakeBack(drain)
+		s := r.dispatch.Cordons.UncordonStep(drain)
 		if s == nil || r.did(s.GetGuest(), homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_LEAVE) || r.paused() != "" {
 			continue
 		}
@@ -77,7 +77,7 @@ func (r *run) uncordon(s *homelabv1.Step) {
 		r.stillCordoned(s, err)
 		return
 	}
-	if err := r.dispatch.TakenBack(ctx, s.GetGuest()); err != nil {
+	if err := r.dispatch.Cordons.Forget(ctx, s.GetGuest()); err != nil {
 		r.c.Log.Warn("cordon not forgotten", "guest", s.GetGuest(), "error", err)
 	}
 	if result.GetChanged() {

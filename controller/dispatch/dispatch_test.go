@@ -62,7 +62,7 @@ func TestARecreatedGuestIsTheSameMachineInTheNextGeneration(t *testing.T) {
 		{"another VM", ready, step("u-2", 3), "", records.Guest{}, errdefs.ErrRefused},
 		{"nobody remembered", records.Guest{Name: "k3s-1", Generation: 1}, step("u-1", 1), "", records.Guest{}, errdefs.ErrRefused},
 	} {
-		got, err := making(c.rec, c.step, c.drawn, later)
+		got, err := recordForCreate(c.rec, c.step, c.drawn, later)
 		if !errors.Is(err, c.err) || err == nil && !cmp.Equal(got, c.want) {
 			t.Errorf("%s: %v\n%s", c.name, err, cmp.Diff(c.want, got))
 		}
@@ -71,12 +71,12 @@ func TestARecreatedGuestIsTheSameMachineInTheNextGeneration(t *testing.T) {
 
 func TestANewGuestIsAnotherMachine(t *testing.T) {
 	gone := records.Guest{Name: "k3s-1", Generation: 4, Holder: records.Holder{VMID: 250, UUID: "h", Generation: 3}}
-	got, err := making(gone, &homelabv1.Step{Host: "pve1", Vmid: 201, Generation: 1}, "", fleettest.Noon)
+	got, err := recordForCreate(gone, &homelabv1.Step{Host: "pve1", Vmid: 201, Generation: 1}, "", fleettest.Noon)
 	if err != nil || got.UUID == "" || got.Generation != 4 || got.Holder != gone.Holder || !got.Began.Equal(fleettest.Noon) {
 		t.Errorf("one that was forgotten: %+v, %v", got, err)
 	}
 	old := records.Guest{Name: "k3s-1", Host: "pve2", VMID: 201, UUID: "u-1", Generation: 1, MACs: []string{"BC:24:11:00:00:01"}, MachineID: "m", Joined: true}
-	got, err = making(old, &homelabv1.Step{Host: "pve1", Vmid: 201, Generation: 2}, "", fleettest.Noon)
+	got, err = recordForCreate(old, &homelabv1.Step{Host: "pve1", Vmid: 201, Generation: 2}, "", fleettest.Noon)
 	if err != nil || got.UUID == "" || got.UUID == old.UUID || got.Joined || got.MachineID != "" || !cmp.Equal(got.MACs, old.MACs) {
 		t.Errorf("one that was on another host: %+v, %v", got, err)
 	}
@@ -104,7 +104,7 @@ func TestWhatAStepFoundOutIsRemembered(t *testing.T) {
 		{"addresses", homelabv1.Action_ACTION_ADOPT, records.Guest{}, &agentv1.Learned{Addresses: []string{"10.0.0.9/24"}, User: "debian"}, false, records.Guest{Addresses: []string{"10.0.0.9"}, User: "debian"}},
 	} {
 		got := c.before
-		learn(&got, c.action, c.found, c.member, fleettest.Noon)
+		recordLearned(&got, c.action, c.found, c.member, fleettest.Noon)
 		if !cmp.Equal(got, c.want) {
 			t.Errorf("%s:\n%s", c.name, cmp.Diff(c.want, got))
 		}
@@ -136,8 +136,7 @@ func TestAVMIsForcedToStopOnlyWhenNothingInItAnswers(t *testing.T) {
 		{"paused", paused, nil, true},
 		{"paused, and a person asks", paused, byPerson, true},
 	} {
-		d := &Dispatcher{state: fleet.State{Stored: fleet.Stored{Request: fleet.Request{Op: c.op}}}}
-		if got := d.force(step, c.w); got != c.want {
+		if got := forcesStop(step, c.w, c.op); got != c.want {
 			t.Errorf("%s: %t", c.name, got)
 		}
 	}
@@ -153,12 +152,13 @@ func TestLeftoversAreNamedOnlyByWhoClearsOrphans(t *testing.T) {
 	}
 	step := &homelabv1.Step{Id: "rollback/pve1/k3s-1", Action: homelabv1.Action_ACTION_ROLLBACK, Guest: "k3s-1", Host: "pve1", Vmid: 201, Uuid: "u"}
 	for op, named := range map[plan.OperationKind]bool{"": false, plan.OpRecreate: false, plan.OpClearOrphans: true} {
-		d := &Dispatcher{fleet: &fleet.Fleet{Signer: fleet.NewSigner(fleettest.Name, key)}, sp: sp, guests: map[string]records.Guest{}, allowed: map[string]bool{}}
-		d.state.Hosts = map[string]fleet.HostState{"pve1": {Observation: &homelabv1.Observation{Intents: []*homelabv1.Intent{{
+		r := &run{fleet: &fleet.Fleet{Signer: fleet.NewSigner(fleettest.Name, key)}, sp: sp}
+		d := &Dispatcher{run: r, preflight: &preflight{run: r}, subjects: &subjects{run: r, guests: newGuestRecords(r)}}
+		r.state.Hosts = map[string]fleet.HostState{"pve1": {Observation: &homelabv1.Observation{Intents: []*homelabv1.Intent{{
 			Identity: &homelabv1.Identity{Guest: "k3s-1", Vmid: 201, Uuid: "u", Generation: 1},
 		}}}}}
 		if op != "" {
-			d.state.Request.Op = &plan.Operation{Kind: op, Guest: "k3s-1"}
+			r.state.Request.Op = &plan.Operation{Kind: op, Guest: "k3s-1"}
 		}
 		req, err := d.Request(t.Context(), step)
 		if err != nil || req.GetNamed() != named {
@@ -169,17 +169,18 @@ func TestLeftoversAreNamedOnlyByWhoClearsOrphans(t *testing.T) {
 
 func TestFreshHardwareAddressesAreProxmoxsAndNobodyElses(t *testing.T) {
 	sp := fleettest.Parse(t, fleettest.Spec(2))
-	d := &Dispatcher{sp: sp, guests: map[string]records.Guest{}}
+	r := &run{sp: sp}
+	pool := &macPool{run: r, guests: newGuestRecords(r)}
 	form, seen := regexp.MustCompile(`^BC:24:11(:[0-9A-F]{2}){3}$`), map[string]bool{}
 	for i := range 500 {
-		mac := d.macs(sp.Guests["k3s-1"], records.Guest{})[0]
+		mac := pool.assign(sp.Guests["k3s-1"], records.Guest{})[0]
 		if !form.MatchString(mac) || seen[mac] {
 			t.Fatalf("address %q", mac)
 		}
 		seen[mac] = true
-		d.guests[fmt.Sprint(i)] = records.Guest{MACs: []string{mac}}
+		pool.guests.byName.set(fmt.Sprint(i), records.Guest{MACs: []string{mac}})
 	}
-	if got := d.macs(sp.Guests["k3s-1"], records.Guest{MACs: []string{"BC:24:11:AA:AA:AA"}}); got[0] != "BC:24:11:AA:AA:AA" {
+	if got := pool.assign(sp.Guests["k3s-1"], records.Guest{MACs: []string{"BC:24:11:AA:AA:AA"}}); got[0] != "BC:24:11:AA:AA:AA" {
 		t.Errorf("remembered address became %v", got)
 	}
 }
@@ -201,7 +202,7 @@ func TestAnAdoptedVMHasWhatItsEntryWants(t *testing.T) {
 		{"not a tag", vm(2, "a"), vm(2, "a", "b"), false},
 		{"not seen", nil, vm(2), false},
 	} {
-		if has(c.have, c.want, g) != c.is {
+		if hasOwnSettings(c.have, c.want, g) != c.is {
 			t.Error(c.name)
 		}
 	}

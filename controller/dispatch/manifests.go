@@ -2,34 +2,40 @@ package dispatch
 
 import (
 	"slices"
+	"sync/atomic"
 
-	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// withholdManifests leaves out, for a server that joins, the manifests with which it would delete objects. It gets
-// them with its next update. Once this run has updated a server, the objects are dealt with.
-func (d *Dispatcher) withholdManifests(guest string, want *homelabv1.K3SWant) {
+// manifests keeps a joining server from deleting objects of the cluster through its manifests.
+type manifests struct {
+	run           *run
+	withheld      lockedMap[[]string] // paths, by guest
+	serverUpdated atomic.Bool         // a server got the manifests of the Spec in this run
+}
+
+// withhold removes from want the manifests that would delete objects. The server gets them with its next update.
+// Once this run has updated a server, that update has dealt with the objects, and nothing is withheld.
+func (m *manifests) withhold(guest string, want *homelabv1.K3SWant) {
 	if !slices.ContainsFunc(want.GetFiles(), func(f *homelabv1.K3SFile) bool { return k3s.IsManifest(f.GetPath()) }) {
 		return
 	}
-	paths := plan.ShrinkingManifests(d.fleet.Want(d.sp, d.state), fleet.Seen(d.sp, d.state))
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.serverUpdated {
-		paths = nil
+	var paths []string
+	if !m.serverUpdated.Load() {
+		paths = plan.ShrinkingManifests(m.run.inputs(m.run.state))
 	}
-	d.withheld[guest] = paths
+	m.withheld.set(guest, paths)
 	want.Files = slices.DeleteFunc(want.GetFiles(), func(f *homelabv1.K3SFile) bool { return slices.Contains(paths, f.GetPath()) })
 }
 
-// forgetWithheld removes the manifests that a server did not get from its record. d.mu is held.
-func (d *Dispatcher) forgetWithheld(rec *records.Guest) {
-	for _, f := range d.sp.K3s.Files(k3s.Server) {
-		if slices.Contains(d.withheld[rec.Name], f.Path) {
+// omitWithheld removes from a server's record the manifests that the server did not get.
+func (m *manifests) omitWithheld(rec *records.Guest) {
+	withheld := m.withheld.get(rec.Name)
+	for _, f := range m.run.sp.K3s.Files(k3s.Server) {
+		if slices.Contains(withheld, f.Path) {
 			delete(rec.K3sFiles, f.Setting)
 		}
 	}

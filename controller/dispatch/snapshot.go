@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -18,93 +17,91 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// snapshot fills in the name that a new snapshot gets, and how many the host keeps.
-func (d *Dispatcher) snapshot(req *agentv1.RunRequest) {
-	req.KeepSnapshots = int32(d.sp.K3s.Snapshots.Keep) //nolint:gosec // checked by the Spec
-	switch op := d.state.Request.Op; {
-	case d.upgrades(req.GetStep().GetGuest()):
-		req.Snapshot = &homelabv1.Snapshot{Before: "upgrade"}
+// newSnapshot returns the name of a new etcd snapshot, or nil for a regular one, and how many snapshots the host
+// keeps.
+func newSnapshot(r *run, guest string) (snap *homelabv1.Snapshot, keep int32) {
+	keep = int32(r.sp.K3s.Snapshots.Keep) //nolint:gosec // checked by the Spec
+	switch op := r.state.Request.Op; {
+	case r.upgrades(guest):
+		snap = &homelabv1.Snapshot{Before: "upgrade"}
 	case op == nil:
 	case op.Kind == plan.OpDestroy:
-		req.Snapshot = &homelabv1.Snapshot{Before: "destroy"}
+		snap = &homelabv1.Snapshot{Before: "destroy"}
 	case op.Kind == plan.OpRestore:
-		req.Snapshot = &homelabv1.Snapshot{Before: "restore"}
-		req.KeepSnapshots = math.MaxInt32 // none may make room for this one: it may be the one that is restored
+		snap = &homelabv1.Snapshot{Before: "restore"}
+		keep = math.MaxInt32 // the oldest snapshot may be the one to restore
 	case op.Snapshot.GetName() != "":
-		req.Snapshot = &homelabv1.Snapshot{Name: op.Snapshot.GetName()}
+		snap = &homelabv1.Snapshot{Name: op.Snapshot.GetName()}
 	}
+	return snap, keep
 }
 
-// upgrades says whether the plan gives a guest another version of k3s.
-func (d *Dispatcher) upgrades(guest string) bool {
-	return slices.ContainsFunc(d.steps, func(s *homelabv1.Step) bool {
-		return s.GetGuest() == guest && action.Upgrades(s.GetChanges())
-	})
+// snapshotRef returns a snapshot without its host and path, which is how other hosts are asked for it.
+func snapshotRef(snap *homelabv1.Snapshot) *homelabv1.Snapshot {
+	ref := proto.CloneOf(snap)
+	ref.Host, ref.Path = "", ""
+	return ref
 }
 
-// snapshotTaken has a second host copy a new snapshot, and remembers who has it. The step has
-// done what it should also when nobody copies it, so that is only told.
-func (d *Dispatcher) snapshotTaken(ctx context.Context, s *homelabv1.Step, snap *homelabv1.Snapshot) error {
+// snapshots replicates new etcd snapshots.
+type snapshots struct {
+	run    *run
+	guests *guestRecords
+}
+
+// record has a second host copy a new snapshot, and stores which hosts have it. A failed copy is reported, but does
+// not fail the step.
+func (sn *snapshots) record(ctx context.Context, s *homelabv1.Step, snap *homelabv1.Snapshot) error {
 	if snap == nil {
 		return nil
 	}
+	r := sn.run
 	taken := store.SnapshotStatus{Name: snap.GetName(), At: snap.GetAt().AsTime(), Hosts: []string{s.GetHost()}}
 	err := errdefs.Errorf(errdefs.ErrUnavailable, "there is no other host that answers")
 	text := ""
-	for _, host := range d.sp.HostNames() {
-		if host == s.GetHost() || !d.sp.Hosts[host].Enabled || !fleet.Answers(d.state.Hosts[host]) {
+	for _, host := range r.sp.HostNames() {
+		if host == s.GetHost() || !r.sp.Hosts[host].Enabled || !fleet.Answers(r.state.Hosts[host]) {
 			continue
 		}
-		if err = d.copySnapshot(ctx, s, snap, host); err == nil {
+		if err = sn.copyTo(ctx, s, snap, host); err == nil {
 			taken.Hosts = append(taken.Hosts, host)
 			text = "a copy is on " + host
 			break
 		}
 		err = fmt.Errorf("%s: %w", host, err)
 	}
-	if err != nil && len(d.sp.HostNames()) > 1 {
+	if err != nil && len(r.sp.HostNames()) > 1 {
 		taken.Failed = "no second host has a copy: " + err.Error()
 		text = taken.Failed
 	}
 	if text != "" {
-		d.Emit(&homelabv1.Event{
+		r.emit(&homelabv1.Event{
 			Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Step: s.GetId(), Guest: s.GetGuest(), Host: s.GetHost(), Text: text,
 		})
 	}
-	d.Emit(&homelabv1.Event{
+	r.emit(&homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info", Step: s.GetId(), Host: s.GetHost(),
 		Text: "etcd snapshot " + taken.Name + " is kept on " + strings.Join(taken.Hosts, " and "),
 	})
-	return d.fleet.Store.Snapshots.Put(ctx, taken)
+	return r.fleet.Store.Snapshots.Put(ctx, taken)
 }
 
-// copySnapshot has one host copy a snapshot from the host that took it.
-func (d *Dispatcher) copySnapshot(ctx context.Context, s *homelabv1.Step, snap *homelabv1.Snapshot, host string) error {
+// copyTo has a host copy a snapshot from the host that took it.
+func (sn *snapshots) copyTo(ctx context.Context, s *homelabv1.Step, snap *homelabv1.Snapshot, host string) error {
+	r := sn.run
 	step := &homelabv1.Step{Id: action.Verb(s.GetAction()) + "/" + host + "/" + s.GetThrough(), Action: s.GetAction(), Host: host, Through: s.GetThrough()}
-	req := &agentv1.RunRequest{Fence: d.fence, Step: step, Snapshot: reference(snap), ImagePeers: d.peers([]string{s.GetHost()})}
-	d.mu.Lock()
-	rec := d.guests[s.GetThrough()]
-	d.mu.Unlock()
+	req := &agentv1.RunRequest{Fence: r.fence, Step: step, Snapshot: snapshotRef(snap), ImagePeers: r.peers([]string{s.GetHost()})}
 	var err error
-	if req.Through, err = d.fleet.Signer.GuestWant(d.sp, rec); err != nil {
+	if req.Through, err = r.guestWant(sn.guests.get(s.GetThrough())); err != nil {
 		return err
 	}
-	keep := new(agentv1.RunRequest)
-	d.snapshot(keep)
-	req.KeepSnapshots = keep.GetKeepSnapshots()
-	client, err := d.fleet.Agents.Client(host, d.fleet.AddressOf(host))
+	_, req.KeepSnapshots = newSnapshot(r, "")
+	client, err := r.agent(host)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, action.Deadline(req))
 	defer cancel()
-	_, err = fleet.RunStep(ctx, client, req, d.Emit)
+	_, err = fleet.RunStep(ctx, client, req, r.emit)
 	return err
-}
-
-// reference is a snapshot as other hosts are asked for it: its path is that of one host.
-func reference(snap *homelabv1.Snapshot) *homelabv1.Snapshot {
-	ref := proto.CloneOf(snap)
-	ref.Host, ref.Path = "", ""
-	return ref
 }

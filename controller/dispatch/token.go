@@ -2,7 +2,10 @@ package dispatch
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -10,34 +13,88 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// After k3s token rotate, only the server where it ran has the token that opens the cluster's keys.
+var errNoServer = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy, so nothing can join; see: hlctl k3s status")
 
-// serverToken reads the token from a server, and refuses one from before a rotation.
-func (d *Dispatcher) serverToken(ctx context.Context, sv fleet.Server) (k3s.Secret, error) {
-	token, err := d.fleet.Credentials(ctx, d.sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN)
-	if err == nil && k3s.TokenOutdated(k3s.TokenID(token), d.seen.TokenID) {
+// tokens reads the cluster's join token from its servers.
+type tokens struct {
+	run           *run
+	guests        *guestRecords
+	progress      *progress
+	servers       *servers
+	poll, timeout time.Duration
+}
+
+// optionalFor reports whether a guest can start k3s without a token, because it is a member that still has its data.
+func (t *tokens) optionalFor(guest string) bool {
+	return t.guests.get(guest).Joined && !t.progress.created.get(guest) && !t.run.recreated[guest]
+}
+
+// await reads the token for a joining guest. It retries until the timeout, because the agent on a server's host may
+// be restarting.
+func (t *tokens) await(ctx context.Context, joining string) (k3s.Secret, fleet.Server, error) {
+	now := t.run.fleet.Now
+	until := now().Add(t.timeout)
+	for {
+		token, server, err := t.read(ctx, joining)
+		if errors.Is(err, errNoServer) && !t.optionalFor(joining) {
+			t.servers.refresh(ctx)
+			token, server, err = t.read(ctx, joining)
+		}
+		if err == nil || !errors.Is(err, errdefs.ErrUnavailable) || t.optionalFor(joining) || now().After(until) || !sleep.For(ctx, t.poll) {
+			return token, server, err
+		}
+	}
+}
+
+// read returns the token of the first healthy server that has it, else that of the Spec's existing cluster. It does
+// not ask the joining guest.
+func (t *tokens) read(ctx context.Context, joining string) (k3s.Secret, fleet.Server, error) {
+	r, last := t.run, errNoServer
+	for _, sv := range t.servers.healthy(joining) {
+		secret, err := t.readFrom(ctx, sv)
+		if err == nil {
+			return secret, sv, nil
+		}
+		last = fmt.Errorf("read the join token from %s on %s: %w", sv.Guest, sv.Record.Host, err)
+	}
+	if e := r.sp.K3s.Existing; e != nil {
+		resp, err := r.fleet.AskExternal(ctx, r.sp, r.state.Hosts)
+		if err == nil {
+			return k3s.NewSecret(string(resp.GetSecret())), fleet.Server{Address: e.Address}, nil
+		}
+		last = fmt.Errorf("read the join token from %s: %w", fleet.ExternalServer(e), err)
+	}
+	return k3s.Secret{}, fleet.Server{}, last
+}
+
+// readFrom reads the token from one server, and refuses a token from before a rotation. After k3s token rotate,
+// only the server on which it ran has the token that decrypts the cluster's keys.
+func (t *tokens) readFrom(ctx context.Context, sv fleet.Server) (k3s.Secret, error) {
+	token, err := t.run.fleet.Credentials(ctx, t.run.sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN)
+	if err == nil && k3s.TokenOutdated(k3s.TokenID(token), t.run.cluster.TokenID) {
 		return k3s.Secret{}, errdefs.Errorf(errdefs.ErrUnavailable, "it is from before k3s token rotate, and no server that answers has the new one; see: hlctl k3s status")
 	}
 	return token, err
 }
 
-// addToken adds the present token to a snapshot, and to an update that names it. If no server gives it, the
-// agent tries the one in its guest, and says what is missing.
-func (d *Dispatcher) addToken(ctx context.Context, req *agentv1.RunRequest) {
+// addTo adds the present token to an update that changes the token, and to a snapshot after a rotation. If no
+// server returns the token, the agent tries the token in its guest, and reports what is missing.
+func (t *tokens) addTo(ctx context.Context, req *agentv1.RunRequest) {
 	s := req.GetStep()
-	named := slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == k3s.TokenSetting })
-	if named {
-		req.K3S.TokenId = d.seen.TokenID
-	} else if action.Of(s.GetAction()).Subject != action.Etcd || !d.seen.Rotated {
+	changesToken := slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == k3s.TokenSetting })
+	if changesToken {
+		req.K3S.TokenId = t.run.cluster.TokenID
+	} else if action.Of(s.GetAction()).Subject != action.Etcd || !t.run.cluster.Rotated {
 		return
 	}
-	token, from, err := d.askToken(ctx, "")
+	token, from, err := t.read(ctx, "")
 	if err != nil {
 		return
 	}
-	if req.Token = []byte(token.Reveal()); named {
+	if req.Token = []byte(token.Reveal()); changesToken {
 		req.K3S.ServerUrl = k3s.ServerURL(from.Address)
 	}
 }

@@ -1,0 +1,148 @@
+package dispatch
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// clusterRecord caches the record that identifies the k3s cluster, and writes changes through to the store.
+type clusterRecord struct {
+	run *run
+
+	mu     sync.Mutex
+	record *homelabv1.ClusterRecord // nil if there is no cluster
+}
+
+func (c *clusterRecord) get() *homelabv1.ClusterRecord {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.record
+}
+
+// begin stores that a guest runs the cluster-init. If the controller dies now, no other guest starts a second
+// cluster.
+func (c *clusterRecord) begin(ctx context.Context, guest string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.record.GetFirstGuest() != "" {
+		return nil
+	}
+	return c.putLocked(ctx, &homelabv1.ClusterRecord{
+		FirstGuest: guest, Version: c.run.sp.K3s.Version, Created: c.run.fleet.Now().UTC().Format(time.RFC3339),
+		Restoration: c.record.GetRestoration(), Restoring: c.record.GetRestoring(),
+	})
+}
+
+// recordCA stores the hash of the CA that a new member reports. It refuses a hash that differs from the stored one.
+func (c *clusterRecord) recordCA(ctx context.Context, caHash string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if caHash == "" || c.record.GetCaHash() == caHash {
+		return nil
+	}
+	if have := c.record.GetCaHash(); have != "" {
+		return errdefs.Errorf(errdefs.ErrRefused, "the cluster's CA is %.12s…, but it was %.12s…: this is another cluster; see: hlctl k3s status", caHash, have)
+	}
+	return c.identifyLocked(ctx, caHash, c.record.GetUid())
+}
+
+// identifyLocked stores the hash of the cluster's CA and the uid of its namespace kube-system.
+func (c *clusterRecord) identifyLocked(ctx context.Context, caHash, uid string) error {
+	return c.putLocked(ctx, &homelabv1.ClusterRecord{
+		CaHash: caHash, Uid: uid, Version: c.run.sp.K3s.Version, FirstGuest: c.record.GetFirstGuest(), Created: c.record.GetCreated(),
+		Restoring: c.record.GetRestoring(),
+	})
+}
+
+func (c *clusterRecord) putLocked(ctx context.Context, record *homelabv1.ClusterRecord) error {
+	if err := c.run.fleet.Store.Cluster.Put(ctx, c.run.lock, record); err != nil {
+		return err
+	}
+	c.record = record
+	return nil
+}
+
+// verify checks that a server, whose token names the CA with that hash, belongs to the recorded cluster. Another
+// hash proves nothing, because the CA may have been rotated. The uid of the namespace kube-system decides then.
+func (c *clusterRecord) verify(ctx context.Context, server fleet.Server, hash string) error {
+	record := c.get()
+	have := record.GetCaHash()
+	same := have == "" || hash == "" || have == hash
+	if same && (have == "" || record.GetUid() != "") {
+		return nil
+	}
+	id, err := readClusterID(ctx, c.run, server)
+	switch {
+	case same && err != nil:
+		return nil // the next join asks again
+	case same:
+	case err == nil && isCluster(record, id):
+		c.run.emit(&homelabv1.Event{
+			Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: "joining", Guest: server.Guest, Host: server.Record.Host,
+			Text: fmt.Sprintf("the cluster has a new CA (%.12s…); it is the same cluster, by its namespace kube-system", hash),
+		})
+	default:
+		why := "its namespace kube-system differs from this cluster's"
+		if err != nil {
+			why = "it is unknown whether its CA was rotated: " + err.Error()
+		}
+		return errdefs.Errorf(errdefs.ErrRefused, "the token names the CA %.12s…, but the cluster has %.12s…, so the server belongs to another cluster (%s); see: hlctl k3s status", hash, have, why)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.identifyLocked(ctx, hash, id.UID)
+}
+
+// foundingTime is the longest time from a cluster-init to the cluster's first objects.
+const foundingTime = time.Hour
+
+// isCluster reports whether id belongs to the recorded cluster. If the record has no uid, the age decides: a later
+// cluster in the same guest is younger.
+func isCluster(record *homelabv1.ClusterRecord, id k3s.ClusterID) bool {
+	if record.GetUid() != "" {
+		return record.GetUid() == id.UID
+	}
+	began, err := time.Parse(time.RFC3339, record.GetCreated())
+	return err == nil && id.Created.Before(began.Add(foundingTime))
+}
+
+// readClusterID asks a server which cluster it is in.
+func readClusterID(ctx context.Context, r *run, sv fleet.Server) (k3s.ClusterID, error) {
+	if sv.Guest == "" {
+		return k3s.ClusterID{}, errdefs.Errorf(errdefs.ErrUnsupported, "no server of this Spec answers")
+	}
+	want, err := r.guestWant(sv.Record)
+	if err != nil {
+		return k3s.ClusterID{}, err
+	}
+	client, err := r.fleet.Agents.Client(sv.Record.Host, sv.AgentAddress)
+	if err != nil {
+		return k3s.ClusterID{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, fleet.CredentialsTimeout)
+	defer cancel()
+	stream, err := client.Exec(ctx, &agentv1.ExecRequest{Want: want, Argv: []string{"sh", "-c", k3s.ClusterScript}})
+	if err != nil {
+		return k3s.ClusterID{}, err
+	}
+	var out bytes.Buffer
+	for {
+		part, err := stream.Recv()
+		if err != nil {
+			return k3s.ClusterID{}, err
+		}
+		if _, ended := part.GetPart().(*agentv1.ExecResponse_Exit); ended {
+			return k3s.ParseClusterID(out.Bytes())
+		}
+		out.Write(part.GetStdout())
+	}
+}

@@ -1,0 +1,102 @@
+package dispatch
+
+import (
+	"context"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/records"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// Cordons tracks the cordons that the drains of a run set, so that the run never lifts somebody else's cordon.
+type Cordons struct {
+	run    *run
+	guests *guestRecords
+	ours   lockedMap[bool] // has an entry for each guest that the run began to drain
+}
+
+// node returns the Node of a guest in w, or nil.
+func (c *Cordons) node(w fleet.State, guest string) *homelabv1.Node {
+	want, seen := c.run.inputs(w)
+	return plan.NodeOf(want, seen, guest)
+}
+
+// fill completes a drain or an uncordon. Before the first attempt of a drain, it notes whether somebody else has
+// cordoned the Node.
+func (c *Cordons) fill(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest) {
+	guest := s.GetGuest()
+	rec := c.guests.get(guest)
+	switch s.GetAction() {
+	case homelabv1.Action_ACTION_UNCORDON:
+		req.OwnCordonOnly = !rec.Cordoned || rec.CordonManaged
+	case homelabv1.Action_ACTION_DRAIN:
+		if g := c.run.sp.Guests[guest]; g != nil {
+			req.DrainTimeout = durationpb.New(g.Timeouts.Drain)
+		}
+		if _, retry := c.ours.lookup(guest); !retry {
+			node := c.node(w, guest)
+			c.ours.set(guest, !node.GetCordoned() || node.GetOwnCordon() || rec.Cordoned)
+		}
+	default:
+	}
+}
+
+// incompleteDrain appears in the result of an older agent's drain that succeeded although pods stayed.
+const incompleteDrain = "was not drained completely: "
+
+// RecordDrain stores the cordon of a drain that succeeded, and ignores other steps. It refuses a result that an
+// older agent lets pass: pods stayed on a Ready Node whose guest is about to lose its disk.
+func (c *Cordons) RecordDrain(ctx context.Context, s *homelabv1.Step, result *agentv1.StepResult) error {
+	if s.GetAction() != homelabv1.Action_ACTION_DRAIN {
+		return nil
+	}
+	guest, judged := s.GetGuest(), result.GetLearned().GetDrainJudged()
+	if rec, known := c.guests.lookup(guest); known && c.ours.get(guest) {
+		// A cordon that an older agent set keeps its field manager.
+		older := rec.Cordoned && !rec.CordonManaged && c.node(c.run.state, guest).GetCordoned()
+		if err := c.guests.update(ctx, guest, func(rec *records.Guest) { rec.Cordoned, rec.CordonManaged = true, judged && !older }); err != nil {
+			return err
+		}
+	}
+	_, why, incomplete := strings.Cut(result.GetText(), incompleteDrain)
+	if judged || !incomplete || !action.NeedsEmptyNode(s) {
+		return nil
+	}
+	w, err := c.run.observe(ctx)
+	if err != nil {
+		return err
+	}
+	if node := c.node(w, guest); node != nil && !fact.IsYes(node.GetReady()) {
+		return nil
+	}
+	return errdefs.Errorf(errdefs.ErrRefused, "%s", k3s.DrainRefusal(guest, why))
+}
+
+// UncordonStep returns the step that lifts the cordon of a drain. It returns nil if the drain was never sent, or if
+// somebody else had cordoned the Node.
+func (c *Cordons) UncordonStep(drain *homelabv1.Step) *homelabv1.Step {
+	if drain.GetAction() != homelabv1.Action_ACTION_DRAIN || !c.ours.get(drain.GetGuest()) {
+		return nil
+	}
+	return &homelabv1.Step{
+		Id: "uncordon/" + drain.GetHost() + "/" + drain.GetGuest(), Action: homelabv1.Action_ACTION_UNCORDON, Reason: "its change has failed",
+		Guest: drain.GetGuest(), Host: drain.GetHost(), Through: drain.GetThrough(), Vmid: drain.GetVmid(), Uuid: drain.GetUuid(), Generation: drain.GetGeneration(),
+	}
+}
+
+// Forget clears the cordon from a guest's record.
+func (c *Cordons) Forget(ctx context.Context, guest string) error {
+	if _, known := c.guests.lookup(guest); !known {
+		return nil
+	}
+	return c.guests.update(ctx, guest, func(rec *records.Guest) { rec.Cordoned, rec.CordonManaged = false, false })
+}

@@ -1,0 +1,43 @@
+package dispatch
+
+import (
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// delegates completes the steps that a healthy server carries out for another guest, or for the cluster.
+type delegates struct {
+	run     *run
+	guests  *guestRecords
+	members lockedMap[*homelabv1.MemberRef] // by step: the guest's Node and etcd member before the first attempt
+}
+
+// fill adds the server, and the guest's Node and etcd member. Every attempt names those of the first attempt, which
+// may have removed a part of them.
+func (d *delegates) fill(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest) error {
+	rec, ok := d.guests.lookup(s.GetThrough())
+	if !ok || rec.Host != s.GetHost() {
+		return errdefs.Errorf(errdefs.ErrRefused, "%s needs server %q on %s, which is unknown", s.GetId(), s.GetThrough(), s.GetHost())
+	}
+	var err error
+	if req.Through, err = d.run.guestWant(rec); err != nil {
+		return err
+	}
+	if action.Of(s.GetAction()).Subject == action.Etcd {
+		req.Snapshot, req.KeepSnapshots = newSnapshot(d.run, s.GetGuest())
+		return nil
+	}
+	if req.Member = d.members.get(s.GetId()); req.GetMember() == nil {
+		want, seen := d.run.inputs(w)
+		req.Member = plan.MemberOf(want, seen, s.GetGuest())
+		d.members.set(s.GetId(), req.GetMember())
+	}
+	if req.GetMember() == nil {
+		return errdefs.Errorf(errdefs.ErrRefused, "the cluster's members of %s are unknown; see: hlctl k3s status", s.GetGuest())
+	}
+	return nil
+}

@@ -1,0 +1,250 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan/records"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/space"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+const (
+	// checksumListTimeout bounds the download of a checksum list by an agent.
+	checksumListTimeout = 2 * time.Minute
+	// stallTimeout is how long a fetch is retried without progress.
+	stallTimeout = 2 * time.Minute
+)
+
+// Fetches coordinates the steps that bring images to hosts. Its methods ignore all other steps.
+type Fetches struct {
+	run       *run
+	images    *images
+	transfers *transfers
+
+	recording sync.Mutex // several hosts finish the same image at once
+}
+
+// imageKey returns the key of a fetch's image: its name, plus its digest if the name now resolves to another file.
+// It returns "" for other steps.
+func imageKey(s *homelabv1.Step) string {
+	rest, isFetch := strings.CutPrefix(s.GetId(), "fetch/")
+	if !isFetch {
+		return ""
+	}
+	_, key, _ := strings.Cut(rest, "/")
+	return key
+}
+
+// fill adds the peers from which a host gets an image, and whether it may download from the source.
+func (f *Fetches) fill(ctx context.Context, s *homelabv1.Step, image *spec.Image, req *agentv1.RunRequest) error {
+	t := f.transfers.get(imageKey(s), func() *transfer { return f.begin(s, image) })
+	role, err := t.join(ctx, s.GetHost(), f.run.stopped, func(ctx context.Context) (records.Image, error) { return f.resolve(ctx, s.GetHost(), image) })
+	if err != nil {
+		return err
+	}
+	src := fleet.ImageSource(image, role.digest)
+	if t.old {
+		src.Url, src.Mirrors = "", nil
+	}
+	req.Image, req.Wan, req.ImagePeers = src, role.wan, f.run.peers(role.peers)
+	req.Needs, req.DiskBytes = storageNeeds(f.run, s, role.digest)
+	return nil
+}
+
+// begin returns a new transfer for a step's image.
+func (f *Fetches) begin(s *homelabv1.Step, image *spec.Image) *transfer {
+	r := f.run
+	digest := r.fleet.Want(r.sp, r.state).Present(image)
+	before := ""
+	old := s.GetImageSha256() != "" && s.GetImageSha256() != digest.SHA256
+	switch {
+	case old:
+		digest = records.Image{SHA256: s.GetImageSha256(), Verification: homelabv1.Verification_VERIFICATION_NO}
+	case s.GetNewest():
+		before, digest = digest.SHA256, records.Image{}
+	}
+	var complete []string
+	for _, name := range r.sp.HostNames() {
+		if host := r.state.Hosts[name]; fleet.Answers(host) && digest.SHA256 != "" && hasFile(host, digest.SHA256) {
+			complete = append(complete, name)
+		}
+	}
+	t := newTransfer(image, digest, complete)
+	t.old, t.newest, t.before, t.now = old, s.GetNewest(), before, r.fleet.Now
+	t.held = func(ctx context.Context, hosts []string) map[string]int64 { return f.bytesHeld(ctx, hosts, t) }
+	return t
+}
+
+// bytesHeld asks hosts how much of an image they have. It omits the hosts that do not answer.
+func (f *Fetches) bytesHeld(ctx context.Context, hosts []string, t *transfer) map[string]int64 {
+	var targets []fleet.Target
+	for _, name := range hosts {
+		if h := f.run.sp.Hosts[name]; h != nil {
+			targets = append(targets, fleet.TargetOf(h))
+		}
+	}
+	held := make(map[string]int64)
+	for name, s := range f.run.fleet.Observer.Observe(ctx, targets) {
+		if !fleet.Answers(s) {
+			continue
+		}
+		held[name] = 0
+		for _, p := range s.Observation.GetImageParts() {
+			if p.GetSha256() != "" && p.GetSha256() == t.digest.SHA256 || p.GetSha512() != "" && p.GetSha512() == t.digest.SHA512 {
+				held[name] = max(held[name], p.GetDoneBytes())
+			}
+		}
+	}
+	return held
+}
+
+// resolve has a host look up the digest of an image in its checksum list.
+func (f *Fetches) resolve(ctx context.Context, host string, image *spec.Image) (records.Image, error) {
+	client, err := f.run.agent(host)
+	if err != nil {
+		return records.Image{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, checksumListTimeout)
+	defer cancel()
+	resp, err := client.ResolveImage(ctx, &agentv1.ResolveImageRequest{Image: fleet.ImageSource(image, records.Image{})})
+	if err != nil {
+		return records.Image{}, err
+	}
+	return records.Image{SHA256: resp.GetSha256(), SHA512: resp.GetSha512(), Verification: homelabv1.Verification_VERIFICATION_LIST}, nil
+}
+
+// storageNeeds returns the space that the plan's templates and guests of an image need on a host, and the smallest
+// system disk that the image must fit into.
+func storageNeeds(r *run, s *homelabv1.Step, digest records.Image) (needs []*agentv1.StorageNeed, disk int64) {
+	host := r.sp.Hosts[s.GetHost()]
+	disks, _ := host.Storage("disks")
+	provisioning := map[string]homelabv1.Provisioning{}
+	for _, st := range r.state.Hosts[s.GetHost()].Observation.GetStorages() {
+		provisioning[st.GetName()] = st.GetProvisioning()
+	}
+	for _, step := range r.steps {
+		switch {
+		case step.GetHost() != s.GetHost():
+		case action.Of(step.GetAction()).Subject == action.Image && slices.Contains(step.GetAfter(), s.GetId()):
+			needs = append(needs, &agentv1.StorageNeed{Storage: disks, Bytes: digest.VirtualBytes, What: "a template"})
+		case creates(step) && step.GetImage() == s.GetImage() && !r.recreated[step.GetGuest()]:
+			g := r.sp.Guests[step.GetGuest()]
+			if g == nil {
+				continue
+			}
+			needs = append(needs, &agentv1.StorageNeed{Storage: disks, Bytes: space.SystemDisk(provisioning[disks], g.Disk, digest.VirtualBytes), What: "guest " + g.Name})
+			for _, data := range g.DataDisks {
+				if storage, ok := host.Storage(data.Storage); ok && !slices.Contains(step.GetSlots(), data.Slot) {
+					needs = append(needs, &agentv1.StorageNeed{Storage: storage, Bytes: space.DataDisk(provisioning[storage], data.Size), What: data.Slot + " of guest " + g.Name})
+				}
+			}
+			if disk == 0 || g.Disk < disk {
+				disk = g.Disk
+			}
+		}
+	}
+	return needs, disk
+}
+
+// record stores the file that a fetch brought, before other hosts are told to copy it.
+func (f *Fetches) record(ctx context.Context, s *homelabv1.Step, l *agentv1.Learned) error {
+	digest, key := l.GetImageSha256(), imageKey(s)
+	if digest == "" || key == "" {
+		return nil
+	}
+	f.recording.Lock()
+	defer f.recording.Unlock()
+	r := f.run
+	f.images.fetched.set(s.GetHost()+"/"+key, digest)
+	image, t := r.sp.Images[s.GetImage()], f.transfers.of(key)
+	if image == nil || t == nil {
+		return nil
+	}
+	rec := fleet.ImageRecord(image, l.GetImage(), r.fleet.Now())
+	if rec.SHA256 == "" {
+		rec.SHA256 = digest
+	}
+	known := f.images.resolved.get(image.Name)
+	if !t.old && (known.SHA256 != digest || known.Source != rec.Source || known.Bytes == 0 && rec.Bytes > 0) {
+		if err := r.fleet.Store.Images.Put(ctx, r.lock, rec); err != nil {
+			return err
+		}
+		f.images.resolved.set(image.Name, rec)
+	}
+	if t.newest && !t.told {
+		t.told = true
+		r.emit(&homelabv1.Event{
+			Time: timestamppb.New(r.fleet.Now()), Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info",
+			Step: s.GetId(), Host: s.GetHost(), Text: resolvedText(image.Name, t.before, rec.SHA256),
+		})
+	}
+	t.arrived(s.GetHost(), rec)
+	return nil
+}
+
+// resolvedText describes the file that an image name resolved to before, and now.
+func resolvedText(name, old, now string) string {
+	switch old {
+	case "":
+		return fmt.Sprintf("image %s is now the file with sha256 %s", name, now)
+	case now:
+		return fmt.Sprintf("image %s is unchanged (sha256 %s)", name, now)
+	}
+	return fmt.Sprintf("image %s has a new file: sha256 %s before, %s now\nguests that exist keep what they were created from; to recreate them: hlctl guests recreate --outdated", name, old, now)
+}
+
+// AttemptFailed notes that an attempt of a fetch failed, so that another host may download from the source.
+func (f *Fetches) AttemptFailed(ctx context.Context, s *homelabv1.Step, cause error) {
+	t, host := f.transfers.of(imageKey(s)), s.GetHost()
+	if t == nil {
+		return
+	}
+	if errors.Is(cause, errdefs.ErrUnavailable) && t.reads(host) {
+		// The failure counts against the source only if the host still answers.
+		if held, answers := f.bytesHeld(ctx, []string{host}, t)[host]; answers {
+			t.readInVain(host, held, cause)
+		}
+	}
+	t.broke(host)
+}
+
+// StepEnded takes the step's host out of the transfer, whatever the result was.
+func (f *Fetches) StepEnded(s *homelabv1.Step) {
+	if t := f.transfers.of(imageKey(s)); t != nil {
+		t.leave(s.GetHost())
+	}
+}
+
+// NoteEvent notes from an agent's event that a fetch makes progress, or that its source is faulty.
+func (f *Fetches) NoteEvent(e *homelabv1.Event) {
+	key := imageKey(&homelabv1.Step{Id: e.GetStep()})
+	if key == "" {
+		return
+	}
+	f.transfers.goesOn(e.GetStep(), f.run.fleet.Now())
+	if e.GetImageFault() == "" {
+		return
+	}
+	if t := f.transfers.of(key); t != nil {
+		t.faulty(e.GetHost(), e.GetImageFault())
+	}
+}
+
+// progresses reports whether a fetch received data recently, or waits for another host that downloads the image.
+func (f *Fetches) progresses(s *homelabv1.Step) bool {
+	t := f.transfers.of(imageKey(s))
+	return t != nil && (t.readByAnother(s.GetHost()) || f.run.fleet.Now().Sub(f.transfers.lastProgress(s.GetId())) < stallTimeout)
+}

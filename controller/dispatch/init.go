@@ -1,0 +1,50 @@
+package dispatch
+
+import (
+	"context"
+
+	"github.com/homeiac/homelab/controller/plan"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// founder prepares the step with which the first server starts a cluster.
+type founder struct {
+	run      *run
+	guests   *guestRecords
+	progress *progress
+	cluster  *clusterRecord
+	checked  bool // a fresh observation allowed the cluster-init
+}
+
+// fillInit adds the first server's k3s settings. Before the first attempt, it checks again that a cluster may be
+// started, because the plan is as old as the boots that the step waited for. A check before a later attempt would
+// only find the effects of the first.
+func (f *founder) fillInit(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
+	if !f.checked {
+		w, err := f.run.observe(ctx)
+		if err != nil {
+			return err
+		}
+		want, seen := f.run.inputs(w)
+		if why := plan.InitBlocked(want, seen, f.progress.newGuests(), f.run.fleet.Now()); why != "" {
+			return errdefs.Errorf(errdefs.ErrRefused, "no cluster is started: %s", why)
+		}
+		f.checked = true
+	}
+	want, err := k3sWant(f.run.sp, f.guests.all(), s.GetGuest(), nil)
+	if err != nil {
+		return err
+	}
+	want.ClusterInit = true
+	req.K3S = want
+	return f.cluster.begin(ctx, s.GetGuest())
+}
+
+// fillRestore is fillInit with the data of an etcd snapshot.
+func (f *founder) fillRestore(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
+	from := f.cluster.get().GetRestoration()
+	req.Restoration, req.Snapshot, req.ImagePeers = from.GetId(), snapshotRef(from.GetSnapshot()), f.run.peers(from.GetHosts())
+	return f.fillInit(ctx, s, req)
+}

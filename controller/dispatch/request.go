@@ -1,0 +1,165 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/records"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// Request checks that a step may still be carried out, and returns everything that an agent needs for it.
+func (d *Dispatcher) Request(ctx context.Context, s *homelabv1.Step) (*agentv1.RunRequest, error) {
+	req := &agentv1.RunRequest{Fence: d.run.fence, Step: s}
+	switch action.Of(s.GetAction()).Subject {
+	case action.Image:
+		return req, d.fillImageStep(ctx, s, req)
+	case action.OldDisk:
+		if s.GetKept() == nil { // data disks, which a person wants destroyed
+			req.Named = true
+			return req, d.disks.fillHolder(ctx, s, req)
+		}
+		return req, d.disks.fillKeeper(ctx, s, req)
+	case action.VM, action.Cluster, action.Etcd:
+	}
+	w, err := d.preflight.check(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.subjects.recordIntent(ctx, s); err != nil {
+		return nil, err
+	}
+	var rec records.Guest
+	if creates(s) {
+		rec, err = d.creator.prepare(ctx, s)
+	} else {
+		rec, err = d.subjects.of(ctx, s, w)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if req.Want, err = d.run.guestWant(rec); err != nil {
+		return nil, err
+	}
+	if action.Of(s.GetAction()).ThroughServer() {
+		d.Cordons.fill(s, w, req)
+		d.tokens.addTo(ctx, req)
+		return req, d.delegates.fill(s, w, req)
+	}
+	return req, d.fillGuestStep(ctx, s, w, rec, req)
+}
+
+// fillGuestStep adds what the step's action needs besides the guest.
+func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fleet.State, rec records.Guest, req *agentv1.RunRequest) (err error) {
+	guest, op := s.GetGuest(), d.run.state.Request.Op
+	switch s.GetAction() {
+	case homelabv1.Action_ACTION_CREATE:
+		err = d.creator.fill(s, rec, req.GetWant())
+	case homelabv1.Action_ACTION_CHANGE:
+		err = d.settings.fill(ctx, s, req)
+	case homelabv1.Action_ACTION_ADOPT:
+		if s.GetWas() != "" {
+			rec.Name = s.GetWas()
+			req.Renamed = d.run.fleet.Signer.Identity(rec)
+		}
+	case homelabv1.Action_ACTION_MIGRATE:
+		req.Destination, err = destination(d.run, s)
+	case homelabv1.Action_ACTION_INIT:
+		err = d.founder.fillInit(ctx, s, req)
+	case homelabv1.Action_ACTION_RESTORE:
+		err = d.founder.fillRestore(ctx, s, req)
+	case homelabv1.Action_ACTION_JOIN:
+		err = d.joiner.fill(ctx, s, req)
+	case homelabv1.Action_ACTION_STOP:
+		req.Force = forcesStop(s, w, op)
+	case homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_CHECK:
+		req.ListsDeletes = true
+		err = d.updater.fillUpdate(ctx, s, req)
+	case homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_ATTACH:
+		switch {
+		case s.GetKept() == nil:
+			err = d.disks.fillHolder(ctx, s, req)
+		case s.GetAction() == homelabv1.Action_ACTION_ATTACH:
+			err = d.disks.fillUndo(ctx, s, req)
+		default:
+			err = d.disks.fillKeeper(ctx, s, req)
+		}
+	case homelabv1.Action_ACTION_DESTROY:
+		req.DataDisks = d.disks.dataDisks(guest, append(slotsOf(rec.DataDisks), s.GetSlots()...))
+		req.Named, req.Purge = d.run.namedForDestroy(guest), op.Deletes()
+		if err = d.images.fillNextGeneration(s, rec, req.GetWant()); err == nil && s.GetKept() != nil {
+			err = d.disks.fillKeeper(ctx, s, req)
+		}
+	case homelabv1.Action_ACTION_SAVE:
+		// A save changes nothing in the VM. The agent uses it to check what the later steps need.
+		req.DataDisks = d.disks.dataDisks(guest, append(slotsOf(rec.DataDisks), d.run.stepOf(guest, homelabv1.Action_ACTION_DETACH).GetSlots()...))
+		req.Named, req.Purge = d.run.namedForDestroy(guest), op.Deletes()
+		err = errors.Join(d.images.fillNextGeneration(s, rec, req.GetWant()), d.joiner.fillRejoinCheck(s, req))
+	case homelabv1.Action_ACTION_ROLLBACK:
+		// Named lets the agent also free the leftovers of a VM that a person removed.
+		req.Named = op != nil && op.Kind == plan.OpClearOrphans
+	case homelabv1.Action_ACTION_SOAK:
+		err = d.updater.fillSoak(s, req)
+	default:
+	}
+	return err
+}
+
+// fillImageStep fills in a fetch, a template or a prune.
+func (d *Dispatcher) fillImageStep(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
+	if s.GetAction() == homelabv1.Action_ACTION_PRUNE {
+		return d.images.fillPrune(s, req)
+	}
+	image, host := d.run.sp.Images[s.GetImage()], d.run.sp.Hosts[s.GetHost()]
+	if image == nil || host == nil {
+		return errdefs.Errorf(errdefs.ErrInvalid, "image %s or host %s is not in the Spec", s.GetImage(), s.GetHost())
+	}
+	kind := "images"
+	if image.Type == spec.ImageISO {
+		kind = "iso"
+	}
+	req.ImagesStorage, _ = host.Storage(kind)
+	if s.GetAction() == homelabv1.Action_ACTION_TEMPLATE {
+		return d.images.fillTemplate(s, image, host, req)
+	}
+	return d.Fetches.fill(ctx, s, image, req)
+}
+
+// forcesStop reports whether a VM is stopped without a shutdown. A running VM that a person wants stopped always
+// gets a shutdown. Any other VM gets one only if its guest agent or SSH answers, so that the run does not wait for
+// a mute guest.
+func forcesStop(s *homelabv1.Step, w fleet.State, op *plan.Operation) bool {
+	host := w.Hosts[s.GetHost()]
+	vm := fleet.VMOf(host, records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()})
+	if vm.GetPower() != homelabv1.Power_POWER_RUNNING {
+		return true
+	}
+	if op != nil && (op.Kind == plan.OpDrain || op.Names(s.GetGuest()) && (op.Kind == plan.OpStop || op.Kind == plan.OpRestart || op.Kind == plan.OpUndo)) {
+		return false
+	}
+	look := host.Looks[s.GetGuest()]
+	return !fact.IsYes(vm.GetGuestAgent()) && !fact.IsYes(look.GetGuestAgent()) && !fact.IsYes(look.GetSsh())
+}
+
+// destination returns the Proxmox node and the storages that a guest migrates to.
+func destination(r *run, s *homelabv1.Step) (*homelabv1.Destination, error) {
+	from, to := r.sp.Hosts[s.GetHost()], r.sp.Hosts[s.GetTarget()]
+	node := r.state.Hosts[s.GetTarget()].Observation.GetNodeName()
+	if from == nil || to == nil || node == "" {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "the Proxmox node name of host %q is unknown", s.GetTarget())
+	}
+	dest := &homelabv1.Destination{Node: node, Storages: make(map[string]string)}
+	for kind, name := range from.Storages {
+		if other, ok := to.Storage(kind); ok && other != name {
+			dest.Storages[name] = other
+		}
+	}
+	return dest, nil
+}

@@ -1,0 +1,126 @@
+package dispatch
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/cluster"
+	"github.com/homeiac/homelab/controller/plan/records"
+	"github.com/homeiac/homelab/controller/store"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// run holds the inputs of a run, and answers questions about its plan. It does not change after newRun.
+type run struct {
+	fleet   *fleet.Fleet
+	sp      *spec.Spec
+	lock    *store.Lock
+	fence   *homelabv1.Fence
+	emit    func(*homelabv1.Event)
+	stopped <-chan struct{}
+
+	state     fleet.State    // when the run began
+	cluster   *cluster.State // when the run began
+	steps     []*homelabv1.Step
+	recreated map[string]bool // guests that the plan destroys and creates again
+}
+
+func newRun(cfg Config) *run {
+	r := &run{
+		fleet: cfg.Fleet, sp: cfg.Spec, lock: cfg.Lock, fence: cfg.Fence, emit: cfg.Emit, stopped: cfg.Stopped,
+		state: cfg.State, steps: cfg.Plan.GetSteps(), recreated: recreatedGuests(cfg.Plan),
+	}
+	r.cluster = plan.ClusterOf(r.inputs(r.state))
+	return r
+}
+
+// inputs returns the planner's view of a state.
+func (r *run) inputs(w fleet.State) (plan.Want, plan.Seen) {
+	return r.fleet.Want(r.sp, w), fleet.Seen(r.sp, w)
+}
+
+// observe returns the present state of the fleet.
+func (r *run) observe(ctx context.Context) (fleet.State, error) {
+	return r.fleet.Observe(ctx, r.sp, r.state.Request, true)
+}
+
+func (r *run) guestWant(rec records.Guest) (*homelabv1.GuestWant, error) {
+	return r.fleet.Signer.GuestWant(r.sp, rec)
+}
+
+func (r *run) agent(host string) (agentv1.AgentServiceClient, error) {
+	return r.fleet.Agents.Client(host, r.fleet.AddressOf(host))
+}
+
+// peers returns the agents of the hosts, as sources of a file. It omits hosts whose address is unknown.
+func (r *run) peers(hosts []string) []*agentv1.ImagePeer {
+	var peers []*agentv1.ImagePeer
+	for _, host := range hosts {
+		if address := r.state.Hosts[host].Address; address != "" {
+			peers = append(peers, &agentv1.ImagePeer{Host: host, Address: address})
+		}
+	}
+	return peers
+}
+
+// stepOf returns the plan's step with an action for a guest, or nil.
+func (r *run) stepOf(guest string, a homelabv1.Action) *homelabv1.Step {
+	for _, s := range r.steps {
+		if s.GetGuest() == guest && s.GetAction() == a {
+			return s
+		}
+	}
+	return nil
+}
+
+// hardwareOf returns the hardware that a step's VM had when the run began, or nil if the VM did not exist.
+func (r *run) hardwareOf(s *homelabv1.Step) *homelabv1.Hardware {
+	return fleet.VMOf(r.state.Hosts[s.GetHost()], records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()}).GetHardware()
+}
+
+// upgrades reports whether the plan gives a guest another version of k3s.
+func (r *run) upgrades(guest string) bool {
+	return slices.ContainsFunc(r.steps, func(s *homelabv1.Step) bool {
+		return s.GetGuest() == guest && action.Upgrades(s.GetChanges())
+	})
+}
+
+// namedForDestroy reports whether a person named the guest for its destruction.
+func (r *run) namedForDestroy(guest string) bool {
+	op := r.state.Request.Op
+	return r.state.Request.Destroy[guest] || op != nil && (op.Names(guest) && op.Kind == plan.OpRecreate || op.Deletes())
+}
+
+// purges reports whether the run deletes the guest together with its record. A guest that the Spec still names
+// keeps its record: it is created again, with the MACs that its old system disk knows.
+func (r *run) purges(guest string) bool {
+	op := r.state.Request.Op
+	return op != nil && op.Guest == guest && op.Kind == plan.OpDelete && r.sp.Guests[guest] == nil
+}
+
+// recreatedGuests returns the guests that a plan destroys and creates again.
+func recreatedGuests(p *homelabv1.Plan) map[string]bool {
+	destroyed, created := make(map[string]bool), make(map[string]bool)
+	for _, s := range p.GetSteps() {
+		switch s.GetAction() {
+		case homelabv1.Action_ACTION_DESTROY:
+			destroyed[s.GetGuest()] = true
+		case homelabv1.Action_ACTION_CREATE:
+			created[s.GetGuest()] = true
+		default:
+		}
+	}
+	maps.DeleteFunc(created, func(guest string, _ bool) bool { return !destroyed[guest] })
+	return created
+}
+
+func creates(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_CREATE }
+
+// joins reports whether a step makes a guest a member of the cluster.
+func joins(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Joins }

@@ -1,0 +1,69 @@
+package dispatch
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/homeiac/homelab/controller/fleet"
+)
+
+// servers tracks the servers through which guests can join while a run changes the cluster.
+type servers struct {
+	run    *run
+	guests *guestRecords
+
+	mu        sync.Mutex
+	joined    []string        // became servers in this run, in order
+	recovered []string        // found healthy by refresh
+	away      map[string]bool // stopped or removed by this run, and not back yet
+}
+
+// healthy returns the servers other than except: first those that joined in this run, then those that were healthy
+// when the run began or at the last refresh.
+func (sv *servers) healthy(except string) []fleet.Server {
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	r, names := sv.run, slices.Clone(sv.joined)
+	for _, name := range append(r.fleet.HealthyServerNames(r.sp, r.state), sv.recovered...) {
+		if !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == except || sv.away[name] })
+	return r.fleet.Servers(r.sp, names, sv.guests.all())
+}
+
+// refresh observes which servers are healthy now. There may have been none when the run began, and a guest that the
+// run started may have restored the quorum.
+func (sv *servers) refresh(ctx context.Context) {
+	r := sv.run
+	stored, err := r.fleet.Stored(ctx)
+	if err != nil {
+		return // the caller retries
+	}
+	names := r.fleet.HealthyServerNames(r.sp, r.fleet.Survey(ctx, r.sp, stored, nil, false))
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	sv.recovered = names
+}
+
+// markAway notes that no guest can join through this guest any more.
+func (sv *servers) markAway(guest string) {
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	if sv.away == nil {
+		sv.away = make(map[string]bool)
+	}
+	sv.away[guest] = true
+	sv.joined = slices.DeleteFunc(sv.joined, func(name string) bool { return name == guest })
+}
+
+func (sv *servers) markJoined(guest string, isServer bool) {
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	delete(sv.away, guest)
+	if isServer {
+		sv.joined = append(sv.joined, guest)
+	}
+}

@@ -1,0 +1,75 @@
+package dispatch
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/records"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// updater prepares the steps that check, update and soak the k3s of a member.
+type updater struct {
+	run      *run
+	guests   *guestRecords
+	progress *progress
+	cluster  *clusterRecord
+	tokens   *tokens
+}
+
+// fillUpdate adds the member's k3s settings to an update or a check. Before an update that restarts k3s, it marks
+// the record, so that the next run finishes an interrupted update even if the files no longer differ.
+func (u *updater) fillUpdate(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
+	want, err := k3sWant(u.run.sp, u.guests.all(), s.GetGuest(), u.cluster.get())
+	if err != nil {
+		return err
+	}
+	req.K3S = want
+	if action.Of(s.GetAction()).OnlyWaits {
+		u.fillCheck(s, req)
+		return nil
+	}
+	if action.LiveOnly(s.GetChanges()) {
+		return nil
+	}
+	req.Soak = durationpb.New(u.run.sp.Guests[s.GetGuest()].Timeouts.Soak)
+	u.tokens.addTo(ctx, req)
+	return u.guests.update(ctx, s.GetGuest(), func(rec *records.Guest) { rec.Updating = true })
+}
+
+// fillCheck tells a check what follows it. Before a restore, the host of the first server fetches the snapshot.
+func (u *updater) fillCheck(s *homelabv1.Step, req *agentv1.RunRequest) {
+	r := u.run
+	req.Reinstalls = !r.upgrades(s.GetGuest())
+	first := slices.IndexFunc(r.steps, func(o *homelabv1.Step) bool {
+		return o.GetAction() == s.GetAction() && r.sp.Guests[o.GetGuest()].IsServer()
+	})
+	if op := r.state.Request.Op; op != nil && op.Kind == plan.OpRestore && first >= 0 && r.steps[first].GetId() == s.GetId() {
+		req.Snapshot, req.ImagePeers = snapshotRef(op.Snapshot), r.peers(op.SnapshotOn)
+	}
+}
+
+// fillSoak adds how long a guest must stay healthy, and its k3s settings if it is a member. A member that soaked
+// during its update, and was not started in this run, does not wait again.
+func (u *updater) fillSoak(s *homelabv1.Step, req *agentv1.RunRequest) (err error) {
+	sp := u.run.sp
+	g := sp.Guests[s.GetGuest()]
+	if g == nil {
+		return errdefs.Errorf(errdefs.ErrInvalid, "guest %s is not in the Spec", s.GetGuest())
+	}
+	req.Soak = durationpb.New(g.Timeouts.Soak)
+	if !g.IsMember() || sp.K3s == nil {
+		return nil
+	}
+	if u.progress.soaked.get(g.Name) && !u.progress.started.get(g.Name) {
+		req.Soak = nil
+	}
+	req.K3S, err = k3sWant(sp, u.guests.all(), g.Name, u.cluster.get())
+	return err
+}
