@@ -2,58 +2,24 @@ package web
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
-	"sync"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// maxForm bounds what a form may send.
+// maxForm is the largest size of a form, in bytes.
 const maxForm = 64 << 10
 
-// started are the runs that pages started. Their streams stay open until the runs end: a controller
-// begins no new step when the one who asked for a run is gone.
-type started struct {
-	mu   sync.Mutex
-	runs map[int64]context.CancelFunc
-}
-
-func (t *started) has(run int64) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.runs[run] != nil
-}
-
-func (t *started) set(run int64, stop context.CancelFunc) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.runs == nil {
-		t.runs = map[int64]context.CancelFunc{}
-	}
-	if t.runs[run] = stop; stop == nil {
-		delete(t.runs, run)
-	}
-}
-
-// stop has a run begin no new step. It says whether a page had started the run.
-func (t *started) stop(run int64) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.runs[run] == nil {
-		return false
-	}
-	t.runs[run]()
-	return true
-}
-
-// form reads a form of an admin. It answers itself when it returns false.
-func (s *site) form(w http.ResponseWriter, r *http.Request) bool {
+// adminForm parses the form of a request. If that fails or the user is not an admin, it writes the error page and
+// returns false.
+func (s *site) adminForm(w http.ResponseWriter, r *http.Request) bool {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 	err := r.ParseForm()
 	if !s.Admin {
@@ -69,19 +35,19 @@ func (s *site) fail(w http.ResponseWriter, r *http.Request, err error) {
 	s.write(w, r, frame{Title: "Nothing was done", Who: s.Who, Admin: s.Admin, Error: errorText(err)}, httpStatus(err))
 }
 
-// apply starts the run of a confirmed plan, and leads to its page.
+// apply starts the run of a confirmed plan, and redirects to the run's page.
 func (s *site) apply(w http.ResponseWriter, r *http.Request) {
-	if !s.form(w, r) {
+	if !s.adminForm(w, r) {
 		return
 	}
-	a, err := askedFor(r.PostForm)
+	a, err := parseSelection(r.PostForm)
 	if err != nil {
 		s.fail(w, r, err)
 		return
 	}
 	names := r.PostForm["confirm"]
 	if typed := r.PostForm["typed"]; !slices.Equal(names, typed) {
-		s.fail(w, r, errdefs.Errorf(errdefs.ErrRefused, "Nothing was done: the name that you typed is not %s.", some(names, 5)))
+		s.fail(w, r, errdefs.Errorf(errdefs.ErrRefused, "Nothing was done: the name that you typed is not %s.", abbreviate(names, 5)))
 		return
 	}
 	if a.typed && !slices.Contains(names, a.Guest) {
@@ -93,9 +59,14 @@ func (s *site) apply(w http.ResponseWriter, r *http.Request) {
 		s.fail(w, r, err)
 		return
 	}
-	run, changed, err := s.begin(&controllerv1.ApplyRequest{
+	req := &controllerv1.ApplyRequest{
 		Spec: spec, SpecName: specName, Operation: a.request(), Digest: r.PostForm.Get("digest"), Destroy: names, NewSpec: r.PostForm.Get("newspec"),
-	})
+		AllParts: true,
+	}
+	if r.PostForm.Has("goal") {
+		req.GoalId = rand.Text()
+	}
+	run, changed, err := s.startRun(req)
 	switch {
 	case err != nil:
 		s.fail(w, r, err)
@@ -110,8 +81,8 @@ func (s *site) apply(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// begin asks for a run and returns when it has a number. The run goes on without the request.
-func (s *site) begin(req *controllerv1.ApplyRequest) (run int64, changed *homelabv1.Plan, err error) {
+// startRun calls Apply and returns as soon as the run has a number. The run outlives the HTTP request.
+func (s *site) startRun(req *controllerv1.ApplyRequest) (run int64, changed *homelabv1.Plan, err error) {
 	ctx, stop := context.WithCancel(s.life)
 	stream, err := s.Client.Apply(ctx, req)
 	if err != nil {
@@ -127,16 +98,21 @@ func (s *site) begin(req *controllerv1.ApplyRequest) (run int64, changed *homela
 			}
 			return 0, part.GetChangedPlan(), err
 		}
-		if run = part.GetEvent().GetRun(); run != 0 {
+		switch run = part.GetEvent().GetRun(); {
+		case run == 0:
+		case req.GetGoalId() != "":
+			stop() // a goal does not need the stream
+			return run, nil, nil
+		default:
 			s.started.set(run, stop)
-			go s.attend(stream, run, stop)
+			go s.keepOpen(stream, run, stop)
 			return run, nil, nil
 		}
 	}
 }
 
-// attend keeps the stream of a run open until the run ends. Pages follow the run by themselves.
-func (s *site) attend(stream controllerv1.ControllerService_ApplyClient, run int64, stop context.CancelFunc) {
+// keepOpen keeps the stream of a run open until the run ends. Pages get the events from FollowRun.
+func (s *site) keepOpen(stream controllerv1.ControllerService_ApplyClient, run int64, stop context.CancelFunc) {
 	defer stop()
 	defer s.started.set(run, nil)
 	for {
@@ -149,30 +125,44 @@ func (s *site) attend(stream controllerv1.ControllerService_ApplyClient, run int
 	}
 }
 
-// halt has a run that a page started begin no new step.
-func (s *site) halt(w http.ResponseWriter, r *http.Request) {
-	if !s.form(w, r) {
+// stopRun stops a goal, or a run that a page started: running steps finish, and no new step starts.
+func (s *site) stopRun(w http.ResponseWriter, r *http.Request) {
+	if !s.adminForm(w, r) {
 		return
 	}
 	var run int64
-	if _, err := fmt.Sscan(r.PathValue("run"), &run); err != nil || !s.started.stop(run) {
-		s.fail(w, r, errdefs.Errorf(errdefs.ErrNotFound, "Run %s was not started here, or has ended.", r.PathValue("run")))
+	_, err := fmt.Sscan(r.PathValue("run"), &run)
+	if goal := r.PostForm.Get("goal"); err == nil && goal != "" {
+		err = s.stopGoal(r.Context(), goal, run)
+	} else if err != nil || !s.started.stop(run) {
+		err = errdefs.Errorf(errdefs.ErrNotFound, "Run %s was not started here, or has ended.", r.PathValue("run"))
+	}
+	if err != nil {
+		s.fail(w, r, err)
 		return
 	}
 	http.Redirect(w, r, fmt.Sprint("/runs/", run), http.StatusSeeOther)
 }
 
+func (s *site) stopGoal(ctx context.Context, id string, run int64) error {
+	resp, err := s.Client.StopGoal(ctx, &controllerv1.StopGoalRequest{GoalId: id})
+	if err == nil && !resp.GetWasRunning() {
+		err = errdefs.Errorf(errdefs.ErrNotFound, "Run %d has ended, or runs at another controller. A pause stops the runs of all controllers.", run)
+	}
+	return err
+}
+
 func (s *site) pause(w http.ResponseWriter, r *http.Request) {
-	if !s.form(w, r) {
+	if !s.adminForm(w, r) {
 		return
 	}
 	_, err := s.Client.Pause(r.Context(), &controllerv1.PauseRequest{Reason: r.PostForm.Get("reason")})
-	s.changed(w, r, err, "/")
+	s.showResult(w, r, err, "/")
 }
 
-// resume ends a pause, or has a parked guest tried again.
+// resume ends a pause, or retries a parked guest.
 func (s *site) resume(w http.ResponseWriter, r *http.Request) {
-	if !s.form(w, r) {
+	if !s.adminForm(w, r) {
 		return
 	}
 	guest := r.PostForm.Get("guest")
@@ -181,11 +171,11 @@ func (s *site) resume(w http.ResponseWriter, r *http.Request) {
 	if guest != "" {
 		page = guestPage(guest)
 	}
-	s.changed(w, r, err, page)
+	s.showResult(w, r, err, page)
 }
 
-// changed leads to a page that shows what was changed.
-func (s *site) changed(w http.ResponseWriter, r *http.Request, err error, page string) {
+// showResult shows err, or redirects to the page that shows the change.
+func (s *site) showResult(w http.ResponseWriter, r *http.Request, err error, page string) {
 	if err != nil {
 		s.fail(w, r, err)
 		return

@@ -8,20 +8,20 @@ import (
 // Entrance is a page for somebody who has no access yet.
 type Entrance struct {
 	Title, Text string
-	// Action is where the Button leads; empty for no button.
+	// Action is the URL that the button posts to; empty for no button.
 	Action, Button string
 }
 
 var entrance = newRenderer()
 
-// ShowEntrance answers with such a page.
+// ShowEntrance writes an Entrance page with the given status code.
 func ShowEntrance(w http.ResponseWriter, code int, e Entrance) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(code)
 	_ = entrance.all.ExecuteTemplate(w, "entrance", e)
 }
 
-// Static serves the files of the pages. They hold nothing secret.
+// Static serves the static files, which contain nothing secret.
 func Static() http.Handler {
 	files, err := fs.Sub(static, "static")
 	if err != nil {

@@ -15,8 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// guestView is one guest: how it does now, what happened to it and why, and where it differs from the
-// Spec.
+// guestView shows one guest: its state, its history, and where it differs from the Spec.
 type guestView struct {
 	Name, Host, Reason, Since string
 	State                     state
@@ -41,7 +40,7 @@ type historyRow struct {
 	Run                 int64
 }
 
-// difference is a setting that is not as the Spec says.
+// difference is a setting that differs from the Spec.
 type difference struct{ Setting, Now, Spec, Cost string }
 
 func (s *site) guest(r *http.Request) (any, error) {
@@ -71,17 +70,18 @@ func (s *site) guest(r *http.Request) (any, error) {
 	return v, nil
 }
 
-// planFor asks for a plan, of the whole Spec without an operation.
+// planFor asks for the plan of an operation, or of the whole Spec if op is nil.
 func (s *site) planFor(ctx context.Context, op *controllerv1.Operation, destroy ...string) (*homelabv1.Plan, error) {
 	name, text, err := s.spec(op)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.Client.Plan(ctx, &controllerv1.PlanRequest{Spec: text, SpecName: name, Operation: op, Destroy: destroy})
+	resp, err := s.Client.Plan(ctx, &controllerv1.PlanRequest{Spec: text, SpecName: name, Operation: op, Destroy: destroy, AllParts: true})
 	return resp.GetPlan(), err
 }
 
-// spec is the Spec for a plan: none for an operation, which works with the one that was applied last.
+// spec returns the Spec to send with a request. An operation sends none, and so uses the Spec that was applied
+// last.
 func (s *site) spec(op *controllerv1.Operation) (name string, text []byte, err error) {
 	if s.Spec == nil || op != nil {
 		return "", nil, nil
@@ -132,7 +132,7 @@ func orNone(text string) string {
 	return text
 }
 
-// costs are what a change interrupts.
+// costs describes the interruption that each kind of change causes.
 var costs = map[homelabv1.ChangeCost]string{
 	homelabv1.ChangeCost_CHANGE_COST_LIVE:     "without interruption",
 	homelabv1.ChangeCost_CHANGE_COST_RESTART:  "needs a restart",
@@ -163,7 +163,7 @@ func historyState(e *controllerv1.WhyEntry) state {
 	return state{e.GetKind(), class}
 }
 
-// guestFacts are the settings of a guest's VM, and what was seen inside it.
+// guestFacts returns the settings of a guest's VM, and what was observed inside it.
 func guestFacts(g *controllerv1.GuestStatus) []pair {
 	var all []pair
 	add := func(name, value string) {
@@ -207,7 +207,7 @@ func guestFacts(g *controllerv1.GuestStatus) []pair {
 	return all
 }
 
-// guestActions are what an admin can do to a guest: all lead to a plan that must be confirmed.
+// guestActions returns the actions that an admin can take on a guest. Each leads to a plan that must be confirmed.
 func guestActions(g *controllerv1.GuestStatus) []link {
 	if g == nil {
 		return nil

@@ -9,19 +9,19 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// healthPlot is how a guest did over time, in a line.
+// healthPlot is a bar that shows a guest's health over time.
 type healthPlot struct {
 	Parts      []healthPart
 	From, Text string
 }
 
-// healthPart is a time without a change; X and Width place it, in thousandths of the whole.
+// healthPart is a period of unchanged health. X and Width are in thousandths of the bar.
 type healthPart struct {
 	Class, Title string
 	X, Width     int
 }
 
-// healthClass is the class of what was seen, which begins with the word of the health.
+// healthClass returns the CSS class of a history entry, whose text starts with the health.
 func healthClass(text string) string {
 	word, _, _ := strings.Cut(strings.ReplaceAll(text, ":", " "), " ")
 	switch word {
@@ -37,7 +37,7 @@ func healthClass(text string) string {
 	return warn
 }
 
-// newHealthPlot draws what was seen until now; nil when nothing was.
+// newHealthPlot plots the observed health until now. It returns nil if nothing was observed.
 func newHealthPlot(entries []*controllerv1.WhyEntry, now time.Time) *healthPlot {
 	var seen []*controllerv1.WhyEntry
 	for _, e := range entries {

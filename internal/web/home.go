@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// crowded is how many guests are shown one by one. With more, hosts show what is not healthy, and
-	// count the others, until somebody searches.
-	crowded = 60
-	// mostTroubles are listed on the home page; the filter shows all.
+	// maxListedGuests is how many guests are listed one by one. With more, a host lists only its unhealthy guests
+	// and counts the others, unless the user searches.
+	maxListedGuests = 60
+	// mostTroubles is how many troubles the home page lists. The filter shows all.
 	mostTroubles = 8
 )
 
@@ -26,7 +26,7 @@ type homeView struct {
 	Facts    []string
 	Troubles []trouble
 	More     int // troubles that are not listed
-	// Repair says whether applying the Spec again repairs some of them.
+	// Repair is set if applying the Spec again repairs some of the troubles.
 	Repair bool
 	Quorum *quorum
 	Run    *runBar
@@ -36,7 +36,7 @@ type homeView struct {
 	Stale  string // why this is not the present state
 }
 
-// runBar is a run that is going on.
+// runBar shows the progress of the current run.
 type runBar struct {
 	Run             int64
 	Href, By, Text  string
@@ -46,7 +46,7 @@ type runBar struct {
 
 func (s *site) home(r *http.Request) (any, error) {
 	resp, err := s.watch.status(r.Context())
-	now, _ := s.watch.look()
+	now, _ := s.watch.current()
 	if resp == nil {
 		resp = now.status
 	}
@@ -81,12 +81,12 @@ func newHome(resp *controllerv1.StatusResponse, run *runLog, f filter, now time.
 	}
 	v.Hosts = hostCards(resp, run, &f, now)
 	if v.Filter = f; f.searching() {
-		v.Troubles = nil // they would push away what is searched for
+		v.Troubles = nil // they would push the search results off the screen
 	}
 	return v
 }
 
-// headline says in a few words how everything is.
+// headline sums up the state of the fleet in a few words.
 func headline(resp *controllerv1.StatusResponse, all []trouble, running bool) state {
 	worst, broken := good, 0
 	for _, t := range all {
@@ -160,13 +160,13 @@ func countIf[T any](list []T, is func(T) bool) int {
 	return n
 }
 
-// allGuests are the guests of the Spec, and after them those that it no longer names.
+// allGuests returns the guests of the Spec, followed by the guests that it no longer names.
 func allGuests(resp *controllerv1.StatusResponse) []*controllerv1.GuestStatus {
 	return slices.Concat(resp.GetGuests(), resp.GetDropped())
 }
 
 func newRunBar(run *runLog, now time.Time) *runBar {
-	b := &runBar{Run: run.record.GetRun(), By: run.record.GetBy(), Href: fmt.Sprint("/runs/", run.record.GetRun()), Over: run.over(), Total: run.planned()}
+	b := &runBar{Run: run.record.GetRun(), By: run.record.GetBy(), Href: fmt.Sprint("/runs/", run.record.GetRun()), Over: run.countEnded(), Total: run.planned()}
 	b.Took = took(now.Sub(timeOf(run.record.GetStarted())).Truncate(time.Second))
 	b.Of = max(b.Total, 1)
 	b.Text = fmt.Sprintf("%d of %s done", b.Over, count(b.Total, "step"))

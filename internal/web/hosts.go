@@ -12,7 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// filter is what somebody searches for.
+// filter is the user's search.
 type filter struct {
 	Query, State, Host string
 	Shown, All         int
@@ -35,7 +35,7 @@ type hostCard struct {
 	Quiet             int // healthy guests that are only counted
 }
 
-// rank is higher for hosts that need a look.
+// rank is higher for hosts that need attention.
 func (c hostCard) rank() int {
 	switch {
 	case c.State.Class == bad:
@@ -54,7 +54,7 @@ type guestRow struct {
 
 func (f filter) searching() bool { return f.Query != "" || f.State != "" || f.Host != "" }
 
-// matches says whether a guest is searched for: by a part of its name, host, address, role or VMID.
+// matches reports whether the search matches a part of the guest's name, host, address, role or VMID.
 func (f filter) matches(g *controllerv1.GuestStatus, s state) bool {
 	if f.Host != "" && g.GetHost() != f.Host || f.State == "problems" && (s.Class == good || s.Class == idle) || f.State != "" && f.State != "problems" && f.State != s.Word {
 		return false
@@ -68,8 +68,8 @@ func (f filter) matches(g *controllerv1.GuestStatus, s state) bool {
 	return true
 }
 
-// hostCards puts the guests onto their hosts, and counts them in the filter. Hosts without a match
-// are left out while somebody searches.
+// hostCards groups the guests by host, and counts them in the filter. During a search, it omits hosts without a
+// match.
 func hostCards(resp *controllerv1.StatusResponse, run *runLog, f *filter, now time.Time) []hostCard {
 	searching := f.searching()
 	guests := allGuests(resp)
@@ -85,7 +85,7 @@ func hostCards(resp *controllerv1.StatusResponse, run *runLog, f *filter, now ti
 		}
 		switch {
 		case !f.matches(g, health):
-		case !searching && len(guests) > crowded && (row.State.Class == good || row.State.Class == idle):
+		case !searching && len(guests) > maxListedGuests && (row.State.Class == good || row.State.Class == idle):
 			quiet[g.GetHost()]++
 		default:
 			f.Shown++
@@ -113,7 +113,7 @@ func hostCards(resp *controllerv1.StatusResponse, run *runLog, f *filter, now ti
 		}
 		cards = append(cards, c)
 	}
-	if len(guests) > crowded { // what needs a look is not below the fold
+	if len(guests) > maxListedGuests { // hosts that need attention come first
 		slices.SortStableFunc(cards, func(a, b hostCard) int { return b.rank() - a.rank() })
 	}
 	return cards
@@ -135,7 +135,7 @@ func newGuestRow(g *controllerv1.GuestStatus, health state, step *runStep) guest
 	return row
 }
 
-// guestDetail is what tells a guest from others: its role and VMID.
+// guestDetail returns a guest's role and VMID.
 func guestDetail(g *controllerv1.GuestStatus) string {
 	var parts []string
 	if g.GetRole() != homelabv1.Role_ROLE_UNSPECIFIED {
@@ -147,7 +147,7 @@ func guestDetail(g *controllerv1.GuestStatus) string {
 	return strings.Join(parts, ", ")
 }
 
-// workingOn are the steps that run now, by guest.
+// workingOn returns the running steps, by guest.
 func workingOn(run *runLog) map[string]*runStep {
 	working := map[string]*runStep{}
 	if run == nil {
@@ -161,7 +161,8 @@ func workingOn(run *runLog) map[string]*runStep {
 	return working
 }
 
-// stateCounts are the choices of the filter: all, what needs a look, and each state that there is.
+// stateCounts returns the choices of the filter: all guests, guests that need attention, and each state that
+// occurs.
 func stateCounts(states map[string]int, f filter) []stateCount {
 	all := []stateCount{{Name: "all", N: f.All, Current: f.State == ""}}
 	for _, name := range []string{"problems", "healthy", "booting", "unhealthy", "standby", "disabled", "absent", "unknown"} {

@@ -13,12 +13,12 @@ import (
 const (
 	// pushEvery is the shortest time between two updates of an open page.
 	pushEvery = 150 * time.Millisecond
-	// agesEvery is how often ages and clocks on a page are brought up to date.
+	// agesEvery is how often ages and clocks on a page are updated.
 	agesEvery = time.Second
 )
 
-// stream sends the content of an open page again whenever it changed, as server-sent events. Its
-// address is that of the page after /live.
+// stream sends the content of an open page after each change, as server-sent events. Its path is /live followed by
+// the page's path.
 func (s *site) stream(w http.ResponseWriter, r *http.Request, p page) {
 	leave := s.watch.join()
 	defer leave()
@@ -33,7 +33,7 @@ func (s *site) stream(w http.ResponseWriter, r *http.Request, p page) {
 	var known string
 	var f frame
 	for first := true; ctx.Err() == nil; first = false {
-		now, changed := s.watch.look()
+		now, changed := s.watch.current()
 		if state := p.depends(r, now, s.Now().Truncate(agesEvery)); state != known || first {
 			known = state
 			f, _ = s.frameOf(r, p)
@@ -51,7 +51,7 @@ func (s *site) stream(w http.ResponseWriter, r *http.Request, p page) {
 			if !send(w, "page", content) {
 				return
 			}
-		} else if _, err := fmt.Fprint(w, ":\n\n"); err != nil { // finds out who is gone
+		} else if _, err := fmt.Fprint(w, ":\n\n"); err != nil { // a comment line detects a closed connection
 			return
 		}
 		if flush.Flush() != nil || !sleep.For(ctx, pushEvery) {

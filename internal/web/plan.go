@@ -14,11 +14,11 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// operation is what a page can ask for. It becomes a plan, which must be confirmed.
+// operation is something that a page can request. Its plan must be confirmed.
 type operation struct {
 	kind  controllerv1.OperationKind // not set: apply the Spec
 	title string                     // %s is the guest
-	// typed says that the guest's name must be typed, whatever its policy is.
+	// typed is set if the user must type the guest's name, whatever its policy is.
 	typed bool
 	fetch bool // resolves the names of images again
 }
@@ -41,14 +41,14 @@ func planLink(do, guest string) string {
 	return "/plan?" + q.Encode()
 }
 
-// asked is an operation with its guest, as a link or a form names it.
-type asked struct {
+// selection is an operation with its guest, as a link or a form names it.
+type selection struct {
 	operation
 	Do, Guest string
 }
 
-func askedFor(values url.Values) (asked, error) {
-	a := asked{Do: cmp.Or(values.Get("do"), "apply"), Guest: values.Get("guest")}
+func parseSelection(values url.Values) (selection, error) {
+	a := selection{Do: cmp.Or(values.Get("do"), "apply"), Guest: values.Get("guest")}
 	op, ok := operations[a.Do]
 	if !ok {
 		return a, errdefs.Errorf(errdefs.ErrInvalid, "this page cannot %q", a.Do)
@@ -60,15 +60,15 @@ func askedFor(values url.Values) (asked, error) {
 	return a, nil
 }
 
-// request is the operation for the controller; nil to apply the Spec.
-func (a asked) request() *controllerv1.Operation {
+// request returns the operation for the controller, or nil to apply the Spec.
+func (a selection) request() *controllerv1.Operation {
 	if a.kind == controllerv1.OperationKind_OPERATION_KIND_UNSPECIFIED {
 		return nil
 	}
 	return &controllerv1.Operation{Kind: a.kind, Guest: a.Guest, Newest: a.fetch}
 }
 
-func (a asked) text() string {
+func (a selection) text() string {
 	if a.Guest == "" {
 		return a.title
 	}
@@ -79,16 +79,19 @@ func (a asked) text() string {
 type planView struct {
 	Do, Guest, Name string
 	Digest, NewSpec string
-	// Spec says how this Spec differs from the one that is followed now; empty for not at all.
-	Spec            string
-	Groups          []planGroup
+	// Spec describes how this Spec differs from the Spec that was applied last; empty if it does not.
+	Spec string
+	// Groups are the steps of the plan, and Later the steps that follow a rename.
+	Groups, Later []planGroup
+	// Goal is set if the plan has a second part. Then it runs to its end without the dashboard.
+	Goal            bool
 	Notes           []runNote
 	Unchanged       int
 	Steps, Destroys int
-	// Type are the names that must be typed before the plan can run.
+	// Type lists the names that the user must type before the plan can run.
 	Type []string
-	// Confirm says whether the plan can run: there are steps, the Spec changes, or a problem must last
-	// for a while first, for which apply waits.
+	// Confirm is set if the plan can run: it has steps, the Spec changes, or apply would wait for a problem to last
+	// long enough.
 	Confirm bool
 	// Nothing says why there are no steps.
 	Nothing string
@@ -98,7 +101,7 @@ type planView struct {
 
 func (v *planView) title() string { return v.Name }
 
-// planGroup is what happens to one guest or image.
+// planGroup holds the steps of one guest or image.
 type planGroup struct {
 	Name, Word, Reason string
 	Class              string
@@ -111,7 +114,7 @@ type planStep struct {
 }
 
 func (s *site) plan(r *http.Request) (any, error) {
-	a, err := askedFor(r.URL.Query())
+	a, err := parseSelection(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
@@ -122,8 +125,16 @@ func (s *site) plan(r *http.Request) (any, error) {
 	return newPlanView(a, p), nil
 }
 
-func newPlanView(a asked, p *homelabv1.Plan) *planView {
-	v := &planView{Do: a.Do, Guest: a.Guest, Name: a.text(), Digest: p.GetDigest(), Steps: len(p.GetSteps()), Type: slices.Clone(p.GetByName())}
+func newPlanView(a selection, p *homelabv1.Plan) *planView {
+	v := &planView{Do: a.Do, Guest: a.Guest, Name: a.text(), Digest: p.GetDigest(), Goal: p.GetNext() != nil}
+	later := p.GetNext().GetPreview()
+	v.Groups, v.Later = planGroups(p), planGroups(later)
+	for _, step := range slices.Concat(p.GetSteps(), later.GetSteps()) {
+		if v.Steps++; destroys(step) {
+			v.Destroys++
+		}
+	}
+	v.Type = slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.GetByName(), later.GetByName()))))
 	if a.typed && v.Steps > 0 && !slices.Contains(v.Type, a.Guest) {
 		v.Type = append(v.Type, a.Guest)
 	}
@@ -132,40 +143,6 @@ func newPlanView(a asked, p *homelabv1.Plan) *planView {
 		if c.GetReplaces() != "" {
 			v.NewSpec = c.GetName()
 		}
-	}
-	groups := map[string]int{}
-	verbs := map[string][]string{}
-	for _, step := range p.GetSteps() {
-		info := action.Of(step.GetAction())
-		name := step.GetGuest()
-		if info.Subject == action.Image {
-			name = "image " + step.GetImage()
-		}
-		name = cmp.Or(name, "cluster")
-		if _, ok := groups[name]; !ok {
-			groups[name] = len(v.Groups)
-			v.Groups = append(v.Groups, planGroup{Name: name, Reason: step.GetReason()})
-		}
-		g := &v.Groups[groups[name]]
-		destroys := step.GetDestroys() || info.AlwaysDestroys
-		if destroys {
-			v.Destroys++
-		}
-		text := step.GetReason()
-		if info.Subject == action.Image {
-			text = step.GetHost() + ": " + text
-		}
-		for _, c := range step.GetChanges() {
-			text += fmt.Sprintf("; %s: %s → %s", c.GetSetting(), orNone(firstLine(c.GetFrom())), orNone(firstLine(c.GetTo())))
-		}
-		if lost := action.Losses(step); len(lost) > 0 {
-			text += "; lost for good: " + strings.Join(lost, ", ")
-		}
-		g.Steps = append(g.Steps, planStep{action.Name(step.GetAction()), strings.TrimPrefix(text, "; "), destroys})
-		verbs[name] = append(verbs[name], action.Verb(step.GetAction()))
-	}
-	for i := range v.Groups {
-		v.Groups[i].Word, v.Groups[i].Class = deed(verbs[v.Groups[i].Name])
 	}
 	left := 0
 	v.Confirm = v.Steps > 0 || v.Spec != ""
@@ -194,20 +171,60 @@ func newPlanView(a asked, p *homelabv1.Plan) *planView {
 	return v
 }
 
-// specText says what it means to follow another Spec.
+// planGroups groups the steps of a plan by guest or image.
+func planGroups(p *homelabv1.Plan) []planGroup {
+	var groups []planGroup
+	index := map[string]int{}
+	verbs := map[string][]string{}
+	for _, step := range p.GetSteps() {
+		info := action.Of(step.GetAction())
+		name := step.GetGuest()
+		if info.Subject == action.Image {
+			name = "image " + step.GetImage()
+		}
+		name = cmp.Or(name, "cluster")
+		if _, ok := index[name]; !ok {
+			index[name] = len(groups)
+			groups = append(groups, planGroup{Name: name, Reason: step.GetReason()})
+		}
+		g := &groups[index[name]]
+		text := step.GetReason()
+		if info.Subject == action.Image {
+			text = step.GetHost() + ": " + text
+		}
+		for _, c := range step.GetChanges() {
+			text += fmt.Sprintf("; %s: %s → %s", c.GetSetting(), orNone(firstLine(c.GetFrom())), orNone(firstLine(c.GetTo())))
+		}
+		if lost := action.Losses(step); len(lost) > 0 {
+			text += "; lost for good: " + strings.Join(lost, ", ")
+		}
+		g.Steps = append(g.Steps, planStep{action.Name(step.GetAction()), strings.TrimPrefix(text, "; "), destroys(step)})
+		verbs[name] = append(verbs[name], action.Verb(step.GetAction()))
+	}
+	for i := range groups {
+		groups[i].Word, groups[i].Class = summarize(verbs[groups[i].Name])
+	}
+	return groups
+}
+
+func destroys(s *homelabv1.Step) bool {
+	return s.GetDestroys() || action.Of(s.GetAction()).AlwaysDestroys
+}
+
+// specText describes the consequences of a change of the Spec.
 func specText(c *homelabv1.SpecChange) string {
 	text := "This Spec differs from the one that was applied last."
 	if c.GetReplaces() != "" {
 		text = fmt.Sprintf("This Spec is named %s. It replaces %s.", c.GetName(), c.GetReplaces())
 	}
 	if len(c.GetMissing()) > 0 {
-		text += " It does not have " + some(c.GetMissing(), 5) + ": they keep running, but are no longer managed."
+		text += " It does not have " + abbreviate(c.GetMissing(), 5) + ": they keep running, but are no longer managed."
 	}
 	return text
 }
 
-// deed is what the steps on one guest are as a whole. What destroys something says it best.
-func deed(verbs []string) (word, class string) {
+// summarize returns one word for the steps of a guest, and its CSS class. Destructive steps take precedence.
+func summarize(verbs []string) (word, class string) {
 	if slices.Contains(verbs, "destroy") && slices.Contains(verbs, "create") {
 		return "recreate", bad
 	}

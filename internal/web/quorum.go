@@ -7,17 +7,17 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// quorum says how the k3s servers do, and what the loss of another one would cost.
+// quorum shows the health of the k3s servers, and what the loss of another server would cost.
 type quorum struct {
 	State state
-	// Voters are the servers with a vote: true for a healthy one.
+	// Voters has one entry for each etcd voter: true if it is healthy.
 	Voters  []bool
 	Healthy int
 	Needed  int
 	Next    string
 }
 
-// newQuorum is nil when the Spec has no cluster, or when its servers are not known yet.
+// newQuorum returns nil if the Spec has no cluster, or if its servers are not known yet.
 func newQuorum(c *controllerv1.ClusterStatus) *quorum {
 	if c == nil {
 		return nil

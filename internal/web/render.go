@@ -19,10 +19,10 @@ import (
 //go:embed pages
 var templates embed.FS
 
-// renderer makes HTML of views.
+// renderer renders views as HTML.
 type renderer struct{ all *template.Template }
 
-// frame is what every page has around its content.
+// frame holds the content of a page, and the data that all pages show around it.
 type frame struct {
 	Page, Title, Who string
 	Admin, Live      bool
@@ -55,7 +55,7 @@ func newRenderer() *renderer {
 	return &renderer{template.Must(t.ParseFS(templates, "pages/*.html"))}
 }
 
-// staticVersion changes with any of the files that browsers keep.
+// staticVersion returns a value that changes with any static file.
 func staticVersion() string {
 	sum := sha256.New()
 	err := fs.WalkDir(static, "static", func(path string, d fs.DirEntry, err error) error {
@@ -97,7 +97,7 @@ func (p *renderer) whole(f frame) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// frameOf asks for the content of a page. An error becomes the content.
+// frameOf builds the content of a page, and returns the HTTP status. An error replaces the content.
 func (s *site) frameOf(r *http.Request, p page) (frame, int) {
 	f := frame{Page: p.name, Title: p.title, Who: s.Who, Admin: s.Admin, Live: p.depends != nil, Path: r.URL.Path}
 	view, err := p.view(r)
@@ -112,7 +112,7 @@ func (s *site) frameOf(r *http.Request, p page) (frame, int) {
 	return f, http.StatusOK
 }
 
-// show answers with a page, or only with its content if that is all that changed.
+// show writes a page, or only its content if the request has the header X-Content: main.
 func (s *site) show(w http.ResponseWriter, r *http.Request, p page) {
 	f, code := s.frameOf(r, p)
 	s.write(w, r, f, code)
@@ -138,7 +138,7 @@ func (s *site) notFound(w http.ResponseWriter, r *http.Request) {
 	s.write(w, r, frame{Title: "Not found", Who: s.Who, Admin: s.Admin, Error: "There is no page " + r.URL.Path + "."}, http.StatusNotFound)
 }
 
-// errorText is an error without what gRPC writes around it.
+// errorText returns the message of an error without gRPC's prefix.
 func errorText(err error) string {
 	if s, ok := status.FromError(err); ok {
 		return s.Message()

@@ -45,7 +45,7 @@ func newRunRows(records []*controllerv1.RunRecord, now time.Time) []runRow {
 	return rows
 }
 
-// sumText is what a run did, counted in steps.
+// sumText returns the counts of a run's steps.
 func sumText(s *homelabv1.Summary) string {
 	var parts []string
 	for _, part := range []struct {
@@ -67,12 +67,14 @@ type runView struct {
 	Waits, Slowest  string
 	Groups          []stepGroup
 	Notes           []runNote
-	Stop            bool // whether this page's server started the run and can stop it
+	Stop            bool   // whether this page can stop the run
+	Goal            string // the id of the run's goal; empty for none
+	NextPart        int64  // the run that continues the goal; 0 for none
 }
 
 func (v *runView) title() string { return fmt.Sprint("Run ", v.Run) }
 
-// stepGroup are the steps on one guest, or on one image.
+// stepGroup holds the steps of one guest or image.
 type stepGroup struct {
 	Name, Href string
 	Steps      []stepRow
@@ -85,7 +87,7 @@ type stepRow struct {
 	X, Width                          int
 	Calls                             int
 	Href                              string
-	Shown                             []runCall // the calls, for the step that was asked for
+	Shown                             []runCall // the calls, if the user has opened this step
 }
 
 func (s *site) run(r *http.Request) (any, error) {
@@ -98,13 +100,14 @@ func (s *site) run(r *http.Request) (any, error) {
 		return nil, err
 	}
 	v := newRunView(log, r.URL.Query().Get("step"), s.Now())
-	v.Stop = v.Running && s.Admin && s.started.has(n)
+	v.Goal, v.NextPart = log.record.GetGoalId(), log.record.GetNextRun()
+	v.Stop = v.Running && s.Admin && (v.Goal != "" || s.started.has(n))
 	return v, nil
 }
 
-// runLog is the log of a run that is followed already, or reads it.
+// runLog returns the log of run n: the watcher's copy if it follows that run, or else from the controller.
 func (s *site) runLog(ctx context.Context, n int64) (*runLog, error) {
-	if now, _ := s.watch.look(); now.run != nil && now.run.record.GetRun() == n {
+	if now, _ := s.watch.current(); now.run != nil && now.run.record.GetRun() == n {
 		return now.run, nil
 	}
 	return readRun(ctx, s.Client, n)
@@ -114,10 +117,10 @@ func newRunView(log *runLog, open string, now time.Time) *runView {
 	rec := log.record
 	v := &runView{
 		runRow: newRunRows([]*controllerv1.RunRecord{rec}, now)[0], Running: rec.GetState() == stateRunning, Waits: log.waits,
-		Over: log.over(), Total: log.planned(), Notes: log.notes,
+		Over: log.countEnded(), Total: log.planned(), Notes: log.notes,
 	}
 	v.Of = max(v.Total, 1)
-	begin, end := scale(log, now)
+	begin, end := timeRange(log, now)
 	if v.Running {
 		v.Took = took(now.Sub(timeOf(rec.GetStarted())).Truncate(time.Second))
 	}
@@ -125,7 +128,7 @@ func newRunView(log *runLog, open string, now time.Time) *runView {
 	var slowest *runStep
 	for i, s := range log.steps {
 		if s.state == "" {
-			continue // another host helps with a step
+			continue // these are events of a host that only helps with a step
 		}
 		if _, ok := groups[s.about]; !ok {
 			groups[s.about] = len(v.Groups)
@@ -147,8 +150,8 @@ func newRunView(log *runLog, open string, now time.Time) *runView {
 	return v
 }
 
-// scale is the time that the bars cover.
-func scale(log *runLog, now time.Time) (begin, end time.Time) {
+// timeRange returns the time that the bars cover.
+func timeRange(log *runLog, now time.Time) (begin, end time.Time) {
 	begin, end = timeOf(log.record.GetStarted()), timeOf(log.record.GetEnded())
 	if len(log.steps) > 0 && !log.steps[0].start.IsZero() {
 		begin = log.steps[0].start

@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// The states of a run and of its steps, as the controller names those of runs.
+// The states of runs and steps. Those of runs are the controller's words.
 const (
 	stateRunning = "running"
 	stateDone    = "done"
@@ -44,7 +44,7 @@ type runStep struct {
 	name        string // of the action: create
 	title       string // the whole sentence
 	start, end  time.Time
-	phase, text string // what it does now, or how it ended
+	phase, text string // the step's current activity, or its result
 	calls       []runCall
 }
 
@@ -55,19 +55,19 @@ type runCall struct {
 	Bad        string
 }
 
-// runNote is what the plan left alone.
+// runNote is a note of the plan: what it leaves unchanged, and why.
 type runNote struct{ Kind, About, Text string }
 
 func newRunLog() *runLog { return &runLog{index: map[string]int{}, record: &controllerv1.RunRecord{}} }
 
-// clone is the log as it is now; later events do not change it.
+// clone returns a copy that later events do not change.
 func (l *runLog) clone() *runLog {
 	now := *l
 	now.steps, now.notes, now.index = slices.Clone(l.steps), slices.Clone(l.notes), nil
 	return &now
 }
 
-// add takes in an event, or the record at the end.
+// add records an event, or the run's record at the end.
 func (l *runLog) add(part *controllerv1.FollowRunResponse) {
 	if part.GetRecord() != nil {
 		l.record = part.GetRecord()
@@ -111,7 +111,7 @@ func (l *runLog) ended(e *homelabv1.Event, state string) {
 	}
 }
 
-// step is the step of an event. Its id is verb/host/guest, or verb/host/image.
+// step returns the step of an event, and adds it if it is new. A step's id is verb/host/guest or verb/host/image.
 func (l *runLog) step(e *homelabv1.Event) *runStep {
 	i, ok := l.index[e.GetStep()]
 	if !ok {
@@ -132,8 +132,8 @@ func (l *runLog) step(e *homelabv1.Event) *runStep {
 	return &l.steps[i]
 }
 
-// over counts the steps that have ended.
-func (l *runLog) over() int {
+// countEnded counts the steps that have ended.
+func (l *runLog) countEnded() int {
 	n := 0
 	for _, s := range l.steps {
 		if s.state != stateRunning && s.state != "" {
@@ -143,7 +143,7 @@ func (l *runLog) over() int {
 	return n
 }
 
-// planned is the number of steps of the plan, as far as it is known.
+// planned returns the number of steps in the plan, as far as it is known.
 func (l *runLog) planned() int {
 	begun := 0
 	for _, s := range l.steps {
@@ -154,7 +154,7 @@ func (l *runLog) planned() int {
 	return max(l.total, begun)
 }
 
-// repairs says whether the run is at work on a guest, and nothing has failed there.
+// repairs reports whether the run has steps for a guest, and none of them has failed.
 func (l *runLog) repairs(guest string) bool {
 	works := false
 	for _, s := range l.steps {
@@ -179,13 +179,13 @@ func plannedSteps(text string) int {
 	return 0
 }
 
-// readRun reads what a run has done until now.
+// readRun reads the events of a run so far.
 func readRun(ctx context.Context, client controllerv1.ControllerServiceClient, run int64) (*runLog, error) {
 	log := newRunLog()
 	return log, eachEvent(ctx, client, run, false, log.add)
 }
 
-// eachEvent calls take with each part of a run.
+// eachEvent calls take with each event of a run, and then with its record.
 func eachEvent(ctx context.Context, client controllerv1.ControllerServiceClient, run int64, follow bool, take func(*controllerv1.FollowRunResponse)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -12,28 +12,28 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// trouble is one thing that is wrong, since when, and what to do about it.
+// trouble is one problem, with its start and its remedy.
 type trouble struct {
 	State state
 	About string // a host or guest
 	Href  string // its page
 	Text  string
 	Since string
-	// Type is a command that helps; Do is the same on this page, for an admin.
+	// Type is a command that helps. Do is the same action in the dashboard, for an admin.
 	Type string
 	Do   *link
 }
 
-// link leads to a page, or with Post does something at once.
+// link leads to a page. With Post, it is a button that acts at once.
 type link struct{ Text, Href, Post, Guest string }
 
 func guestPage(name string) string { return "/guests/" + url.PathEscape(name) }
 
-// repair is what applies the Spec again.
+// repair links to the plan of an apply.
 var repair = &link{Text: "Plan the repair", Href: "/plan?do=apply"}
 
-// troubles lists what is wrong: the cluster and hosts first, then guests, then what ends soon. What
-// cannot be seen because of a silent host is told with that host.
+// troubles lists the problems: of the cluster and the hosts first, then of guests, then certificates that expire
+// soon. Guests on a silent host are reported with that host.
 func troubles(resp *controllerv1.StatusResponse, now time.Time) []trouble {
 	var all []trouble
 	if resp.GetPaused() != "" {
@@ -58,7 +58,7 @@ func troubles(resp *controllerv1.StatusResponse, now time.Time) []trouble {
 		}
 	}
 	for _, f := range resp.GetCluster().GetFindings() {
-		if f.GetBad() && !toldElsewhere(resp, f) {
+		if f.GetBad() && !isDuplicate(resp, f) {
 			t := trouble{State: state{"cluster", bad}, About: f.GetGuest(), Text: f.GetText()}
 			if t.About != "" {
 				t.Href = guestPage(t.About)
@@ -91,7 +91,7 @@ func hostTrouble(resp *controllerv1.StatusResponse, h *homelabv1.HostStatus, now
 		}
 	}
 	if !answers(h) && len(guests) > 0 {
-		t.Text = strings.TrimSpace(sentence(t.Text) + " " + some(guests, 3) + " cannot be seen.")
+		t.Text = strings.TrimSpace(sentence(t.Text) + " " + abbreviate(guests, 3) + " cannot be seen.")
 	}
 	return t, true
 }
@@ -116,8 +116,8 @@ func guestTrouble(g *controllerv1.GuestStatus, silent bool, now time.Time) (trou
 	return t, true
 }
 
-// toldElsewhere says whether a finding repeats the trouble of its guest, or of what did not answer.
-func toldElsewhere(resp *controllerv1.StatusResponse, f *controllerv1.ClusterFinding) bool {
+// isDuplicate reports whether a finding repeats the trouble of its guest, or of something that did not answer.
+func isDuplicate(resp *controllerv1.StatusResponse, f *controllerv1.ClusterFinding) bool {
 	switch f.GetKind() {
 	case "quorum":
 		return true
@@ -162,8 +162,8 @@ func endingSoon(resp *controllerv1.StatusResponse, silent map[string]bool, now t
 	return all
 }
 
-// some names the first few and counts the others.
-func some(names []string, most int) string {
+// abbreviate lists the first names and counts the others.
+func abbreviate(names []string, most int) string {
 	if len(names) > most+1 {
 		return strings.Join(names[:most], ", ") + fmt.Sprintf(" and %d more", len(names)-most)
 	}

@@ -15,29 +15,29 @@ import (
 )
 
 const (
-	// statusEvery is how often hosts are observed while a page is open; runsEvery how often it is
-	// asked, which costs little, whether a run began.
+	// statusEvery is how often the hosts are observed while a page is open. runsEvery is how often the watcher
+	// checks for a new run, which is cheap.
 	statusEvery = 2 * time.Second
 	runsEvery   = 300 * time.Millisecond
-	// statusKept is how old a status may be that a new page begins with.
-	statusKept = 5 * time.Second
-	// doubtEvery is how often guests are checked from inside while something is wrong: it may be over.
-	doubtEvery = 5 * time.Second
-	// statusLimit bounds an observation: hosts that hang are given up earlier.
+	// statusMaxAge is the age up to which a new page uses the cached status.
+	statusMaxAge = 5 * time.Second
+	// recheckEvery is how often guests are checked from inside while there is a problem, to see when it ends.
+	recheckEvery = 5 * time.Second
+	// statusLimit is the timeout of one Status call. The controller gives up on hosts that hang before that.
 	statusLimit = time.Minute
 )
 
-// snapshot is what is known now, shared by all open pages. Nothing in it is changed later.
+// snapshot is the current state, which all open pages share. Its contents are never modified.
 type snapshot struct {
 	status *controllerv1.StatusResponse // nil before the first answer
-	err    error                        // why there is no newer one
+	err    error                        // why the latest Status call failed
 	run    *runLog                      // the latest run that was followed; nil for none
 	seq    int                          // rises with each change
 }
 
 func (n snapshot) version() string { return fmt.Sprint(n.seq) }
 
-// ofRuns changes when a run begins or ends.
+// ofRuns returns a value that changes when a run starts or ends.
 func (n snapshot) ofRuns() string {
 	if n.run == nil {
 		return ""
@@ -45,7 +45,7 @@ func (n snapshot) ofRuns() string {
 	return fmt.Sprint(n.run.record.GetRun(), n.run.record.GetState())
 }
 
-// ofRun changes with each event of a run, and each second while it goes on.
+// ofRun returns a value that changes with each event of a run, and each second while the run lasts.
 func (n snapshot) ofRun(run string, at time.Time) string {
 	if n.run == nil || fmt.Sprint(n.run.record.GetRun()) != run {
 		return ""
@@ -56,7 +56,7 @@ func (n snapshot) ofRun(run string, at time.Time) string {
 	return fmt.Sprint(n.run.events, at)
 }
 
-// ofGuest changes when a guest does otherwise, and when a step on it begins or ends.
+// ofGuest returns a value that changes with the state of a guest, and when one of its steps starts or ends.
 func (n snapshot) ofGuest(name string) string {
 	text := n.ofRuns()
 	for _, g := range allGuests(n.status) {
@@ -74,34 +74,34 @@ func (n snapshot) ofGuest(name string) string {
 	return text
 }
 
-// watcher asks the controller on behalf of all open pages, and only while there are any.
+// watcher polls the controller for all open pages. It stops when no page is open.
 type watcher struct {
 	life   context.Context
 	client controllerv1.ControllerServiceClient
 	log    *slog.Logger
 
-	asking  sync.Mutex // held by whoever observes now
-	checked time.Time  // when guests were last checked from inside; under asking
-	mu      sync.Mutex
-	now     snapshot
-	at      time.Time     // of the status
-	change  chan struct{} // closed at the next change
-	viewers int
-	stop    context.CancelFunc // ends the work for the viewers
+	observing sync.Mutex // held during a Status call
+	checked   time.Time  // when guests were last checked from inside; guarded by observing
+	mu        sync.Mutex
+	now       snapshot
+	at        time.Time     // of the status
+	change    chan struct{} // closed at the next change
+	viewers   int
+	stop      context.CancelFunc // stops the polling
 }
 
 func newWatcher(ctx context.Context, client controllerv1.ControllerServiceClient, log *slog.Logger) *watcher {
 	return &watcher{life: ctx, client: client, log: log, change: make(chan struct{})}
 }
 
-// look returns what is known, and a channel that is closed when that changes.
-func (w *watcher) look() (snapshot, <-chan struct{}) {
+// current returns the snapshot, and a channel that is closed at its next change.
+func (w *watcher) current() (snapshot, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.now, w.change
 }
 
-// set changes what is known and tells all open pages.
+// set changes the snapshot and wakes all open pages.
 func (w *watcher) set(change func(now *snapshot)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -111,42 +111,42 @@ func (w *watcher) set(change func(now *snapshot)) {
 	w.change = make(chan struct{})
 }
 
-// status returns the state of the fleet as it was a moment ago, or observes it.
+// status returns the cached status of the fleet if it is recent, and otherwise asks the controller.
 func (w *watcher) status(ctx context.Context) (*controllerv1.StatusResponse, error) {
-	if !w.asking.TryLock() {
-		if now, _ := w.look(); now.status != nil {
-			return now.status, now.err // a host that hangs holds up no page
+	if !w.observing.TryLock() {
+		if now, _ := w.current(); now.status != nil {
+			return now.status, now.err // a host that hangs must not delay the page
 		}
-		w.asking.Lock()
+		w.observing.Lock()
 	}
-	defer w.asking.Unlock()
+	defer w.observing.Unlock()
 	w.mu.Lock()
 	now, at := w.now, w.at
 	w.mu.Unlock()
-	if now.status != nil && now.err == nil && time.Since(at) < statusKept {
+	if now.status != nil && now.err == nil && time.Since(at) < statusMaxAge {
 		return now.status, nil
 	}
 	return w.observe(ctx)
 }
 
-// expire has the next page observe the fleet again.
+// expire makes the next page ask the controller again.
 func (w *watcher) expire() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.at = time.Time{}
 }
 
-// observe asks for the state of the fleet now. The caller holds asking.
+// observe asks for the current status of the fleet. The caller holds w.observing.
 func (w *watcher) observe(ctx context.Context) (*controllerv1.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusLimit)
 	defer cancel()
 	resp, err := w.client.Status(ctx, &controllerv1.StatusRequest{Fresh: true})
-	if err == nil && (unsettled(resp) || doubtful(resp) && time.Since(w.checked) >= doubtEvery) {
+	if err == nil && (needsCheck(resp) || hasProblem(resp) && time.Since(w.checked) >= recheckEvery) {
 		w.checked = time.Now()
 		resp, err = w.client.Status(ctx, &controllerv1.StatusRequest{Fresh: true, Looks: true})
 	}
 	if ctx.Err() == context.Canceled {
-		return nil, ctx.Err() // says nothing of the fleet
+		return nil, ctx.Err() // a cancelled call says nothing about the fleet
 	}
 	w.set(func(now *snapshot) {
 		if now.err = err; err == nil {
@@ -156,10 +156,10 @@ func (w *watcher) observe(ctx context.Context) (*controllerv1.StatusResponse, er
 	return resp, err
 }
 
-// unsettled says whether guests and the cluster should be checked from inside now: a guest boots, or a
-// server is off that still counts as a healthy voter. The controller does that by itself now and then,
-// which is enough for a wall tablet that is on all day.
-func unsettled(resp *controllerv1.StatusResponse) bool {
+// needsCheck reports whether guests and the cluster should be checked from inside now: a guest boots, or a server
+// is off but still counts as a healthy voter. Otherwise the controller's own periodic check is enough, even for a
+// page that stays open all day.
+func needsCheck(resp *controllerv1.StatusResponse) bool {
 	reached, off := map[string]bool{}, map[string]bool{}
 	for _, h := range resp.GetHosts() {
 		reached[h.GetName()] = answers(h)
@@ -175,13 +175,14 @@ func unsettled(resp *controllerv1.StatusResponse) bool {
 	})
 }
 
-// doubtful says whether something is wrong with a guest or the cluster that may be over by now.
-func doubtful(resp *controllerv1.StatusResponse) bool {
+// hasProblem reports whether the status shows a problem of a guest or the cluster. The problem may have ended
+// since.
+func hasProblem(resp *controllerv1.StatusResponse) bool {
 	return slices.ContainsFunc(resp.GetGuests(), func(g *controllerv1.GuestStatus) bool { return guestState(g).Class == bad }) ||
 		slices.ContainsFunc(resp.GetCluster().GetFindings(), (*controllerv1.ClusterFinding).GetBad)
 }
 
-// join begins to watch for one more open page, until leave is called.
+// join registers an open page until leave is called. The first page starts the polling.
 func (w *watcher) join() (leave func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -202,16 +203,16 @@ func (w *watcher) join() (leave func()) {
 
 func (w *watcher) watchStatus(ctx context.Context) {
 	for sleep.For(ctx, statusEvery) {
-		w.asking.Lock()
+		w.observing.Lock()
 		_, err := w.observe(ctx)
-		w.asking.Unlock()
+		w.observing.Unlock()
 		if err != nil && ctx.Err() == nil {
 			w.log.Debug("status not read", "error", err)
 		}
 	}
 }
 
-// watchRuns follows each run that is going on.
+// watchRuns follows each new run.
 func (w *watcher) watchRuns(ctx context.Context) {
 	var ended int64 // the latest run that is known to have ended
 	for {

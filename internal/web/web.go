@@ -1,7 +1,6 @@
-// Package web is the dashboard: pages about the fleet, and the actions of an admin, over the calls
-// that hlctl makes too. Pure functions turn the controller's answers into what a page shows;
-// handlers only ask and render. Who may see a page is decided by whoever serves this handler:
-// hlctl dashboard.
+// Package web is the dashboard. It shows the fleet and offers actions to admins, through the same calls as hlctl.
+// Pure functions turn the controller's responses into views; handlers only call and render. The server of the
+// handler authenticates users: hlctl dashboard, or the controller's portal.
 package web
 
 import (
@@ -14,36 +13,34 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-// Options are what the pages work with.
+// Options configure the pages.
 type Options struct {
 	// Client calls the controller.
 	Client controllerv1.ControllerServiceClient
-	// Who is signed in, as people know it: admin@laptop. Admin says whether to offer actions.
+	// Who is the signed-in user: admin@laptop. The pages offer actions only if Admin is set.
 	Who   string
 	Admin bool
-	// Spec reads the Spec that plan and apply work with. Without it, they work with the one that
-	// was applied last.
+	// Spec reads the Spec for plan and apply. If it is nil, they use the Spec that was applied last.
 	Spec func() (name string, text []byte, err error)
 	Log  *slog.Logger
-	// Now is the time that ages are told by.
+	// Now returns the time from which ages are computed.
 	Now func() time.Time
 }
 
 // site serves the pages.
 type site struct {
 	Options
-	life  context.Context // ends what goes on without a request: runs that a page started
-	pages *renderer
-	watch *watcher
-	// started are the runs that were started from pages.
-	started started
+	life    context.Context // of the runs that pages started, which outlive their HTTP requests
+	pages   *renderer
+	watch   *watcher
+	started startedRuns
 }
 
 //go:embed static
 var static embed.FS
 
-// New makes the handler of all pages. When ctx ends, runs that were started from a page begin no new
-// step, as after Ctrl-C in hlctl apply.
+// New returns the handler of all pages. When ctx ends, runs that a page started begin no new step, as after Ctrl-C
+// in hlctl apply. Goals continue.
 func New(ctx context.Context, o Options) http.Handler {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -61,7 +58,7 @@ func New(ctx context.Context, o Options) http.Handler {
 		}
 	}
 	mux.HandleFunc("POST /apply", s.apply)
-	mux.HandleFunc("POST /runs/{run}/stop", s.halt)
+	mux.HandleFunc("POST /runs/{run}/stop", s.stopRun)
 	mux.HandleFunc("POST /pause", s.pause)
 	mux.HandleFunc("POST /resume", s.resume)
 	mux.Handle("GET /static/", Static())
@@ -69,12 +66,12 @@ func New(ctx context.Context, o Options) http.Handler {
 	return Secure(mux)
 }
 
-// page is one page: how its content is made, and what it depends on while it is open.
+// page describes one page: how its content is built, and when an open page is updated.
 type page struct {
 	path, name, title string
 	view              func(r *http.Request) (any, error)
-	// depends is a value that changes when the content may have; nil for a page that stays as it is.
-	// A page that tells ages depends on the time at too.
+	// depends returns a value that changes whenever the content may have changed; nil for a static page. A page
+	// that shows ages includes the time at.
 	depends func(r *http.Request, now snapshot, at time.Time) string
 }
 

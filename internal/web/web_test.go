@@ -282,19 +282,19 @@ func TestTheClusterIsCheckedWhenAServerStops(t *testing.T) {
 	for _, g := range resp.GetGuests() {
 		resp.Cluster.Members = append(resp.Cluster.Members, &controllerv1.MemberStatus{Guest: g.GetName(), Member: &homelabv1.EtcdMember{Healthy: fact.Yes("")}})
 	}
-	if unsettled(resp) {
+	if needsCheck(resp) {
 		t.Error("a healthy fleet is checked all the time")
 	}
 	resp.Guests[1].Health, resp.Guests[1].Power = controllerv1.Health_HEALTH_UNWELL, homelabv1.Power_POWER_STOPPED
-	if !unsettled(resp) {
+	if !needsCheck(resp) {
 		t.Error("a stopped server counts as a healthy voter")
 	}
 	resp.Cluster.Members[1].Member.Healthy = fact.No("no answer")
-	if unsettled(resp) {
+	if needsCheck(resp) {
 		t.Error("a stopped server is checked all the time")
 	}
 	resp.Hosts[2].State = homelabv1.HostState_HOST_STATE_SILENT
-	if !unsettled(resp) {
+	if !needsCheck(resp) {
 		t.Error("a server on a silent host counts as a healthy voter")
 	}
 }

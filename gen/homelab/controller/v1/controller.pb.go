@@ -1893,7 +1893,10 @@ type RunRecord struct {
 	// What was asked for, for people: apply homelab.yaml. It is empty for runs of earlier versions.
 	What string `protobuf:"bytes,7,opt,name=what,proto3" json:"what,omitempty"`
 	// The goal that the run is a part of; empty for none.
-	GoalId        string `protobuf:"bytes,8,opt,name=goal_id,json=goalId,proto3" json:"goal_id,omitempty"`
+	GoalId string `protobuf:"bytes,8,opt,name=goal_id,json=goalId,proto3" json:"goal_id,omitempty"`
+	// The run that continues after this one under the same confirmation; 0 for none. It starts a moment after this run
+	// has ended.
+	NextRun       int64 `protobuf:"varint,9,opt,name=next_run,json=nextRun,proto3" json:"next_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1982,6 +1985,13 @@ func (x *RunRecord) GetGoalId() string {
 		return x.GoalId
 	}
 	return ""
+}
+
+func (x *RunRecord) GetNextRun() int64 {
+	if x != nil {
+		return x.NextRun
+	}
+	return 0
 }
 
 // ListRunsRequest asks for the latest runs.
@@ -5441,7 +5451,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	" \x01(\x05R\btemplate\x12\x18\n" +
 	"\acurrent\x18\v \x01(\bR\acurrent\x12\x16\n" +
 	"\x06active\x18\f \x01(\bR\x06active\x12 \n" +
-	"\vcompression\x18\r \x01(\tR\vcompression\"\x87\x02\n" +
+	"\vcompression\x18\r \x01(\tR\vcompression\"\xa2\x02\n" +
 	"\tRunRecord\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\x03R\x03run\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x124\n" +
@@ -5450,7 +5460,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05state\x18\x05 \x01(\tR\x05state\x12-\n" +
 	"\asummary\x18\x06 \x01(\v2\x13.homelab.v1.SummaryR\asummary\x12\x12\n" +
 	"\x04what\x18\a \x01(\tR\x04what\x12\x17\n" +
-	"\agoal_id\x18\b \x01(\tR\x06goalId\"'\n" +
+	"\agoal_id\x18\b \x01(\tR\x06goalId\x12\x19\n" +
+	"\bnext_run\x18\t \x01(\x03R\anextRun\"'\n" +
 	"\x0fListRunsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\x05R\x05limit\"H\n" +
 	"\x10ListRunsResponse\x124\n" +

@@ -13,10 +13,10 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// state is how something does: a word, and the class that gives its colour and shape.
+// state is a word for a condition, and the CSS class that gives it a colour and a shape.
 type state struct{ Word, Class string }
 
-// The classes of states: fine, working on it, worth a look, broken, and off on purpose.
+// The classes of states: fine, in progress, needs attention, broken, and off on purpose.
 const (
 	good = "good"
 	busy = "busy"
@@ -25,7 +25,7 @@ const (
 	idle = "idle"
 )
 
-// enumWord is the word of an enum's value: HOST_STATE_AGENT_GONE is agent gone.
+// enumWord returns an enum value in words: HOST_STATE_AGENT_GONE is "agent gone".
 func enumWord(value fmt.Stringer, prefix string) string {
 	word := strings.ReplaceAll(human.Word(value, prefix), "-", " ")
 	if word == "unspecified" {
@@ -50,7 +50,7 @@ func hostState(h *homelabv1.HostStatus) state {
 	return state{word, bad}
 }
 
-// answers says whether a host's agent was reached.
+// answers reports whether a host's agent was reached.
 func answers(h *homelabv1.HostStatus) bool {
 	return h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE || h.GetState() == homelabv1.HostState_HOST_STATE_DEGRADED
 }
@@ -76,7 +76,8 @@ func guestState(g *controllerv1.GuestStatus) state {
 	return state{word, warn}
 }
 
-// statesOf returns the state of each guest. On a host that the Spec disables, it is nobody's trouble.
+// statesOf returns a function that gives the state of a guest. A guest on a disabled host does not count as a
+// problem.
 func statesOf(resp *controllerv1.StatusResponse) func(*controllerv1.GuestStatus) state {
 	disabled := map[string]bool{}
 	for _, h := range resp.GetHosts() {
@@ -90,7 +91,7 @@ func statesOf(resp *controllerv1.StatusResponse) func(*controllerv1.GuestStatus)
 	}
 }
 
-// runState is the state of a run, or of a step.
+// runState returns the state of a run or a step.
 func runState(word string) state {
 	switch word {
 	case "done":
@@ -113,7 +114,7 @@ func factState(f *homelabv1.Fact, yes, no string) state {
 	return state{"unknown", warn}
 }
 
-// timeOf is a timestamp as a time; zero for none.
+// timeOf converts a timestamp; nil becomes the zero time.
 func timeOf(t *timestamppb.Timestamp) time.Time {
 	if t == nil {
 		return time.Time{}
@@ -121,7 +122,7 @@ func timeOf(t *timestamppb.Timestamp) time.Time {
 	return t.AsTime()
 }
 
-// ago is how long something lasts; empty for no time.
+// ago formats the time since t; empty for the zero time.
 func ago(t, now time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -129,7 +130,7 @@ func ago(t, now time.Time) string {
 	return human.Span(now.Sub(t))
 }
 
-// moment is a time as people write it: with the day unless it is today.
+// moment formats a time, with the day unless it is today.
 func moment(t, now time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -141,7 +142,7 @@ func moment(t, now time.Time) string {
 	return t.Format("2006-01-02 15:04")
 }
 
-// took is a duration for people: 3.4 s, 1:20.
+// took formats a duration: 3.4 s, 1:20.
 func took(d time.Duration) string {
 	if d < 10*time.Second {
 		return fmt.Sprintf("%.1f s", max(0, d).Seconds())
@@ -149,7 +150,7 @@ func took(d time.Duration) string {
 	return human.Clock(d)
 }
 
-// count is a number with its noun: 1 host, 3 hosts.
+// count formats a number with its noun: 1 host, 3 hosts.
 func count(n int, one string) string {
 	if n == 1 {
 		return "1 " + one
@@ -166,7 +167,7 @@ func number(n int) string {
 	return number(n/1000) + "," + text[len(text)-3:]
 }
 
-// used is an amount of a total in the unit of the total: 5 of 16 GiB.
+// used formats a part of a total in the total's unit: 5 of 16 GiB.
 func used(part, of int64) string {
 	total := human.Size(of)
 	amount, unit, _ := strings.Cut(human.Size(part), " ")
@@ -176,7 +177,7 @@ func used(part, of int64) string {
 	return amount + " of " + total
 }
 
-// firstLine leaves out what a guest or a program said, which stands below the first line.
+// firstLine cuts off the output of a guest or a program, which follows the first line.
 func firstLine(text string) string {
 	line, _, _ := strings.Cut(text, "\n")
 	return line

@@ -2,12 +2,11 @@ package web
 
 import "net/http"
 
-// policy lets a page load only what this server has, run no script that stands in the page, and be
-// shown in no frame.
+// policy is the Content-Security-Policy: resources only from this server, no inline scripts, and no framing.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
 	"base-uri 'none'; frame-ancestors 'none'"
 
-// Secure sets the headers of all answers, and refuses changes that another site asks for (CSRF).
+// Secure sets the security headers of all responses, and refuses cross-site requests that change something (CSRF).
 func Secure(next http.Handler) http.Handler {
 	inner := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -23,7 +22,7 @@ func Secure(next http.Handler) http.Handler {
 	return http.NewCrossOriginProtection().Handler(inner)
 }
 
-// cached lets the browser keep the files of this version: a new version has other addresses.
+// cached lets the browser cache static files. A new version has other URLs.
 func cached(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "private, max-age=31536000, immutable")

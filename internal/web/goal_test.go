@@ -1,0 +1,77 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// goalController has a goal whose first part is run 7, and whose second part, run 8, still runs.
+type goalController struct {
+	*fakeController
+	stopped string
+}
+
+func goalRuns() []*controllerv1.RunRecord {
+	return []*controllerv1.RunRecord{{Run: 8, State: stateRunning, GoalId: "G"}, {Run: 7, State: stateDone, GoalId: "G", NextRun: 8}}
+}
+
+func (*goalController) FollowRun(_ context.Context, req *controllerv1.FollowRunRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[controllerv1.FollowRunResponse], error) {
+	last := &controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Record{Record: goalRuns()[8-req.GetRun()]}}
+	return &parts[controllerv1.FollowRunResponse]{left: []*controllerv1.FollowRunResponse{last}}, nil
+}
+
+func (g *goalController) StopGoal(_ context.Context, req *controllerv1.StopGoalRequest, _ ...grpc.CallOption) (*controllerv1.StopGoalResponse, error) {
+	g.stopped = req.GetGoalId()
+	return &controllerv1.StopGoalResponse{WasRunning: true}, nil
+}
+
+func TestARenameIsOneGoalThatAPageCanFollowAndStop(t *testing.T) {
+	rename := &homelabv1.Plan{
+		Steps: []*homelabv1.Step{{Action: homelabv1.Action_ACTION_ADOPT, Guest: "k3s-2", Was: "old"}},
+		Next:  &homelabv1.NextPart{Preview: recreation()},
+	}
+	g := &goalController{fakeController: &fakeController{status: fleetOf(3, 3), plan: rename}}
+	server := httptest.NewServer(New(t.Context(), Options{Client: g, Admin: true}))
+	t.Cleanup(server.Close)
+	says := func(path string, texts ...string) {
+		t.Helper()
+		page := get(t, server, path, http.StatusOK)
+		for _, text := range texts {
+			if !strings.Contains(page, text) {
+				t.Errorf("%s does not say %q:\n%s", path, text, page)
+			}
+		}
+	}
+	post := func(path string, form url.Values) {
+		t.Helper()
+		resp, err := server.Client().PostForm(server.URL+path, form)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			t.Fatalf("%s: %s", path, resp.Status)
+		}
+	}
+
+	says("/plan", "After the rename", "lost for good", "destroys something", "type <strong>k3s-2</strong>", `name="goal"`)
+	post("/apply", url.Values{"goal": {"yes"}})
+	if !g.applied.GetAllParts() || g.applied.GetGoalId() == "" {
+		t.Errorf("not a goal: %v", g.applied)
+	}
+	says("/runs/7", `The next part is <a href="/runs/8">`)
+	says("/runs/8", `name="goal" value="G"`, "Start no new step")
+	post("/runs/8/stop", url.Values{"goal": {"G"}})
+	if g.stopped != "G" {
+		t.Errorf("stopped %q", g.stopped)
+	}
+}
