@@ -186,7 +186,7 @@ func TestAnOrphanThatMayBeDataIsSaidToBeKept(t *testing.T) {
 		guest string
 	}{{"pve2", 202, "k3s-2"}, {"pve2", 210, "k3s-2"}, {"pve1", 202, ""}, {"pve3", 203, ""}, {"pve2", 0, ""}} {
 		o := &homelabv1.Orphan{Host: c.host, Vmid: c.vmid, Ours: no}
-		markData([]*homelabv1.Orphan{o}, guests)
+		markPossibleDataDisks([]*homelabv1.Orphan{o}, guests)
 		if o.GetGuest() != c.guest || (c.guest != "") != strings.Contains(o.GetOurs().GetReason(), "keep it") {
 			t.Errorf("VMID %d on %s: %v", c.vmid, c.host, o)
 		}

@@ -43,10 +43,10 @@ func (f *fakeFleet) up() *running {
 		cfg.GossipKeys = f.Path("gossip.keys")
 	}
 	c := must(newController(cfg, "test", slog.New(slog.DiscardHandler), f.Creds("controller-1"), f.Key(), f))
-	c.pace = pace{
-		poll: 5 * time.Millisecond, gone: 2 * time.Second, busy: 50 * time.Millisecond, flight: 20 * time.Second,
-		ripen: 5 * time.Millisecond, slack: 20 * time.Millisecond, watch: usualPace.watch, look: usualPace.look, heal: usualPace.heal, noSync: true,
-	}
+	c.noSync = true
+	timing := &c.engine.Timing
+	timing.Poll, timing.HostGone, timing.GuestBusy, timing.StepsInFlight = 5*time.Millisecond, 2*time.Second, 50*time.Millisecond, 20*time.Second
+	timing.EvidencePoll, timing.EvidenceSlack, timing.RunLock, timing.SnapshotRetry = 5*time.Millisecond, 20*time.Millisecond, 0, 0
 	if f.tune != nil {
 		f.tune(c)
 	}
@@ -320,7 +320,7 @@ func TestAnAgentThatRestartsInTheMiddleOfAStepIsWaitedFor(t *testing.T) {
 func TestAnAgentThatStaysAwayFailsItsStepAndSkipsTheRest(t *testing.T) {
 	f := newFleet(t, hostNames(4)...)
 	c := f.up()
-	c.pace.gone = 100 * time.Millisecond
+	c.engine.Timing.HostGone = 100 * time.Millisecond
 	f.at = func(when, host string, s *homelabv1.Step) {
 		if when == "before" && s.GetId() == "create/pve4/k3s-4" {
 			f.stop(host)
@@ -360,7 +360,7 @@ func TestCtrlCLetsRunningStepsFinishAndBeginsNothingNew(t *testing.T) {
 		t.Fatal(err)
 	}
 	close(goOn)
-	c.runs.Wait()
+	c.engine.Wait()
 	runs, err := c.client.ListRuns(t.Context(), &controllerv1.ListRunsRequest{})
 	if err != nil || runs.GetRuns()[0].GetState() != "interrupted" {
 		t.Fatalf("%v, %v", runs, err)
@@ -387,7 +387,7 @@ func TestCtrlCGivesUpWhatOnlyWaits(t *testing.T) {
 		}
 	}
 	c.apply(ctx, fleettest.Spec(1), "", true)
-	c.runs.Wait() // for ever, when the wait is not given up
+	c.engine.Wait() // for ever, when the wait is not given up
 	runs, err := c.client.ListRuns(t.Context(), &controllerv1.ListRunsRequest{})
 	if err != nil || runs.GetRuns()[0].GetState() != "interrupted" || runs.GetRuns()[0].GetSummary().GetFailed() != 0 {
 		t.Fatalf("%v, %v", runs, err)
@@ -433,7 +433,7 @@ func TestAStepThatFailsAfterCtrlCIsNotTriedAgain(t *testing.T) {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the storage is busy")
 	}
 	c.apply(ctx, fleettest.Spec(1), "", true)
-	c.runs.Wait()
+	c.engine.Wait()
 	if f.mu.Lock(); tried != 1 {
 		t.Errorf("tried %d times", tried)
 	}
@@ -507,4 +507,10 @@ func TestACommandForAGuestWhoseHostDoesNotAnswerSaysWhichHost(t *testing.T) {
 	if !errors.Is(err, errdefs.ErrUnavailable) || !strings.HasPrefix(err.Error(), "guest k3s-1 on pve1: ") || !strings.HasSuffix(err.Error(), want) {
 		t.Errorf("%v", err)
 	}
+}
+
+// verbOf returns the verb in a step's id.
+func verbOf(s *homelabv1.Step) string {
+	verb, _, _ := strings.Cut(s.GetId(), "/")
+	return verb
 }

@@ -100,7 +100,7 @@ func TestWhoChangedWhatAndWhatCameOfItIsInTheAudit(t *testing.T) {
 func TestARunThatAKilledControllerLeftIsInterruptedInTheAudit(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.up()
-	end, err := c.act(context.Background(), "admin@admin-1", "apply", "apply homelab.yaml", nil)
+	end, err := c.beginAudit(context.Background(), "admin@admin-1", "apply", "apply homelab.yaml", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,8 +123,8 @@ func TestWhatAStrangerChoosesIsCutInTheAudit(t *testing.T) {
 		&controllerv1.PauseRequest{Reason: long},
 		&controllerv1.ResumeRequest{Guest: long},
 	} {
-		what, on := askedFor(req)
-		if len(what) > 600 || len(strings.Join(on, "")) > 200*auditWord {
+		what, on := describeRequest(req)
+		if len(what) > 600 || len(strings.Join(on, "")) > 200*maxAuditWord {
 			t.Errorf("%T: %d and %d bytes", req, len(what), len(strings.Join(on, "")))
 		}
 	}

@@ -12,43 +12,40 @@ import (
 	"github.com/homeiac/homelab/internal/config"
 )
 
-// certificateLife is how long certificates last; shortestLife is for tests, each
-// shorter one would be renewed all the time.
+// certificateLife is the default lifetime of a certificate. shortestLife is the minimum, which tests use: a shorter
+// certificate would be renewed all the time.
 const (
 	certificateLife = 90 * 24 * time.Hour
 	shortestLife    = 5 * time.Second
 )
 
-// Config is the controller's configuration. In its file relative paths are
-// relative to the file.
+// Config is the controller's configuration. A relative path in its file is relative to that file.
 type Config struct {
-	// Daemon's Port is 8401 when not said, its State /var/lib/hl-controller.
+	// Daemon's default Port is 8401, and its default State is /var/lib/hl-controller.
 	config.Daemon `yaml:",inline"`
 
 	// FleetKey is the file with the key of the marks, 32 bytes in base64.
 	FleetKey string `yaml:"fleetKey"`
-	// IssuingCA and IssuingKey are this controller's issuing CA, PEM files;
-	// issuing-ca.pem and issuing-ca.key beside the certificate when not said. It
-	// need not be there.
+	// IssuingCA and IssuingKey are the PEM files of this controller's issuing CA, which is optional. The defaults
+	// are issuing-ca.pem and issuing-ca.key beside the certificate.
 	IssuingCA  string `yaml:"issuingCA"`
 	IssuingKey string `yaml:"issuingKey"`
-	// EnrolPort is where those without a certificate come, 8402 when not said.
+	// EnrolPort is the port for processes that have no certificate yet. The default is 8402.
 	EnrolPort int `yaml:"enrolPort"`
-	// CertificateLife is how long certificates last that this controller issues, 90
-	// days (2160h) when not said.
+	// CertificateLife is the lifetime of the certificates that this controller issues. The default is 90 days
+	// (2160h).
 	CertificateLife time.Duration `yaml:"certificateLife"`
-	// Etcd is an external store; without endpoints the store is embedded and
-	// lies in State.
+	// Etcd is an external store. Without endpoints, the store is embedded, in the folder State.
 	Etcd EtcdConfig `yaml:"etcd"`
-	// Notify says who is told of incidents; nobody when not said.
+	// Notify lists the services that are notified of incidents; none by default.
 	Notify notify.Config `yaml:"notify"`
-	// MQTT is the broker through which Home Assistant sees the fleet; none when not said.
+	// MQTT is the broker through which Home Assistant sees the fleet; none by default.
 	MQTT homeassistant.Config `yaml:"mqtt"`
-	// Web serves the dashboard to browsers in the network; off when not said.
+	// Web serves the dashboard to browsers in the network; off by default.
 	Web portal.Config `yaml:"web"`
 }
 
-// Authority is the part of it that is about trust.
+// Authority returns the part of the configuration that is about trust.
 func (c Config) Authority() authority.Config {
 	return authority.Config{
 		Daemon: c.Daemon, IssuingCA: c.IssuingCA, IssuingKey: c.IssuingKey, EnrolPort: c.EnrolPort,
@@ -66,8 +63,7 @@ type EtcdConfig struct {
 	Key  string `yaml:"key"`
 }
 
-// LoadConfig reads a configuration file. All its faults come together, each with
-// its line; an unknown key is one.
+// LoadConfig reads a configuration file. Its error lists all faults with their lines. An unknown key is a fault.
 func LoadConfig(file string) (Config, error) {
 	c := Config{
 		Daemon:    config.Daemon{Port: 8401, GossipPort: 7946, State: "/var/lib/hl-controller"},

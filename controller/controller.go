@@ -1,8 +1,6 @@
-// Package controller finds the agents of a fleet, compares what they see with
-// what a Spec asks for, and has them carry out the difference. Package fleet
-// asks the agents and knows what is remembered, package plan alone decides what
-// is to be done, and package dispatch completes each step for its agent. Here are
-// the runs, with the order of their steps, and the service that hlctl calls.
+// Package controller is the controller daemon. It serves the calls of hlctl (the api_ files), keeps the status of
+// the fleet up to date, and writes the audit log. Package fleet observes the agents, package plan makes all
+// decisions about guests, and package engine runs the plans.
 package controller
 
 import (
@@ -21,16 +19,15 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/homeiac/homelab/controller/authority"
+	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/gauges"
 	"github.com/homeiac/homelab/controller/homeassistant"
 	"github.com/homeiac/homelab/controller/notify"
-	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/portal"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/daemon"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/gossip"
@@ -41,9 +38,8 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// lastWords is how long the end of a run may take to be written down when the
-// controller ends.
-const lastWords = 3 * time.Second
+// shutdownGrace is how long an interrupted run may take to record its end when the controller shuts down.
+const shutdownGrace = 3 * time.Second
 
 // Controller is one controller process.
 type Controller struct {
@@ -55,20 +51,20 @@ type Controller struct {
 	portal    *portal.Portal
 	refusals  ratelog.Limiter
 	gossip    fleet.Gossip
-	pace      pace
-	metrics   *gauges.Metrics          // nil when nobody can read them
-	notifier  *notify.Notifier         // nil when nobody is to be notified
+	engine    *engine.Engine
+	metrics   *gauges.Metrics          // nil without a metrics listener
+	notifier  *notify.Notifier         // nil without notification services
 	mqtt      *homeassistant.Publisher // nil without a broker
-	// looked is what was seen at the last look into the guests, for the metrics and MQTT; nil before the first.
-	looked  atomic.Pointer[look]
-	allWell atomic.Pointer[allWell] // of the latest plan
-	// make is plan.Make but in tests that bring a planner of their own.
-	make func(plan.Want, plan.Seen, time.Time) *homelabv1.Plan
+	// lastCheck is the state at the last check of the guests, for the metrics and MQTT; nil before the first.
+	lastCheck atomic.Pointer[guestCheck]
 
-	// life ends with the process; a run outlives the call that asked for it, but
-	// not this.
-	life context.Context
-	runs sync.WaitGroup
+	// Tests change these.
+	observeEvery, checkEvery time.Duration
+	noSync                   bool // the store does not wait for the disk
+
+	// life ends when the controller shuts down. Background work outlives the call that started it, but not life.
+	life       context.Context
+	background sync.WaitGroup
 
 	// listens receives the address of the gRPC server once it listens.
 	listens chan string
@@ -77,8 +73,8 @@ type Controller struct {
 	stored map[string]store.Host // hosts as the store has them
 }
 
-// New reads keys and certificates and prepares everything; it opens no
-// connection. The version is the program's own, for people.
+// New reads the keys and certificates, and builds the controller. It opens no connection. version is shown to
+// people.
 func New(cfg Config, version string, log *slog.Logger) (*Controller, error) {
 	creds, err := rpc.LoadTLS(cfg.CA, cfg.Cert, cfg.Key)
 	if err != nil {
@@ -115,41 +111,46 @@ func New(cfg Config, version string, log *slog.Logger) (*Controller, error) {
 func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Credentials, key mark.Key, g fleet.Gossip) (*Controller, error) {
 	c := &Controller{
 		Fleet: fleet.New(creds, cfg.Name, key, g, log), cfg: cfg, version: version, creds: creds, gossip: g,
-		pace: usualPace, listens: make(chan string, 1), stored: make(map[string]store.Host), make: plan.Make,
+		observeEvery: observeEvery, checkEvery: checkEvery, listens: make(chan string, 1), stored: make(map[string]store.Host),
 	}
 	var err error
 	c.authority, err = authority.New(cfg.Authority(), creds, key, func() time.Time { return c.Now() }, authority.Controller{
-		Agents: c.Observer.AgentPeers, Watch: g.Watch, SetKeys: g.SetKeys, Client: c.Agents.Client, CurrentRun: c.goingOn,
-		Observe:  func(ctx context.Context) { c.background(ctx, nil, false) },
-		Go:       func(f func(life context.Context)) { c.runs.Go(func() { f(c.life) }) },
-		Enrolled: c.enrolled, Refused: c.refused,
+		Agents: c.Observer.AgentPeers, Watch: g.Watch, SetKeys: g.SetKeys, Client: c.Agents.Client, CurrentRun: c.currentRun,
+		Observe:  func(ctx context.Context) { c.observeInBackground(ctx, nil, false) },
+		Go:       func(f func(life context.Context)) { c.background.Go(func() { f(c.life) }) },
+		Enrolled: c.auditEnrolment, Refused: c.auditRefusal,
 	}, log)
 	if err != nil {
 		return nil, err
 	}
 	c.Observer.Removed = c.authority.Removed
 	if cfg.Metrics.Listen != "" {
-		c.metrics = gauges.New(c.lately)
+		c.metrics = gauges.New(c.cachedOverview)
 	}
 	if c.notifier, err = notify.New(cfg.Notify); err != nil {
 		return nil, err
 	}
 	if n := c.notifier; n != nil {
 		n.Fleet, n.Log, n.Now, n.Ending = c.Name, log, func() time.Time { return c.Now() }, c.authority.Ending
-		n.Go = func(f func(context.Context)) { c.runs.Go(func() { f(c.life) }) }
+		n.Go = func(f func(context.Context)) { c.background.Go(func() { f(c.life) }) }
 	}
-	if c.mqtt, err = homeassistant.New(cfg.MQTT, c.Name, key, c.lately, log); err != nil {
+	if c.mqtt, err = homeassistant.New(cfg.MQTT, c.Name, key, c.cachedOverview, log); err != nil {
 		return nil, err
 	}
+	c.engine = engine.New(c.Fleet, engine.Hooks{
+		ControllerAlive: c.controllerAlive, RunEnded: c.runEnded,
+		Audit: func(ctx context.Context, by string, targets []string) (func(rpc.Outcome), error) {
+			return c.beginAudit(ctx, creds.Identity().String(), by, "", targets)
+		},
+	})
 	c.portal = portal.New(cfg.Web, creds, func() time.Time { return c.Now() }, log)
 	return c, nil
 }
 
-// Run serves until ctx ends: then nothing new is begun, steps that agents carry
-// out go on there, and the run is remembered as interrupted. It returns nil when
-// ctx was why.
+// Run serves until ctx ends, and then returns nil. A run in progress starts no new step and is recorded as
+// interrupted. Its running steps continue on their hosts.
 func (c *Controller) Run(ctx context.Context) (err error) {
-	// In force before anything is called or served.
+	// The revocations must be in force before the first connection.
 	if err := os.MkdirAll(c.cfg.State, 0o700); err != nil {
 		return err
 	}
@@ -159,18 +160,22 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	st, err := store.Open(ctx, store.Config{
 		Dir: filepath.Join(c.cfg.State, "store"), Endpoints: c.cfg.Etcd.Endpoints,
 		CA: c.cfg.Etcd.CA, Cert: c.cfg.Etcd.Cert, Key: c.cfg.Etcd.Key,
-		Fleet: c.Name, Controller: c.cfg.Name, Log: c.Log, NoSync: c.pace.noSync,
+		Fleet: c.Name, Controller: c.cfg.Name, Log: c.Log, NoSync: c.noSync,
 	})
 	if err != nil {
 		return err
 	}
 	defer st.Close()
 	defer c.Agents.Close()
-	c.Store = st
-	life, end := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer end(errEnding)
+	c.Store, c.engine.Metrics = st, c.metrics
+	life, endLife := context.WithCancel(context.WithoutCancel(ctx))
+	shutDown := func() {
+		c.engine.Shutdown()
+		endLife()
+	}
+	defer shutDown()
 	c.life = life
-	if err := c.recall(ctx); err != nil {
+	if err := c.loadState(ctx); err != nil {
 		return err
 	}
 	if err := c.authority.Open(ctx, st); err != nil {
@@ -181,7 +186,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 		Address:     net.JoinHostPort(c.cfg.Advertise, strconv.Itoa(c.cfg.Port)),
 		Credentials: c.creds,
 		Allow:       rpc.AllowOf(controllerv1.ControllerService_ServiceDesc.ServiceName, trustv1.TrustService_ServiceDesc.ServiceName),
-		Audit:       c.auditor(), Grace: lastWords + time.Second, Log: c.Log,
+		Audit:       c.auditor(), Grace: shutdownGrace + time.Second, Log: c.Log,
 	}
 	register := func(r grpc.ServiceRegistrar) { controllerv1.RegisterControllerServiceServer(r, newService(c)) }
 	server, err := rpc.Listen(ctx, calls, register, c.authority.Register)
@@ -205,29 +210,28 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	supervisor.Ready(fmt.Sprintf("controller %s of fleet %s, serving on %s", c.cfg.Name, c.Name, server.Addr()))
 	context.AfterFunc(ctx, func() {
 		supervisor.Stopping("ends; running steps finish on their hosts")
-		end(errEnding)
+		shutDown()
 	})
 
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return server.Run(ctx) })
 	g.Go(func() error { return c.watch(ctx) })
-	g.Go(func() error { return c.pulse(ctx, supervisor) })
+	g.Go(func() error { return c.feedWatchdog(ctx, supervisor) })
 	g.Go(func() error { return c.authority.Run(ctx) })
 	g.Go(func() error { return c.portal.Serve(ctx, calls, register) })
 	g.Go(func() error { return c.gossip.Run(ctx) })
 	g.Go(func() error { return scrapes.Run(ctx) })
 	g.Go(func() error { return c.mqtt.Run(ctx) })
 	err = g.Wait()
-	end(errEnding)
-	c.runs.Wait()
+	shutDown()
+	c.engine.Wait()
+	c.background.Wait()
 	return err
 }
 
-var errEnding = fmt.Errorf("the controller is ending; run it again when it is back: hlctl apply")
-
-// recall reads what was remembered: a new epoch begins, runs of a life that was
-// killed are marked, and hosts and guests have their last state.
-func (c *Controller) recall(ctx context.Context) error {
+// loadState starts a new epoch, marks the runs and audit entries of a killed controller as interrupted, and loads
+// the last known state of hosts and guests.
+func (c *Controller) loadState(ctx context.Context) error {
 	if _, err := c.Store.Epoch.Raise(ctx, 0); err != nil {
 		return err
 	}
@@ -251,4 +255,12 @@ func (c *Controller) recall(ctx context.Context) error {
 		c.Observer.Restore(name, h)
 	}
 	return nil
+}
+
+// runEnded sends the notifications about a run, and stores what the run has seen of the hosts.
+func (c *Controller) runEnded(ctx context.Context, record *controllerv1.RunRecord) {
+	c.notifier.RunEnded(ctx, c.Store.Notices, record)
+	if err := c.storeHosts(ctx); err != nil {
+		c.Log.Warn("hosts not stored", "error", err)
+	}
 }

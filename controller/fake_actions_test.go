@@ -76,6 +76,9 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 		}
 		change("qm", "set", "--description")
 		vm.id, vm.shut = id, false
+		if s.GetWas() != "" {
+			vm.name = id.GetGuest()
+		}
 		result.Learned.MachineId, result.Learned.HostKeys, result.Learned.User = "machine-"+id.GetUuid(), []string{"ssh-ed25519 BBBB"}, "debian"
 		return true, nil
 	case homelabv1.Action_ACTION_MIGRATE:

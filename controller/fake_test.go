@@ -377,7 +377,11 @@ func (a *fakeAgent) carry(req *agentv1.RunRequest) (*agentv1.StepResult, []*home
 		vm.booted = true
 		result.Learned.MachineId, result.Learned.Addresses = "machine-"+id.GetUuid(), []string{vm.address}
 		result.Learned.HostKeys = []string{"ssh-ed25519 AAAA"}
-	case homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_JOIN:
+	case homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN:
+		if s.GetAction() == homelabv1.Action_ACTION_RESTORE {
+			clear(f.nodes)
+			clear(f.members)
+		}
 		if err := a.member(req, vm, change); err != nil {
 			return nil, events, err
 		}

@@ -1,19 +1,13 @@
 package controller
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
-	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/fleettest"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/config"
-	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/tracing"
 )
 
 func TestEveryStartOfAControllerIsANewEpoch(t *testing.T) {
@@ -79,77 +73,4 @@ func TestAFreshControllerShowsTheAgentsInTheGossip(t *testing.T) {
 			t.Errorf("%s is %s: %s", h.GetName(), h.GetState(), h.GetReason())
 		}
 	}
-}
-
-func TestTheLockOfADeadControllerIsWaitedForAndThatOfALiveOneIsNot(t *testing.T) {
-	f := newFleet(t, "pve1")
-	c := f.up()
-	lock, err := c.Store.RunLock.Acquire(t.Context(), "admin@laptop", fleettest.Noon)
-	if err != nil {
-		t.Fatal(err)
-	}
-	patient := c.pace
-	patient.lock = time.Minute
-	asks := func(name string) *Controller {
-		return &Controller{Fleet: c.Fleet, cfg: Config{Daemon: config.Daemon{Name: name}}, gossip: c.gossip, pace: patient}
-	}
-	if _, err := asks("controller-1").takeLock(t.Context(), "admin@admin-1"); !errors.Is(err, errdefs.ErrBusy) {
-		t.Errorf("held by a live one: %v", err)
-	}
-	// For another one the holder is nobody in the gossip.
-	time.AfterFunc(20*time.Millisecond, lock.Unlock)
-	taken, err := asks("controller-2").takeLock(t.Context(), "admin@admin-1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	taken.Unlock()
-}
-
-// Nobody knows when the controller takes a snapshot, so that must not fail a command.
-func TestTheLockOfAnAutomaticSnapshotIsWaitedFor(t *testing.T) {
-	c := newFleet(t, "pve1").up()
-	lock, err := c.Store.RunLock.Acquire(t.Context(), backedUpBy, fleettest.Noon)
-	if err != nil {
-		t.Fatal(err)
-	}
-	looks := 0
-	now := func() time.Time {
-		if looks++; looks == 3 { // after the first attempt
-			lock.Unlock()
-		}
-		return fleettest.Noon
-	}
-	asking := &Controller{Fleet: &fleet.Fleet{Store: c.Store, Now: now}, cfg: c.cfg, gossip: c.gossip, pace: c.pace}
-	taken, err := asking.takeLock(t.Context(), "admin@laptop")
-	if err != nil {
-		t.Fatal(err)
-	}
-	taken.Unlock()
-}
-
-func TestNothingIsSentOnceTheRunLockIsLost(t *testing.T) {
-	f := newFleet(t, "pve1")
-	c := f.up()
-	lock, err := c.takeLock(t.Context(), "admin@laptop")
-	if err != nil {
-		t.Fatal(err)
-	}
-	sp := must(parseSpec("", fleettest.Spec(1)))
-	r := &run{c: c.Controller, req: request{sp: sp}, lock: lock, began: c.Now(), send: func(*controllerv1.ApplyResponse) error { return nil }}
-	w, p, err := r.settle(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(r.begin(t.Context()), r.prepare(t.Context(), w, p)); err != nil {
-		t.Fatal(err)
-	}
-	lock.Unlock()
-	if _, v := r.attempts(p.GetSteps()[0], tracing.Span{}); !errors.Is(v.err, errLockLost) {
-		t.Errorf("got %v", v.err)
-	}
-	if f.mu.Lock(); len(f.steps) > 0 {
-		t.Errorf("carried out: %v", f.steps)
-	}
-	f.mu.Unlock()
-	r.journal.close()
 }

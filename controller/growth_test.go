@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/plan/plantest"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
 // TestGrowth prints how a controller fares with more and more hosts, each with ten guests. Time and memory may

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/plan"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -42,7 +43,7 @@ func TestAControllerThatMayHealBeginsARunByItself(t *testing.T) {
 	// A look that was under way when all was paused begins a run that finds it so, and
 	// the controller rests after it.
 	f.tune = func(c *Controller) {
-		c.pace.watch, c.pace.look, c.pace.heal = 20*time.Millisecond, 20*time.Millisecond, 20*time.Millisecond
+		c.observeEvery, c.checkEvery, c.engine.Timing.HealRetry = 20*time.Millisecond, 20*time.Millisecond, 20*time.Millisecond
 	}
 	c := f.up()
 	c.apply(t.Context(), healing(), "", true).did(t)
@@ -58,7 +59,7 @@ func TestAControllerThatMayHealBeginsARunByItself(t *testing.T) {
 	}
 	c.resumeNow(t, "")
 	until(t, "healed", func() bool { runs := c.listed(t); return len(runs) > 1 && runs[0].GetState() != "running" })
-	if run := c.listed(t)[0]; run.GetBy() != healedBy || run.GetState() != "done" {
+	if run := c.listed(t)[0]; run.GetBy() != engine.ByHeal || run.GetState() != "done" {
 		t.Fatalf("run %v", run)
 	}
 	f.well(3, 3)
@@ -74,9 +75,9 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 	f := newFleet(t, "pve1")
 	var later atomic.Int64
 	f.tune = func(c *Controller) {
-		c.pace.watch = time.Hour
+		c.observeEvery = time.Hour
 		c.Now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }
-		c.make = func(want plan.Want, seen plan.Seen, now time.Time) *homelabv1.Plan {
+		c.engine.MakePlan = func(want plan.Want, seen plan.Seen, now time.Time) *homelabv1.Plan {
 			if !want.HealOnly {
 				return plan.Make(want, seen, now)
 			}
@@ -88,24 +89,23 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 	c := f.up()
 	text := []byte(strings.Replace(string(fleettest.Spec(1)), "name: lab\n", "name: lab\nheal: auto\n", 1))
 	c.apply(t.Context(), text, "", true).did(t)
-	h := &healer{c: c.Controller}
 	round := func() {
 		sp, w, err := c.refresh(t.Context(), nil, true)
 		if err != nil {
 			t.Fatal(err)
 		}
-		h.heal(t.Context(), sp, *w)
-		c.runs.Wait()
+		c.engine.Heal(t.Context(), sp, *w)
+		c.engine.Wait()
 	}
 	round()
-	if runs := c.listed(t); len(runs) != 2 || runs[0].GetBy() != healedBy || runs[0].GetSummary().GetFailed() != 1 {
+	if runs := c.listed(t); len(runs) != 2 || runs[0].GetBy() != engine.ByHeal || runs[0].GetSummary().GetFailed() != 1 {
 		t.Fatalf("runs %v", runs)
 	}
 	round()
 	if runs := c.listed(t); len(runs) != 2 {
 		t.Errorf("it did not rest: %v", runs)
 	}
-	later.Store(int64(c.pace.heal + time.Second))
+	later.Store(int64(c.engine.Timing.HealRetry + time.Second))
 	round()
 	if runs := c.listed(t); len(runs) != 3 {
 		t.Errorf("it did not try again: %v", runs)
@@ -115,7 +115,7 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer lock.Unlock()
-	later.Store(int64(3 * c.pace.heal))
+	later.Store(int64(3 * c.engine.Timing.HealRetry))
 	round()
 	if runs := c.listed(t); len(runs) != 3 {
 		t.Errorf("beside another run: %v", runs)

@@ -41,8 +41,8 @@ func (r *running) scraped(t *testing.T) map[string]float64 {
 func TestAScrapeTellsWhatIsKnownAndAsksNoHost(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	f.tune = func(c *Controller) {
-		c.metrics = gauges.New(c.lately)
-		c.pace.watch, c.pace.look = 20*time.Millisecond, 20*time.Millisecond
+		c.metrics = gauges.New(c.cachedOverview)
+		c.observeEvery, c.checkEvery = 20*time.Millisecond, 20*time.Millisecond
 	}
 	c := f.up()
 	if got := c.scraped(t); len(got) != 0 {

@@ -33,7 +33,7 @@ func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
 	var once sync.Once
 	var ripe time.Time
 	f.tune = func(c *Controller) {
-		c.make = waits(func(now time.Time) time.Time {
+		c.engine.MakePlan = waits(func(now time.Time) time.Time {
 			once.Do(func() { ripe = now.Add(300 * time.Millisecond) })
 			return ripe
 		})
@@ -61,7 +61,7 @@ func TestAnotherPlanAfterTheWaitIsShownFirst(t *testing.T) {
 	var once sync.Once
 	var ripe time.Time
 	f.tune = func(c *Controller) {
-		c.make = waits(func(now time.Time) time.Time {
+		c.engine.MakePlan = waits(func(now time.Time) time.Time {
 			once.Do(func() { ripe = now.Add(50 * time.Millisecond) })
 			return ripe
 		})
@@ -76,7 +76,7 @@ func TestAnotherPlanAfterTheWaitIsShownFirst(t *testing.T) {
 func TestEvidenceThatNeverLastsDoesNotHoldUpARunWithoutEnd(t *testing.T) {
 	f := newFleet(t, "pve1")
 	f.tune = func(c *Controller) {
-		c.make = waits(func(now time.Time) time.Time { return now.Add(40 * time.Millisecond) })
+		c.engine.MakePlan = waits(func(now time.Time) time.Time { return now.Add(40 * time.Millisecond) })
 	}
 	c := f.up()
 	o := c.apply(t.Context(), fleettest.Spec(1), "", true)
@@ -99,8 +99,8 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 			f := newFleet(t, hostNames(3)...)
 			var looks atomic.Int32
 			f.tune = func(c *Controller) {
-				c.pace.busy = 10 * time.Second // the third look ends it, however slow the machine
-				c.make = func(want plan.Want, seen plan.Seen, now time.Time) *homelabv1.Plan {
+				c.engine.Timing.GuestBusy = 10 * time.Second // the third look ends it, however slow the machine
+				c.engine.MakePlan = func(want plan.Want, seen plan.Seen, now time.Time) *homelabv1.Plan {
 					switch {
 					case looks.Load() == 0:
 						return plan.Make(want, seen, now)

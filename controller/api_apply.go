@@ -1,0 +1,70 @@
+package controller
+
+import (
+	"context"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// maxGoalID is the longest id of a goal, in bytes.
+const maxGoalID = 64
+
+// Plan observes all hosts that answer, and returns the plan. It changes nothing.
+func (s *service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (*controllerv1.PlanResponse, error) {
+	req, err := s.c.engineRequest(ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	p, w, err := s.c.engine.Plan(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return &controllerv1.PlanResponse{Plan: p, Hosts: hostStatuses(w.Hosts), Guests: s.c.guestStatuses(req.Spec, w), CarriesGoals: true}, nil
+}
+
+// Apply runs the plan that was confirmed. When the caller disconnects, a goal continues. Any other run only finishes
+// its running steps.
+func (s *service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.ControllerService_ApplyServer) error {
+	ctx := stream.Context()
+	caller, err := rpc.PeerIdentity(ctx)
+	if err != nil {
+		return err
+	}
+	if id := in.GetGoalId(); id != "" {
+		if err := checkGoalID(id); err != nil {
+			return err
+		}
+		// The goal is detached first, because engineRequest can take minutes to verify a snapshot.
+		detached, release, err := s.c.engine.Detach(ctx, id)
+		if err != nil {
+			return err
+		}
+		defer release()
+		ctx = detached
+	}
+	req, err := s.c.engineRequest(ctx, in)
+	if err != nil {
+		return err
+	}
+	what, _ := operationText(in)
+	req.Digest, req.Yes, req.NewSpec = in.GetDigest(), in.GetYes(), in.GetNewSpec()
+	req.GoalID, req.By, req.What = in.GetGoalId(), caller.String(), cut(what, maxAuditText)
+	return s.c.engine.Apply(ctx, req, stream.Send)
+}
+
+// StopGoal makes a goal start no new step.
+func (s *service) StopGoal(_ context.Context, req *controllerv1.StopGoalRequest) (*controllerv1.StopGoalResponse, error) {
+	if err := checkGoalID(req.GetGoalId()); err != nil {
+		return nil, err
+	}
+	return &controllerv1.StopGoalResponse{WasRunning: s.c.engine.StopGoal(req.GetGoalId())}, nil
+}
+
+func checkGoalID(id string) error {
+	if id == "" || len(id) > maxGoalID {
+		return errdefs.Errorf(errdefs.ErrInvalid, "the id of a goal must have 1 to %d bytes", maxGoalID)
+	}
+	return nil
+}

@@ -1,0 +1,89 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/records"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// Orphans lists volumes that no configuration names, and holder VMs of ours.
+func (s *service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (*controllerv1.OrphansResponse, error) {
+	c, resp := s.c, new(controllerv1.OrphansResponse)
+	sp, err := c.LastSpec(ctx)
+	if err != nil {
+		return nil, err
+	}
+	hosts := c.Observer.Observe(ctx, c.targets(ctx, sp))
+	var mu sync.Mutex
+	resp.Unknown = c.askAll(ctx, hosts, func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
+		got, err := client.Orphans(ctx, &agentv1.OrphansRequest{})
+		if err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, o := range got.GetOrphans() {
+			o.Host = host
+			resp.Orphans = append(resp.Orphans, o)
+		}
+		if !fact.IsYes(got.GetKnown()) {
+			return errdefs.Errorf(errdefs.ErrUnavailable, "%s", fleet.WithReason("not all of its volumes are known", got.GetKnown()))
+		}
+		return nil
+	})
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	slices.SortFunc(resp.GetOrphans(), func(a, b *homelabv1.Orphan) int {
+		return cmp.Or(cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetVolid(), b.GetVolid()))
+	})
+	mem, err := c.Stored(ctx)
+	if err != nil {
+		return nil, err
+	}
+	markPossibleDataDisks(resp.GetOrphans(), mem.Guests)
+	if sp != nil {
+		resp.Holders = c.holders(sp, fleet.State{Stored: mem, Hosts: hosts})
+	}
+	return resp, nil
+}
+
+// markPossibleDataDisks warns of orphans that have the VMID of a guest with data disks, or of its holder VM. Such
+// an orphan may be a data disk that an interrupted move left out of all configurations.
+func markPossibleDataDisks(orphans []*homelabv1.Orphan, guests map[string]records.Guest) {
+	for _, o := range orphans {
+		if o.GetVmid() == 0 || fact.IsYes(o.GetOurs()) {
+			continue
+		}
+		for _, name := range slices.Sorted(maps.Keys(guests)) {
+			if g := guests[name]; len(g.DataDisks) > 0 && g.Host == o.GetHost() && (g.VMID == o.GetVmid() || g.Holder.VMID == o.GetVmid()) {
+				o.Guest = name
+				o.Ours = &homelabv1.Fact{Truth: o.GetOurs().GetTruth(), Reason: "it may be a data disk of " + name + ": keep it until that has all of its disks"}
+			}
+		}
+	}
+}
+
+func (c *Controller) holders(sp *spec.Spec, w fleet.State) []*controllerv1.HolderStatus {
+	var list []*controllerv1.HolderStatus
+	for _, h := range plan.Holders(c.Want(sp, w), fleet.Seen(sp, w)) {
+		s := &controllerv1.HolderStatus{Host: h.Host, Vmid: h.VM.GetVmid(), Guest: h.Guest, Disks: h.Disks()}
+		list = append(list, s)
+	}
+	slices.SortFunc(list, func(a, b *controllerv1.HolderStatus) int {
+		return cmp.Or(cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetVmid(), b.GetVmid()))
+	})
+	return list
+}

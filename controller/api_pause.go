@@ -1,0 +1,66 @@
+package controller
+
+import (
+	"context"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan/records"
+	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// Pause blocks all changes. Running steps finish, and no new step starts.
+func (s *service) Pause(ctx context.Context, req *controllerv1.PauseRequest) (*controllerv1.PauseResponse, error) {
+	id, err := rpc.PeerIdentity(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p := store.Pause{By: id.String(), Reason: req.GetReason(), At: s.c.Now().UTC()}
+	if err := s.c.Store.Pause.Put(ctx, p); err != nil {
+		return nil, err
+	}
+	s.c.Log.Info("paused", "by", p.By, "reason", p.Reason)
+	return &controllerv1.PauseResponse{Paused: fleet.PauseText(p)}, nil
+}
+
+// Resume ends a pause, or retries a parked guest.
+func (s *service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (*controllerv1.ResumeResponse, error) {
+	id, err := rpc.PeerIdentity(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c, name := s.c, req.GetGuest()
+	if name == "" {
+		paused, err := c.PauseReason(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if paused == "" {
+			return &controllerv1.ResumeResponse{Text: "changes were not paused"}, nil
+		}
+		if err := c.Store.Pause.End(ctx); err != nil {
+			return nil, err
+		}
+		c.Log.Info("resumed", "by", id.String())
+		return &controllerv1.ResumeResponse{Text: "Changes are allowed again. They were paused: " + strings.TrimSuffix(paused, fleet.ResumeHint)}, nil
+	}
+	_, err = c.Store.Guests.Change(ctx, nil, name, func(g *records.Guest) error {
+		if g.UUID == "" {
+			return errdefs.Errorf(errdefs.ErrNotFound, "guest %s was never created, so there is nothing to retry; see: hlctl guests", name)
+		}
+		g.Failures, g.Attempts = 0, nil
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	text := name + " is tried again: earlier failures no longer count"
+	c.Tracker.MarkResumed(name)
+	if err := c.Store.Stories.Append(ctx, name, store.StoryEntry{At: c.Now(), Kind: fleet.KindDone, Text: "resumed by " + id.String(), State: fleet.StateResumed}); err != nil {
+		return nil, err
+	}
+	return &controllerv1.ResumeResponse{Text: text}, nil
+}

@@ -1,0 +1,108 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/homeiac/homelab/controller/plan"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// ListSnapshots lists the etcd snapshots that the hosts keep.
+func (s *service) ListSnapshots(ctx context.Context, _ *controllerv1.ListSnapshotsRequest) (*controllerv1.ListSnapshotsResponse, error) {
+	sp, err := s.c.LastSpec(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all, _, err := s.c.listSnapshots(ctx, sp, "")
+	return all, err
+}
+
+// listSnapshots lists the etcd snapshots on all hosts. If verify names a snapshot, each host reads its copy back,
+// and unusable says by host why that copy cannot be restored.
+func (c *Controller) listSnapshots(ctx context.Context, sp *spec.Spec, verify string) (resp *controllerv1.ListSnapshotsResponse, unusable map[string]string, err error) {
+	resp, unusable = new(controllerv1.ListSnapshotsResponse), map[string]string{}
+	var mu sync.Mutex
+	resp.Unknown = c.askAll(ctx, c.Observer.Observe(ctx, c.targets(ctx, sp)), func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
+		got, err := client.ListSnapshots(ctx, &agentv1.ListSnapshotsRequest{Verify: verify})
+		if err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		unusable[host] = got.GetUnusable()
+		for _, snapshot := range got.GetSnapshots() {
+			snapshot.Host = host
+			resp.Snapshots = append(resp.Snapshots, snapshot)
+		}
+		return nil
+	})
+	if err := ctx.Err(); err != nil {
+		return nil, nil, err
+	}
+	slices.SortFunc(resp.GetSnapshots(), func(a, b *homelabv1.Snapshot) int {
+		return cmp.Or(b.GetAt().AsTime().Compare(a.GetAt().AsTime()), cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetName(), b.GetName()))
+	})
+	return resp, unusable, nil
+}
+
+// checkSnapshotName refuses a name that a snapshot on any host already has, because a restore could not tell the
+// two apart.
+func (c *Controller) checkSnapshotName(ctx context.Context, sp *spec.Spec, name string) error {
+	all, _, err := c.listSnapshots(ctx, sp, "")
+	if slices.ContainsFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return s.GetName() == name }) {
+		return errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; see: hlctl k3s snapshot ls", name)
+	}
+	return err
+}
+
+// findSnapshot completes a restore operation with the snapshot's details, and with the hosts that have a usable
+// copy.
+func (c *Controller) findSnapshot(ctx context.Context, sp *spec.Spec, op *plan.Operation) error {
+	name := op.Snapshot.GetName()
+	all, unusable, err := c.listSnapshots(ctx, sp, "")
+	if slices.ContainsFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return s.GetName() == name }) {
+		all, unusable, err = c.listSnapshots(ctx, sp, name)
+	}
+	if err != nil {
+		return err
+	}
+	op.Snapshot = nil
+	var faults []string
+	for _, snapshot := range all.GetSnapshots() {
+		switch {
+		case snapshot.GetName() != name:
+			continue
+		case unusable[snapshot.GetHost()] != "":
+			faults = append(faults, "on "+snapshot.GetHost()+": "+unusable[snapshot.GetHost()])
+			continue
+		case op.Snapshot == nil:
+			op.Snapshot = snapshot
+		case op.Snapshot.GetSha256() != snapshot.GetSha256():
+			return errdefs.Errorf(errdefs.ErrRefused, "%s and %s have different snapshots named %s; see: hlctl k3s snapshot ls", op.Snapshot.GetHost(), snapshot.GetHost(), name)
+		}
+		op.SnapshotOn = append(op.SnapshotOn, snapshot.GetHost())
+	}
+	if op.Snapshot != nil {
+		return nil
+	}
+	more := ""
+	if n := len(all.GetUnknown()); n > 0 {
+		more = fmt.Sprintf(" on the hosts that answer (%d did not)", n)
+	}
+	if len(faults) > 0 {
+		return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: no copy of snapshot %s%s can be restored\n  %s\n  to choose another one: hlctl k3s snapshot ls", name, more, strings.Join(faults, "\n  "))
+	}
+	if i := slices.IndexFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return strings.HasPrefix(s.GetName(), name) }); i >= 0 {
+		more += " (did you mean " + all.GetSnapshots()[i].GetName() + "?)"
+	}
+	return errdefs.Errorf(errdefs.ErrNotFound, "there is no snapshot %q%s; see: hlctl k3s snapshot ls", name, more)
+}

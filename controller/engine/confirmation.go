@@ -1,0 +1,120 @@
+package engine
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/loss"
+)
+
+// checkConfirmation compares p with what was confirmed. It returns an error if p must not run. If the caller must see
+// and confirm p first, it returns changed.
+func (r *run) checkConfirmation(p *homelabv1.Plan) (changed bool, err error) {
+	if err := checkNewSpec(p.GetSpecChange(), r.req.NewSpec); err != nil {
+		return false, err
+	}
+	if r.number > 1 {
+		if steps := unconfirmedSteps(p, r.confirmed); len(steps) > 0 {
+			return false, errdefs.Errorf(errdefs.ErrRefused, "part %d is done, but part %d was not started: it would now %s, and the plan that you confirmed did not say so\n  to see the new plan and continue: %s",
+				r.number-1, r.number, describeSteps(steps), r.continueCommand())
+		}
+	} else if p.GetDigest() != r.req.Digest && (!r.req.Yes || r.req.Digest != "" && r.destroysUnannounced(p)) {
+		return true, nil
+	}
+	names := slices.Concat(p.GetByName(), p.GetNext().GetPreview().GetByName())
+	names = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(names))), func(name string) bool { return r.req.Options.Destroy[name] })
+	if len(names) > 0 {
+		return false, errdefs.Errorf(errdefs.ErrRefused, "nothing was changed: %s would be destroyed, and --yes does not confirm that; add --destroy %s",
+			strings.Join(names, ", "), strings.Join(names, " --destroy "))
+	}
+	return false, nil
+}
+
+// destroysUnannounced reports whether p or its next part deletes Kubernetes objects, or destroys something of a guest
+// that the run did not wait for. --yes does not confirm such a plan in place of the plan that was shown.
+func (r *run) destroysUnannounced(p *homelabv1.Plan) bool {
+	return len(p.GetNext().GetRecreates()) > 0 || slices.ContainsFunc(slices.Concat(p.GetSteps(), p.GetNext().GetPreview().GetSteps()), func(s *homelabv1.Step) bool {
+		return s.GetDestroys() && !r.awaited[s.GetGuest()] || len(s.GetDeletes()) > 0
+	})
+}
+
+// needsConfirmation reports whether a step destroys something, or interrupts a guest or its pods.
+func needsConfirmation(s *homelabv1.Step) bool {
+	info := action.Of(s.GetAction())
+	return s.GetDestroys() || info.AlwaysDestroys || len(s.GetDeletes()) > 0 || info.Disruptive ||
+		slices.Contains([]homelabv1.Action{homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_CLEAN}, s.GetAction())
+}
+
+// effect identifies what a step does to which object. It omits the host of a guest's step, because the server that a
+// step goes through can differ between two plans.
+func effect(s *homelabv1.Step) string {
+	return fmt.Sprintf("%s %s %d %s", s.GetAction(), cmp.Or(s.GetGuest(), s.GetId()), s.GetVmid(), s.GetTarget())
+}
+
+// unconfirmedSteps returns the steps of a later part that destroy or interrupt more than confirmed names.
+func unconfirmedSteps(p *homelabv1.Plan, confirmed *homelabv1.NextPart) []*homelabv1.Step {
+	shown := make(map[string]*homelabv1.Step)
+	for _, s := range confirmed.GetPreview().GetSteps() {
+		shown[effect(s)] = s
+	}
+	return slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool {
+		// If a recreation loses more than the system disk, the planner refuses it or asks for the guest's name.
+		recreates := slices.Contains(confirmed.GetRecreates(), s.GetGuest()) && len(s.GetDeletes()) == 0
+		return !needsConfirmation(s) || recreates || covers(shown[effect(s)], s)
+	})
+}
+
+// covers reports whether the step that was shown destroys at least what s destroys. shown may be nil.
+func covers(shown, s *homelabv1.Step) bool {
+	return shown != nil && (shown.GetDestroys() || !s.GetDestroys()) && loss.Beyond(cmp.Or(shown.GetLoss(), &homelabv1.Loss{}), s.GetLoss()) == "" &&
+		!slices.ContainsFunc(s.GetDeletes(), func(object string) bool { return !slices.Contains(shown.GetDeletes(), object) })
+}
+
+// describeSteps lists the first few steps in words.
+func describeSteps(steps []*homelabv1.Step) string {
+	const most = 5
+	var texts []string
+	for _, s := range steps[:min(len(steps), most)] {
+		texts = append(texts, action.Describe(s))
+	}
+	if len(steps) > most {
+		texts = append(texts, fmt.Sprintf("and %d more", len(steps)-most))
+	}
+	return strings.Join(texts, ", ")
+}
+
+// continueCommand returns the command that plans a later part again.
+func (r *run) continueCommand() string {
+	if r.req.is(plan.OpRecreateOutdated) {
+		return strings.TrimSpace("hlctl guests recreate --outdated " + r.req.Options.Op.Guest)
+	}
+	command := "hlctl apply"
+	if r.restoring != "" {
+		command = "hlctl k3s restore " + r.restoring
+	} else if r.req.Options.NoRestart {
+		command += " --no-restart"
+	}
+	if len(r.req.Text) > 0 && r.req.File != "" {
+		command += " -f " + r.req.File
+	}
+	return command
+}
+
+// digestWithNextPart returns a digest of p and of everything that its next part may destroy or interrupt.
+func digestWithNextPart(p *homelabv1.Plan) string {
+	lines := slices.Clone(p.GetNext().GetRecreates())
+	for _, s := range p.GetNext().GetPreview().GetSteps() {
+		if needsConfirmation(s) {
+			lines = append(lines, fmt.Sprintf("%s %t %q %q", effect(s), s.GetDestroys(), loss.Lines(s.GetLoss()), s.GetDeletes()))
+		}
+	}
+	slices.Sort(lines)
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "goal 1 %s %q", p.GetDigest(), lines)))
+}

@@ -1,0 +1,59 @@
+package engine
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// maxEarlyStops is how many stops are remembered for goals that have not arrived yet.
+const maxEarlyStops = 16
+
+// goals holds the requests that continue without their callers.
+type goals struct {
+	mu      sync.Mutex
+	running map[string]context.CancelCauseFunc // by id
+	// earlyStops are ids that StopGoal did not find. After Ctrl-C, StopGoal can overtake the request itself.
+	earlyStops []string
+}
+
+// Detach returns a context for the goal with this id. The context has the values of ctx, but ends only at StopGoal,
+// Shutdown or release. The caller must call release when the goal has ended.
+func (e *Engine) Detach(ctx context.Context, id string) (detached context.Context, release func(), err error) {
+	g := &e.goals
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case slices.Contains(g.earlyStops, id):
+		return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "nothing was done: the request was stopped before it started")
+	case g.running[id] != nil:
+		return nil, nil, errdefs.Errorf(errdefs.ErrBusy, "this request is already running; to watch it: hlctl runs follow")
+	case g.running == nil:
+		g.running = make(map[string]context.CancelCauseFunc)
+	}
+	detached, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	unbind := context.AfterFunc(e.life, func() { stop(ErrShutdown) })
+	g.running[id] = stop
+	return detached, func() {
+		unbind()
+		stop(nil)
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		delete(g.running, id)
+	}, nil
+}
+
+// StopGoal ends the context that Detach returned for id, and reports whether there was one.
+func (e *Engine) StopGoal(id string) (wasRunning bool) {
+	g := &e.goals
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if stop := g.running[id]; stop != nil {
+		stop(nil)
+		return true
+	}
+	g.earlyStops = append(g.earlyStops[max(0, len(g.earlyStops)-maxEarlyStops+1):], id)
+	return false
+}

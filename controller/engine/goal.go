@@ -1,0 +1,84 @@
+package engine
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// part is the request of one run. Most requests have only one part.
+type part struct {
+	req    Request
+	number int // from 1
+	// confirmed limits what a later part may destroy or interrupt. It is the Next of the plan that part 1 ran.
+	confirmed *homelabv1.NextPart
+}
+
+// description returns the request in words, for the record of the run.
+func (p part) description() string {
+	if p.number == 1 {
+		return p.req.What
+	}
+	return fmt.Sprintf("%s, part %d", p.req.What, p.number)
+}
+
+// nextRequest returns the request that follows p, the plan of req. ok is false if nothing follows.
+func nextRequest(req Request, p *homelabv1.Plan) (next Request, ok bool) {
+	if !req.AllParts {
+		return Request{}, false
+	}
+	// The same request is repeated at most once. Only the apply that builds a cluster can have a third part, after a rename.
+	next = req
+	next.Digest, next.Yes, next.AllParts = "", false, false
+	switch {
+	case req.Options.Op == nil:
+		return next, slices.ContainsFunc(p.GetSteps(), isRename)
+	case req.is(plan.OpRecreateOutdated):
+		return next, len(p.GetSteps()) > 0 && len(postponedGuests(p)) > 0
+	case req.is(plan.OpRestore, plan.OpForgetCluster):
+		next.Options.Op, next.AllParts = nil, true
+		// The Spec's name confirmed the end of the cluster, not of a guest with the same name.
+		next.Options.Destroy = maps.Clone(req.Options.Destroy)
+		delete(next.Options.Destroy, req.Spec.Name)
+		if req.is(plan.OpForgetCluster) {
+			next.What = "new cluster"
+		}
+		return next, p.GetForgetsCluster()
+	}
+	return Request{}, false
+}
+
+func isRename(s *homelabv1.Step) bool { return s.GetWas() != "" }
+
+// postponedGuests returns the outdated guests that p leaves to the next plan, because it finishes an interrupted
+// recreation first.
+func postponedGuests(p *homelabv1.Plan) []string {
+	var guests []string
+	for _, n := range p.GetNotes() {
+		if n.GetCause() == homelabv1.Cause_CAUSE_ANOTHER_FIRST {
+			guests = append(guests, n.GetGuest())
+		}
+	}
+	return guests
+}
+
+// nextPart returns the part that follows this run, or nil. All steps of p have succeeded, and w is the state after them.
+func (r *run) nextPart(w fleet.State, p *homelabv1.Plan) *part {
+	req, ok := nextRequest(r.req, p)
+	if !ok {
+		return nil
+	}
+	next := &part{req: req, number: r.number + 1, confirmed: r.confirmed}
+	if r.number == 1 {
+		next.confirmed = p.GetNext()
+	}
+	// A rename without other changes needs no second run.
+	if r.req.Options.Op == nil && len(p.GetNext().GetPreview().GetSteps()) == 0 && len(r.makePlan(req.Spec, w).GetSteps()) == 0 {
+		return nil
+	}
+	return next
+}

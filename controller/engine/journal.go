@@ -1,0 +1,122 @@
+package engine
+
+import (
+	"context"
+	"sync"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// maxStoredProgress is the number of stored events after which a run's progress events are only streamed.
+const maxStoredProgress = 5000
+
+// journal streams the events of one run to its caller, and stores them in the background. Its writes do not use the
+// run's context, because a cancelled run must be recorded too. The store has its own timeouts.
+type journal struct {
+	fleet   *fleet.Fleet
+	run     int64
+	by      string
+	send    func(*homelabv1.Event) // must not block
+	toStore *queue[*homelabv1.Event]
+	written int64 // only write uses it
+
+	mu       sync.Mutex
+	queued   int64
+	mutating int32
+}
+
+func newJournal(f *fleet.Fleet, run int64, by string, send func(*homelabv1.Event)) *journal {
+	j := &journal{fleet: f, run: run, by: by, send: send}
+	j.toStore = startQueue(j.write)
+	return j
+}
+
+func (j *journal) add(e *homelabv1.Event) {
+	if e.GetTime() == nil {
+		e.Time = timestamppb.New(j.fleet.Now())
+	}
+	e.Run = j.run
+	rpc.SanitizeText(e) // invalid text would make the store refuse the whole batch
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if e.GetKind() == homelabv1.EventKind_EVENT_KIND_CALL && e.GetCall().GetMutating() {
+		j.mutating++
+	}
+	j.send(e)
+	if e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS && j.queued >= maxStoredProgress {
+		return
+	}
+	j.queued++
+	j.toStore.put(e)
+}
+
+// write stores a batch of events, and adds them to the stories of their guests.
+func (j *journal) write(events []*homelabv1.Event) {
+	if err := j.fleet.Store.Events.Append(context.Background(), j.run, j.written, j.by, events); err != nil {
+		j.fleet.Log.Warn("events not stored", "run", j.run, "events", len(events), "error", err)
+	}
+	j.written += int64(len(events))
+	byGuest := make(map[string][]*homelabv1.Event)
+	for _, e := range events {
+		if _, ok := storyEntry(e); ok {
+			byGuest[e.GetGuest()] = append(byGuest[e.GetGuest()], e)
+		}
+	}
+	writes := store.NewWrites()
+	for guest, events := range byGuest {
+		writes.Go(func() {
+			for _, e := range events {
+				// Each run repeats a note until something changes. The story needs it only once.
+				if entry, _ := storyEntry(e); entry.Kind != e.GetNote() || !j.storyEndsWith(guest, entry) {
+					j.appendStory(guest, entry)
+				}
+			}
+		})
+	}
+	writes.Wait()
+}
+
+func (j *journal) appendStory(guest string, e store.StoryEntry) {
+	if err := j.fleet.Store.Stories.Append(context.Background(), guest, e); err != nil {
+		j.fleet.Log.Warn("story not stored", "run", j.run, "guest", guest, "error", err)
+	}
+}
+
+func (j *journal) storyEndsWith(guest string, e store.StoryEntry) bool {
+	last, err := j.fleet.Store.Stories.Latest(context.Background(), guest, 1)
+	return err == nil && len(last) == 1 && last[0].Kind == e.Kind && last[0].Text == e.Text
+}
+
+// storyEntry converts an event into an entry of its guest's story. Only the end of a step, and a note that the guest was
+// skipped or refused, belong there. For other events ok is false.
+func storyEntry(e *homelabv1.Event) (entry store.StoryEntry, ok bool) {
+	entry = store.StoryEntry{At: e.GetTime().AsTime(), Text: e.GetText(), Run: e.GetRun()}
+	switch e.GetKind() {
+	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
+		entry.Kind = fleet.KindDone
+	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
+		entry.Kind = fleet.KindFailed
+	case homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
+		entry.Kind = fleet.KindSkipped
+	case homelabv1.EventKind_EVENT_KIND_NOTE:
+		if e.GetNote() == fleet.KindSkipped || e.GetNote() == fleet.KindRefused {
+			entry.Kind = e.GetNote()
+		}
+	default:
+	}
+	return entry, entry.Kind != "" && e.GetGuest() != ""
+}
+
+// close waits until all events are stored.
+func (j *journal) close() { j.toStore.close() }
+
+func (j *journal) mutatingCalls() int32 {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.mutating
+}

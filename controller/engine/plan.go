@@ -1,0 +1,81 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// Plan observes all hosts, and returns the plan and the state that it is based on. It changes nothing on a host. It
+// records the health of guests only for the Spec that was applied last.
+func (e *Engine) Plan(ctx context.Context, req Request) (*homelabv1.Plan, fleet.State, error) {
+	w, err := e.fleet.Observe(ctx, req.Spec, req.Options, len(req.Text) == 0)
+	if err != nil {
+		return nil, w, err
+	}
+	if err := checkNames(req.Spec, w); ctx.Err() == nil && err != nil {
+		return nil, w, err
+	}
+	p := e.makePlan(req.Spec, w)
+	e.addNextPart(ctx, req, w, p)
+	if err := ctx.Err(); err != nil {
+		return nil, w, err
+	}
+	e.cacheIdlePlan(req, w, p)
+	return p, w, nil
+}
+
+func (e *Engine) makePlan(sp *spec.Spec, w fleet.State) *homelabv1.Plan {
+	want, seen := e.plannerInput(sp, w)
+	p := e.MakePlan(want, seen, e.fleet.Now())
+	if w.Request.Op == nil && !w.Request.Heal {
+		p.SpecChange = specChange(sp, w.LastSpec, w.Guests, e.fleet.Observer.All())
+	}
+	return p
+}
+
+func (e *Engine) plannerInput(sp *spec.Spec, w fleet.State) (plan.Want, plan.Seen) {
+	return e.fleet.Want(sp, w), fleet.Seen(sp, w)
+}
+
+// idlePlanMaxAge is how long an idlePlan stays valid.
+const idlePlanMaxAge = time.Second
+
+// idlePlan is a plan with nothing to do. hlctl applies such a plan at once. That run changes nothing, so it need not
+// observe again.
+type idlePlan struct {
+	specText []byte
+	state    fleet.State
+	plan     *homelabv1.Plan
+}
+
+// cacheIdlePlan caches p if its run would have nothing to change, to store or to wait for. Otherwise it clears the cache.
+func (e *Engine) cacheIdlePlan(req Request, w fleet.State, p *homelabv1.Plan) {
+	stores := len(w.CorrectedGuests)+len(w.CorrectedImages)+len(w.Drained) > 0 || w.Cluster.GetRestoring() != "" || p.GetSpecChange() != nil
+	waits := len(fleet.StepsInFlight(w.Hosts)) > 0 || slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool {
+		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY
+	})
+	if len(p.GetSteps()) > 0 || w.Request.Op != nil || stores || waits {
+		e.idle.Store(nil)
+		return
+	}
+	idle := &idlePlan{specText: req.Text, state: w, plan: p}
+	e.idle.Store(idle)
+	time.AfterFunc(idlePlanMaxAge, func() { e.idle.CompareAndSwap(idle, nil) })
+}
+
+// takeIdlePlan clears the cache. It returns the cached plan if req confirms exactly that plan, and otherwise nil.
+func (e *Engine) takeIdlePlan(req Request) *idlePlan {
+	idle := e.idle.Swap(nil)
+	if idle == nil || req.Digest != idle.plan.GetDigest() || !bytes.Equal(req.Text, idle.specText) || !reflect.DeepEqual(req.Options, idle.state.Request) {
+		return nil
+	}
+	return idle
+}

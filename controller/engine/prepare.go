@@ -1,0 +1,97 @@
+package engine
+
+import (
+	"context"
+
+	"github.com/homeiac/homelab/controller/dispatch"
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/records"
+	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// prepare stores the Spec and what the observation has found, and creates the dispatcher. It runs before the first
+// step.
+func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) error {
+	fence, err := r.fleet.Fence(ctx, r.record.GetRun(), w.Hosts)
+	if err != nil {
+		return err
+	}
+	if err := r.storeSpec(ctx, w, p); err != nil {
+		return err
+	}
+	for _, name := range w.CorrectedGuests {
+		rec := w.Guests[name]
+		kept, err := r.fleet.Store.Guests.Change(ctx, r.lock, name, func(g *records.Guest) error {
+			if rec.UUID == "" { // only the guest's holder VM was found
+				rec.Generation = g.Generation
+			}
+			*g = rec
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		w.Guests[name] = kept
+	}
+	for _, name := range w.CorrectedImages {
+		if err := r.fleet.Store.Images.Put(ctx, r.lock, w.Images[name]); err != nil {
+			return err
+		}
+	}
+	if err := r.forgetEndedCordons(ctx, w); err != nil {
+		return err
+	}
+	if err := r.storeDrain(ctx, w, p.GetDrain()); err != nil {
+		return err
+	}
+	r.stopped = ctx.Done()
+	r.dispatch = dispatch.New(dispatch.Config{
+		Fleet: r.fleet, Spec: r.req.Spec, State: w, Plan: p, Lock: r.lock, Fence: fence,
+		Emit: r.forwardEvent, Stopped: r.stopped, Poll: r.Timing.Poll, HostTimeout: r.Timing.HostGone,
+	})
+	return nil
+}
+
+// storeSpec stores the Spec of an apply, unless the plan refuses the Spec. Then it adds a note to the plan.
+func (r *run) storeSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan) error {
+	sp := r.req.Spec
+	if len(r.req.Text) == 0 || r.req.Options.Op != nil { // only an apply with a file changes the stored Spec
+		return nil
+	}
+	if p.GetSpecChange() != nil && plan.RefusesSpec(p, r.fleet.Want(sp, w), fleet.Seen(sp, w), r.fleet.Now()) {
+		p.Notes = append(p.Notes, &homelabv1.Note{
+			Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Cause: homelabv1.Cause_CAUSE_OTHER,
+			Text: "this Spec is not stored, because it is refused: homelab still follows the one that was applied last",
+		})
+		return nil
+	}
+	text := store.Spec{Name: r.req.File, Text: r.req.Text, By: r.req.By, At: r.fleet.Now().UTC()}
+	if last := w.ReplacedSpec(sp); last != nil {
+		return r.fleet.Store.Specs.Switch(ctx, r.lock, text, last.Name, sp.Name, last.GuestNames())
+	}
+	return r.fleet.Store.Specs.Put(ctx, r.lock, text)
+}
+
+// forgetEndedCordons forgets the cordons that somebody else has lifted. Otherwise the record of a cordon that an
+// older agent set would make the next cordon of that Node count as ours.
+func (r *run) forgetEndedCordons(ctx context.Context, w fleet.State) error {
+	for name, rec := range w.Guests {
+		if !rec.Cordoned {
+			continue
+		}
+		if node := plan.NodeOf(r.fleet.Want(r.req.Spec, w), fleet.Seen(r.req.Spec, w), name); node == nil || node.GetCordoned() {
+			continue
+		}
+		kept, err := r.fleet.Store.Guests.Change(ctx, r.lock, name, func(g *records.Guest) error {
+			g.Cordoned, g.CordonManaged = false, false
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		w.Guests[name] = kept
+	}
+	return nil
+}

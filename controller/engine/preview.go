@@ -1,0 +1,135 @@
+package engine
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// addNextPart sets p.Next if another part follows p, and extends the digest to cover it. The preview is planned on the
+// state that p is expected to leave. A wrong preview does no harm: no step of it runs, and the real part stops before it
+// destroys or interrupts anything that the preview did not show.
+func (e *Engine) addNextPart(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) {
+	next, ok := nextRequest(req, p)
+	if !ok {
+		return
+	}
+	p.Next = &homelabv1.NextPart{}
+	switch {
+	case p.GetForgetsCluster():
+		after := e.assumeClusterForgotten(ctx, req, w, p)
+		after.Request = next.Options
+		whole := e.makePlan(req.Spec, after)
+		p.SpecChange, p.Next.Preview = whole.GetSpecChange(), clusterPreview(req.Spec, p, whole)
+	case req.Options.Op == nil:
+		p.Next.Preview = renamePreview(p, e.makePlan(req.Spec, e.assumeRenamed(ctx, req.Spec, w, p)))
+	default:
+		p.Next.Recreates = postponedGuests(p)
+	}
+	p.Digest = digestWithNextPart(p)
+}
+
+// assumeRenamed returns the state as if the renames of p were done.
+func (e *Engine) assumeRenamed(ctx context.Context, sp *spec.Spec, w fleet.State, p *homelabv1.Plan) fleet.State {
+	renames := slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool { return !isRename(s) })
+	// An agent checks a guest from inside only under the name in its mark, and w has no checks under the old names.
+	old := *sp
+	old.Guests = maps.Clone(sp.Guests)
+	for _, s := range renames {
+		g := *sp.Guests[s.GetGuest()]
+		g.Name, g.Was = s.GetWas(), ""
+		old.Guests[g.Name] = &g
+		delete(old.Guests, s.GetGuest())
+	}
+	w = e.fleet.Survey(ctx, &old, w.Stored, nil, false)
+	for _, s := range renames {
+		rec := w.Guests[s.GetWas()]
+		rec.Name = s.GetGuest()
+		w.Guests[rec.Name] = rec
+		delete(w.Guests, s.GetWas())
+
+		host, id := w.Hosts[s.GetHost()], e.fleet.Signer.Identity(rec)
+		host.Observation, host.Looks = proto.CloneOf(host.Observation), maps.Clone(host.Looks)
+		if vm := fleet.VMOf(host, rec); vm != nil {
+			vm.Name, vm.Mark = rec.Name, id.GetMark()
+		}
+		if look := proto.CloneOf(host.Looks[s.GetWas()]); look != nil {
+			look.Identity, host.Looks[rec.Name] = id, look
+			delete(host.Looks, s.GetWas())
+		}
+		w.Hosts[s.GetHost()] = host
+	}
+	e.fleet.TrackGuests(ctx, sp, &w, false)
+	return w
+}
+
+// renamePreview returns the steps of whole that the first part does not run, and the notes about the renamed guests.
+func renamePreview(first, whole *homelabv1.Plan) *homelabv1.Plan {
+	done, renamed := map[string]bool{}, map[string]bool{}
+	for _, s := range first.GetSteps() {
+		done[s.GetId()], renamed[s.GetGuest()] = true, renamed[s.GetGuest()] || isRename(s)
+	}
+	return &homelabv1.Plan{
+		ByName: whole.GetByName(),
+		Steps: slices.DeleteFunc(whole.GetSteps(), func(s *homelabv1.Step) bool {
+			return done[s.GetId()] || action.Of(s.GetAction()).OnlyWaits && !renamed[s.GetGuest()]
+		}),
+		Notes: slices.DeleteFunc(whole.GetNotes(), func(n *homelabv1.Note) bool {
+			return !renamed[n.GetGuest()] || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNCHANGED
+		}),
+	}
+}
+
+// assumeClusterForgotten returns the state as if p had removed k3s from the running members, and the cluster were forgotten.
+func (e *Engine) assumeClusterForgotten(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) fleet.State {
+	w.Cluster, w.Guests, w.Hosts = nextCluster(req), maps.Clone(w.Guests), maps.Clone(w.Hosts)
+	for _, name := range e.ownGuests(req.Spec, w) {
+		rec := w.Guests[name]
+		rec.Joined = false
+		w.Guests[name] = rec
+	}
+	for _, s := range p.GetSteps() {
+		host := w.Hosts[s.GetHost()]
+		if s.GetAction() != homelabv1.Action_ACTION_CLEAN || host.Looks[s.GetGuest()] == nil {
+			continue
+		}
+		look, no := proto.CloneOf(host.Looks[s.GetGuest()]), fact.No("")
+		look.K3S = &homelabv1.K3SLook{Looked: fact.Yes(""), ServerActive: no, ServerData: no, AgentActive: no, AgentData: no}
+		host.Looks = maps.Clone(host.Looks)
+		host.Looks[s.GetGuest()] = look
+		w.Hosts[s.GetHost()] = host
+	}
+	e.fleet.TrackGuests(ctx, req.Spec, &w, false)
+	return w
+}
+
+// clusterPreview returns what whole does besides building the cluster. It omits the guests that the first part starts
+// or destroys, because whole was planned on their state before that.
+func clusterPreview(sp *spec.Spec, first, whole *homelabv1.Plan) *homelabv1.Plan {
+	outdated, shown := map[string]bool{}, map[string]bool{}
+	for _, s := range first.GetSteps() {
+		if action.Of(s.GetAction()).Starts || s.GetAction() == homelabv1.Action_ACTION_DESTROY {
+			outdated[s.GetGuest()] = true
+		}
+	}
+	for _, s := range whole.GetSteps() {
+		g := sp.Guests[s.GetGuest()]
+		if g != nil && !outdated[g.Name] && (!g.IsMember() || needsConfirmation(s) || len(s.GetChanges()) > 0 || isRename(s)) {
+			shown[g.Name] = true
+		}
+	}
+	return &homelabv1.Plan{
+		ByName: slices.DeleteFunc(whole.GetByName(), func(name string) bool { return outdated[name] }),
+		Steps: slices.DeleteFunc(whole.GetSteps(), func(s *homelabv1.Step) bool {
+			return !shown[s.GetGuest()] && (outdated[s.GetGuest()] || !needsConfirmation(s))
+		}),
+	}
+}

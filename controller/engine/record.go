@@ -1,0 +1,142 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/dispatch"
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// begin gives the run its number, its record and its journal. A second call does nothing.
+func (r *run) begin(ctx context.Context) error {
+	if r.record != nil {
+		return nil
+	}
+	f, what := r.fleet, r.description()
+	if r.restoring != "" {
+		what = "restore " + r.restoring + ", part 2"
+	}
+	record, err := f.Store.Runs.Begin(ctx, r.lock, r.req.By, what, r.began)
+	if err != nil {
+		return err
+	}
+	if record.GoalId = r.req.GoalID; record.GetGoalId() != "" {
+		if err := f.Store.Runs.Put(ctx, r.lock, record); err != nil {
+			f.Log.Warn("goal of the run not stored", "run", record.GetRun(), "error", err)
+		}
+	}
+	r.record = record
+	r.journal = newJournal(f, record.GetRun(), r.req.By, func(e *homelabv1.Event) {
+		r.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Event{Event: e}})
+	})
+	f.Log.Info("run", "run", record.GetRun(), "by", r.req.By)
+	return nil
+}
+
+// end completes the record of a run that executed its plan, and sends the summary. interrupted and next may be nil.
+func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *part) {
+	want, seen := r.plannerInput(r.req.Spec, w)
+	sum := proto.CloneOf(&r.sum)
+	sum.MutatingCalls = r.journal.mutatingCalls()
+	sum.SomethingHealthy = slices.ContainsFunc(plan.Survey(want, seen, r.fleet.Now()), func(g plan.GuestState) bool { return g.Health == plan.Healthy })
+	sum.ApiSilent = r.apiSilent(w)
+	sum.Took = durationpb.New(r.fleet.Now().Sub(r.began))
+	state := finalState(sum)
+	text := fmt.Sprintf("%d done, %d unchanged, %d failed, %d skipped, %d refused", sum.GetDone(), sum.GetUnchanged(), sum.GetFailed(), sum.GetSkipped(), sum.GetRefused())
+	if interrupted != nil {
+		state, text = store.StateInterrupted, strings.Join(slices.Concat([]string{text}, r.abandoned, []string{interrupted.Error()}), "; ")
+	}
+	if next != nil {
+		r.record.NextRun = r.record.GetRun() + 1 // the lock is still held, so no other run takes that number
+		text += fmt.Sprintf("; part %d follows as run %d", next.number, r.record.GetNextRun())
+	}
+	result := state
+	if state == store.StateDone {
+		result = store.ResultOK
+	}
+	rpc.SetAuditResult(ctx, result, auditSummary(r.record.GetRun(), sum))
+	r.finishRecord(state, text, sum)
+	r.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Summary{Summary: sum}})
+}
+
+// abort completes the record, if there is one, of a run that starts no step. err says why; it is nil if the plan has
+// changed. abort returns the error for the caller.
+func (r *run) abort(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil {
+		err = stopReason(ctx) // err only names the call that was cut off
+	}
+	if r.record == nil {
+		return err
+	}
+	state, text := store.StateFailed, "the plan changed while it waited; nothing was done"
+	sum := &homelabv1.Summary{Took: durationpb.New(r.fleet.Now().Sub(r.began))}
+	if err != nil {
+		text = "nothing was done: " + err.Error()
+	}
+	switch {
+	case errors.Is(err, dispatch.ErrCancelled) || errors.Is(err, ErrShutdown):
+		state = store.StateInterrupted
+	case err != nil && r.number > 1:
+		text, sum.Refused = err.Error(), 1 // with a count, the notifier reports the run
+	}
+	r.finishRecord(state, text, sum)
+	return err
+}
+
+func (r *run) finishRecord(state, text string, sum *homelabv1.Summary) {
+	f, now := r.fleet, r.fleet.Now()
+	r.journal.add(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_RUN_ENDED, Text: text, Took: durationpb.New(now.Sub(r.began))})
+	r.journal.close()
+	r.record.State, r.record.Ended, r.record.Summary = state, timestamppb.New(now), sum
+	// This write does not need the lock, which may be lost: no other run has this number.
+	ctx := context.WithoutCancel(r.life)
+	if err := f.Store.Runs.Put(ctx, nil, r.record); err != nil {
+		f.Log.Warn("end of the run not stored", "run", r.record.GetRun(), "error", err)
+	}
+	f.Log.Info("run ended", "run", r.record.GetRun(), "state", state, "text", text)
+	r.hooks.RunEnded(ctx, r.record)
+}
+
+// finalState returns the state of a run that was not interrupted. If the k3s API is silent, the cluster's members are
+// unknown, so the run is partial. hlctl exits with 3 for the same reason.
+func finalState(sum *homelabv1.Summary) string {
+	switch {
+	case sum.GetApiSilent():
+		return store.StatePartial
+	case sum.GetFailed() == 0 && sum.GetSkipped() == 0 && sum.GetRefused() == 0:
+		return store.StateDone
+	case sum.GetDone() > 0 || sum.GetSomethingHealthy():
+		return store.StatePartial
+	}
+	return store.StateFailed
+}
+
+// apiSilent reports whether the k3s API does not answer, although a cluster is recorded and one of its servers runs
+// on a host that answers.
+func (r *run) apiSilent(w fleet.State) bool {
+	sp := r.req.Spec
+	if sp.K3s == nil || w.Cluster == nil || fact.IsYes(plan.ClusterOf(r.plannerInput(sp, w)).API) {
+		return false
+	}
+	return slices.ContainsFunc(sp.GuestNames(), func(name string) bool {
+		g, rec := sp.Guests[name], w.Guests[name]
+		return g.IsServer() && g.IsMember() && rec.Joined && fleet.Answers(w.Hosts[rec.Host]) &&
+			slices.ContainsFunc(w.Hosts[rec.Host].Observation.GetVms(), func(vm *homelabv1.VirtualMachine) bool {
+				return vm.GetUuid() == rec.UUID && vm.GetPower() == homelabv1.Power_POWER_RUNNING
+			})
+	})
+}

@@ -1,0 +1,84 @@
+package engine
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// Request says what to plan. For Apply, it also says what was confirmed, and by whom.
+type Request struct {
+	Spec *spec.Spec
+	// File and Text are the name and the content of the Spec's file. Text is empty for the Spec that was applied last.
+	File string
+	Text []byte
+	// Options hold the operation, if there is one, and the names whose destruction is confirmed.
+	Options fleet.Request
+	// AllParts includes the part that follows the plan, if there is one.
+	AllParts bool
+
+	// Digest identifies the plan that was confirmed.
+	Digest string
+	// Yes also confirms another plan, unless it destroys something unannounced. Without a Digest, it confirms any plan.
+	Yes bool
+	// NewSpec is the name of the Spec, if it is confirmed to replace a Spec with another name.
+	NewSpec string
+	// GoalID, By and What go into the record of each run.
+	GoalID, By, What string
+}
+
+// is reports whether the request is for one of the operations.
+func (req Request) is(kinds ...plan.OperationKind) bool {
+	return req.Options.Op != nil && slices.Contains(kinds, req.Options.Op.Kind)
+}
+
+// checkNames returns an error if the request names a guest that is neither in the Spec, nor recorded, nor seen with
+// our mark. It also refuses to give up the cluster of another Spec.
+func checkNames(sp *spec.Spec, w fleet.State) error {
+	op := w.Request.Op
+	switch {
+	case op != nil && (op.Kind == plan.OpFetchImages || op.Kind == plan.OpDrain || op.Kind == plan.OpUndrain):
+		return checkImagesAndHost(sp, op)
+	case op != nil && op.Kind == plan.OpUndo:
+		return nil // only the guest's old disk may be left
+	case op != nil && op.Kind == plan.OpForgetCluster && w.ReplacedSpec(sp) != nil:
+		return errdefs.Errorf(errdefs.ErrRefused, "the cluster that would be given up is of Spec %s, and this is %s; apply this one first: hlctl apply --new-spec %[2]s", w.LastSpec.Name, sp.Name)
+	}
+	named := slices.Concat(op.On(), slices.Sorted(maps.Keys(w.Request.IgnoreBudgets)))
+	i := slices.IndexFunc(named, func(name string) bool {
+		_, remembered := w.Guests[name]
+		return sp.Guests[name] == nil && !remembered
+	})
+	if i < 0 {
+		return nil
+	}
+	names := sp.GuestNames()
+	for name := range w.Guests {
+		if sp.Guests[name] == nil {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	if op != nil && op.Kind == plan.OpAdopt {
+		return errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no guest %s; to add the VM to it: hlctl import VMID -f homelab.yaml --write, then the same command with -f homelab.yaml", named[i])
+	}
+	return errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s (there are %s); see: hlctl guests", named[i], strings.Join(names, ", "))
+}
+
+// checkImagesAndHost returns an error if the Spec lacks an image or the host of an operation.
+func checkImagesAndHost(sp *spec.Spec, op *plan.Operation) error {
+	for _, name := range op.Images {
+		if sp.Images[name] == nil {
+			return errdefs.Errorf(errdefs.ErrNotFound, "there is no image %s in the Spec (there are %s)", name, strings.Join(sp.ImageNames(), ", "))
+		}
+	}
+	if op.Host != "" && sp.Hosts[op.Host] == nil {
+		return errdefs.Errorf(errdefs.ErrNotFound, "there is no host %s in the Spec (there are %s)", op.Host, strings.Join(sp.HostNames(), ", "))
+	}
+	return nil
+}

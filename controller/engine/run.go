@@ -1,0 +1,164 @@
+package engine
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/homeiac/homelab/controller/dispatch"
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/tracing"
+)
+
+// run is the execution of one plan.
+type run struct {
+	*Engine
+	part
+	lock  *store.Lock
+	send  func(*controllerv1.ApplyResponse)
+	began time.Time
+	span  tracing.Span
+
+	// settle sets these from its first observation.
+	awaited   map[string]bool // guests that the run waits for
+	restoring string          // the snapshot, if the run is the second part of a restore
+
+	record   *controllerv1.RunRecord // nil until begin
+	journal  *journal                // nil until begin
+	dispatch *dispatch.Dispatcher    // nil until prepare
+	stopped  <-chan struct{}         // closed when no new step may start; nil until prepare
+	times    stepTimes
+
+	mu        sync.Mutex
+	sum       homelabv1.Summary
+	succeeded []*homelabv1.Step
+	abandoned []string // for people: what continues on the hosts after an interruption
+}
+
+// execute plans, and runs the plan if it is confirmed. It returns the part that follows, or nil.
+func (r *run) execute(ctx context.Context) (*part, error) {
+	if r.number > 1 {
+		// A later part always gets a record, because the caller may no longer be there to learn why it did not start.
+		if err := r.begin(context.WithoutCancel(ctx)); err != nil {
+			return nil, err
+		}
+	}
+	w, p, err := r.settle(ctx)
+	if err != nil {
+		return nil, r.abort(ctx, err)
+	}
+	changed, err := r.checkConfirmation(p)
+	switch {
+	case err != nil:
+		return nil, r.abort(ctx, err)
+	case changed:
+		defer r.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_ChangedPlan{ChangedPlan: p}})
+		rpc.SetAuditResult(ctx, "", "nothing was done: the plan has changed since it was shown")
+		return nil, r.abort(ctx, nil)
+	case r.req.Options.Heal && len(p.GetSteps()) == 0:
+		return nil, r.abort(ctx, nil) // the guest has recovered by itself
+	}
+	if err := r.begin(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.prepare(ctx, w, p); err != nil {
+		return nil, r.abort(ctx, err)
+	}
+	r.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Plan{Plan: p}})
+	rpc.AddAuditTargets(ctx, auditTargets(p)...)
+	r.reportPlan(p)
+	r.runSteps(ctx, w, p)
+
+	complete := len(r.succeeded) == len(p.GetSteps())
+	if p.GetForgetsCluster() {
+		if complete = r.flawless() && r.forgetCluster(w); complete {
+			w.Cluster = nextCluster(r.req)
+		}
+	}
+	// A guest that still boots is slow to check, and would delay the next command.
+	if len(p.GetSteps()) > 0 && len(r.abandoned) == 0 && r.life.Err() == nil {
+		w = r.observeResult(w)
+	}
+	r.forgetDeletedGuest(w)
+	if ctx.Err() != nil {
+		r.end(ctx, w, stopReason(ctx), nil)
+		return nil, nil //nolint:nilnil // the summary reports the interruption
+	}
+	r.forgetDrains(w)
+	r.endRestore()
+	var next *part
+	if complete {
+		next = r.nextPart(w, p)
+	}
+	r.end(ctx, w, nil, next)
+	return next, nil
+}
+
+// runSteps runs the steps of p. If not all succeed, it takes back what the others had only prepared.
+func (r *run) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
+	guests := make(map[string]bool)
+	for _, s := range p.GetSteps() {
+		guests[s.GetGuest()] = true
+	}
+	r.fleet.SetBusy(guests)
+	defer r.fleet.SetBusy(nil)
+	if len(p.GetSteps()) > 0 {
+		limits := func(host string) creationLimits { return creationLimitsOf(r.req.Spec.Hosts[host], w.Hosts[host]) }
+		q := &scheduler{do: r.runStep, skip: r.reportSkipped, pauseReason: r.pauseReason, limiter: newCreationLimiter(p.GetSteps(), limits)}
+		r.withStepTimes(func() { q.run(ctx, p.GetSteps()) })
+	}
+	if ctx.Err() == nil && !r.flawless() {
+		r.takeBack(w, p)
+	}
+}
+
+// pauseReason returns why no step may start now; empty if steps may start. A pause that cannot be read counts as on.
+func (r *run) pauseReason() string {
+	reason, err := r.fleet.PauseReason(r.life)
+	switch {
+	case err != nil:
+		return "whether changes are paused cannot be read: " + err.Error()
+	case reason != "":
+		return "all changes are paused: " + reason
+	}
+	return ""
+}
+
+// observeResult observes again, so that the summary reports the real state and not the intended one.
+func (r *run) observeResult(w fleet.State) fleet.State {
+	stored, err := r.fleet.Stored(r.life)
+	if err != nil {
+		r.fleet.Log.Warn("memory not read after the run", "error", err)
+		stored = w.Stored
+	}
+	stored.Request = r.req.Options
+	return r.fleet.Survey(r.life, r.req.Spec, stored, nil, true)
+}
+
+// count changes the summary, with r.mu held.
+func (r *run) count(change func(*homelabv1.Summary)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	change(&r.sum)
+}
+
+// flawless reports whether nothing has failed, was skipped or was refused.
+func (r *run) flawless() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.sum.GetFailed()+r.sum.GetSkipped()+r.sum.GetRefused() == 0
+}
+
+// hasDone reports whether one of the actions has succeeded for a guest. The empty name matches any guest.
+func (r *run) hasDone(guest string, actions ...homelabv1.Action) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(r.succeeded, func(s *homelabv1.Step) bool {
+		return (guest == "" || s.GetGuest() == guest) && slices.Contains(actions, s.GetAction())
+	})
+}

@@ -1,0 +1,146 @@
+package engine
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/sleep"
+)
+
+// settle observes and plans. Before it returns the plan, it waits for the steps of an earlier run, for Proxmox
+// locks and tasks on our guests, and for symptoms that must persist before the planner acts on them. Each wait has
+// a limit.
+func (r *run) settle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) {
+	if idle := r.takeIdlePlan(r.req); idle != nil {
+		r.fleet.TrackGuests(ctx, r.req.Spec, &idle.state, true)
+		return idle.state, idle.plan, nil
+	}
+	flight, busy := r.fleet.Now().Add(r.Timing.StepsInFlight), r.fleet.Now().Add(r.Timing.GuestBusy)
+	deadlines := make(map[string]time.Time)
+	reported := ""
+	for {
+		w, err := r.fleet.Observe(ctx, r.req.Spec, r.req.Options, true)
+		if err != nil {
+			return fleet.State{}, nil, err
+		}
+		if ctx.Err() != nil {
+			return fleet.State{}, nil, stopReason(ctx)
+		}
+		if err := checkNames(r.req.Spec, w); err != nil {
+			return fleet.State{}, nil, err
+		}
+		p := r.makePlan(r.req.Spec, w)
+		if r.awaited == nil { // the first observation is closest to the plan that was confirmed
+			r.noteAwaited(p, w)
+			if r.req.Options.Op == nil && !r.req.Options.Heal {
+				r.restoring = w.Cluster.GetRestoring()
+			}
+		}
+		wait := waiting{interval: r.Timing.Poll}
+		if steps := fleet.StepsInFlight(w.Hosts); len(steps) > 0 {
+			wait.text, wait.until = waitingFor(steps[0]), flight
+			wait.key = wait.text
+		} else if note := busyNote(p); note != "" {
+			wait.text, wait.until = "waiting: "+note, busy
+			wait.key = wait.text
+		} else if !r.req.Options.Heal {
+			wait = r.evidenceWait(p, deadlines)
+		}
+		left := wait.until.Sub(r.fleet.Now())
+		if wait.text == "" || left <= 0 {
+			r.addNextPart(ctx, r.req, w, p)
+			if ctx.Err() != nil {
+				return fleet.State{}, nil, stopReason(ctx)
+			}
+			return w, p, nil
+		}
+		if wait.key != reported {
+			reported = wait.key
+			if err := r.begin(ctx); err != nil {
+				return fleet.State{}, nil, err
+			}
+			r.journal.add(&homelabv1.Event{
+				Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Guest: wait.guest, Host: wait.host, Text: wait.text, Limit: durationpb.New(left),
+			})
+		}
+		if !sleep.For(ctx, min(wait.interval, left)) {
+			return fleet.State{}, nil, stopReason(ctx)
+		}
+	}
+}
+
+// noteAwaited records the guests that the run waits for. A person who saw the plan expects that steps for them may
+// follow, but not for a healthy guest that is only busy.
+func (r *run) noteAwaited(p *homelabv1.Plan, w fleet.State) {
+	r.awaited = make(map[string]bool)
+	unwell := make(map[string]bool)
+	for _, g := range plan.Survey(r.fleet.Want(r.req.Spec, w), fleet.Seen(r.req.Spec, w), r.fleet.Now()) {
+		unwell[g.Name] = g.Health == plan.Unwell
+	}
+	for _, n := range p.GetNotes() {
+		waits := n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING
+		if waits || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY && unwell[n.GetGuest()] {
+			r.awaited[n.GetGuest()] = true
+		}
+	}
+	for _, s := range fleet.StepsInFlight(w.Hosts) {
+		r.awaited[s.GetGuest()] = true
+	}
+}
+
+// waiting describes what a run waits for before it runs its plan.
+type waiting struct {
+	key         string // identifies the wait, so that it is reported only once
+	text        string
+	guest, host string
+	until       time.Time
+	interval    time.Duration
+}
+
+// evidenceWait returns the wait for symptoms that must persist before the planner acts on them. until keeps the
+// first deadline of each guest, so that a symptom that comes and goes cannot delay the run for ever.
+func (r *run) evidenceWait(p *homelabv1.Plan, until map[string]time.Time) waiting {
+	wait := waiting{interval: r.Timing.EvidencePoll}
+	var keys, texts []string
+	for _, n := range p.GetNotes() {
+		if n.GetKind() != homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetUntil() == nil {
+			continue
+		}
+		key := n.GetGuest() + "@" + n.GetHost()
+		if _, known := until[key]; !known {
+			until[key] = n.GetUntil().AsTime().Add(r.Timing.EvidenceSlack)
+		}
+		if !until[key].After(r.fleet.Now()) {
+			continue
+		}
+		if until[key].After(wait.until) {
+			wait.until = until[key]
+		}
+		keys = append(keys, key)
+		texts = append(texts, strings.TrimSpace(n.GetGuest()+" "+n.GetText()))
+		wait.guest, wait.host = n.GetGuest(), n.GetHost()
+	}
+	if len(texts) == 0 {
+		return wait
+	}
+	if len(texts) > 1 {
+		wait.guest, wait.host = "", ""
+	}
+	wait.key, wait.text = strings.Join(keys, " "), "waiting: "+strings.Join(texts, "; ")
+	return wait
+}
+
+func busyNote(p *homelabv1.Plan) string {
+	for _, n := range p.GetNotes() {
+		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY {
+			return strings.TrimSpace(n.GetGuest() + " " + n.GetText())
+		}
+	}
+	return ""
+}

@@ -1,0 +1,112 @@
+package engine
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/homeiac/homelab/controller/gauges"
+	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// runStep runs one step, records its result, and reports it.
+func (r *run) runStep(s *homelabv1.Step) outcome {
+	start := r.fleet.Now()
+	phase := action.Of(s.GetAction()).Phase
+	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Phase: phase, Text: action.Describe(s) + reasonOf(s), Expected: r.times.expected(s)})
+	span := r.span.Child("step "+action.Of(s.GetAction()).Phase, "step", s.GetId(), "guest", s.GetGuest(), "host", s.GetHost())
+	result, v := r.sendWithRetries(s, span)
+	span.End(v.err)
+	if err := r.dispatch.Results.RecordAttempt(r.life, s, v.err); err != nil && v.err == nil {
+		v.err = err
+	}
+	if v.err == nil {
+		v.err = r.dispatch.Cordons.RecordDrain(r.life, s, result)
+	}
+	if v.err == nil {
+		v.err = r.dispatch.Results.Record(r.life, s, result.GetLearned())
+	}
+	r.dispatch.Fetches.StepEnded(s)
+	lasted := r.fleet.Now().Sub(start)
+	took := durationpb.New(lasted)
+	if errors.Is(v.err, errAbandoned) {
+		r.Metrics.StepEnded(s.GetAction(), gauges.GivenUp, lasted)
+		r.reportAbandoned(s, took)
+		return v
+	}
+	if v.err == nil {
+		text := result.GetText()
+		if text == "" {
+			text = action.Describe(s)
+		}
+		r.Metrics.StepEnded(s.GetAction(), gauges.Done, lasted)
+		r.times.add(s, lasted)
+		r.count(func(sum *homelabv1.Summary) {
+			sum.Done++
+			r.succeeded = append(r.succeeded, s)
+		})
+		r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Phase: phase, Text: text, Took: took})
+		return v
+	}
+	if errors.Is(v.err, store.ErrLockLost) {
+		r.fleet.Log.Warn("step handed to the run that now has the lock", "step", s.GetId())
+	} else if v.hostDown != "" {
+		// Nobody has seen k3s stop in the guest, so its learner may be promoted at any moment. The next join
+		// removes the learner after it has seen that k3s does not run.
+		r.fleet.Log.Info("the next run checks what the step left", "step", s.GetId())
+	} else if err := r.dispatch.Learners.RemoveAfterFailedJoin(r.life, s); err != nil {
+		r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: "the etcd member of the failed join is not removed yet: " + err.Error()})
+	}
+	r.Metrics.StepEnded(s.GetAction(), gauges.Failed, lasted)
+	r.count(func(sum *homelabv1.Summary) { sum.Failed++ })
+	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Phase: phase, Text: failureText(s, v.err, r.record.GetRun()), Took: took})
+	return v
+}
+
+// reportAbandoned reports a step that was only waiting when its run was interrupted, and what continues without the
+// run.
+func (r *run) reportAbandoned(s *homelabv1.Step, took *durationpb.Duration) {
+	i := action.Of(s.GetAction())
+	left := fmt.Sprintf("%s continues %s by itself", s.GetGuest(), cmp.Or(i.GoesOn, i.Phase))
+	r.count(func(sum *homelabv1.Summary) {
+		sum.Skipped++
+		r.abandoned = append(r.abandoned, left)
+	})
+	r.report(s, &homelabv1.Event{
+		Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Phase: i.Phase, Took: took,
+		Text: fmt.Sprintf("%s: %s; %s", action.Describe(s), errAbandoned, left),
+	})
+}
+
+func reasonOf(s *homelabv1.Step) string {
+	if s.GetReason() == "" {
+		return ""
+	}
+	return ": " + s.GetReason()
+}
+
+// failureText describes what failed where, the cause, and what to type next.
+func failureText(s *homelabv1.Step, err error, run int64) string {
+	text := action.Describe(s) + ": " + err.Error()
+	if strings.Contains(text, "hlctl ") {
+		return text // the error names a command already
+	}
+	switch errdefs.KindOf(err) {
+	case errdefs.ErrUnavailable:
+		return text + "\n  see the hosts: hlctl hosts; then run it again: hlctl apply"
+	case errdefs.ErrBusy:
+		return text + "\n  to see what is running: hlctl status; then run it again: hlctl apply"
+	case errdefs.ErrRefused, errdefs.ErrInvalid, errdefs.ErrNotFound, errdefs.ErrExists, errdefs.ErrDenied, errdefs.ErrUnsupported:
+		if action.Of(s.GetAction()).Joins { // the same command may be a restore, which would begin again
+			return text + "\n  correct that, then: hlctl apply"
+		}
+		return text + "\n  correct that, then run the same command again"
+	}
+	return fmt.Sprintf("%s\n  for the details: hlctl runs show %d; then run it again: hlctl apply", text, run)
+}

@@ -1,0 +1,54 @@
+package engine
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// takeBack undoes the preparations of a run that did not fully succeed: the cordons of its drains, and the record
+// of a drained host on which no guest was stopped. After an interrupted run, the next run does that or continues.
+func (r *run) takeBack(w fleet.State, p *homelabv1.Plan) {
+	if drain := p.GetDrain(); drain != nil {
+		_, before := w.Drained[drain.GetHost()]
+		if before || r.hasDone("", homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_MIGRATE) {
+			return // the end of the drain lifts the cordons
+		}
+		if err := r.fleet.Store.Drains.Forget(r.life, r.lock, drain.GetHost()); err != nil {
+			r.fleet.Log.Warn("drain not forgotten", "host", drain.GetHost(), "error", err)
+		}
+	}
+	for _, drain := range p.GetSteps() {
+		s := r.dispatch.Cordons.UncordonStep(drain)
+		if s == nil || r.hasDone(s.GetGuest(), homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_LEAVE) || r.pauseReason() != "" {
+			continue
+		}
+		r.uncordon(s)
+	}
+}
+
+// uncordon sends a step that is not in the plan, without retries. It does not count in the summary.
+func (r *run) uncordon(s *homelabv1.Step) {
+	ctx := r.life
+	req, err := r.dispatch.Request(ctx, s)
+	if err != nil {
+		r.stillCordoned(s, err)
+		return
+	}
+	result, err := r.call(ctx, s, req, func(*homelabv1.Event) {})
+	if err != nil {
+		r.stillCordoned(s, err)
+		return
+	}
+	if err := r.dispatch.Cordons.Forget(ctx, s.GetGuest()); err != nil {
+		r.fleet.Log.Warn("cordon not forgotten", "guest", s.GetGuest(), "error", err)
+	}
+	if result.GetChanged() {
+		r.reportNote(s.GetGuest(), homelabv1.NoteKind_NOTE_KIND_INFO, result.GetText())
+	}
+}
+
+func (r *run) stillCordoned(s *homelabv1.Step, err error) {
+	r.reportNote(s.GetGuest(), homelabv1.NoteKind_NOTE_KIND_WARNING, fmt.Sprintf("its Node may still be cordoned: %v\nto let pods onto it again: hlctl apply", err))
+}

@@ -1,0 +1,31 @@
+package engine
+
+import "time"
+
+// Timing holds the engine's intervals and timeouts. Tests shorten them.
+type Timing struct {
+	// Poll is the interval between two observations while a run waits.
+	Poll time.Duration
+	// HostGone is how long a host may fail to answer during a step before it counts as silent. An agent that restarts
+	// is back sooner.
+	HostGone time.Duration
+	// GuestBusy is how long a run waits for a Proxmox lock or task on a guest. After that, it skips the guest.
+	GuestBusy time.Duration
+	// RunLock is how long a run waits for the run lock of a dead controller or of a periodic snapshot.
+	RunLock time.Duration
+	// StepsInFlight is how long a run waits for the steps of an earlier run.
+	StepsInFlight time.Duration
+	// EvidencePoll is the interval between two observations while a symptom must persist.
+	EvidencePoll time.Duration
+	// EvidenceSlack extends that wait, so that the last observation comes after the time that the plan names.
+	EvidenceSlack time.Duration
+	// HealRetry is the pause after a healing run that failed.
+	HealRetry time.Duration
+	// SnapshotRetry is the pause after a periodic snapshot that failed.
+	SnapshotRetry time.Duration
+}
+
+var defaultTiming = Timing{
+	Poll: time.Second, HostGone: 20 * time.Second, GuestBusy: time.Minute, RunLock: 15 * time.Second, StepsInFlight: 45 * time.Minute,
+	EvidencePoll: 5 * time.Second, EvidenceSlack: 5 * time.Second, HealRetry: time.Minute, SnapshotRetry: 15 * time.Minute,
+}

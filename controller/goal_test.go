@@ -1,0 +1,308 @@
+package controller
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+const goalID = "the-goal"
+
+// confirmed plans a goal, and returns its plan and the request that confirms exactly that plan.
+func (r *running) confirmed(t *testing.T, text []byte, op *controllerv1.Operation, destroy ...string) (*homelabv1.Plan, *controllerv1.ApplyRequest) {
+	t.Helper()
+	resp, err := r.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: text, SpecName: "homelab.yaml", Operation: op, AllParts: true})
+	if err != nil || !resp.GetCarriesGoals() || resp.GetPlan().GetNext() == nil {
+		t.Fatalf("no goal: %v, %v", resp.GetPlan(), err)
+	}
+	return resp.GetPlan(), &controllerv1.ApplyRequest{
+		Spec: text, SpecName: "homelab.yaml", Operation: op, Digest: resp.GetPlan().GetDigest(), Destroy: destroy, AllParts: true, GoalId: goalID,
+	}
+}
+
+// restorable returns three servers, and the confirmed request that restores them from a snapshot.
+func restorable(t *testing.T) (*fakeFleet, *running, *controllerv1.ApplyRequest) {
+	t.Helper()
+	f := newFleet(t, hostNames(3)...)
+	c := f.up()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
+	c.operate(t, controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, "").did(t)
+	p, req := c.confirmed(t, fleettest.Spec(3), &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE, Snapshot: "snapshot-0"}, "lab")
+	if steps := p.GetNext().GetPreview().GetSteps(); len(steps) > 0 {
+		t.Fatalf("a plain restore announces more: %v", steps)
+	}
+	return f, c, req
+}
+
+// before calls do once, before the first step of an action.
+func (f *fakeFleet) before(a homelabv1.Action, do func()) {
+	var once sync.Once
+	f.at = func(when, _ string, s *homelabv1.Step) {
+		if when == "before" && s.GetAction() == a {
+			once.Do(do)
+		}
+	}
+}
+
+func (f *fakeFleet) ran(verb string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.steps, func(id string) bool { return strings.HasPrefix(id, verb+"/") })
+}
+
+func (r *running) stopGoal(t *testing.T) bool {
+	resp, err := r.client.StopGoal(t.Context(), &controllerv1.StopGoalRequest{GoalId: goalID})
+	if err != nil {
+		t.Error(err)
+	}
+	return resp.GetWasRunning()
+}
+
+// betweenParts calls do once, when the part after the first has observed the hosts.
+func (r *running) betweenParts(do func()) {
+	var once sync.Once
+	makePlan := r.engine.MakePlan
+	r.engine.MakePlan = func(want plan.Want, seen plan.Seen, now time.Time) *homelabv1.Plan {
+		if runs, _ := r.Store.Runs.Latest(context.Background(), 2); len(runs) == 2 && runs[1].GetNextRun() != 0 {
+			once.Do(do)
+		}
+		return makePlan(want, seen, now)
+	}
+}
+
+func TestARestoreContinuesWithoutItsCallerAndCanBeFollowed(t *testing.T) {
+	f, c, req := restorable(t)
+	call, disconnect := context.WithCancel(t.Context())
+	defer disconnect()
+	followed := make(chan struct{})
+	f.before(homelabv1.Action_ACTION_HALT, func() {
+		disconnect()
+		<-followed
+	})
+	if o := c.ask(call, req); o.summary != nil {
+		t.Fatalf("the caller saw the end: %v", o.summary)
+	}
+	stream := must(c.viewer.FollowRun(t.Context(), &controllerv1.FollowRunRequest{Follow: true}))
+	must(stream.Recv())
+	close(followed)
+	var ended []string
+	for {
+		resp, err := stream.Recv()
+		if err != nil {
+			if !errors.Is(err, io.EOF) {
+				t.Fatal(err)
+			}
+			break
+		}
+		if run := resp.GetRecord(); run != nil {
+			ended = append(ended, run.GetWhat()+": "+run.GetState()+" "+run.GetGoalId())
+		}
+	}
+	if want := []string{"restore snapshot-0: done the-goal", "restore snapshot-0, part 2: done the-goal"}; !slices.Equal(ended, want) {
+		t.Errorf("followed %q", ended)
+	}
+	if !f.ran("restore") || len(f.members) != 3 || must(c.Store.Cluster.Get(t.Context())).GetRestoring() != "" {
+		t.Errorf("steps %v, members %v", f.steps, f.members)
+	}
+}
+
+func TestAnOldHlctlGetsOnePartForEachRequest(t *testing.T) {
+	f, c, req := restorable(t)
+	planned := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: req.GetSpec(), Operation: req.GetOperation()})).GetPlan()
+	req.AllParts, req.GoalId, req.Digest = false, "", planned.GetDigest()
+	c.ask(t.Context(), req).did(t)
+	if planned.GetNext() != nil || f.ran("restore") {
+		t.Fatalf("next %v, steps %v", planned.GetNext(), f.steps)
+	}
+	c.apply(t.Context(), req.GetSpec(), "", true).did(t)
+	if what := c.listed(t)[0].GetWhat(); what != "restore snapshot-0, part 2" || !f.ran("restore") {
+		t.Errorf("%s: %v", what, f.steps)
+	}
+}
+
+func TestStopGoalStartsNoNewStep(t *testing.T) {
+	f, c, req := restorable(t)
+	f.before(homelabv1.Action_ACTION_SNAPSHOT, func() {
+		if !c.stopGoal(t) {
+			t.Error("the goal was not found")
+		}
+	})
+	c.ask(t.Context(), req)
+	if run := c.listed(t)[0]; run.GetState() != store.StateInterrupted || run.GetNextRun() != 0 || f.ran("halt") {
+		t.Errorf("%v: %v", run, f.steps)
+	}
+}
+
+func TestStopGoalBetweenThePartsAndTheSameCommandContinues(t *testing.T) {
+	f, c, req := restorable(t)
+	c.betweenParts(func() { c.stopGoal(t) })
+	o := c.ask(t.Context(), req)
+	if run := c.listed(t)[0]; o.err == nil || run.GetState() != store.StateInterrupted || !strings.HasSuffix(run.GetWhat(), "part 2") || f.ran("restore") {
+		t.Fatalf("%v, %v: %v", o.err, run, f.steps)
+	}
+	again := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: req.GetSpec(), Operation: req.GetOperation(), AllParts: true})).GetPlan()
+	if again.GetForgetsCluster() || !strings.Contains(again.GetNotes()[0].GetText(), "was interrupted, and continues") {
+		t.Errorf("the same command plans %v", again)
+	}
+}
+
+func TestAStopThatOvertakesItsGoalStopsIt(t *testing.T) {
+	f, c, req := restorable(t)
+	if c.stopGoal(t) {
+		t.Error("there is no goal yet")
+	}
+	if o := c.ask(t.Context(), req); !errors.Is(o.err, errdefs.ErrRefused) || f.ran("check") {
+		t.Errorf("%v: %v", o.err, f.steps)
+	}
+	if _, err := c.viewer.StopGoal(t.Context(), &controllerv1.StopGoalRequest{GoalId: goalID}); !errors.Is(err, errdefs.ErrDenied) {
+		t.Errorf("a viewer: %v", err)
+	}
+}
+
+func TestNoOtherRunComesBetweenTheParts(t *testing.T) {
+	_, c, req := restorable(t)
+	var other error
+	c.betweenParts(func() { other = c.apply(t.Context(), req.GetSpec(), "", true).err })
+	c.ask(t.Context(), req).did(t)
+	if !errors.Is(other, errdefs.ErrBusy) {
+		t.Errorf("another apply: %v", other)
+	}
+}
+
+func TestAShutdownEndsAGoalAndTheNextApplyFinishesIt(t *testing.T) {
+	f, c, req := restorable(t)
+	c.betweenParts(c.engine.Shutdown)
+	c.ask(t.Context(), req)
+	c.kill()
+	c = f.up()
+	if run := c.listed(t)[0]; run.GetState() != store.StateInterrupted || f.ran("restore") {
+		t.Fatalf("%v: %v", run, f.steps)
+	}
+	c.apply(t.Context(), req.GetSpec(), "", true).did(t)
+	if !f.ran("restore") {
+		t.Errorf("steps %v", f.steps)
+	}
+}
+
+func TestAFailedPartIsTheLast(t *testing.T) {
+	f, c, req := restorable(t)
+	f.fail = func(s *homelabv1.Step) error {
+		if s.GetId() == "clean/pve2/k3s-2" {
+			return errdefs.Errorf(errdefs.ErrRefused, "read-only file system")
+		}
+		return nil
+	}
+	o := c.ask(t.Context(), req)
+	if run := c.listed(t)[0]; o.summary.GetFailed() != 1 || run.GetWhat() != "restore snapshot-0" || run.GetNextRun() != 0 {
+		t.Errorf("%v, %v", o.summary, run)
+	}
+}
+
+func TestANewClusterIsOneRequest(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	c := f.up()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
+	f.mu.Lock()
+	for _, a := range f.agents {
+		clear(a.vms)
+	}
+	clear(f.nodes)
+	clear(f.members)
+	f.inits = 0
+	f.mu.Unlock()
+	_, req := c.confirmed(t, fleettest.Spec(3), &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER}, "lab")
+	c.ask(t.Context(), req).did(t)
+	f.well(3, 3)
+}
+
+// renamable returns three servers and an agent, and a Spec that renames k3s-2.
+func renamable(t *testing.T) (*fakeFleet, *running, []byte) {
+	t.Helper()
+	f := newFleet(t, hostNames(4)...)
+	c := f.up()
+	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
+	f.steps = nil
+	return f, c, bytes.Replace(fleettest.Spec(4), []byte("  k3s-2:\n"), []byte("  second:\n    was: k3s-2\n"), 1)
+}
+
+func TestARenameAloneIsOneRun(t *testing.T) {
+	_, c, renamed := renamable(t)
+	p, req := c.confirmed(t, renamed, nil)
+	c.ask(t.Context(), req).did(t)
+	if runs := c.listed(t); len(p.GetNext().GetPreview().GetSteps()) > 0 || len(runs) != 2 || runs[0].GetNextRun() != 0 {
+		t.Errorf("next %v, runs %v", p.GetNext(), runs)
+	}
+}
+
+func TestWhatFollowsARenameIsShownAndRunsThoughAnotherHostIsOff(t *testing.T) {
+	f, c, renamed := renamable(t)
+	f.stopped()
+	f.stop("pve4")
+	p, req := c.confirmed(t, renamed, nil)
+	shown := stepIDs(outcome{plan: p.GetNext().GetPreview()})
+	o := c.ask(t.Context(), req)
+	if o.err != nil || !slices.Contains(shown, "start/pve2/second") || !slices.Equal(stepIDs(o), shown) || int(o.summary.GetDone()) != len(shown) {
+		t.Errorf("shown %v, ran %v: %v, %v", shown, stepIDs(o), o.summary, o.err)
+	}
+}
+
+func TestASecondPartThatChangesBeforeTheStartIsShownFirst(t *testing.T) {
+	f, c, renamed := renamable(t)
+	_, req := c.confirmed(t, renamed, nil)
+	f.stopped()
+	req.Yes = true
+	if o := c.ask(t.Context(), req); len(o.changed.GetNext().GetPreview().GetSteps()) == 0 || f.ran("adopt") {
+		t.Errorf("%v, %v: %v", o.changed, o.err, f.steps)
+	}
+}
+
+func TestASecondPartDestroysNothingThatWasNotShown(t *testing.T) {
+	f, c, renamed := renamable(t)
+	_, req := c.confirmed(t, renamed, nil)
+	req.Yes = true
+	f.before(homelabv1.Action_ACTION_ADOPT, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.powerOff(f.agents["pve3"].vms[203])
+	})
+	o := c.ask(t.Context(), req)
+	if !errors.Is(o.err, errdefs.ErrRefused) || !strings.Contains(o.err.Error(), "destroy k3s-3") || !strings.HasSuffix(o.err.Error(), "hlctl apply -f homelab.yaml") {
+		t.Errorf("%v", o.err)
+	}
+	if run := c.listed(t)[0]; !slices.Equal(f.steps, []string{"adopt/pve2/second"}) || run.GetState() != store.StateFailed || run.GetSummary().GetRefused() != 1 {
+		t.Errorf("%v: %v", run, f.steps)
+	}
+}
+
+func TestOutdatedGuestsFollowAnInterruptedRecreationInTheSameRequest(t *testing.T) {
+	f, c := outdatedFleet(t)
+	f.fail = func(s *homelabv1.Step) error {
+		if s.GetAction() == homelabv1.Action_ACTION_START {
+			return errdefs.Errorf(errdefs.ErrRefused, "no memory")
+		}
+		return nil
+	}
+	c.operate(t, opRecreateOutdated, "")
+	f.fail = nil
+	p, req := c.confirmed(t, nil, &controllerv1.Operation{Kind: opRecreateOutdated})
+	if got := p.GetNext().GetRecreates(); !slices.Equal(got, []string{"k3s-2", "k3s-3"}) {
+		t.Errorf("announced %v", got)
+	}
+	c.ask(t.Context(), req).did(t)
+	if got := c.outdated(t); len(got) != 0 {
+		t.Errorf("outdated are %v", got)
+	}
+}

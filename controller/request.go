@@ -1,0 +1,136 @@
+package controller
+
+import (
+	"context"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+var operations = map[controllerv1.OperationKind]plan.OperationKind{
+	controllerv1.OperationKind_OPERATION_KIND_RECREATE:      plan.OpRecreate,
+	controllerv1.OperationKind_OPERATION_KIND_DELETE:        plan.OpDelete,
+	controllerv1.OperationKind_OPERATION_KIND_ADOPT:         plan.OpAdopt,
+	controllerv1.OperationKind_OPERATION_KIND_START:         plan.OpStart,
+	controllerv1.OperationKind_OPERATION_KIND_STOP:          plan.OpStop,
+	controllerv1.OperationKind_OPERATION_KIND_RESTART:       plan.OpRestart,
+	controllerv1.OperationKind_OPERATION_KIND_JOIN:          plan.OpJoin,
+	controllerv1.OperationKind_OPERATION_KIND_REMOVE:        plan.OpRemove,
+	controllerv1.OperationKind_OPERATION_KIND_REJOIN:        plan.OpRejoin,
+	controllerv1.OperationKind_OPERATION_KIND_UNDO:          plan.OpUndo,
+	controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT:      plan.OpSnapshot,
+	controllerv1.OperationKind_OPERATION_KIND_CLEAR_ORPHANS: plan.OpClearOrphans,
+	controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES:  plan.OpFetchImages,
+	controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES:  plan.OpPruneImages,
+	controllerv1.OperationKind_OPERATION_KIND_RESTORE:       plan.OpRestore,
+
+	controllerv1.OperationKind_OPERATION_KIND_RECREATE_OUTDATED: plan.OpRecreateOutdated,
+	controllerv1.OperationKind_OPERATION_KIND_UPGRADE:           plan.OpUpgrade,
+	controllerv1.OperationKind_OPERATION_KIND_DRAIN:             plan.OpDrain,
+	controllerv1.OperationKind_OPERATION_KIND_UNDRAIN:           plan.OpUndrain,
+
+	controllerv1.OperationKind_OPERATION_KIND_DESTROY:        plan.OpDestroy,
+	controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER: plan.OpForgetCluster,
+}
+
+// parseOperation checks an operation, and translates it for the planner. It returns nil for a plain apply.
+func parseOperation(op *controllerv1.Operation) (*plan.Operation, error) {
+	if op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_UNSPECIFIED {
+		return nil, nil //nolint:nilnil // no operation is the usual case
+	}
+	kind, ok := operations[op.GetKind()]
+	if !ok {
+		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this controller does not know operation %d, because it is older than hlctl; see: hlctl version", op.GetKind())
+	}
+	ofFleet := []plan.OperationKind{
+		plan.OpSnapshot, plan.OpRestore, plan.OpClearOrphans, plan.OpFetchImages, plan.OpPruneImages, plan.OpRecreateOutdated, plan.OpUpgrade, plan.OpDestroy, plan.OpForgetCluster,
+	}
+	host := kind == plan.OpDrain || kind == plan.OpUndrain
+	if host && op.GetHost() == "" {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a host; see: hlctl hosts", kind)
+	}
+	if !slices.Contains(ofFleet, kind) && !host && op.GetGuest() == "" && len(op.GetGuests()) == 0 {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a guest; see: hlctl guests", kind)
+	}
+	if len(op.GetGuests()) > 0 && kind != plan.OpStart && kind != plan.OpStop {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s takes one guest at a time", kind)
+	}
+	out := &plan.Operation{
+		Kind: kind, Guest: op.GetGuest(), Guests: op.GetGuests(), Host: op.GetHost(), VMID: op.GetVmid(), Images: op.GetImages(), Newest: op.GetNewest(),
+		Version: op.GetK3SVersion(), Back: op.GetBack(), Migrate: op.GetMigrate(), WithoutQuorum: op.GetWithoutQuorum(),
+		DataDisks: op.GetDataDisks(),
+	}
+	if op.GetSnapshot() != "" {
+		out.Snapshot = &homelabv1.Snapshot{Name: op.GetSnapshot()}
+	}
+	return out, nil
+}
+
+// planFields are the fields that PlanRequest and ApplyRequest share.
+type planFields interface {
+	GetSpec() []byte
+	GetSpecName() string
+	GetOperation() *controllerv1.Operation
+	GetDestroy() []string
+	GetNoRestart() bool
+	GetIgnoreBudgets() []string
+	GetAllParts() bool
+}
+
+// engineRequest checks a request, and translates it for the engine. Without a Spec, it uses the Spec that was applied last.
+func (c *Controller) engineRequest(ctx context.Context, in planFields) (engine.Request, error) {
+	op, err := parseOperation(in.GetOperation())
+	if err != nil {
+		return engine.Request{}, err
+	}
+	var sp *spec.Spec
+	if len(in.GetSpec()) == 0 {
+		sp, err = c.LastSpec(ctx)
+	} else {
+		sp, err = parseSpec(in.GetSpecName(), in.GetSpec())
+	}
+	switch {
+	case err != nil:
+	case sp == nil:
+		err = errdefs.Errorf(errdefs.ErrNotFound, "no Spec was applied yet; start with: hlctl apply -f homelab.yaml")
+	case op != nil && op.Version != "" && sp.K3s != nil:
+		sp, err = withVersion(sp, op)
+	}
+	switch {
+	case err != nil || op == nil:
+	case op.Kind == plan.OpRestore:
+		err = c.findSnapshot(ctx, sp, op)
+	case op.Kind == plan.OpSnapshot && op.Snapshot != nil:
+		err = c.checkSnapshotName(ctx, sp, op.Snapshot.GetName())
+	}
+	return engine.Request{
+		Spec: sp, File: in.GetSpecName(), Text: in.GetSpec(), AllParts: in.GetAllParts(),
+		Options: fleet.Request{Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(in.GetIgnoreBudgets())},
+	}, err
+}
+
+func setOf(names []string) map[string]bool {
+	set := make(map[string]bool, len(names))
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
+}
+
+// withVersion returns a copy of the Spec with the k3s version of op, and notes the Spec's own version in op.
+func withVersion(sp *spec.Spec, op *plan.Operation) (*spec.Spec, error) {
+	if _, err := k3s.ParseVersion(op.Version); err != nil {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%w", err)
+	}
+	op.Pinned = sp.K3s.Version
+	with, cluster := *sp, *sp.K3s
+	cluster.Version, with.K3s = op.Version, &cluster
+	return &with, nil
+}

@@ -1,0 +1,61 @@
+package controller
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+)
+
+func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
+	f := newFleet(t, "pve1", "pve2")
+	f.tune = func(c *Controller) {
+		c.observeEvery, c.checkEvery = 20*time.Millisecond, 20*time.Millisecond
+	}
+	c := f.up()
+	c.apply(t.Context(), fleettest.Spec(2), "", true).did(t)
+	held := func(host string) int {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return len(f.agents[host].snaps)
+	}
+	cluster := func() *controllerv1.ClusterStatus {
+		resp, err := c.client.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true, Looks: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return resp.GetCluster()
+	}
+	if held("pve1")+held("pve2") != 0 {
+		t.Fatal("a new cluster was copied at once")
+	}
+	lastOne := func(ago time.Duration) {
+		if err := c.Store.Snapshots.Put(t.Context(), store.SnapshotStatus{Name: "old", At: time.Now().Add(-ago)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	lastOne(13 * time.Hour) // as after a night that the controller was off
+	until(t, "snapshot", func() bool { return held("pve1") == 1 && held("pve2") == 1 && len(cluster().GetLastSnapshotOn()) == 2 })
+	if run := c.listed(t)[0]; run.GetBy() != engine.BySnapshots {
+		t.Errorf("run %v", run)
+	}
+	// Without a healthy server there is none, and the status says so.
+	f.mu.Lock()
+	for _, m := range f.members {
+		m.Healthy = noFact()
+	}
+	f.mu.Unlock()
+	lastOne(26 * time.Hour)
+	until(t, "finding", func() bool {
+		for _, finding := range cluster().GetFindings() {
+			if finding.GetKind() == "snapshot" && strings.Contains(finding.GetText(), "26 h ago: no server can take a snapshot") {
+				return true
+			}
+		}
+		return false
+	})
+}

@@ -1,0 +1,34 @@
+package controller
+
+import (
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// faultsError holds the faults of a Spec. They quote the Spec, so the audit log only counts them.
+type faultsError struct{ faults spec.Faults }
+
+func (e *faultsError) Error() string { return e.faults.String() }
+
+// parseSpec parses the Spec of a request. Its error lists all faults.
+func parseSpec(name string, text []byte) (*spec.Spec, error) {
+	if name == "" {
+		name = "homelab.yaml"
+	}
+	sp, faults := spec.Parse(name, text)
+	if len(faults) > 0 {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%w", &faultsError{faults})
+	}
+	for _, g := range sp.GuestNames() {
+		if files := sp.Guests[g].KeyFiles; len(files) > 0 {
+			return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: guests.%s.sshKeys: %s is a file, and its content was not sent; hlctl sends it", name, g, files[0])
+		}
+		if file := sp.Guests[g].CloudInitFile; file != "" {
+			return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: guests.%s.cloudInit: %s is a file, and its content was not sent; hlctl sends it", name, g, file)
+		}
+	}
+	if sp.K3s != nil && len(sp.K3s.ManifestFiles) > 0 {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: k3s.manifests: %s is a file, and its content was not sent; hlctl sends it", name, sp.K3s.ManifestFiles[0])
+	}
+	return sp, nil
+}

@@ -1,0 +1,90 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/cluster"
+	"github.com/homeiac/homelab/controller/plan/findings"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// clusterStatus returns the status of the cluster, or nil if the Spec has none.
+func (c *Controller) clusterStatus(sp *spec.Spec, w fleet.State) *controllerv1.ClusterStatus {
+	if sp.K3s == nil {
+		return nil
+	}
+	cluster := plan.ClusterOf(c.Want(sp, w), fleet.Seen(sp, w))
+	s := &controllerv1.ClusterStatus{
+		Api: cluster.API, Etcd: cluster.Etcd, Nodes: cluster.Nodes, Version: sp.K3s.Version, Lost: cluster.Lost,
+		Voters: int32(cluster.Voters), HealthyVoters: int32(cluster.Healthy), Quorum: int32(cluster.Quorum), //nolint:gosec // counts of members
+	}
+	s.MayFail = int32(k3s.Tolerance(cluster.Voters, cluster.Healthy)) //nolint:gosec // a count of members
+	for _, f := range findings.Of(c.Want(sp, w), fleet.Seen(sp, w), c.Now()) {
+		s.Findings = append(s.Findings, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad})
+	}
+	for _, m := range cluster.Members {
+		s.Members = append(s.Members, c.member(sp, w, cluster, m))
+	}
+	slices.SortStableFunc(s.Members, func(a, b *controllerv1.MemberStatus) int {
+		return cmp.Or(cmp.Compare(a.GetMember().GetName(), b.GetMember().GetName()), cmp.Compare(a.GetMember().GetId(), b.GetMember().GetId()))
+	})
+	return s
+}
+
+// member finds the guest and the Node of an etcd member. A member without a guest is a ghost.
+func (c *Controller) member(sp *spec.Spec, w fleet.State, cluster *cluster.State, m *homelabv1.EtcdMember) *controllerv1.MemberStatus {
+	s := &controllerv1.MemberStatus{Member: m}
+	for _, n := range cluster.Nodes {
+		if n.GetEtcdName() != "" && n.GetEtcdName() == m.GetName() {
+			s.Node = n.GetName()
+		}
+	}
+	for _, name := range sp.GuestNames() {
+		g := w.Guests[name].AsCreated(sp.Guests[name])
+		if !g.IsServer() {
+			continue
+		}
+		if found := cluster.Member(g.NodeName(), fleet.Addresses(sp, g, w.Guests[name])); found.GetId() == m.GetId() {
+			s.Guest = name
+			if s.GetNode() == "" && strings.HasPrefix(m.GetName(), g.NodeName()+"-") && cluster.Node(g.NodeName()) != nil {
+				s.Node = g.NodeName()
+			}
+		}
+	}
+	return s
+}
+
+// addSnapshots adds the last etcd snapshot to the cluster's status, and a finding if a snapshot is overdue or has
+// failed.
+func (c *Controller) addSnapshots(ctx context.Context, sp *spec.Spec, w fleet.State, s *controllerv1.ClusterStatus) error {
+	if s == nil {
+		return nil
+	}
+	last, err := c.Store.Snapshots.Get(ctx)
+	if err != nil {
+		return err
+	}
+	s.LastSnapshot, s.LastSnapshotOn = stamp(last.At), last.Hosts
+	if !c.engine.SnapshotOverdue(sp, w, last) && last.Failed == "" {
+		return nil
+	}
+	text := "there is no etcd snapshot yet"
+	if !last.At.IsZero() {
+		text = "the last etcd snapshot was taken " + human.Span(c.Now().Sub(last.At)) + " ago"
+	}
+	reason, _, _ := strings.Cut(cmp.Or(last.Failed, w.Paused), "\n")
+	if reason != "" {
+		text += ": " + reason
+	}
+	s.Findings = append(s.Findings, &controllerv1.ClusterFinding{Kind: "snapshot", Text: text + "; to take one now: hlctl k3s snapshot", Bad: true})
+	return nil
+}

@@ -1,0 +1,66 @@
+package controller
+
+import (
+	"cmp"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/records"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// guestStatuses returns the status of each guest of the Spec, sorted by name.
+func (c *Controller) guestStatuses(sp *spec.Spec, w fleet.State) []*controllerv1.GuestStatus {
+	var list []*controllerv1.GuestStatus
+	for _, g := range plan.Survey(c.Want(sp, w), fleet.Seen(sp, w), c.Now()) {
+		list = append(list, guestStatus(g, w.Guests[g.Name]))
+	}
+	return list
+}
+
+// guestStatus combines the observed state of a guest with its record.
+func guestStatus(g plan.GuestState, rec records.Guest) *controllerv1.GuestStatus {
+	s := &controllerv1.GuestStatus{
+		Name: g.Name, Host: g.Want.Host, Vmid: rec.VMID, Uuid: rec.UUID, Generation: g.Generation,
+		Health: healths[g.Health], Reason: g.Reason, Role: fleet.ProtoRole(g.Want), Look: g.Look,
+		Addresses: statusAddresses(g),
+		Since:     stamp(g.Since), Signal: string(g.Signal), Until: stamp(g.Until),
+		Parked: g.Parked, Policy: string(g.Policy), Adopted: g.Adopted, Outdated: g.Outdated,
+		Hardware: g.VM.GetHardware(), User: cmp.Or(rec.User, g.Want.User), HostKeys: rec.HostKeys,
+		StoppedOnPurpose: rec.Resting,
+	}
+	if s.GetVmid() == 0 {
+		s.Vmid = int32(g.Want.VMID) //nolint:gosec // checked by the Spec
+	}
+	if g.VM != nil {
+		s.Vmid, s.Uuid, s.Power = g.VM.GetVmid(), g.VM.GetUuid(), g.VM.GetPower()
+	}
+	if g.Situation == plan.Absent {
+		s.Power = homelabv1.Power_POWER_ABSENT
+	}
+	if g.Want.K3s != nil {
+		s.NodeName = g.Want.NodeName()
+	}
+	if len(s.GetAddresses()) == 0 {
+		s.Addresses = rec.Addresses
+	}
+	return s
+}
+
+var healths = map[plan.Health]controllerv1.Health{
+	plan.Healthy:  controllerv1.Health_HEALTH_HEALTHY,
+	plan.OnItsWay: controllerv1.Health_HEALTH_BOOTING,
+	plan.Unwell:   controllerv1.Health_HEALTH_UNWELL,
+	plan.Standby:  controllerv1.Health_HEALTH_STANDBY,
+	plan.Unknown:  controllerv1.Health_HEALTH_UNKNOWN,
+}
+
+// statusAddresses returns the addresses that were seen inside a guest, or else those that its guest agent reports.
+func statusAddresses(g plan.GuestState) []string {
+	if list := fleet.PlainAddresses(g.Look.GetAddresses()); len(list) > 0 {
+		return list
+	}
+	return g.VM.GetAddresses()
+}
