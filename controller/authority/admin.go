@@ -8,11 +8,11 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// adminLife is how long a person's certificate lasts that a controller's host gives.
+// adminLife is the lifetime of a certificate from IssueAdmin.
 const adminLife = 365 * 24 * time.Hour
 
-// IssueAdmin issues an admin's certificate with the issuing CA of this host's controller, for
-// a person who has lost theirs and is root here. The controller need not run.
+// IssueAdmin signs an admin's certificate with the issuing CA on this host. It serves a person who has lost their
+// certificate and is root here. The controller need not run.
 func IssueAdmin(cfg Config, name string, now time.Time) (*pki.Pair, error) {
 	creds, err := rpc.LoadTLS(cfg.CA, cfg.Cert, cfg.Key)
 	if err != nil {

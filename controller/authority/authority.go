@@ -1,10 +1,9 @@
-// Package authority decides who is trusted in a fleet. It issues, renews and revokes
-// certificates, makes the tokens with which new hosts enrol, replaces roots and gossip keys,
-// and sends all of that to every agent.
+// Package authority decides who is trusted in a fleet. It issues, renews and revokes certificates, creates the
+// tokens with which new hosts enrol, replaces roots and gossip keys, and sends all of that to every agent.
 //
-// Several controllers can do this at the same time, and agree through the store. Each of them
-// writes only in the place of what it has read, watches for changes, and adopts what is newer.
-// A controller that lost its store gets the list of revoked certificates back from the agents.
+// Several controllers can do this at the same time, and agree through the store. Each controller writes by
+// compare-and-swap, watches for changes, and adopts newer versions. A controller that lost its store gets the
+// revocation list back from the agents.
 package authority
 
 import (
@@ -39,13 +38,13 @@ type Config struct {
 	SharedStore bool
 }
 
-// Controller is what the authority needs of the rest of its controller. Several goroutines
-// may call its functions at the same time.
+// Controller is what the authority needs from the rest of the controller. Its functions must be safe for concurrent
+// use.
 type Controller struct {
-	// Agents returns the agents in the gossip by host, and Watch reports changes of them.
+	// Agents returns the agents in the gossip, by host. Watch reports that they have changed.
 	Agents func() map[string]gossip.Peer
 	Watch  func(ctx context.Context) <-chan struct{}
-	// SetKeys replaces the keys of the gossip that runs.
+	// SetKeys replaces the keys of the running gossip.
 	SetKeys func(keys [][]byte) error
 	// Client returns a client of the agent of a host.
 	Client func(host, address string) (agentv1.AgentServiceClient, error)
@@ -55,14 +54,14 @@ type Controller struct {
 	Observe func(ctx context.Context)
 	// Go runs f in the background. life ends with the controller.
 	Go func(f func(life context.Context))
-	// Enrolled and Refused write into the audit who got a certificate, and who did not.
+	// Enrolled and Refused write successful and refused enrolments to the audit log.
 	Enrolled func(holder, method, what string)
 	Refused  func(r Refusal)
 }
 
-// patience is how long a change of roots waits for others.
-type patience struct {
-	// agree is for all controllers, in each step; renew is for all hosts to have a certificate
+// rotationTimeouts bound the waits during a change of roots.
+type rotationTimeouts struct {
+	// agree is the wait for all controllers, in each step. renew is the wait until all hosts have a certificate
 	// that chains to the new root.
 	agree, renew time.Duration
 }
@@ -76,18 +75,17 @@ type Authority struct {
 	fleet      string
 	key        mark.Key
 	controller Controller
-	pace       patience
+	timeouts   rotationTimeouts
 	issuing    issuing
 	pusher     *pusher
 	store      *store.Store // set by Open
 
-	// Set by Listen: the address of the controller's services, and the enrolment service with
-	// its address. There is none without an issuing CA.
+	// Listen sets these: the addresses of the controller's services and of the enrolment service, and that service
+	// itself. Without an issuing CA, there is no enrolment service.
 	address, enrolAddress string
 	enrolment             *rpc.Server
 
-	// keyringLock is held by the one rotation of the gossip keys, and rootsLock by the one
-	// change of roots or issuing CAs.
+	// keyringLock serialises rotations of the gossip keys. rootsLock serialises changes of roots and issuing CAs.
 	keyringLock, rootsLock sync.Mutex
 
 	mu      sync.Mutex
@@ -98,7 +96,7 @@ type Authority struct {
 func New(cfg Config, creds *rpc.Credentials, key mark.Key, now func() time.Time, c Controller, log *slog.Logger) (*Authority, error) {
 	a := &Authority{
 		cfg: cfg, log: log, now: now, creds: creds, fleet: creds.Identity().Fleet, key: key, controller: c,
-		pace: patience{agree: 5 * time.Second, renew: 15 * time.Second}, callers: make(map[string]bool),
+		timeouts: rotationTimeouts{agree: 5 * time.Second, renew: 15 * time.Second}, callers: make(map[string]bool),
 	}
 	a.pusher = newPusher(a)
 	ca, err := loadIssuing(cfg, a.fleet)
@@ -108,26 +106,26 @@ func New(cfg Config, creds *rpc.Credentials, key mark.Key, now func() time.Time,
 	return a, a.setIssuing(ca)
 }
 
-// Open adopts what is newer in the store. It returns an error if this controller was removed
-// from the fleet. Nothing may be served or called before.
+// Open adopts the newer keys, roots and revocations from the store. It returns an error if this controller was
+// removed from the fleet. The controller must not serve or make calls before Open returns.
 func (a *Authority) Open(ctx context.Context, st *store.Store) error {
 	a.store = st
 	err := a.syncTrust(ctx)
-	// A removed controller may know none of the roots in the store. That error would have
-	// systemd start it again and again, so the removal comes first.
+	// A removed controller may know none of the roots in the store. systemd would restart it forever after that
+	// error, so report the removal first.
 	if err := cmp.Or(a.checkRemoved(ctx), err); err != nil {
 		return err
 	}
 	return a.useOwnIssuingCA(ctx)
 }
 
-// Register adds the service from which agents get the trust in force.
+// Register adds the service from which agents fetch the present trust.
 func (a *Authority) Register(r grpc.ServiceRegistrar) {
 	trustv1.RegisterTrustServiceServer(r, trustService{Authority: a})
 }
 
-// Listen opens the port of the enrolment service. address is that of the controller's own
-// services; agents get both.
+// Listen opens the port of the enrolment service. address is where the controller's other services listen. Agents
+// are told both addresses.
 func (a *Authority) Listen(ctx context.Context, address string) (err error) {
 	a.address = address
 	if a.issuing.current() == nil {

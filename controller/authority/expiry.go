@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// personSoon and authoritySoon are how long before their end people's certificates and
-	// CAs are told of. Nobody renews those but people.
+	// personSoon and authoritySoon are how long before their expiry personal certificates and CAs are reported.
+	// Only people can renew them.
 	personSoon    = 14 * 24 * time.Hour
 	authoritySoon = 365 * 24 * time.Hour
 )
@@ -23,7 +23,7 @@ func (a *Authority) Ending(ctx context.Context) ([]*controllerv1.CertificateStat
 	if err != nil {
 		return nil, err
 	}
-	now, latest := a.now(), roots[len(roots)-1] // the others are about to go
+	now, latest := a.now(), roots[len(roots)-1] // older roots are about to be dropped
 	var list []*controllerv1.CertificateStatus
 	authority := func(ca *x509.Certificate, role string) {
 		if now.Add(authoritySoon).After(ca.NotAfter) {
@@ -51,8 +51,8 @@ func (a *Authority) Ending(ctx context.Context) ([]*controllerv1.CertificateStat
 	return list, nil
 }
 
-// overdue returns the certificates that should have been renewed by now, of each holder the
-// one that ends last. They are sorted by role and name.
+// overdue returns, for each holder, the certificate that expires last, if it should have been renewed by now.
+// issued must be sorted by role and name.
 func overdue(issued []store.Certificate, revoked func(serial string) bool, now time.Time) []store.Certificate {
 	var last []store.Certificate
 	for _, i := range issued {
@@ -70,9 +70,9 @@ func overdue(issued []store.Certificate, revoked func(serial string) bool, now t
 		at := pki.OverdueAt(i.NotBefore, i.NotAfter)
 		if i.Role != pki.RoleAgent && i.Role != pki.RoleController {
 			if !now.Before(i.NotAfter) {
-				continue // nobody's any more
+				continue // an expired personal certificate is out of use
 			}
-			// One that was made for a day is not told of all day long.
+			// Use the later time, so that a certificate for one day is not reported for its whole life.
 			if soon := i.NotAfter.Add(-personSoon); soon.After(at) {
 				at = soon
 			}

@@ -3,16 +3,12 @@ package authority
 import (
 	"bytes"
 	"context"
-	"crypto/aes"
-	"crypto/cipher"
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/mark"
 )
@@ -21,46 +17,11 @@ const (
 	// agentsTimeout is how long each change of keys or roots waits for the agents that are
 	// alive.
 	agentsTimeout = 5 * time.Second
-	// maxKeys bounds the keys in a ring; interrupted rotations leave some.
+	// maxKeys bounds the keys in a ring, because interrupted rotations leave keys behind.
 	maxKeys = 4
 )
 
-// seal encrypts a value for the store with a key derived from the fleet's key, so that access
-// to the store alone lets nobody in.
-func seal(fleet mark.Key, purpose string, plain []byte) ([]byte, error) {
-	aead, err := sealer(fleet, purpose)
-	if err != nil {
-		return nil, err
-	}
-	nonce := make([]byte, aead.NonceSize())
-	_, _ = rand.Read(nonce) // does not fail since Go 1.24
-	return aead.Seal(nonce, nonce, plain, nil), nil
-}
-
-func unseal(fleet mark.Key, purpose string, sealed []byte) ([]byte, error) {
-	aead, err := sealer(fleet, purpose)
-	if err != nil {
-		return nil, err
-	}
-	if len(sealed) < aead.NonceSize() {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s in the store: truncated", purpose)
-	}
-	plain, err := aead.Open(nil, sealed[:aead.NonceSize()], sealed[aead.NonceSize():], nil)
-	if err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s in the store: not encrypted with this fleet's key", purpose)
-	}
-	return plain, nil
-}
-
-func sealer(fleet mark.Key, purpose string) (cipher.AEAD, error) {
-	block, err := aes.NewCipher(fleet.Derive(purpose))
-	if err != nil {
-		return nil, err
-	}
-	return cipher.NewGCM(block)
-}
-
-// keyringPurpose derives the key that seals the gossip keys.
+// keyringPurpose is the label from which the key that seals the gossip keys is derived.
 const keyringPurpose = "gossip ring"
 
 func sealKeyring(fleet mark.Key, keys [][]byte) ([]byte, error) {
@@ -105,10 +66,9 @@ func (a *Authority) syncKeyring(ctx context.Context) error {
 	return a.controller.SetKeys(keys)
 }
 
-// RotateGossip replaces the gossip keys by a new one, in three steps: all receive with the new
-// key too, all send with it, nobody receives with another. Each step waits for the agents; the
-// response names those that did not take the last one in time. A rotation that was interrupted
-// is not undone: the next one begins from any of these states.
+// RotateGossip replaces the gossip keys with a new key, in three steps: all peers accept the new key, all send with
+// it, all drop the old keys. Each step waits for the agents, and the response names the agents that missed the last
+// step. An interrupted rotation is not undone, because the next one can begin from any of these states.
 func (a *Authority) RotateGossip(ctx context.Context, _ *controllerv1.RotateGossipRequest) (*controllerv1.RotateGossipResponse, error) {
 	a.keyringLock.Lock()
 	defer a.keyringLock.Unlock()

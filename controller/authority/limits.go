@@ -10,26 +10,26 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Limits of those who come without a certificate: calls at once, and one more after
-// each interval.
+// Rate limits for callers without a certificate, by source address and in total: a burst, and then one call in each
+// interval.
 const (
 	sourceBurst = 10
 	sourceEvery = 2 * time.Second
 	allBurst    = 100
 	allEvery    = 100 * time.Millisecond
-	// maxSources bounds what is kept of those who came.
+	// maxSources bounds the number of tracked source addresses.
 	maxSources = 1000
 )
 
-// Refusal is one call by somebody who got nothing.
+// Refusal describes a refused call of the enrolment service.
 type Refusal struct {
 	Source string // IP address
 	Call   string // Enrol or Renew
-	Who    string // what they claim to be; may be empty
-	Reason string // without anything secret
+	Who    string // the identity that the caller claims; may be empty
+	Reason string // contains no secret
 }
 
-// limiter bounds calls, of one source and of all.
+// limiter limits the rate of calls, by source and in total.
 type limiter struct {
 	now func() time.Time
 
@@ -58,7 +58,7 @@ func (l *limiter) admit(source string) error {
 			l.by[source] = of
 		}
 	}
-	// One source that asks too often takes nothing from the others.
+	// Check the source first, so that a flood from one source does not use up the total.
 	if !of.AllowN(now, 1) || !l.all.AllowN(now, 1) {
 		return errdefs.Errorf(errdefs.ErrBusy, "too many attempts; try again in %s", sourceEvery*sourceBurst)
 	}

@@ -22,66 +22,64 @@ import (
 )
 
 const (
-	// pushTimeout bounds telling one agent: everybody has to know within 5 s.
+	// pushTimeout bounds the call to one agent. A revocation must reach all agents within 5 s.
 	pushTimeout = 2 * time.Second
-	// firstRetry is how soon the trust is sent again to an agent that did not take it. The
-	// time doubles up to lastRetry.
+	// firstRetry is the delay before the trust is sent again after a failure. The delay doubles up to lastRetry.
 	firstRetry = 500 * time.Millisecond
 	lastRetry  = 10 * time.Second
 )
 
-// pusher sends the trust in force to every agent: at once when it changes, and again to
-// agents that did not answer. It also tries agents that the gossip has lost, since anybody
-// with the gossip key can make a host look silent.
+// pusher sends the present trust to every agent: at once when it changes, and again after a failure. It also tries
+// agents that the gossip has lost, because anybody with the gossip key can make a host look silent.
 type pusher struct {
-	a    *Authority
-	news chan struct{}
-	// hosts is touched by run alone.
+	a      *Authority
+	wakeup chan struct{}
+	// Only run uses hosts.
 	hosts map[string]*delivery
 
-	mu   sync.Mutex
-	have map[string]string // the version that an agent took last, by host; empty for one that is not spoken to
-	took chan struct{}     // closed when have changes, and then another one
+	mu      sync.Mutex
+	have    map[string]string // by host: the last version that the agent accepted; empty if the connection is denied
+	changed chan struct{}     // closed and replaced when have changes
 }
 
-// delivery is the state of one agent.
+// delivery is the state of the push to one agent.
 type delivery struct {
-	key   string // of the life of the agent and the trust that it has, or is being told
-	wait  time.Duration
-	next  time.Time // when it is told again; zero is never
-	going bool
-	done  bool
+	key     string // identifies the agent's process and the version that it has or is being sent
+	wait    time.Duration
+	next    time.Time // when the next attempt is due
+	sending bool
+	done    bool
 }
 
-// sent is the result of sending the trust to one agent.
-type sent struct {
+// pushResult is the result of sending the trust to one agent.
+type pushResult struct {
 	host, key, version string
 	err                error
 }
 
 func newPusher(a *Authority) *pusher {
-	return &pusher{a: a, news: make(chan struct{}, 1), hosts: make(map[string]*delivery), have: make(map[string]string), took: make(chan struct{})}
+	return &pusher{a: a, wakeup: make(chan struct{}, 1), hosts: make(map[string]*delivery), have: make(map[string]string), changed: make(chan struct{})}
 }
 
-// wake has the trust sent again if it has changed.
+// wake makes run send the trust if it has changed.
 func (p *pusher) wake() {
 	select {
-	case p.news <- struct{}{}:
-	default: // one is waiting there already
+	case p.wakeup <- struct{}{}:
+	default: // a signal is pending already
 	}
 }
 
 // run sends the trust to agents until ctx ends.
 func (p *pusher) run(ctx context.Context) error {
 	changed := p.a.controller.Watch(ctx)
-	ended := make(chan sent)
+	ended := make(chan pushResult)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-p.news:
+		case <-p.wakeup:
 		case _, ok := <-changed:
 			if !ok {
 				changed = nil
@@ -101,36 +99,36 @@ func (p *pusher) run(ctx context.Context) error {
 			return err
 		}
 		for host, agent := range p.a.controller.Agents() {
-			key := agentLife(agent) + " " + version
-			// One that does not say where it is must not cost the connection to it.
+			key := agentInstance(agent) + " " + version
+			// Skip an agent without an address: a client for "" would replace its working connection.
 			if agent.Address == "" || !p.begin(host, key, time.Now()) {
 				continue
 			}
 			go func() {
-				e := sent{host: host, key: key, version: version, err: p.tell(ctx, host, agent.Address, t)}
+				e := pushResult{host: host, key: key, version: version, err: p.send(ctx, host, agent.Address, t)}
 				select {
 				case ended <- e:
 				case <-ctx.Done():
 				}
 			}()
 		}
-		timer.Reset(p.pause(time.Now()))
+		timer.Reset(p.nextDue(time.Now()))
 	}
 }
 
-// trustVersion differs between any two trusts.
+// trustVersion returns a hash of t.
 func trustVersion(t *trustv1.Trust) (string, error) {
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(t)
 	sum := sha256.Sum256(data)
 	return string(sum[:]), err
 }
 
-// agentLife differs between two starts of an agent, and when the gossip loses or finds it.
-func agentLife(p gossip.Peer) string {
+// agentInstance returns a key that changes when an agent restarts, and when the gossip loses or finds it.
+func agentInstance(p gossip.Peer) string {
 	return p.Address + " " + strconv.FormatInt(p.Started.UnixNano(), 36) + " " + strconv.FormatBool(p.Alive)
 }
 
-// begin says whether to send the trust to an agent now, and notes that it is being sent.
+// begin reports whether the trust is due for an agent, and if so marks it as being sent.
 func (p *pusher) begin(host, key string, now time.Time) bool {
 	h := p.hosts[host]
 	if h == nil {
@@ -138,20 +136,20 @@ func (p *pusher) begin(host, key string, now time.Time) bool {
 		p.hosts[host] = h
 	}
 	if h.key != key {
-		*h = delivery{key: key, wait: firstRetry, next: now, going: h.going}
+		*h = delivery{key: key, wait: firstRetry, next: now, sending: h.sending}
 	}
-	if h.going || h.done || now.Before(h.next) {
+	if h.sending || h.done || now.Before(h.next) {
 		return false
 	}
-	h.going = true
+	h.sending = true
 	return true
 }
 
-func (p *pusher) ended(e sent, now time.Time) {
+func (p *pusher) ended(e pushResult, now time.Time) {
 	h := p.hosts[e.host]
-	h.going = false
+	h.sending = false
 	if h.key != e.key {
-		return // there is something else to tell by now
+		return // the trust or the agent has changed meanwhile
 	}
 	if e.err == nil {
 		h.done = true
@@ -166,20 +164,20 @@ func (p *pusher) ended(e sent, now time.Time) {
 	h.wait = min(2*h.wait, lastRetry)
 }
 
-// note records which trust an agent has, for await.
+// note records the version that an agent has, for await.
 func (p *pusher) note(host, version string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.have[host] = version
-	close(p.took)
-	p.took = make(chan struct{})
+	close(p.changed)
+	p.changed = make(chan struct{})
 }
 
-// pause is the time until the next agent is due.
-func (p *pusher) pause(now time.Time) time.Duration {
+// nextDue returns the time until the next attempt is due.
+func (p *pusher) nextDue(now time.Time) time.Duration {
 	least := lastRetry
 	for _, h := range p.hosts {
-		if !h.done && !h.going {
+		if !h.done && !h.sending {
 			least = min(least, h.next.Sub(now))
 		}
 	}
@@ -209,7 +207,7 @@ func (p *pusher) await(ctx context.Context, limit time.Duration) (late []string,
 				late = append(late, host)
 			}
 		}
-		took := p.took
+		took := p.changed
 		p.mu.Unlock()
 		slices.Sort(late)
 		if len(late) == 0 {
@@ -225,9 +223,8 @@ func (p *pusher) await(ctx context.Context, limit time.Duration) (late []string,
 	}
 }
 
-// tell sends the trust to one agent, and adopts the agent's list of revoked certificates if
-// it is newer.
-func (p *pusher) tell(ctx context.Context, host, address string, t *trustv1.Trust) error {
+// send sends the trust to one agent, and adopts the agent's revocation list if it is newer.
+func (p *pusher) send(ctx context.Context, host, address string, t *trustv1.Trust) error {
 	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
 	client, err := p.a.controller.Client(host, address)
@@ -239,7 +236,7 @@ func (p *pusher) tell(ctx context.Context, host, address string, t *trustv1.Trus
 	if err != nil {
 		return err
 	}
-	// Certificates that the root or a lost store gave are known from here on.
+	// Record the agent's certificate. The store lacks it if the root issued it, or if the store was lost.
 	if shown := rpc.PresentedBy(&far); len(shown) > 0 {
 		if err := p.a.store.Certificates.Put(ctx, p.a.issuedRecord(shown, pki.Identity{Role: pki.RoleAgent, Name: host}, "seen")); err != nil {
 			return err

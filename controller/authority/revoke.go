@@ -7,17 +7,19 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// revokeAllBut revokes all certificates of a name but one, and returns their serial numbers.
-// It looks again until no other is left, since one may be renewed at the same moment.
+// revokeAllBut revokes all certificates of a name except one, and returns their serial numbers. It repeats until
+// none is left, because a certificate may be renewed at the same moment.
 func (a *Authority) revokeAllBut(ctx context.Context, role, name, but string) ([]string, error) {
 	var all []string
 	for {
-		held, err := a.validOf(ctx, role, name)
+		held, err := a.usableCertificates(ctx, role, name)
 		if err != nil {
 			return nil, err
 		}
@@ -38,7 +40,7 @@ func (a *Authority) revokeAllBut(ctx context.Context, role, name, but string) ([
 	}
 }
 
-// revokeSerial revokes the certificate with a serial number, of which the beginning is enough.
+// revokeSerial revokes the certificate whose serial number begins with typed.
 func (a *Authority) revokeSerial(ctx context.Context, typed string) ([]string, error) {
 	serial, err := a.resolveSerial(ctx, typed)
 	if err != nil {
@@ -50,14 +52,14 @@ func (a *Authority) revokeSerial(ctx context.Context, typed string) ([]string, e
 	return a.revoke(ctx, serial)
 }
 
-// revokeHolder revokes all certificates of ROLE@NAME, and a controller's issuing CA as soon as
-// nobody needs it.
+// revokeHolder revokes all certificates of ROLE@NAME. For a controller, it also revokes the issuing CA, unless a
+// holder still depends on it.
 func (a *Authority) revokeHolder(ctx context.Context, holder string) ([]string, error) {
 	role, name, _ := strings.Cut(holder, "@")
 	if own := a.creds.Identity(); role == own.Role && name == own.Name {
 		return nil, a.checkRevocable(pki.Serial(a.creds.Leaf()))
 	}
-	// The tokens first: with one of them the holder would get in again.
+	// Delete the tokens first, because the holder could enrol again with one of them.
 	if err := a.deleteUnusedTokens(ctx, role, name); err != nil {
 		return nil, err
 	}
@@ -81,9 +83,9 @@ func (a *Authority) revokeHolder(ctx context.Context, holder string) ([]string, 
 // have 128 random bits.
 const fullSerial = 24
 
-// resolveSerial returns the serial number that a person typed, or the beginning of. An
-// unknown one is accepted only when it is complete: it may be of a certificate that we have
-// never seen. A mistyped one must not look like a successful revocation.
+// resolveSerial returns the full serial number for the prefix that a person typed. It accepts an unknown number
+// only if that is complete, because it may belong to a certificate that we have never seen. A typo must not look
+// like a successful revocation.
 func (a *Authority) resolveSerial(ctx context.Context, typed string) (string, error) {
 	serial := pki.NormalizeSerial(typed)
 	if serial == "" || strings.Trim(serial, "0123456789abcdef") != "" {
@@ -101,7 +103,7 @@ func (a *Authority) resolveSerial(ctx context.Context, typed string) (string, er
 	if err != nil {
 		return "", err
 	}
-	known := make(map[string]string) // who it is of
+	known := make(map[string]string) // holders, by serial number
 	for _, i := range issued {
 		known[i.Serial] = i.Role + "@" + i.Name
 	}
@@ -146,40 +148,9 @@ func (a *Authority) deleteUnusedTokens(ctx context.Context, role, name string) e
 	return nil
 }
 
-// allIssuingCAs returns the certificates of the issuing CAs of all controllers, ours first.
-func (a *Authority) allIssuingCAs(ctx context.Context) ([]*x509.Certificate, error) {
-	return a.issuingCAs(ctx, a.issuing.current())
-}
-
-// issuingCAs returns the certificates of our issuing CA, and those of the other controllers'.
-func (a *Authority) issuingCAs(ctx context.Context, own *pki.CA) ([]*x509.Certificate, error) {
-	var all []*x509.Certificate
-	if own != nil {
-		all = append(all, own.Certificates()...)
-	}
-	told, err := a.store.Trust.IssuingCAs(ctx)
-	if err != nil {
-		return nil, err
-	}
-	roots, err := a.roots()
-	if err != nil {
-		return nil, err
-	}
-	for _, i := range told {
-		for _, cert := range parseCertificates(i.Certificates) {
-			// Those of roots that are gone count for nothing.
-			if !slices.ContainsFunc(all, cert.Equal) && issuerOf(cert, roots) >= 0 {
-				all = append(all, cert)
-			}
-		}
-	}
-	return all, nil
-}
-
-// revokeIssuingCA revokes the issuing CA of a removed controller: its key can issue
-// certificates for anybody. All certificates that it has signed become invalid too. So it
-// stays while somebody's latest certificate is one of those; needed names that holder, and is
-// empty otherwise.
+// revokeIssuingCA revokes the issuing CA of a removed controller, whose key could issue certificates for anybody.
+// That also invalidates every certificate that the CA signed. So the CA stays valid while it has signed some
+// holder's latest certificate; needed then names that holder.
 func (a *Authority) revokeIssuingCA(ctx context.Context, name string) (serials []string, needed string, err error) {
 	cas, err := a.allIssuingCAs(ctx)
 	if err != nil {
@@ -204,14 +175,14 @@ func (a *Authority) revokeIssuingCA(ctx context.Context, name string) (serials [
 			return nil, fmt.Sprintf("its issuing CA stays valid, because it signed the certificate of %s; run this again when that is renewed, or revoke the CA and everything it signed: hlctl trust revoke %s", holder, pki.Serial(cas[i])), nil
 		}
 	}
-	// Another one of its name and serial number is below another root.
+	// This also revokes the CA's certificates from other roots, which have the same serial number.
 	serials, err = a.revoke(ctx, pki.Serial(cas[i]))
 	return serials, "", err
 }
 
-// Removed returns the hosts whose agents have only revoked certificates. The controller
-// observes them no more. A host without a known certificate is not among them: the store may
-// have been lost, and an agent with a revoked certificate is denied anyway.
+// Removed returns the hosts whose agents have only revoked certificates. The controller no longer observes them. A
+// host without a known certificate does not count: the store may have been lost, and an agent with a revoked
+// certificate is denied anyway.
 func (a *Authority) Removed(ctx context.Context) map[string]bool {
 	list := a.creds.Revocations()
 	if list.Number() == 0 {
@@ -233,4 +204,47 @@ func (a *Authority) Removed(ctx context.Context) map[string]bool {
 	}
 	maps.DeleteFunc(hosts, func(_ string, gone bool) bool { return !gone })
 	return hosts
+}
+
+// revocationTimeout bounds a revocation, whose caller may be gone.
+const revocationTimeout = 10 * time.Second
+
+// RevokeCertificate revokes one certificate, or all of a holder. It continues if the caller disconnects, because
+// the caller's own certificate may be among them.
+func (a *Authority) RevokeCertificate(ctx context.Context, req *controllerv1.RevokeCertificateRequest) (*controllerv1.RevokeCertificateResponse, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revocationTimeout)
+	defer cancel()
+	var added []string
+	var err error
+	switch holder := req.GetHolder(); {
+	case holder == "":
+		added, err = a.revokeSerial(ctx, req.GetSerial())
+	case req.GetSerial() != "" || !strings.Contains(holder, "@"):
+		err = errdefs.Errorf(errdefs.ErrInvalid, "%q: give either a serial number or ROLE@NAME", holder)
+	default:
+		added, err = a.revokeHolder(ctx, holder)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &controllerv1.RevokeCertificateResponse{Serials: added, Number: a.creds.Revocations().Number()}, nil
+}
+
+// checkRevocable refuses to revoke a root, or our own certificate or issuing CA. No peer accepts a CRL that a
+// revoked CA signed, nor any later CRL.
+func (a *Authority) checkRevocable(serial string) error {
+	roots, err := a.roots()
+	if err != nil {
+		return err
+	}
+	for _, root := range roots {
+		if pki.Serial(root) == serial {
+			return errdefs.Errorf(errdefs.ErrRefused, "%s is the root %q, on which all certificates depend; to replace it: hlctl trust rotate-ca", serial, root.Subject.CommonName)
+		}
+	}
+	ca := a.issuing.current()
+	if pki.Serial(a.creds.Leaf()) != serial && (ca == nil || pki.Serial(ca.Certificate()) != serial) {
+		return nil
+	}
+	return errdefs.Errorf(errdefs.ErrRefused, "%s belongs to %s, the controller that you are using, which cannot revoke its own; use another controller (hlctl hosts remove HOST does); the only controller cannot be removed", serial, a.creds.Identity())
 }

@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	// rotateEvery is how often what is waited for is looked at.
-	rotateEvery = 100 * time.Millisecond
-	// newRootFile in the state folder holds a root that is to be trusted without a word of
-	// the old one, whose key is lost: only root on this host can put it there.
+	// rotatePoll is the polling interval of the waits in a rotation.
+	rotatePoll = 100 * time.Millisecond
+	// newRootFile, in the state folder, holds a new root that is trusted without an endorsement, because the old
+	// root's key is lost. Only the user root on this host can write that file.
 	newRootFile = "new-root.pem"
 )
 
@@ -40,7 +40,7 @@ func (a *Authority) OfferRoot(ctx context.Context, req *controllerv1.OfferRootRe
 	if err != nil {
 		return nil, err
 	}
-	root, key := given[0], a.key.Derive(introduction)
+	root, key := given[0], a.key.Derive(proofPurpose)
 	if !hmac.Equal(pki.OfferProof(key, root), req.GetProof()) {
 		return nil, errdefs.Errorf(errdefs.ErrDenied, "the new root does not match this fleet's key; name the right file with --fleet-key")
 	}
@@ -80,8 +80,7 @@ func (a *Authority) OfferRoot(ctx context.Context, req *controllerv1.OfferRootRe
 	return resp, nil
 }
 
-// checkEndorsed returns an error unless a trusted root endorses the new one, or root on this
-// host does, with a file.
+// checkEndorsed returns an error unless a trusted root endorses the new root, or newRootFile holds it.
 func (a *Authority) checkEndorsed(root *x509.Certificate, voucher []byte) error {
 	roots, err := a.roots()
 	if err != nil {
@@ -128,7 +127,7 @@ func (a *Authority) awaitControllers(ctx context.Context, done func(store.Issuin
 		if len(missing) == 0 {
 			return all, nil
 		}
-		if time.Since(began) > a.pace.agree || !sleep.For(ctx, rotateEvery) {
+		if time.Since(began) > a.timeouts.agree || !sleep.For(ctx, rotatePoll) {
 			break
 		}
 	}
@@ -160,7 +159,7 @@ func (a *Authority) controllerNames(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// AddRoot makes everybody trust the offered root beside the present ones.
+// AddRoot makes the fleet trust the offered root in addition to the present roots.
 func (a *Authority) AddRoot(ctx context.Context, req *controllerv1.AddRootRequest) (*controllerv1.AddRootResponse, error) {
 	if err := a.recordCertificates(ctx); err != nil {
 		return nil, err
@@ -186,7 +185,7 @@ func (a *Authority) AddRoot(ctx context.Context, req *controllerv1.AddRootReques
 	if err := a.syncTrust(ctx); err != nil {
 		return nil, err
 	}
-	// Before anybody trusts the new root: what is renewed from here on is below both.
+	// Wait before anybody trusts the new root, so that every later renewal chains to both roots.
 	if err := a.awaitCrossSigned(ctx, root); err != nil {
 		return nil, err
 	}
@@ -199,8 +198,7 @@ func (a *Authority) AddRoot(ctx context.Context, req *controllerv1.AddRootReques
 	if err != nil {
 		return nil, err
 	}
-	// The list in force is signed below the old root, and there are people from here on who
-	// know the new one only.
+	// The present revocation list chains only to the old root. From now on, some people trust only the new root.
 	if err := a.reissueCRL(ctx); err != nil {
 		return nil, err
 	}
@@ -215,7 +213,7 @@ func (a *Authority) AddRoot(ctx context.Context, req *controllerv1.AddRootReques
 		late := slices.ContainsFunc(resp.GetHolders(), func(h *controllerv1.TrustHolder) bool {
 			return h.GetState() == controllerv1.TrustState_TRUST_STATE_LATE
 		})
-		if !late || time.Since(began) > a.pace.renew || !sleep.For(ctx, rotateEvery) {
+		if !late || time.Since(began) > a.timeouts.renew || !sleep.For(ctx, rotatePoll) {
 			break
 		}
 	}
@@ -247,7 +245,7 @@ func (a *Authority) changeRoots(ctx context.Context, change func([]*x509.Certifi
 		}
 		changed := pki.EncodeBundle(pki.BundleNumber(bundle)+1, next)
 		if _, err := pki.ParseRoots(changed, a.fleet); err != nil {
-			return err // too many
+			return err // too many roots
 		}
 		ok, err := a.putRoots(ctx, changed, version)
 		if err != nil {
@@ -266,7 +264,7 @@ func (a *Authority) changeRoots(ctx context.Context, change func([]*x509.Certifi
 	return errdefs.Errorf(errdefs.ErrBusy, "other controllers keep changing the roots; try again")
 }
 
-// DropRoots ends the trust in all roots but one.
+// DropRoots ends the trust in all roots except one.
 func (a *Authority) DropRoots(ctx context.Context, req *controllerv1.DropRootsRequest) (*controllerv1.DropRootsResponse, error) {
 	if err := a.recordCertificates(ctx); err != nil {
 		return nil, err
@@ -279,7 +277,8 @@ func (a *Authority) DropRoots(ctx context.Context, req *controllerv1.DropRootsRe
 	if i < 0 {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "the root to keep is not trusted; see: hlctl trust")
 	}
-	// Until it is gone, whoever stole the old root's key may ask for anything.
+	// Only the latest root may stay. Until the old root is dropped, a thief of its key can make any call, including
+	// this one.
 	if i != len(roots)-1 {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "only the latest root can stay, which is %q", roots[len(roots)-1].Subject.CommonName)
 	}
@@ -308,15 +307,14 @@ func (a *Authority) DropRoots(ctx context.Context, req *controllerv1.DropRootsRe
 }
 
 func (a *Authority) dropRoots(ctx context.Context, but *x509.Certificate) error {
-	// Connections to those who have not connected since they have a certificate below the
-	// new root are cut.
+	// Dropping a root cuts the connections that were opened with older certificates, and so would break a run.
 	if run, err := a.controller.CurrentRun(ctx); err != nil || run != 0 {
 		return cmp.Or(err, errdefs.Errorf(errdefs.ErrBusy, "run %d is still running; when it has ended, remove the old root with: hlctl trust rotate-ca", run))
 	}
 	if err := a.awaitCrossSigned(ctx, but); err != nil {
 		return err
 	}
-	// One that a controller without the new root's word has signed meanwhile.
+	// A controller may have signed the revocation list before the new root had signed that controller's CA.
 	if err := a.reissueCRL(ctx); err != nil {
 		return err
 	}
@@ -325,17 +323,6 @@ func (a *Authority) dropRoots(ctx context.Context, but *x509.Certificate) error 
 		return err
 	}
 	_, err = a.pusher.await(ctx, agentsTimeout)
-	return err
-}
-
-// reissueCRL signs the list of revoked certificates again, so that it chains to the present
-// roots.
-func (a *Authority) reissueCRL(ctx context.Context) error {
-	number := a.creds.Revocations().Number()
-	if number == 0 {
-		return nil // there is none
-	}
-	_, err := a.updateCRL(ctx, nil, number)
 	return err
 }
 
@@ -352,9 +339,8 @@ func (a *Authority) holderStates(ctx context.Context, root *x509.Certificate) ([
 	return trustHolders(all, pki.RootHash(root), alive, a.now()), nil
 }
 
-// trustHolders says of each holder whether a certificate of it chains to a new root. The
-// certificates are sorted by role and name. A person's expired certificate does not count; a
-// host's can still be renewed.
+// trustHolders reports for each holder whether one of its certificates chains to the new root. all must be sorted
+// by role and name. An expired personal certificate does not count; a host's does, because it can still be renewed.
 func trustHolders(all []store.Certificate, root string, alive map[string]bool, now time.Time) []*controllerv1.TrustHolder {
 	var holders []*controllerv1.TrustHolder
 	for _, i := range all {

@@ -54,7 +54,7 @@ type admin struct {
 
 func (f *fleet) rotating(clk *clock) admin {
 	old := f.CA.Certificate()
-	return admin{f, must(pki.NextCA(old, 10*365*24*time.Hour, clk.now())), f.Key().Derive(introduction)}
+	return admin{f, must(pki.NextCA(old, 10*365*24*time.Hour, clk.now())), f.Key().Derive(proofPurpose)}
 }
 
 func (a admin) hash() string { return pki.RootHash(a.next.Certificate()) }
@@ -463,7 +463,7 @@ func TestARotationWithoutAllControllersIsRefusedBeforeAnything(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
 	f.twoLevels(clk)
-	f.tune = func(a *Authority) { a.pace.agree = 300 * time.Millisecond }
+	f.tune = func(a *Authority) { a.timeouts.agree = 300 * time.Millisecond }
 	c := f.up()
 	two := store.Certificate{Serial: "2c", Name: "controller-2", Role: pki.RoleController, NotBefore: clk.now(), NotAfter: clk.now().Add(time.Hour)}
 	if err := c.store.Certificates.Put(t.Context(), two); err != nil {

@@ -29,7 +29,7 @@ const unknown = "abcabcabcabcabcabcabcabcabc"
 func (a *Authority) toldUntil(holds func() bool) {
 	for {
 		a.pusher.mu.Lock()
-		took := a.pusher.took
+		took := a.pusher.changed
 		a.pusher.mu.Unlock()
 		if holds() {
 			return

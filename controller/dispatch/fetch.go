@@ -56,7 +56,7 @@ func (f *Fetches) fill(ctx context.Context, s *homelabv1.Step, image *spec.Image
 		return err
 	}
 	src := fleet.ImageSource(image, role.digest)
-	if t.old {
+	if t.peersOnly {
 		src.Url, src.Mirrors = "", nil
 	}
 	req.Image, req.Wan, req.ImagePeers = src, role.wan, f.run.peers(role.peers)
@@ -83,7 +83,7 @@ func (f *Fetches) begin(s *homelabv1.Step, image *spec.Image) *transfer {
 		}
 	}
 	t := newTransfer(image, digest, complete)
-	t.old, t.newest, t.before, t.now = old, s.GetNewest(), before, r.fleet.Now
+	t.peersOnly, t.newest, t.before, t.now = old, s.GetNewest(), before, r.fleet.Now
 	t.held = func(ctx context.Context, hosts []string) map[string]int64 { return f.bytesHeld(ctx, hosts, t) }
 	return t
 }
@@ -178,14 +178,14 @@ func (f *Fetches) record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lear
 		rec.SHA256 = digest
 	}
 	known := f.images.resolved.get(image.Name)
-	if !t.old && (known.SHA256 != digest || known.Source != rec.Source || known.Bytes == 0 && rec.Bytes > 0) {
+	if !t.peersOnly && (known.SHA256 != digest || known.Source != rec.Source || known.Bytes == 0 && rec.Bytes > 0) {
 		if err := r.fleet.Store.Images.Put(ctx, r.lock, rec); err != nil {
 			return err
 		}
 		f.images.resolved.set(image.Name, rec)
 	}
-	if t.newest && !t.told {
-		t.told = true
+	if t.newest && !t.reported {
+		t.reported = true
 		r.emit(&homelabv1.Event{
 			Time: timestamppb.New(r.fleet.Now()), Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info",
 			Step: s.GetId(), Host: s.GetHost(), Text: resolvedText(image.Name, t.before, rec.SHA256),
@@ -212,13 +212,13 @@ func (f *Fetches) AttemptFailed(ctx context.Context, s *homelabv1.Step, cause er
 	if t == nil {
 		return
 	}
-	if errors.Is(cause, errdefs.ErrUnavailable) && t.reads(host) {
+	if errors.Is(cause, errdefs.ErrUnavailable) && t.isReader(host) {
 		// The failure counts against the source only if the host still answers.
 		if held, answers := f.bytesHeld(ctx, []string{host}, t)[host]; answers {
-			t.readInVain(host, held, cause)
+			t.downloadFailed(host, held, cause)
 		}
 	}
-	t.broke(host)
+	t.attemptFailed(host)
 }
 
 // StepEnded takes the step's host out of the transfer, whatever the result was.
@@ -234,17 +234,17 @@ func (f *Fetches) NoteEvent(e *homelabv1.Event) {
 	if key == "" {
 		return
 	}
-	f.transfers.goesOn(e.GetStep(), f.run.fleet.Now())
+	f.transfers.noteProgress(e.GetStep(), f.run.fleet.Now())
 	if e.GetImageFault() == "" {
 		return
 	}
 	if t := f.transfers.of(key); t != nil {
-		t.faulty(e.GetHost(), e.GetImageFault())
+		t.sourceFailed(e.GetHost(), e.GetImageFault())
 	}
 }
 
 // progresses reports whether a fetch received data recently, or waits for another host that downloads the image.
 func (f *Fetches) progresses(s *homelabv1.Step) bool {
 	t := f.transfers.of(imageKey(s))
-	return t != nil && (t.readByAnother(s.GetHost()) || f.run.fleet.Now().Sub(f.transfers.lastProgress(s.GetId())) < stallTimeout)
+	return t != nil && (t.hasOtherReader(s.GetHost()) || f.run.fleet.Now().Sub(f.transfers.lastProgress(s.GetId())) < stallTimeout)
 }

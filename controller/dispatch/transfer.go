@@ -12,88 +12,86 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// transfer is one image on its way to the hosts of a run. One host at a time may
-// read it from its source; the rest get it from that one and from each other, as
-// it comes. Who may get it from whom is an order without circles: from a host that
-// has all of it, or from one that was earlier in the order. When the host that
-// reads the source fails, the one that is furthest on takes over.
+// transfer distributes one image to the hosts of a run. One host at a time, the reader, downloads it from its
+// source. The other hosts copy it from each other while it arrives. A host copies only from hosts that have the
+// whole file or come earlier in order, so there are no cycles. When the reader fails, the host with the most data
+// takes over.
 type transfer struct {
-	image  *spec.Image
-	old    bool   // only hosts can have it: its source gives another one now
-	newest bool   // its name is resolved again
-	before string // the digest that the name stood for; for newest
-	told   bool   // it was said what the name stands for now
-	// held tells how much of the image hosts have now, in bytes, of those that
-	// answer. It is asked when the reader was lost.
+	image     *spec.Image
+	peersOnly bool   // the source now serves another file, so only hosts can have this one
+	newest    bool   // the image's name is resolved again
+	before    string // with newest: the digest that the name resolved to before
+	reported  bool   // the new digest has been reported
+	// held asks hosts how many bytes of the image they have, and omits those that do not answer. It is called after
+	// the reader was lost.
 	held func(ctx context.Context, hosts []string) map[string]int64
 	now  func() time.Time
 
-	mu       sync.Mutex
-	digest   records.Image  // SHA256 and SHA512 are empty while nobody knows what it is
-	listed   bool           // its list of checksums was read, or it has none
-	reader   string         // the host that may read the source; empty for none
-	promised time.Time      // since when the reader has not come for it; zero when it has
-	lost     bool           // there was a reader, and it failed
-	failed   string         // the host whose attempt to read the source failed last
-	order    []string       // hosts that get it now, the reader first
-	whole    []string       // hosts that have all of it
-	refused  map[string]int // how often a host could not get it from those that have all of it
-	fault    error          // why its source does not give it
-	most     int64          // the most that a reader had when its attempt failed, in bytes
-	barren   int            // attempts of readers since then
-	tried    []string       // who made them
-	changed  chan struct{}  // closed and recreated when any of this changes
+	mu           sync.Mutex
+	digest       records.Image  // SHA256 and SHA512 are empty while the digest is unknown
+	listed       bool           // the checksum list was read, or the image has none
+	reader       string         // the host that may download from the source, or ""
+	promised     time.Time      // when the reader was chosen in its absence; zero once it has taken the role
+	readerLost   bool           // the last reader failed
+	failed       string         // the last host whose download from the source failed
+	order        []string       // the hosts that are receiving the file, the reader first
+	whole        []string       // the hosts that have the whole file
+	copyFailures map[string]int // by host: failed attempts to copy from the hosts that have the whole file
+	fault        error          // why the source cannot deliver the file
+	mostBytes    int64          // the most bytes that a reader had when it failed
+	stalled      int            // failed downloads since mostBytes last grew
+	tried        []string       // the hosts that made those downloads
+	changed      chan struct{}  // closed and replaced on every change
 }
 
-// promiseLimit is how long a host that is furthest on is waited for to read on.
+// promiseLimit is how long the transfer waits for a chosen reader to take the role.
 const promiseLimit = 20 * time.Second
 
-// turn is what one host does in a transfer.
-type turn struct {
-	peers  []string // hosts to get it from, best first
-	wan    bool     // it may read the source
+// role tells one host where to get the file.
+type role struct {
+	peers  []string // the hosts to copy from, best first
+	wan    bool     // the host may download from the source
 	digest records.Image
 }
 
-// newTransfer begins one. whole are the hosts that hold it already.
+// newTransfer returns a transfer. whole names the hosts that have the file already.
 func newTransfer(image *spec.Image, digest records.Image, whole []string) *transfer {
 	return &transfer{
 		image: image, digest: digest, listed: image.Checksums == "", whole: whole,
-		refused: make(map[string]int), changed: make(chan struct{}), now: time.Now,
+		copyFailures: make(map[string]int), changed: make(chan struct{}), now: time.Now,
 	}
 }
 
-func (t *transfer) known() bool { return t.digest.SHA256 != "" || t.digest.SHA512 != "" }
+func (t *transfer) digestKnown() bool { return t.digest.SHA256 != "" || t.digest.SHA512 != "" }
 
-// tell wakes who waits; mu is held.
-func (t *transfer) tell() {
+// wake wakes the hosts that wait in join. The caller holds mu.
+func (t *transfer) wake() {
 	close(t.changed)
 	t.changed = make(chan struct{})
 }
 
-// join gives a host its role, and waits for it while the digest must be found out
-// by another host first. list reads the list of checksums through that host. over
-// ends the wait.
-func (t *transfer) join(ctx context.Context, host string, over <-chan struct{}, list func(context.Context) (records.Image, error)) (turn, error) {
+// join returns a host's role. While another host finds out the digest, join waits, until over is closed. list reads
+// the checksum list through the joining host.
+func (t *transfer) join(ctx context.Context, host string, over <-chan struct{}, list func(context.Context) (records.Image, error)) (role, error) {
 	for {
 		t.mu.Lock()
 		if t.fault != nil {
 			defer t.mu.Unlock()
-			return turn{}, t.fault
+			return role{}, t.fault
 		}
 		switch {
-		case t.known():
+		case t.digestKnown():
 			t.mu.Unlock()
-			return t.take(ctx, host), nil
+			return t.assign(ctx, host), nil
 		case t.reader == "" || t.reader == host:
 			t.reader = host
 			listed := t.listed
 			t.mu.Unlock()
 			if listed {
-				return turn{wan: true}, nil
+				return role{wan: true}, nil
 			}
 			if err := t.readList(ctx, host, list); err != nil {
-				return turn{}, err
+				return role{}, err
 			}
 			continue
 		}
@@ -102,9 +100,9 @@ func (t *transfer) join(ctx context.Context, host string, over <-chan struct{}, 
 		select {
 		case <-changed:
 		case <-over:
-			return turn{}, ErrCancelled
+			return role{}, ErrCancelled
 		case <-ctx.Done():
-			return turn{}, context.Cause(ctx)
+			return role{}, context.Cause(ctx)
 		}
 	}
 }
@@ -114,9 +112,9 @@ func (t *transfer) readList(ctx context.Context, host string, list func(context.
 	digest, err := list(ctx)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	defer t.tell()
+	defer t.wake()
 	if t.reader == host {
-		t.reader = "" // which host reads the source is decided again
+		t.reader = "" // the reader is chosen again
 	}
 	switch kind := errdefs.KindOf(err); {
 	case kind == errdefs.ErrRefused || kind == errdefs.ErrNotFound:
@@ -129,10 +127,10 @@ func (t *transfer) readList(ctx context.Context, host string, list func(context.
 	return nil
 }
 
-// take gives a host its role in a transfer whose digest is known.
-func (t *transfer) take(ctx context.Context, host string) turn {
+// assign returns a host's role, once the digest is known.
+func (t *transfer) assign(ctx context.Context, host string) role {
 	t.mu.Lock()
-	ask := t.lost && t.reader == "" && t.held != nil
+	ask := t.readerLost && t.reader == "" && t.held != nil
 	active := slices.Clone(t.order)
 	t.mu.Unlock()
 	var held map[string]int64
@@ -147,34 +145,34 @@ func (t *transfer) take(ctx context.Context, host string) turn {
 	if t.reader != "" && t.reader != host && !t.promised.IsZero() && t.now().Sub(t.promised) > promiseLimit {
 		t.reader = ""
 	}
-	if t.reader == "" && !t.old && t.needsReader(host) {
+	if t.reader == "" && !t.peersOnly && t.needsReader(host) {
 		t.reader, t.promised = host, time.Time{}
 		if next := furthest(t.order, held); next != "" && held[next] > held[host] {
 			t.reader, t.promised = next, t.now()
-		} else if next := t.another(host, held); next != "" {
+		} else if next := t.replacement(host, held); next != "" {
 			t.reader, t.promised = next, t.now()
 		}
-		t.lost = false
+		t.readerLost = false
 		t.order = append([]string{t.reader}, slices.DeleteFunc(t.order, func(h string) bool { return h == t.reader })...)
-		t.tell()
+		t.wake()
 	}
 	if t.reader == host {
 		t.promised = time.Time{}
 	}
-	return turn{peers: t.peers(host), wan: t.reader == host, digest: t.digest}
+	return role{peers: t.peers(host), wan: t.reader == host, digest: t.digest}
 }
 
-// needsReader says whether the source must be read for a host: nobody has all of
-// it, or it could not be had from those who say that they have.
+// needsReader reports whether a host depends on a download from the source: no other host has the whole file, or
+// copies from those hosts have failed repeatedly.
 func (t *transfer) needsReader(host string) bool {
 	others := slices.DeleteFunc(slices.Clone(t.whole), func(h string) bool { return h == host })
-	return len(others) == 0 || t.refused[host] > 1
+	return len(others) == 0 || t.copyFailures[host] > 1
 }
 
-// another is who reads the source instead of a host that just failed to: the fault may
-// be that host's alone. Who has less would read again what is there already; who has not
-// read it yet comes before those who failed to.
-func (t *transfer) another(host string, held map[string]int64) string {
+// replacement returns a new reader in place of a host whose download just failed, because the fault may be that
+// host's. It skips hosts with less data, which would download parts again, and prefers hosts that have not tried
+// yet.
+func (t *transfer) replacement(host string, held map[string]int64) string {
 	if host != t.failed {
 		return ""
 	}
@@ -192,7 +190,7 @@ func (t *transfer) another(host string, held map[string]int64) string {
 	return found
 }
 
-// furthest is the host that has most; the earlier one of two.
+// furthest returns the host with the most data. In a tie, the earlier host wins.
 func furthest(order []string, held map[string]int64) string {
 	best := ""
 	for _, h := range order {
@@ -203,9 +201,9 @@ func furthest(order []string, held map[string]int64) string {
 	return best
 }
 
-// peers are those that a host may get the image from. Who has all of it comes
-// first, each host beginning with another of them; then the host's parent in a tree
-// over the order, so that no one host sends to all; then the others before it.
+// peers returns the hosts that a host may copy from. The hosts with the whole file come first, rotated so that each
+// host starts with another. Next is the host's parent in a binary tree over order, so that no host sends to all.
+// The other earlier hosts come last.
 func (t *transfer) peers(host string) []string {
 	whole := slices.DeleteFunc(slices.Clone(t.whole), func(h string) bool { return h == host })
 	place := slices.Index(t.order, host)
@@ -222,67 +220,67 @@ func (t *transfer) peers(host string) []string {
 	return append(whole, slices.DeleteFunc(before, func(h string) bool { return slices.Contains(whole, h) })...)
 }
 
-// broke says that a host's attempt failed. The reader gives its role up; one that was
-// promised it has ended what it did before, and comes for it next.
-func (t *transfer) broke(host string) {
+// attemptFailed notes that a host's attempt failed. If the host was downloading from the source, it loses that
+// role. A host that was only chosen as the next reader keeps the role, and takes it with its next attempt.
+func (t *transfer) attemptFailed(host string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.reader == host && t.promised.IsZero() {
-		t.reader, t.lost, t.failed = "", true, host
+		t.reader, t.readerLost, t.failed = "", true, host
 	} else if t.reader != host && len(t.whole) > 0 {
-		t.refused[host]++
+		t.copyFailures[host]++
 	}
-	t.tell()
+	t.wake()
 }
 
-// sourceAttempts is how often in a row the source may be read without giving more
-// than before. Each time the agent has asked each of its addresses several times.
+// sourceAttempts is how many downloads in a row may fail without getting further. In each of them, the agent has
+// tried every URL several times.
 const sourceAttempts = 3
 
-// reads says whether a host may read the source now.
-func (t *transfer) reads(host string) bool {
+// isReader reports whether a host is downloading from the source.
+func (t *transfer) isReader(host string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.reader == host && t.promised.IsZero()
 }
 
-// readInVain says that the reader's attempt failed, why, and how much it has. A source
-// that never gives more than that is at fault: else one that breaks off would be read
-// for ever, and all of it each time when nothing can be gone on from.
-func (t *transfer) readInVain(host string, held int64, why error) {
+// downloadFailed notes that the reader failed with held bytes. A source that repeatedly gets no further is faulty.
+// Without this limit, a source that always breaks off would be read forever, and from the start each time if it
+// cannot resume.
+func (t *transfer) downloadFailed(host string, held int64, why error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if held > t.most {
-		t.most, t.barren, t.tried = held, 0, nil
+	if held > t.mostBytes {
+		t.mostBytes, t.stalled, t.tried = held, 0, nil
 	}
 	if !slices.Contains(t.tried, host) {
 		t.tried = append(t.tried, host)
 	}
-	if t.barren++; t.barren >= sourceAttempts && t.fault == nil {
-		t.fault = errdefs.Errorf(errdefs.ErrUnavailable, "%s read its source %d times: %w", strings.Join(t.tried, ", "), t.barren, why)
-		t.tell()
+	if t.stalled++; t.stalled >= sourceAttempts && t.fault == nil {
+		t.fault = errdefs.Errorf(errdefs.ErrUnavailable, "%s read its source %d times: %w", strings.Join(t.tried, ", "), t.stalled, why)
+		t.wake()
 	}
 }
 
-// readByAnother says whether another host than this one reads the source now.
-func (t *transfer) readByAnother(host string) bool {
+// hasOtherReader reports whether another host is the reader.
+func (t *transfer) hasOtherReader(host string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.reader != "" && t.reader != host
 }
 
-// leave says that a host gets it no more.
+// leave removes a host from the transfer.
 func (t *transfer) leave(host string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.order = slices.DeleteFunc(t.order, func(h string) bool { return h == host })
 	if t.reader == host {
-		t.reader, t.lost = "", true
+		t.reader, t.readerLost = "", true
 	}
-	t.tell()
+	t.wake()
 }
 
-// arrived says that a host has all of it, and what it is.
+// arrived notes that a host has the whole file, with that digest.
 func (t *transfer) arrived(host string, digest records.Image) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -292,26 +290,26 @@ func (t *transfer) arrived(host string, digest records.Image) {
 		t.whole = append(t.whole, host)
 	}
 	if t.reader == host {
-		t.reader, t.lost = "", false
+		t.reader, t.readerLost = "", false
 	}
-	t.tell()
+	t.wake()
 }
 
-// faulty says why the source does not give it: nobody else need ask.
-func (t *transfer) faulty(host, why string) {
+// sourceFailed notes that the source cannot deliver the file, so that no other host tries.
+func (t *transfer) sourceFailed(host, why string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.fault == nil {
 		t.fault = errdefs.Errorf(errdefs.ErrRefused, "%s read its source: %s", host, why)
 	}
-	t.tell()
+	t.wake()
 }
 
-// transfers are those of one run, by image and digest.
+// transfers holds the transfers of one run, by imageKey.
 type transfers struct {
 	mu  sync.Mutex
 	all map[string]*transfer
-	// progressed is when a step about an image last said that it went on, by step.
+	// progressed is the time of the last event of each fetch, by step.
 	progressed map[string]time.Time
 }
 
@@ -328,14 +326,14 @@ func (t *transfers) get(key string, begin func() *transfer) *transfer {
 	return t.all[key]
 }
 
-// of is the transfer of a key; nil when there is none.
+// of returns the transfer for a key, or nil.
 func (t *transfers) of(key string) *transfer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.all[key]
 }
 
-func (t *transfers) goesOn(step string, at time.Time) {
+func (t *transfers) noteProgress(step string, at time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.progressed[step] = at

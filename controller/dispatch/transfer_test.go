@@ -19,7 +19,7 @@ import (
 
 var digestA = records.Image{SHA256: strings.Repeat("ab", 32)}
 
-func mustJoin(t *testing.T, tr *transfer, host string) turn {
+func mustJoin(t *testing.T, tr *transfer, host string) role {
 	t.Helper()
 	r, err := tr.join(t.Context(), host, nil, func(context.Context) (records.Image, error) { return digestA, nil })
 	if err != nil {
@@ -61,11 +61,11 @@ func TestWhoHoldsItAlreadyIsAskedAndTheSourceIsNot(t *testing.T) {
 	if first.peers[0] == second.peers[0] {
 		t.Errorf("both begin with %s", first.peers[0])
 	}
-	tr.broke("pve1")
+	tr.attemptFailed("pve1")
 	if mustJoin(t, tr, "pve1").wan {
 		t.Error("one failure is no reason to read the source")
 	}
-	tr.broke("pve1")
+	tr.attemptFailed("pve1")
 	if !mustJoin(t, tr, "pve1").wan {
 		t.Error("nobody gives it, and its source is not asked")
 	}
@@ -81,7 +81,7 @@ func TestTheHostThatIsFurthestOnReadsOn(t *testing.T) {
 	for _, host := range []string{"pve1", "pve2", "pve3"} {
 		mustJoin(t, tr, host)
 	}
-	tr.broke("pve1")
+	tr.attemptFailed("pve1")
 	// pve2 notices first, and must not read from the source what pve3 has.
 	if r := mustJoin(t, tr, "pve2"); r.wan || r.peers[0] != "pve3" {
 		t.Errorf("pve2 %+v", r)
@@ -105,7 +105,7 @@ func TestAReaderThatDoesNotComeIsNotWaitedForForEver(t *testing.T) {
 	for _, host := range []string{"pve1", "pve2", "pve3"} {
 		mustJoin(t, tr, host)
 	}
-	tr.broke("pve1")
+	tr.attemptFailed("pve1")
 	if mustJoin(t, tr, "pve2").wan {
 		t.Error("pve2 reads")
 	}
@@ -123,7 +123,7 @@ func TestWithoutAChecksumTheRestWaitForTheFirst(t *testing.T) {
 		if !first.wan || first.digest.SHA256 != "" {
 			t.Fatalf("%+v", first)
 		}
-		got := make(chan turn, 2)
+		got := make(chan role, 2)
 		for _, host := range []string{"pve2", "pve3"} {
 			go func() { got <- mustJoin(t, tr, host) }()
 		}
@@ -146,7 +146,7 @@ func TestWithoutAChecksumTheNextBeginsWhenTheFirstFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newTransfer(&spec.Image{Name: "noble"}, records.Image{}, nil)
 		mustJoin(t, tr, "pve1")
-		got := make(chan turn, 1)
+		got := make(chan role, 1)
 		go func() { got <- mustJoin(t, tr, "pve2") }()
 		synctest.Wait()
 		tr.leave("pve1")
@@ -159,7 +159,7 @@ func TestWithoutAChecksumTheNextBeginsWhenTheFirstFailed(t *testing.T) {
 func TestASourceAtFaultIsAskedOnce(t *testing.T) {
 	tr := newTransfer(&spec.Image{Name: "noble"}, records.Image{}, nil)
 	mustJoin(t, tr, "pve1")
-	tr.faulty("pve1", "it is an HTML page, not an image")
+	tr.sourceFailed("pve1", "it is an HTML page, not an image")
 	tr.leave("pve1")
 	_, err := tr.join(t.Context(), "pve2", nil, nil)
 	if !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "HTML page") || !strings.Contains(err.Error(), "pve1") {
@@ -233,7 +233,7 @@ func TestAtMostOneHostReadsTheSource(t *testing.T) {
 				}
 				held[host] += rapid.Int64Range(0, 100).Draw(t, "bytes")
 			case 2:
-				tr.broke(host)
+				tr.attemptFailed(host)
 			case 3:
 				tr.leave(host)
 			case 4:
@@ -253,8 +253,8 @@ func TestASourceThatNeverGivesMoreIsGivenUp(t *testing.T) {
 		if r := mustJoin(t, tr, "pve1"); !r.wan {
 			t.Fatalf("attempt %d: %+v", i, r)
 		}
-		tr.readInVain("pve1", held, why)
-		tr.broke("pve1")
+		tr.downloadFailed("pve1", held, why)
+		tr.attemptFailed("pve1")
 	}
 	for _, host := range []string{"pve1", "pve2"} {
 		_, err := tr.join(t.Context(), host, nil, nil)
@@ -271,22 +271,22 @@ func TestWhenAReaderFailsAndAnotherHasAsMuchThatOneReadsNext(t *testing.T) {
 	tr.held = func(context.Context, []string) map[string]int64 { return held }
 	mustJoin(t, tr, "pve1")
 	mustJoin(t, tr, "pve2")
-	tr.readInVain("pve1", 0, errdefs.Errorf(errdefs.ErrUnavailable, "no route to host"))
-	tr.broke("pve1")
+	tr.downloadFailed("pve1", 0, errdefs.Errorf(errdefs.ErrUnavailable, "no route to host"))
+	tr.attemptFailed("pve1")
 	if r := mustJoin(t, tr, "pve1"); r.wan || !slices.Equal(r.peers, []string{"pve2"}) {
 		t.Errorf("pve1 %+v", r)
 	}
 	// What pve2 did before ends in vain, and says nothing of the source.
-	if tr.reads("pve2") {
+	if tr.isReader("pve2") {
 		t.Error("pve2 has not come for it yet")
 	}
-	tr.broke("pve2")
-	if r := mustJoin(t, tr, "pve2"); !r.wan || !tr.reads("pve2") {
+	tr.attemptFailed("pve2")
+	if r := mustJoin(t, tr, "pve2"); !r.wan || !tr.isReader("pve2") {
 		t.Errorf("pve2 %+v", r)
 	}
 	// With more than the others have it goes on itself.
 	held["pve2"] = 10
-	tr.broke("pve2")
+	tr.attemptFailed("pve2")
 	if r := mustJoin(t, tr, "pve2"); !r.wan {
 		t.Errorf("pve2 %+v", r)
 	}
@@ -302,11 +302,11 @@ func TestWhoHasNotReadTheSourceYetComesBeforeWhoFailedTo(t *testing.T) {
 		mustJoin(t, tr, host)
 	}
 	for _, host := range []string{"pve1", "pve2"} {
-		if !tr.reads(host) {
+		if !tr.isReader(host) {
 			t.Fatalf("%s does not read", host)
 		}
-		tr.readInVain(host, 0, errdefs.Errorf(errdefs.ErrUnavailable, "no route to host"))
-		tr.broke(host)
+		tr.downloadFailed(host, 0, errdefs.Errorf(errdefs.ErrUnavailable, "no route to host"))
+		tr.attemptFailed(host)
 		mustJoin(t, tr, host) // and is told to ask the others
 		mustJoin(t, tr, "pve2")
 	}

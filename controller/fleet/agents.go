@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// Agents are the connections to the agents, one for each host, kept open.
+// Agents keeps one open connection to the agent of each host.
 type Agents struct {
 	creds *rpc.Credentials
 	log   *slog.Logger
@@ -35,8 +35,8 @@ func newAgents(creds *rpc.Credentials, log *slog.Logger) *Agents {
 	return &Agents{creds: creds, log: log, conns: make(map[string]agentConn)}
 }
 
-// Client is the agent of a host at IP:PORT. The certificate found there must
-// be that host's agent's.
+// Client returns a client for the agent of a host at IP:PORT. The certificate at that address must belong to that
+// agent.
 func (a *Agents) Client(host, address string) (agentv1.AgentServiceClient, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -62,7 +62,7 @@ func (a *Agents) Client(host, address string) (agentv1.AgentServiceClient, error
 	return agentv1.NewAgentServiceClient(conn), nil
 }
 
-// Close ends all connections.
+// Close closes all connections.
 func (a *Agents) Close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -72,14 +72,14 @@ func (a *Agents) Close() {
 	}
 }
 
-// IsUnknownCall says whether an agent is too old to know a call. Agents deny calls that
-// their table of roles does not name.
+// IsUnknownCall reports whether err means that an agent is too old to know a call. Such an agent denies the call,
+// because its table of roles lacks it.
 func IsUnknownCall(err error) bool {
 	return errors.Is(err, errdefs.ErrUnsupported) || errors.Is(err, errdefs.ErrDenied) && strings.HasSuffix(err.Error(), ": nobody may")
 }
 
-// RunStep sends one step to an agent, passes its events on, and returns the
-// result. The step goes on at the agent when ctx ends.
+// RunStep sends a step to an agent, passes the events to emit, and returns the result. If ctx ends, the agent
+// continues the step.
 func RunStep(ctx context.Context, client agentv1.AgentServiceClient, req *agentv1.RunRequest, emit func(*homelabv1.Event)) (*agentv1.StepResult, error) {
 	stream, err := client.Run(ctx, req)
 	if err != nil {
@@ -95,7 +95,7 @@ func RunStep(ctx context.Context, client agentv1.AgentServiceClient, req *agentv
 		}
 		switch part := resp.GetPart().(type) {
 		case *agentv1.RunResponse_Event:
-			// An agent tells of the step that it was given, whatever it says.
+			// An agent may only report on the step that it was given.
 			part.Event.Step, part.Event.Guest, part.Event.Host = req.GetStep().GetId(), req.GetStep().GetGuest(), req.GetStep().GetHost()
 			emit(part.Event)
 		case *agentv1.RunResponse_Result:

@@ -1,12 +1,11 @@
-// Package fleet knows the state of a fleet: what the agents observe on their hosts, and what the
-// store holds of earlier runs. Both are joined into one State, which package plan decides on. The
-// store may be lost or older than the hosts, so records are corrected from what is seen: a VM that
-// has our mark is ours, wherever it is. The package changes nothing on a host.
+// Package fleet combines what the agents observe on their hosts with the records in the store into one State, on
+// which package plan decides.
+//
+// The store may be lost or outdated, so the package corrects records from observations: a VM with our mark is ours,
+// wherever it is. The package changes nothing on a host.
 package fleet
 
 import (
-	"context"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -17,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// Fleet is the state of a fleet: what the agents observe, and what the store holds of it.
+// Fleet observes the hosts and guests of a fleet.
 type Fleet struct {
 	Name       string
 	controller string // the name of this controller
@@ -29,11 +28,11 @@ type Fleet struct {
 	Tracker    *Tracker
 	Store      *store.Store // open while the controller runs
 
-	mu     sync.Mutex
-	atWork map[string]bool // guests that a run of this controller works on
+	mu   sync.Mutex
+	busy map[string]bool // the guests that a run of this controller works on
 }
 
-// New prepares the state of a fleet. Store must be set before anything is asked of it.
+// New returns a Fleet. The caller must set Store before it uses the Fleet.
 func New(creds *rpc.Credentials, controller string, key mark.Key, g Gossip, log *slog.Logger) *Fleet {
 	name := creds.Identity().Fleet
 	f := &Fleet{
@@ -44,35 +43,27 @@ func New(creds *rpc.Credentials, controller string, key mark.Key, g Gossip, log 
 	return f
 }
 
-// Request is what is asked for beside the Spec.
+// Request is what a caller asks for in addition to the Spec.
 type Request struct {
-	Op      *plan.Operation // nil: the Spec is made so
+	Op      *plan.Operation // nil to apply the Spec
 	Destroy map[string]bool // guests whose destruction was confirmed by name
-	Heal    bool            // the controller acts by itself
-	// NoRestart leaves changes for later that need a restart of the guest.
+	Heal    bool            // the controller started the run by itself
+	// NoRestart postpones the changes that need a restart of the guest.
 	NoRestart bool
 	// IgnoreBudgets are the guests that may lose their disk although pods stay on their Nodes.
 	IgnoreBudgets map[string]bool
 }
 
-// PauseReason is why all changes are paused, with who and since when; empty when they
-// are not.
-func (f *Fleet) PauseReason(ctx context.Context) (string, error) {
-	p, on, err := f.Store.Pause.Get(ctx)
-	if err != nil || !on {
-		return "", err
-	}
-	return PauseText(p), nil
+// Busy reports whether a run of this controller works on a guest.
+func (f *Fleet) Busy(guest string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.busy[guest]
 }
 
-// PauseText says why changes are paused, who paused them, and how that ends.
-func PauseText(p store.Pause) string {
-	text := fmt.Sprintf("by %s since %s", p.By, p.At.Local().Format("2006-01-02 15:04"))
-	if p.Reason != "" {
-		text = p.Reason + " (" + text + ")"
-	}
-	return text + ResumeHint
+// SetBusy sets the guests that a run works on.
+func (f *Fleet) SetBusy(guests map[string]bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.busy = guests
 }
-
-// ResumeHint ends what is said of a pause.
-const ResumeHint = "; end it with: hlctl resume"

@@ -11,9 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// recoverImages finds out what names stand for that nobody remembers, from the
-// files that the hosts hold: when all that came from an image's address are one.
-// It gives those of which the sizes were not known too.
+// recoverImages restores missing image records from the files on the hosts, if all files from the image's URLs are
+// identical. It also completes records that lack the sizes.
 func (f *Fleet) recoverImages(sp *spec.Spec, w *State) {
 	for _, name := range sp.ImageNames() {
 		i := sp.Images[name]
@@ -26,7 +25,7 @@ func (f *Fleet) recoverImages(sp *spec.Spec, w *State) {
 		for _, host := range sp.HostNames() {
 			for _, held := range w.Hosts[host].Observation.GetImages() {
 				switch {
-				case !isOf(held, i, present):
+				case !isFileOf(held, i, present):
 				case found != nil && found.GetSha256() != held.GetSha256():
 					ambiguous = true
 				default:
@@ -45,9 +44,8 @@ func (f *Fleet) recoverImages(sp *spec.Spec, w *State) {
 	}
 }
 
-// isOf says whether a file is what an image's name stands for: by its digest, or
-// when that is not known by the address that it came from.
-func isOf(held *homelabv1.ImageCopy, i *spec.Image, present records.Image) bool {
+// isFileOf reports whether a file belongs to an image: by its digest, or by its URL if the digest is unknown.
+func isFileOf(held *homelabv1.ImageCopy, i *spec.Image, present records.Image) bool {
 	switch {
 	case held.GetName() != i.Name:
 		return false
@@ -59,12 +57,12 @@ func isOf(held *homelabv1.ImageCopy, i *spec.Image, present records.Image) bool 
 		return false
 	}
 	return slices.ContainsFunc(append([]string{i.URL}, i.Mirrors...), func(url string) bool {
-		// A file is not known by its query, and the query may be what says which file it is.
+		// A file's recorded URL lacks the query, which may be what selects the file.
 		return held.GetUrl() == records.Address(url) && !strings.Contains(url, "?")
 	})
 }
 
-// ImageRecord is what is remembered of an image that a host holds.
+// ImageRecord returns the record for a file that a host has.
 func ImageRecord(i *spec.Image, held *homelabv1.ImageCopy, now time.Time) records.Image {
 	return records.Image{
 		Name: i.Name, Source: records.SourceOf(i), SHA256: held.GetSha256(), SHA512: held.GetSha512(), Bytes: held.GetBytes(),
@@ -72,7 +70,7 @@ func ImageRecord(i *spec.Image, held *homelabv1.ImageCopy, now time.Time) record
 	}
 }
 
-// ImageSource is where an image comes from, with the digest that it must have.
+// ImageSource returns the URLs of an image, with the digest that the file must have.
 func ImageSource(i *spec.Image, digest records.Image) *homelabv1.ImageSource {
 	src := &homelabv1.ImageSource{
 		Name: i.Name, Url: i.URL, Mirrors: i.Mirrors, ChecksumsUrl: i.Checksums, Type: homelabv1.ImageType_IMAGE_TYPE_DISK,
@@ -82,7 +80,7 @@ func ImageSource(i *spec.Image, digest records.Image) *homelabv1.ImageSource {
 		src.Sha512 = i.SHA512
 	}
 	if src.GetSha256() != "" || src.GetSha512() != "" {
-		src.ChecksumsUrl = "" // it was read already
+		src.ChecksumsUrl = "" // the list is not needed once the digest is known
 	}
 	if i.Type == spec.ImageISO {
 		src.Type = homelabv1.ImageType_IMAGE_TYPE_ISO

@@ -3,109 +3,65 @@ package fleet
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
+	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
-const (
-	// observeTimeout bounds one observation without looks.
-	observeTimeout = 4 * time.Second
-	// lookTimeout bounds one with looks: an agent gives the looks into a guest that was
-	// seen to be slow up to 20 s, and one that is mute no more than 5 s. A host that dies
-	// meanwhile is noticed by the connection.
-	lookTimeout = 22 * time.Second
-	// knockTimeout is how long a host may leave a connection unanswered that the
-	// gossip lost, or that did not answer a call.
-	knockTimeout = 600 * time.Millisecond
-	// agentPort is where an agent listens when the gossip does not say.
-	agentPort = 8400
-	// offsetAge is how long a clock offset from a quick answer is kept in
-	// preference to one from a slow answer.
-	offsetAge = time.Minute
-	// quick is the longest round trip that gives a trustworthy clock offset.
-	quick = 250 * time.Millisecond
-)
-
-// Gossip knows the agents and controllers of the fleet and their addresses. It authorises
-// nothing. Tests bring their own.
+// Gossip knows the agents and controllers of the fleet, and their addresses. It authorises nothing.
 type Gossip interface {
-	// Peers are all that it knows, and Watch reports that they have changed.
+	// Peers returns all known peers. Watch reports that they have changed.
 	Peers() []gossip.Peer
 	Watch(ctx context.Context) <-chan struct{}
-	// SetKeys replaces the keys with which it encrypts.
+	// SetKeys replaces the encryption keys.
 	SetKeys(keys [][]byte) error
 	// Run takes part in the gossip until ctx ends.
 	Run(ctx context.Context) error
 }
 
-// Target is one host to ask.
+// Target is a host to observe.
 type Target struct {
 	Name     string
-	address  string // from the Spec, IP; may be empty
+	address  string // the IP from the Spec; may be empty
 	disabled bool
-	// inside: its guests are looked into, which are those of looks. Without any, what
-	// was seen in its guests before is forgotten: they are there no more.
+	// inside asks the agent to look into the guests in looks. If looks is empty, the host has no guests any more,
+	// and the earlier results are dropped.
 	inside bool
 	looks  []*agentv1.LookRequest
-	rate   int64 // of images, bytes a second; 0 is no limit
+	rate   int64 // the limit for image downloads, in bytes a second; 0 for none
 }
 
-// HostState is one host as it was seen last.
-type HostState struct {
-	name        string
-	State       homelabv1.HostState
-	Since       time.Time // of a state other than online; zero when not known
-	OnlineSince time.Time
-	LastSeen    time.Time // when its agent last answered; zero for never
-	Reason      string
-	Address     string // IP:PORT of its agent
-	Version     string
-	Observation *homelabv1.Observation // the latest, its looks left out; nil for never
-	ObservedAt  time.Time              // when obs was asked for
-	Looks       map[string]*homelabv1.GuestLook
-	looksAt     time.Time
-	ClockOffset time.Duration // the host's clock minus ours
-	offsetAt    time.Time
-	VMIDs       []int32 // in use when it was last seen
-	removed     bool    // only of a snapshot: its agent has no certificate any more
-}
-
-// answer is what asking one host gave.
+// answer is the result of asking one host.
 type answer struct {
-	at      time.Time
-	obs     *homelabv1.Observation
-	wanted  bool // its guests were to be looked into
-	looked  bool // and were
-	offset  time.Duration
-	rtt     time.Duration
-	address string
-	peer    gossip.Peer  // zero when it is not in the gossip
-	err     error        // of the call; nil with obs
-	reach   gossip.State // with err: what a plain connection found
+	at             time.Time
+	obs            *homelabv1.Observation
+	looksRequested bool // the request was to look into the guests
+	looked         bool // the agent did look into them
+	offset         time.Duration
+	rtt            time.Duration
+	address        string
+	peer           gossip.Peer  // zero if the agent is not in the gossip
+	err            error        // the error of the call; nil if obs is set
+	reach          gossip.State // with err: the result of a plain TCP connection
 }
 
-// Observer asks agents what their hosts hold, and keeps what was seen last. It
-// changes nothing anywhere.
+// Observer asks agents for observations of their hosts, and caches the latest. It changes nothing on a host.
 type Observer struct {
 	agents *Agents
 	gossip Gossip
 	log    *slog.Logger
 	now    func() time.Time
-	// Removed are the hosts that are not to be asked for anything; nil is none.
+	// Removed returns the hosts that must not be asked. It may be nil.
 	Removed func(context.Context) map[string]bool
 
 	mu    sync.Mutex
@@ -116,7 +72,7 @@ func newObserver(agents *Agents, g Gossip, log *slog.Logger, now func() time.Tim
 	return &Observer{agents: agents, gossip: g, log: log, now: now, hosts: make(map[string]HostState)}
 }
 
-// AgentPeers are the agents in the gossip by host.
+// AgentPeers returns the agents in the gossip, by host.
 func (o *Observer) AgentPeers() map[string]gossip.Peer {
 	peers := make(map[string]gossip.Peer)
 	for _, p := range o.gossip.Peers() {
@@ -127,14 +83,13 @@ func (o *Observer) AgentPeers() map[string]gossip.Peer {
 	return peers
 }
 
-// Observe asks all targets at once and returns them as they answered; what is
-// kept of them is the latest, which may come from somebody else who asked later.
-// It takes as long as the slowest, which is bounded.
+// Observe asks all targets in parallel, and returns their answers. The cache keeps the newest answer, which may
+// come from a concurrent call. Observe takes as long as the slowest target, which a timeout bounds.
 func (o *Observer) Observe(ctx context.Context, targets []Target) map[string]HostState {
 	peers := o.AgentPeers()
 	before := o.Cached(ctx, targets)
 	answered := maps.Clone(before)
-	var mu sync.Mutex // of answered
+	var mu sync.Mutex // guards answered
 	var wg sync.WaitGroup
 	for _, t := range targets {
 		if t.disabled {
@@ -149,13 +104,13 @@ func (o *Observer) Observe(ctx context.Context, targets []Target) map[string]Hos
 			peer, gossiped := peers[t.Name]
 			a := o.ask(ctx, t, peer, gossiped)
 			if ctx.Err() != nil && a.err != nil {
-				return // nobody waits for it, and it says nothing about the host
+				return // the caller gave up, so the error says nothing about the host
 			}
 			var now HostState
 			o.update(t.Name, func(s HostState) HostState {
-				now = judge(s, a, o.now())
+				now = nextState(s, a, o.now())
 				if a.at.Before(s.ObservedAt) {
-					return s // overtaken by a later question
+					return s // a later request has been answered already
 				}
 				return now
 			})
@@ -169,7 +124,7 @@ func (o *Observer) Observe(ctx context.Context, targets []Target) map[string]Hos
 	return answered
 }
 
-// Cached gives what was last seen of the targets, without asking any agent.
+// Cached returns the last known states of the targets, without asking any agent.
 func (o *Observer) Cached(ctx context.Context, targets []Target) map[string]HostState {
 	var removed map[string]bool
 	if o.Removed != nil {
@@ -209,8 +164,8 @@ func (o *Observer) update(name string, change func(HostState) HostState) {
 	}
 }
 
-// addressOf is where a host's agent is to be found: as the gossip says, as the
-// Spec says, or where it was last; empty when nobody knows.
+// addressOf returns the address of a host's agent: from the gossip, else the last known, else from the Spec, else
+// "".
 func (o *Observer) addressOf(t Target, peer gossip.Peer) string {
 	if peer.Address != "" {
 		return peer.Address
@@ -227,10 +182,10 @@ func (o *Observer) addressOf(t Target, peer gossip.Peer) string {
 	return ""
 }
 
-// ask asks one host. A host that the gossip has lost is only tried with a plain
-// connection first, so that it costs no more than that when it is off.
+// ask observes one host. If the gossip has lost the host, ask first tries a plain TCP connection, so that a host
+// that is off costs only connectTimeout.
 func (o *Observer) ask(ctx context.Context, t Target, peer gossip.Peer, gossiped bool) answer {
-	a := answer{at: o.now(), address: o.addressOf(t, peer), peer: peer, wanted: t.inside}
+	a := answer{at: o.now(), address: o.addressOf(t, peer), peer: peer, looksRequested: t.inside}
 	if a.address == "" {
 		a.err = errdefs.Errorf(errdefs.ErrUnavailable, "no agent is named %s; to see the names: hlctl hosts; to install one: hlctl hosts add root@ADDRESS", t.Name)
 		return a
@@ -248,8 +203,7 @@ func (o *Observer) ask(ctx context.Context, t Target, peer gossip.Peer, gossiped
 	}
 	a = o.call(ctx, client, t, t.inside, a)
 	if a.err != nil && len(t.looks) > 0 && errors.Is(a.err, context.DeadlineExceeded) && ctx.Err() == nil {
-		// A guest was too slow, not the host: what the host itself holds is
-		// still known, its guests are not.
+		// A guest was too slow, not the host. Observe the host without its guests.
 		a = o.call(ctx, client, t, false, a)
 	}
 	if a.err != nil {
@@ -258,10 +212,10 @@ func (o *Observer) ask(ctx context.Context, t Target, peer gossip.Peer, gossiped
 	return a
 }
 
-// CheckReachable says whether anything is at an address, and not much later than a host
-// of the same network would.
+// CheckReachable returns an error unless the address accepts a connection about as fast as a host on the local
+// network.
 func CheckReachable(ctx context.Context, address string) error {
-	ctx, cancel := context.WithTimeout(ctx, knockTimeout)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	return gossip.CheckReachable(ctx, address)
 }
@@ -278,7 +232,7 @@ func (o *Observer) call(ctx context.Context, client agentv1.AgentServiceClient, 
 	defer cancel()
 	start := o.now()
 	resp, err := client.Observe(ctx, &agentv1.ObserveRequest{
-		// Who looks into guests decides on what is seen, and that must be of now.
+		// A caller that looks into guests decides on the result, so the agent must not answer from its cache.
 		Looks: looks, Fresh: inside, ImagesRate: t.rate,
 	})
 	if err != nil {
@@ -295,8 +249,8 @@ func (o *Observer) call(ctx context.Context, client agentv1.AgentServiceClient, 
 	return a
 }
 
-// CheckObservedHost refuses an observation of another host than was asked, whoever gave it: what
-// one host holds would be taken for what another does.
+// CheckObservedHost refuses an observation that names another host than the one asked. Otherwise, the VMs of one
+// host would be attributed to another.
 func CheckObservedHost(obs *homelabv1.Observation, host string) error {
 	if obs.GetHost() == host {
 		return nil
@@ -304,8 +258,8 @@ func CheckObservedHost(obs *homelabv1.Observation, host string) error {
 	return errdefs.Errorf(errdefs.ErrDenied, "the agent of %s says that its name is %q, so its answers are ignored; correct name in its configuration", host, obs.GetHost())
 }
 
-// offset is how far the host's clock is ahead of ours, taking its answer as
-// made in the middle of the round trip. What the round trip explains is nothing.
+// offset returns how far the host's clock is ahead of ours, assuming that the host answered in the middle of the
+// round trip. A difference that the round trip explains counts as 0.
 func offset(start time.Time, rtt time.Duration, theirs time.Time) time.Duration {
 	d := theirs.Sub(start.Add(rtt / 2))
 	if d.Abs() <= rtt/2 {
@@ -314,160 +268,84 @@ func offset(start time.Time, rtt time.Duration, theirs time.Time) time.Duration 
 	return d
 }
 
-// judge is how a host is seen after an answer. It decides on values alone.
-func judge(s HostState, a answer, now time.Time) HostState {
-	// What only the gossip says is no host's address before its certificate was seen there.
-	if a.address != "" && (a.err == nil || a.address != a.peer.Address) {
-		s.Address = a.address
+const (
+	// observeTimeout bounds an observation that does not look into guests.
+	observeTimeout = 4 * time.Second
+	// lookTimeout bounds an observation that looks into guests. An agent waits up to 20 s for a guest that is known
+	// to be slow, and 5 s for a mute guest. If the host dies meanwhile, the connection reports that.
+	lookTimeout = 22 * time.Second
+	// connectTimeout bounds the plain TCP connection to a host that the gossip lost, or that failed a call.
+	connectTimeout = 600 * time.Millisecond
+	// agentPort is where an agent listens when the gossip does not say.
+	agentPort = 8400
+	// offsetAge is how long a clock offset from a quick answer is preferred to a newer offset from a slow answer.
+	offsetAge = time.Minute
+	// quickRoundTrip is the longest round trip that gives a trustworthy clock offset.
+	quickRoundTrip = 250 * time.Millisecond
+)
+
+// TargetOf returns the Target for a host of the Spec.
+func TargetOf(h *spec.Host) Target {
+	t := Target{Name: h.Name, disabled: !h.Enabled, rate: h.Limits.Images}
+	if h.Address.IsValid() {
+		t.address = h.Address.String()
 	}
-	if a.wanted && !a.looked {
-		s.Looks = nil // what was seen before is not what is there now
-	}
-	if a.err != nil {
-		return enter(s, failed(s, a), failure(s, a), silentSince(s, a.peer, now))
-	}
-	s.LastSeen, s.Observation, s.ObservedAt, s.Version = now, withoutLooks(a.obs), a.at, a.obs.GetAgentVersion()
-	s.VMIDs = usedVMIDs(s.VMIDs, a.obs)
-	if a.rtt <= quick || now.Sub(s.offsetAt) > offsetAge {
-		s.ClockOffset, s.offsetAt = a.offset, now
-	}
-	if a.looked {
-		s.looksAt = a.at
-		s.Looks = make(map[string]*homelabv1.GuestLook, len(a.obs.GetLooks()))
-		for _, l := range a.obs.GetLooks() {
-			s.Looks[l.GetIdentity().GetGuest()] = l
+	return t
+}
+
+// notAsked is the Reason of a host that only an earlier process of the controller has seen.
+const notAsked = "not checked yet since this controller started"
+
+// Forget drops the state of a host, and reports whether its agent ever answered.
+func (o *Observer) Forget(name string) (seen bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	s := o.hosts[name]
+	delete(o.hosts, name)
+	return !s.LastSeen.IsZero()
+}
+
+// HasUncheckedHosts reports whether a restored host has not been asked since the controller started. The cached
+// states are then incomplete.
+func (o *Observer) HasUncheckedHosts() bool {
+	for _, s := range o.All() {
+		if s.Reason == notAsked {
+			return true
 		}
 	}
-	if reason := degraded(a.obs); reason != "" {
-		return enter(s, homelabv1.HostState_HOST_STATE_DEGRADED, reason, now)
-	}
-	return enter(s, homelabv1.HostState_HOST_STATE_ONLINE, "", now)
+	return false
 }
 
-// enter gives a sight its state. Since stays when the state does.
-func enter(s HostState, state homelabv1.HostState, reason string, since time.Time) HostState {
-	if s.State != state {
-		s.Since, s.OnlineSince = time.Time{}, time.Time{}
-		switch state {
-		case homelabv1.HostState_HOST_STATE_ONLINE:
-			s.OnlineSince = since
-		case homelabv1.HostState_HOST_STATE_UNKNOWN, homelabv1.HostState_HOST_STATE_DISABLED:
-		default:
-			s.Since = since
+// Restore sets the state of a host from the store.
+func (o *Observer) Restore(name string, h store.Host) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	s := HostState{name: name, LastSeen: h.Seen, Address: h.Address, Version: h.Version, VMIDs: h.VMIDs, Reason: h.Reason}
+	s.State, s.Since = homelabv1.HostState(h.State), h.Since
+	if s.State == homelabv1.HostState_HOST_STATE_ONLINE || s.State == homelabv1.HostState_HOST_STATE_DEGRADED {
+		// The host's present state is unknown until it is asked.
+		s.State, s.Reason = homelabv1.HostState_HOST_STATE_UNKNOWN, notAsked
+	}
+	o.hosts[name] = s
+}
+
+// MarkLost notes that the gossip lost an agent. The host counts as silent until it answers a connection.
+func (o *Observer) MarkLost(name string, p gossip.Peer) {
+	o.update(name, func(s HostState) HostState {
+		if s.LastSeen.IsZero() {
+			return s
 		}
-	}
-	s.State, s.Reason = state, reason
-	return s
+		return enter(s, homelabv1.HostState_HOST_STATE_SILENT, "nothing answers at "+p.Address, silentSince(s, p, o.now()))
+	})
 }
 
-// silentSince is when a host that does not answer was last known to be there:
-// when it last answered, or when the gossip lost it.
-func silentSince(s HostState, p gossip.Peer, now time.Time) time.Time {
-	since := s.LastSeen
-	if !p.Alive && p.Since.After(since) {
-		since = p.Since
+// All returns the state of every host that was ever seen or asked.
+func (o *Observer) All() map[string]HostState {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	out := make(map[string]HostState, len(o.hosts))
+	for name, s := range o.hosts {
+		out[name] = s
 	}
-	if since.IsZero() {
-		return now
-	}
-	return since
-}
-
-// failed is the state of a host that gave no observation.
-func failed(s HostState, a answer) homelabv1.HostState {
-	switch {
-	case s.LastSeen.IsZero():
-		return homelabv1.HostState_HOST_STATE_UNKNOWN
-	case a.reach == gossip.Silent:
-		return homelabv1.HostState_HOST_STATE_SILENT
-	}
-	return homelabv1.HostState_HOST_STATE_AGENT_GONE
-}
-
-func failure(s HostState, a answer) string {
-	switch {
-	case s.LastSeen.IsZero():
-		return a.err.Error()
-	case a.reach == gossip.Silent:
-		return "nothing answers at " + a.address
-	case a.reach == gossip.AgentGone:
-		return fmt.Sprintf("%s refuses the connection; on the host: systemctl status hl-agent", a.address)
-	}
-	return fmt.Sprintf("its agent gives an unexpected answer: %v", a.err)
-}
-
-// degraded is why a host that answers does not work; empty when it does. What
-// could not be seen counts as not working: it is a warning, not an action.
-func degraded(obs *homelabv1.Observation) string {
-	for _, f := range []struct {
-		fact *homelabv1.Fact
-		what string
-	}{
-		{obs.GetPveCluster(), "/etc/pve is not there"},
-		{obs.GetQuorate(), "/etc/pve has no quorum"},
-		{obs.GetDriver(), "the driver does not work"},
-	} {
-		switch f.fact.GetTruth() {
-		case homelabv1.Truth_TRUTH_YES:
-			continue
-		case homelabv1.Truth_TRUTH_NO:
-			return WithReason(f.what, f.fact)
-		}
-		return WithReason("not known whether "+f.what, f.fact)
-	}
-	return ""
-}
-
-// WithReason adds the reason of a fact to a text.
-func WithReason(what string, f *homelabv1.Fact) string {
-	if f.GetReason() == "" {
-		return what
-	}
-	return what + ": " + f.GetReason()
-}
-
-// usedVMIDs are the VMIDs in use on the host, containers and leftover volumes
-// too, sorted. Those of before stay while a list could not be read.
-func usedVMIDs(before []int32, obs *homelabv1.Observation) []int32 {
-	used := make(map[int32]bool)
-	if !fact.IsYes(obs.GetVmsKnown()) || !fact.IsYes(obs.GetClusterVmidsKnown()) {
-		for _, id := range before {
-			used[id] = true
-		}
-	}
-	for _, vm := range obs.GetVms() {
-		used[vm.GetVmid()] = true
-	}
-	for _, c := range obs.GetClusterVmids() {
-		if c.GetNode() == obs.GetNodeName() {
-			used[c.GetVmid()] = true
-		}
-	}
-	for _, id := range obs.GetLeftoverVmids() {
-		used[id] = true
-	}
-	return slices.Sorted(maps.Keys(used))
-}
-
-func withoutLooks(obs *homelabv1.Observation) *homelabv1.Observation {
-	out := proto.CloneOf(obs)
-	out.Looks = nil
 	return out
-}
-
-// StateName is a host's state as the command contract writes it.
-func StateName(s homelabv1.HostState) string {
-	switch s {
-	case homelabv1.HostState_HOST_STATE_ONLINE:
-		return "online"
-	case homelabv1.HostState_HOST_STATE_SILENT:
-		return "silent"
-	case homelabv1.HostState_HOST_STATE_AGENT_GONE:
-		return "agent-gone"
-	case homelabv1.HostState_HOST_STATE_DEGRADED:
-		return "degraded"
-	case homelabv1.HostState_HOST_STATE_DISABLED:
-		return "disabled"
-	}
-	return "unknown"
 }

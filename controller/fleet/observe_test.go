@@ -49,7 +49,7 @@ func TestTheStateOfAHostFollowsItsAnswers(t *testing.T) {
 		{"never seen", HostState{}, answer{at: fleettest.Noon, err: mute, reach: gossip.Silent}, homelabv1.HostState_HOST_STATE_UNKNOWN, time.Time{}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := judge(c.before, c.answer, fleettest.Noon)
+			got := nextState(c.before, c.answer, fleettest.Noon)
 			if got.State != c.state || !got.Since.Equal(c.since) {
 				t.Errorf("%s since %s, want %s since %s", got.State, got.Since, c.state, c.since)
 			}
@@ -61,16 +61,16 @@ func TestTheStateOfAHostFollowsItsAnswers(t *testing.T) {
 }
 
 func TestVMIDsOfAHostStayTakenWhileTheyCannotBeListed(t *testing.T) {
-	s := judge(HostState{}, answer{at: fleettest.Noon, obs: wellObservation()}, fleettest.Noon)
+	s := nextState(HostState{}, answer{at: fleettest.Noon, obs: wellObservation()}, fleettest.Noon)
 	if want := []int32{110, 150, 201}; !cmp.Equal(s.VMIDs, want) {
 		t.Fatalf("VMIDs %v", s.VMIDs)
 	}
 	gone := wellObservation()
 	gone.VmsKnown, gone.Vms, gone.ClusterVmids, gone.LeftoverVmids = fact.No(""), nil, nil, nil
-	if s = judge(s, answer{at: fleettest.Noon, obs: gone}, fleettest.Noon); !cmp.Equal(s.VMIDs, []int32{110, 150, 201}) {
+	if s = nextState(s, answer{at: fleettest.Noon, obs: gone}, fleettest.Noon); !cmp.Equal(s.VMIDs, []int32{110, 150, 201}) {
 		t.Errorf("/etc/pve gone: VMIDs %v", s.VMIDs)
 	}
-	if s = judge(s, answer{at: fleettest.Noon, err: errors.New("x"), reach: gossip.Silent}, fleettest.Noon); len(s.VMIDs) != 3 {
+	if s = nextState(s, answer{at: fleettest.Noon, err: errors.New("x"), reach: gossip.Silent}, fleettest.Noon); len(s.VMIDs) != 3 {
 		t.Errorf("silent: VMIDs %v", s.VMIDs)
 	}
 }
@@ -78,14 +78,14 @@ func TestVMIDsOfAHostStayTakenWhileTheyCannotBeListed(t *testing.T) {
 func TestLooksThatWereAskedForAndNotGivenAreNotReplacedByOldOnes(t *testing.T) {
 	obs := wellObservation()
 	obs.Looks = []*homelabv1.GuestLook{{Identity: &homelabv1.Identity{Guest: "k3s-1"}}}
-	s := judge(HostState{}, answer{at: fleettest.Noon, obs: obs, wanted: true, looked: true}, fleettest.Noon)
+	s := nextState(HostState{}, answer{at: fleettest.Noon, obs: obs, looksRequested: true, looked: true}, fleettest.Noon)
 	if s.Looks["k3s-1"] == nil || len(s.Observation.GetLooks()) != 0 {
 		t.Fatalf("looks %v", s.Looks)
 	}
-	if kept := judge(s, answer{at: fleettest.Noon, obs: wellObservation()}, fleettest.Noon); kept.Looks["k3s-1"] == nil {
+	if kept := nextState(s, answer{at: fleettest.Noon, obs: wellObservation()}, fleettest.Noon); kept.Looks["k3s-1"] == nil {
 		t.Error("a cheap observation dropped the looks")
 	}
-	if slow := judge(s, answer{at: fleettest.Noon, obs: wellObservation(), wanted: true}, fleettest.Noon); slow.Looks["k3s-1"] != nil {
+	if slow := nextState(s, answer{at: fleettest.Noon, obs: wellObservation(), looksRequested: true}, fleettest.Noon); slow.Looks["k3s-1"] != nil {
 		t.Error("an old look passes for a new one")
 	}
 }
@@ -107,7 +107,7 @@ func TestTheNewestFenceIsThatOfThisFleet(t *testing.T) {
 	at := func(fleet string, epoch, run int64) HostState {
 		return HostState{Observation: &homelabv1.Observation{Fence: &homelabv1.Fence{Fleet: fleet, Epoch: epoch, Run: run}}}
 	}
-	got := newest("lab", map[string]HostState{"a": at("lab", 2, 9), "b": at("lab", 3, 1), "c": at("other", 99, 99), "d": {}})
+	got := highestFence("lab", map[string]HostState{"a": at("lab", 2, 9), "b": at("lab", 3, 1), "c": at("other", 99, 99), "d": {}})
 	if got.GetEpoch() != 3 || got.GetRun() != 1 {
 		t.Errorf("newest %v", got)
 	}

@@ -12,10 +12,9 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// recover adds guests of ours that are not remembered, or as another VM than
-// the one that stands there with our verified mark, and returns the hosts to
-// look at again.
-func (f *Fleet) recover(sp *spec.Spec, w *State) map[string]bool {
+// recoverGuests corrects the records of guests from the VMs with our verified mark: a record may be missing, or
+// name another VM or host. It returns the hosts to observe again.
+func (f *Fleet) recoverGuests(sp *spec.Spec, w *State) map[string]bool {
 	again := make(map[string]bool)
 	for _, g := range plan.Survey(f.Want(sp, *w), Seen(sp, *w), f.Now()) {
 		if g.VM == nil {
@@ -23,13 +22,13 @@ func (f *Fleet) recover(sp *spec.Spec, w *State) map[string]bool {
 		}
 		rec, known := w.Guests[g.Name]
 		if known && rec.UUID == g.VM.GetUuid() && rec.VMID == g.VM.GetVmid() && rec.Generation == g.Generation && rec.Host != g.Want.Host {
-			rec.MovedFrom, rec.Host = rec.Host, g.Want.Host // by Proxmox, and the Spec follows
+			rec.MovedFrom, rec.Host = rec.Host, g.Want.Host // Proxmox moved the VM, and the Spec agrees
 			w.Guests[g.Name] = rec
 			w.CorrectedGuests = append(w.CorrectedGuests, g.Name)
 			again[rec.Host] = true
 			continue
 		}
-		// A record of a later generation stays: that VM may be on its way.
+		// A record of a later generation stays, because that VM may be about to be created.
 		if known && rec.UUID != "" && (rec.UUID == g.VM.GetUuid() && rec.Generation >= g.Generation || rec.Generation > g.Generation) {
 			continue
 		}
@@ -44,9 +43,8 @@ func (f *Fleet) recover(sp *spec.Spec, w *State) map[string]bool {
 	return again
 }
 
-// recoverHolders puts holder VMs that were found by their mark back into the
-// records of their guests. One of a guest that the Spec no longer names and nobody
-// remembers is known only as long as it is looked at.
+// recoverHolders adds the holder VMs that were found by their marks to the records of their guests. If the guest
+// has no record and is not in the Spec, its holder is only in w, and is not stored.
 func (f *Fleet) recoverHolders(sp *spec.Spec, w *State) {
 	want := f.Want(sp, *w)
 	holders := plan.Holders(want, Seen(sp, *w))
@@ -70,13 +68,13 @@ func (f *Fleet) recoverHolders(sp *spec.Spec, w *State) {
 	}
 }
 
-// recoverDropped adds guests of ours that neither the Spec names nor anybody
-// remembers: only then can they be taken away.
+// recoverDropped adds records for our VMs that have no record and are not in the Spec. A guest needs a record to be
+// removed.
 func (f *Fleet) recoverDropped(sp *spec.Spec, w *State) {
 	verify := plan.VerifyWith(f.Signer.Key, f.Name)
 	for _, host := range sp.HostNames() {
 		if !Answers(w.Hosts[host]) {
-			continue // what it held once may be gone
+			continue // the VMs of an old observation may be gone
 		}
 		for _, vm := range w.Hosts[host].Observation.GetVms() {
 			m, err := mark.Parse(vm.GetMark())
@@ -97,10 +95,9 @@ func (f *Fleet) recoverDropped(sp *spec.Spec, w *State) {
 	}
 }
 
-// learnFromSight are the records of which more was seen than is remembered:
-// what steps found out whose answer never came back, because a controller was
-// killed.
-func learnFromSight(sp *spec.Spec, w State) map[string]records.Guest {
+// correctedRecords returns the records that the observations correct or complete. A record lags when the controller
+// was killed before a step's result arrived.
+func correctedRecords(sp *spec.Spec, w State) map[string]records.Guest {
 	learned := make(map[string]records.Guest)
 	cluster := plan.ClusterOf(plan.Want{Spec: sp}, Seen(sp, w))
 	for name, rec := range w.Guests {
@@ -109,7 +106,7 @@ func learnFromSight(sp *spec.Spec, w State) map[string]records.Guest {
 			continue
 		}
 		changed, vm := false, VMOf(w.Hosts[rec.Host], rec)
-		if rec.NodeName == "" && rec.UUID != "" { // remembered by an older version
+		if rec.NodeName == "" && rec.UUID != "" { // an older version wrote the record
 			rec.NodeName, rec.Role, rec.User, changed = g.NodeName(), RoleOf(g), g.User, true
 			if sp.Hosts[g.Host] != nil {
 				rec.DataDisks = AttachedDisks(DataDisks(sp, g), vm)
@@ -122,7 +119,7 @@ func learnFromSight(sp *spec.Spec, w State) map[string]records.Guest {
 		case !rec.Resting && g.Standby() && vm.GetPower() == homelabv1.Power_POWER_STOPPED:
 			rec.Resting, changed = true, true
 		}
-		if rec.Holder.UUID != "" && broughtBack(w.Hosts[rec.Host], rec) {
+		if rec.Holder.UUID != "" && hasDisksBack(w.Hosts[rec.Host], rec) {
 			rec.Holder, changed = records.Holder{}, true
 		}
 		look := w.Hosts[rec.Host].Looks[name]
@@ -151,22 +148,11 @@ func learnFromSight(sp *spec.Spec, w State) map[string]records.Guest {
 	return learned
 }
 
-// broughtBack says whether a guest was seen to have all its data disks, and its
-// holder to be gone.
-func broughtBack(s HostState, rec records.Guest) bool {
+// hasDisksBack reports whether a guest's VM has all its data disks again, and its holder is gone.
+func hasDisksBack(s HostState, rec records.Guest) bool {
 	vm := VMOf(s, rec)
 	if vm == nil || !Answers(s) || !fact.IsYes(s.Observation.GetVmsKnown()) || len(AttachedDisks(slices.Clone(rec.DataDisks), vm)) < len(rec.DataDisks) {
 		return false
 	}
 	return !slices.ContainsFunc(s.Observation.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetUuid() == rec.Holder.UUID })
-}
-
-// VMOf is the VM of a record as its host shows it; nil when it does not.
-func VMOf(s HostState, rec records.Guest) *homelabv1.VirtualMachine {
-	for _, vm := range s.Observation.GetVms() {
-		if vm.GetVmid() == rec.VMID && vm.GetUuid() == rec.UUID {
-			return vm
-		}
-	}
-	return nil
 }

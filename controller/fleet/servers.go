@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/records"
@@ -13,20 +14,20 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Server is a member that others can join through.
+// Server is a k3s server through which guests can join.
 type Server struct {
 	Guest        string
 	Record       records.Guest
 	Address      netip.Addr
-	AgentAddress string // IP:PORT of its host's agent
+	AgentAddress string // IP:PORT of the agent on the server's host
 }
 
-// HealthyServers are the servers that others can join through, as they were seen.
+// HealthyServers returns the servers that were healthy in w.
 func (f *Fleet) HealthyServers(sp *spec.Spec, w State) []Server {
 	return f.Servers(sp, f.HealthyServerNames(sp, w), w.Guests)
 }
 
-// Servers are the guests of those names whose addresses are known.
+// Servers returns the named guests as servers. It omits guests whose address is unknown.
 func (f *Fleet) Servers(sp *spec.Spec, names []string, guests map[string]records.Guest) []Server {
 	var servers []Server
 	for _, name := range names {
@@ -57,13 +58,13 @@ func (f *Fleet) Credentials(ctx context.Context, sp *spec.Spec, sv Server, kind 
 	return k3s.NewSecret(string(resp.GetSecret())), nil
 }
 
-// AddressOf is where a host's agent answered last, or is said to be.
+// AddressOf returns the address of a host's agent: from the gossip, else the last known.
 func (f *Fleet) AddressOf(host string) string {
 	return f.Observer.addressOf(Target{Name: host}, f.Observer.AgentPeers()[host])
 }
 
-// HealthyServerNames are the server guests whose Node is Ready and whose etcd member
-// is a healthy voter, as seen, the cluster's first guest first.
+// HealthyServerNames returns the servers whose Node is Ready and whose etcd member is a healthy voter. The guest
+// that started the cluster comes first.
 func (f *Fleet) HealthyServerNames(sp *spec.Spec, w State) []string {
 	cluster := plan.ClusterOf(f.Want(sp, w), Seen(sp, w))
 	var names []string
@@ -89,11 +90,5 @@ func (f *Fleet) HealthyServerNames(sp *spec.Spec, w State) []string {
 	return names
 }
 
-// Addresses are all addresses by which a guest is known, without prefix length.
-func Addresses(sp *spec.Spec, g *spec.Guest, rec records.Guest) []string {
-	list := slices.Clone(rec.Addresses)
-	if a, ok := GuestAddress(sp, g, nil); ok {
-		list = append(list, a.String())
-	}
-	return list
-}
+// CredentialsTimeout bounds the reading of a token or a kubeconfig.
+const CredentialsTimeout = 15 * time.Second

@@ -17,7 +17,7 @@ func TestAHistoryIsWrittenDownWhenItChangesAndNowAndThen(t *testing.T) {
 		return plan.History{{Signal: signal, Since: fleettest.Noon, Last: last, UUID: "u"}}
 	}
 	look := func(h plan.History, now time.Time) map[string]plan.History {
-		_, changed := tr.carryOn(func(map[string]plan.History) map[string]plan.History {
+		_, changed := tr.advance(func(map[string]plan.History) map[string]plan.History {
 			return map[string]plan.History{"k3s-1": h}
 		}, []string{"k3s-1"}, now)
 		return changed
@@ -43,7 +43,7 @@ func TestAHistoryIsWrittenDownWhenItChangesAndNowAndThen(t *testing.T) {
 		}
 	}
 	look(since(plan.SignalSilent, fleettest.Noon), fleettest.Noon.Add(2*time.Minute))
-	if _, changed := tr.carryOn(func(map[string]plan.History) map[string]plan.History { return nil }, nil, fleettest.Noon.Add(3*time.Minute)); len(changed) != 1 || len(tr.histories()) != 0 {
+	if _, changed := tr.advance(func(map[string]plan.History) map[string]plan.History { return nil }, nil, fleettest.Noon.Add(3*time.Minute)); len(changed) != 1 || len(tr.histories()) != 0 {
 		t.Errorf("one that the Spec dropped: wrote %v, tracked %v", changed, tr.histories())
 	}
 	look(since(plan.SignalSilent, fleettest.Noon), fleettest.Noon.Add(4*time.Minute))
@@ -58,15 +58,15 @@ func TestWhatAStoryTellsLast(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		story []store.StoryEntry
-		want  told
+		want  reported
 	}{
-		{"nothing", nil, told{}},
-		{"seen", []store.StoryEntry{seen("healthy"), {Kind: KindDone, Text: "x"}, seen("unwell/stopped")}, told{state: "unwell/stopped"}},
-		{"parked", []store.StoryEntry{seen("unwell/stopped"), parked}, told{state: "unwell/stopped", parked: true}},
-		{"parked and resumed", []store.StoryEntry{seen("unwell/stopped"), parked, resumed}, told{state: "unwell/stopped"}},
-		{"parked and well again", []store.StoryEntry{parked, seen("healthy")}, told{state: "healthy"}},
+		{"nothing", nil, reported{}},
+		{"seen", []store.StoryEntry{seen("healthy"), {Kind: KindDone, Text: "x"}, seen("unwell/stopped")}, reported{state: "unwell/stopped"}},
+		{"parked", []store.StoryEntry{seen("unwell/stopped"), parked}, reported{state: "unwell/stopped", parked: true}},
+		{"parked and resumed", []store.StoryEntry{seen("unwell/stopped"), parked, resumed}, reported{state: "unwell/stopped"}},
+		{"parked and well again", []store.StoryEntry{parked, seen("healthy")}, reported{state: "healthy"}},
 	} {
-		if got := toldBy(c.story); got != c.want {
+		if got := lastReported(c.story); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
 		}
 	}

@@ -1,7 +1,7 @@
-// Package gauges are the metrics of the controller, for Prometheus. Hosts, guests and the quorum are
-// told as the controller saw them last: a scrape asks no host. Steps are counted when they end.
+// Package gauges exports the controller's metrics to Prometheus. Hosts, guests and the quorum are reported as last
+// observed, so a scrape asks no host. Steps are counted when they end.
 //
-// Labels are names in the Spec, and words of a fixed list. Reasons and other texts are not in them.
+// Labels hold only names from the Spec and words from fixed lists, never reasons or other free text.
 package gauges
 
 import (
@@ -15,16 +15,16 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// Metrics are the metrics of one controller. Nil counts nothing.
+// Metrics are the metrics of one controller. A nil Metrics counts nothing.
 type Metrics struct {
 	steps *prometheus.HistogramVec
 	last  func() *controllerv1.StatusResponse
 }
 
-// buckets are seconds. A quick step takes a tenth, a boot a minute, and a large download an hour.
+// buckets are in seconds. A quick step takes 0.1 s, a boot a minute, and a large download an hour.
 var buckets = []float64{.1, .5, 1, 5, 15, 60, 300, 900, 3600}
 
-// New returns the metrics. last returns what the controller saw last. It must be quick.
+// New returns the metrics. last returns the latest observed status, and must be quick.
 func New(last func() *controllerv1.StatusResponse) *Metrics {
 	return &Metrics{last: last, steps: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "homelab_step_duration_seconds", Help: "How long the steps of runs took, by action and result.", Buckets: buckets,
@@ -73,43 +73,44 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	m.steps.Collect(out)
 	now := m.last()
-	tell := func(d *prometheus.Desc, v float64, labels ...string) {
+	emit := func(d *prometheus.Desc, v float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	for _, h := range now.GetHosts() {
-		each(h.GetState(), homelabv1.HostState_name, "HOST_STATE_", func(state string, v float64) { tell(hostState, v, h.GetName(), state) })
+		emitEnum(h.GetState(), homelabv1.HostState_name, "HOST_STATE_", func(state string, v float64) { emit(hostState, v, h.GetName(), state) })
 		if at := h.GetObservation().GetAt(); at != nil {
-			// By our clock: the host's may be off.
-			tell(hostSeen, float64(at.AsTime().UnixMilli()-h.GetClockOffsetMs())/1000, h.GetName())
+			// Convert the time to our clock, because the host's may be wrong.
+			emit(hostSeen, float64(at.AsTime().UnixMilli()-h.GetClockOffsetMs())/1000, h.GetName())
 		}
 	}
 	for _, g := range now.GetGuests() {
-		each(g.GetHealth(), controllerv1.Health_name, "HEALTH_", func(health string, v float64) { tell(guestHealth, v, g.GetName(), g.GetHost(), health) })
+		emitEnum(g.GetHealth(), controllerv1.Health_name, "HEALTH_", func(health string, v float64) { emit(guestHealth, v, g.GetName(), g.GetHost(), health) })
 	}
 	if c := now.GetCluster(); Answers(c) {
-		tell(margin, float64(c.GetMayFail()))
-		tell(voters, float64(c.GetVoters()))
+		emit(margin, float64(c.GetMayFail()))
+		emit(voters, float64(c.GetVoters()))
 	} else if Lost(c) {
-		tell(margin, -1) // nobody can count the members any more
+		emit(margin, -1) // without a quorum, etcd does not list its members
 	}
 	if now != nil {
-		tell(paused, truth(now.GetPaused() != ""))
+		emit(paused, boolValue(now.GetPaused() != ""))
 	}
 }
 
-// Answers says whether etcd listed its members.
+// Answers reports whether etcd listed its members.
 func Answers(c *controllerv1.ClusterStatus) bool { return fact.IsYes(c.GetEtcd()) && c.GetVoters() > 0 }
 
-// Lost says whether the cluster has lost its quorum. What is only not known is not lost.
+// Lost reports whether the cluster is known to have lost its quorum.
 func Lost(c *controllerv1.ClusterStatus) bool {
 	return c.GetLost() != "" || fact.IsNo(c.GetEtcd()) || Answers(c) && c.GetMayFail() < 0
 }
 
-// each tells all values of an enum but the first, which means nothing: 1 for the one that holds.
-func each[E enum](is E, names map[int32]string, prefix string, tell func(name string, v float64)) {
+// emitEnum calls emit for every value of an enum except UNSPECIFIED, with 1 for the present value and 0 for the
+// others.
+func emitEnum[E enum](is E, names map[int32]string, prefix string, emit func(name string, v float64)) {
 	for value := range names {
 		if value != 0 {
-			tell(human.Word(E(value), prefix), truth(is == E(value)))
+			emit(human.Word(E(value), prefix), boolValue(is == E(value)))
 		}
 	}
 }
@@ -119,7 +120,7 @@ type enum interface {
 	String() string
 }
 
-func truth(is bool) float64 {
+func boolValue(is bool) float64 {
 	if is {
 		return 1
 	}

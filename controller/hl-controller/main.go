@@ -1,5 +1,4 @@
-// Command hl-controller finds the agents of a fleet and carries out what a Spec
-// asks for.
+// Command hl-controller finds the agents of a fleet, and makes the hosts match a Spec.
 package main
 
 import (

@@ -25,7 +25,7 @@ type Config struct {
 	PasswordFile string `yaml:"passwordFile"`
 	// CA is a PEM file with which the broker's certificate is verified; the system's roots by default.
 	CA string `yaml:"ca"`
-	// DiscoveryPrefix is the one that is set in Home Assistant; homeassistant by default.
+	// DiscoveryPrefix must match the setting in Home Assistant. The default is homeassistant.
 	DiscoveryPrefix string `yaml:"discoveryPrefix"`
 }
 
@@ -50,7 +50,8 @@ func (c *Config) Check(f *config.File) {
 
 var defaultPorts = map[string]string{"mqtt": "1883", "mqtts": "8883"}
 
-// address is the broker with its port. No error quotes it, since it may contain a password.
+// address returns the broker's URL with its port. The errors never quote the URL, because it may contain a
+// password.
 func (c Config) address() (*url.URL, error) {
 	u, err := url.Parse(c.Broker)
 	switch {
@@ -70,7 +71,7 @@ func (c Config) options() (*mqtt.ClientOptions, error) {
 	}
 	const mqtt311 = 4 // without it, the library tries each refused login again as MQTT 3.1
 	o := mqtt.NewClientOptions().AddBroker(u.String()).SetUsername(c.Username).SetProtocolVersion(mqtt311).
-		SetAutoReconnect(false).SetConnectTimeout(patience).SetWriteTimeout(patience)
+		SetAutoReconnect(false).SetConnectTimeout(brokerTimeout).SetWriteTimeout(brokerTimeout)
 	if c.PasswordFile != "" {
 		text, err := textfile.Read(c.PasswordFile)
 		if err != nil {

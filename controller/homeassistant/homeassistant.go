@@ -1,9 +1,9 @@
 // Package homeassistant shows hosts, guests and the cluster in Home Assistant, through MQTT discovery.
 //
-// All messages are retained. The publisher subscribes to its own topics, and so knows what the broker has.
-// It sends what differs from the present state, and removes what is left of hosts and guests that are gone.
-// So nothing is stored here, and it does not matter which of broker, controller and Home Assistant restarts.
-// Nothing that arrives over MQTT changes the fleet.
+// All messages are retained. The publisher subscribes to its own topics to learn what the broker has. It sends the
+// differences to the present state, and removes the messages of hosts and guests that are gone. So it stores
+// nothing, and the broker, the controller and Home Assistant may each restart at any time. Nothing that arrives
+// over MQTT changes the fleet.
 package homeassistant
 
 import (
@@ -28,12 +28,13 @@ import (
 const (
 	online, offline = "online", "offline"
 	atLeastOnce     = 1
-	// patience is how long the broker may take to answer, and farewell how long when the controller ends.
-	patience = 10 * time.Second
-	farewell = time.Second
+	// brokerTimeout is how long the broker may take to answer. disconnectTimeout is the shorter wait when the
+	// controller stops.
+	brokerTimeout     = 10 * time.Second
+	disconnectTimeout = time.Second
 )
 
-// Publisher keeps a broker up to date. Nil does nothing.
+// Publisher keeps a broker up to date. A nil Publisher does nothing.
 type Publisher struct {
 	options *mqtt.ClientOptions
 	topics  topics
@@ -46,9 +47,9 @@ type Publisher struct {
 	retained map[string]string // what the broker has, by topic
 }
 
-// New returns a publisher, or nil when no broker is configured. status returns what the controller saw
-// last, and nil before it saw anything. The topics are derived from the key: two fleets with the same name
-// must not remove each other's messages.
+// New returns a publisher, or nil if no broker is configured. status returns the latest observed status, or nil
+// before the first. The topics are derived from the fleet's key, so that two fleets with the same name do not
+// remove each other's messages.
 func New(cfg Config, fleet string, key mark.Key, status func() *controllerv1.StatusResponse, log *slog.Logger) (*Publisher, error) {
 	if cfg.Broker == "" {
 		return nil, nil
@@ -61,7 +62,7 @@ func New(cfg Config, fleet string, key mark.Key, status func() *controllerv1.Sta
 	return &Publisher{options: options, topics: t, status: status, log: log, wake: make(chan struct{}, 1)}, nil
 }
 
-// Refresh has the present status published. It does not wait for the broker.
+// Refresh asks Run to publish the present status. It does not wait for the broker.
 func (p *Publisher) Refresh() {
 	if p == nil {
 		return
@@ -72,7 +73,7 @@ func (p *Publisher) Refresh() {
 	}
 }
 
-// Run publishes after each Refresh, until ctx ends. A broker that fails is tried again at the next one.
+// Run publishes after each Refresh, until ctx ends. After a failure, it connects again at the next Refresh.
 func (p *Publisher) Run(ctx context.Context) error {
 	if p == nil {
 		return nil
@@ -93,7 +94,7 @@ func (p *Publisher) Run(ctx context.Context) error {
 		}
 		if failing = err != nil; failing {
 			p.disconnect()
-			sleep.For(ctx, patience)
+			sleep.For(ctx, brokerTimeout)
 		}
 	}
 }
@@ -102,14 +103,15 @@ func (p *Publisher) Run(ctx context.Context) error {
 func (p *Publisher) Test(ctx context.Context) *controllerv1.NotificationResult {
 	result := &controllerv1.NotificationResult{Service: "mqtt"}
 	client := mqtt.NewClient(p.newOptions())
-	defer client.Disconnect(uint(farewell.Milliseconds()))
+	defer client.Disconnect(uint(disconnectTimeout.Milliseconds()))
 	if err := await(ctx, client.Connect()); err != nil {
 		result.Error = "mqtt: " + err.Error()
 	}
 	return result
 }
 
-// newOptions has a client id of its own. A broker ends the older of two connections with the same one.
+// newOptions returns the options with a new client id. A broker closes the older of two connections with the same
+// id.
 func (p *Publisher) newOptions() *mqtt.ClientOptions {
 	o := *p.options
 	return o.SetClientID("homelab" + rand.Text()[:12])
@@ -118,7 +120,7 @@ func (p *Publisher) newOptions() *mqtt.ClientOptions {
 func (p *Publisher) publish(ctx context.Context) error {
 	status := p.status()
 	if status == nil {
-		return nil // unknown is not empty: nothing is removed
+		return nil // an unknown status must not remove the retained messages
 	}
 	if p.client == nil || !p.client.IsConnectionOpen() {
 		if err := p.connect(ctx); err != nil {
@@ -134,7 +136,7 @@ func (p *Publisher) publish(ctx context.Context) error {
 	return nil
 }
 
-// differences are the messages after which the broker has want and nothing else.
+// differences returns the messages after which the broker retains exactly want.
 func (p *Publisher) differences(want []message) []message {
 	p.mu.Lock()
 	left := maps.Clone(p.retained)
@@ -173,25 +175,25 @@ func (p *Publisher) connect(ctx context.Context) error {
 	return await(ctx, p.client.SubscribeMultiple(ours, func(_ mqtt.Client, got mqtt.Message) {
 		m := message{got.Topic(), string(got.Payload())}
 		p.note(m)
-		// It may be of a guest that is gone, or the last will of another controller.
+		// The message may belong to a guest that is gone, or be the last will of another controller.
 		if got.Retained() || m.payload == offline {
 			p.Refresh()
 		}
 	}))
 }
 
-// disconnect says offline itself, since a broker drops the last will of a client that disconnects.
+// disconnect publishes offline first, because a broker drops the last will of a client that disconnects cleanly.
 func (p *Publisher) disconnect() {
 	if p.client == nil {
 		return
 	}
-	p.client.Publish(p.topics.availability(), atLeastOnce, true, offline).WaitTimeout(farewell)
-	p.client.Disconnect(uint(farewell.Milliseconds()))
+	p.client.Publish(p.topics.availability(), atLeastOnce, true, offline).WaitTimeout(disconnectTimeout)
+	p.client.Disconnect(uint(disconnectTimeout.Milliseconds()))
 	p.client = nil
 }
 
 func await(ctx context.Context, t mqtt.Token) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, errors.New("the broker does not answer"))
+	ctx, cancel := context.WithTimeoutCause(ctx, brokerTimeout, errors.New("the broker does not answer"))
 	defer cancel()
 	select {
 	case <-t.Done():

@@ -13,8 +13,8 @@ import (
 // topics names the topics of one fleet.
 type topics struct {
 	discovery string // Home Assistant's prefix
-	fleet     string // its name, for people
-	id        string // no other fleet has it
+	fleet     string // the fleet's name, for people
+	id        string // unique to the fleet
 }
 
 func (t topics) state(name string) string { return "homelab/" + t.id + "/" + name }
@@ -23,14 +23,14 @@ func (t topics) config(component, object string) string {
 	return t.discovery + "/" + component + "/" + t.id + "/" + object + "/config"
 }
 
-// availability is online while a controller is connected.
+// availability returns the topic that says online while a controller is connected.
 func (t topics) availability() string { return t.state("status") }
 
 // device is a host, a guest or the cluster. Its exported fields are its state, and the attributes of its
 // sensor.
 type device struct {
 	key, name, model string
-	parent           string // the key of the device that it runs on
+	parent           string // the key of the device that this device runs on
 
 	State   string `json:"state"`
 	Problem string `json:"problem"`
@@ -89,11 +89,11 @@ func clusterDevice(fleet string, c *controllerv1.ClusterStatus) device {
 	return d
 }
 
-// message is one that the broker retains. An empty payload removes it.
+// message is a retained message. An empty payload removes it from the broker.
 type message struct{ topic, payload string }
 
-// messages are all that the broker is to retain for a status. Hosts come before their guests, which
-// name them. The availability comes last, so that no old state is taken for a present one.
+// messages returns all retained messages for a status. Hosts come before their guests, which refer to them. The
+// availability comes last, so that Home Assistant does not take an old state for the present one.
 func (t topics) messages(s *controllerv1.StatusResponse) []message {
 	var all []message
 	for _, h := range s.GetHosts() {

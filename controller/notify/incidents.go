@@ -15,34 +15,35 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// settle is how long a host must have a problem, and how long anything must be well for its incident to be
-// over. An agent that restarts is back sooner. A cable that comes and goes is one incident, and so is a
-// host that only one of two controllers reaches.
+// settle is how long a host must have a problem before its incident begins, and how long any subject must be
+// healthy before its incident ends. A restarting agent is back sooner. A loose cable causes one incident, and so
+// does a host that only one of two controllers reaches.
 const settle = time.Minute
 
-// condition says how a subject is. What is not known neither begins an incident nor ends one.
+// condition is the health of a subject. An unknown condition neither begins nor ends an incident.
 type condition int
 
 const (
 	unknown condition = iota
-	well
-	ill
+	healthy
+	unhealthy
 )
 
-// subject is what can have one incident at a time: a host, a guest, the quorum, a certificate, runs.
+// subject is anything that can have one incident at a time: a host, a guest, the quorum, a certificate, or the
+// runs.
 type subject struct {
-	key    string
-	is     condition
-	since  time.Time // of an ill one; zero is now
-	urgent bool
-	// text says what is wrong, with the command that helps; over that it is well again.
-	text, over string
+	key       string
+	condition condition
+	since     time.Time // when the problem began; zero means now
+	urgent    bool
+	// text describes the problem, with the command that helps. resolved announces its end.
+	text, resolved string
 }
 
-// runs is the subject for runs that fail.
+// runs is the key of the subject for failed runs.
 const runs = "runs"
 
-// subjects are all subjects of a status. busy are the guests that a run works on.
+// subjects returns all subjects of a status. busy reports whether a run works on a guest.
 func subjects(s *controllerv1.StatusResponse, busy func(guest string) bool, now time.Time) []subject {
 	list := []subject{{key: runs}}
 	for _, h := range s.GetHosts() {
@@ -54,20 +55,20 @@ func subjects(s *controllerv1.StatusResponse, busy func(guest string) bool, now 
 	if c := s.GetCluster(); c != nil {
 		q := subject{
 			key: "quorum", urgent: true, text: "The k3s cluster has lost its quorum: nothing in it can change.\nSee its servers: hlctl k3s status",
-			over: "The k3s cluster has its quorum again",
+			resolved: "The k3s cluster has its quorum again",
 		}
 		switch {
 		case gauges.Lost(c):
-			q.is = ill
+			q.condition = unhealthy
 		case gauges.Answers(c):
-			q.is = well
+			q.condition = healthy
 		}
 		list = append(list, q)
 	}
 	for _, c := range s.GetEnding() {
 		who := c.GetRole() + "@" + c.GetName()
 		list = append(list, subject{
-			key: "certificate " + who, is: ill, over: "The certificate of " + who + " was renewed",
+			key: "certificate " + who, condition: unhealthy, resolved: "The certificate of " + who + " was renewed",
 			text: fmt.Sprintf("The certificate of %s expires on %s.\nSee: hlctl trust", who, c.GetNotAfter().AsTime().Local().Format(time.DateOnly)),
 		})
 	}
@@ -75,31 +76,31 @@ func subjects(s *controllerv1.StatusResponse, busy func(guest string) bool, now 
 }
 
 func hostSubject(h *homelabv1.HostStatus, now time.Time) subject {
-	s := subject{key: "host " + h.GetName(), over: "Host " + h.GetName() + " is back"}
+	s := subject{key: "host " + h.GetName(), resolved: "Host " + h.GetName() + " is back"}
 	problem := map[homelabv1.HostState]string{
 		homelabv1.HostState_HOST_STATE_SILENT:     "is silent",
 		homelabv1.HostState_HOST_STATE_AGENT_GONE: "answers, but its agent does not",
 		homelabv1.HostState_HOST_STATE_DEGRADED:   "does not work properly",
 	}[h.GetState()]
 	switch {
-	case h.GetDrained() != nil: // somebody works on it
+	case h.GetDrained() != nil: // somebody is working on the host
 	case h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE, h.GetState() == homelabv1.HostState_HOST_STATE_DISABLED:
-		s.is = well
+		s.condition = healthy
 	case problem != "" && now.Sub(h.GetSince().AsTime()) >= settle:
-		s.is, s.since = ill, h.GetSince().AsTime()
+		s.condition, s.since = unhealthy, h.GetSince().AsTime()
 		s.text = fmt.Sprintf("Host %s %s%s.\nSee: hlctl hosts", h.GetName(), problem, because(h.GetReason()))
 	}
 	return s
 }
 
 func guestSubject(g *controllerv1.GuestStatus, busy bool) subject {
-	s := subject{key: "guest " + g.GetName(), over: "Guest " + g.GetName() + " is well again"}
+	s := subject{key: "guest " + g.GetName(), resolved: "Guest " + g.GetName() + " is well again"}
 	switch {
 	case busy:
 	case g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY, g.GetHealth() == controllerv1.Health_HEALTH_STANDBY:
-		s.is = well
+		s.condition = healthy
 	case g.GetHealth() == controllerv1.Health_HEALTH_UNWELL:
-		s.is = ill
+		s.condition = unhealthy
 		if g.GetSince() != nil {
 			s.since = g.GetSince().AsTime()
 		}
@@ -108,7 +109,7 @@ func guestSubject(g *controllerv1.GuestStatus, busy bool) subject {
 	return s
 }
 
-// because adds a reason. What came from inside a guest stands after the first line, and is not told.
+// because formats the first line of a reason as a suffix. Later lines come from inside a guest, and are not sent.
 func because(reason string) string {
 	first, _, _ := strings.Cut(reason, "\n")
 	if first == "" {
@@ -117,19 +118,19 @@ func because(reason string) string {
 	return ": " + strings.TrimSuffix(first, ".")
 }
 
-// runSubject is how the last run ended. One that was interrupted, or never began its plan, says nothing.
+// runSubject returns the condition after a run. It is unknown if the run was interrupted, or never began its plan.
 func runSubject(r *controllerv1.RunRecord) subject {
-	s := subject{key: runs, over: fmt.Sprintf("Run %d succeeded", r.GetRun())}
+	s := subject{key: runs, resolved: fmt.Sprintf("Run %d succeeded", r.GetRun())}
 	sum := r.GetSummary()
 	switch {
 	case r.GetState() == store.StateInterrupted:
 	case r.GetState() == store.StateFailed && sum.GetFailed()+sum.GetSkipped()+sum.GetRefused() == 0:
 	case r.GetState() == store.StateFailed || sum.GetFailed() > 0:
-		s.is = ill
+		s.condition = unhealthy
 		s.text = fmt.Sprintf("Run %d by %s failed: %d done, %d failed, %d skipped.\nSee: hlctl runs show %d",
 			r.GetRun(), r.GetBy(), sum.GetDone(), sum.GetFailed(), sum.GetSkipped(), r.GetRun())
 	default:
-		s.is = well
+		s.condition = healthy
 	}
 	return s
 }
@@ -139,11 +140,11 @@ type change struct {
 	key  string
 	now  store.Incident
 	ends bool
-	text string // for people; empty when nobody need know
+	text string // the notification; empty for none
 }
 
-// compare returns which incidents begin, change and end between what is open and what is seen now. With
-// all, now has every subject there is, so the incident of one that is missing is over.
+// compare returns the incidents that begin, change or end, given the open incidents and the present subjects. With
+// all, now is complete, so the incident of a missing subject ends.
 func compare(open map[string]store.Incident, now []subject, all bool, at time.Time) []change {
 	var changes []change
 	seen := make(map[string]bool)
@@ -156,22 +157,22 @@ func compare(open map[string]store.Incident, now []subject, all bool, at time.Ti
 		was, is := open[s.key]
 		next := was
 		switch {
-		case s.is == ill && !is:
+		case s.condition == unhealthy && !is:
 			next = store.Incident{Since: s.since, Urgent: s.urgent}
 			if next.Since.IsZero() {
 				next.Since = at
 			}
 			changes = append(changes, change{key: s.key, now: next, text: s.text})
-		case s.is == ill && !was.Resolved.IsZero():
+		case s.condition == unhealthy && !was.Resolved.IsZero():
 			next.Resolved = time.Time{}
 			changes = append(changes, change{key: s.key, now: next})
-		case s.is == well && is && s.key == runs: // the next run may be far
-			ends(s.key, s.over, at)
-		case s.is == well && is && was.Resolved.IsZero():
+		case s.condition == healthy && is && s.key == runs: // do not wait to settle: the next run may be far off
+			ends(s.key, s.resolved, at)
+		case s.condition == healthy && is && was.Resolved.IsZero():
 			next.Resolved = at
 			changes = append(changes, change{key: s.key, now: next})
-		case s.is == well && is && at.Sub(was.Resolved) >= settle:
-			ends(s.key, s.over, was.Resolved)
+		case s.condition == healthy && is && at.Sub(was.Resolved) >= settle:
+			ends(s.key, s.resolved, was.Resolved)
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(open)) {
@@ -188,7 +189,7 @@ func compare(open map[string]store.Incident, now []subject, all bool, at time.Ti
 	return changes
 }
 
-// rank puts first what matters most.
+// rank sorts urgent changes first.
 func rank(c change) int {
 	if c.now.Urgent {
 		return 0

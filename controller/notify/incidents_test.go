@@ -149,8 +149,8 @@ func TestQuietHours(t *testing.T) {
 	} {
 		q, err := parseQuiet(c.text)
 		at, _ := time.Parse("15:04", c.at)
-		if err != nil || q.holds(at) != c.quiet {
-			t.Errorf("%q at %s: %v, %v", c.text, c.at, q.holds(at), err)
+		if err != nil || q.contains(at) != c.quiet {
+			t.Errorf("%q at %s: %v, %v", c.text, c.at, q.contains(at), err)
 		}
 	}
 	for _, text := range []string{"22:00", "22-7", "25:00-07:00", "07:00-07:00", "at night"} {

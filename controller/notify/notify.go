@@ -1,10 +1,9 @@
-// Package notify tells people of incidents: a host or guest that has a problem, a lost quorum, a
-// certificate that nobody renewed, a run that failed. Each incident gives one notification, and one
-// when it is over, also if a controller restarts or several watch: the store remembers what is open.
+// Package notify notifies people of incidents: an unhealthy host or guest, a lost quorum, a certificate that was
+// not renewed, a failed run. Each incident causes one notification when it begins and one when it ends. The store
+// holds the open incidents, so this holds across restarts and with several controllers.
 //
-// What could not be sent stays in the store and is sent later. The package has no clock of its own. It works
-// when the controller has looked at its hosts, and when a run ends. Which services there are is for
-// the library shoutrrr to say.
+// A notice that cannot be sent stays in the store for a later attempt. The package has no timer: it works after the
+// controller has observed its hosts, and when a run ends. The library shoutrrr provides the services.
 package notify
 
 import (
@@ -20,45 +19,45 @@ import (
 )
 
 const (
-	// claim is how long nobody else sends to a service that one controller sends to.
-	claim = 2 * time.Minute
-	// retry is how long a service is left alone that did not take a notice.
-	retry = time.Minute
-	// stale is how old a notice gets that cannot be sent, and most how many are kept.
-	stale = 7 * 24 * time.Hour
-	most  = 200
-	// certificatesEvery is how often expiring certificates are looked for.
+	// claimTime is how long a controller reserves a service while it sends to it.
+	claimTime = 2 * time.Minute
+	// retryDelay is the pause after a service refused a notice.
+	retryDelay = time.Minute
+	// maxAge and maxQueued bound the unsent notices.
+	maxAge    = 7 * 24 * time.Hour
+	maxQueued = 200
+	// certificatesEvery is how often the notifier checks for expiring certificates.
 	certificatesEvery = time.Hour
 )
 
-// Notices is the part of the store that is needed.
+// Notices is the table of the store that holds incidents and unsent notices.
 type Notices interface {
 	// Change changes the notices and returns them. It can call change several times.
 	Change(ctx context.Context, change func(*store.Notices)) (store.Notices, error)
 }
 
-// Notifier notifies people. Nil notifies nobody.
+// Notifier sends notifications. A nil Notifier sends none.
 type Notifier struct {
-	// Fleet stands before each text.
+	// Fleet is the prefix of each text.
 	Fleet string
 	Log   *slog.Logger
 	Now   func() time.Time
-	// Go runs a function beside the caller, until the controller ends.
+	// Go runs a function in the background. Its context ends with the controller.
 	Go func(func(context.Context))
 	// Ending returns the certificates that should have been renewed by now.
 	Ending func(context.Context) ([]*controllerv1.CertificateStatus, error)
 
 	services []service
-	quiet    quiet
+	quiet    quietHours
 	sending  atomic.Bool
 
-	mu     sync.Mutex
-	last   *store.Notices // as they were in the store; nil before the first look
-	ending []*controllerv1.CertificateStatus
-	asked  time.Time // for ending
+	mu         sync.Mutex
+	last       *store.Notices // as last read from the store; nil before the first update
+	ending     []*controllerv1.CertificateStatus
+	endingRead time.Time // when ending was read
 }
 
-// New returns a notifier, or nil when nobody is to be notified. Its fields are the caller's to set.
+// New returns a notifier, or nil if no service is configured. The caller must set the exported fields.
 func New(cfg Config) (*Notifier, error) {
 	if !cfg.On() {
 		return nil, nil
@@ -71,30 +70,30 @@ func New(cfg Config) (*Notifier, error) {
 	return &Notifier{services: services, quiet: q}, err
 }
 
-// Looked compares what was seen with the open incidents. busy says whether a run works on a guest.
+// Looked compares an observed status with the open incidents. busy reports whether a run works on a guest.
 func (n *Notifier) Looked(ctx context.Context, st Notices, s *controllerv1.StatusResponse, busy func(guest string) bool) {
 	now := n.Now()
-	if now.Sub(n.asked) >= certificatesEvery {
+	if now.Sub(n.endingRead) >= certificatesEvery {
 		ending, err := n.Ending(ctx)
 		if err != nil {
 			n.Log.Warn("notifications", "error", err)
 			return
 		}
-		n.ending, n.asked = ending, now
+		n.ending, n.endingRead = ending, now
 	}
 	s.Ending = n.ending
 	n.update(ctx, st, subjects(s, busy, now), true)
 }
 
-// RunEnded tells of a run that failed, and of the next one that did not.
+// RunEnded reports a failed run, and the next run that succeeds.
 func (n *Notifier) RunEnded(ctx context.Context, st Notices, r *controllerv1.RunRecord) {
 	if n != nil {
 		n.update(ctx, st, []subject{runSubject(r)}, false)
 	}
 }
 
-// update remembers which incidents begin and end, and sends what is due. It asks the store only when
-// there is something to do.
+// update stores the incidents that begin and end, and sends the notices that are due. It uses the store only if
+// something has changed.
 func (n *Notifier) update(ctx context.Context, st Notices, now []subject, all bool) {
 	at := n.Now()
 	n.mu.Lock()
@@ -115,7 +114,7 @@ func (n *Notifier) update(ctx context.Context, st Notices, now []subject, all bo
 	}
 }
 
-// apply notes the changes, with a notice for each service.
+// apply records the changes, and queues a notice for each service.
 func (n *Notifier) apply(s *store.Notices, changes []change, at time.Time) {
 	for _, c := range changes {
 		if s.Open[c.key] = c.now; c.ends {
@@ -129,37 +128,38 @@ func (n *Notifier) apply(s *store.Notices, changes []change, at time.Time) {
 			s.Queue = append(s.Queue, store.Notice{ID: s.Last, To: to.id, Text: c.text, Urgent: c.now.Urgent, At: at})
 		}
 	}
-	s.Queue = slices.DeleteFunc(s.Queue, func(q store.Notice) bool { return at.Sub(q.At) > stale })
-	s.Queue = s.Queue[max(0, len(s.Queue)-most):]
+	s.Queue = slices.DeleteFunc(s.Queue, func(q store.Notice) bool { return at.Sub(q.At) > maxAge })
+	s.Queue = s.Queue[max(0, len(s.Queue)-maxQueued):]
 }
 
-// due are the notices that can be sent now to our services.
+// due returns the notices that can be sent to our services now.
 func (n *Notifier) due(s store.Notices, at time.Time) []store.Notice {
 	var list []store.Notice
 	for _, q := range s.Queue {
 		ours := slices.ContainsFunc(n.services, func(to service) bool { return to.id == q.To })
-		if ours && !at.Before(s.BlockedUntil[q.To]) && (q.Urgent || !n.quiet.holds(at)) {
+		if ours && !at.Before(s.BlockedUntil[q.To]) && (q.Urgent || !n.quiet.contains(at)) {
 			list = append(list, q)
 		}
 	}
 	return list
 }
 
-// deliver sends what is due. Other controllers leave these services alone meanwhile.
+// deliver sends the notices that are due. It reserves their services, so that other controllers do not send to them
+// meanwhile.
 func (n *Notifier) deliver(ctx context.Context, st Notices) {
 	var mine []store.Notice
 	if !n.change(ctx, st, func(s *store.Notices) {
 		mine = n.due(*s, n.Now())
 		for _, q := range mine {
-			s.BlockedUntil[q.To] = n.Now().Add(claim)
+			s.BlockedUntil[q.To] = n.Now().Add(claimTime)
 		}
 	}) || len(mine) == 0 {
 		return
 	}
-	sent, failed, until := make(map[int64]bool), make(map[string]bool), n.Now().Add(claim/2)
+	sent, failed, until := make(map[int64]bool), make(map[string]bool), n.Now().Add(claimTime/2)
 	for _, q := range mine {
 		if failed[q.To] || ctx.Err() != nil || n.Now().After(until) {
-			continue // it is sent after the next look
+			continue // the next update sends this notice
 		}
 		to := n.services[slices.IndexFunc(n.services, func(s service) bool { return s.id == q.To })]
 		if err := n.send(ctx, to, q.Text); err != nil {
@@ -173,7 +173,7 @@ func (n *Notifier) deliver(ctx context.Context, st Notices) {
 		s.Queue = slices.DeleteFunc(s.Queue, func(q store.Notice) bool { return sent[q.ID] })
 		for _, q := range mine {
 			if delete(s.BlockedUntil, q.To); failed[q.To] {
-				s.BlockedUntil[q.To] = n.Now().Add(retry)
+				s.BlockedUntil[q.To] = n.Now().Add(retryDelay)
 			}
 		}
 	})
@@ -191,7 +191,7 @@ func (n *Notifier) change(ctx context.Context, st Notices, change func(*store.No
 	return true
 }
 
-// send sends one text, or gives up when ctx ends: the library cannot be interrupted.
+// send sends one text. The library cannot be interrupted, so send abandons it when ctx ends.
 func (n *Notifier) send(ctx context.Context, to service, text string) error {
 	done := make(chan error, 1)
 	go func() { done <- to.send(n.Fleet + ": " + text) }()
@@ -203,7 +203,7 @@ func (n *Notifier) send(ctx context.Context, to service, text string) error {
 	}
 }
 
-// Test sends a message to each service now, and returns how that went: the service, and why it failed.
+// Test sends a test message to each service, and returns the results.
 func (n *Notifier) Test(ctx context.Context) []*controllerv1.NotificationResult {
 	results := make([]*controllerv1.NotificationResult, len(n.services))
 	var all sync.WaitGroup

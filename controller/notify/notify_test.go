@@ -183,8 +183,8 @@ func TestWhatCouldNotBeSentIsSentLaterOnceAndInOrder(t *testing.T) {
 	r.setDown(false)
 	n.look(t, time.Second, ok)
 	took(t, r) // it was asked a moment ago
-	n.look(t, retry, ok)
-	n.look(t, retry, ok)
+	n.look(t, retryDelay, ok)
+	n.look(t, retryDelay, ok)
 	took(t, r, began, "home: Guest k3s-2 is well again, after 10 s")
 }
 

@@ -1,7 +1,7 @@
-// Package portal serves the web pages of internal/web to browsers in the network, if the controller's
-// configuration says so. A browser gets in with a link that an admin made, which works once, and then
-// has a session with a role until it expires or is revoked. Its calls go through the same table of
-// roles and the same audit log as those of hlctl.
+// Package portal serves the dashboard of internal/web to browsers on the network, if the controller's configuration
+// enables that. An admin creates a link that works once. The browser that opens it gets a session with a role,
+// until the session expires or is revoked. Its calls pass the same table of roles and the same audit log as those
+// of hlctl.
 package portal
 
 import (
@@ -32,10 +32,10 @@ import (
 )
 
 const (
-	// checkEvery is how soon open pages end when their session is revoked through another controller.
+	// checkEvery is how soon open pages close after their session is revoked through another controller.
 	checkEvery = 5 * time.Second
-	// listenAgain is the time between attempts to listen, when the address is not there (yet).
-	listenAgain = 10 * time.Second
+	// listenRetry is the delay between attempts to listen, for example on an address that is not configured yet.
+	listenRetry = 10 * time.Second
 )
 
 // Config is the section web of the controller's configuration.
@@ -78,22 +78,22 @@ type Portal struct {
 	open map[string]*site // by the id of the session
 }
 
-// site are the pages of one session.
+// site serves the pages of one session.
 type site struct {
 	http.Handler
 	end func()
 }
 
-// New prepares the portal.
+// New returns a portal. Call Use next.
 func New(cfg Config, creds *rpc.Credentials, now func() time.Time, log *slog.Logger) *Portal {
 	return &Portal{cfg: cfg, creds: creds, now: now, log: log, open: map[string]*site{}}
 }
 
-// Use gives it the store, before any call.
+// Use sets the table of sessions. It must precede all other calls.
 func (p *Portal) Use(table store.SessionTable) { p.table = table }
 
-// Serve serves the pages until ctx ends. calls is the configuration of their calls, and register adds
-// the controller's service.
+// Serve serves the pages until ctx ends. calls configures the in-process server that the pages call, and register
+// adds the controller's service to it.
 func (p *Portal) Serve(ctx context.Context, calls rpc.ServerConfig, register func(grpc.ServiceRegistrar)) error {
 	if p.cfg.Address == "" {
 		return nil
@@ -101,13 +101,13 @@ func (p *Portal) Serve(ctx context.Context, calls rpc.ServerConfig, register fun
 	p.calls = rpc.NewInside(calls, register)
 	defer p.calls.Close()
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return p.check(ctx) })
+	g.Go(func() error { return p.closeEnded(ctx) })
 	g.Go(func() error {
 		for ctx.Err() == nil {
 			if err := p.listen(ctx); err != nil && ctx.Err() == nil {
 				// Hosts and guests do not depend on the pages.
 				p.log.Error("web pages are not served", "address", p.cfg.Address, "error", err)
-				sleep.For(ctx, listenAgain)
+				sleep.For(ctx, listenRetry)
 			}
 		}
 		return nil
@@ -182,8 +182,9 @@ func (p *Portal) siteOf(s store.Session) (http.Handler, error) {
 	return open, nil
 }
 
-// check ends the pages of sessions that have expired, or were revoked through another controller.
-func (p *Portal) check(ctx context.Context) error {
+// closeEnded closes the pages of sessions that have expired, or were revoked through another controller, until ctx
+// ends.
+func (p *Portal) closeEnded(ctx context.Context) error {
 	defer func() {
 		for _, id := range p.ids() {
 			p.end(id)
@@ -210,7 +211,7 @@ func (p *Portal) ids() []string {
 	return ids
 }
 
-// end ends the pages of a session: open ones, and runs that they started begin no new step.
+// end closes the open pages of a session. The runs that they started begin no new step.
 func (p *Portal) end(id string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -22,17 +22,17 @@ import (
 )
 
 const (
-	// linkLife is how long a link can be opened, sessionLife how long the browser then has access.
+	// linkLife is how long a link can be opened. sessionLife is how long the browser then has access.
 	linkLife    = 15 * time.Minute
 	sessionLife = 90 * 24 * time.Hour
-	// maxSessions limits the sessions that there are at once, and maxName their names.
+	// maxSessions bounds the number of sessions, and maxName the length of their names.
 	maxSessions = 1000
 	maxName     = 40
 
 	cookieName = "__Host-homelab"
 )
 
-// CreateSession makes a link for one browser.
+// CreateSession creates a link for one browser.
 func (p *Portal) CreateSession(ctx context.Context, req *controllerv1.CreateSessionRequest) (*controllerv1.CreateSessionResponse, error) {
 	by, err := rpc.PeerIdentity(ctx)
 	switch {
@@ -61,7 +61,7 @@ func (p *Portal) CreateSession(ctx context.Context, req *controllerv1.CreateSess
 	return &controllerv1.CreateSessionResponse{Url: p.url() + "/invitation?token=" + s.ID + "." + secret, Status: sessionStatus(s)}, nil
 }
 
-// ListSessions lists the browsers that have access, and open links.
+// ListSessions lists the browsers that have access, and the unused links.
 func (p *Portal) ListSessions(ctx context.Context, _ *controllerv1.ListSessionsRequest) (*controllerv1.ListSessionsResponse, error) {
 	all, err := p.sessions(ctx)
 	if err != nil {
@@ -112,8 +112,8 @@ func sessionStatus(s store.Session) *controllerv1.SessionStatus {
 	return status
 }
 
-// find returns the session that a link or a cookie stands for: ID.SECRET. A link is no cookie, and the
-// other way round.
+// find returns the session for the ID.SECRET of a cookie (opened) or of a link. A link's secret does not work as a
+// cookie, nor the reverse.
 func (p *Portal) find(ctx context.Context, text string, opened bool) (store.Session, error) {
 	id, secret, _ := strings.Cut(text, ".")
 	denied := errdefs.Errorf(errdefs.ErrDenied, "This link or session is not valid any more.")
@@ -162,8 +162,8 @@ func refusal(text string) http.Handler {
 	})
 }
 
-// invitation shows what a link is for, and opens the session when the person agrees. Only then the
-// link is used up: messengers open links by themselves to show a preview.
+// invitation shows what a link grants, and opens the session when the person agrees. A GET does not use up the
+// link, because messengers fetch links to show a preview.
 func (p *Portal) invitation(w http.ResponseWriter, r *http.Request) {
 	token := r.URL.Query().Get("token")
 	s, err := p.find(r.Context(), token, false)

@@ -14,22 +14,21 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// keepAuditEntries is how many entries of the audit are kept. A number and not an age: a
-// clock that is wrong for a moment would take everything.
+// keepAuditEntries is how many entries the audit log keeps. It is a count, not an age, because a clock that is
+// briefly wrong would expire all entries.
 const keepAuditEntries = 10_000
 
-// The results of an audited call beside the kinds of errors.
+// Results of an audited call. A failed call has the kind of its error as its result.
 const (
 	ResultRunning     = "running"
 	ResultOK          = "ok"
 	ResultInterrupted = "interrupted"
 )
 
-// AuditEntry is one entry of the audit: one call that changes something or reveals a
-// secret, or several that were denied.
+// AuditEntry records one call that changes something or reveals a secret, or several denied calls.
 type AuditEntry struct {
 	Time time.Time `json:"time"`
-	// Ended is the zero time while it runs and when it is not known.
+	// Ended is zero while the call runs, and if the end is unknown.
 	Ended      time.Time `json:"ended"`
 	Who        string    `json:"who"`
 	Method     string    `json:"method"`
@@ -43,8 +42,8 @@ type AuditEntry struct {
 
 const (
 	trailPrefix = "trail/"
-	// openPrefix has an entry for each act that runs, so that those of a controller
-	// that was killed are found without reading them all.
+	// openPrefix indexes the running calls, so that a restarted controller finds its own without reading the whole
+	// log.
 	openPrefix = "trail-open/"
 )
 
@@ -57,8 +56,8 @@ type AuditTable struct {
 	mu sync.Mutex // keeps the entries of one process from racing for a number
 }
 
-// Append adds an entry to the audit and gives its number; the oldest go. One that
-// runs is to be ended by EndAct.
+// Append adds an entry, drops the oldest entries, and returns the entry's number. The caller must End an entry with
+// ResultRunning.
 func (t *AuditTable) Append(ctx context.Context, a AuditEntry) (int64, error) {
 	a.Controller = t.db.controller
 	data, err := json.Marshal(a)
@@ -74,7 +73,7 @@ func (t *AuditTable) Append(ctx context.Context, a AuditEntry) (int64, error) {
 		}
 		n := int64(1)
 		if len(last) > 0 {
-			before, err := numberOf(last[0].key)
+			before, err := keyNumber(last[0].key)
 			if err != nil {
 				return 0, err
 			}
@@ -101,7 +100,7 @@ func (t *AuditTable) Append(ctx context.Context, a AuditEntry) (int64, error) {
 	return 0, errdefs.Errorf(errdefs.ErrBusy, "store: other controllers keep writing the audit log")
 }
 
-// End writes how an act ended. One that was dropped meanwhile stays so.
+// End replaces a running entry with its outcome. It does nothing if the entry has been dropped.
 func (t *AuditTable) End(ctx context.Context, n int64, a AuditEntry) error {
 	a.Controller = t.db.controller
 	data, err := json.Marshal(a)
@@ -113,14 +112,14 @@ func (t *AuditTable) End(ctx context.Context, n int64, a AuditEntry) error {
 	return err
 }
 
-// MarkInterrupted marks what earlier lives of this controller left running.
+// MarkInterrupted ends the entries that an earlier process of this controller left running.
 func (t *AuditTable) MarkInterrupted(ctx context.Context) error {
 	open, _, err := t.db.list(ctx, openPrefix)
 	if err != nil {
 		return err
 	}
 	for _, v := range open {
-		n, err := numberOf(v.key)
+		n, err := keyNumber(v.key)
 		if err != nil {
 			return err
 		}
@@ -145,8 +144,8 @@ func (t *AuditTable) MarkInterrupted(ctx context.Context) error {
 	return nil
 }
 
-// Latest are the latest entries of the audit, latest first: at most limit, since a
-// time, and by somebody (a name, or role@name) where these are given.
+// Latest returns at most limit entries, newest first. If set, since and by (a name, or role@name) filter the
+// entries.
 func (t *AuditTable) Latest(ctx context.Context, limit int, since time.Time, by string) ([]AuditEntry, error) {
 	values, _, err := t.db.list(ctx, trailPrefix, clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend))
 	if err != nil {
@@ -162,7 +161,7 @@ func (t *AuditTable) Latest(ctx context.Context, limit int, since time.Time, by 
 			return nil, fmt.Errorf("store: %s: %w", v.key, err)
 		}
 		_, name, _ := strings.Cut(a.Who, "@")
-		// Not the first that is older ends it: controllers' clocks differ.
+		// An entry before since does not end the search, because the controllers' clocks differ.
 		if a.Time.Before(since) || by != "" && by != a.Who && by != name {
 			continue
 		}
@@ -171,8 +170,8 @@ func (t *AuditTable) Latest(ctx context.Context, limit int, since time.Time, by 
 	return acts, nil
 }
 
-// numberOf reads the number at a key's end.
-func numberOf(key string) (int64, error) {
+// keyNumber parses the number at the end of a key.
+func keyNumber(key string) (int64, error) {
 	n, err := strconv.ParseInt(key[strings.LastIndexByte(key, '/')+1:], 10, 64)
 	if err != nil {
 		return 0, fmt.Errorf("store: %s: %w", key, err)

@@ -10,29 +10,27 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Certificate is what is remembered of a certificate.
+// Certificate is the record of an issued certificate.
 type Certificate struct {
-	// Serial is in hex; Name and Role are the holder's.
+	// Serial is in hex. Name and Role identify the holder.
 	Serial string `json:"serial"`
 	Name   string `json:"name"`
 	Role   string `json:"role"`
-	// Issuer is the name of the CA that signed it.
-	Issuer string `json:"issuer"`
-	// NotBefore and NotAfter are its times.
+	// Issuer is the name of the signing CA.
+	Issuer    string    `json:"issuer"`
 	NotBefore time.Time `json:"notBefore"`
 	NotAfter  time.Time `json:"notAfter"`
-	// How it came to be known, for people.
+	// How tells people how the controller learned of the certificate.
 	How string `json:"how"`
-	// Roots are those that it was seen to be below, or was given to be, by their hashes;
-	// none when that was not looked at.
+	// Roots are the hashes of the roots that the certificate is known to chain to. It is empty if that was not
+	// checked.
 	Roots []string `json:"roots,omitempty"`
 }
 
 // CertificateTable holds a record for each known certificate.
 type CertificateTable struct{ db *db }
 
-// Put remembers a certificate. Of one that is remembered already nothing changes
-// but that it is below more roots.
+// Put stores a certificate. If the certificate is stored already, Put only adds to its roots.
 func (t CertificateTable) Put(ctx context.Context, i Certificate) error {
 	key := issuedPrefix + i.Serial
 	for range 3 {
@@ -60,16 +58,16 @@ func (t CertificateTable) Put(ctx context.Context, i Certificate) error {
 			return err
 		}
 	}
-	return nil // others know it too
+	return nil // other controllers are storing the same certificate
 }
 
-// Forget forgets a certificate.
+// Forget removes the record of a certificate.
 func (t CertificateTable) Forget(ctx context.Context, serial string) error {
 	_, err := t.db.commit(ctx, "forget a certificate", nil, deleteOp(t.db.key(issuedPrefix+serial)))
 	return err
 }
 
-// All are all certificates that are remembered.
+// All returns the records of all certificates.
 func (t CertificateTable) All(ctx context.Context) ([]Certificate, error) {
 	return listJSON[Certificate](ctx, t.db, issuedPrefix)
 }

@@ -10,7 +10,7 @@ import (
 // ClusterTable holds the record that identifies the k3s cluster.
 type ClusterTable struct{ db *db }
 
-// Get is what is remembered of the k3s cluster; nil when there is none.
+// Get returns the record, or nil if there is no cluster.
 func (t ClusterTable) Get(ctx context.Context) (*homelabv1.ClusterRecord, error) {
 	v, err := t.db.get(ctx, "cluster")
 	if err != nil || v.rev == 0 {
@@ -23,13 +23,13 @@ func (t ClusterTable) Get(ctx context.Context) (*homelabv1.ClusterRecord, error)
 	return record, nil
 }
 
-// Put remembers the cluster.
+// Put stores the record.
 func (t ClusterTable) Put(ctx context.Context, lock *Lock, record *homelabv1.ClusterRecord) error {
 	return t.db.putMessage(ctx, lock, "cluster", record)
 }
 
-// Forget forgets the cluster, and that these guests were members of it. What is known of the next one
-// takes its place; nil for nothing.
+// Forget replaces the record with next, or removes it if next is nil. It also records that the guests are no longer
+// members.
 func (t ClusterTable) Forget(ctx context.Context, lock *Lock, guests []string, next *homelabv1.ClusterRecord) error {
 	known, err := GuestTable{t.db}.All(ctx)
 	if err != nil {

@@ -15,8 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// callTimeout bounds one call to etcd. A store that does not answer must end
-// a run in bounded time.
+// callTimeout bounds one call to etcd, so that a run ends when the store does not answer.
 const callTimeout = 5 * time.Second
 
 // db is the connection to etcd that all tables share. It keeps their keys below the fleet's prefix.
@@ -36,7 +35,7 @@ func (d *db) close() {
 	}
 }
 
-// value is one key's content; rev is 0 when there is none.
+// value is the content of one key. rev is 0 if the key does not exist.
 type value struct {
 	key     string
 	data    []byte
@@ -59,8 +58,7 @@ func (d *db) get(ctx context.Context, name string) (value, error) {
 	return value{key: name, data: resp.Kvs[0].Value, rev: resp.Kvs[0].ModRevision, readRev: resp.Header.Revision}, nil
 }
 
-// list reads all keys that begin with name, in their order, names without the
-// store's prefix.
+// list returns all keys that begin with name, in order and without the fleet's prefix, and the store's revision.
 func (d *db) list(ctx context.Context, name string, opts ...clientv3.OpOption) ([]value, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -90,7 +88,7 @@ func (d *db) between(ctx context.Context, first, end string) ([]value, error) {
 	return d.values(resp), nil
 }
 
-// commit does all of then when every condition of cmps holds; ok says whether.
+// commit runs the operations in one transaction if all conditions hold, and reports whether they held.
 func (d *db) commit(ctx context.Context, what string, cmps []clientv3.Cmp, then ...clientv3.Op) (ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -101,7 +99,7 @@ func (d *db) commit(ctx context.Context, what string, cmps []clientv3.Cmp, then 
 	return resp.Succeeded, nil
 }
 
-// unchanged is the condition that v is still as it was read.
+// unchanged returns the condition that v has not changed since it was read.
 func (d *db) unchanged(v value) clientv3.Cmp {
 	return clientv3.Compare(clientv3.ModRevision(d.key(v.key)), "=", v.rev)
 }
@@ -115,10 +113,10 @@ func (d *db) putMessage(ctx context.Context, lock *Lock, name string, m proto.Me
 	if err != nil {
 		return err
 	}
-	return d.putHeld(ctx, lock, name, data)
+	return d.putLocked(ctx, lock, name, data)
 }
 
-func (d *db) putHeld(ctx context.Context, lock *Lock, name string, data []byte) error {
+func (d *db) putLocked(ctx context.Context, lock *Lock, name string, data []byte) error {
 	ok, err := d.commit(ctx, "write "+name, lock.guard(), d.put(name, data))
 	if err == nil && !ok {
 		err = ErrLockLost
@@ -146,8 +144,7 @@ func marshal(m proto.Message) ([]byte, error) {
 	return data, nil
 }
 
-// unmarshal passes over fields that a newer controller wrote: an older one must
-// still start.
+// unmarshal ignores fields that a newer controller wrote, so that an older controller can still start.
 func unmarshal(data []byte, m proto.Message) error {
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, m); err != nil {
 		return fmt.Errorf("store: %w", err)

@@ -20,8 +20,8 @@ import (
 // large log after a crash takes longer.
 const embedStart = 30 * time.Second
 
-// embed starts a single etcd member in this process. It listens nowhere: the
-// client speaks to it by function calls, so nobody else gets in.
+// embed starts a single etcd member in this process. The member opens no port: the client reaches it by function
+// calls.
 func (d *db) embed(ctx context.Context, cfg Config) error {
 	if cfg.Dir == "" {
 		return errdefs.Errorf(errdefs.ErrInvalid, "store: neither a folder nor endpoints are configured")
@@ -43,8 +43,7 @@ func (d *db) embed(ctx context.Context, cfg Config) error {
 		server.Close()
 		unlock()
 	}
-	// Nobody but this process can hold a lock in here, so one that is there was
-	// left by an earlier life that was killed.
+	// Only this process can use the embedded etcd, so any lock in it was left by a process that was killed.
 	if _, err := d.commit(ctx, "free the lock", nil, deleteOp(d.key(lockKey))); err != nil {
 		d.close()
 		return err
@@ -61,8 +60,8 @@ func startEtcd(ctx context.Context, dir string, noSync bool) (*embed.Etcd, error
 	c.ListenPeerUrls, c.ListenClientUrls = nil, nil
 	c.AdvertisePeerUrls, c.AdvertiseClientUrls = []url.URL{nowhere}, []url.URL{nowhere}
 	c.InitialCluster = c.InitialClusterFromName(c.Name)
-	// Each tick wakes the process, and a single member needs none: elect makes it the leader. What
-	// is not in the database yet is in the log.
+	// Each tick wakes the process, and a single member needs no ticks, because elect makes it the leader. Rare
+	// batches are safe: the raft log has every write that the database lacks.
 	c.TickMs, c.ElectionMs = 1000, 5000
 	c.BackendBatchInterval = 5 * time.Second
 	c.AutoCompactionMode, c.AutoCompactionRetention = embed.CompactorModePeriodic, "1h"
@@ -89,8 +88,7 @@ func startEtcd(ctx context.Context, dir string, noSync bool) (*embed.Etcd, error
 	return nil, fmt.Errorf("store: start etcd in %s: %w", dir, err)
 }
 
-// lockDir keeps a second process out. etcd itself would wait without end for
-// its database's lock.
+// lockDir keeps a second process out of the folder. etcd itself would wait forever for the lock of its database.
 func lockDir(dir string) (unlock func(), err error) {
 	name := filepath.Join(dir, "lock")
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)

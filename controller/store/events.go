@@ -13,7 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// MutatingCall is one changing call for the audit log.
+// MutatingCall records a program that an agent ran to change something.
 type MutatingCall struct {
 	Time    time.Time `json:"time"`
 	Run     int64     `json:"run"`
@@ -30,9 +30,8 @@ type MutatingCall struct {
 // EventTable holds the events of each run, and its mutating calls.
 type EventTable struct{ db *db }
 
-// Append writes events of a run in their order, the first as number from
-// (counted from 0), and an audit entry for each changing call among them. Who
-// asked for the run is by.
+// Append stores events of a run in order, numbered from the zero-based index from. It also stores a MutatingCall
+// for each event that describes one. by names the caller of the run.
 func (t EventTable) Append(ctx context.Context, run, from int64, by string, events []*homelabv1.Event) error {
 	var ops []clientv3.Op
 	for i, e := range events {
@@ -63,8 +62,7 @@ func (t EventTable) Append(ctx context.Context, run, from int64, by string, even
 	return nil
 }
 
-// MutatingCalls is the changing calls of the runs from first to last, both included, in
-// their order.
+// MutatingCalls returns the calls of the runs first to last, inclusive, in order.
 func (t EventTable) MutatingCalls(ctx context.Context, first, last int64) ([]MutatingCall, error) {
 	values, err := t.db.between(ctx, callsPrefix(first), callsPrefix(last+1))
 	if err != nil {
@@ -81,9 +79,8 @@ func (t EventTable) MutatingCalls(ctx context.Context, first, last int64) ([]Mut
 	return entries, nil
 }
 
-// Follow calls each for a run's events from the first, in order. With follow it
-// goes on until the run has ended; without, it ends with what there is. It
-// returns the record as it is then.
+// Follow calls each for every event of a run, in order. With follow, it continues until the run ends. It returns
+// the run's latest record.
 func (t EventTable) Follow(ctx context.Context, run int64, follow bool, each func(*homelabv1.Event) error) (*controllerv1.RunRecord, error) {
 	record, err := RunTable{t.db}.Get(ctx, run)
 	if err != nil {
@@ -101,10 +98,9 @@ func (t EventTable) Follow(ctx context.Context, run int64, follow bool, each fun
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// One watch over both prefixes, so that the end of the run is told after
-	// the events that were written before it.
+	// One watch covers the events and the record, so that the end of the run arrives after its last event.
 	watch := t.db.client.Watch(clientv3.WithRequireLeader(ctx), t.db.prefix, clientv3.WithPrefix(), clientv3.WithRev(rev+1), clientv3.WithFilterDelete())
-	if record, err = (RunTable{t.db}).Get(ctx, run); err != nil { // it may have ended between the two
+	if record, err = (RunTable{t.db}).Get(ctx, run); err != nil { // the run may have ended before the watch began
 		return nil, err
 	}
 	for {

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// CheckEndpoint refuses an address that etcd's client would speak to without TLS, and
-// without our certificate, as it does with http and unix.
+// CheckEndpoint refuses every address but https://IP:PORT. With http and unix, etcd's client would use neither TLS
+// nor our certificate.
 func CheckEndpoint(endpoint string) error {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.Port() == "" || u.User != nil || u.Path != "" {

@@ -13,18 +13,18 @@ import (
 // GuestTable holds a record for each guest, and the highest generation that each name had.
 type GuestTable struct{ db *db }
 
-// All are all remembered guests by name.
+// All returns the records of all guests, by name.
 func (t GuestTable) All(ctx context.Context) (map[string]records.Guest, error) {
 	return mapJSON[records.Guest](ctx, t.db, "guests/")
 }
 
-// Change lets change work on what is remembered of a guest, and writes it
-// when nobody else did meanwhile; else change is called again with the newer
-// record. A new record comes with Name set and Generation one above the highest
-// the guest ever had. A generation that goes back is ErrRefused: two VMs could
-// then bear the same mark. Only 0, of a VM that was adopted, may come at any time,
-// and is counted on from: that VM has a uuid of its own. With a lock the write
-// fails (ErrBusy) once it is lost.
+// Change applies change to the record of a guest, and stores the result. After a concurrent write, it calls change
+// again with the newer record. A new record has its Name set, and a Generation one above the highest that the name
+// ever had.
+//
+// Change returns ErrRefused if the generation decreases, because two VMs could then have the same mark. Generation
+// 0 is always allowed: it belongs to an adopted VM, which has its own uuid, and counting restarts from it. If lock
+// is not nil and was lost, Change returns ErrLockLost.
 func (t GuestTable) Change(ctx context.Context, lock *Lock, name string, change func(g *records.Guest) error) (records.Guest, error) {
 	record, counter := "guests/"+name, "generations/"+name
 	for range changeAttempts {
@@ -36,7 +36,7 @@ func (t GuestTable) Change(ctx context.Context, lock *Lock, name string, change 
 		if err != nil {
 			return records.Guest{}, err
 		}
-		highest, err := generation(last)
+		highest, err := parseGeneration(last)
 		if err != nil {
 			return records.Guest{}, err
 		}
@@ -73,7 +73,7 @@ func (t GuestTable) Change(ctx context.Context, lock *Lock, name string, change 
 	return records.Guest{}, errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps changing %s", record)
 }
 
-// Forget drops the record; the generation goes on counting.
+// Forget removes the record of a guest, but keeps its highest generation.
 func (t GuestTable) Forget(ctx context.Context, lock *Lock, name string) error {
 	ok, err := t.db.commit(ctx, "forget guest "+name, lock.guard(), deleteOp(t.db.key("guests/"+name)))
 	if err == nil && !ok {
@@ -82,7 +82,7 @@ func (t GuestTable) Forget(ctx context.Context, lock *Lock, name string) error {
 	return err
 }
 
-func generation(v value) (int32, error) {
+func parseGeneration(v value) (int32, error) {
 	if v.rev == 0 {
 		return 0, nil
 	}

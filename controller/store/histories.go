@@ -11,12 +11,12 @@ import (
 // HistoryTable holds since when each guest has shown its health signals.
 type HistoryTable struct{ db *db }
 
-// All are since when each guest was seen as it is.
+// All returns the histories, by guest.
 func (t HistoryTable) All(ctx context.Context) (map[string]plan.History, error) {
 	return mapJSON[plan.History](ctx, t.db, "history/")
 }
 
-// Put remembers a guest's history; an empty one is forgotten.
+// Put stores the history of a guest, or removes it if h is empty.
 func (t HistoryTable) Put(ctx context.Context, guest string, h plan.History) error {
 	if len(h) == 0 {
 		_, err := t.db.commit(ctx, "forget the history of "+guest, nil, deleteOp(t.db.key("history/"+guest)))
@@ -26,5 +26,5 @@ func (t HistoryTable) Put(ctx context.Context, guest string, h plan.History) err
 	if err != nil {
 		return fmt.Errorf("store: history of %s: %w", guest, err)
 	}
-	return t.db.putHeld(ctx, nil, "history/"+guest, data)
+	return t.db.putLocked(ctx, nil, "history/"+guest, data)
 }

@@ -11,16 +11,16 @@ import (
 // ImageTable holds the file that each image name resolves to.
 type ImageTable struct{ db *db }
 
-// All are all remembered images by name.
+// All returns the images, by name.
 func (t ImageTable) All(ctx context.Context) (map[string]records.Image, error) {
 	return mapJSON[records.Image](ctx, t.db, "images/")
 }
 
-// Put remembers what an image's name stands for from now on.
+// Put stores the file that an image name resolves to from now on.
 func (t ImageTable) Put(ctx context.Context, lock *Lock, i records.Image) error {
 	data, err := json.Marshal(i)
 	if err != nil {
 		return fmt.Errorf("store: image %s: %w", i.Name, err)
 	}
-	return t.db.putHeld(ctx, lock, "images/"+i.Name, data)
+	return t.db.putLocked(ctx, lock, "images/"+i.Name, data)
 }

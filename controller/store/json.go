@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// decode reads a value. One that does not exist is the zero value.
+// decode parses a value as JSON. A missing key gives the zero value.
 func decode[T any](v value) (record T, err error) {
 	if v.rev == 0 {
 		return record, nil
@@ -23,7 +23,7 @@ func decode[T any](v value) (record T, err error) {
 	return record, nil
 }
 
-// getJSON reads a key. found says whether there is one.
+// getJSON reads a key, and reports whether it exists.
 func getJSON[T any](ctx context.Context, d *db, name string) (record T, found bool, err error) {
 	v, err := d.get(ctx, name)
 	if err == nil {
@@ -32,7 +32,7 @@ func getJSON[T any](ctx context.Context, d *db, name string) (record T, found bo
 	return record, err == nil && v.rev != 0, err
 }
 
-// listJSON reads all keys with a prefix, in their order.
+// listJSON reads all keys with a prefix, in order.
 func listJSON[T any](ctx context.Context, d *db, prefix string) ([]T, error) {
 	values, _, err := d.list(ctx, prefix)
 	if err != nil {
@@ -47,7 +47,7 @@ func listJSON[T any](ctx context.Context, d *db, prefix string) ([]T, error) {
 	return all, nil
 }
 
-// mapJSON reads all keys with a prefix, by the rest of their names.
+// mapJSON reads all keys with a prefix into a map, whose keys lack that prefix.
 func mapJSON[T any](ctx context.Context, d *db, prefix string) (map[string]T, error) {
 	values, _, err := d.list(ctx, prefix)
 	if err != nil {
@@ -62,12 +62,11 @@ func mapJSON[T any](ctx context.Context, d *db, prefix string) (map[string]T, er
 	return all, nil
 }
 
-// changeAttempts bounds how often a change is tried again because somebody else
-// changed the same keys in between.
+// changeAttempts is how often a change is tried when it conflicts with concurrent writes.
 const changeAttempts = 16
 
-// changeJSON reads a key, lets change work on it, and writes it back when nobody
-// else did meanwhile; else it starts again. found says whether there was one.
+// changeJSON reads a key, applies change, and writes the result. It starts again after a concurrent write. found
+// tells change whether the key exists.
 func changeJSON[T any](ctx context.Context, d *db, name string, change func(v *T, found bool) error, extra ...clientv3.Cmp) (T, error) {
 	var zero T
 	for range changeAttempts {

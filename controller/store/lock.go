@@ -17,25 +17,23 @@ import (
 
 const (
 	lockKey = "lock"
-	// lockTTL is how long a lock outlives a controller that died, with an
-	// external etcd.
+	// lockTTL is how long an external etcd keeps the lock of a controller that died.
 	lockTTL = 10 * time.Second
 )
 
-// LockHolder is who holds the run lock.
+// LockHolder describes the holder of the run lock.
 type LockHolder struct {
-	// By is the person or certificate that asked: admin@laptop.
+	// By is the caller of the run, such as admin@laptop.
 	By string `json:"by"`
-	// Controller is the controller that works for them.
+	// Controller is the controller that carries out the run.
 	Controller string `json:"controller"`
 	// Instance differs between two starts of one controller.
 	Instance string `json:"life"`
-	// Since is when it was taken.
+	// Since is when the lock was taken.
 	Since time.Time `json:"since"`
 }
 
-// ErrLockLost is the error of whatever was to be written under a lock that is no
-// longer held: the run of somebody else may have begun.
+// ErrLockLost is returned by a write under a lock that is no longer held. Another run may have begun.
 var ErrLockLost = errdefs.Errorf(errdefs.ErrBusy, "the run lock was lost, so another run may have started; to see it: hlctl runs")
 
 // Lock is the right to carry out a run. There is one per fleet.
@@ -51,9 +49,9 @@ type Lock struct {
 // LockTable holds the run lock.
 type LockTable struct{ db *db }
 
-// Acquire takes the run lock, or is ErrBusy and says who has it since when. A lock
-// left by an earlier life of this same controller is taken over: that life is
-// gone, and the fence keeps what it may still have sent from counting.
+// Acquire takes the run lock. If the lock is held, it returns ErrBusy with the holder and the time. It takes over a
+// lock that an earlier process of this controller left: that process is gone, and agents refuse its late requests
+// by their fence.
 func (t LockTable) Acquire(ctx context.Context, by string, now time.Time) (*Lock, error) {
 	holder := LockHolder{By: by, Controller: t.db.controller, Instance: t.db.instance, Since: now.UTC()}
 	data, err := json.Marshal(holder)
@@ -81,7 +79,7 @@ func (t LockTable) Acquire(ctx context.Context, by string, now time.Time) (*Lock
 	}
 	go func() {
 		defer close(l.lost)
-		for range alive { // closed when the lease is gone or keep ends
+		for range alive { // closed when the lease expires or Unlock is called
 		}
 	}()
 	return l, nil
@@ -122,20 +120,20 @@ func busyError(h LockHolder) error {
 		h.By, h.Since.Local().Format("15:04:05"), h.Controller)
 }
 
-// Holder tells who holds the run lock; ok is false when nobody does.
+// Holder returns the holder of the run lock. ok is false if the lock is free.
 func (t LockTable) Holder(ctx context.Context) (h LockHolder, ok bool, err error) {
 	return getJSON[LockHolder](ctx, t.db, lockKey)
 }
 
-// Lost is closed when the lock is no longer held: nothing new may start then.
+// Lost returns a channel that is closed when the lock is no longer held. The run must then start nothing new.
 func (l *Lock) Lost() <-chan struct{} { return l.lost }
 
-// held is the condition that the lock is still this one.
+// held returns the condition that this lock is still held.
 func (l *Lock) held() clientv3.Cmp {
 	return clientv3.Compare(clientv3.ModRevision(l.db.key(lockKey)), "=", l.created)
 }
 
-// Unlock gives the lock back. It may be called more than once.
+// Unlock releases the lock. It may be called more than once.
 func (l *Lock) Unlock() {
 	l.once.Do(func() {
 		l.stop()

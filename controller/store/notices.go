@@ -5,32 +5,32 @@ import (
 	"time"
 )
 
-// Incident is something that is wrong, and that people were told of.
+// Incident is a problem that people were notified of.
 type Incident struct {
-	// Since is when it began.
+	// Since is when the problem began.
 	Since time.Time `json:"since"`
-	// Resolved is since when all is well again; zero while it is not.
+	// Resolved is when the problem ended. It is zero while the problem lasts.
 	Resolved time.Time `json:"well,omitzero"`
-	// Urgent ones are told in quiet hours too.
+	// Urgent incidents are also sent during quiet hours.
 	Urgent bool `json:"urgent,omitempty"`
 }
 
-// Notice is a message to one service that was not sent yet.
+// Notice is an unsent message for one notification service.
 type Notice struct {
 	ID int64 `json:"id"`
-	// To is the service, as package notify names it. Its address is not kept here.
+	// To is the id that package notify gives the service. The service's address is not stored.
 	To     string    `json:"to"`
 	Text   string    `json:"text"`
 	Urgent bool      `json:"urgent,omitempty"`
 	At     time.Time `json:"at"`
 }
 
-// Notices are the open incidents by their subject, and what is to be sent.
+// Notices holds the open incidents, by subject, and the queue of unsent messages.
 type Notices struct {
 	Open  map[string]Incident `json:"open,omitempty"`
 	Queue []Notice            `json:"queue,omitempty"`
-	// BlockedUntil are services that get nothing before that time: somebody is sending to them, or they
-	// did not take the last notice. So notices arrive in their order.
+	// BlockedUntil delays the notices for a service while a controller is sending to it, or after it refused a
+	// notice. This keeps the notices in order.
 	BlockedUntil map[string]time.Time `json:"held,omitempty"`
 	// Last is the ID of the newest notice.
 	Last int64 `json:"last,omitempty"`
@@ -39,7 +39,7 @@ type Notices struct {
 // NoticeTable holds the open incidents and the queue of notifications.
 type NoticeTable struct{ db *db }
 
-// Change changes the notices. change is called again when another controller was faster.
+// Change applies change to the notices, and returns the result. It calls change again after a concurrent write.
 func (t NoticeTable) Change(ctx context.Context, change func(*Notices)) (Notices, error) {
 	return changeJSON(ctx, t.db, "notices", func(n *Notices, _ bool) error {
 		if n.Open == nil {

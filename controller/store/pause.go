@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Pause is that all changes are paused.
+// Pause records that all changes are paused.
 type Pause struct {
-	// By is who asked for it, At when, and Reason why; that may be empty.
+	// By is the caller that asked for the pause. Reason may be empty.
 	By     string    `json:"by"`
 	Reason string    `json:"reason,omitempty"`
 	At     time.Time `json:"at"`
@@ -18,21 +18,21 @@ type Pause struct {
 // PauseTable holds the pause of all changes.
 type PauseTable struct{ db *db }
 
-// Get is the pause that is on; ok is false when there is none.
+// Get returns the pause. ok is false if changes are not paused.
 func (t PauseTable) Get(ctx context.Context) (p Pause, ok bool, err error) {
 	return getJSON[Pause](ctx, t.db, "pause")
 }
 
-// Put begins a pause. It needs no lock: it is how people stop a run.
+// Put begins a pause. It needs no lock, because people use it to stop a run.
 func (t PauseTable) Put(ctx context.Context, p Pause) error {
 	data, err := json.Marshal(p)
 	if err != nil {
 		return fmt.Errorf("store: pause: %w", err)
 	}
-	return t.db.putHeld(ctx, nil, "pause", data)
+	return t.db.putLocked(ctx, nil, "pause", data)
 }
 
-// End ends it; one that is not there has ended.
+// End ends the pause, if there is one.
 func (t PauseTable) End(ctx context.Context) error {
 	_, err := t.db.commit(ctx, "end the pause", nil, deleteOp(t.db.key("pause")))
 	return err

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// keepRuns is how many runs are kept with their events, keepAudit how many
-	// with their changing calls.
+	// keepRuns is how many runs are kept with their events. keepRunCalls is how many runs keep their mutating
+	// calls.
 	keepRuns     = 100
 	keepRunCalls = 1000
-	// maxTxnOps bounds the operations of one transaction; etcd takes 128.
+	// maxTxnOps bounds the operations of one transaction. etcd allows 128.
 	maxTxnOps = 100
 )
 
@@ -38,9 +38,8 @@ func callsPrefix(run int64) string  { return fmt.Sprintf("audit/%012d/", run) }
 // RunTable holds the record of each run.
 type RunTable struct{ db *db }
 
-// Begin gives the run its number, which only ever rises, and writes its
-// record. Runs that still say running are marked interrupted, as the lock's
-// holder is the only one who may run. Old runs are dropped.
+// Begin stores the record of a new run under the next number, and drops old runs. It marks all runs that are still
+// recorded as running as interrupted, because only the holder of the lock can run.
 func (t RunTable) Begin(ctx context.Context, lock *Lock, by, what string, now time.Time) (*controllerv1.RunRecord, error) {
 	if err := t.markInterrupted(ctx, lock, now); err != nil {
 		return nil, err
@@ -89,8 +88,8 @@ func (t RunTable) dropBefore(prefix string, run int64) []clientv3.Op {
 	return []clientv3.Op{deleteOp(t.db.key(prefix), clientv3.WithRange(t.db.key(fmt.Sprintf("%s%012d", prefix, run))))}
 }
 
-// MarkInterrupted marks runs that still say running although nobody holds the lock:
-// their controller died. It does nothing while somebody holds it.
+// MarkInterrupted marks the runs that are recorded as running although the lock is free, which means that their
+// controller died. It does nothing while the lock is held.
 func (t RunTable) MarkInterrupted(ctx context.Context, now time.Time) error {
 	if _, held, err := (LockTable{t.db}).Holder(ctx); err != nil || held {
 		return err
@@ -124,7 +123,7 @@ func (t RunTable) Put(ctx context.Context, lock *Lock, record *controllerv1.RunR
 	return t.db.putMessage(ctx, lock, runKey(record.GetRun()), record)
 }
 
-// Latest are the latest runs, latest first, limit at most.
+// Latest returns at most limit runs, newest first.
 func (t RunTable) Latest(ctx context.Context, limit int) ([]*controllerv1.RunRecord, error) {
 	values, _, err := t.db.list(ctx, "runs/",
 		clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend), clientv3.WithLimit(int64(limit)))
@@ -142,7 +141,7 @@ func (t RunTable) Latest(ctx context.Context, limit int) ([]*controllerv1.RunRec
 	return records, nil
 }
 
-// Get is one run's record, or ErrNotFound.
+// Get returns the record of a run, or ErrNotFound.
 func (t RunTable) Get(ctx context.Context, run int64) (*controllerv1.RunRecord, error) {
 	v, err := t.db.get(ctx, runKey(run))
 	if err != nil {

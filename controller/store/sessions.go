@@ -13,15 +13,15 @@ import (
 
 const sessionsPrefix = "sessions/"
 
-// Session is the access of one browser to the web pages, or a link for one.
+// Session is a browser's access to the dashboard, or the unused link that grants it.
 type Session struct {
 	ID string `json:"id"`
-	// Hash is that of the secret: of the link, and then of the browser's cookie.
+	// Hash is the hash of the secret: first the link's, then that of the browser's cookie.
 	Hash string `json:"hash"`
 	Name string `json:"name"`
 	Role string `json:"role"`
 	By   string `json:"by"`
-	// Opened is when the link was used; zero while it was not.
+	// Opened is when the link was used. It is zero until then.
 	Created time.Time `json:"created"`
 	Opened  time.Time `json:"opened,omitzero"`
 	Expires time.Time `json:"expires"`
@@ -32,8 +32,8 @@ type Session struct {
 // SessionTable holds the sessions of the dashboard.
 type SessionTable struct{ db *db }
 
-// Put remembers a session: a new one, or one as it was read with a change. It says no when
-// somebody else changed or revoked it meanwhile.
+// Put stores a new session, or a changed one from Get. It returns false if the session was changed or revoked since
+// then.
 func (t SessionTable) Put(ctx context.Context, session Session) (ok bool, err error) {
 	data, err := json.Marshal(session)
 	if err != nil {
@@ -81,7 +81,7 @@ func (t SessionTable) All(ctx context.Context) ([]Session, error) {
 	return all, nil
 }
 
-// Forget forgets a session.
+// Forget removes a session.
 func (t SessionTable) Forget(ctx context.Context, id string) error {
 	_, err := t.db.commit(ctx, "forget a session", nil, deleteOp(t.db.key(sessionsPrefix+id)))
 	return err

@@ -9,49 +9,49 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Spec is the last Spec that a run began with, its files inlined.
+// Spec is an applied Spec, with its files inlined.
 type Spec struct {
-	// Name is its file name, for messages.
+	// Name is the file name, for messages.
 	Name string `json:"name"`
 	// Text is the YAML.
 	Text []byte `json:"text"`
-	// By is who applied it, and At when.
+	// By is the caller that applied the Spec.
 	By string    `json:"by"`
 	At time.Time `json:"at"`
 }
 
-// InactiveSpec is what is kept of a Spec while the fleet follows one with another name.
+// InactiveSpec is what the store keeps of a Spec while the fleet follows a Spec with another name.
 type InactiveSpec struct {
-	// Cluster is the cluster of its guests; nil for none.
+	// Cluster is the record of the Spec's cluster, or nil.
 	Cluster *homelabv1.ClusterRecord `json:"cluster,omitempty"`
-	// Guests are the names of its guests.
+	// Guests are the names of the Spec's guests.
 	Guests []string `json:"guests,omitempty"`
 }
 
 // SpecTable holds the Spec that the fleet follows, and the inactive Specs that it followed earlier.
 type SpecTable struct{ db *db }
 
-// Last is the last one; ok is false when there was none yet.
+// Last returns the Spec that the fleet follows. ok is false before the first apply.
 func (t SpecTable) Last(ctx context.Context) (spec Spec, ok bool, err error) {
 	return getJSON[Spec](ctx, t.db, "spec")
 }
 
-// Put remembers the Spec.
+// Put stores the Spec that the fleet follows from now on.
 func (t SpecTable) Put(ctx context.Context, lock *Lock, spec Spec) error {
 	data, err := json.Marshal(spec)
 	if err != nil {
 		return fmt.Errorf("store: spec: %w", err)
 	}
-	return t.db.putHeld(ctx, lock, "spec", data)
+	return t.db.putLocked(ctx, lock, "spec", data)
 }
 
-// Inactive are the Specs that are kept aside, by name.
+// Inactive returns the inactive Specs, by name.
 func (t SpecTable) Inactive(ctx context.Context) (map[string]InactiveSpec, error) {
 	return mapJSON[InactiveSpec](ctx, t.db, "specs/")
 }
 
-// Switch remembers a Spec named to, where the last one was named from and had the guests. The
-// cluster is kept aside with the old name, and the one that was kept with the new name is back.
+// Switch replaces the Spec named from with spec, which is named to. The old Spec becomes inactive, together with
+// its guests and its cluster. If an inactive Spec is named to, its cluster becomes the present one.
 func (t SpecTable) Switch(ctx context.Context, lock *Lock, spec Spec, from, to string, guests []string) error {
 	asides, err := t.Inactive(ctx)
 	if err != nil {

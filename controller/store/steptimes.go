@@ -9,13 +9,13 @@ import (
 // StepTimeTable holds how long each kind of step took in earlier runs.
 type StepTimeTable struct{ db *db }
 
-// All are how long kinds of steps took in earlier runs.
+// All returns the durations, by kind of step.
 func (t StepTimeTable) All(ctx context.Context) (map[string]time.Duration, error) {
 	times, _, err := getJSON[map[string]time.Duration](ctx, t.db, "step-times")
 	return times, err
 }
 
-// Add replaces the times of these kinds, and keeps all others.
+// Add replaces the durations of these kinds, and keeps all others.
 func (t StepTimeTable) Add(ctx context.Context, times map[string]time.Duration) error {
 	_, err := changeJSON(ctx, t.db, "step-times", func(all *map[string]time.Duration, found bool) error {
 		if !found {

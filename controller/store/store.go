@@ -1,10 +1,8 @@
-// Package store is what a controller remembers: the last Spec, guests, the
-// cluster's identity, hosts as last seen, runs with their events, and the lock
-// that lets one run go on at a time. It is kept in etcd, embedded or external,
-// through the etcd client alone.
+// Package store keeps a controller's records in etcd, embedded or external: the last Spec, guests, the cluster's
+// identity, hosts, runs with their events, trust, and the lock that allows one run at a time.
 //
-// It decides nothing. Losing it may make the controller refuse, never act: what
-// is ours can be told from the marks on the VMs.
+// The package decides nothing. If the store is lost, the controller may refuse to act, but never acts because of
+// the loss: the marks on the VMs still show which VMs are ours.
 package store
 
 import (
@@ -28,8 +26,8 @@ type Config struct {
 	Controller string
 	// Log may be nil for slog.Default().
 	Log *slog.Logger
-	// NoSync has the embedded etcd not wait for the disk. That is for tests: a machine that crashes
-	// loses what was written last.
+	// NoSync keeps the embedded etcd from waiting for the disk. It is for tests only, because a crash loses the
+	// last writes.
 	NoSync bool
 }
 
@@ -61,8 +59,8 @@ type Store struct {
 	db *db
 }
 
-// Open connects to the external etcd, or starts the embedded one, and waits
-// until it answers. A folder in use by another process is ErrBusy.
+// Open connects to the external etcd, or starts the embedded one, and waits until etcd answers. It returns ErrBusy
+// if another process uses the folder.
 func Open(ctx context.Context, cfg Config) (*Store, error) {
 	if cfg.Fleet == "" || cfg.Controller == "" {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "store: fleet and controller must be named")

@@ -23,10 +23,10 @@ type StoryEntry struct {
 	// Kind is seen, planned, done, failed, skipped, refused or parked.
 	Kind string `json:"kind"`
 	Text string `json:"text"`
-	// Run is the run that it belongs to; 0 is none.
+	// Run is the number of the run that wrote the entry, or 0.
 	Run int64 `json:"run,omitempty"`
-	// State is what the entry is about, for whoever tells the next one: the health
-	// and the signal of what was seen. May be empty.
+	// State holds the observed health and signal, so that the next entry is only written after a change. It may be
+	// empty.
 	State string `json:"state,omitempty"`
 }
 
@@ -36,7 +36,7 @@ func storyKey(guest string, n int64) string { return fmt.Sprintf("%s%012d", stor
 // StoryTable holds the story of each guest, which hlctl why prints.
 type StoryTable struct{ db *db }
 
-// Append adds an entry to a guest's story. The oldest go.
+// Append adds an entry to a guest's story, and drops the oldest entries.
 func (t StoryTable) Append(ctx context.Context, guest string, e StoryEntry) error {
 	data, err := json.Marshal(e)
 	if err != nil {
@@ -67,14 +67,14 @@ func (t StoryTable) Append(ctx context.Context, guest string, e StoryEntry) erro
 	return errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps writing the history of %s", guest)
 }
 
-// Latest is a guest's story, the latest limit entries of it, oldest first; all
-// that are kept with a limit of 0.
+// Latest returns the last limit entries of a guest's story, oldest first. With a limit of 0, it returns all
+// entries.
 func (t StoryTable) Latest(ctx context.Context, guest string, limit int) ([]StoryEntry, error) {
 	entries, err := listJSON[StoryEntry](ctx, t.db, storyPrefix(guest))
 	if err != nil {
 		return nil, err
 	}
-	// What a run did is written down a little later than it was seen to be over.
+	// A run writes its entries with a delay, so the keys are not in the order of time.
 	slices.SortStableFunc(entries, func(a, b StoryEntry) int { return a.At.Compare(b.At) })
 	if limit > 0 && len(entries) > limit {
 		entries = entries[len(entries)-limit:]

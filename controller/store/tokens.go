@@ -16,36 +16,36 @@ const (
 	issuedPrefix = "issued/"
 )
 
-// Token is what is remembered of a token for enrolment. Its secret is not.
+// Token is the record of an enrolment token. It does not contain the secret.
 type Token struct {
-	// ID names it, and Hash is that of its secret.
+	// ID identifies the token. Hash is the hash of its secret.
 	ID   string `json:"id"`
 	Hash string `json:"hash"`
-	// Name, Role and Addresses are those that the certificate gets.
+	// Name, Role and Addresses go into the certificate.
 	Name      string   `json:"name"`
 	Role      string   `json:"role"`
 	Addresses []string `json:"addresses,omitempty"`
-	// Replace: certificates that the name has are revoked when it is used.
+	// Replace revokes the name's other certificates when the token is used.
 	Replace bool `json:"replace,omitempty"`
-	// By is who made it, Created when, and Expires when it ends.
+	// By is the caller that created the token.
 	By      string    `json:"by"`
 	Created time.Time `json:"created"`
 	Expires time.Time `json:"expires"`
-	// UsedBy is the hash of the public key that used it, At when, and Serial and
-	// Certificate (PEM) what it was given; empty while it was not used.
+	// These fields are empty until the token is used. UsedBy is the hash of the public key that used it, At is the
+	// time, and Serial and Certificate (PEM) are what was issued.
 	UsedBy      string    `json:"usedBy,omitempty"`
 	At          time.Time `json:"at,omitzero"`
 	Serial      string    `json:"serial,omitempty"`
 	Certificate []byte    `json:"certificate,omitempty"`
 
 	rev     int64
-	readRev int64 // the store's revision when it was read
+	readRev int64 // the store's revision when the token was read
 }
 
 // TokenTable holds the enrolment tokens.
 type TokenTable struct{ db *db }
 
-// Put remembers a new token.
+// Put stores a new token. It returns ErrExists if the ID is taken.
 func (t TokenTable) Put(ctx context.Context, token Token) error {
 	data, err := json.Marshal(token)
 	if err != nil {
@@ -58,7 +58,7 @@ func (t TokenTable) Put(ctx context.Context, token Token) error {
 	return err
 }
 
-// Get is the one with that id; ErrNotFound when there is none.
+// Get returns the token with that id, or ErrNotFound.
 func (t TokenTable) Get(ctx context.Context, id string) (Token, error) {
 	v, err := t.db.get(ctx, tokensPrefix+id)
 	if err != nil {
@@ -79,7 +79,7 @@ func readToken(v value) (Token, error) {
 	return t, nil
 }
 
-// All are all that there are.
+// All returns all tokens.
 func (t TokenTable) All(ctx context.Context) ([]Token, error) {
 	values, _, err := t.db.list(ctx, tokensPrefix)
 	if err != nil {
@@ -96,10 +96,9 @@ func (t TokenTable) All(ctx context.Context) ([]Token, error) {
 	return tokens, nil
 }
 
-// Use remembers that a token, as it was read, was used, and the certificate
-// that was given for it, both or neither. It says no when the token is another one by
-// now, or when a certificate was remembered since it was read: that may be one of the same
-// name, for another token, which whoever looked for one before could not find.
+// Use stores a used token and the certificate issued for it in one transaction. It returns false if the token has
+// changed since Get, or if any certificate was stored since then. That certificate may have the same name and come
+// from another token, and the caller's check for duplicates would have missed it.
 func (t TokenTable) Use(ctx context.Context, token Token, given Certificate) (ok bool, err error) {
 	data, err := json.Marshal(token)
 	if err != nil {
@@ -114,7 +113,7 @@ func (t TokenTable) Use(ctx context.Context, token Token, given Certificate) (ok
 		t.db.put(tokensPrefix+token.ID, data), t.db.put(issuedPrefix+given.Serial, issued))
 }
 
-// Forget forgets a token.
+// Forget removes a token.
 func (t TokenTable) Forget(ctx context.Context, id string) error {
 	_, err := t.db.commit(ctx, "forget a token", nil, deleteOp(t.db.key(tokensPrefix+id)))
 	return err

@@ -21,14 +21,14 @@ const (
 	newCertPrefix  = trustPrefix + "given/"
 )
 
-// IssuingCA is what one controller tells of its issuing CA.
+// IssuingCA is what one controller publishes about its issuing CA.
 type IssuingCA struct {
 	Controller string `json:"controller"`
-	// Certificates are all that it has, PEM, the one in use first; empty when it has no
-	// issuing CA.
+	// Certificates holds all certificates of the CA as PEM, the active one first. It is empty if the controller has
+	// no issuing CA.
 	Certificates []byte `json:"certificates,omitempty"`
-	// Offer is the one that it has seen last, and Bundle the number of the roots that it
-	// goes by.
+	// Offer is the ID of the last offer that the controller has seen. Bundle is the number of the root bundle that
+	// it uses.
 	Offer  string `json:"offer,omitempty"`
 	Bundle int64  `json:"bundle,omitempty"`
 }
@@ -36,64 +36,60 @@ type IssuingCA struct {
 // TrustTable holds what the controllers share about trust: revocations, gossip keys, roots and issuing CAs.
 type TrustTable struct{ db *db }
 
-// Revocations is the list of revoked certificates as it was last put, and its
-// version for PutRevocations; nothing and 0 when there was none yet.
+// Revocations returns the revocation list, and its version for PutRevocations. Without a list, it returns nil and
+// 0.
 func (t TrustTable) Revocations(ctx context.Context) (list []byte, version int64, err error) {
 	v, err := t.db.get(ctx, revocationsKey)
 	return v.data, v.rev, err
 }
 
-// PutRevocations remembers a list in the place of the one of that version. It says
-// no when somebody else put one in between.
+// PutRevocations replaces the list with that version. It returns false if the version is outdated.
 func (t TrustTable) PutRevocations(ctx context.Context, list []byte, version int64) (ok bool, err error) {
 	old := value{key: revocationsKey, rev: version}
 	return t.db.commit(ctx, "write "+revocationsKey, []clientv3.Cmp{t.db.unchanged(old)}, t.db.put(revocationsKey, list))
 }
 
-// KeyRing is the gossip's key ring, sealed by whoever put it; nil when there was none.
+// KeyRing returns the sealed key ring of the gossip, or nil.
 func (t TrustTable) KeyRing(ctx context.Context) ([]byte, error) {
 	v, err := t.db.get(ctx, ringKey)
 	return v.data, err
 }
 
-// PutKeyRing remembers the gossip's key ring.
+// PutKeyRing stores the sealed key ring of the gossip.
 func (t TrustTable) PutKeyRing(ctx context.Context, sealed []byte) error {
 	_, err := t.db.commit(ctx, "write "+ringKey, nil, t.db.put(ringKey, sealed))
 	return err
 }
 
-// Roots is the bundle of roots, sealed by whoever put it, and its version for PutRoots;
-// nothing and 0 when there was none yet.
+// Roots returns the sealed root bundle, and its version for PutRoots. Without a bundle, it returns nil and 0.
 func (t TrustTable) Roots(ctx context.Context) (sealed []byte, version int64, err error) {
 	v, err := t.db.get(ctx, rootsKey)
 	return v.data, v.rev, err
 }
 
-// PutRoots remembers a bundle in the place of the one of that version. It says no when
-// somebody else put one in between.
+// PutRoots replaces the bundle with that version. It returns false if the version is outdated.
 func (t TrustTable) PutRoots(ctx context.Context, sealed []byte, version int64) (ok bool, err error) {
 	return t.db.commit(ctx, "write "+rootsKey, []clientv3.Cmp{t.db.unchanged(value{key: rootsKey, rev: version})}, t.db.put(rootsKey, sealed))
 }
 
-// Offer is the new root that was offered last, sealed by whoever put it; nil when there
-// was none.
+// Offer returns the latest sealed offer of a new root, or nil.
 func (t TrustTable) Offer(ctx context.Context) ([]byte, error) {
 	v, err := t.db.get(ctx, offerKey)
 	return v.data, err
 }
 
-// PutOffer remembers the root that is offered.
+// PutOffer stores the sealed offer of a new root.
 func (t TrustTable) PutOffer(ctx context.Context, sealed []byte) error {
 	_, err := t.db.commit(ctx, "write "+offerKey, nil, t.db.put(offerKey, sealed))
 	return err
 }
 
-// IssuingCAs is what all controllers tell of their issuing CAs.
+// IssuingCAs returns what the controllers have published about their issuing CAs.
 func (t TrustTable) IssuingCAs(ctx context.Context) ([]IssuingCA, error) {
 	return listJSON[IssuingCA](ctx, t.db, issuingPrefix)
 }
 
-// PutIssuingCA remembers what a controller tells of its issuing CA.
+// PutIssuingCA publishes a controller's issuing CA.
 func (t TrustTable) PutIssuingCA(ctx context.Context, i IssuingCA) error {
 	data, err := json.Marshal(i)
 	if err != nil {
@@ -102,28 +98,26 @@ func (t TrustTable) PutIssuingCA(ctx context.Context, i IssuingCA) error {
 	key := issuingPrefix + i.Controller
 	old, err := t.db.get(ctx, key)
 	if err != nil || bytes.Equal(old.data, data) {
-		return err // every write wakes everybody
+		return err // a needless write would wake every controller
 	}
 	_, err = t.db.commit(ctx, "write "+key, nil, t.db.put(key, data))
 	return err
 }
 
-// NewIssuingCert is the certificate, PEM, that a controller's issuing CA was given by a new
-// root; nil when there is none.
+// NewIssuingCert returns the certificate (PEM) that a new root signed for a controller's issuing CA, or nil.
 func (t TrustTable) NewIssuingCert(ctx context.Context, controller string) ([]byte, error) {
 	v, err := t.db.get(ctx, newCertPrefix+controller)
 	return v.data, err
 }
 
-// PutNewIssuingCert remembers one for a controller to take.
+// PutNewIssuingCert stores such a certificate for its controller to pick up.
 func (t TrustTable) PutNewIssuingCert(ctx context.Context, controller string, cert []byte) error {
 	_, err := t.db.commit(ctx, "write "+newCertPrefix+controller, nil, t.db.put(newCertPrefix+controller, cert))
 	return err
 }
 
-// Watch gives a channel that receives whenever what is remembered of the trust
-// may have changed: by any controller, and after a time in which that could not be
-// seen. It is closed when ctx ends.
+// Watch returns a channel that receives whenever the table may have changed: after a write by any controller, and
+// after the watch was interrupted. The channel is closed when ctx ends.
 func (t TrustTable) Watch(ctx context.Context) <-chan struct{} {
 	news := make(chan struct{}, 1)
 	go func() {
@@ -135,7 +129,7 @@ func (t TrustTable) Watch(ctx context.Context) <-chan struct{} {
 				}
 				select {
 				case news <- struct{}{}:
-				default: // one is waiting there already
+				default: // a signal is pending already
 				}
 			}
 			sleep.For(ctx, callTimeout/5)

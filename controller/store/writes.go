@@ -2,24 +2,23 @@ package store
 
 import "golang.org/x/sync/errgroup"
 
-// maxParallelWrites is how many writes run beside each other. etcd puts what comes together on the disk at once, which
-// takes as long as for one.
+// maxParallelWrites bounds concurrent writes. etcd syncs concurrent writes to disk together, in the time of one.
 const maxParallelWrites = 32
 
-// Writes are writes of which none needs another one.
+// Writes runs independent writes concurrently.
 type Writes struct{ group errgroup.Group }
 
-// NewWrites begins some.
+// NewWrites returns an empty group of writes.
 func NewWrites() *Writes {
 	w := &Writes{}
 	w.group.SetLimit(maxParallelWrites)
 	return w
 }
 
-// Go begins a write, when there are not too many already.
+// Go starts a write. It blocks while too many writes are running.
 func (w *Writes) Go(write func()) {
 	w.group.Go(func() error { write(); return nil })
 }
 
-// Wait returns when all have ended.
+// Wait blocks until all writes have ended.
 func (w *Writes) Wait() { _ = w.group.Wait() }

@@ -2,54 +2,26 @@ package fleet
 
 import (
 	"fmt"
-	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Signer makes identities: a guest's names and numbers with the mark over them.
-type Signer struct {
-	fleet string
-	Key   mark.Key
-}
-
-// NewSigner returns the signer of a fleet.
-func NewSigner(fleet string, key mark.Key) Signer { return Signer{fleet: fleet, Key: key} }
-
-// Identity is the identity of a guest's VM, with its mark.
-func (s Signer) Identity(g records.Guest) *homelabv1.Identity {
-	return &homelabv1.Identity{
-		Fleet: s.fleet, Guest: g.Name, Generation: g.Generation, Vmid: g.VMID, Uuid: g.UUID,
-		Mark: mark.Make(s.Key, s.fleet, g.Name, g.VMID, g.UUID, g.Generation),
-	}
-}
-
-// Holder is the identity of the VM that keeps data disks of a guest. It is made
-// in one generation of the guest and outlives it, so it names that one.
-func (s Signer) Holder(g records.Guest) *homelabv1.Identity {
-	return s.Identity(records.Guest{Name: plan.HolderName(g.Name), VMID: g.Holder.VMID, UUID: g.Holder.UUID, Generation: g.Holder.Generation})
-}
-
-// droppedTimeout is how long a guest that the Spec no longer names may take for
-// whatever is left to be done with it.
+// droppedTimeout bounds each wait for a guest that the Spec no longer names.
 const droppedTimeout = 10 * time.Minute
 
-// dropped is a guest that the Spec no longer names, from what is remembered of it
-// alone: enough to stop it, take it out of the cluster and remove it.
-func (s Signer) dropped(sp *spec.Spec, rec records.Guest) *homelabv1.GuestWant {
+// droppedWant describes a guest that the Spec no longer names, from its record alone. That is enough to stop the
+// guest, remove it from the cluster, and destroy it.
+func (s Signer) droppedWant(sp *spec.Spec, rec records.Guest) *homelabv1.GuestWant {
 	want := &homelabv1.GuestWant{
 		Identity: s.Identity(rec), Hardware: &homelabv1.Hardware{Name: rec.Name, MemoryBytes: rec.MemoryBytes},
 		User: rec.User, NodeName: rec.NodeName, HostKeys: rec.HostKeys, MachineId: rec.MachineID, KnownAddresses: rec.Addresses,
@@ -67,14 +39,13 @@ func (s Signer) dropped(sp *spec.Spec, rec records.Guest) *homelabv1.GuestWant {
 	return want
 }
 
-// GuestWant is a guest as it is to be, from the Spec and what is remembered of
-// it. It decides on values alone.
+// GuestWant returns the desired state of a guest, from the Spec and the guest's record.
 func (s Signer) GuestWant(sp *spec.Spec, rec records.Guest) (*homelabv1.GuestWant, error) {
 	g := rec.AsCreated(sp.Guests[rec.Name])
 	if g == nil {
-		return s.dropped(sp, rec), nil
+		return s.droppedWant(sp, rec), nil
 	}
-	host := sp.Hosts[rec.Host] // where it is, also when the Spec moves it
+	host := sp.Hosts[rec.Host] // the present host, also when the Spec moves the guest
 	if host == nil {
 		host = sp.Hosts[g.Host]
 	}
@@ -95,7 +66,7 @@ func (s Signer) GuestWant(sp *spec.Spec, rec records.Guest) (*homelabv1.GuestWan
 	images, _ := host.Storage("images")
 	snippets, _ := host.Storage("snippets")
 	return &homelabv1.GuestWant{
-		Identity: s.Identity(rec), Hardware: hardware, Image: image(sp, g.Image),
+		Identity: s.Identity(rec), Hardware: hardware, Image: specImage(sp, g.Image),
 		ImagesStorage: images, SnippetsStorage: snippets,
 		User: g.User, AuthorizedKeys: g.SSHKeys, NodeName: g.NodeName(), Verify: g.Verify, CloudInit: g.CloudInit,
 		BootTimeout:      durationpb.New(g.Timeouts.Boot),
@@ -107,9 +78,8 @@ func (s Signer) GuestWant(sp *spec.Spec, rec records.Guest) (*homelabv1.GuestWan
 	}, nil
 }
 
-// image is where an image comes from and how it is known to be right; nil when
-// the Spec has none of that name.
-func image(sp *spec.Spec, name string) *homelabv1.ImageSource {
+// specImage returns the source of an image of the Spec, or nil if the Spec has no such image.
+func specImage(sp *spec.Spec, name string) *homelabv1.ImageSource {
 	i := sp.Images[name]
 	if i == nil {
 		return nil
@@ -117,7 +87,6 @@ func image(sp *spec.Spec, name string) *homelabv1.ImageSource {
 	return ImageSource(i, records.Image{SHA256: i.SHA256})
 }
 
-// protoDisks are remembered disks as agents and the planner are told of them.
 func protoDisks(disks []records.Disk) []*homelabv1.Disk {
 	var list []*homelabv1.Disk
 	for _, d := range disks {
@@ -126,7 +95,7 @@ func protoDisks(disks []records.Disk) []*homelabv1.Disk {
 	return list
 }
 
-// K3sWant is how a guest joins, but for the server it joins through.
+// K3sWant returns the k3s settings of a guest, without the server to join through.
 func K3sWant(sp *spec.Spec, g *spec.Guest, cluster *homelabv1.ClusterRecord) (*homelabv1.K3SWant, error) {
 	if sp.K3s == nil || g == nil || g.K3s == nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the Spec does not have it in a cluster")
@@ -159,7 +128,7 @@ func K3sWant(sp *spec.Spec, g *spec.Guest, cluster *homelabv1.ClusterRecord) (*h
 	return want, nil
 }
 
-// ProtoRole is a guest's role in the cluster, as agents get it.
+// ProtoRole returns a guest's role in the cluster as the protocol's enum.
 func ProtoRole(g *spec.Guest) homelabv1.Role {
 	switch {
 	case g.IsServer():
@@ -170,25 +139,8 @@ func ProtoRole(g *spec.Guest) homelabv1.Role {
 	return homelabv1.Role_ROLE_UNSPECIFIED
 }
 
-// GuestAddress is where a guest's node is reached: its static address, or the
-// one it was last seen with in its first network. ok is false when none is known.
-func GuestAddress(sp *spec.Spec, g *spec.Guest, known []string) (addr netip.Addr, ok bool) {
-	if a := g.NICs[0].Address; a.IsValid() {
-		return a.Addr(), true
-	}
-	network := sp.Networks[g.NICs[0].Network]
-	for _, text := range known {
-		text, _, _ = strings.Cut(text, "/")
-		a, err := netip.ParseAddr(text)
-		if err == nil && a.Is4() && (network == nil || !network.Subnet.IsValid() || network.Subnet.Contains(a)) {
-			return a, true
-		}
-	}
-	return netip.Addr{}, false
-}
-
-// DataDisks are the disks of a guest of the Spec that outlive it; without those
-// whose storage its host does not name.
+// DataDisks returns the data disks that the Spec gives a guest. It omits disks whose storage the guest's host does
+// not define.
 func DataDisks(sp *spec.Spec, g *spec.Guest) []records.Disk {
 	var disks []records.Disk
 	for _, d := range g.DataDisks {
@@ -199,7 +151,7 @@ func DataDisks(sp *spec.Spec, g *spec.Guest) []records.Disk {
 	return disks
 }
 
-// RoleOf is a guest's role in the cluster; empty for none.
+// RoleOf returns a guest's role in the cluster, or "".
 func RoleOf(g *spec.Guest) spec.Role {
 	if g.K3s == nil {
 		return ""
@@ -207,7 +159,7 @@ func RoleOf(g *spec.Guest) spec.Role {
 	return g.K3s.Role
 }
 
-// AttachedDisks are those of the disks that a VM has.
+// AttachedDisks filters disks in place, and returns those that the VM has.
 func AttachedDisks(disks []records.Disk, vm *homelabv1.VirtualMachine) []records.Disk {
 	return slices.DeleteFunc(disks, func(d records.Disk) bool {
 		return !slices.ContainsFunc(vm.GetDisks(), func(have *homelabv1.Disk) bool { return have.GetSlot() == d.Slot })

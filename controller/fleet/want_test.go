@@ -78,10 +78,10 @@ func TestAHolderBearsTheGenerationThatItWasMadeIn(t *testing.T) {
 
 func TestAFileIsNotKnownByAnAddressWithAQuery(t *testing.T) {
 	held := &homelabv1.ImageCopy{Name: "noble", Url: "https://images.example/get"}
-	if i := (&spec.Image{Name: "noble", URL: "https://me:secret@images.example/get"}); !isOf(held, i, records.Image{}) {
+	if i := (&spec.Image{Name: "noble", URL: "https://me:secret@images.example/get"}); !isFileOf(held, i, records.Image{}) {
 		t.Error("the file of this very address is not known by it")
 	}
-	if i := (&spec.Image{Name: "noble", URL: "https://images.example/get?file=noble"}); isOf(held, i, records.Image{}) {
+	if i := (&spec.Image{Name: "noble", URL: "https://images.example/get?file=noble"}); isFileOf(held, i, records.Image{}) {
 		t.Error("a file is taken for that of an address of which nobody knows whether it came from there")
 	}
 }

@@ -12,24 +12,25 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// An idle controller did little but serve etcd's timers. This file has what etcd has no setting for.
+// An idle controller spent most of its CPU time on etcd's timers. This file tunes those for which etcd has no
+// setting.
 
-// watchResyncPeriod is how often etcd looks for watchers that are behind: 10 times a second, also when
-// there are none. etcd has only a variable for its own tests.
+// watchResyncPeriod is how often etcd looks for watchers that are behind. The default is 10 times a second, even
+// without watchers, and only etcd's own tests can set it.
 //
 //go:linkname watchResyncPeriod go.etcd.io/etcd/server/v3/storage/mvcc.watchResyncPeriod
 var watchResyncPeriod time.Duration
 
 func init() { watchResyncPeriod = 500 * time.Millisecond }
 
-// raftStatus says how much of its log raft has applied. The file linkname.s lets a function have no body.
+// raftStatus returns how much of its log raft has applied. The file linkname.s allows a function without a body.
 //
 //go:linkname raftStatus go.etcd.io/etcd/server/v3/etcdserver.(*EtcdServer).raftStatus
 func raftStatus(s *etcdserver.EtcdServer) raft.Status
 
-// elect has a single member lead as soon as it has read its log, not after an election timeout. It sends
-// what a leader sends that gives up its place. Before all is applied, raft would panic: etcd shortens the
-// log that raft then looks through.
+// elect makes a single member the leader as soon as it has applied its log, without an election timeout. It sends
+// the message with which a leader hands over. Sent any earlier, that message makes raft panic, because etcd
+// compacts the log while raft scans it.
 func elect(ctx context.Context, s *etcdserver.EtcdServer) {
 	id := uint64(s.MemberID())
 	for s.Leader() == 0 {

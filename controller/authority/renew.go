@@ -1,0 +1,103 @@
+package authority
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"time"
+
+	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// renewalGrace is how long after its expiry a certificate can still be renewed.
+const renewalGrace = 365 * 24 * time.Hour
+
+// Renew issues a new certificate for one that may have expired.
+func (a enrolService) Renew(ctx context.Context, _ *trustv1.RenewRequest) (*trustv1.RenewResponse, error) {
+	old, id, err := a.creds.VerifyCaller(ctx, renewalGrace)
+	if err == nil && id.Role != pki.RoleAgent && id.Role != pki.RoleController {
+		// A certificate on a stolen laptop must expire some day.
+		err = errdefs.Errorf(errdefs.ErrDenied, "%s is a personal certificate, which controllers do not renew; to renew it: hlctl trust renew", id)
+	}
+	if err != nil {
+		r := Refusal{Source: rpc.PeerIP(ctx), Call: "Renew", Reason: err.Error()}
+		if id.Name != "" {
+			r.Who = id.String() // without a name, the certificate was not verified
+		}
+		a.controller.Refused(r)
+		return nil, err
+	}
+	// The caller may be renewing because another controller told it of a new root.
+	if err := a.syncTrust(ctx); err != nil {
+		return nil, err
+	}
+	var addresses []string
+	for _, ip := range old.IPAddresses {
+		addresses = append(addresses, ip.String())
+	}
+	cert, given, err := a.sign(old.PublicKey, id, addresses, "renewal of "+pki.Serial(old))
+	if err != nil {
+		return nil, err
+	}
+	if err := a.store.Certificates.Put(ctx, given); err != nil {
+		return nil, err
+	}
+	// From here on, a revocation of the holder finds the new certificate too. Check again for a revocation that
+	// came before.
+	if err := a.syncTrust(ctx); err != nil {
+		return nil, err
+	}
+	if _, _, err := a.creds.VerifyCaller(ctx, renewalGrace); err != nil {
+		a.controller.Refused(Refusal{Source: rpc.PeerIP(ctx), Call: "Renew", Who: id.String(), Reason: err.Error()})
+		return nil, err
+	}
+	t, err := a.trust()
+	if err != nil {
+		return nil, err
+	}
+	a.controller.Enrolled(id.String(), "renew", fmt.Sprintf("certificate %s replaces %s", given.Serial, pki.Serial(old)))
+	return &trustv1.RenewResponse{Certificate: cert, Trust: t}, nil
+}
+
+// renewOwn renews this controller's own certificate.
+func (a *Authority) renewOwn(ctx context.Context) error { return a.renewOwnWithRoots(ctx, nil) }
+
+// renewOwnWithRoots renews this controller's own certificate, and adopts a root bundle in the same step. A nil
+// bundle keeps the present one.
+func (a *Authority) renewOwnWithRoots(ctx context.Context, bundle []byte) error {
+	if err := a.checkRemoved(ctx); err != nil {
+		return err
+	}
+	leaf := a.creds.Leaf()
+	var addresses []string
+	for _, ip := range leaf.IPAddresses {
+		addresses = append(addresses, ip.String())
+	}
+	cert, given, err := a.sign(a.creds.PublicKey(), a.creds.Identity(), addresses, "renewal of "+pki.Serial(leaf))
+	if err != nil {
+		return err
+	}
+	if err := a.store.Certificates.Put(ctx, given); err != nil {
+		return err
+	}
+	_, err = a.creds.SetCertificateAndRoots(cert, bundle)
+	return err
+}
+
+// useOwnIssuingCA renews this controller's certificate if another controller has signed it.
+// That controller may be removed some day, and its issuing CA revoked.
+func (a *Authority) useOwnIssuingCA(ctx context.Context) error {
+	leaf, ca := a.creds.Leaf(), a.issuing.current()
+	if ca == nil || leaf.CheckSignatureFrom(ca.Certificate()) == nil {
+		return nil
+	}
+	roots, err := a.roots()
+	if err != nil || slices.ContainsFunc(roots, func(r *x509.Certificate) bool { return leaf.CheckSignatureFrom(r) == nil }) {
+		return err
+	}
+	return a.renewOwn(ctx)
+}

@@ -1,0 +1,45 @@
+package authority
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/rand"
+
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/mark"
+)
+
+// seal encrypts a value for the store with a key derived from the fleet's key, so that access
+// to the store alone lets nobody in.
+func seal(fleet mark.Key, purpose string, plain []byte) ([]byte, error) {
+	aead, err := sealer(fleet, purpose)
+	if err != nil {
+		return nil, err
+	}
+	nonce := make([]byte, aead.NonceSize())
+	_, _ = rand.Read(nonce) // does not fail since Go 1.24
+	return aead.Seal(nonce, nonce, plain, nil), nil
+}
+
+func unseal(fleet mark.Key, purpose string, sealed []byte) ([]byte, error) {
+	aead, err := sealer(fleet, purpose)
+	if err != nil {
+		return nil, err
+	}
+	if len(sealed) < aead.NonceSize() {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s in the store: truncated", purpose)
+	}
+	plain, err := aead.Open(nil, sealed[:aead.NonceSize()], sealed[aead.NonceSize():], nil)
+	if err != nil {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s in the store: not encrypted with this fleet's key", purpose)
+	}
+	return plain, nil
+}
+
+func sealer(fleet mark.Key, purpose string) (cipher.AEAD, error) {
+	block, err := aes.NewCipher(fleet.Derive(purpose))
+	if err != nil {
+		return nil, err
+	}
+	return cipher.NewGCM(block)
+}

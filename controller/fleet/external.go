@@ -1,0 +1,66 @@
+package fleet
+
+import (
+	"context"
+	"strconv"
+
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// externalLook returns the Nodes of the Spec's existing cluster, or nil if the Spec has none. If no agent reaches
+// that cluster, the facts in the result are unknown.
+func (f *Fleet) externalLook(ctx context.Context, sp *spec.Spec, hosts map[string]HostState) *homelabv1.K3SLook {
+	if sp.K3s == nil || sp.K3s.Existing == nil {
+		return nil
+	}
+	resp, err := f.AskExternal(ctx, sp, hosts)
+	if err != nil {
+		why := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: err.Error()}
+		return &homelabv1.K3SLook{Looked: why, Nodes: &homelabv1.NodesView{Known: why}, Etcd: &homelabv1.EtcdView{Known: why}}
+	}
+	return &homelabv1.K3SLook{
+		Looked: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}, Version: sp.K3s.Version, Nodes: resp.GetNodes(),
+	}
+}
+
+// AskExternal asks the existing cluster's server for its token and Nodes. Each agent has its own SSH key, so it
+// tries the agents until the server accepts one.
+func (f *Fleet) AskExternal(ctx context.Context, sp *spec.Spec, hosts map[string]HostState) (*agentv1.CredentialsResponse, error) {
+	last := errdefs.Errorf(errdefs.ErrUnavailable, "no agent answers that can reach it")
+	for _, host := range sp.HostNames() {
+		if !Answers(hosts[host]) {
+			continue
+		}
+		resp, err := f.askExternalFrom(ctx, sp, host, hosts[host].Address)
+		if err == nil {
+			return resp, nil
+		}
+		last = err
+	}
+	return nil, last
+}
+
+func (f *Fleet) askExternalFrom(ctx context.Context, sp *spec.Spec, host, address string) (*agentv1.CredentialsResponse, error) {
+	client, err := f.Agents.Client(host, address)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, CredentialsTimeout)
+	defer cancel()
+	return client.Credentials(ctx, &agentv1.CredentialsRequest{
+		Kind: agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN, ExternalServer: ExternalServer(sp.K3s.Existing),
+		ExternalHostKey: sp.K3s.Existing.HostKey,
+	})
+}
+
+// ExternalServer returns user@address, with the port if the Spec sets one.
+func ExternalServer(e *spec.Existing) string {
+	at := e.Address.String()
+	if e.Port != 0 {
+		at += ":" + strconv.Itoa(e.Port)
+	}
+	return e.User + "@" + at
+}

@@ -1,0 +1,228 @@
+package fleet
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/gossip"
+)
+
+// HostState is the last known state of a host.
+type HostState struct {
+	name        string
+	State       homelabv1.HostState
+	Since       time.Time // when a state other than online began; zero if unknown
+	OnlineSince time.Time
+	LastSeen    time.Time // when the agent last answered; zero if it never did
+	Reason      string
+	Address     string // IP:PORT of the agent
+	Version     string
+	Observation *homelabv1.Observation // the latest, without its looks; nil if there was none
+	ObservedAt  time.Time              // when Observation was requested
+	Looks       map[string]*homelabv1.GuestLook
+	looksAt     time.Time
+	ClockOffset time.Duration // the host's clock minus ours
+	offsetAt    time.Time
+	VMIDs       []int32 // in use when the host was last seen
+	removed     bool    // set only by Cached: the agent's certificate is revoked
+}
+
+// Answers reports whether the host's agent answered the last request, so that its observation is current.
+func Answers(s HostState) bool {
+	return s.Observation != nil && (s.State == homelabv1.HostState_HOST_STATE_ONLINE || s.State == homelabv1.HostState_HOST_STATE_DEGRADED)
+}
+
+// asRemoved returns the state of a host that was removed from the fleet, but is still in the Spec.
+func asRemoved(s HostState, now time.Time) HostState {
+	const reason = "removed: its certificate is revoked; remove it from the Spec, or add it again: hlctl hosts add"
+	if s.LastSeen.IsZero() {
+		return enter(s, homelabv1.HostState_HOST_STATE_UNKNOWN, reason, time.Time{})
+	}
+	return enter(s, homelabv1.HostState_HOST_STATE_AGENT_GONE, reason, now)
+}
+
+// nextState returns the state of a host after an answer.
+func nextState(s HostState, a answer, now time.Time) HostState {
+	// An address from the gossip is only trusted once the agent's certificate was seen there.
+	if a.address != "" && (a.err == nil || a.address != a.peer.Address) {
+		s.Address = a.address
+	}
+	if a.looksRequested && !a.looked {
+		s.Looks = nil // the earlier results are outdated
+	}
+	if a.err != nil {
+		return enter(s, failureState(s, a), failureReason(s, a), silentSince(s, a.peer, now))
+	}
+	s.LastSeen, s.Observation, s.ObservedAt, s.Version = now, withoutLooks(a.obs), a.at, a.obs.GetAgentVersion()
+	s.VMIDs = usedVMIDs(s.VMIDs, a.obs)
+	if a.rtt <= quickRoundTrip || now.Sub(s.offsetAt) > offsetAge {
+		s.ClockOffset, s.offsetAt = a.offset, now
+	}
+	if a.looked {
+		s.looksAt = a.at
+		s.Looks = make(map[string]*homelabv1.GuestLook, len(a.obs.GetLooks()))
+		for _, l := range a.obs.GetLooks() {
+			s.Looks[l.GetIdentity().GetGuest()] = l
+		}
+	}
+	if reason := degradedReason(a.obs); reason != "" {
+		return enter(s, homelabv1.HostState_HOST_STATE_DEGRADED, reason, now)
+	}
+	return enter(s, homelabv1.HostState_HOST_STATE_ONLINE, "", now)
+}
+
+// enter sets the state and reason of s. Since changes only if the state does.
+func enter(s HostState, state homelabv1.HostState, reason string, since time.Time) HostState {
+	if s.State != state {
+		s.Since, s.OnlineSince = time.Time{}, time.Time{}
+		switch state {
+		case homelabv1.HostState_HOST_STATE_ONLINE:
+			s.OnlineSince = since
+		case homelabv1.HostState_HOST_STATE_UNKNOWN, homelabv1.HostState_HOST_STATE_DISABLED:
+		default:
+			s.Since = since
+		}
+	}
+	s.State, s.Reason = state, reason
+	return s
+}
+
+// silentSince returns when a silent host was last known to be up: when it last answered, or when the gossip lost
+// it.
+func silentSince(s HostState, p gossip.Peer, now time.Time) time.Time {
+	since := s.LastSeen
+	if !p.Alive && p.Since.After(since) {
+		since = p.Since
+	}
+	if since.IsZero() {
+		return now
+	}
+	return since
+}
+
+// failureState returns the state of a host that gave no observation.
+func failureState(s HostState, a answer) homelabv1.HostState {
+	switch {
+	case s.LastSeen.IsZero():
+		return homelabv1.HostState_HOST_STATE_UNKNOWN
+	case a.reach == gossip.Silent:
+		return homelabv1.HostState_HOST_STATE_SILENT
+	}
+	return homelabv1.HostState_HOST_STATE_AGENT_GONE
+}
+
+func failureReason(s HostState, a answer) string {
+	switch {
+	case s.LastSeen.IsZero():
+		return a.err.Error()
+	case a.reach == gossip.Silent:
+		return "nothing answers at " + a.address
+	case a.reach == gossip.AgentGone:
+		return fmt.Sprintf("%s refuses the connection; on the host: systemctl status hl-agent", a.address)
+	}
+	return fmt.Sprintf("its agent gives an unexpected answer: %v", a.err)
+}
+
+// degradedReason returns why a host that answers cannot work, or "". An unknown fact counts as a fault, which is
+// safe because it only causes a warning.
+func degradedReason(obs *homelabv1.Observation) string {
+	for _, f := range []struct {
+		fact *homelabv1.Fact
+		what string
+	}{
+		{obs.GetPveCluster(), "/etc/pve is not there"},
+		{obs.GetQuorate(), "/etc/pve has no quorum"},
+		{obs.GetDriver(), "the driver does not work"},
+	} {
+		switch f.fact.GetTruth() {
+		case homelabv1.Truth_TRUTH_YES:
+			continue
+		case homelabv1.Truth_TRUTH_NO:
+			return WithReason(f.what, f.fact)
+		}
+		return WithReason("not known whether "+f.what, f.fact)
+	}
+	return ""
+}
+
+// WithReason appends the reason of a fact to a text.
+func WithReason(what string, f *homelabv1.Fact) string {
+	if f.GetReason() == "" {
+		return what
+	}
+	return what + ": " + f.GetReason()
+}
+
+// usedVMIDs returns the sorted VMIDs in use on a host, also by containers and leftover volumes. If the agent could
+// not read a list, the VMIDs in before are kept.
+func usedVMIDs(before []int32, obs *homelabv1.Observation) []int32 {
+	used := make(map[int32]bool)
+	if !fact.IsYes(obs.GetVmsKnown()) || !fact.IsYes(obs.GetClusterVmidsKnown()) {
+		for _, id := range before {
+			used[id] = true
+		}
+	}
+	for _, vm := range obs.GetVms() {
+		used[vm.GetVmid()] = true
+	}
+	for _, c := range obs.GetClusterVmids() {
+		if c.GetNode() == obs.GetNodeName() {
+			used[c.GetVmid()] = true
+		}
+	}
+	for _, id := range obs.GetLeftoverVmids() {
+		used[id] = true
+	}
+	return slices.Sorted(maps.Keys(used))
+}
+
+func withoutLooks(obs *homelabv1.Observation) *homelabv1.Observation {
+	out := proto.CloneOf(obs)
+	out.Looks = nil
+	return out
+}
+
+// StateName returns the name of a host state as hlctl prints it.
+func StateName(s homelabv1.HostState) string {
+	switch s {
+	case homelabv1.HostState_HOST_STATE_ONLINE:
+		return "online"
+	case homelabv1.HostState_HOST_STATE_SILENT:
+		return "silent"
+	case homelabv1.HostState_HOST_STATE_AGENT_GONE:
+		return "agent-gone"
+	case homelabv1.HostState_HOST_STATE_DEGRADED:
+		return "degraded"
+	case homelabv1.HostState_HOST_STATE_DISABLED:
+		return "disabled"
+	}
+	return "unknown"
+}
+
+// VMOf returns the VM of a record from the host's observation, or nil.
+func VMOf(s HostState, rec records.Guest) *homelabv1.VirtualMachine {
+	for _, vm := range s.Observation.GetVms() {
+		if vm.GetVmid() == rec.VMID && vm.GetUuid() == rec.UUID {
+			return vm
+		}
+	}
+	return nil
+}
+
+// StepsInFlight returns the steps that agents are carrying out, sorted by host.
+func StepsInFlight(hosts map[string]HostState) []*homelabv1.StepInFlight {
+	var steps []*homelabv1.StepInFlight
+	for _, name := range slices.Sorted(maps.Keys(hosts)) {
+		if s := hosts[name]; Answers(s) {
+			steps = append(steps, s.Observation.GetSteps()...)
+		}
+	}
+	return steps
+}

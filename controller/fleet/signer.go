@@ -1,0 +1,31 @@
+package fleet
+
+import (
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/mark"
+)
+
+// Signer builds identities: a guest's names and numbers, with the mark that signs them.
+type Signer struct {
+	fleet string
+	Key   mark.Key
+}
+
+// NewSigner returns the signer of a fleet.
+func NewSigner(fleet string, key mark.Key) Signer { return Signer{fleet: fleet, Key: key} }
+
+// Identity returns the identity of a guest's VM.
+func (s Signer) Identity(g records.Guest) *homelabv1.Identity {
+	return &homelabv1.Identity{
+		Fleet: s.fleet, Guest: g.Name, Generation: g.Generation, Vmid: g.VMID, Uuid: g.UUID,
+		Mark: mark.Make(s.Key, s.fleet, g.Name, g.VMID, g.UUID, g.Generation),
+	}
+}
+
+// Holder returns the identity of the VM that holds a guest's data disks. The holder outlives the generation in
+// which it was created, so the identity names that generation.
+func (s Signer) Holder(g records.Guest) *homelabv1.Identity {
+	return s.Identity(records.Guest{Name: plan.HolderName(g.Name), VMID: g.Holder.VMID, UUID: g.Holder.UUID, Generation: g.Holder.Generation})
+}

@@ -1,0 +1,101 @@
+package fleet
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/store"
+)
+
+// The values of Kind and State in the entries of a guest's story. Other states describe the guest's health.
+const (
+	kindSeen    = "seen"
+	KindPlanned = "planned"
+	KindDone    = "done"
+	KindFailed  = "failed"
+	KindSkipped = "skipped"
+	KindRefused = "refused"
+	kindParked  = "parked"
+
+	stateParked  = "parked"
+	StateResumed = "resumed"
+)
+
+// reported is the last state that a guest's story shows.
+type reported struct {
+	state  string
+	parked bool
+}
+
+// stateOf returns a guest's health as a key for comparisons, and as a sentence.
+func stateOf(g plan.GuestState) (state, text string) {
+	state = string(g.Health)
+	if g.Signal != "" {
+		state += "/" + string(g.Signal)
+	}
+	text = string(g.Health)
+	if g.Signal != "" && g.Health == plan.Unwell {
+		text += fmt.Sprintf(" (%s)", g.Signal)
+	}
+	if g.Reason != "" {
+		text += ": " + g.Reason
+	}
+	return state, text
+}
+
+// reportState adds an entry to a guest's story when its health changes, and when it becomes parked.
+func (f *Fleet) reportState(ctx context.Context, g plan.GuestState) error {
+	state, text := stateOf(g)
+	f.Tracker.mu.Lock()
+	last, known := f.Tracker.reported[g.Name]
+	f.Tracker.mu.Unlock()
+	now := reported{state: state, parked: g.Parked != ""}
+	if known && last == now {
+		return nil
+	}
+	// A run of another controller may be working on the guest, and then writes its story.
+	if holder, held, err := f.Store.RunLock.Holder(ctx); err != nil || held && holder.Controller != f.controller {
+		return err
+	}
+	if !known {
+		story, err := f.Store.Stories.Latest(ctx, g.Name, 0)
+		if err != nil {
+			return err
+		}
+		last = lastReported(story)
+	}
+	if last.state != now.state && (last.state != "" || g.VM != nil) {
+		if err := f.Store.Stories.Append(ctx, g.Name, store.StoryEntry{At: f.Now(), Kind: kindSeen, Text: text, State: state}); err != nil {
+			return err
+		}
+	}
+	if now.parked && !last.parked {
+		f.Log.Warn("guest parked", "guest", g.Name, "reason", g.Parked)
+		if err := f.Store.Stories.Append(ctx, g.Name, store.StoryEntry{At: f.Now(), Kind: kindParked, Text: strings.TrimPrefix(g.Parked, "parked: "), State: stateParked}); err != nil {
+			return err
+		}
+	}
+	f.Tracker.mu.Lock()
+	defer f.Tracker.mu.Unlock()
+	f.Tracker.reported[g.Name] = now
+	return nil
+}
+
+// lastReported returns the last state that a story shows.
+func lastReported(story []store.StoryEntry) reported {
+	var t reported
+	for _, e := range story {
+		switch {
+		case e.State == stateParked:
+			t.parked = true
+		case e.State == StateResumed:
+			t.parked = false
+		case e.Kind == kindSeen:
+			t.state = e.State
+			t.parked = t.parked && !strings.HasPrefix(e.State, string(plan.Healthy))
+		}
+	}
+	return t
+}
