@@ -1,6 +1,5 @@
-// Package cli is hlctl: it reads the Spec and what a person types, asks a
-// controller, and shows the answer. It decides nothing and changes nothing
-// itself.
+// Package cli implements hlctl. It reads the Spec and the command line, calls a controller, and shows the answer.
+// The controller makes all decisions about guests.
 package cli
 
 import (
@@ -24,8 +23,8 @@ import (
 // app holds the commands that are in this package, and that Env for which they are made.
 type app struct{ *command.Env }
 
-// Main is hlctl: it executes one command line and returns the exit code. When ctx ends
-// (Ctrl-C) it stops waiting; steps that a controller has started go on.
+// Main executes one command line of hlctl, and returns the exit code. When ctx ends (Ctrl-C), Main stops waiting,
+// but the steps that a controller has started continue.
 func Main(ctx context.Context, args []string, in, out, errw *os.File) int {
 	env := command.New(terminal.OpenTerminal(in, out, errw))
 	return env.Run(ctx, rootCommand(env), args)
@@ -48,7 +47,7 @@ something was skipped, refused or failed, and something else was done or is heal
   hlctl why k3s-2                   show what happened to this guest`,
 	}
 	a.Prepare(root)
-	root.Flags().Bool("version", false, "show the version of hlctl") // without cobra's -v, which people mean as --verbose
+	root.Flags().Bool("version", false, "show the version of hlctl") // no shorthand -v, which people take for --verbose
 	hostsCommand := hosts.Command(env)
 	hostsCommand.AddCommand(a.maintenanceCommands()...)
 	root.AddCommand(
@@ -68,10 +67,10 @@ something was skipped, refused or failed, and something else was done or is heal
 	return root
 }
 
-// lists are the commands that list something without being named ls.
+// lists are the commands that list something, and so get a subcommand ls.
 var lists = []string{"hosts", "guests", "images", "runs", "orphans", "audit", "trust", "k3s members", "dashboard sessions"}
 
-// otherNames are what people type who know other tools.
+// otherNames are the words that users of other tools try, by the command to suggest.
 var otherNames = map[string][]string{
 	"apply":   {"up", "create", "deploy", "install", "run", "sync", "repair", "fix", "heal"},
 	"destroy": {"down", "uninstall", "teardown"},
@@ -83,7 +82,7 @@ var otherNames = map[string][]string{
 	"plan":    {"diff", "preview", "dry-run"},
 }
 
-// alsoAsLs is a command that lists, under the name that people try first.
+// alsoAsLs returns a subcommand ls that does the same as list.
 func alsoAsLs(list *cobra.Command, path string) *cobra.Command {
 	ls := &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "The same as hlctl " + path, Args: list.Args, RunE: list.RunE,

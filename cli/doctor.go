@@ -71,7 +71,7 @@ func (a *app) examine(ctx context.Context) ([]checkDoc, error) {
 	}
 	check("controller", program.GetName()+" answers, "+program.GetVersion(), nil)
 	check("versions", "all programs have "+version.String(), otherVersions(program.GetVersion(), enabled))
-	check("hosts", terminal.Plural(len(enabled), "host is", "hosts are")+" online", each(enabled, func(h *homelabv1.HostStatus) string {
+	check("hosts", terminal.Plural(len(enabled), "host is", "hosts are")+" online", problemsOf(enabled, func(h *homelabv1.HostStatus) string {
 		if state := hosts.State(h); state != "online" {
 			text := fmt.Sprintf("%s is %s%s", h.GetName(), state, bracketed(h.GetReason()))
 			if strings.Contains(text, "hlctl ") || strings.Contains(text, "on the host: ") {
@@ -81,7 +81,7 @@ func (a *app) examine(ctx context.Context) ([]checkDoc, error) {
 		}
 		return ""
 	}))
-	check("clocks", "all agree", each(enabled, func(h *homelabv1.HostStatus) string {
+	check("clocks", "all agree", problemsOf(enabled, func(h *homelabv1.HostStatus) string {
 		if ms := h.GetClockOffsetMs(); hosts.Answers(h) && (ms > maxOffset || ms < -maxOffset) {
 			return fmt.Sprintf("the clock of %s is wrong by %.1f s; on the host: timedatectl, then systemctl restart chrony", h.GetName(), float64(ms)/1000)
 		}
@@ -93,8 +93,8 @@ func (a *app) examine(ctx context.Context) ([]checkDoc, error) {
 			used[[2]string{g.GetHost(), d.Storage}] = true
 		}
 	}
-	check("storages", "all are active and have free space", each(enabled, func(h *homelabv1.HostStatus) string { return badStorages(h, used) }))
-	check("guests", terminal.Plural(len(resp.GetGuests()), "guest has", "guests have")+" no problem", each(resp.GetGuests(), func(g *controllerv1.GuestStatus) string {
+	check("storages", "all are active and have free space", problemsOf(enabled, func(h *homelabv1.HostStatus) string { return badStorages(h, used) }))
+	check("guests", terminal.Plural(len(resp.GetGuests()), "guest has", "guests have")+" no problem", problemsOf(resp.GetGuests(), func(g *controllerv1.GuestStatus) string {
 		switch h := healthText(g); {
 		case stoppedOnPurpose(g):
 			return g.GetName() + " is stopped " + reasonText(g)
@@ -111,7 +111,7 @@ func (a *app) examine(ctx context.Context) ([]checkDoc, error) {
 	if cluster := resp.GetCluster(); cluster != nil {
 		check("cluster", votersText(cluster), clusterProblems(resp))
 	}
-	check("certificates", "all are valid, and renewed in time", each(resp.GetEnding(), func(s *controllerv1.CertificateStatus) string {
+	check("certificates", "all are valid, and renewed in time", problemsOf(resp.GetEnding(), func(s *controllerv1.CertificateStatus) string {
 		return fmt.Sprintf("the certificate of %s@%s expires %s; see: hlctl trust", s.GetRole(), s.GetName(), terminal.Day(terminal.Time(s.GetNotAfter()), false))
 	}))
 	check("firewall", "no port of homelab was found closed", hosts.Firewalls(ctx, a.Now(), enabled))
@@ -122,14 +122,14 @@ func (a *app) examine(ctx context.Context) ([]checkDoc, error) {
 }
 
 const (
-	// maxOffset is from how many milliseconds on a host gets no work on etcd.
+	// maxOffset is the clock offset, in milliseconds, above which a host gets no steps that involve etcd.
 	maxOffset = 1000
 	// leastFree is the share of a storage that should stay free, in percent.
 	leastFree = 10
 )
 
-// each collects what is wrong with the members of a list.
-func each[T any](list []T, wrong func(T) string) (problems []string) {
+// problemsOf collects the non-empty results of wrong for the elements of a list.
+func problemsOf[T any](list []T, wrong func(T) string) (problems []string) {
 	for _, one := range list {
 		if text := wrong(one); text != "" {
 			problems = append(problems, text)
@@ -139,7 +139,7 @@ func each[T any](list []T, wrong func(T) string) (problems []string) {
 }
 
 func otherVersions(controller string, list []*homelabv1.HostStatus) []string {
-	problems := each(list, func(h *homelabv1.HostStatus) string {
+	problems := problemsOf(list, func(h *homelabv1.HostStatus) string {
 		if h.GetVersion() != "" && h.GetVersion() != controller {
 			return fmt.Sprintf("the agent of %s has %s, the controller %s; hlctl hosts upgrade", h.GetName(), h.GetVersion(), controller)
 		}
@@ -151,7 +151,8 @@ func otherVersions(controller string, list []*homelabv1.HostStatus) []string {
 	return problems
 }
 
-// badStorages are those of a host that are full, or not there though a guest has a disk on them.
+// badStorages describes a host's storages that are nearly full, or that are inactive although a guest has a disk on
+// them.
 func badStorages(h *homelabv1.HostStatus, used map[[2]string]bool) string {
 	var wrong []string
 	for _, s := range h.GetObservation().GetStorages() {
@@ -175,12 +176,12 @@ func clusterProblems(resp *controllerv1.StatusResponse) []string {
 		why, next := silentAPI(c)
 		problems = append(problems, withNext(why, next))
 	}
-	return append(problems, each(c.GetFindings(), func(f *controllerv1.ClusterFinding) string {
-		// The check of the guests says nothing about a standby.
+	return append(problems, problemsOf(c.GetFindings(), func(f *controllerv1.ClusterFinding) string {
+		// The check of the guests ignores standby guests.
 		standby := slices.ContainsFunc(resp.GetGuests(), func(g *controllerv1.GuestStatus) bool {
 			return g.GetName() == f.GetGuest() && g.GetHealth() == controllerv1.Health_HEALTH_STANDBY
 		})
-		if f.GetBad() && (standby || !told(resp, f)) {
+		if f.GetBad() && (standby || !shownElsewhere(resp, f)) {
 			return findingText(f)
 		}
 		return ""

@@ -12,7 +12,6 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// maintenanceCommands are hlctl hosts drain and undrain.
 func (a *app) maintenanceCommands() []*cobra.Command {
 	return []*cobra.Command{a.drainCommand(), a.undrainCommand()}
 }
@@ -52,7 +51,7 @@ never reboots a host. If it is interrupted, run the same command again.` + opera
 	return cmd
 }
 
-// showDrained says what a person can do with a drained host, and how to go on afterwards.
+// showDrained tells the user that the host can be switched off, and how to continue afterwards.
 func (a *app) showDrained(ctx context.Context, host string) {
 	fmt.Fprintf(a.Out, `
 You can switch off or reboot %[1]s now. hlctl does not do that.
@@ -64,8 +63,8 @@ Without a reboot:                          hlctl hosts undrain %[1]s
 	}
 }
 
-// hasAllControllers says whether all controllers that hlctl knows run on one host. It is false when
-// that is not known.
+// hasAllControllers reports whether all configured controllers run on this host. It returns false if that is
+// unknown.
 func (a *app) hasAllControllers(ctx context.Context, host string) bool {
 	known, err := a.LoadContext()
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 // maxStdin bounds what exec -i sends, in bytes.
 const maxStdin = 16 << 20
 
-// execDoc is a command's end in JSON.
+// execDoc is the result of a command in JSON.
 type execDoc struct {
 	Exit   int32  `json:"exit"`
 	Stdout string `json:"stdout"`
@@ -64,16 +64,15 @@ With -o json or yaml, it prints both outputs and the exit code at the end.`,
 			return a.exec(cmd.Context(), req)
 		},
 	}
-	// What follows GUEST is the guest's.
+	// The arguments after GUEST belong to the command.
 	cmd.Flags().SetInterspersed(false)
 	cmd.Flags().BoolVarP(&stdin, "stdin", "i", false, "send standard input to the command")
 	cmd.Flags().BoolVarP(&tty, "tty", "t", false, "give the command a terminal; uses your own SSH key, as hlctl ssh does")
 	return cmd
 }
 
-// guestArgv is the command in GUEST -- CMD [ARG...]. The first -- is ours and
-// any other the command's; without one CMD must not look like a flag of ours in
-// the wrong place.
+// guestArgv returns the command from GUEST -- CMD [ARG...]. Only the first -- belongs to hlctl. Without it, CMD
+// must not begin with a hyphen, because that is probably a misplaced flag of hlctl.
 func guestArgv(args []string) ([]string, error) {
 	switch {
 	case len(args) == 0:

@@ -27,23 +27,23 @@ type guestDoc struct {
 	Health    string   `json:"health"`
 	Reason    string   `json:"reason"`
 	Addresses []string `json:"addresses"`
-	// Beyond the contract:
+	// These fields are in addition to the contract:
 	Role       string `json:"role"`
 	Node       string `json:"node"`
 	Generation *int32 `json:"generation"`
-	// Since when it is unhealthy and by which signal, and until when a guest on its
-	// way may take.
+	// Since and Signal say since when and why the guest is unhealthy. Until is the deadline of a guest that is
+	// starting.
 	Since   *string `json:"since"`
 	Signal  string  `json:"signal"`
 	Until   *string `json:"until"`
 	Parked  string  `json:"parked"`
 	Policy  string  `json:"policy"`
 	Adopted bool    `json:"adopted"`
-	// Outdated says that it was created from an older image than its image name stands for now.
+	// Outdated means that the guest was created from an older file than its image name resolves to now.
 	Outdated bool `json:"outdated"`
-	// Dropped says that the Spec no longer names it.
+	// Dropped means that the Spec no longer names the guest.
 	Dropped bool `json:"dropped"`
-	// CPUs, MemoryBytes and Disks are those of its VM; null and empty when it was not seen.
+	// CPUs, MemoryBytes and Disks are those of the VM. They are null or empty if the VM was not seen.
 	CPUs        *int32         `json:"cpus"`
 	MemoryBytes *int64         `json:"memoryBytes"`
 	Disks       []guestDiskDoc `json:"disks"`
@@ -58,7 +58,7 @@ type guestDiskDoc struct {
 	Bytes   int64  `json:"bytes"`
 }
 
-// disksOf are the disks of a guest's VM, the system disk first.
+// disksOf returns the disks of a guest's VM, the system disk first.
 func disksOf(g *controllerv1.GuestStatus) []guestDiskDoc {
 	docs := []guestDiskDoc{}
 	for _, d := range append([]*homelabv1.Disk{g.GetHardware().GetSystemDisk()}, g.GetHardware().GetDataDisks()...) {
@@ -89,7 +89,7 @@ func guestsJSON(guests []*controllerv1.GuestStatus) []guestDoc {
 	return docs
 }
 
-// allGuests are the guests of the Spec, and after them those that it no longer names.
+// allGuests returns the guests of the Spec, followed by those that the Spec no longer names.
 func allGuests(resp *controllerv1.StatusResponse) []*controllerv1.GuestStatus {
 	return slices.Concat(resp.GetGuests(), resp.GetDropped())
 }
@@ -101,7 +101,7 @@ func healthWord(h controllerv1.Health) string {
 	return human.Word(h, "HEALTH_")
 }
 
-// healthText is a guest's health for people, who may have stopped it themselves.
+// healthText returns a guest's health for people. A guest that somebody stopped is "stopped", not "unhealthy".
 func healthText(g *controllerv1.GuestStatus) string {
 	switch {
 	case stoppedOnPurpose(g):
@@ -112,7 +112,7 @@ func healthText(g *controllerv1.GuestStatus) string {
 	return healthWord(g.GetHealth())
 }
 
-// stoppedOnPurpose says whether somebody stopped a guest that the Spec wants to run.
+// stoppedOnPurpose reports whether somebody stopped a guest that the Spec wants to run.
 func stoppedOnPurpose(g *controllerv1.GuestStatus) bool {
 	return g.GetStoppedOnPurpose() && g.GetPower() == homelabv1.Power_POWER_STOPPED && g.GetHealth() == controllerv1.Health_HEALTH_UNWELL
 }
@@ -183,7 +183,7 @@ all addresses as a list.`,
 	return cmd
 }
 
-// bracketed is " (text)", empty for no text.
+// bracketed returns " (text)", or "" for an empty text.
 func bracketed(text string) string {
 	if text == "" {
 		return ""
@@ -248,7 +248,8 @@ func (a *app) guestRow(g *controllerv1.GuestStatus) []terminal.Cell {
 	}
 }
 
-// reasonText is why a guest is not healthy, with the next command where hlctl stopped it.
+// reasonText returns why a guest is not healthy. For a guest that hlctl stopped, it adds the command that starts
+// it.
 func reasonText(g *controllerv1.GuestStatus) string {
 	if stoppedOnPurpose(g) {
 		return "on purpose; to start it: hlctl guests start " + g.GetName()
@@ -256,7 +257,7 @@ func reasonText(g *controllerv1.GuestStatus) string {
 	return strings.TrimSpace(g.GetReason())
 }
 
-// condition is why a guest is not healthy, since when, and until when it may take.
+// conditionText returns why a guest is not healthy, since when, and how long it may still take to start.
 func (a *app) condition(g *controllerv1.GuestStatus) string {
 	text := reasonText(g)
 	if g.GetSince() != nil {
@@ -330,18 +331,18 @@ func (a *app) showGuest(g *controllerv1.GuestStatus) {
 	}
 	line("hostname", look.GetHostname())
 	line("machine-id", look.GetMachineId())
-	line("ssh", fact(look.GetSsh()))
-	line("guest agent", fact(look.GetGuestAgent()))
-	line("cloud-init", fact(look.GetCloudInit()))
+	line("ssh", factText(look.GetSsh()))
+	line("guest agent", factText(look.GetGuestAgent()))
+	line("cloud-init", factText(look.GetCloudInit()))
 	line("k3s", look.GetK3S().GetVersion())
 }
 
-// parkedText is why a guest is parked, ending in how that is ended.
+// parkedText returns why a guest is parked, and the command that resumes it.
 func parkedText(g *controllerv1.GuestStatus) string {
 	return withNext(strings.TrimPrefix(g.GetParked(), "parked: "), "hlctl resume "+g.GetName())
 }
 
-// withNext is a text with what to type next, unless it says so itself.
+// withNext appends the next command to a text, unless the text contains it.
 func withNext(text, next string) string {
 	if strings.Contains(text, next) {
 		return text
@@ -349,7 +350,7 @@ func withNext(text, next string) string {
 	return text + "; " + next
 }
 
-// policyText is what is done about a guest when it is unhealthy.
+// policyText explains what apply does when the guest is unhealthy.
 func policyText(g *controllerv1.GuestStatus) string {
 	switch g.GetPolicy() {
 	case "report":
@@ -363,8 +364,8 @@ func policyText(g *controllerv1.GuestStatus) string {
 	return g.GetPolicy()
 }
 
-// fact is a Fact for people.
-func fact(f *homelabv1.Fact) string {
+// factText formats a Fact with its reason.
+func factText(f *homelabv1.Fact) string {
 	word := "unknown"
 	switch f.GetTruth() {
 	case homelabv1.Truth_TRUTH_YES:

@@ -36,7 +36,7 @@ func imagesJSON(images []*controllerv1.ImageStatus) []imageDoc {
 	for _, i := range images {
 		docs = append(docs, imageDoc{
 			Name: i.GetName(), Host: i.GetHost(), Storage: i.GetStorage(), Type: imageType(i.GetType()), Format: i.GetFormat(),
-			Bytes: numberOrNull(i.GetBytes()), DoneBytes: i.GetDoneBytes(), SHA256: i.GetSha256(), Verified: verified(i.GetVerification()),
+			Bytes: numberOrNull(i.GetBytes()), DoneBytes: i.GetDoneBytes(), SHA256: i.GetSha256(), Verified: verificationWord(i.GetVerification()),
 			Template: numberOrNull(i.GetTemplate()),
 		})
 	}
@@ -50,8 +50,8 @@ func imageType(t homelabv1.ImageType) string {
 	return "disk"
 }
 
-// verified is what a file was compared with. What is not known was not compared.
-func verified(v homelabv1.Verification) string {
+// verificationWord names what a file's checksum was compared with. An unknown verification counts as none.
+func verificationWord(v homelabv1.Verification) string {
 	switch v {
 	case homelabv1.Verification_VERIFICATION_SPEC:
 		return "spec"
@@ -61,7 +61,7 @@ func verified(v homelabv1.Verification) string {
 	return "no"
 }
 
-// sortedImages are in the order of their names, then of the hosts.
+// sortedImages returns the images sorted by name, then by host.
 func sortedImages(resp *controllerv1.StatusResponse) []*controllerv1.ImageStatus {
 	return slices.SortedStableFunc(slices.Values(resp.GetImages()), func(a, b *controllerv1.ImageStatus) int {
 		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetSha256(), b.GetSha256()))
@@ -111,7 +111,7 @@ func (a *app) showImageFiles(images []*controllerv1.ImageStatus, resp *controlle
 		fmt.Fprintln(a.Out, "No host that answers has an image.  hlctl images fetch")
 	}
 	for _, h := range resp.GetHosts() {
-		// One that answers has none, unless it is degraded: its storages may not be known.
+		// An online host that lists no images has none. A degraded host may be unable to read its storages.
 		has := slices.ContainsFunc(images, func(i *controllerv1.ImageStatus) bool { return i.GetHost() == h.GetName() })
 		if state := hosts.State(h); state == "online" || state == "disabled" || state == "degraded" && has {
 			continue
@@ -129,7 +129,7 @@ var verifiedColours = map[string]string{"spec": terminal.Green, "list": terminal
 func (a *app) imageTable(images []*controllerv1.ImageStatus) {
 	var rows [][]terminal.Cell
 	for _, i := range images {
-		size, template, how := "-", "-", verified(i.GetVerification())
+		size, template, how := "-", "-", verificationWord(i.GetVerification())
 		if i.GetBytes() > 0 {
 			size = human.Size(i.GetBytes())
 		}
@@ -138,8 +138,8 @@ func (a *app) imageTable(images []*controllerv1.ImageStatus) {
 		}
 		done, note := doneText(i)
 		whose := terminal.Cell{Text: how, Colour: verifiedColours[how]}
-		if !whole(i) {
-			whose = terminal.Plain("-") // it is compared when it is all there
+		if !isComplete(i) {
+			whose = terminal.Plain("-") // only a complete file is verified
 		}
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(i.GetName()), terminal.Plain(i.GetHost()), terminal.Plain(i.GetStorage()), terminal.Plain(imageType(i.GetType())), terminal.Plain(formatText(i)), terminal.Plain(size),
@@ -149,7 +149,7 @@ func (a *app) imageTable(images []*controllerv1.ImageStatus) {
 	a.Table([]string{"NAME", "HOST", "STORAGE", "TYPE", "FORMAT", "SIZE", "DONE", "SHA256", "VERIFIED", "TEMPLATE", ""}, rows)
 }
 
-// formatText is the format with the compression around it: raw.xz.
+// formatText returns the format with its compression, such as raw.xz.
 func formatText(i *controllerv1.ImageStatus) string {
 	switch {
 	case i.GetFormat() == "":
@@ -160,17 +160,17 @@ func formatText(i *controllerv1.ImageStatus) string {
 	return i.GetFormat()
 }
 
-// whole says whether all of a file is there.
-func whole(i *controllerv1.ImageStatus) bool {
+// isComplete reports whether the whole file is on the host.
+func isComplete(i *controllerv1.ImageStatus) bool {
 	return !i.GetActive() && i.GetBytes() > 0 && i.GetDoneBytes() >= i.GetBytes()
 }
 
-// doneText is how much of a file is there, and what more is to be said of it.
+// doneText returns how much of a file is on the host, and a remark.
 func doneText(i *controllerv1.ImageStatus) (done, note string) {
 	switch {
-	case whole(i) && !i.GetCurrent():
+	case isComplete(i) && !i.GetCurrent():
 		return "100%", "older than the current " + i.GetName() + ""
-	case whole(i):
+	case isComplete(i):
 		return "100%", ""
 	case i.GetActive():
 		note = "being fetched"
@@ -180,7 +180,7 @@ func doneText(i *controllerv1.ImageStatus) (done, note string) {
 	if i.GetBytes() == 0 {
 		return human.Size(i.GetDoneBytes()), note
 	}
-	// Rounded down: 100 % is for what is whole.
+	// Round down, so that only a complete file shows 100%.
 	return fmt.Sprintf("%d%%", min(99, i.GetDoneBytes()*100/i.GetBytes())), note
 }
 
@@ -257,7 +257,7 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 	return cmd
 }
 
-// wouldPrune shows what a prune would remove, and why it leaves the rest.
+// wouldPrune prints what a prune would remove, and why it would keep the rest.
 func (a *app) wouldPrune(ctx context.Context, q *request) error {
 	c, resp, err := a.askPlan(ctx, q)
 	if err != nil {

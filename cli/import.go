@@ -27,15 +27,15 @@ type importDoc struct {
 	Spec  any      `json:"spec"`
 }
 
-// importing are the options of hlctl import.
-type importing struct {
+// importOptions are the options of hlctl import.
+type importOptions struct {
 	vmid       int32
 	host, file string
 	write      bool
 }
 
 func (a *app) importCommand() *cobra.Command {
-	var do importing
+	var do importOptions
 	var all bool
 	cmd := &cobra.Command{
 		Use: "import VMID|--all", Short: "Print existing VMs as entries for the Spec",
@@ -79,7 +79,7 @@ Exit codes: 0 done, 1 failed, 3 some VMs could not be seen.`,
 	return cmd
 }
 
-func (a *app) importVMs(cmd *cobra.Command, do importing) error {
+func (a *app) importVMs(cmd *cobra.Command, do importOptions) error {
 	file, err := specToAddTo(do.file)
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ func (a *app) importVMs(cmd *cobra.Command, do importing) error {
 	return nil
 }
 
-// specToAddTo reads the Spec for an import. A file that is missing or empty is none.
+// specToAddTo reads the Spec for an import. A missing or empty file counts as no Spec.
 func specToAddTo(name string) (importer.File, error) {
 	file := importer.File{Name: name}
 	text, err := textfile.Read(name)
@@ -127,7 +127,7 @@ func specToAddTo(name string) (importer.File, error) {
 	return file, nil
 }
 
-func (a *app) printImport(fleet, k3s string, file importer.File, vms []importer.VM, do importing) error {
+func (a *app) printImport(fleet, k3s string, file importer.File, vms []importer.VM, do importOptions) error {
 	im, err := importer.Make(file, cmp.Or(fleet, "homelab"), k3s, vms)
 	if err != nil {
 		return err
@@ -140,7 +140,7 @@ func (a *app) printImport(fleet, k3s string, file importer.File, vms []importer.
 	case err != nil:
 		return err
 	case do.write:
-		err = os.WriteFile(file.Name, []byte(text), 0o600) // a file that is there keeps its mode
+		err = os.WriteFile(file.Name, []byte(text), 0o600) // an existing file keeps its mode
 	case a.Format == "json":
 		docs := []importDoc{}
 		for _, g := range im.Guests {
@@ -156,8 +156,9 @@ func (a *app) printImport(fleet, k3s string, file importer.File, vms []importer.
 	return err
 }
 
-// hintImport says what to type next. whole says that there was no Spec, so that one was begun.
-func (a *app) hintImport(im *importer.Import, do importing, whole bool) {
+// hintImport prints the next commands. whole means that there was no Spec, so that the import printed a complete
+// one.
+func (a *app) hintImport(im *importer.Import, do importOptions, whole bool) {
 	say := func(format string, args ...any) { fmt.Fprintf(a.ErrOut, format+"\n", args...) }
 	switch line := im.Line(); {
 	case do.write:

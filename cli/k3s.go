@@ -42,9 +42,9 @@ type clusterDoc struct {
 	Voters        int32  `json:"voters"`
 	HealthyVoters int32  `json:"healthyVoters"`
 	Quorum        int32  `json:"quorum"`
-	// MayFail is negative when the quorum is lost, null when it is not known.
+	// MayFail is negative if the quorum is lost, and null if it is unknown.
 	MayFail *int32 `json:"mayFail"`
-	// LastSnapshot is when the last etcd snapshot was taken, and LastSnapshotOn who has it.
+	// LastSnapshot is the time of the last etcd snapshot. LastSnapshotOn names the hosts that have it.
 	LastSnapshot   *string  `json:"lastSnapshot"`
 	LastSnapshotOn []string `json:"lastSnapshotOn"`
 
@@ -53,7 +53,7 @@ type clusterDoc struct {
 	Findings []findingDoc `json:"findings"`
 }
 
-// findingDoc is one thing that does not agree, in JSON.
+// findingDoc is one difference between Spec, Nodes and etcd members in JSON.
 type findingDoc struct {
 	Kind  string `json:"kind"`
 	Guest string `json:"guest"`
@@ -124,7 +124,7 @@ Exit code 3 if the k3s API does not answer.`,
 	return cmd
 }
 
-// clusterExit is 3 when the k3s API is silent although there should be a cluster.
+// clusterExit returns exit code 3 if there is a cluster whose API does not answer.
 func clusterExit(resp *controllerv1.StatusResponse) error {
 	c := resp.GetCluster()
 	if c == nil || c.GetApi().GetTruth() == homelabv1.Truth_TRUTH_YES {
@@ -137,7 +137,7 @@ func clusterExit(resp *controllerv1.StatusResponse) error {
 	return &exit.Error{Code: exit.Partial, Err: errors.New(why)}
 }
 
-// silentAPI says why the k3s API does not answer, and what to type where that does not say it.
+// silentAPI returns why the k3s API does not answer, and the next command if the reason lacks one.
 func silentAPI(c *controllerv1.ClusterStatus) (why, next string) {
 	switch r := c.GetApi().GetReason(); {
 	case c.GetLost() != "":
@@ -190,7 +190,7 @@ func nodeRole(n *homelabv1.Node) string {
 	return "agent"
 }
 
-// guestOfNode is the guest whose node name it is; empty for a node of none.
+// guestOfNode returns the guest with that node name, or "".
 func guestOfNode(resp *controllerv1.StatusResponse, node string) string {
 	for _, g := range resp.GetGuests() {
 		if g.GetNodeName() == node && g.GetRole() != homelabv1.Role_ROLE_UNSPECIFIED {
@@ -200,7 +200,7 @@ func guestOfNode(resp *controllerv1.StatusResponse, node string) string {
 	return ""
 }
 
-// membersJSON lists etcd's members and, without id and vote, the agents.
+// membersJSON lists the etcd members, and then the k3s agents, which have no id and no vote.
 func membersJSON(resp *controllerv1.StatusResponse) []memberDoc {
 	docs := []memberDoc{}
 	for _, m := range resp.GetCluster().GetMembers() {

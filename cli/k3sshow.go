@@ -49,10 +49,10 @@ func (a *app) showCluster(resp *controllerv1.StatusResponse) {
 	}
 	fmt.Fprintf(a.Out, "k3s %s   %s\n", version, votersText(c))
 	a.showClusterTroubles(resp)
-	if rows := sideBySide(resp); len(rows) > 0 {
+	if rows := clusterRows(resp); len(rows) > 0 {
 		fmt.Fprintln(a.Out)
 		heading := []string{"GUEST", "NODE", "READY", "VERSION", "ROLE", "ETCD"}
-		// Where no Node bears another name, the column would only take room.
+		// Drop the column NODE if every Node has its guest's name.
 		if !slices.ContainsFunc(rows, func(r []terminal.Cell) bool { return r[1].Text != r[0].Text && r[1].Text != "-" }) {
 			heading = slices.Delete(heading, 1, 2)
 			for i := range rows {
@@ -64,7 +64,7 @@ func (a *app) showCluster(resp *controllerv1.StatusResponse) {
 	gap := "\n"
 	for _, f := range c.GetFindings() {
 		if noAnswer(f) {
-			continue // said above
+			continue // printed above
 		}
 		mark, colour := "-", terminal.Yellow
 		if f.GetBad() {
@@ -79,7 +79,7 @@ func (a *app) showCluster(resp *controllerv1.StatusResponse) {
 	}
 }
 
-// votersText is the state of etcd in half a line: 3 voters (1 may fail).
+// votersText summarises the state of etcd, such as "3 voters (1 may fail)".
 func votersText(c *controllerv1.ClusterStatus) string {
 	if c.GetVoters() == 0 {
 		return "voters unknown"
@@ -94,7 +94,7 @@ func votersText(c *controllerv1.ClusterStatus) string {
 	return text + fmt.Sprintf(" (%d may fail)", c.GetMayFail())
 }
 
-// quorumText is the arithmetic of the quorum, and what the next loss means.
+// quorumText explains the quorum, and what the next failure would mean.
 func quorumText(c *controllerv1.ClusterStatus) string {
 	if c.GetVoters() == 0 {
 		return "The number of voters is unknown, and so is how many may fail."
@@ -114,8 +114,7 @@ func quorumText(c *controllerv1.ClusterStatus) string {
 	}
 }
 
-// showClusterTroubles tells what could not be asked; what does not agree are the
-// findings.
+// showClusterTroubles prints whether the API or etcd did not answer. The findings cover all other problems.
 func (a *app) showClusterTroubles(resp *controllerv1.StatusResponse) {
 	c := resp.GetCluster()
 	if c == nil {
@@ -129,9 +128,9 @@ func (a *app) showClusterTroubles(resp *controllerv1.StatusResponse) {
 	}
 }
 
-// sideBySide are the guests of the Spec, each with its Node and its etcd member,
-// and then the Nodes and members that belong to no guest.
-func sideBySide(resp *controllerv1.StatusResponse) [][]terminal.Cell {
+// clusterRows returns a row for each guest of the Spec with its Node and etcd member, followed by the Nodes and
+// members without a guest.
+func clusterRows(resp *controllerv1.StatusResponse) [][]terminal.Cell {
 	c := resp.GetCluster()
 	known := c.GetApi().GetTruth() == homelabv1.Truth_TRUTH_YES
 	nodes, members := map[string]*homelabv1.Node{}, map[string]*controllerv1.MemberStatus{}
@@ -156,7 +155,7 @@ func sideBySide(resp *controllerv1.StatusResponse) [][]terminal.Cell {
 		expected := g.GetRole() == homelabv1.Role_ROLE_SERVER && c.GetEtcd().GetTruth() == homelabv1.Truth_TRUTH_YES
 		rows = append(rows, slices.Concat([]terminal.Cell{terminal.Plain(g.GetName())}, row, []terminal.Cell{etcdCell(m, expected)}))
 	}
-	// Servers of a cluster that was made elsewhere belong to no guest, and that is as it should be.
+	// The servers of an existing cluster have no guests, and are not ghosts.
 	ghost := terminal.Plain("none")
 	if slices.ContainsFunc(c.GetFindings(), func(f *controllerv1.ClusterFinding) bool {
 		return f.GetBad() && strings.HasPrefix(f.GetKind(), "ghost")
@@ -183,7 +182,7 @@ func sideBySide(resp *controllerv1.StatusResponse) [][]terminal.Cell {
 	return rows
 }
 
-// nodeCells are NODE, READY, VERSION and ROLE of a Node, or of none.
+// nodeCells returns the columns NODE, READY, VERSION and ROLE. n may be nil.
 func nodeCells(n *homelabv1.Node, known bool) []terminal.Cell {
 	if n == nil {
 		none := terminal.Cell{Text: "unknown", Colour: terminal.Yellow}
@@ -202,7 +201,7 @@ func nodeCells(n *homelabv1.Node, known bool) []terminal.Cell {
 	return []terminal.Cell{terminal.Plain(n.GetName()), ready, terminal.Plain(n.GetVersion()), terminal.Plain(nodeRole(n))}
 }
 
-// etcdCell is what a guest is in etcd, and how that member is.
+// etcdCell returns a member's role and health in etcd.
 func etcdCell(m *controllerv1.MemberStatus, expected bool) terminal.Cell {
 	switch e := m.GetMember(); {
 	case m == nil && expected:

@@ -73,7 +73,7 @@ func readKubeconfig(text []byte) (map[string]any, error) {
 	return config, nil
 }
 
-// kubeconfigFile is the file that kubectl would change.
+// kubeconfigFile returns the file that kubectl would change.
 func kubeconfigFile() (string, error) {
 	if list := filepath.SplitList(os.Getenv("KUBECONFIG")); len(list) > 0 && list[0] != "" {
 		return list[0], nil
@@ -102,7 +102,7 @@ func (a *app) mergeKubeconfig(text []byte, status *controllerv1.StatusResponse) 
 	if err := yaml.Unmarshal(old, &mine); err != nil {
 		return fmt.Errorf("%s is not YAML and was not changed; use another file: hlctl kubeconfig > FILE", file)
 	}
-	other := ofAnotherCluster(mine, ours, name)
+	other := namesAnotherCluster(mine, ours, name)
 	if err := mergeContext(mine, ours, name); err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
@@ -131,8 +131,8 @@ func (a *app) mergeKubeconfig(text []byte, status *controllerv1.StatusResponse) 
 	return nil
 }
 
-// serverText names the address in a kubeconfig. A new kubeconfig only helps if that is one server, and not the
-// endpoint of the Spec.
+// serverText describes the address in a kubeconfig. It suggests fetching a new kubeconfig only if the address is a
+// single server, and not the endpoint of the Spec.
 func serverText(server string, status *controllerv1.StatusResponse) string {
 	if u, err := url.Parse(server); err == nil {
 		for _, n := range status.GetCluster().GetNodes() {
@@ -144,8 +144,8 @@ func serverText(server string, status *controllerv1.StatusResponse) string {
 	return "It uses " + server + "."
 }
 
-// entryOf is the cluster, user or context of a kubeconfig with that name, or the first one if the name is empty.
-// It is nil when there is none.
+// entryOf returns a kubeconfig's cluster, user or context with that name, or nil. An empty name selects the first
+// entry.
 func entryOf(config map[string]any, kind, name string) map[string]any {
 	entries, _ := config[kind+"s"].([]any)
 	for _, e := range entries {
@@ -157,9 +157,9 @@ func entryOf(config map[string]any, kind, name string) map[string]any {
 	return nil
 }
 
-// ofAnotherCluster says whether a kubeconfig uses the name for anything but the cluster of ours. That may be the
-// only copy of its credentials.
-func ofAnotherCluster(config, ours map[string]any, name string) bool {
+// namesAnotherCluster reports whether config uses the name for another cluster than that of ours. config may hold
+// the only copy of that cluster's credentials.
+func namesAnotherCluster(config, ours map[string]any, name string) bool {
 	const ca = "certificate-authority-data"
 	if cluster := entryOf(config, "cluster", name); cluster != nil {
 		return !reflect.DeepEqual(cluster[ca], entryOf(ours, "cluster", "")[ca])
@@ -167,8 +167,8 @@ func ofAnotherCluster(config, ours map[string]any, name string) bool {
 	return entryOf(config, "user", name) != nil || entryOf(config, "context", name) != nil
 }
 
-// mergeContext adds the cluster, user and context of one kubeconfig to another, under one name. What had that
-// name is replaced.
+// mergeContext adds the cluster, user and context of one kubeconfig to another, under one name. It replaces
+// existing entries with that name.
 func mergeContext(into, from map[string]any, name string) error {
 	for _, inner := range []string{"cluster", "user", "context"} {
 		list, value := inner+"s", entryOf(from, inner, "")

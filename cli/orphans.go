@@ -13,14 +13,14 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// orphansDoc is what no VM has, in JSON.
+// orphansDoc is the JSON output of hlctl orphans.
 type orphansDoc struct {
 	Orphans []orphanDoc  `json:"orphans"`
 	Holders []holderDoc  `json:"holders"`
 	Unknown []unknownDoc `json:"unknown"`
 }
 
-// orphanDoc is one volume; ours is null when it could not be told.
+// orphanDoc is a volume without a VM. Ours is null if the owner is unknown.
 type orphanDoc struct {
 	Host    string `json:"host"`
 	Volume  string `json:"volume"`
@@ -45,7 +45,7 @@ type diskDoc struct {
 	Bytes   *int64 `json:"bytes"`
 }
 
-// unknownDoc is a host that could not be asked, with why.
+// unknownDoc is a host that could not be asked, with the reason.
 type unknownDoc struct {
 	Host   string `json:"host"`
 	Reason string `json:"reason"`
@@ -59,7 +59,7 @@ func unknownJSON(notes []*homelabv1.Note) []unknownDoc {
 	return docs
 }
 
-// truthOrNull is null for what is not known.
+// truthOrNull returns nil for an unknown fact.
 func truthOrNull(f *homelabv1.Fact) *bool {
 	switch f.GetTruth() {
 	case homelabv1.Truth_TRUTH_YES, homelabv1.Truth_TRUTH_NO:
@@ -186,7 +186,7 @@ func (a *app) showVolumes(orphans []*homelabv1.Orphan) {
 	}
 }
 
-// showUnknown tells which hosts could not be asked.
+// showUnknown prints the hosts that could not be asked.
 func (a *app) showUnknown(notes []*homelabv1.Note) {
 	for _, n := range notes {
 		a.trouble(n.GetHost()+" did not answer", n.GetText())

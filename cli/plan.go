@@ -64,7 +64,7 @@ func (a *app) plan(ctx context.Context, file string, destroy, ignoreBudgets []st
 	return planExit(p, resp.GetGuests())
 }
 
-// planExit is the contract's exit code of plan.
+// planExit returns the exit code of hlctl plan.
 func planExit(p *homelabv1.Plan, guests []*controllerv1.GuestStatus) error {
 	c := show.CountNotes(p)
 	healthy := c.Unchanged > 0
@@ -89,13 +89,13 @@ type planDoc struct {
 	Notes  []noteDoc `json:"notes"`
 	// ByName are the guests whose destruction must be confirmed by name.
 	ByName []string `json:"byName"`
-	// SpecChange is there when the fleet does not follow this Spec yet, but another one.
+	// SpecChange is set if the fleet follows another Spec so far.
 	SpecChange *specChangeDoc `json:"specChange,omitempty"`
 }
 
 type specChangeDoc struct {
 	Name string `json:"name"`
-	// Replaces is the name of the other Spec; empty when it is the same.
+	// Replaces is the name of the other Spec. It is empty if the name is the same.
 	Replaces string `json:"replaces"`
 	// Missing are running guests that the other Spec has and this one lacks.
 	Missing []string `json:"missing"`
@@ -116,18 +116,18 @@ type stepDoc struct {
 	Destroys   bool     `json:"destroys"`
 	HolderVMID *int32   `json:"holderVmid"`
 	Slots      []string `json:"slots"`
-	// Of images:
+	// For steps that involve images:
 	ImageSHA256  string `json:"imageSha256"`
 	Storage      string `json:"storage"`
 	Clone        string `json:"clone"`
 	TemplateVMID *int32 `json:"templateVmid"`
-	// Changes are the settings to change; only in a step that changes any.
+	// Changes are the settings that the step changes.
 	Changes []changeDoc `json:"changes,omitempty"`
-	// Deletes are the Kubernetes objects that go with their manifests; only in a step that deletes any.
+	// Deletes are the Kubernetes objects that the step deletes with their manifests.
 	Deletes []string `json:"deletes,omitempty"`
-	// Kept is the old system disk that the step keeps, brings back or frees; only in such a step.
+	// Kept is the old system disk that the step keeps, restores or frees.
 	Kept *keptDoc `json:"kept,omitempty"`
-	// Loss is all that the step may destroy; only in a step that destroys a VM.
+	// Loss is everything that the step may destroy. Only a step that destroys a VM has it.
 	Loss *lossDoc `json:"loss,omitempty"`
 }
 
@@ -179,7 +179,7 @@ func numberOrNull[N int32 | int64](n N) *N {
 	return &n
 }
 
-// cloneWord is how a system disk comes to be; empty for a step that makes none.
+// cloneWord names how a step creates a system disk. It returns "" for a step that creates none.
 func cloneWord(c homelabv1.CloneKind) string {
 	if c == homelabv1.CloneKind_CLONE_KIND_UNSPECIFIED {
 		return ""

@@ -110,7 +110,7 @@ func (a *app) showRuns(runs []*controllerv1.RunRecord) {
 	a.Table([]string{"RUN", "STATE", "STARTED", "TOOK", "BY", "WHAT, STEPS"}, rows)
 }
 
-// sumText is a run's sum in steps and guests, as it was counted.
+// sumText formats the counts of a run's summary.
 func sumText(s *homelabv1.Summary) string {
 	return strings.Join(show.Parts(
 		show.Part{N: int(s.GetDone()), Word: "done"}, show.Part{N: int(s.GetUnchanged()), Word: "unchanged"}, show.Part{N: int(s.GetSkipped()), Word: "skipped"},
@@ -129,7 +129,7 @@ func (a *app) followRun(ctx context.Context, run int64, follow bool) error {
 		return err
 	}
 	js := &show.JSONLines{Out: a.Out, YAML: a.Format == "yaml"}
-	told, line := &teller{a: a}, &show.Timeline{}
+	told, line := &eventLog{a: a}, &show.Timeline{}
 	for {
 		resp, err := stream.Recv()
 		switch {
@@ -173,15 +173,15 @@ func (a *app) showRecord(r *controllerv1.RunRecord) {
 	fmt.Fprintln(a.Out, text)
 }
 
-// teller tells a run afterwards, in the manner of a log, without saying the same
-// twice: a wait is told again every few seconds.
-type teller struct {
+// eventLog prints the events of a run as lines of a log. It drops repeated progress texts, which a waiting step
+// sends every few seconds.
+type eventLog struct {
 	a    *app
-	last map[string]string // step -> what it said last
+	last map[string]string // the last progress text, by step
 	pace show.Pace
 }
 
-// eventWords are kinds of events for people.
+// eventWords are the labels of the kinds of events.
 var eventWords = map[homelabv1.EventKind]string{
 	homelabv1.EventKind_EVENT_KIND_RUN_STARTED:   "run",
 	homelabv1.EventKind_EVENT_KIND_RUN_ENDED:     "ended",
@@ -194,7 +194,7 @@ var eventWords = map[homelabv1.EventKind]string{
 	homelabv1.EventKind_EVENT_KIND_WAITING:       "waiting",
 }
 
-func (t *teller) event(e *homelabv1.Event) {
+func (t *eventLog) event(e *homelabv1.Event) {
 	word, ok := eventWords[e.GetKind()]
 	switch {
 	case e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE:

@@ -12,8 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// snapshotsDoc are the etcd snapshots in JSON, and the hosts that could not be
-// asked for theirs.
+// snapshotsDoc holds the etcd snapshots in JSON, and the hosts that could not be asked.
 type snapshotsDoc struct {
 	Snapshots []snapshotDoc `json:"snapshots"`
 	Unknown   []unknownDoc  `json:"unknown"`

@@ -25,11 +25,11 @@ type specFile struct {
 	name    string
 	text    []byte
 	spec    *spec.Spec
-	missing spec.Faults // key files that are not there
-	faults  spec.Faults // everything else
+	missing spec.Faults // key files that do not exist
+	faults  spec.Faults // all other errors
 }
 
-// specBeside names the Specs in the folder of a file that does not exist; FILE when there is none.
+// specBeside suggests the Specs in the folder of a missing file. It returns FILE if there are none.
 func specBeside(missing string) string {
 	files, _ := filepath.Glob(filepath.Join(filepath.Dir(missing), "*.y*ml"))
 	files = slices.DeleteFunc(files, func(file string) bool {
@@ -39,8 +39,8 @@ func specBeside(missing string) string {
 	return cmp.Or(strings.Join(files[:min(3, len(files))], " or -f "), "FILE")
 }
 
-// readSpec reads and checks a Spec without asking anybody. The error is only of
-// reading it; what is wrong with it is in the answer, all at once.
+// readSpec reads and checks a Spec without a controller. It returns an error only if it cannot read the file. The
+// result holds all faults of the Spec.
 func readSpec(path string) (*specFile, error) {
 	f := &specFile{name: path}
 	data, err := textfile.Read(path)
@@ -64,8 +64,8 @@ func readSpec(path string) (*specFile, error) {
 		}
 		return names, err
 	})
-	// A file that could not be inlined leaves its name in the text, and Parse
-	// says again that this is no key: one line a place is enough.
+	// A file that could not be inlined leaves its name in the text, which Parse then reports as an invalid key.
+	// Keep one fault for each position.
 	said := map[[2]int]bool{}
 	for _, fault := range append(slices.Clone(faults), missing...) {
 		said[[2]int{fault.Line, fault.Column}] = true
@@ -79,29 +79,28 @@ func readSpec(path string) (*specFile, error) {
 	if s != nil {
 		s.Warnings = append(s.Warnings, leftOut...)
 	}
-	f.text, f.spec, f.missing, f.faults = inlined, s, missing, sorted(faults)
+	f.text, f.spec, f.missing, f.faults = inlined, s, missing, sortFaults(faults)
 	return f, nil
 }
 
-// sorted is in the order of the file.
-func sorted(faults spec.Faults) spec.Faults {
+// sortFaults sorts faults by their position in the file.
+func sortFaults(faults spec.Faults) spec.Faults {
 	slices.SortStableFunc(faults, func(a, b spec.Fault) int {
 		return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
 	})
 	return faults
 }
 
-// specForController is a Spec that can be sent: a key file that is missing is a
-// fault like any other.
+// specForController reads a Spec that is to be sent to a controller. A missing key file is an error here.
 func specForController(path string) (*specFile, error) {
 	f, err := readSpec(path)
 	if err != nil {
 		return nil, err
 	}
-	return f, command.FaultsError(sorted(append(slices.Clone(f.faults), f.missing...)))
+	return f, command.FaultsError(sortFaults(append(slices.Clone(f.faults), f.missing...)))
 }
 
-// readForController gives the name and the text of such a Spec.
+// readForController returns the name and the text of specForController.
 func readForController(path string) (name string, text []byte, err error) {
 	f, err := specForController(path)
 	if err != nil {
@@ -120,7 +119,7 @@ type validateDoc struct {
 	Warnings []faultDoc `json:"warnings"`
 }
 
-// faultDoc is one fault; line and column are null for one of the whole file.
+// faultDoc is one fault. Line and Column are null for a fault of the whole file.
 type faultDoc struct {
 	File    string `json:"file"`
 	Line    *int32 `json:"line"`
@@ -161,7 +160,7 @@ func (a *app) validate(file string) error {
 	warnings := slices.Clone(f.missing)
 	if f.spec != nil && len(f.faults) == 0 {
 		doc.Name, doc.Hosts, doc.Guests = f.spec.Name, len(f.spec.Hosts), len(f.spec.Guests)
-		warnings = sorted(append(warnings, f.spec.Warnings...))
+		warnings = sortFaults(append(warnings, f.spec.Warnings...))
 	}
 	doc.Faults, doc.Warnings = faultsJSON(f.faults), faultsJSON(warnings)
 	a.warn(warnings)
@@ -180,7 +179,7 @@ func (a *app) validate(file string) error {
 	return command.FaultsError(f.faults)
 }
 
-// specFlag takes the Spec's file with -f, or as it is where the command takes no other argument.
+// specFlag adds -f for the Spec's file. A command without arguments also accepts the file as its argument.
 func specFlag(cmd *cobra.Command, file *string) {
 	if none := cmd.Args; none != nil && none(cmd, nil) == nil && none(cmd, []string{"1"}) != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -195,7 +194,7 @@ func specFlag(cmd *cobra.Command, file *string) {
 	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 }
 
-// warn prints what is allowed in a Spec, but probably not meant.
+// showWarnings prints what a Spec may contain, but probably does not intend.
 func (a *app) warn(warnings []spec.Fault) {
 	for _, w := range warnings {
 		fmt.Fprintln(a.ErrOut, "warning:", w.String())

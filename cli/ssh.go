@@ -35,7 +35,7 @@ hlctl exec needs no key: it goes through the guest's host.`,
 // sshFailed is the exit code of ssh for its own failures.
 const sshFailed = 255
 
-// ssh runs the ssh of this machine.
+// runSSH runs this machine's ssh with the guest's address, user and host keys.
 func (a *app) ssh(ctx context.Context, guest string, args []string) error {
 	g, err := a.oneGuest(ctx, guest)
 	if err != nil {
@@ -86,7 +86,7 @@ func (a *app) ssh(ctx context.Context, guest string, args []string) error {
 	return err
 }
 
-// terminalArgs has ssh run a command as root on a terminal.
+// terminalArgs returns the arguments with which ssh runs a command as root on a terminal.
 func terminalArgs(argv []string) []string {
 	words := []string{"sudo"}
 	for _, arg := range argv {

@@ -28,7 +28,7 @@ type statusDoc struct {
 	Hosts   []hosts.Doc `json:"hosts"`
 	Guests  []guestDoc  `json:"guests"`
 	Cluster *clusterDoc `json:"cluster"`
-	// Paused is why all changes are paused; empty when they are not.
+	// Paused says why all changes are paused. It is empty if they are not.
 	Paused string `json:"paused"`
 	// Ending are certificates that should have been renewed by now.
 	Ending []trust.CertificateDoc `json:"ending"`
@@ -86,7 +86,7 @@ Exit code 0, whatever it shows; 1 if no controller answers.`,
 	return cmd
 }
 
-// watchEvery is how often status --watch looks.
+// watchEvery is the refresh interval of status --watch.
 const watchEvery = 2 * time.Second
 
 func statusJSON(resp *controllerv1.StatusResponse) statusDoc {
@@ -138,7 +138,7 @@ func (a *app) showStatus(resp *controllerv1.StatusResponse) {
 	a.showKept(resp.GetKept())
 }
 
-// showKept shows the old system disks, what they cost, and how one comes back.
+// showKept prints the old system disks, their sizes, and the command that restores each.
 func (a *app) showKept(disks []*homelabv1.KeptDisk) {
 	var rows [][]terminal.Cell
 	for i, k := range disks {
@@ -158,7 +158,7 @@ func (a *app) showKept(disks []*homelabv1.KeptDisk) {
 	}
 }
 
-// showOutdated counts the guests that were created from an older image. A standby is left alone.
+// showOutdated prints how many guests were created from an older image. Standby guests do not count.
 func (a *app) showOutdated(guests []*controllerv1.GuestStatus) {
 	n := 0
 	for _, g := range guests {
@@ -171,8 +171,7 @@ func (a *app) showOutdated(guests []*controllerv1.GuestStatus) {
 	}
 }
 
-// showEnding tells of certificates that should have been renewed, one line for each kind
-// of them, with what to do.
+// showEnding prints one line for each kind of certificate that should have been renewed, with the remedy.
 func (a *app) showEnding(resp *controllerv1.StatusResponse) {
 	silent := map[string]bool{}
 	for _, h := range resp.GetHosts() {
@@ -204,12 +203,12 @@ func (a *app) showEnding(resp *controllerv1.StatusResponse) {
 	}
 }
 
-// trouble is one line of what is wrong, with more about it or what to do.
+// trouble prints one problem, followed by its details or its remedy.
 func (a *app) trouble(text, more string) { a.remark(a.Paint(terminal.Red, "!"), text, more) }
 
-// remark is one line after a mark, with more about it.
+// remark prints a mark and a text, followed by details.
 func (a *app) remark(mark, text, more string) {
-	const column = 37 // where more begins beside a short text
+	const column = 37 // where the details begin after a short text
 	switch {
 	case more == "":
 		fmt.Fprintf(a.Out, "%s %s\n", mark, a.Wrap(text, 2))
@@ -220,8 +219,8 @@ func (a *app) remark(mark, text, more string) {
 	}
 }
 
-// showTroubles tells what is wrong, one line each: hosts first, with the guests
-// that cannot be seen because of them.
+// showTroubles prints one line for each problem. Hosts come first, each with the guests that cannot be seen because
+// of it.
 func (a *app) showTroubles(resp *controllerv1.StatusResponse) {
 	dark := map[string]bool{}
 	for _, h := range resp.GetHosts() {
@@ -257,7 +256,7 @@ func (a *app) showTroubles(resp *controllerv1.StatusResponse) {
 	for _, g := range resp.GetGuests() {
 		h := healthText(g)
 		switch {
-		case h == "healthy" || h == "standby" || h == "unknown" && dark[g.GetHost()] || off(resp, g.GetHost()):
+		case h == "healthy" || h == "standby" || h == "unknown" && dark[g.GetHost()] || hostDisabled(resp, g.GetHost()):
 		case underWay(resp, g):
 			coming = append(coming, g.GetName())
 		case g.GetPower() == homelabv1.Power_POWER_ABSENT:
@@ -276,19 +275,19 @@ func (a *app) showTroubles(resp *controllerv1.StatusResponse) {
 	if len(coming) > 0 {
 		a.remark(a.Paint(terminal.Yellow, "-"), "not ready yet: "+strings.Join(coming, ", "), "")
 	}
-	if len(coming) == 0 || facts.IsYes(resp.GetCluster().GetApi()) { // else the run is starting its servers
+	if len(coming) == 0 || facts.IsYes(resp.GetCluster().GetApi()) { // otherwise a run is still starting the servers
 		a.showClusterTroubles(resp)
 	}
 	if c := resp.GetCluster(); c != nil {
 		for _, f := range c.GetFindings() {
-			if f.GetBad() && !told(resp, f) {
+			if f.GetBad() && !shownElsewhere(resp, f) {
 				a.trouble(findingText(f), "")
 			}
 		}
 	}
 }
 
-// underWay says whether a run is running, and the guest is in a state that every new one passes through.
+// underWay reports whether a run is in progress and the guest is in a state that every new guest passes through.
 func underWay(resp *controllerv1.StatusResponse, g *controllerv1.GuestStatus) bool {
 	booting := func(g *controllerv1.GuestStatus) bool { return g.GetHealth() == controllerv1.Health_HEALTH_BOOTING }
 	cluster := resp.GetCluster()
@@ -297,20 +296,20 @@ func underWay(resp *controllerv1.StatusResponse, g *controllerv1.GuestStatus) bo
 		return false
 	case booting(g), g.GetPower() == homelabv1.Power_POWER_ABSENT:
 		return true
-	case g.GetHealth() != controllerv1.Health_HEALTH_UNWELL: // unknown, until the first server answers
+	case g.GetHealth() != controllerv1.Health_HEALTH_UNWELL: // the health is unknown until the first server answers
 		// A silent API is only a finding once the cluster exists.
 		noClusterYet := cluster != nil && !facts.IsYes(cluster.GetApi()) && !slices.ContainsFunc(cluster.GetFindings(), noAnswer)
 		return noClusterYet || slices.ContainsFunc(resp.GetGuests(), booting)
 	case slices.ContainsFunc(cluster.GetMembers(), func(m *controllerv1.MemberStatus) bool { return m.GetGuest() == g.GetName() }):
-		return false // it has joined
+		return false // the guest has joined
 	}
 	return slices.ContainsFunc(cluster.GetFindings(), func(f *controllerv1.ClusterFinding) bool {
 		return f.GetKind() == "not-member" && f.GetGuest() == g.GetName()
 	})
 }
 
-// findingText is a finding's sentence with the guest that it is about. What is said of a Node
-// names it, and mostly it has the guest's name.
+// findingText returns a finding's text, prefixed with its guest. A finding about a Node names that Node, so it
+// needs no prefix if the Node has the guest's name.
 func findingText(f *controllerv1.ClusterFinding) string {
 	ofNode := slices.Contains([]string{"not-ready", "cordoned", "version", "config", "address"}, f.GetKind())
 	if f.GetGuest() == "" || ofNode && f.GetName() == f.GetGuest() {
@@ -319,11 +318,11 @@ func findingText(f *controllerv1.ClusterFinding) string {
 	return f.GetGuest() + ": " + f.GetText()
 }
 
-// told says whether another line tells the same as a finding: that of its guest,
-// that of what did not answer, or that of the run.
-func told(resp *controllerv1.StatusResponse, f *controllerv1.ClusterFinding) bool {
+// shownElsewhere reports whether another line of the status covers a finding: that of its guest, of the silent API
+// or etcd, or of the run.
+func shownElsewhere(resp *controllerv1.StatusResponse, f *controllerv1.ClusterFinding) bool {
 	switch f.GetKind() {
-	case "restore": // it was not interrupted
+	case "restore": // the restore is still running, and was not interrupted
 		return resp.GetRun() != 0
 	case "unknown", "not-ready", "not-member":
 	default:
@@ -340,13 +339,13 @@ func told(resp *controllerv1.StatusResponse, f *controllerv1.ClusterFinding) boo
 	return false
 }
 
-// noAnswer says whether a finding is that something did not answer.
+// noAnswer reports whether a finding says that the API or etcd did not answer.
 func noAnswer(f *controllerv1.ClusterFinding) bool {
 	return f.GetKind() == "unknown" && f.GetGuest() == ""
 }
 
-// off says whether a host is disabled: what is on it is nobody's trouble.
-func off(resp *controllerv1.StatusResponse, host string) bool {
+// hostDisabled reports whether a host is disabled. The guests of such a host are not reported as problems.
+func hostDisabled(resp *controllerv1.StatusResponse, host string) bool {
 	for _, h := range resp.GetHosts() {
 		if h.GetName() == host {
 			return hosts.State(h) == "disabled"
@@ -372,7 +371,7 @@ func (a *app) showFleet(resp *controllerv1.StatusResponse) {
 			since = terminal.Short(a.Now().Sub(h.GetOnlineSince().AsTime()))
 		}
 		if !hosts.Answers(h) {
-			cpu, memory = "", "" // what it was once
+			cpu, memory = "", "" // the figures are outdated
 		}
 		rows = append(rows, []terminal.Cell{terminal.Plain(h.GetName()), {Text: state, Colour: hosts.Colours[state]}, terminal.Plain(since), terminal.Plain(cpu), terminal.Plain(memory), terminal.Plain(guestsOf(resp, h.GetName()))})
 	}

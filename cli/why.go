@@ -56,8 +56,8 @@ func (a *app) why(ctx context.Context, guest string, limit int32) error {
 
 var whyColours = map[string]string{"failed": terminal.Red, "refused": terminal.Red, "parked": terminal.Red, "skipped": terminal.Yellow, "done": terminal.Green}
 
-// showWhy prints the story a line an entry. A day that is not today stands above
-// its first line, and so does today after such a day.
+// showWhy prints one line for each entry of a story. It prints the date whenever the day changes, starting from
+// today.
 func (a *app) showWhy(guest string, resp *controllerv1.WhyResponse) {
 	const indent = 20
 	day := a.Now()

@@ -24,31 +24,30 @@ type Config struct {
 	Contexts map[string]Context `yaml:"contexts"`
 }
 
-// Context is one fleet and how to speak to it.
+// Context holds the controllers and the credentials of one fleet.
 type Context struct {
 	Controllers []string `yaml:"controllers"` // IP:PORT
 	CA          string   `yaml:"ca"`
 	Cert        string   `yaml:"cert"`
 	Key         string   `yaml:"key"`
 
-	Where string // the file
-	name  string // the context's
+	Where string // the path of the configuration file
+	name  string // the name of the context
 }
 
-// configExample is told where the configuration is missing: nothing else says
-// what belongs into it.
+// configExample is printed when the configuration is missing or empty.
 const configExample = `
   current: home
   contexts:
     home: {controllers: ["192.0.2.11:8401"], ca: ca.pem, cert: me.pem, key: me.key}`
 
-// DefaultConfig is where the configuration is unless it is said.
+// DefaultConfig returns the default path of the configuration.
 func DefaultConfig() (string, error) {
 	dir, err := os.UserConfigDir()
 	return filepath.Join(dir, "homelab", "hlctl.yaml"), err
 }
 
-// DefaultConfigText is that place for the help.
+// DefaultConfigText returns that path for the help text.
 func DefaultConfigText() string {
 	path, err := DefaultConfig()
 	if err != nil {
@@ -90,11 +89,11 @@ func (a *Client) LoadContext() (Context, error) {
 	return ctx, nil
 }
 
-// Beside is a file of that name in the folder of the configuration.
+// Beside returns the path of a file in the folder of the configuration.
 func (c Context) Beside(name string) string { return filepath.Join(filepath.Dir(c.Where), name) }
 
-// BesideFile is a path that stands in a file: ~ is the user's home, and what is
-// relative is relative to that file.
+// BesideFile resolves a path that appears in a file. ~ is the user's home, and a relative path starts at the file's
+// folder.
 func BesideFile(file, path string) string {
 	if rest, ok := strings.CutPrefix(path, "~/"); ok {
 		if home, err := os.UserHomeDir(); err == nil {
@@ -107,7 +106,7 @@ func BesideFile(file, path string) string {
 	return filepath.Join(filepath.Dir(file), path)
 }
 
-// pick gives the context of that name, the current one without a name.
+// pick returns the context with that name, or the current context for an empty name.
 func (c Config) pick(name string) (Context, error) {
 	names := strings.Join(slices.Sorted(maps.Keys(c.Contexts)), ", ")
 	if names == "" {
@@ -138,8 +137,8 @@ func (c Config) pick(name string) (Context, error) {
 	return ctx, nil
 }
 
-// AddController adds an address to the controllers of a context in hlctl's
-// configuration, unless it is there, and leaves all else in it.
+// AddController adds an address to a context's controllers in the configuration file, unless it is there. It
+// preserves the rest of the file.
 func AddController(c Context, address string) (added bool, err error) {
 	return changeControllers(c, func(list *yaml.Node) {
 		if slices.ContainsFunc(list.Content, func(n *yaml.Node) bool { return n.Value == address }) {
@@ -151,7 +150,7 @@ func AddController(c Context, address string) (added bool, err error) {
 	})
 }
 
-// DropController takes an address out of them, but never the last one.
+// DropController removes an address from a context's controllers, but never the last address.
 func DropController(c Context, address string) (dropped bool, err error) {
 	return changeControllers(c, func(list *yaml.Node) {
 		if len(list.Content) > 1 {
@@ -160,8 +159,7 @@ func DropController(c Context, address string) (dropped bool, err error) {
 	})
 }
 
-// changeControllers changes the list of controllers of a context, and says whether that
-// changed its length.
+// changeControllers edits a context's list of controllers, and reports whether its length changed.
 func changeControllers(c Context, change func(list *yaml.Node)) (changed bool, err error) {
 	data, err := textfile.Read(c.Where)
 	if err != nil {
@@ -188,7 +186,7 @@ func changeControllers(c Context, change func(list *yaml.Node)) (changed bool, e
 	return true, durable.Rewrite(c.Where, data)
 }
 
-// Under is the value of a key of a mapping, which is made when it is not there.
+// Under returns the value of a key in a YAML mapping. It adds the key if it is missing.
 func Under(m *yaml.Node, key string) *yaml.Node {
 	for i := 0; i+1 < len(m.Content); i += 2 {
 		if m.Content[i].Value == key {

@@ -1,5 +1,5 @@
-// Package client finds a controller that answers, by hlctl's own configuration, and calls
-// it with the person's certificate.
+// Package client reads hlctl's configuration, finds a controller that answers, and calls it with the user's
+// certificate.
 package client
 
 import (
@@ -39,88 +39,52 @@ var reads = []string{
 const ControllerPort uint16 = 8401
 
 const (
-	// ProbeTimeout is how long a controller may take to say that it is there.
+	// ProbeTimeout is how long a controller may take to answer the first call.
 	ProbeTimeout = 3 * time.Second
-	// probeHead is the lead that a controller has over the next one in the
-	// configuration: one that is off does not delay every command by probeTimeout.
-	probeHead = 300 * time.Millisecond
-	// callTimeout bounds a call with one answer. A controller bounds its own
-	// looks at hosts with seconds; this is for one that hangs.
+	// probeHeadStart is the delay before the next configured controller is probed. A controller that is off costs
+	// this delay, and not ProbeTimeout.
+	probeHeadStart = 300 * time.Millisecond
+	// callTimeout bounds a unary call. A controller bounds its own calls to hosts by seconds, so this limit only
+	// catches a controller that hangs.
 	callTimeout = 2 * time.Minute
 )
 
-// Client finds the controllers of the context that was chosen.
+// Client connects to the controllers of the chosen context.
 type Client struct {
 	Terminal *terminal.Terminal // for warnings
-	// Config and context are what --config and --context say; empty for the usual ones.
+	// Config and Context are the values of --config and --context. They are empty for the defaults.
 	Config  string
 	Context string
-	warned  bool // of the end of our certificate
+	warned  bool // the user was warned that the certificate expires
 }
 
 // Controller is an open connection to a controller that answers.
 type Controller struct {
 	controllerv1.ControllerServiceClient
-	// Conn is the connection itself.
+	// Conn is the underlying connection.
 	Conn    grpc.ClientConnInterface
 	Close   func()
 	Program *controllerv1.VersionResponse
-	// unkept is why the list of revoked certificates that it told is not kept.
-	unkept error
+	// saveErr is why the revocation list from this controller could not be saved.
+	saveErr error
 }
 
-// Connect finds a controller that answers, the first in the configuration if it
-// can be. When none does, the error tells why for each.
+// Connect returns a controller that answers, preferring the first in the configuration. If none answers, the error
+// has the reason for each.
 func (a *Client) Connect(ctx context.Context) (*Controller, error) {
 	c, creds, err := a.Credentials()
 	if err != nil {
 		return nil, err
 	}
-	found, err := first(ctx, c, func(ctx context.Context, address string) (*Controller, error) { return Probe(ctx, creds, address) })
-	if err == nil && found.unkept != nil {
-		fmt.Fprintf(a.Terminal.ErrOut, "warning: the list of revoked certificates cannot be saved, so it is downloaded each time: %v\n", found.unkept)
+	found, err := firstToAnswer(ctx, c, func(ctx context.Context, address string) (*Controller, error) { return Probe(ctx, creds, address) })
+	if err == nil && found.saveErr != nil {
+		fmt.Fprintf(a.Terminal.ErrOut, "warning: the list of revoked certificates cannot be saved, so it is downloaded each time: %v\n", found.saveErr)
 	}
 	return found, err
 }
 
-// Credentials are the context and what we show of ourselves in it.
-func (a *Client) Credentials() (Context, *rpc.Credentials, error) {
-	c, err := a.LoadContext()
-	if err != nil {
-		return c, nil, err
-	}
-	creds, err := rpc.LoadTLS(c.CA, c.Cert, c.Key)
-	if err != nil {
-		return c, nil, fmt.Errorf("%w\n  correct ca, cert and key in %s, or recreate them: %s", err, c.Where, RenewHint)
-	}
-	creds.Log = slog.New(slog.DiscardHandler)
-	creds.RenewCommand = RenewHint
-	if err := c.KeepRevocations(creds); err != nil {
-		return c, nil, err
-	}
-	a.warnOfEnd(creds)
-	return c, creds, nil
-}
-
-// KeepRevocations has the credentials go by the list of revoked certificates that is kept
-// beside the configuration.
-func (c Context) KeepRevocations(creds *rpc.Credentials) error {
-	return creds.LoadRevocations(c.Beside("revocations-" + creds.Identity().Fleet + ".pem"))
-}
-
-// warnOfEnd says that our own certificate ends soon, while it is easy to renew.
-func (a *Client) warnOfEnd(creds *rpc.Credentials) {
-	leaf := creds.Leaf()
-	left := leaf.NotAfter.Sub(creds.Now())
-	if left > 0 && left < EndsSoon && left < leaf.NotAfter.Sub(leaf.NotBefore)/3 && !a.warned {
-		a.warned = true
-		fmt.Fprintf(a.Terminal.ErrOut, "warning: the certificate of %s ends on %s; get a new one with: %s\n", creds.Identity(), terminal.Day(leaf.NotAfter, true), RenewHint)
-	}
-}
-
-// first asks the controllers, each a little after the one before, and takes the
-// first that answers.
-func first(ctx context.Context, c Context, probe func(context.Context, string) (*Controller, error)) (*Controller, error) {
+// firstToAnswer probes the controllers, each shortly after the previous one, and returns the first that answers.
+func firstToAnswer(ctx context.Context, c Context, probe func(context.Context, string) (*Controller, error)) (*Controller, error) {
 	type answer struct {
 		i     int
 		found *Controller
@@ -131,7 +95,7 @@ func first(ctx context.Context, c Context, probe func(context.Context, string) (
 	answers := make(chan answer, len(c.Controllers))
 	for i, address := range c.Controllers {
 		go func() {
-			if !sleep.For(probing, time.Duration(i)*probeHead) {
+			if !sleep.For(probing, time.Duration(i)*probeHeadStart) {
 				answers <- answer{i: i, err: probing.Err()}
 				return
 			}
@@ -161,8 +125,8 @@ func first(ctx context.Context, c Context, probe func(context.Context, string) (
 	return nil, noController(c, errs)
 }
 
-// noController says why none of the controllers can be used. What is wrong with
-// our own certificate is the same everywhere, and is said once.
+// noController returns why no controller can be used. If all deny the user's certificate for the same reason, it
+// gives that reason once.
 func noController(c Context, errs []error) error {
 	same, denied := true, true
 	var lines []string
@@ -182,7 +146,7 @@ func noController(c Context, errs []error) error {
 	return fmt.Errorf("%s\n%s\n%s", text, strings.Join(lines, "\n"), next)
 }
 
-// Cause is a connection's error without gRPC's words around it.
+// Cause returns the text of a connection error without gRPC's wrapping.
 func Cause(err error) string {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Sprintf("no answer within %.0f s", ProbeTimeout.Seconds())
@@ -194,7 +158,7 @@ func Cause(err error) string {
 	return text
 }
 
-// Probe opens a connection to a controller and asks who it is.
+// Probe connects to a controller, and asks for its name and version.
 func Probe(ctx context.Context, creds *rpc.Credentials, address string) (*Controller, error) {
 	conn, err := rpc.Dial(rpc.Target{
 		Address: address, Role: pki.RoleController, Credentials: creds, ReadMethods: reads, Log: slog.New(slog.DiscardHandler),
@@ -208,8 +172,8 @@ func Probe(ctx context.Context, creds *rpc.Credentials, address string) (*Contro
 	found := &Controller{ControllerServiceClient: client, Conn: conn, Close: func() { _ = conn.Close() }}
 	found.Program, err = client.Version(ctx, &controllerv1.VersionRequest{Revocations: creds.Revocations().Number()})
 	if list := found.Program.GetRevocations(); err == nil && len(list) > 0 {
-		if found.unkept, err = learn(creds, list); err == nil {
-			// Whoever is on it is spoken to no more, be it this one: so it is asked again.
+		if found.saveErr, err = adoptRevocations(creds, list); err == nil {
+			// The new list may revoke this very controller. A second call finds that out.
 			_, err = client.Version(ctx, &controllerv1.VersionRequest{Revocations: creds.Revocations().Number()})
 		}
 	}
@@ -220,20 +184,7 @@ func Probe(ctx context.Context, creds *rpc.Credentials, address string) (*Contro
 	return found, nil
 }
 
-// learn goes by the list of revoked certificates that a controller told from now on.
-// That it cannot be kept is no reason to do nothing.
-func learn(creds *rpc.Credentials, list []byte) (unkept, err error) {
-	_, err = creds.SetRevocations(list)
-	switch errdefs.KindOf(err) {
-	case errdefs.ErrRefused:
-		return nil, nil // another told a newer one meanwhile
-	case "":
-		return err, nil
-	}
-	return nil, err
-}
-
-// Ask makes one call with one answer, in bounded time.
+// Ask makes a unary call with a timeout.
 func Ask[Q, R any](ctx context.Context, call func(context.Context, Q, ...grpc.CallOption) (R, error), req Q) (R, error) {
 	bounded, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -241,8 +192,8 @@ func Ask[Q, R any](ctx context.Context, call func(context.Context, Q, ...grpc.Ca
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return resp, err
 	}
-	// gRPC counts a deadline by itself, and may be done before ctx is.
-	if ends, _ := bounded.Deadline(); inherits(ctx, ends) {
+	// gRPC tracks the deadline itself, and may report it before ctx does.
+	if ends, _ := bounded.Deadline(); isDeadlineOf(ctx, ends) {
 		<-ctx.Done()
 		return resp, ctx.Err()
 	}
@@ -252,18 +203,8 @@ func Ask[Q, R any](ctx context.Context, call func(context.Context, Q, ...grpc.Ca
 	return resp, err
 }
 
-// inherits says whether a deadline is that of ctx.
-func inherits(ctx context.Context, ends time.Time) bool {
+// isDeadlineOf reports whether ends is the deadline of ctx.
+func isDeadlineOf(ctx context.Context, ends time.Time) bool {
 	own, ok := ctx.Deadline()
 	return ok && own.Equal(ends)
 }
-
-// EndsSoon is how long before its end a certificate is shown in yellow: daemons have
-// renewed theirs by then.
-const EndsSoon = 14 * 24 * time.Hour
-
-// RenewHint is how an error about our own certificate ends: both ways out.
-const RenewHint = "hlctl trust renew (with the root's key), or " + IssueHint
-
-// IssueHint is the way to a certificate without the root's key.
-const IssueHint = "as root on a controller's host: hl-controller issue-admin --out DIR"

@@ -11,7 +11,7 @@ type LiveController struct {
 	Name, Address, Version string
 }
 
-// IP is where it listens.
+// IP returns the controller's IP address.
 func (c *LiveController) IP() netip.Addr {
 	at, err := netip.ParseAddrPort(c.Address)
 	if err != nil {
@@ -20,8 +20,7 @@ func (c *LiveController) IP() netip.Addr {
 	return at.Addr()
 }
 
-// LiveControllers asks all controllers of the context who they are, and gives those
-// that answer, in its order.
+// LiveControllers probes all controllers of the context, and returns those that answer, in the configured order.
 func (a *Client) LiveControllers(ctx context.Context) ([]*LiveController, error) {
 	c, creds, err := a.Credentials()
 	if err != nil {

@@ -1,7 +1,6 @@
-// Package command is what all commands of hlctl share: the terminal and the controllers
-// that they work with, the global flags, questions, SSH options, and how an error becomes a
-// message and an exit code. The commands themselves are in the packages above: each gives
-// cobra.Commands, which package cli puts together.
+// Package command holds what all commands of hlctl share: the terminal, the client for controllers, the global
+// flags, the SSH options, and the mapping of errors to messages and exit codes. Other packages define the commands,
+// and package cli assembles them.
 package command
 
 import (
@@ -27,11 +26,11 @@ import (
 type Env struct {
 	show.Printer
 	*client.Client
-	started bool // the command itself runs: a later error is not a usage error
+	started bool // the command has begun to run, so an error is not a usage error
 	span    tracing.Span
 }
 
-// New makes the environment for a terminal.
+// New returns the environment for a terminal.
 func New(t *terminal.Terminal) *Env {
 	return &Env{Printer: show.Printer{Terminal: t}, Client: &client.Client{Terminal: t}}
 }
@@ -76,12 +75,12 @@ func (env *Env) Run(ctx context.Context, root *cobra.Command, args []string) int
 	}
 	var e *exit.Error
 	if err != nil && cmd.Name() == "exec" && !errors.As(err, &e) {
-		return exit.Exec // no exit code of the command in the guest
+		return exit.Exec // distinct from the exit codes of the command in the guest
 	}
 	return exit.Code(err)
 }
 
-// message is the text that is printed for an error; empty when the command printed all.
+// message returns the text to print for an error, or "" if the command has printed everything.
 func (env *Env) message(cmd *cobra.Command, err error) string {
 	var faults *faultsError
 	text := strings.TrimSpace(err.Error())
@@ -96,10 +95,10 @@ func (env *Env) message(cmd *cobra.Command, err error) string {
 		if misuse, guess, ok := strings.Cut(text, "\n\nDid you mean this?"); ok {
 			text = misuse + "; did you mean " + strings.Join(strings.Fields(guess), " or ") + "?"
 		} else if word := unknownCommand.FindStringSubmatch(text); word != nil {
-			if cmd.Name() == "guests" && writing.MatchString(word[1]) {
+			if cmd.Name() == "guests" && specVerbs.MatchString(word[1]) {
 				return "error: " + text + "; guests are described in your Spec\n  edit homelab.yaml, then: hlctl apply"
 			}
-			if paths := named(cmd.Root(), word[1]); len(paths) > 0 {
+			if paths := commandsNamed(cmd.Root(), word[1]); len(paths) > 0 {
 				text += "; did you mean " + strings.Join(paths, " or ") + "?"
 			}
 		}
@@ -112,16 +111,16 @@ func (env *Env) message(cmd *cobra.Command, err error) string {
 
 var unknownCommand = regexp.MustCompile(`^unknown command "([^"]+)" for `)
 
-// writing are commands of other tools for what is written into the Spec here.
-var writing = regexp.MustCompile(`^(add|create|new|set|edit|change|update|resize|scale|clone|rename|move|migrate)$`)
+// specVerbs matches the verbs with which other tools change VMs. Here, people edit the Spec instead.
+var specVerbs = regexp.MustCompile(`^(add|create|new|set|edit|change|update|resize|scale|clone|rename|move|migrate)$`)
 
-// named are the commands with that name, wherever they are.
-func named(c *cobra.Command, name string) (paths []string) {
+// commandsNamed returns the paths of all commands with that name, at any depth.
+func commandsNamed(c *cobra.Command, name string) (paths []string) {
 	for _, sub := range c.Commands() {
 		if sub.Name() == name {
 			paths = append(paths, sub.CommandPath())
 		}
-		paths = append(paths, named(sub, name)...)
+		paths = append(paths, commandsNamed(sub, name)...)
 	}
 	return paths
 }
@@ -138,13 +137,13 @@ func refuseUnknown(root *cobra.Command) {
 	}
 }
 
-// faultsError are the faults of a Spec. They are printed without "error: ", since each line
-// begins with its place in the file.
+// faultsError holds the faults of a Spec. It is printed without "error: ", because each line begins with its
+// position in the file.
 type faultsError struct{ faults spec.Faults }
 
 func (e *faultsError) Error() string { return e.faults.String() }
 
-// FaultsError makes an error of the faults of a Spec; nil for none.
+// FaultsError returns the faults of a Spec as an error, or nil if there are none.
 func FaultsError(faults spec.Faults) error {
 	if len(faults) == 0 {
 		return nil
@@ -152,8 +151,8 @@ func FaultsError(faults spec.Faults) error {
 	return &faultsError{faults}
 }
 
-// Status asks the controller for the state of the fleet. With fresh it looks at the hosts
-// now, with looks also into the guests.
+// Status asks the controller for the state of the fleet. With fresh, the controller observes the hosts first. With
+// looks, it also looks into the guests.
 func (env *Env) Status(ctx context.Context, fresh, looks bool) (*controllerv1.StatusResponse, error) {
 	c, err := env.Connect(ctx)
 	if err != nil {

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// ParseSince reads the value of a flag --since: a span back from now, a day (its beginning, here)
-// or a time.
+// ParseSince parses the value of --since: a duration before now, a date (local midnight), or a time.
 func ParseSince(s string, now time.Time) (time.Time, error) {
 	var days int
 	if n, err := fmt.Sscanf(s, "%dd", &days); err == nil && n == 1 && s == fmt.Sprintf("%dd", days) && days >= 0 {

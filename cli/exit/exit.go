@@ -11,7 +11,7 @@ const (
 	Exec    = 255
 )
 
-// Error ends hlctl with a code. Its text is printed unless it has none.
+// Error ends hlctl with a code. Err is printed if it is set.
 type Error struct {
 	Code int
 	Err  error
@@ -26,8 +26,7 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// Code is the code for an error of a command: 0 for none, 1 unless it says
-// otherwise.
+// Code returns the exit code for an error: 0 for nil, the code of an Error, else Failed.
 func Code(err error) int {
 	var e *Error
 	switch {

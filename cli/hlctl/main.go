@@ -1,4 +1,4 @@
-// Command hlctl is the command line of the product.
+// Command hlctl is the command line client of homelab.
 package main
 
 import (

@@ -12,24 +12,23 @@ import (
 	"golang.org/x/term"
 )
 
-// SecretPrompt returns a function that asks for a secret without showing what is typed; nil
-// when there is no terminal.
-func (a *Terminal) SecretPrompt() func(ctx context.Context, question string) (string, error) {
-	in, ok := a.In.(*os.File)
-	if !ok || !a.InIsTerm {
+// SecretPrompt returns a function that asks for a secret without echo, or nil if the input is not a terminal.
+func (t *Terminal) SecretPrompt() func(ctx context.Context, question string) (string, error) {
+	in, ok := t.In.(*os.File)
+	if !ok || !t.InIsTerm {
 		return nil
 	}
 	return func(ctx context.Context, question string) (string, error) {
-		// After Ctrl-C nobody waits for ReadPassword, and so it does not restore the terminal:
-		// the shell would not show what is typed.
+		// After Ctrl-C, ReadPassword is abandoned and does not restore the terminal. The shell would be left
+		// without echo.
 		fd := int(in.Fd())
 		before, err := term.GetState(fd)
 		if err != nil {
 			return "", err
 		}
 		defer func() { _ = term.Restore(fd, before) }()
-		fmt.Fprint(a.ErrOut, question)
-		defer fmt.Fprintln(a.ErrOut)
+		fmt.Fprint(t.ErrOut, question)
+		defer fmt.Fprintln(t.ErrOut)
 		return UntilDone(ctx, func() (string, error) {
 			text, err := term.ReadPassword(fd)
 			return string(text), err
@@ -38,20 +37,20 @@ func (a *Terminal) SecretPrompt() func(ctx context.Context, question string) (st
 }
 
 // Confirm asks a question. Only y and yes mean yes.
-func (a *Terminal) Confirm(ctx context.Context, question string) (bool, error) {
-	fmt.Fprint(a.ErrOut, question)
-	answer, err := a.ReadLine(ctx)
+func (t *Terminal) Confirm(ctx context.Context, question string) (bool, error) {
+	fmt.Fprint(t.ErrOut, question)
+	answer, err := t.ReadLine(ctx)
 	return strings.EqualFold(answer, "y") || strings.EqualFold(answer, "yes"), err
 }
 
 // ReadLine reads one line. It returns when ctx ends: otherwise Ctrl-C at a question would do
 // nothing.
-func (a *Terminal) ReadLine(ctx context.Context) (string, error) {
-	if a.lines == nil {
-		a.lines = bufio.NewReader(a.In)
+func (t *Terminal) ReadLine(ctx context.Context) (string, error) {
+	if t.lines == nil {
+		t.lines = bufio.NewReader(t.In)
 	}
 	return UntilDone(ctx, func() (string, error) {
-		line, err := a.lines.ReadString('\n')
+		line, err := t.lines.ReadString('\n')
 		if errors.Is(err, io.EOF) {
 			err = nil
 		}
@@ -59,8 +58,8 @@ func (a *Terminal) ReadLine(ctx context.Context) (string, error) {
 	})
 }
 
-// UntilDone calls a function that cannot be interrupted, and returns when it is done or ctx
-// ends. In the second case the function goes on until the process ends.
+// UntilDone calls a function that cannot be interrupted, and returns when it is done or ctx ends. In the second
+// case, the function keeps running until the process exits.
 func UntilDone[T any](ctx context.Context, do func() (T, error)) (T, error) {
 	type result struct {
 		value T

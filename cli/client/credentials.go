@@ -1,0 +1,67 @@
+package client
+
+import (
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/homeiac/homelab/cli/terminal"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// EndsSoon is how long before its expiry a certificate is shown in yellow. Daemons have renewed theirs by then.
+const EndsSoon = 14 * 24 * time.Hour
+
+// RenewHint ends an error about the user's certificate with both ways to get a new one.
+const RenewHint = "hlctl trust renew (with the root's key), or " + IssueHint
+
+// IssueHint is the way to a certificate without the root's key.
+const IssueHint = "as root on a controller's host: hl-controller issue-admin --out DIR"
+
+// Credentials returns the context and the user's credentials in it.
+func (a *Client) Credentials() (Context, *rpc.Credentials, error) {
+	c, err := a.LoadContext()
+	if err != nil {
+		return c, nil, err
+	}
+	creds, err := rpc.LoadTLS(c.CA, c.Cert, c.Key)
+	if err != nil {
+		return c, nil, fmt.Errorf("%w\n  correct ca, cert and key in %s, or recreate them: %s", err, c.Where, RenewHint)
+	}
+	creds.Log = slog.New(slog.DiscardHandler)
+	creds.RenewCommand = RenewHint
+	if err := c.KeepRevocations(creds); err != nil {
+		return c, nil, err
+	}
+	a.warnOfExpiry(creds)
+	return c, creds, nil
+}
+
+// KeepRevocations makes the credentials load and save their revocation list beside the configuration.
+func (c Context) KeepRevocations(creds *rpc.Credentials) error {
+	return creds.LoadRevocations(c.Beside("revocations-" + creds.Identity().Fleet + ".pem"))
+}
+
+// warnOfExpiry warns once if the user's certificate expires soon, while it is still easy to renew.
+func (a *Client) warnOfExpiry(creds *rpc.Credentials) {
+	leaf := creds.Leaf()
+	left := leaf.NotAfter.Sub(creds.Now())
+	if left > 0 && left < EndsSoon && left < leaf.NotAfter.Sub(leaf.NotBefore)/3 && !a.warned {
+		a.warned = true
+		fmt.Fprintf(a.Terminal.ErrOut, "warning: the certificate of %s ends on %s; get a new one with: %s\n", creds.Identity(), terminal.Day(leaf.NotAfter, true), RenewHint)
+	}
+}
+
+// adoptRevocations applies a revocation list from a controller. It returns a failure to save the list apart from
+// err, because the command can continue.
+func adoptRevocations(creds *rpc.Credentials, list []byte) (saveErr, err error) {
+	_, err = creds.SetRevocations(list)
+	switch errdefs.KindOf(err) {
+	case errdefs.ErrRefused:
+		return nil, nil // another controller has sent a newer list meanwhile
+	case "":
+		return err, nil
+	}
+	return nil, err
+}

@@ -1,0 +1,67 @@
+package terminal
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// sentenceHeadings are the headings of columns that hold sentences.
+var sentenceHeadings = []string{"", "WHY", "HOLDS"}
+
+// Table prints aligned rows under their headings. Columns are two spaces apart, or one if the table would be too
+// wide. If the last heading is in sentenceHeadings, a sentence that does not fit is printed below its row.
+func (t *Terminal) Table(heading []string, rows [][]Cell) {
+	columns := len(heading)
+	sentences := slices.Contains(sentenceHeadings, heading[columns-1])
+	if sentences {
+		columns--
+	}
+	widths, total := make([]int, columns), 0
+	for i := range widths {
+		widths[i] = utf8.RuneCountInString(heading[i])
+		for _, row := range rows {
+			widths[i] = max(widths[i], utf8.RuneCountInString(row[i].Text))
+		}
+		total += widths[i]
+	}
+	gap := 2
+	if total+gap*(columns-1) > t.Columns {
+		gap = 1
+	}
+	indent := total + gap*columns
+	line := func(row []Cell) {
+		var b strings.Builder
+		for i, c := range row[:columns] {
+			b.WriteString(t.Paint(c.Colour, c.Text))
+			b.WriteString(strings.Repeat(" ", widths[i]-utf8.RuneCountInString(c.Text)+gap))
+		}
+		text := ""
+		if sentences {
+			text = row[columns].Text
+		}
+		if text == "" || indent+utf8.RuneCountInString(text) <= t.Columns && !strings.Contains(text, "\n") {
+			fmt.Fprintln(t.Out, strings.TrimRight(b.String()+text, " "))
+			return
+		}
+		fmt.Fprintf(t.Out, "%s\n    %s\n", strings.TrimRight(b.String(), " "), t.Wrap(text, 4))
+	}
+	head := make([]Cell, len(heading))
+	for i, h := range heading {
+		head[i].Text = h
+	}
+	if sentences && indent+len(heading[columns]) > t.Columns {
+		head[columns].Text = ""
+	}
+	line(head)
+	for _, row := range rows {
+		line(row)
+	}
+}
+
+// Cell is one field of a table.
+type Cell struct{ Text, Colour string }
+
+// Plain returns a cell without colour.
+func Plain(text string) Cell { return Cell{Text: text} }

@@ -1,0 +1,80 @@
+package terminal
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// Day formats a local date, with the time of day if minutes is set.
+func Day(t time.Time, minutes bool) string {
+	if minutes {
+		return t.Local().Format("2006-01-02 15:04")
+	}
+	return t.Local().Format(time.DateOnly)
+}
+
+// Ago formats a past time as "13:58 (4 min)", with the date if it is not today.
+func Ago(t, now time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return fmt.Sprintf("%s (%s)", OnClock(t, now), human.Span(now.Sub(t)))
+}
+
+// UpTo formats a future time as "14:05 (in 3 min)".
+func UpTo(t, now time.Time) string {
+	if !t.After(now) {
+		return OnClock(t, now)
+	}
+	return fmt.Sprintf("%s (in %s)", OnClock(t, now), human.Span(t.Sub(now)))
+}
+
+// OnClock formats a time as "13:58", with the date if it is not today.
+func OnClock(t, now time.Time) string {
+	if SameDay(t, now) {
+		return t.Local().Format("15:04")
+	}
+	return t.Local().Format("2006-01-02 15:04")
+}
+
+// SameDay reports whether two times are on the same local day.
+func SameDay(a, b time.Time) bool {
+	a, b = a.Local(), b.Local()
+	return a.YearDay() == b.YearDay() && a.Year() == b.Year()
+}
+
+// Short formats a duration for a table: 3d, 5h, 12m.
+func Short(d time.Duration) string {
+	return strings.NewReplacer(" days", "d", " min", "m", " ", "").Replace(human.Span(d))
+}
+
+// Clock formats a duration as "1:07", with hours if needed.
+func Clock(d time.Duration) string {
+	s := int(d.Round(time.Second).Seconds())
+	if s >= 3600 {
+		return fmt.Sprintf("%d:%02d:%02d", s/3600, s/60%60, s%60)
+	}
+	return fmt.Sprintf("%d:%02d", s/60, s%60)
+}
+
+// TimeOrNull formats a time for JSON as RFC 3339 in UTC. It returns nil for the zero time.
+func TimeOrNull(t time.Time) *string {
+	if t.IsZero() || t.Unix() == 0 {
+		return nil
+	}
+	s := t.UTC().Format(time.RFC3339)
+	return &s
+}
+
+// Time converts a timestamp, and returns the zero time for nil.
+func Time(t *timestamppb.Timestamp) time.Time {
+	if t == nil {
+		return time.Time{}
+	}
+	return t.AsTime()
+}

@@ -1,0 +1,66 @@
+package terminal
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Wrap breaks a text at the terminal's width (80 columns without a terminal), and indents the further lines.
+func (t *Terminal) Wrap(text string, indent int) string {
+	width := max(t.Columns-indent, 30)
+	var b strings.Builder
+	for i, line := range strings.Split(strings.TrimSpace(text), "\n") {
+		if i > 0 {
+			b.WriteString("\n" + strings.Repeat(" ", indent))
+		}
+		column := 0
+		for _, word := range wordsOf(line, width) {
+			n := len([]rune(word))
+			if column > 0 && column+1+n > width {
+				b.WriteString("\n" + strings.Repeat(" ", indent))
+				column = 0
+			}
+			if column > 0 {
+				b.WriteByte(' ')
+				column++
+			}
+			b.WriteString(word)
+			column += n
+		}
+	}
+	return b.String()
+}
+
+// Beside returns text followed by more: on the same line if both fit, else on the next.
+func (t *Terminal) Beside(text, more, colour string, indent, below int) string {
+	fits := indent+len([]rune(text))+3+len([]rune(more)) <= t.Columns && !strings.Contains(text+more, "\n")
+	switch {
+	case more == "":
+		return t.Wrap(text, indent)
+	case text == "":
+		return t.Paint(colour, t.Wrap(more, indent))
+	case fits:
+		return text + "   " + t.Paint(colour, more)
+	}
+	return t.Wrap(text, indent) + "\n" + strings.Repeat(" ", below) + t.Paint(colour, t.Wrap(more, below))
+}
+
+// commandToType matches a command up to the end of the line or the next semicolon.
+var commandToType = regexp.MustCompile(`^(hlctl|qm|scp) [^;]*;?`)
+
+// wordsOf splits a line into words. A command after a colon counts as one word if it fits, so that people can copy
+// it.
+func wordsOf(line string, width int) []string {
+	words := strings.Fields(line)
+	for i := 1; i < len(words); i++ {
+		if !strings.HasSuffix(words[i-1], ":") {
+			continue
+		}
+		command := words[i : i+len(strings.Fields(commandToType.FindString(strings.Join(words[i:], " "))))]
+		if text := strings.Join(command, " "); text != "" && len([]rune(text)) <= width {
+			words = slices.Replace(words, i, i+len(command), text)
+		}
+	}
+	return words
+}
