@@ -12,23 +12,23 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// anyController is a connection to a controller that answers. After a call that found none, the next
-// one looks for another: pages stay open for longer than a controller may live.
+// anyController is a connection that fails over between controllers. When its controller stops answering, the next
+// call connects again, because pages may stay open longer than a controller runs.
 type anyController struct {
 	connect func(context.Context) (*client.Controller, error)
 	mu      sync.Mutex
-	now     *client.Controller // nil when the last one is gone
+	conn    *client.Controller // nil after the controller was lost
 }
 
 func (a *anyController) current(ctx context.Context) (*client.Controller, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.now != nil {
-		return a.now, nil
+	if a.conn != nil {
+		return a.conn, nil
 	}
 	found, err := a.connect(ctx)
 	if err == nil {
-		a.now = found
+		a.conn = found
 	}
 	return found, err
 }
@@ -38,8 +38,9 @@ func (a *anyController) open(ctx context.Context) error {
 	return err
 }
 
-// check gives a controller up that does not answer. A controller also says unavailable about hosts:
-// it must not be left then, since its runs begin no new step without us.
+// check drops the connection if the controller no longer answers, and returns err. ErrUnavailable alone does not
+// prove that, because a controller also returns it about hosts. Dropping a working connection would stop the runs
+// that it started.
 func (a *anyController) check(c *client.Controller, err error) error {
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		return err
@@ -51,8 +52,8 @@ func (a *anyController) check(c *client.Controller, err error) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.now == c {
-		a.now = nil
+	if a.conn == c {
+		a.conn = nil
 		c.Close()
 	}
 	return err
@@ -61,9 +62,9 @@ func (a *anyController) check(c *client.Controller, err error) error {
 func (a *anyController) close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.now != nil {
-		a.now.Close()
-		a.now = nil
+	if a.conn != nil {
+		a.conn.Close()
+		a.conn = nil
 	}
 }
 

@@ -1,5 +1,5 @@
-// Package dashboard is hlctl dashboard: it serves the web pages of internal/web on this machine only,
-// with the certificate of the person who started it, as kubectl proxy does.
+// Package dashboard implements hlctl dashboard. It serves the pages of internal/web on this machine only, with the
+// user's certificate, as kubectl proxy does.
 package dashboard
 
 import (
@@ -22,7 +22,7 @@ import (
 	"github.com/homeiac/homelab/internal/web"
 )
 
-// SpecReader reads a Spec as it is sent to a controller.
+// SpecReader reads a Spec in the form in which it is sent to a controller.
 type SpecReader func(file string) (name string, text []byte, err error)
 
 type options struct {
@@ -30,11 +30,11 @@ type options struct {
 	noBrowser bool
 	file      string
 	readSpec  SpecReader
-	// invite is the role that another browser gets, and name its name.
+	// invite and name are the role and the name for another browser's session.
 	invite, name string
 }
 
-// Command is hlctl dashboard.
+// Command returns hlctl dashboard.
 func Command(env *command.Env, readSpec SpecReader) *cobra.Command {
 	o := options{readSpec: readSpec}
 	cmd := &cobra.Command{
@@ -109,7 +109,7 @@ func serve(ctx context.Context, env *command.Env, o options) error {
 	return nil
 }
 
-// openBrowser opens an address where there is a desktop. If that fails, the person has the printed one.
+// openBrowser opens a URL if there is a desktop. It ignores failures, because the URL was printed too.
 func openBrowser(ctx context.Context, url string) {
 	program := "xdg-open"
 	switch {

@@ -8,13 +8,13 @@ import (
 	"sync/atomic"
 )
 
-// door lets only the person in who started the dashboard. Everybody on this machine can reach a port
-// of the loopback interface, and so can web sites, through the browser of that person.
+// door admits only the user who started the dashboard. Every user of this machine can reach a loopback port, and so
+// can web sites, through that user's browser.
 type door struct {
 	host string // 127.0.0.1:PORT
 	next http.Handler
-	// token is in the printed address. once is in the one that the browser is started with, which
-	// others can see in the list of processes: it works once.
+	// token is in the printed URL. once is in the URL that the browser is started with. Other users can see that
+	// URL in the process list, so it works only once.
 	token, once string
 	used        atomic.Bool
 	session     string // the cookie's value
@@ -26,7 +26,8 @@ func newDoor(host string, next http.Handler) *door {
 
 func (d *door) url(token string) string { return "http://" + d.host + "/?token=" + token }
 
-// cookie has the port in its name: browsers send cookies to all ports of a host.
+// cookie returns the cookie's name. The name includes the port, because browsers send cookies to all ports of a
+// host.
 func (d *door) cookie() string {
 	_, port, _ := strings.Cut(d.host, ":")
 	return "homelab-" + port
@@ -37,7 +38,7 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	origin := r.Header.Get("Origin")
 	switch token := r.URL.Query().Get("token"); {
 	case r.Host != d.host:
-		// A web site can give its own name our address (DNS rebinding).
+		// A web site can point its own name at our address (DNS rebinding).
 		refuse(w, "This address is not "+d.host+".")
 	case origin != "" && origin != "http://"+d.host:
 		refuse(w, "Another web site asked for this.")

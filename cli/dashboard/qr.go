@@ -6,8 +6,8 @@ import (
 	"rsc.io/qr"
 )
 
-// qrCode draws a text as a QR code, two rows in a line. It sets both colours, since phones cannot read
-// an inverted code. It is empty for a text that is too long.
+// qrCode draws a text as a QR code, with two rows in each line. It sets both colours, because phones cannot read an
+// inverted code. It returns "" for a text that is too long.
 func qrCode(text string) string {
 	code, err := qr.Encode(text, qr.L)
 	if err != nil {

@@ -79,7 +79,7 @@ func TestWhatTheRealProgramsSaidIsRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if h.Name != "pve1" || h.Version != "9.2.11" || h.CPUs != 2 || h.Memory != 25276502016 || h.Cluster != "" || len(h.Odd) > 0 {
+	if h.Name != "pve1" || h.Version != "9.2.11" || h.CPUs != 2 || h.Memory != 25276502016 || h.Cluster != "" || len(h.Warnings) > 0 {
 		t.Errorf("%+v", h)
 	}
 	if want := []Bridge{{Name: "vmbr0"}}; !reflect.DeepEqual(h.Bridges, want) {

@@ -28,9 +28,9 @@ func (o Outputs) readGuests(h *Host) error {
 	for _, r := range own {
 		text, there := o[line(r.file())]
 		if !there {
-			continue // gone meanwhile
+			continue // destroyed meanwhile
 		}
-		c := pveparse.VM(text) // the first part of a container's is like a VM's
+		c := pveparse.VM(text) // the main section of a container's configuration has the same format
 		if r.Type == kindContainer {
 			h.Containers = append(h.Containers, container(int(r.VMID), r.Name, c))
 		} else {
@@ -44,21 +44,21 @@ func vm(r resource, c *pveparse.Config, seen map[string]netip.Addr) Guest {
 	keys := c.Main.Keys
 	g := Guest{
 		VMID: int(r.VMID), Title: Plain(cmp.Or(c.Name(), r.Name)), Power: powers[r.Status],
-		Template: c.Template(), Fleet: fleet(c), OVMF: keys["bios"] == "ovmf", OnBoot: c.OnBoot(),
+		Template: c.Template(), Fleet: fleetOf(c), OVMF: keys["bios"] == "ovmf", OnBoot: c.OnBoot(),
 		Q35:  strings.Contains(pveparse.Options(keys["machine"], "type")["type"], "q35"),
-		CPUs: int(number(c.CPUs()).upTo(4096)), Memory: number(c.MemoryBytes()).upTo(mostBytes),
+		CPUs: int(number(c.CPUs()).upTo(4096)), Memory: number(c.MemoryBytes()).upTo(maxBytes),
 		Disks: disks(c), NICs: nics(c, seen), Snapshot: len(c.Snapshots) > 0,
 	}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		if deviceKey.MatchString(key) {
-			g.Unplain = append(g.Unplain, key)
+			g.Devices = append(g.Devices, key)
 		}
 	}
 	return g
 }
 
-// fleet is the fleet in the mark of a VM's description; empty when it has no mark.
-func fleet(c *pveparse.Config) string {
+// fleetOf returns the fleet in a VM's mark, or "" if the VM has no mark.
+func fleetOf(c *pveparse.Config) string {
 	for _, mark := range c.Marks() {
 		if m := markForm.FindStringSubmatch(mark); m != nil {
 			return m[1]
@@ -69,14 +69,14 @@ func fleet(c *pveparse.Config) string {
 
 var powers = map[string]Power{"running": PowerRunning, "stopped": PowerStopped}
 
-// disks are the volumes that hold data, the one that the VM boots from first.
+// disks returns the volumes that hold data, the boot disk first.
 func disks(c *pveparse.Config) []Disk {
 	var disks []Disk
 	for _, drive := range c.Main.Drives() {
 		if !diskKey.MatchString(drive.Slot) || drive.CDROM || drive.Volid == "none" || strings.Contains(drive.Volid, "cloudinit") {
 			continue
 		}
-		d := Disk{Slot: drive.Slot, Size: number(drive.SizeBytes).upTo(mostBytes)}
+		d := Disk{Slot: drive.Slot, Size: number(drive.SizeBytes).upTo(maxBytes)}
 		if name := pveparse.Storage(drive.Volid); storageForm.MatchString(name) {
 			d.Storage = name
 		}
@@ -96,7 +96,7 @@ func disks(c *pveparse.Config) []Disk {
 	return disks
 }
 
-// nics are the network interfaces, with what is unusual in a configuration left out.
+// nics returns the network interfaces. It omits invalid values.
 func nics(c *pveparse.Config, seen map[string]netip.Addr) []NIC {
 	var nics []NIC
 	for _, n := range c.NICs() {
@@ -107,7 +107,7 @@ func nics(c *pveparse.Config, seen map[string]netip.Addr) []NIC {
 		if n.VLAN >= 1 && n.VLAN <= 4094 {
 			one.VLAN = n.VLAN
 		}
-		// One that is all zeros is nobody's, and one with an odd first byte is everybody's.
+		// Skip the zero address, and multicast addresses, whose first byte is odd.
 		if macForm.MatchString(n.MAC) && n.MAC != "00:00:00:00:00:00" && strings.IndexByte("13579BDF", n.MAC[1]) < 0 {
 			one.MAC = n.MAC
 		}
@@ -133,15 +133,15 @@ func container(vmid int, name string, c *pveparse.Config) Container {
 	return ct
 }
 
-// neighbours are the IPv4 addresses at which the host saw MACs lately, when one was seen
-// at one address only.
+// neighbours returns the IPv4 address of each MAC in the host's neighbour table. A MAC with several addresses gets
+// none.
 func (o Outputs) neighbours() map[string]netip.Addr {
 	var all []struct {
 		Address string   `json:"dst"`
 		MAC     string   `json:"lladdr"`
 		State   []string `json:"state"`
 	}
-	_ = o.decode(neighbors, &all) // then nothing is known of it
+	_ = o.decode(neighbors, &all) // without the table, no addresses are known
 	seen := map[string]netip.Addr{}
 	for _, n := range all {
 		a, err := netip.ParseAddr(n.Address)

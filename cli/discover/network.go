@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// link is one interface that the kernel has, by ip -j addr.
+// link is one interface in the output of ip -j addr.
 type link struct {
 	Name  string `json:"ifname"`
 	Infos []struct {
@@ -20,9 +20,8 @@ type link struct {
 	} `json:"addr_info"`
 }
 
-// networks reads the bridges: which there are is in the host's configuration, which
-// addresses they have the kernel says. (With changes that are not applied yet the two
-// differ; a host by DHCP has its addresses nowhere else.)
+// networks reads the bridges from the host's configuration, and their addresses from the kernel. The two differ
+// while changes are not applied, and only the kernel knows addresses from DHCP.
 func (o Outputs) networks(h *Host) error {
 	var configured []struct {
 		Name      string `json:"iface"`
@@ -34,7 +33,7 @@ func (o Outputs) networks(h *Host) error {
 	if err := o.decode(network, &configured); err != nil {
 		return err
 	}
-	// Both are optional: what they would say is then unknown.
+	// Both commands are optional.
 	var links []link
 	var defaults []struct {
 		Gateway string `json:"gateway"`
@@ -46,7 +45,7 @@ func (o Outputs) networks(h *Host) error {
 	has, gateways := map[string][]netip.Prefix{}, map[string]netip.Addr{}
 	if kernel {
 		for _, l := range links {
-			has[l.Name] = h.addressesOf(l)
+			has[l.Name] = h.addAddresses(l)
 		}
 	}
 	for _, c := range configured {
@@ -70,23 +69,23 @@ func (o Outputs) networks(h *Host) error {
 		case seen[c.Name] || c.Type != "bridge" && c.Type != "OVSBridge":
 			continue
 		case !bridgeForm.MatchString(c.Name):
-			h.Odd = append(h.Odd, fmt.Sprintf("bridge %q has a name that the Spec does not allow", Plain(c.Name)))
+			h.Warnings = append(h.Warnings, fmt.Sprintf("bridge %q has a name that the Spec does not allow", Plain(c.Name)))
 			continue
 		case c.Type == "OVSBridge":
-			h.Odd = append(h.Odd, "bridge "+c.Name+" is an Open vSwitch bridge, which homelab does not support")
+			h.Warnings = append(h.Warnings, "bridge "+c.Name+" is an Open vSwitch bridge, which homelab does not support")
 			continue
 		case kernel && !there:
-			h.Odd = append(h.Odd, "bridge "+c.Name+" is configured, but does not exist")
+			h.Warnings = append(h.Warnings, "bridge "+c.Name+" is configured, but does not exist")
 			continue
 		}
 		seen[c.Name] = true
 		b := Bridge{Name: c.Name, VLANAware: c.VLANAware == 1}
-		b.Nets = nets(nil, 0, has[c.Name], gateways[c.Name])
+		b.Nets = appendNets(nil, 0, has[c.Name], gateways[c.Name])
 		for dev, prefixes := range has {
 			// vmbr0.30 is the host's own interface in VLAN 30 of vmbr0.
 			if m := vlanForm.FindStringSubmatch(dev); m != nil && m[1] == c.Name {
 				if vlan, _ := strconv.Atoi(m[2]); vlan <= 4094 {
-					b.Nets = nets(b.Nets, vlan, prefixes, gateways[dev])
+					b.Nets = appendNets(b.Nets, vlan, prefixes, gateways[dev])
 				}
 			}
 		}
@@ -101,8 +100,8 @@ func (o Outputs) networks(h *Host) error {
 	return nil
 }
 
-// addressesOf are the addresses of an interface, with their prefixes.
-func (h *Host) addressesOf(l link) []netip.Prefix {
+// addAddresses adds the addresses of an interface to h, and returns them with their prefixes.
+func (h *Host) addAddresses(l link) []netip.Prefix {
 	all := []netip.Prefix{}
 	for _, i := range l.Infos {
 		a, err := netip.ParseAddr(i.Local)
@@ -117,19 +116,19 @@ func (h *Host) addressesOf(l link) []netip.Prefix {
 	return all
 }
 
-// reachable says whether others can reach an address.
+// reachable reports whether other machines can reach an address.
 func reachable(a netip.Addr) bool {
 	return a.IsValid() && !a.IsUnspecified() && !a.IsLoopback() && !a.IsLinkLocalUnicast() && !a.IsMulticast() && !a.Is4In6()
 }
 
-// nets adds the IPv4 networks that guests can be in.
-func nets(all []Net, vlan int, prefixes []netip.Prefix, gateway netip.Addr) []Net {
+// appendNets appends the IPv4 networks that are usable for guests.
+func appendNets(all []Net, vlan int, prefixes []netip.Prefix, gateway netip.Addr) []Net {
 	for _, p := range prefixes {
 		if !p.Addr().Is4() || p.Bits() < 8 || p.Bits() > 30 {
 			continue
 		}
 		n := Net{VLAN: vlan, Subnet: p.Masked()}
-		if inside(n.Subnet, gateway) {
+		if isHostAddress(n.Subnet, gateway) {
 			n.Gateway = gateway
 		}
 		if !slices.ContainsFunc(all, func(o Net) bool { return o.VLAN == vlan && o.Subnet == n.Subnet }) {
@@ -139,8 +138,8 @@ func nets(all []Net, vlan int, prefixes []netip.Prefix, gateway netip.Addr) []Ne
 	return all
 }
 
-// inside says whether a machine of the IPv4 subnet can have the address.
-func inside(subnet netip.Prefix, a netip.Addr) bool {
-	// The one after the last is outside.
+// isHostAddress reports whether a machine in the IPv4 subnet can have the address.
+func isHostAddress(subnet netip.Prefix, a netip.Addr) bool {
+	// The broadcast address is the one whose successor is outside the subnet.
 	return subnet.Contains(a) && a != subnet.Masked().Addr() && subnet.Contains(a.Next())
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// The forms of what is taken over from a host.
+// Values from a host must have these forms.
 var (
 	bridgeForm  = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,14}$`)
 	storageForm = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,60}[A-Za-z0-9]$`)
@@ -25,11 +25,11 @@ var (
 	vlanForm    = regexp.MustCompile(`^(.+)\.([1-9][0-9]{0,3})$`)
 )
 
-// folders are the types of storage that keep files in a directory.
-var folders = []string{"dir", "nfs", "cifs", "cephfs", "glusterfs", "btrfs"}
+// folderTypes are the types of storage that keep files in a directory.
+var folderTypes = []string{"dir", "nfs", "cifs", "cephfs", "glusterfs", "btrfs"}
 
-// Plain is a text for people on one line: of at most 80 characters, with a question mark
-// for all that is not printable ASCII. It can end no line, and no comment.
+// Plain truncates a text to 80 characters, and replaces everything but printable ASCII with question marks. The
+// result cannot end a line, and so cannot escape from a YAML comment.
 func Plain(s string) string {
 	const longest = 80
 	var b strings.Builder
@@ -45,12 +45,12 @@ func Plain(s string) string {
 	return b.String()
 }
 
-// number is a number of Perl's JSON, which may be in quotes, a boolean or null.
+// number is a number in Perl's JSON, which may also be quoted, a boolean or null.
 type number int64
 
 func (n *number) UnmarshalJSON(data []byte) error {
 	text := strings.Trim(string(data), `"`)
-	*n = 0 // what is none, or too large to mean anything
+	*n = 0 // for anything that is not a number, or is too large
 	if v, err := strconv.ParseInt(text, 10, 64); err == nil {
 		*n = number(v)
 	} else if v, err := strconv.ParseFloat(text, 64); err == nil && v >= 0 && v <= 1<<53 {
@@ -61,7 +61,7 @@ func (n *number) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// upTo is n, or 0 when it is less than 1 or more than that.
+// upTo returns n, or 0 if n is outside 1 to most.
 func (n number) upTo(most int64) int64 {
 	if n < 1 || int64(n) > most {
 		return 0
@@ -69,9 +69,9 @@ func (n number) upTo(most int64) int64 {
 	return int64(n)
 }
 
-const mostBytes = 1 << 50
+const maxBytes = 1 << 50
 
-// decode reads the output of a command.
+// decode parses the output of a command as JSON.
 func (o Outputs) decode(argv []string, into any) error {
 	data, ok := o[line(argv)]
 	if !ok {
@@ -83,7 +83,7 @@ func (o Outputs) decode(argv []string, into any) error {
 	return nil
 }
 
-// resource is a guest as the whole cluster knows it.
+// resource is a guest in /cluster/resources.
 type resource struct {
 	VMID     number `json:"vmid"`
 	Type     string `json:"type"`
@@ -105,7 +105,7 @@ func (r resource) file() []string {
 	return guestFile("qemu-server", int(r.VMID))
 }
 
-// guests are this node's, each once, by VMID, and the VMIDs of all.
+// guests returns the node's own guests, sorted by VMID, and the VMIDs of the whole cluster.
 func (o Outputs) guests(node string) (own []resource, taken []int, err error) {
 	var all []resource
 	if err := o.decode(resources, &all); err != nil {
@@ -122,15 +122,15 @@ func (o Outputs) guests(node string) (own []resource, taken []int, err error) {
 			own = append(own, r)
 		}
 	}
-	if len(own) > mostGuests {
-		return nil, nil, fmt.Errorf("it has %d VMs and containers, more than can be read (%d)", len(own), mostGuests)
+	if len(own) > maxGuests {
+		return nil, nil, fmt.Errorf("it has %d VMs and containers, more than can be read (%d)", len(own), maxGuests)
 	}
 	slices.SortFunc(own, func(a, b resource) int { return cmp.Compare(a.VMID, b.VMID) })
 	slices.Sort(taken)
 	return own, taken, nil
 }
 
-// files are the commands that read the guests' configurations.
+// files returns the commands that print the configurations of the host's guests.
 func (o Outputs) files() (argvs [][]string, err error) {
 	h := &Host{}
 	if err := o.members(h); err != nil {
@@ -143,7 +143,7 @@ func (o Outputs) files() (argvs [][]string, err error) {
 	return argvs, err
 }
 
-// Read makes a Host of what its programs said.
+// Read parses the outputs of a host's programs.
 func Read(o Outputs) (*Host, error) {
 	h := &Host{}
 	var about struct {
@@ -163,7 +163,7 @@ func Read(o Outputs) (*Host, error) {
 	return h, nil
 }
 
-// members reads who the host is.
+// members reads the host's name and its Proxmox cluster.
 func (o Outputs) members(h *Host) error {
 	var file struct {
 		NodeName string `json:"nodename"`
@@ -194,13 +194,13 @@ func (o Outputs) members(h *Host) error {
 		case name == h.Node:
 			h.ClusterAddress = address
 		case !nameForm.MatchString(name):
-			h.Odd = append(h.Odd, fmt.Sprintf("its cluster has a node named %q, which the Spec does not allow", Plain(name)))
+			h.Warnings = append(h.Warnings, fmt.Sprintf("its cluster has a node named %q, which the Spec does not allow", Plain(name)))
 		default:
 			h.Others = append(h.Others, Node{Name: name, Address: address})
 		}
 	}
 	slices.SortFunc(h.Others, func(a, b Node) int { return strings.Compare(a.Name, b.Name) })
-	slices.Sort(h.Odd)
+	slices.Sort(h.Warnings)
 	return nil
 }
 
@@ -216,7 +216,7 @@ func (o Outputs) size(h *Host) error {
 	if err := o.decode(status, &s); err != nil {
 		return err
 	}
-	h.CPUs, h.Memory = int(s.CPU.CPUs.upTo(4096)), s.Memory.Total.upTo(mostBytes)
+	h.CPUs, h.Memory = int(s.CPU.CPUs.upTo(4096)), s.Memory.Total.upTo(maxBytes)
 	return nil
 }
 
@@ -236,15 +236,15 @@ func (o Outputs) storages(h *Host) error {
 	for _, s := range all {
 		switch {
 		case !storageForm.MatchString(s.Storage) || !wordForm.MatchString(s.Type):
-			h.Odd = append(h.Odd, fmt.Sprintf("storage %q (%s) has a name that the Spec does not allow", Plain(s.Storage), Plain(s.Type)))
+			h.Warnings = append(h.Warnings, fmt.Sprintf("storage %q (%s) has a name that the Spec does not allow", Plain(s.Storage), Plain(s.Type)))
 			continue
 		case seen[s.Storage] || s.Enabled != nil && *s.Enabled == 0:
 			continue
 		}
 		seen[s.Storage] = true
 		one := Storage{
-			Name: s.Storage, Type: s.Type, Active: s.Active == 1, Free: s.Avail.upTo(mostBytes),
-			Folder: slices.Contains(folders, s.Type),
+			Name: s.Storage, Type: s.Type, Active: s.Active == 1, Free: s.Avail.upTo(maxBytes),
+			Folder: slices.Contains(folderTypes, s.Type),
 		}
 		for c := range strings.SplitSeq(s.Content, ",") {
 			if c = strings.TrimSpace(c); wordForm.MatchString(c) {

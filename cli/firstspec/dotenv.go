@@ -7,11 +7,11 @@ import (
 	"github.com/homeiac/homelab/internal/textfile"
 )
 
-// Dotenv is a .env file: the last value of each key. Nothing in it is expanded or run.
+// Dotenv holds the last value of each key of a .env file. Nothing in the file is expanded or run.
 type Dotenv struct {
 	Values map[string]string
-	// Unread are the lines that are no KEY=VALUE. What stands in them is not kept: it
-	// may be half a secret.
+	// Unread are the numbers of the lines that are not KEY=VALUE. Their text is not kept, because it may be part of
+	// a secret.
 	Unread []int
 }
 
@@ -20,18 +20,17 @@ var (
 	colonLine = regexp.MustCompile(`^\s*(?:export\s+)?[A-Za-z_][A-Za-z0-9_]*\s*(:)\s`)
 )
 
-// ParseDotenv reads KEY=VALUE lines as python-dotenv does, which the predecessor reads
-// them with: export before a key, blanks around the sign, comments, and values in
-// quotes, which may go on over lines. ${NAME} stays as it is. KEY: VALUE is read too, as people
-// know it from YAML.
+// ParseDotenv parses KEY=VALUE lines like python-dotenv, which the predecessor uses. It accepts export before a
+// key, spaces around =, comments, and quoted values over several lines. It does not expand ${NAME}. It also accepts
+// KEY: VALUE, which people know from YAML.
 func ParseDotenv(data []byte) *Dotenv {
 	d := &Dotenv{Values: map[string]string{}}
-	text, _ := textfile.Decode(data) // all that a Spec takes from it is ASCII
+	text, _ := textfile.Decode(data) // a Spec takes only ASCII values from the file
 	rest := strings.ReplaceAll(string(text), "\r\n", "\n")
 	for line := 1; rest != ""; {
 		text, after, _ := strings.Cut(rest, "\n")
 		if m := colonLine.FindStringSubmatchIndex(text); m != nil {
-			text = text[:m[2]] + "=" + text[m[3]:] // as many bytes as before
+			text = text[:m[2]] + "=" + text[m[3]:] // the same length, so that offsets stay valid
 		}
 		key, value, ok := strings.Cut(text, "=")
 		key = strings.TrimSpace(key)
@@ -45,7 +44,7 @@ func ParseDotenv(data []byte) *Dotenv {
 		case !ok || !dotenvKey.MatchString(key):
 			d.Unread = append(d.Unread, line)
 		case strings.HasPrefix(value, `"`) || strings.HasPrefix(value, "'"):
-			// What is in quotes is looked for in all that follows.
+			// A quoted value may continue on the following lines.
 			began := len(text) - len(value)
 			inside, size, closed := quoted(rest[began:])
 			tail, left, _ := strings.Cut(rest[began+size:], "\n")
@@ -57,15 +56,15 @@ func ParseDotenv(data []byte) *Dotenv {
 			d.Values[key] = inside
 			lines, after = 1+strings.Count(rest[began:began+size], "\n"), left
 		default:
-			d.Values[key] = bare(value)
+			d.Values[key] = unquoted(value)
 		}
 		rest, line = after, line+lines
 	}
 	return d
 }
 
-// bare is a value without quotes: a # after a blank begins a comment.
-func bare(value string) string {
+// unquoted returns a value without quotes, up to a comment. A # begins a comment after a space or tab.
+func unquoted(value string) string {
 	if strings.HasPrefix(value, "#") {
 		return ""
 	}
@@ -78,8 +77,7 @@ func bare(value string) string {
 	return strings.TrimSpace(value)
 }
 
-// quoted reads a text that begins with a quote, up to the next one of its kind, and
-// says how many bytes it takes with both.
+// quoted parses the quoted string at the start of text. size includes both quotes.
 func quoted(text string) (inside string, size int, closed bool) {
 	var b strings.Builder
 	for i := 1; i < len(text); i++ {

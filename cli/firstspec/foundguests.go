@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// looksLikeK3s is all that is said of what is in a guest: nothing is run there.
+// looksLikeK3s matches the names of VMs that probably run k3s. Nothing is run in a guest to find out.
 var looksLikeK3s = regexp.MustCompile(`(?i)k3s|k8s|kube`)
 
 var (
@@ -20,26 +20,25 @@ var (
 	dataSlot     = regexp.MustCompile(`^scsi([1-9]|[12][0-9]|30)$`)
 )
 
-// foundGuests writes the VMs that are there, for adoption, and mentions the rest. All of
-// it stands in a section that is commented out: what is not to be uncommented with it is
-// a comment in that too.
+// foundGuests writes the existing VMs for adoption, and mentions templates and containers. The whole section is
+// commented out. Lines that must stay comments when the user uncomments it get a second #.
 func (w *specText) foundGuests(f *Found, taken map[string]bool) {
 	for _, h := range f.List() {
 		for _, g := range h.Guests {
 			if g.Template {
-				w.part(1, false, fmt.Sprintf("template %d on %s: %s", g.VMID, h.Name, g.Title), "")
+				w.putNested(1, false, fmt.Sprintf("template %d on %s: %s", g.VMID, h.Name, g.Title), "")
 				continue
 			}
 			w.foundGuest(f, h, g, GuestName(g.Title, g.VMID, taken))
 		}
 		for _, c := range h.Containers {
-			w.part(1, false, fmt.Sprintf("container %d on %s: %s", c.VMID, h.Name, c.Title), "")
+			w.putNested(1, false, fmt.Sprintf("container %d on %s: %s", c.VMID, h.Name, c.Title), "")
 		}
 	}
 }
 
-// GuestName is the name of a VM as a guest in the Spec: the VM's own where that is one and not
-// another's already. It is taken then.
+// GuestName returns a VM's name as a guest, and adds it to taken. It uses the VM's own name if that is valid and
+// free.
 func GuestName(title string, vmid int, taken map[string]bool) string {
 	key := title
 	if !spec.IsName(key) {
@@ -68,33 +67,33 @@ func (w *specText) foundGuest(f *Found, h *Host, g discover.Guest, key string) {
 		note += " as " + g.Title
 	}
 	note += fmt.Sprintf(", %s; hlctl guests adopt %s", g.Power, key)
-	w.part(1, true, word(key)+":", note)
+	w.putNested(1, true, yamlString(key)+":", note)
 	if g.Fleet != "" {
-		w.part(2, false, "it belongs to the fleet "+g.Fleet, "")
+		w.putNested(2, false, "it belongs to the fleet "+g.Fleet, "")
 	}
-	w.part(2, true, "host: "+word(h.Name), "")
-	w.part(2, true, fmt.Sprintf("vmid: %d", g.VMID), "")
-	w.part(2, g.CPUs > 0, fmt.Sprintf("cpus: %d", max(1, g.CPUs)), fillUnless(g.CPUs > 0))
+	w.putNested(2, true, "host: "+yamlString(h.Name), "")
+	w.putNested(2, true, fmt.Sprintf("vmid: %d", g.VMID), "")
+	w.putNested(2, g.CPUs > 0, fmt.Sprintf("cpus: %d", max(1, g.CPUs)), fillUnless(g.CPUs > 0))
 	whole := g.Memory >= 128*spec.MiB && g.Memory%spec.MiB == 0
-	w.part(2, whole, "memory: "+sizeOr(whole, g.Memory, 4*spec.GiB), fillUnless(whole))
+	w.putNested(2, whole, "memory: "+sizeOr(whole, g.Memory, 4*spec.GiB), fillUnless(whole))
 	w.foundDisks(h, g)
 	w.foundNICs(f, h, g)
 	if g.OVMF {
-		w.part(2, true, "firmware: ovmf", "")
+		w.putNested(2, true, "firmware: ovmf", "")
 	}
 	if g.Q35 {
-		w.part(2, true, "machine: q35", "")
+		w.putNested(2, true, "machine: q35", "")
 	}
-	w.part(2, true, fmt.Sprintf("onboot: %t", g.OnBoot), "")
+	w.putNested(2, true, fmt.Sprintf("onboot: %t", g.OnBoot), "")
 	if g.Power == discover.PowerStopped {
-		w.part(2, true, "state: stopped", "as it was found")
+		w.putNested(2, true, "state: stopped", "as it was found")
 	}
-	w.part(2, true, "onUnhealthy: report", "only report problems")
-	if len(g.Unplain) > 0 {
-		w.part(2, false, "it has "+strings.Join(g.Unplain, ", ")+": see pci and usb", "")
+	w.putNested(2, true, "onUnhealthy: report", "only report problems")
+	if len(g.Devices) > 0 {
+		w.putNested(2, false, "it has "+strings.Join(g.Devices, ", ")+": see pci and usb", "")
 	}
 	if looksLikeK3s.MatchString(g.Title) {
-		w.part(2, false, "k3s: {role: server}", "its name looks like a k3s node; fill in: server or agent")
+		w.putNested(2, false, "k3s: {role: server}", "its name looks like a k3s node; fill in: server or agent")
 	}
 }
 
@@ -112,27 +111,27 @@ func sizeOr(known bool, size, otherwise int64) string {
 	return spec.FormatSize(size)
 }
 
-// foundDisks writes the system disk, and as data disks what a Spec can say of the others.
+// foundDisks writes the system disk, and the other disks as data disks where a Spec can express them.
 func (w *specText) foundDisks(h *Host, g discover.Guest) {
 	if len(g.Disks) == 0 {
-		w.part(2, false, "disk: 50GiB", "fill in: its size is unknown")
+		w.putNested(2, false, "disk: 50GiB", "fill in: its size is unknown")
 		return
 	}
 	system := g.Disks[0]
 	fits := func(size int64) bool { return size >= spec.GiB && size%spec.MiB == 0 }
-	w.part(2, fits(system.Size), "disk: "+sizeOr(fits(system.Size), system.Size, 50*spec.GiB), diskNote(system))
+	w.putNested(2, fits(system.Size), "disk: "+sizeOr(fits(system.Size), system.Size, 50*spec.GiB), diskNote(system))
 	var data []string
 	for _, d := range g.Disks[1:] {
 		if !dataSlot.MatchString(d.Slot) || !fits(d.Size) || h.kinds[d.Storage] == "" {
-			w.part(2, false, "it has a disk at "+diskNote(d), "")
+			w.putNested(2, false, "it has a disk at "+diskNote(d), "")
 			continue
 		}
-		data = append(data, fmt.Sprintf("{slot: %s, storage: %s, size: %s}", d.Slot, word(h.kinds[d.Storage]), spec.FormatSize(d.Size)))
+		data = append(data, fmt.Sprintf("{slot: %s, storage: %s, size: %s}", d.Slot, yamlString(h.kinds[d.Storage]), spec.FormatSize(d.Size)))
 	}
 	if len(data) > 0 {
-		w.part(2, true, "dataDisks:", "kept when the guest is recreated or deleted")
+		w.putNested(2, true, "dataDisks:", "kept when the guest is recreated or deleted")
 		for _, d := range data {
-			w.part(3, true, "- "+d, "")
+			w.putNested(3, true, "- "+d, "")
 		}
 	}
 }
@@ -148,7 +147,7 @@ func diskNote(d discover.Disk) string {
 	return note
 }
 
-// foundNICs writes the guest's interfaces, when the networks of all of them are known.
+// foundNICs writes the guest's interfaces, if the networks of all of them are known.
 func (w *specText) foundNICs(f *Found, h *Host, g discover.Guest) {
 	known := len(g.NICs) > 0
 	var nics []string
@@ -180,7 +179,7 @@ func (w *specText) foundNICs(f *Found, h *Host, g discover.Guest) {
 		}
 		notes = append([]string{"fill in"}, notes...)
 	}
-	w.part(2, known, "networks: ["+strings.Join(nics, ", ")+"]", strings.Join(notes, "; "))
+	w.putNested(2, known, "networks: ["+strings.Join(nics, ", ")+"]", strings.Join(notes, "; "))
 }
 
 func bridgeOf(nic discover.NIC) string {
@@ -193,13 +192,13 @@ func bridgeOf(nic discover.NIC) string {
 	return nic.Bridge
 }
 
-// usable says whether a guest can have the address in a network.
+// usable reports whether a guest can have the address in a network.
 func usable(n *foundNetwork, a netip.Addr) bool {
 	return n.subnet.Contains(a) && a != n.subnet.Addr() && a != n.gateway && n.subnet.Contains(a.Next())
 }
 
-// GuestAddresses are those of guests that may be asked on the port of the Kubernetes API:
-// in a private network, or in one of the hosts' own, since the hosts say what they like.
+// GuestAddresses returns the addresses of guests that may be probed on the port of the Kubernetes API. The hosts'
+// output is not trusted, so an address must be private, or in one of the hosts' own networks.
 func (f *Found) GuestAddresses() (all []netip.Addr) {
 	add := func(a netip.Addr) {
 		near := a.IsPrivate()
@@ -228,7 +227,7 @@ func (f *Found) GuestAddresses() (all []netip.Addr) {
 	return all
 }
 
-// owner is which guest has an address.
+// owner returns a suffix that names the guest with an address, or "".
 func (f *Found) owner(a netip.Addr) string {
 	for _, h := range f.Hosts {
 		for _, g := range h.Guests {
@@ -245,7 +244,7 @@ func (f *Found) owner(a netip.Addr) string {
 	return ""
 }
 
-// Answering is what is said of an answer on 6443.
+// Answering describes an answer on port 6443.
 func (f *Found) Answering(a discover.Answer) string {
 	what := "something answers on"
 	if a.K3s {

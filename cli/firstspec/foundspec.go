@@ -1,7 +1,6 @@
 package firstspec
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -14,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Found is what init --from-hosts found. nil is nothing.
+// Found is the result of init --from-hosts. It is nil without that flag.
 type Found struct {
 	Hosts   []*Host
 	Answers []discover.Answer // on the port of the Kubernetes API
@@ -22,28 +21,17 @@ type Found struct {
 	networks []foundNetwork
 }
 
-// Host is one that was asked.
+// Host is a host that init inspected.
 type Host struct {
 	*discover.Host
-	Target  string     // as it was named
+	Target  string     // as the user named it
 	Address netip.Addr // for the Spec; zero when it is not known
-	from    string     // where the address is from
-	// kinds are what the Spec calls the storages that may have guests' disks.
+	from    string     // the origin of Address, for a note
+	// kinds maps the storages for guests' disks to their names in the Spec.
 	kinds map[string]string
 }
 
-// foundNetwork is a network that hosts have an address in, or a bridge on which no host
-// has one: then it has no subnet.
-type foundNetwork struct {
-	name    string
-	subnet  netip.Prefix
-	gateway netip.Addr
-	vlan    int
-	note    string
-	bridges map[string]string // by host
-}
-
-// List is the hosts that were found; none of nil.
+// List returns the hosts that were found. f may be nil.
 func (f *Found) List() []*Host {
 	if f == nil {
 		return nil
@@ -60,91 +48,7 @@ func (f *Found) host(name string) *Host {
 	return nil
 }
 
-// names puts the networks in order. The first is the guests' own: what the .env file
-// says of the order of their NICs counts before what most hosts have.
-func (f *Found) arrange(d *Dotenv, env []EnvHost) {
-	at := func(subnet netip.Prefix, vlan int) *foundNetwork {
-		for i := range f.networks {
-			if n := &f.networks[i]; n.subnet == subnet && n.vlan == vlan {
-				return n
-			}
-		}
-		f.networks = append(f.networks, foundNetwork{subnet: subnet, vlan: vlan, bridges: map[string]string{}})
-		return &f.networks[len(f.networks)-1]
-	}
-	bare := map[string]*foundNetwork{}
-	var order []string
-	for _, h := range f.Hosts {
-		for _, b := range h.Bridges {
-			for _, net := range b.Nets {
-				n := at(net.Subnet, net.VLAN)
-				if !n.gateway.IsValid() {
-					n.gateway = net.Gateway
-				}
-				if n.bridges[h.Name] == "" || h.nic(env, b.Name) < h.nic(env, n.bridges[h.Name]) {
-					n.bridges[h.Name] = b.Name
-				}
-			}
-			if len(b.Nets) == 0 {
-				if bare[b.Name] == nil {
-					bare[b.Name] = &foundNetwork{bridges: map[string]string{}}
-					order = append(order, b.Name)
-				}
-				bare[b.Name].bridges[h.Name] = b.Name
-			}
-		}
-	}
-	if subnet, gateway := staticSubnet(d.Values["CLOUD_IP_CONFIG"]); subnet.IsValid() {
-		n := at(subnet, 0)
-		if !n.gateway.IsValid() {
-			n.gateway, n.note = gateway, "CLOUD_IP_CONFIG"
-		}
-		if len(n.bridges) == 0 {
-			f.place(n, env, bare)
-		}
-	}
-	first := func(n foundNetwork) int {
-		nic := 1 << 10
-		for host, bridge := range n.bridges {
-			nic = min(nic, f.host(host).nic(env, bridge))
-		}
-		return nic
-	}
-	without := func(is bool) int {
-		if is {
-			return 1
-		}
-		return 0
-	}
-	slices.SortStableFunc(f.networks, func(a, b foundNetwork) int {
-		return cmp.Or(cmp.Compare(first(a), first(b)), cmp.Compare(len(b.bridges), len(a.bridges)),
-			cmp.Compare(without(!a.gateway.IsValid()), without(!b.gateway.IsValid())), cmp.Compare(a.vlan, b.vlan),
-			a.subnet.Addr().Compare(b.subnet.Addr()), cmp.Compare(a.subnet.Bits(), b.subnet.Bits()))
-	})
-	for _, name := range order {
-		if len(bare[name].bridges) > 0 {
-			f.networks = append(f.networks, *bare[name])
-		}
-	}
-	for i := range f.networks {
-		f.networks[i].name = network(i)
-	}
-}
-
-// place gives the .env file's network the bridges that the file names first, where the
-// Hosts themselves have no address.
-func (f *Found) place(n *foundNetwork, env []EnvHost, bare map[string]*foundNetwork) {
-	n.note = "CLOUD_IP_CONFIG; no host has an address in it"
-	for _, e := range env {
-		if len(e.bridges) == 0 || bare[e.bridges[0]] == nil || bare[e.bridges[0]].bridges[e.Name] == "" {
-			continue
-		}
-		n.bridges[e.Name] = e.bridges[0]
-		delete(bare[e.bridges[0]].bridges, e.Name)
-	}
-}
-
-// answered are the answers on 6443.
+// answered returns the answers on port 6443. f may be nil.
 func (f *Found) answered() []discover.Answer {
 	if f == nil {
 		return nil
@@ -152,7 +56,7 @@ func (f *Found) answered() []discover.Answer {
 	return f.Answers
 }
 
-// envOf is what the .env file has of a host.
+// envOf returns the .env file's entry for a host, or nil.
 func envOf(env []EnvHost, name string) *EnvHost {
 	if i := slices.IndexFunc(env, func(e EnvHost) bool { return e.Name == name }); i >= 0 {
 		return &env[i]
@@ -174,79 +78,13 @@ func (h *Host) memory() int64 {
 	return h.Memory
 }
 
-// nic is the place of a bridge in NETWORK_IFACES_n; far behind when it is not there.
-func (h *Host) nic(env []EnvHost, bridge string) int {
-	for _, e := range env {
-		if i := slices.Index(e.bridges, bridge); e.Name == h.Name && i >= 0 {
-			return i
-		}
-	}
-	return 1 << 10
-}
-
-// network is that of a guest's NIC on a host; nil when none is known.
-func (f *Found) network(host string, nic discover.NIC) *foundNetwork {
-	for i := range f.networks {
-		if n := &f.networks[i]; n.subnet.IsValid() && n.bridges[host] == nic.Bridge && nic.Bridge != "" && n.vlan == nic.VLAN {
-			return n
-		}
-	}
-	return nil
-}
-
-// known says whether a network has a subnet.
-func (f *Found) known() bool {
-	return f != nil && slices.ContainsFunc(f.networks, func(n foundNetwork) bool { return n.subnet.IsValid() })
-}
-
-// foundNetworks writes the networks.
-func (w *specText) foundNetworks(f *Found, nics int) {
-	w.off = !f.known()
-	w.put(0, true, "networks:", "")
-	for _, n := range f.networks {
-		if !n.subnet.IsValid() {
-			w.put(1, false, n.name+": {subnet: 198.51.100.0/24}", "fill in: the network of "+n.where()+", in which no host has an address")
-			continue
-		}
-		text := "subnet: " + n.subnet.String()
-		if n.gateway.IsValid() {
-			text += ", gateway: " + n.gateway.String()
-		}
-		if n.vlan > 0 {
-			text += ", vlan: " + strconv.Itoa(n.vlan)
-		}
-		w.put(1, true, n.name+": {"+text+"}", cmp.Or(n.note, n.where()))
-	}
-	for i := len(f.networks); i < nics; i++ {
-		w.put(1, false, network(i)+": {subnet: 198.51.100.0/24}", fmt.Sprintf("fill in: the network of a guest's NIC %d", i+1))
-	}
-	if len(f.networks) == 0 && nics < 1 {
-		w.put(1, false, "lan: {subnet: 192.0.2.0/24}", "fill in: the guests' network, and its gateway")
-	}
-	w.off = false
-	w.WriteByte('\n')
-}
-
-// where is on which bridges a network was found.
-func (n foundNetwork) where() string {
-	var bridges []string
-	for _, b := range n.bridges {
-		if !slices.Contains(bridges, b) {
-			bridges = append(bridges, b)
-		}
-	}
-	slices.Sort(bridges)
-	return strings.Join(bridges, ", ") + " on " + terminal.Plural(len(n.bridges), "host", "hosts")
-}
-
-// Host writes a host, by what was found, and where that leaves a choice by the .env
-// file.
+// foundHost writes a host that was inspected. Where there is a choice, the .env file decides.
 func (w *specText) foundHost(f *Found, h *Host, d *Dotenv, e *EnvHost) {
 	note := fmt.Sprintf("%s: Proxmox VE %s", h.Target, h.Version)
 	if h.CPUs > 0 && h.Memory > 0 {
 		note += fmt.Sprintf(", %s, %s memory", terminal.Plural(h.CPUs, "CPU", "CPUs"), human.Size(h.Memory))
 	}
-	w.put(1, true, word(h.Name)+":", note)
+	w.put(1, true, yamlString(h.Name)+":", note)
 	if h.Address.IsValid() {
 		w.put(2, true, "address: "+yamlAddress(h.Address), h.from)
 	} else {
@@ -264,10 +102,10 @@ func (w *specText) foundHost(f *Found, h *Host, d *Dotenv, e *EnvHost) {
 	}
 	w.put(2, len(known) > 0, "bridges:", "")
 	for _, n := range known {
-		w.put(3, true, n.name+": "+word(n.bridges[h.Name]), h.bridgeNote(n.bridges[h.Name], ""))
+		w.put(3, true, n.name+": "+yamlString(n.bridges[h.Name]), h.bridgeNote(n.bridges[h.Name], ""))
 	}
 	for _, n := range unknown {
-		w.put(3, false, n.name+": "+word(n.bridges[h.Name]), h.bridgeNote(n.bridges[h.Name], "first fill in networks."+n.name))
+		w.put(3, false, n.name+": "+yamlString(n.bridges[h.Name]), h.bridgeNote(n.bridges[h.Name], "first fill in networks."+n.name))
 	}
 	if len(known)+len(unknown) == 0 {
 		w.put(3, false, "lan: vmbr0", "fill in: its bridge for each network")
@@ -286,7 +124,7 @@ func (w *specText) foundHost(f *Found, h *Host, d *Dotenv, e *EnvHost) {
 	}
 	w.foundStorages(h, d, e)
 	w.put(2, false, "reserve: {memory: 2GiB}", "fill in: what the host keeps for itself")
-	for _, odd := range h.Odd {
+	for _, odd := range h.Warnings {
 		w.put(2, false, odd, "")
 	}
 }
@@ -302,122 +140,8 @@ func (h *Host) bridgeNote(bridge, note string) string {
 	return note
 }
 
-// storageNote is what is to be known of a storage.
-func storageNote(s discover.Storage) string {
-	return fmt.Sprintf("%s, %s free", s.Type, human.Size(s.Free))
-}
-
-func forDisks(s discover.Storage) int {
-	switch {
-	case !s.Holds("images"):
-		return -1
-	case s.Folder:
-		return 0
-	}
-	return 1
-}
-
-func forImages(s discover.Storage) int {
-	rank := -1
-	for _, content := range []string{"iso", "import", "snippets", "vztmpl"} {
-		if s.Folder && s.Holds(content) {
-			rank++
-		}
-	}
-	return rank
-}
-
-func forSnippets(s discover.Storage) int {
-	if !s.Folder || !s.Holds("snippets") {
-		return -1
-	}
-	return 0
-}
-
-// Storages chooses a storage for each kind that the Spec wants of a host; one that no storage is
-// for is missing.
-func Storages(all []discover.Storage) map[string]string {
-	h, kinds := &Host{Host: &discover.Host{Storages: all}}, map[string]string{}
-	for kind, rank := range map[string]func(discover.Storage) int{"disks": forDisks, "images": forImages, "snippets": forSnippets} {
-		if name, _ := h.choose(nil, nil, "", rank); name != "" {
-			kinds[kind] = name
-		}
-	}
-	return kinds
-}
-
-// foundStorages chooses for each kind. What images are kept on must be a folder, and
-// guests' disks are better on a storage of volumes.
-func (w *specText) foundStorages(h *Host, d *Dotenv, e *EnvHost) {
-	disks, disksNote := h.choose(d, e, "IMG_STORAGE", forDisks)
-	images, imagesNote := h.choose(d, e, "STORAGE", forImages)
-	snippets, snippetsNote := h.choose(d, nil, "", forSnippets)
-	if snippets == "" {
-		snippetsNote = "fill in: none has this content"
-		if i := h.storage(images); i >= 0 {
-			snippetsNote = fmt.Sprintf("fill in: no storage has snippets; pvesm set %s --content %s", images, strings.Join(append(slices.Clone(h.Storages[i].Content), "snippets"), ","))
-		}
-	}
-	w.put(2, disks+images+snippets != "", "storage:", "")
-	w.put(3, disks != "", "disks: "+word(cmp.Or(disks, "local-lvm")), cmp.Or(disksNote, "fill in: a storage with content images"))
-	w.put(3, images != "", "images: "+word(cmp.Or(images, "local")), cmp.Or(imagesNote, "fill in: a storage for files (a directory)"))
-	w.put(3, snippets != "", "snippets: "+word(cmp.Or(snippets, images, "local")), snippetsNote)
-	h.kinds = map[string]string{}
-	for _, s := range h.Storages {
-		kind := OwnKind(s.Name)
-		switch {
-		case !s.Holds("images"):
-			continue
-		case !s.Active:
-			w.put(3, false, word(kind)+": "+word(s.Name), s.Type+", not active now")
-			continue
-		case s.Name == disks:
-			kind = "disks"
-		case s.Name == images:
-			kind = "images"
-		default:
-			w.put(3, true, word(kind)+": "+word(s.Name), storageNote(s)+"; for dataDisks")
-		}
-		h.kinds[s.Name] = kind
-	}
-}
-
-// OwnKind is what a host's further storage for disks is called as a kind.
-func OwnKind(name string) string {
-	kind := strings.ReplaceAll(name, ".", "-")
-	if slices.Contains([]string{"disks", "images", "iso", "snippets"}, kind) {
-		kind += "-storage"
-	}
-	return kind
-}
-
-func (h *Host) storage(name string) int {
-	return slices.IndexFunc(h.Storages, func(s discover.Storage) bool { return s.Name == name && name != "" })
-}
-
-// choose takes the active storage of the highest rank (-1 is none), and of these the one
-// with most room, but the one that the .env file names where it is possible.
-func (h *Host) choose(d *Dotenv, e *EnvHost, key string, rank func(discover.Storage) int) (name, note string) {
-	best := -1
-	for i, s := range h.Storages {
-		if !s.Active || rank(s) < 0 {
-			continue
-		}
-		if e != nil && d.Values[e.key(key)] == s.Name {
-			return s.Name, e.key(key) + ": " + storageNote(s)
-		}
-		if best < 0 || cmp.Or(cmp.Compare(rank(s), rank(h.Storages[best])), cmp.Compare(s.Free, h.Storages[best].Free)) > 0 {
-			best = i
-		}
-	}
-	if best < 0 {
-		return "", ""
-	}
-	return h.Storages[best].Name, storageNote(h.Storages[best])
-}
-
-// strangers mentions the nodes of the hosts' clusters that were not asked.
-func (w *specText) strangers(f *Found) {
+// otherNodes mentions the nodes of the hosts' Proxmox clusters that were not inspected.
+func (w *specText) otherNodes(f *Found) {
 	told := map[string]bool{}
 	for _, h := range f.List() {
 		for _, n := range h.Others {
@@ -434,7 +158,7 @@ func (w *specText) strangers(f *Found) {
 	}
 }
 
-// vmids writes which VMIDs are for guests, and which for nobody.
+// vmids writes the protected VMIDs, and the range for new guests.
 func (w *specText) vmids(f *Found) {
 	var keep, taken []int
 	for _, h := range f.List() {
@@ -462,7 +186,7 @@ func (w *specText) vmids(f *Found) {
 	w.put(0, false, "vmids: 200-299", "fill in: VMIDs for guests without a vmid")
 }
 
-// vmidRanges are the VMIDs as a Spec lists them.
+// vmidRanges formats VMIDs as the ranges of a Spec.
 func vmidRanges(ids []int) (ranges []string) {
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
@@ -476,7 +200,7 @@ func vmidRanges(ids []int) (ranges []string) {
 	return ranges
 }
 
-// existingServer is a server as k3s.existing has it.
+// existingServer formats a server for k3s.existing.
 func existingServer(user string, a netip.Addr) string {
 	if a.Is6() {
 		return strconv.Quote(user + "@" + a.String())
@@ -484,16 +208,8 @@ func existingServer(user string, a netip.Addr) string {
 	return user + "@" + a.String()
 }
 
-// yamlAddress is an address as YAML takes it for text: IPv6 ones hold colons.
-func yamlAddress(a netip.Addr) string {
-	if a.Is6() {
-		return strconv.Quote(a.String())
-	}
-	return a.String()
-}
-
-// Twice finds hosts that one Spec cannot hold.
-func (f *Found) Twice() (wrong []error) {
+// Duplicates returns an error for each host that has the name of an earlier host.
+func (f *Found) Duplicates() (wrong []error) {
 	for i, h := range f.Hosts {
 		for _, o := range f.Hosts[:i] {
 			switch {
@@ -508,9 +224,9 @@ func (f *Found) Twice() (wrong []error) {
 	return wrong
 }
 
-// Settle finds the address for the Spec: the one by which the host was reached where that
-// is its own, that of its Proxmox cluster, or that of the bridge which leads outside.
-func (h *Host) Settle() {
+// ChooseAddress sets the host's address for the Spec. It prefers the address at which SSH reached the host, if the
+// host has it; then its address in the Proxmox cluster; then that of the bridge with the gateway.
+func (h *Host) ChooseAddress() {
 	has := func(a netip.Addr) bool { return a.IsValid() && slices.Contains(h.Addresses, a) }
 	reached := h.Address
 	h.Address = netip.Addr{}

@@ -1,5 +1,5 @@
-// Package firstspec writes the first Spec of a fleet: an empty one, one from a predecessor's
-// .env file, or one that fits what was found on the hosts.
+// Package firstspec writes the first Spec of a fleet: an empty one, one from the predecessor's .env file, or one
+// that fits what was found on the hosts.
 package firstspec
 
 import (
@@ -15,20 +15,18 @@ import (
 	"strconv"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// SchemaFile is the JSON Schema beside a Spec, which the Spec names to editors.
+// SchemaFile is the name of the JSON Schema beside a Spec. The Spec's first line points editors to it.
 const SchemaFile = "homelab.schema.json"
 
-// predecessorNames is how the predecessor named its VMs unless it was told.
+// predecessorNames is the predecessor's default template for the names of VMs.
 const predecessorNames = "k3s-vm-{node}"
 
-// What of a .env file is written down. All else is left out and not shown, also where
-// it says that something is wrong: it may be a secret that stands in the wrong line.
+// Only these keys and forms of a .env file go into the Spec. Nothing else is shown, not even in an error, because
+// it may be a secret on the wrong line.
 var (
 	envBridge  = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,14}$`)
 	envStorage = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,60}[A-Za-z0-9]$`)
@@ -40,12 +38,12 @@ var (
 	EnvSingle  = []string{
 		"VM_NAME_TEMPLATE", "ISO_NAME", "ISO_URL", "CLOUD_USER", "SSH_PUBKEY_PATH", "CLOUD_IP_CONFIG", "VM_DISK_SIZE", "K3S_EXISTING_NODE_IP",
 	}
-	// keyPath is what the Spec takes for a path and not for a key.
+	// keyPath matches the values of sshKeys that the Spec reads as paths.
 	keyPath      = regexp.MustCompile(`^(~|\.|\.\.)?/`)
 	imageNameNot = regexp.MustCompile(`[^a-z0-9]+`)
 )
 
-// Unknown is how many keys of the file mean nothing here. Not which.
+// Unknown returns the number of unknown keys. Their names are not shown.
 func (d *Dotenv) Unknown() int {
 	n := 0
 	for key := range d.Values {
@@ -56,7 +54,7 @@ func (d *Dotenv) Unknown() int {
 	return n
 }
 
-// Understood says whether any key of the file has a value and a meaning here.
+// Understood reports whether the file has a value for any known key.
 func (d *Dotenv) Understood() bool {
 	for key, value := range d.Values {
 		if value != "" && (EnvIndexed.MatchString(key) || slices.Contains(EnvSingle, key)) {
@@ -66,8 +64,7 @@ func (d *Dotenv) Understood() bool {
 	return false
 }
 
-// get is the value of a key if it is of that form; note says where it is from, or
-// what is to be filled in.
+// get returns the value of a key if it has that form. note names the key, or says what to fill in.
 func (d *Dotenv) get(key string, form *regexp.Regexp, fill string) (value, note string) {
 	value, there := d.Values[key]
 	switch {
@@ -79,50 +76,7 @@ func (d *Dotenv) get(key string, form *regexp.Regexp, fill string) (value, note 
 	return value, key
 }
 
-// specText writes a Spec line by line, with a note beside each.
-type specText struct {
-	strings.Builder
-	first Place
-	off   bool // the whole section is commented out
-}
-
-const noteColumn = 44
-
-// put writes a line; one that is not known is commented out, as an example.
-func (w *specText) put(indent int, known bool, text, note string) {
-	line := strings.Repeat("  ", indent)
-	switch {
-	case w.off:
-		line = "# " + line
-	case !known:
-		line += "# "
-	}
-	line += text
-	if note != "" {
-		line = fmt.Sprintf("%-*s # %s", noteColumn, line, note)
-	}
-	w.WriteString(line + "\n")
-}
-
-// part is put for a line of a section that is commented out: one that is not known stays
-// a comment when the section is taken in.
-func (w *specText) part(indent int, known bool, text, note string) {
-	if !known {
-		text = "# " + text
-	}
-	w.put(indent, true, text, note)
-}
-
-// word is a text as YAML has it: null, 007 and 2026-01-01 are none without quotes.
-func word(text string) string {
-	var v any
-	if err := yaml.Unmarshal([]byte(text), &v); err != nil || v != any(text) {
-		return strconv.Quote(text)
-	}
-	return text
-}
-
-// EnvHost is one NODE_n.
+// EnvHost is a host from a key NODE_n.
 type EnvHost struct {
 	n       int
 	Name    string
@@ -131,14 +85,14 @@ type EnvHost struct {
 
 func (h EnvHost) key(name string) string { return name + "_" + strconv.Itoa(h.n) }
 
-// Place is the host of the first controller: the controller's name, which often is the host's, and
-// the host's address.
+// Place is where the first controller runs: the controller's name, which is often the host's, and the host's
+// address.
 type Place struct {
 	Name    string
 	Address netip.Addr
 }
 
-// subnet is the usual network around the host, an example for people to correct.
+// subnet guesses the host's network, as an example for the user to correct.
 func (p Place) subnet() netip.Prefix {
 	if !p.Address.Is4() || p.Address.IsLoopback() {
 		return netip.MustParsePrefix("192.0.2.0/24")
@@ -146,8 +100,8 @@ func (p Place) subnet() netip.Prefix {
 	return netip.PrefixFrom(p.Address, 24).Masked()
 }
 
-// Make is a Spec to go on with: what was found and what the .env file says, and
-// commented out, with what is to be put there, what neither says. It has no guests yet.
+// Make returns a first Spec from what was found and what the .env file says. Everything else is commented out, with
+// a note on what to fill in. The Spec has no guests yet.
 func Make(fleet string, first Place, d *Dotenv, f *Found) []byte {
 	w := &specText{first: first}
 	fmt.Fprintf(w, `# yaml-language-server: $schema=%s
@@ -157,7 +111,7 @@ func Make(fleet string, first Place, d *Dotenv, f *Found) []byte {
 apiVersion: %s
 name: %s
 
-`, SchemaFile, fleet, spec.APIVersion, word(fleet))
+`, SchemaFile, fleet, spec.APIVersion, yamlString(fleet))
 	w.vmids(f)
 	w.WriteByte('\n')
 	hosts, odd := d.Hosts()
@@ -170,8 +124,8 @@ name: %s
 	return []byte(w.String())
 }
 
-// Hosts are the nodes by their numbers, and the keys whose value is no name of a host
-// or that of another.
+// Hosts returns the hosts in the order of their numbers. odd are the keys whose value is not a valid name, or
+// repeats a name.
 func (d *Dotenv) Hosts() (hosts []EnvHost, odd []string) {
 	seen := map[string]bool{}
 	for _, key := range slices.Sorted(maps.Keys(d.Values)) {
@@ -186,7 +140,7 @@ func (d *Dotenv) Hosts() (hosts []EnvHost, odd []string) {
 		}
 		seen[name] = true
 		h := EnvHost{Name: name}
-		h.n, _ = strconv.Atoi(m[2]) // four digits
+		h.n, _ = strconv.Atoi(m[2]) // at most four digits
 		for b := range strings.SplitSeq(d.Values[h.key("NETWORK_IFACES")], ",") {
 			if b = strings.TrimSpace(b); envBridge.MatchString(b) {
 				h.bridges = append(h.bridges, b)
@@ -198,78 +152,18 @@ func (d *Dotenv) Hosts() (hosts []EnvHost, odd []string) {
 	return hosts, odd
 }
 
-// network is what the network of a guest's NIC is called, counted from 0.
-func network(nic int) string {
-	if nic == 0 {
-		return "lan"
-	}
-	return "lan" + strconv.Itoa(nic+1)
-}
-
-// networks says whether the first one is known.
-func (w *specText) networks(d *Dotenv, hosts []EnvHost, f *Found) bool {
-	nics := 1
-	for _, h := range hosts {
-		nics = max(nics, len(h.bridges))
-	}
-	if f != nil {
-		f.arrange(d, hosts)
-		w.foundNetworks(f, nics)
-		return f.known()
-	}
-	subnet, gateway := staticSubnet(d.Values["CLOUD_IP_CONFIG"])
-	w.off = !subnet.IsValid()
-	w.put(0, true, "networks:", "")
-	switch {
-	case !subnet.IsValid():
-		w.put(1, false, fmt.Sprintf("lan: {subnet: %s}", w.first.subnet()), "fill in: the guests' network, and its gateway")
-	case gateway.IsValid():
-		w.put(1, true, fmt.Sprintf("lan: {subnet: %s, gateway: %s}", subnet, gateway), "CLOUD_IP_CONFIG")
-	default:
-		w.put(1, true, fmt.Sprintf("lan: {subnet: %s}", subnet), "CLOUD_IP_CONFIG")
-	}
-	for i := 1; i < nics; i++ {
-		w.put(1, false, network(i)+": {subnet: 198.51.100.0/24}", fmt.Sprintf("fill in: the network of a guest's NIC %d", i+1))
-	}
-	w.off = false
-	w.WriteByte('\n')
-	return subnet.IsValid()
-}
-
-// staticSubnet is what an ipconfig0 of Proxmox says of the network; nothing for DHCP.
-func staticSubnet(config string) (subnet netip.Prefix, gateway netip.Addr) {
-	for part := range strings.SplitSeq(config, ",") {
-		key, value, ok := strings.Cut(strings.TrimSpace(part), "=")
-		if !ok {
-			key, value = "ip", key
-		}
-		switch key {
-		case "ip":
-			if p, err := netip.ParsePrefix(value); err == nil && p.Addr().Is4() && p.Addr().IsPrivate() && p.Bits() >= 8 && p.Bits() <= 29 {
-				subnet = p.Masked()
-			}
-		case "gw":
-			gateway, _ = netip.ParseAddr(value)
-		}
-	}
-	if !subnet.Contains(gateway) || gateway == subnet.Addr() || !subnet.Contains(gateway.Next()) {
-		gateway = netip.Addr{}
-	}
-	return subnet, gateway
-}
-
 func (w *specText) hosts(d *Dotenv, hosts []EnvHost, odd []string, subnet bool, f *Found) {
 	for _, key := range odd {
 		w.put(0, false, key+" is not a valid host name, or the name of another host", "")
 	}
-	w.off = len(hosts)+len(f.List()) == 0
+	w.commented = len(hosts)+len(f.List()) == 0
 	w.put(0, true, "hosts:", "")
 	for _, h := range f.List() {
 		w.foundHost(f, h, d, envOf(hosts, h.Name))
 	}
-	w.strangers(f)
-	if w.off {
-		w.put(1, false, word(w.first.Name)+":", "fill in: its hostname")
+	w.otherNodes(f)
+	if w.commented {
+		w.put(1, false, yamlString(w.first.Name)+":", "fill in: its hostname")
 		w.put(2, false, "address: "+w.first.Address.String(), "the host of the first controller")
 		w.put(2, false, "bridges: {lan: vmbr0}", "fill in: its bridge for each network")
 		w.put(2, false, "storage: {disks: local-lvm, images: local, snippets: local}", "fill in: its storages, see pvesm status")
@@ -278,7 +172,7 @@ func (w *specText) hosts(d *Dotenv, hosts []EnvHost, odd []string, subnet bool, 
 		if f.host(h.Name) != nil {
 			continue
 		}
-		w.put(1, true, word(h.Name)+":", h.key("NODE"))
+		w.put(1, true, yamlString(h.Name)+":", h.key("NODE"))
 		if h.Name == w.first.Name {
 			w.put(2, true, "address: "+w.first.Address.String(), "the host of the first controller")
 		} else {
@@ -294,36 +188,19 @@ func (w *specText) hosts(d *Dotenv, hosts []EnvHost, odd []string, subnet bool, 
 		known := subnet && note == h.key("NETWORK_IFACES")
 		w.put(2, known, "bridges:", "")
 		for i, b := range h.bridges {
-			w.put(3, known && i == 0, network(i)+": "+word(b), note)
+			w.put(3, known && i == 0, network(i)+": "+yamlString(b), note)
 		}
 		w.storages(d, h)
 	}
-	w.off = false
+	w.commented = false
 	w.WriteByte('\n')
 }
 
-// storages: the predecessor imported disks into IMG_STORAGE_n, and put the image's file
-// into STORAGE_n.
-func (w *specText) storages(d *Dotenv, h EnvHost) {
-	disks, disksNote := d.get(h.key("IMG_STORAGE"), envStorage, "a storage for VM disks")
-	images, imagesNote := d.get(h.key("STORAGE"), envStorage, "a storage for files (a directory)")
-	if disks == "" && images != "" {
-		disks, disksNote = images, imagesNote
-	}
-	if images == disks && images != "local" {
-		images, imagesNote = "", "fill in: a storage for files (a directory)"
-	}
-	w.put(2, disks != "" || images != "", "storage:", "")
-	w.put(3, disks != "", "disks: "+word(cmp.Or(disks, "local-lvm")), disksNote)
-	w.put(3, images != "", "images: "+word(cmp.Or(images, "local")), imagesNote)
-	w.put(3, false, "snippets: local", "fill in: a storage with content snippets")
-}
-
-// images gives the name of the image that guests are made from, "" when it is not known.
+// images writes the image, and returns its name if guests can be created from it, else "".
 func (w *specText) images(d *Dotenv) string {
 	address, note := d.get("ISO_URL", envURL, "where to download it")
 	parsed, err := url.Parse(address)
-	// A URL with a user in it has a password, mostly.
+	// A URL with a user usually contains a password.
 	if address != "" && (err != nil || parsed.User != nil || parsed.Scheme != "file" && parsed.Hostname() == "" || parsed.Scheme == "file" && parsed.Host != "") {
 		address, note = "", "ISO_URL has an unexpected form; fill in: where to download it"
 	}
@@ -336,20 +213,20 @@ func (w *specText) images(d *Dotenv) string {
 	if !spec.IsName(name) || address == "" {
 		name, from = "noble", ""
 	}
-	w.off = address == ""
+	w.commented = address == ""
 	w.put(0, true, "images:", "")
-	w.put(1, true, word(name)+":", "")
+	w.put(1, true, yamlString(name)+":", "")
 	if iso && address != "" {
 		w.put(2, true, "type: iso", "for a guest's cdrom; system disks need a cloud image")
 	}
-	w.put(2, true, "url: "+word(cmp.Or(address, "https://cloud-images.ubuntu.com/noble/current/noble-server-cloudimg-amd64.img")), note+from)
+	w.put(2, true, "url: "+yamlString(cmp.Or(address, "https://cloud-images.ubuntu.com/noble/current/noble-server-cloudimg-amd64.img")), note+from)
 	sums := "https://cloud-images.ubuntu.com/noble/current/SHA256SUMS"
 	if address != "" && parsed.Scheme != "file" {
 		sums = strings.TrimSuffix(address, path.Base(address)) + "SHA256SUMS"
 	}
 	w.put(2, false, "checksums: "+sums, "fill in: its list of checksums, or sha256:")
-	off := w.off
-	w.off = false
+	off := w.commented
+	w.commented = false
 	w.WriteByte('\n')
 	if off || iso {
 		return ""
@@ -357,24 +234,24 @@ func (w *specText) images(d *Dotenv) string {
 	return name
 }
 
-// defaults gives the user of guests.
+// defaults writes the defaults, and returns the guests' login user.
 func (w *specText) defaults(d *Dotenv, image string) string {
 	w.put(0, true, "defaults:", "for every guest")
 	note := ""
 	if image == "" {
 		note = "fill in: a name under images"
 	}
-	w.put(1, image != "", "image: "+word(cmp.Or(image, "noble")), note)
+	w.put(1, image != "", "image: "+yamlString(cmp.Or(image, "noble")), note)
 	user, note := d.get("CLOUD_USER", envUser, "the login user, with sudo; this is the default")
 	if user == "root" {
 		user, note = "", "CLOUD_USER is root, who cannot log in on cloud images"
 	}
-	w.put(1, user != "", "user: "+word(cmp.Or(user, "ubuntu")), note)
+	w.put(1, user != "", "user: "+yamlString(cmp.Or(user, "ubuntu")), note)
 	key, note := d.get("SSH_PUBKEY_PATH", envPath, "your public SSH key, a file on this machine")
 	if key != "" && !keyPath.MatchString(key) {
 		key = "./" + key
 	}
-	w.put(1, key != "", "sshKeys: ["+word(cmp.Or(key, "~/.ssh/id_ed25519.pub"))+"]", note)
+	w.put(1, key != "", "sshKeys: ["+yamlString(cmp.Or(key, "~/.ssh/id_ed25519.pub"))+"]", note)
 	w.put(1, true, "networks: [lan]", "")
 	size, note := d.get("VM_DISK_SIZE", envSize, "the system disk")
 	if size != "" {
@@ -389,7 +266,7 @@ func (w *specText) defaults(d *Dotenv, image string) string {
 }
 
 func (w *specText) guests(d *Dotenv, hosts []EnvHost, f *Found) {
-	w.off = true
+	w.commented = true
 	w.put(0, true, "guests:", "")
 	there := map[string]bool{}
 	for _, h := range f.List() {
@@ -415,20 +292,20 @@ func (w *specText) guests(d *Dotenv, hosts []EnvHost, f *Found) {
 			name, note = strings.ReplaceAll(predecessorNames, "{node}", h.Name), "VM_NAME_TEMPLATE has an unexpected form; fill in: a name"
 		}
 		if there[name] {
-			continue // and is to be adopted
+			continue // foundGuests lists the VM for adoption
 		}
 		seen[name] = true
-		w.put(1, true, word(name)+":", note)
-		w.put(2, true, "host: "+word(h.Name), "")
+		w.put(1, true, yamlString(name)+":", note)
+		w.put(2, true, "host: "+yamlString(h.Name), "")
 		w.shares(d, h, f.host(h.Name))
 		w.put(2, true, "k3s: {role: server}", "")
 	}
 	w.foundGuests(f, seen)
-	w.off = false
+	w.commented = false
 	w.WriteByte('\n')
 }
 
-// shares are a guest's CPUs and memory: numbers where the host was found.
+// shares writes a guest's CPUs and memory, as absolute numbers if the host was inspected.
 func (w *specText) shares(d *Dotenv, e EnvHost, h *Host) {
 	share, note := ratio(d, e.key("CPU_RATIO"), "of the host's CPUs")
 	cpus := 2
@@ -444,10 +321,10 @@ func (w *specText) shares(d *Dotenv, e EnvHost, h *Host) {
 	w.put(2, true, "memory: "+memory, note)
 }
 
-// memoryStep is what a guest's memory is rounded down to.
+// memoryStep is the multiple to which a guest's memory is rounded down.
 const memoryStep = 256 * spec.MiB
 
-// percent is a share; 0 is none.
+// percent is a share. 0 means unknown.
 type percent int
 
 func (p percent) String() string {
@@ -457,7 +334,7 @@ func (p percent) String() string {
 	return strconv.Itoa(int(p)) + "%"
 }
 
-// of is that share of n, rounded down, but not to nothing.
+// of returns that share of n, rounded down, but at least 1.
 func (p percent) of(n int64) int64 {
 	if p == 0 || n <= 0 {
 		return 0
@@ -465,7 +342,7 @@ func (p percent) of(n int64) int64 {
 	return max(1, n*int64(p)/100)
 }
 
-// ratio is a share as the Spec has it, 0 when it is not known.
+// ratio reads a fraction from the .env file as a percentage. It returns 0 if the value is missing or invalid.
 func ratio(d *Dotenv, key, of string) (share percent, note string) {
 	text := d.Values[key]
 	r, err := strconv.ParseFloat(text, 64)
@@ -473,7 +350,7 @@ func ratio(d *Dotenv, key, of string) (share percent, note string) {
 		share = percent(p)
 	}
 	switch {
-	case text == "" || !EnvIndexed.MatchString(key): // an example's, which is of no NODE_n
+	case text == "" || !EnvIndexed.MatchString(key): // the key of an example host, which has no NODE_n
 		return 0, "fill in"
 	case share == 0:
 		return 0, key + " must be a fraction such as 0.5; fill in"
@@ -484,13 +361,13 @@ func ratio(d *Dotenv, key, of string) (share percent, note string) {
 }
 
 func (w *specText) cluster(d *Dotenv, user string, f *Found) {
-	w.off = true
+	w.commented = true
 	w.put(0, true, "k3s:", "")
 	w.put(1, true, "version: v1.35.0+k3s1", "fill in: the version of k3s")
 	text := d.Values["K3S_EXISTING_NODE_IP"]
 	if answers := f.answered(); len(answers) > 0 {
 		for _, a := range answers {
-			w.part(1, false, f.Answering(a), "")
+			w.putNested(1, false, f.Answering(a), "")
 		}
 		if text == "" {
 			w.put(1, true, "existing:", "to join that cluster instead of creating a new one")

@@ -24,13 +24,13 @@ import (
 )
 
 const (
-	// onlineLimit is how long an agent or controller may take to be there once its
-	// service is ready, and onlinePoll how often is looked.
+	// onlineLimit is how long an agent or controller may take to answer after its service is ready. onlinePoll is
+	// the polling interval.
 	onlineLimit = 60 * time.Second
 	onlinePoll  = 500 * time.Millisecond
 )
 
-// hostsAdd is what hosts add was asked for, and the fleet.
+// hostsAdd holds the options of hosts add, and the connection to the fleet.
 type hostsAdd struct {
 	env                     *command.Env
 	ssh                     command.SSHFlags
@@ -41,11 +41,11 @@ type hostsAdd struct {
 	limit, poll             time.Duration
 	port                    uint16 // of controllers
 
-	wanted  onhost.Wanted
-	context client.Context
-	fleet   string
-	conn    *client.Controller // nil while no controller answers
-	silent  error              // and why
+	wanted     onhost.Wanted
+	context    client.Context
+	fleet      string
+	conn       *client.Controller // nil while no controller answers
+	connectErr error              // why no controller answers
 }
 
 func hostsAddCommand(env *command.Env) *cobra.Command {
@@ -90,19 +90,19 @@ typed, or --address.`,
 	return cmd
 }
 
-// addedHost is one host that is added.
+// addedHost is the state of adding one host.
 type addedHost struct {
 	*hostsAdd
 	target        string
 	on            onhost.Root
 	seen          onhost.Seen
 	name, address string
-	folder        *controllerFolder // of the first controller, when that is to be set up here
+	folder        *controllerFolder // the first controller's files, if it is set up on this host
 	began         time.Time
 
-	doc   addedDoc
-	late  []string // warnings to be shown when the step is
-	fresh bool     // it was enrolled just now
+	doc             addedDoc
+	pendingWarnings []string // warnings that are printed after the line of the present step
+	fresh           bool     // this command enrolled the host
 }
 
 // addedDoc is one host in JSON.
@@ -134,7 +134,7 @@ func (o *hostsAdd) run(ctx context.Context, targets []string) error {
 		return err
 	}
 	o.context, o.fleet = c, creds.Identity().Fleet
-	if err := o.reach(ctx); err != nil {
+	if err := o.connect(ctx); err != nil {
 		return err
 	}
 	defer func() {
@@ -166,7 +166,7 @@ func (o *hostsAdd) run(ctx context.Context, targets []string) error {
 	return errors.Join(wrong...)
 }
 
-// check refuses what cannot be meant, before anybody is asked.
+// check validates the arguments, before any connection is made.
 func (o *hostsAdd) check(targets []string) (err error) {
 	for i, t := range targets {
 		if _, err := remote.ParseTarget(t); err != nil {
@@ -196,26 +196,26 @@ func (o *hostsAdd) check(targets []string) (err error) {
 	return err
 }
 
-// reach finds a controller. That none answers may be because the first host is not
-// added yet; that none takes our certificate is an error.
-func (o *hostsAdd) reach(ctx context.Context) error {
-	o.conn, o.silent = o.env.Connect(ctx)
+// connect connects to a controller. It is not an error if none answers, because the first host may not be added
+// yet. It is an error if all deny our certificate.
+func (o *hostsAdd) connect(ctx context.Context) error {
+	o.conn, o.connectErr = o.env.Connect(ctx)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if errors.Is(o.silent, errdefs.ErrDenied) {
-		return o.silent
+	if errors.Is(o.connectErr, errdefs.ErrDenied) {
+		return o.connectErr
 	}
 	return nil
 }
 
-// add does all of it for one host.
+// add runs all steps for one host.
 func (h *addedHost) add(ctx context.Context) error {
 	t, err := remote.ParseTarget(h.target)
 	if err != nil {
 		return err
 	}
-	h.doing("looking")
+	h.showProgress("looking")
 	shell, err := remote.Dial(ctx, t, h.options())
 	if err != nil {
 		return err
@@ -234,17 +234,17 @@ func (h *addedHost) add(ctx context.Context) error {
 		{"online", "waiting until it is online", h.wait},
 	} {
 		began := h.env.Now()
-		h.doing(step.doing)
+		h.showProgress(step.doing)
 		text, changed, err := step.do(ctx)
 		if err != nil {
 			return err
 		}
-		h.told(step.word, text, changed, h.env.Now().Sub(began))
+		h.stepDone(step.word, text, changed, h.env.Now().Sub(began))
 	}
 	return nil
 }
 
-// options are how the host is reached. A question has the line for itself.
+// options returns the SSH options. They clear the progress line before they ask a question.
 func (h *addedHost) options() remote.Options {
 	o := h.env.SSHOptions(h.ssh)
 	if confirm := o.Confirm; confirm != nil {
@@ -262,8 +262,8 @@ func (h *addedHost) options() remote.Options {
 	return o
 }
 
-// doing shows on a terminal what is being waited for.
-func (h *addedHost) doing(what string) {
+// showProgress shows the present step on a terminal.
+func (h *addedHost) showProgress(what string) {
 	if h.env.OutIsTerm && h.env.Format == "table" {
 		fmt.Fprintf(h.env.Out, "\r\x1b[K%s  %s...", cmp.Or(h.name, h.target), what)
 	}
@@ -275,9 +275,8 @@ func (h *addedHost) clear() {
 	}
 }
 
-// told says a step that is done. One that found nothing to do is not worth a line, but
-// for the look.
-func (h *addedHost) told(word, text string, changed bool, took time.Duration) {
+// stepDone records and prints a finished step. A step that changed nothing is not printed, except the first.
+func (h *addedHost) stepDone(word, text string, changed bool, took time.Duration) {
 	h.clear()
 	h.doc.Steps = append(h.doc.Steps, addedStepDoc{word, changed, text, took.Seconds()})
 	if h.env.Format != "table" {
@@ -286,19 +285,19 @@ func (h *addedHost) told(word, text string, changed bool, took time.Duration) {
 	if changed || word == "looked" {
 		fmt.Fprintf(h.env.Out, "%s  %-10s  %6s  %s\n", h.name, word, show.Brief(took), text)
 	}
-	for _, w := range h.late {
+	for _, w := range h.pendingWarnings {
 		fmt.Fprintf(h.env.Out, "%s %s: %s\n", h.env.Paint(terminal.Yellow, "!"), h.name, w)
 	}
-	h.late = nil
+	h.pendingWarnings = nil
 }
 
-// warn says something that is no fault, after the line of the step that found it.
+// warn records a warning, which is printed after the line of the present step.
 func (h *addedHost) warn(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	h.doc.Warnings, h.late = append(h.doc.Warnings, text), append(h.late, text)
+	h.doc.Warnings, h.pendingWarnings = append(h.doc.Warnings, text), append(h.pendingWarnings, text)
 }
 
-// end says how it went.
+// end records and prints the result.
 func (h *addedHost) end(err error) {
 	h.clear()
 	took := h.env.Now().Sub(h.began)
@@ -318,17 +317,17 @@ func (h *addedHost) end(err error) {
 	}
 }
 
-// look finds out what is there, and settles name and address. Nothing is changed.
+// look inspects the host, and chooses its name and address. It changes nothing.
 func (h *addedHost) look(ctx context.Context) (string, bool, error) {
 	seen, err := onhost.Inspect(ctx, h.on)
 	if err != nil {
 		return "", false, err
 	}
 	h.seen = seen
-	if err := h.settleName(); err != nil {
+	if err := h.chooseName(); err != nil {
 		return "", false, err
 	}
-	if err := h.settleAddress(); err != nil {
+	if err := h.chooseAddress(); err != nil {
 		return "", false, err
 	}
 	if h.conn == nil {
@@ -348,8 +347,8 @@ func (h *addedHost) look(ctx context.Context) (string, bool, error) {
 	return text, false, nil
 }
 
-// settleName finds the name: what the host is enrolled as stays.
-func (h *addedHost) settleName() error {
+// chooseName sets the host's name. A host that is configured already keeps its name.
+func (h *addedHost) chooseName() error {
 	is := h.seen.Config.Name
 	h.name = cmp.Or(h.hostsAdd.name, is, h.seen.Hostname)
 	switch {
@@ -365,9 +364,8 @@ func (h *addedHost) settleName() error {
 	return nil
 }
 
-// settleAddress finds the address, which must be one of the host's: the agent listens
-// on it.
-func (h *addedHost) settleAddress() error {
+// chooseAddress sets the host's address. The host must have that address, because the agent listens on it.
+func (h *addedHost) chooseAddress() error {
 	dialled := ""
 	if ip := h.on.IP(); ip.IsValid() {
 		dialled = ip.String()

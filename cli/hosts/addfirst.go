@@ -19,8 +19,8 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// controllerFiles are what is in the folder that init makes, but for the configuration,
-// in the order in which they are put.
+// controllerFiles are the files in the folder that init creates, except the configuration, in the order of their
+// upload.
 var controllerFiles = []string{
 	trust.FleetKeyFile, "issuing-ca.key", "issuing-ca.pem", "controller.key", "controller.crt", "gossip.keys", "ca.crt",
 }
@@ -31,7 +31,7 @@ type controllerFolder struct {
 	address   netip.Addr
 }
 
-// folders are those of the fleet.
+// folders returns the controller folders beside the user's certificate.
 func (o *hostsAdd) folders() ([]controllerFolder, error) {
 	files, err := filepath.Glob(filepath.Join(filepath.Dir(o.context.Cert), "controller-*", "controller.yaml"))
 	if err != nil {
@@ -56,8 +56,8 @@ func (o *hostsAdd) folders() ([]controllerFolder, error) {
 	return list, nil
 }
 
-// firstFolder is the folder of the controller that belongs on this host, since none
-// answers. When there is none for it, that is why nothing can be done.
+// firstFolder returns the folder of the controller that belongs on this host. It is called when no controller
+// answers. Without such a folder, the host cannot be added, and the error says so.
 func (h *addedHost) firstFolder() (*controllerFolder, error) {
 	all, err := h.folders()
 	if err != nil {
@@ -67,7 +67,7 @@ func (h *addedHost) firstFolder() (*controllerFolder, error) {
 	for i := range all {
 		f := &all[i]
 		if !slices.ContainsFunc(h.context.Controllers, func(c string) bool { return c == netip.AddrPortFrom(f.address, client.ControllerPort).String() }) {
-			continue // of another fleet
+			continue // the folder belongs to another fleet
 		}
 		if slices.Contains(h.seen.Addresses, f.address) {
 			return f, nil
@@ -77,11 +77,11 @@ func (h *addedHost) firstFolder() (*controllerFolder, error) {
 	if h.seen.ControllerName != "" && !h.seen.Controller.Active {
 		next = "\n  the controller on this host does not run: systemctl start hl-controller"
 	}
-	return nil, fmt.Errorf("%w%s", h.silent, next)
+	return nil, fmt.Errorf("%w%s", h.connectErr, next)
 }
 
-// controller sets up a controller on the host: the first one, when none answers, or a
-// further one that was asked for.
+// controller sets up a controller on the host: the first controller if none answers, or a further one with
+// --controller.
 func (h *addedHost) controller(ctx context.Context) (string, bool, error) {
 	is := h.seen.ControllerName
 	switch {
@@ -90,15 +90,15 @@ func (h *addedHost) controller(ctx context.Context) (string, bool, error) {
 	case !h.wantController:
 		return "", false, nil
 	case is != "" && is != h.name && h.seen.Controller.Active:
-		return is, false, nil // the first one, whose name is of its own
+		return is, false, nil // the first controller, whose name need not be the host's
 	case is != "" && is != h.name:
 		return "", false, errdefs.Errorf(errdefs.ErrRefused, "its controller %s does not run; on the host: systemctl start hl-controller", is)
 	}
 	return h.furtherController(ctx)
 }
 
-// firstController puts what init made for it, starts it, and waits until it answers.
-// What is on the host already stays: the controller renews its certificate and keys.
+// firstController uploads the files that init created, starts the controller, and waits until it answers. It keeps
+// the files that the host has already, because the controller renews its certificate and keys.
 func (h *addedHost) firstController(ctx context.Context) (string, bool, error) {
 	f := h.folder
 	if is := h.seen.ControllerName; is != "" && is != f.name {
@@ -116,18 +116,18 @@ func (h *addedHost) firstController(ctx context.Context) (string, bool, error) {
 			return "", false, err
 		}
 	}
-	if err := h.begin(ctx, onhost.ControllerService, false); err != nil {
+	if err := h.startService(ctx, onhost.ControllerService, false); err != nil {
 		return "", false, err
 	}
-	if err := h.answers(ctx); err != nil {
+	if err := h.awaitController(ctx); err != nil {
 		return "", false, err
 	}
 	h.warn("the controller's keys are now on the host: delete %s, or keep it with your backup", f.dir)
 	return fmt.Sprintf("%s, answers at %s", f.name, netip.AddrPortFrom(f.address, client.ControllerPort)), true, nil
 }
 
-// putController puts the files that are not there yet, after it has made sure that what
-// is there is of the same controller.
+// putController uploads the missing files, after it has checked that the existing files belong to the same
+// controller.
 func (h *addedHost) putController(ctx context.Context, f *controllerFolder) error {
 	there, err := h.on.ControllerFiles(ctx)
 	if err != nil {
@@ -146,10 +146,10 @@ func (h *addedHost) putController(ctx context.Context, f *controllerFolder) erro
 		}
 		local[name] = data
 	}
-	// These two never change as long as it is the same controller.
+	// These two files never change during a controller's life.
 	for _, name := range []string{trust.FleetKeyFile, "issuing-ca.key"} {
 		if slices.Contains(there, name) && local[name] != nil {
-			if err := h.sameOn(ctx, name, local[name], f.dir); err != nil {
+			if err := h.checkSameFile(ctx, name, local[name], f.dir); err != nil {
 				return err
 			}
 		}
@@ -163,8 +163,8 @@ func (h *addedHost) putController(ctx context.Context, f *controllerFolder) erro
 	return h.on.PutControllerFiles(ctx, put, local)
 }
 
-// sameOn refuses a file in the controller's state that is another one than ours.
-func (h *addedHost) sameOn(ctx context.Context, name string, ours []byte, of string) error {
+// checkSameFile refuses a file in the controller's state folder that differs from ours.
+func (h *addedHost) checkSameFile(ctx context.Context, name string, ours []byte, of string) error {
 	same, err := h.on.HasControllerFile(ctx, name, ours)
 	if err != nil || same {
 		return err
@@ -173,12 +173,12 @@ func (h *addedHost) sameOn(ctx context.Context, name string, ours []byte, of str
 		onhost.ControllerState, name, of)
 }
 
-// answers waits until a controller answers, and keeps the connection.
-func (h *addedHost) answers(ctx context.Context) error {
+// awaitController waits until a controller answers, and keeps the connection.
+func (h *addedHost) awaitController(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, h.limit)
 	defer cancel()
 	for {
-		err := h.reach(bounded)
+		err := h.connect(bounded)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -190,7 +190,7 @@ func (h *addedHost) answers(ctx context.Context) error {
 			if why := h.on.PortsClosed(ctx, h.address); why != "" {
 				return errdefs.Errorf(errdefs.ErrUnavailable, "hl-controller was started, but cannot be reached. %s\n  then run it again: hlctl hosts add %s", why, h.target)
 			}
-			return fmt.Errorf("hl-controller was started, but after %.0f s %w%s", h.limit.Seconds(), h.silent, h.on.Journal(ctx, onhost.ControllerService))
+			return fmt.Errorf("hl-controller was started, but after %.0f s %w%s", h.limit.Seconds(), h.connectErr, h.on.Journal(ctx, onhost.ControllerService))
 		}
 	}
 }

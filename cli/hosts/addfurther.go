@@ -24,8 +24,7 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// etcdFlags say which etcd a further controller shares with the others, and which root
-// signs its issuing CA.
+// etcdFlags name the etcd that a further controller shares with the others, and the root that signs its issuing CA.
 type etcdFlags struct {
 	endpoints            []string
 	ca, cert, key        string
@@ -44,7 +43,7 @@ func (f *etcdFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.rootPassphraseInFile, "passphrase-file", "", "with --controller: a file with the passphrase of the root key")
 }
 
-// check refuses half of it. A first controller needs none of it.
+// check refuses an incomplete set of flags. The first controller needs none of them.
 func (f *etcdFlags) check(controller bool) error {
 	given := 0
 	for _, text := range []string{strings.Join(f.endpoints, ","), f.ca, f.cert, f.key} {
@@ -67,9 +66,9 @@ func (f *etcdFlags) check(controller bool) error {
 	return nil
 }
 
-// furtherController sets up one more controller, or finishes what was begun of it. Its
-// issuing CA is signed here, with the root's key, and its fleet key is the admin's copy:
-// neither is anything that one controller could get from another.
+// furtherController sets up another controller, or finishes an interrupted setup. hlctl signs its issuing CA with
+// the root key, and uploads the admin's copy of the fleet key. A controller can get neither from another
+// controller.
 func (h *addedHost) furtherController(ctx context.Context) (string, bool, error) {
 	there, err := h.on.ControllerFiles(ctx)
 	if err != nil {
@@ -77,7 +76,7 @@ func (h *addedHost) furtherController(ctx context.Context) (string, bool, error)
 	}
 	began := !h.seen.Controller.Active
 	if began {
-		anew, err := h.takenBack(ctx, there)
+		anew, err := h.controllerRevoked(ctx, there)
 		if err != nil {
 			return "", false, err
 		}
@@ -89,7 +88,7 @@ func (h *addedHost) furtherController(ctx context.Context) (string, bool, error)
 				return "", false, err
 			}
 		}
-		if err := h.begin(ctx, onhost.ControllerService, false); err != nil {
+		if err := h.startService(ctx, onhost.ControllerService, false); err != nil {
 			return "", false, err
 		}
 	}
@@ -98,7 +97,7 @@ func (h *addedHost) furtherController(ctx context.Context) (string, bool, error)
 		return "", false, err
 	}
 	at := netip.AddrPortFrom(ip, h.port).String()
-	if err := h.answersAt(ctx, at); err != nil {
+	if err := h.awaitControllerAt(ctx, at); err != nil {
 		return "", false, err
 	}
 	added, err := client.AddController(h.context, at)
@@ -108,9 +107,9 @@ func (h *addedHost) furtherController(ctx context.Context) (string, bool, error)
 	return fmt.Sprintf("%s, answers at %s, and is in %s", h.name, at, h.context.Where), began || added, nil
 }
 
-// takenBack says whether the certificate of a controller that was on the host was taken
-// back, and with it its issuing CA: it was removed, and gets others.
-func (h *addedHost) takenBack(ctx context.Context, there []string) (bool, error) {
+// controllerRevoked reports whether the host has the revoked certificate of a removed controller. The new
+// controller then needs a new certificate and a new issuing CA.
+func (h *addedHost) controllerRevoked(ctx context.Context, there []string) (bool, error) {
 	if !slices.Contains(there, "controller.crt") {
 		return false, nil
 	}
@@ -120,7 +119,7 @@ func (h *addedHost) takenBack(ctx context.Context, there []string) (bool, error)
 	}
 	cert, _ := onhost.CertificateIn(text)
 	if cert == nil {
-		return false, nil // what is wrong with it the controller says
+		return false, nil // the controller reports an invalid certificate itself
 	}
 	return h.revoked(ctx, pki.Serial(cert))
 }
@@ -130,7 +129,7 @@ func (h *addedHost) enrolFurther(ctx context.Context, there []string) error {
 		return errdefs.Errorf(errdefs.ErrInvalid, "another controller needs an etcd that all controllers share; name it with --etcd-endpoints, --etcd-ca, --etcd-cert and --etcd-key (docs/install.md)")
 	}
 	cut := slices.Contains(there, "controller.key") && !slices.Contains(there, "controller.crt")
-	resp, err := h.token(ctx, &controllerv1.CreateTokenRequest{Name: h.name, Role: pki.RoleController, Addresses: []string{h.address}, Ttl: durationpb.New(enrolToken), Replace: h.replace},
+	resp, err := h.token(ctx, &controllerv1.CreateTokenRequest{Name: h.name, Role: pki.RoleController, Addresses: []string{h.address}, Ttl: durationpb.New(tokenLife), Replace: h.replace},
 		func() (bool, error) { return cut, nil })
 	if err != nil {
 		return err
@@ -148,8 +147,8 @@ func (h *addedHost) enrolFurther(ctx context.Context, there []string) error {
 	return nil
 }
 
-// furtherFiles are what its state folder must have before it enrols. The issuing CA is
-// made for this time only, and nothing of its key stays here.
+// furtherFiles returns the files that a further controller needs before it enrols. It creates a new issuing CA each
+// time, and keeps no copy of that CA's key.
 func (h *addedHost) furtherFiles(ctx context.Context) (map[string][]byte, error) {
 	rootCert, rootKey := cmp.Or(h.etcd.rootCert, h.context.Beside(trust.RootCertFile)), cmp.Or(h.etcd.rootKey, h.context.Beside(trust.RootKeyFile))
 	h.clear()
@@ -185,8 +184,8 @@ func (h *addedHost) furtherFiles(ctx context.Context) (map[string][]byte, error)
 	return files, nil
 }
 
-// putFurther puts those that are not there yet. An issuing CA is there whole or not: a
-// controller that has not run has signed nothing with the half of one.
+// putFurther uploads the missing files. If the host has only one file of the issuing CA, it replaces both: a
+// controller that never ran has signed nothing with them.
 func (h *addedHost) putFurther(ctx context.Context, there []string, files map[string][]byte) error {
 	whole := slices.Contains(there, "issuing-ca.pem") && slices.Contains(there, "issuing-ca.key")
 	var put []string
@@ -196,15 +195,15 @@ func (h *addedHost) putFurther(ctx context.Context, there []string, files map[st
 		}
 	}
 	if slices.Contains(there, trust.FleetKeyFile) {
-		if err := h.sameOn(ctx, trust.FleetKeyFile, files[trust.FleetKeyFile], "the fleet's key in "+filepath.Dir(h.context.Cert)); err != nil {
+		if err := h.checkSameFile(ctx, trust.FleetKeyFile, files[trust.FleetKeyFile], "the fleet's key in "+filepath.Dir(h.context.Cert)); err != nil {
 			return err
 		}
 	}
 	return h.on.PutControllerFiles(ctx, put, files)
 }
 
-// answersAt waits until the controller at IP:PORT answers.
-func (h *addedHost) answersAt(ctx context.Context, at string) error {
+// awaitControllerAt waits until the controller at IP:PORT answers.
+func (h *addedHost) awaitControllerAt(ctx context.Context, at string) error {
 	_, creds, err := h.env.Credentials()
 	if err != nil {
 		return err

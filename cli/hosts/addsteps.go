@@ -21,14 +21,14 @@ import (
 )
 
 const (
-	// degradedLimit is how long an agent that has just begun may be without its Proxmox.
+	// degradedLimit is how long a newly started agent may report that Proxmox does not work.
 	degradedLimit = 15 * time.Second
-	// enrolToken is how long a token of ours is good for.
-	enrolToken = 5 * time.Minute
+	// tokenLife is the lifetime of the tokens that hosts add creates.
+	tokenLife = 5 * time.Minute
 )
 
-// install brings the package. Where something of ours is at work that is left to hosts
-// upgrade, which waits for runs and has a way back.
+// install installs the package. If an agent or controller of another version is running, it only warns: hosts
+// upgrade waits for runs, and can roll back.
 func (h *addedHost) install(ctx context.Context) (string, bool, error) {
 	s, want := &h.seen, h.wanted.Version
 	there := s.Installed != "" && !s.Broken
@@ -58,8 +58,8 @@ func (h *addedHost) install(ctx context.Context) (string, bool, error) {
 	return "homelab " + pkg.Version, true, nil
 }
 
-// enrol gets the host its certificate. One that it has, and that was not taken back,
-// stays: the agent renews it, also some time after its end.
+// enrol gets a certificate for the host's agent. It keeps a certificate that is not revoked, because the agent
+// renews it, even some time after its expiry.
 func (h *addedHost) enrol(ctx context.Context) (string, bool, error) {
 	s := &h.seen
 	id := pki.Identity{Fleet: h.fleet, Role: pki.RoleAgent, Name: h.name}
@@ -71,7 +71,7 @@ func (h *addedHost) enrol(ctx context.Context) (string, bool, error) {
 		}
 	}
 	resp, err := h.token(ctx, &controllerv1.CreateTokenRequest{
-		Name: h.name, Role: pki.RoleAgent, Addresses: []string{h.address}, Ttl: durationpb.New(enrolToken), Replace: h.replace,
+		Name: h.name, Role: pki.RoleAgent, Addresses: []string{h.address}, Ttl: durationpb.New(tokenLife), Replace: h.replace,
 	}, func() (bool, error) { return h.agentCutOff(ctx) })
 	if err != nil {
 		return "", false, err
@@ -86,7 +86,7 @@ func (h *addedHost) enrol(ctx context.Context) (string, bool, error) {
 	return text, true, nil
 }
 
-// revoked says whether a certificate was taken back.
+// revoked reports whether a certificate is revoked.
 func (h *addedHost) revoked(ctx context.Context, serial string) (bool, error) {
 	resp, err := client.Ask(ctx, h.conn.Trust, &controllerv1.TrustRequest{})
 	return slices.ContainsFunc(resp.GetCertificates(), func(c *controllerv1.CertificateStatus) bool {
@@ -94,8 +94,8 @@ func (h *addedHost) revoked(ctx context.Context, serial string) (bool, error) {
 	}), err
 }
 
-// token has a token made. A name that has a certificate gets one only on purpose, or to
-// finish an enrolment that was cut off: cut says whether the host looks like that.
+// token creates an enrolment token. A name that has a certificate gets a token only with --replace, or to finish an
+// interrupted enrolment. cut reports whether the host looks like one whose enrolment was interrupted.
 func (h *addedHost) token(ctx context.Context, req *controllerv1.CreateTokenRequest, cut func() (bool, error)) (*controllerv1.CreateTokenResponse, error) {
 	resp, err := client.Ask(ctx, h.conn.CreateToken, req)
 	if !errors.Is(err, errdefs.ErrExists) {
@@ -103,7 +103,7 @@ func (h *addedHost) token(ctx context.Context, req *controllerv1.CreateTokenRequ
 	}
 	was, cerr := cut()
 	if was && cerr == nil {
-		was, cerr = h.ours(ctx, req)
+		was, cerr = h.issuedForThisAddress(ctx, req)
 	}
 	if cerr != nil {
 		return nil, cerr
@@ -116,9 +116,8 @@ func (h *addedHost) token(ctx context.Context, req *controllerv1.CreateTokenRequ
 	return client.Ask(ctx, h.conn.CreateToken, req)
 }
 
-// agentCutOff says whether the host looks as one that enrolled and was cut off before
-// the certificate was written: it has a key and no certificate, and nobody of its name
-// answers.
+// agentCutOff reports whether an enrolment of the agent was interrupted before it wrote the certificate: the host
+// has a key but no certificate, and no agent with its name answers.
 func (h *addedHost) agentCutOff(ctx context.Context) (bool, error) {
 	if h.seen.Cert != nil {
 		return false, nil
@@ -131,9 +130,9 @@ func (h *addedHost) agentCutOff(ctx context.Context) (bool, error) {
 	return err == nil && !there, err
 }
 
-// ours says whether all certificates that the name has were given for tokens of this
-// very address, so that nobody else can hold them.
-func (h *addedHost) ours(ctx context.Context, req *controllerv1.CreateTokenRequest) (bool, error) {
+// issuedForThisAddress reports whether all valid certificates of the name came from tokens for this address, so
+// that no other host can hold them.
+func (h *addedHost) issuedForThisAddress(ctx context.Context, req *controllerv1.CreateTokenRequest) (bool, error) {
 	tokens, err := client.Ask(ctx, h.conn.ListTokens, &controllerv1.ListTokensRequest{})
 	if err != nil {
 		return false, err
@@ -162,17 +161,17 @@ func (h *addedHost) start(ctx context.Context) (string, bool, error) {
 	if s.Active && s.Enabled && !h.fresh {
 		return "hl-agent", false, nil
 	}
-	if err := h.begin(ctx, onhost.AgentService, s.Active); err != nil {
+	if err := h.startService(ctx, onhost.AgentService, s.Active); err != nil {
 		return "", false, err
 	}
 	if why := h.on.PortsClosed(ctx, h.address); why != "" {
-		h.warn("%s", why) // before the wait, which it may make a long one
+		h.warn("%s", why) // warn before the wait, which a closed port makes long
 	}
 	return "hl-agent, now and at each boot", true, nil
 }
 
-// begin starts a service, now and at each boot, or restarts it.
-func (h *addedHost) begin(ctx context.Context, service string, active bool) error {
+// startService enables and starts a service, or restarts an active one.
+func (h *addedHost) startService(ctx context.Context, service string, active bool) error {
 	if err := h.on.Begin(ctx, service, active); err != nil {
 		return fmt.Errorf("%w\n  on the host: journalctl -u %s; then run it again: hlctl hosts add %s", err, service, h.target)
 	}

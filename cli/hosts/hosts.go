@@ -1,14 +1,10 @@
-// Package hosts is hlctl hosts: it shows the hosts of the fleet, and adds, upgrades and
-// removes them over SSH.
+// Package hosts implements hlctl hosts. It shows the hosts of the fleet, and adds, upgrades and removes them over
+// SSH.
 package hosts
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"net"
-	"net/netip"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,13 +23,13 @@ type Doc struct {
 	Since   *string `json:"since"`
 	Address string  `json:"address"`
 	Version string  `json:"version"`
-	// Beyond the contract:
+	// These fields are in addition to the contract:
 	Reason  string `json:"reason"`
 	Proxmox string `json:"proxmoxVersion"`
 	Clock   *int64 `json:"clockOffsetMs"`
-	// Firewall is why Proxmox's firewall lets nobody reach it; missing if it does.
+	// Firewall says why Proxmox's firewall blocks the agent, if it does.
 	Firewall string `json:"firewall,omitempty"`
-	// Drained is missing unless it is drained, or back and its guests were not started yet.
+	// Drained is set while the host is drained, and after its reboot until its guests are started.
 	Drained *drainDoc `json:"drained,omitempty"`
 }
 
@@ -45,7 +41,8 @@ type drainDoc struct {
 	Back   bool     `json:"back"`
 }
 
-// DrainedText says that a host is drained or back, and what starts its guests; empty if it is not.
+// DrainedText describes a host's drain, with the command that starts its guests. It returns "" if the host is not
+// drained.
 func DrainedText(h *homelabv1.HostStatus, now time.Time) string {
 	d := h.GetDrained()
 	switch {
@@ -57,16 +54,7 @@ func DrainedText(h *homelabv1.HostStatus, now time.Time) string {
 	return fmt.Sprintf("drained since %s; to start its guests: hlctl hosts undrain %s", terminal.Ago(terminal.Time(d.GetSince()), now), h.GetName())
 }
 
-// portsClosed is why Proxmox's firewall lets other hosts not reach ours, as the host's
-// agent told last; empty if it does, or if that is not known.
-func portsClosed(h *homelabv1.HostStatus) string {
-	if open := h.GetObservation().GetPortsOpen(); open.GetTruth() == homelabv1.Truth_TRUTH_NO {
-		return open.GetReason()
-	}
-	return ""
-}
-
-// Docs makes the JSON of hosts.
+// Docs converts hosts for JSON.
 func Docs(hosts []*homelabv1.HostStatus) []Doc {
 	docs := []Doc{}
 	for _, h := range hosts {
@@ -87,7 +75,7 @@ func Docs(hosts []*homelabv1.HostStatus) []Doc {
 	return docs
 }
 
-// State is the word for a host's state.
+// State returns the word for a host's state.
 func State(h *homelabv1.HostStatus) string {
 	if h.GetState() == homelabv1.HostState_HOST_STATE_UNSPECIFIED {
 		return "unknown"
@@ -95,13 +83,13 @@ func State(h *homelabv1.HostStatus) string {
 	return human.Word(h.GetState(), "HOST_STATE_")
 }
 
-// Answers says whether a host's agent was reached.
+// Answers reports whether a host's agent was reached.
 func Answers(h *homelabv1.HostStatus) bool {
 	return h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE || h.GetState() == homelabv1.HostState_HOST_STATE_DEGRADED
 }
 
-// TroubledSince is since when a host is silent, agent-gone or degraded; zero for
-// one that is online, disabled or was never seen, as the contract has it.
+// TroubledSince returns since when a host is silent, agent-gone or degraded. It returns zero for all other states,
+// as the JSON contract requires.
 func TroubledSince(h *homelabv1.HostStatus) time.Time {
 	switch h.GetState() {
 	case homelabv1.HostState_HOST_STATE_SILENT, homelabv1.HostState_HOST_STATE_AGENT_GONE, homelabv1.HostState_HOST_STATE_DEGRADED:
@@ -110,12 +98,12 @@ func TroubledSince(h *homelabv1.HostStatus) time.Time {
 	return time.Time{}
 }
 
-// Colours are those of the states.
+// Colours maps the states of hosts to their colours.
 var Colours = map[string]string{
 	"online": terminal.Green, "silent": terminal.Red, "agent-gone": terminal.Red, "degraded": terminal.Yellow, "unknown": terminal.Yellow, "disabled": terminal.Dim,
 }
 
-// Command makes the command hosts.
+// Command returns hlctl hosts.
 func Command(env *command.Env) *cobra.Command { return newHostsCommand(env, defaultReadiness) }
 
 func newHostsCommand(env *command.Env, wait readiness) *cobra.Command {
@@ -164,54 +152,7 @@ func showHosts(env *command.Env, resp *controllerv1.StatusResponse) {
 	env.Table([]string{"HOST", "STATE", "SINCE", "ADDRESS", "AGENT", "PROXMOX", "CLOCK", ""}, rows)
 }
 
-const (
-	webPort = 8006 // of Proxmox's web page
-	// rebootTime is how long a host may be silent because it boots: its web page answers
-	// before its agent does.
-	rebootTime = 2 * time.Minute
-)
-
-// HintFirewalls prints which hosts a firewall may hide.
-func HintFirewalls(ctx context.Context, env *command.Env, hosts []*homelabv1.HostStatus) {
-	for _, problem := range Firewalls(ctx, env.Now(), hosts) {
-		fmt.Fprintln(env.Out, env.Paint(terminal.Yellow, "!"), problem)
-	}
-}
-
-// Firewalls says which hosts a firewall may hide. From outside, a host whose firewall
-// drops packets to the agent looks like one without power, but for its other ports.
-func Firewalls(ctx context.Context, now time.Time, hosts []*homelabv1.HostStatus) (problems []string) {
-	hints := make([]string, len(hosts))
-	var all sync.WaitGroup
-	for i, h := range hosts {
-		if hints[i] = portsClosed(h); hints[i] == "" && h.GetState() == homelabv1.HostState_HOST_STATE_SILENT && now.Sub(h.GetSince().AsTime()) > rebootTime {
-			all.Go(func() { hints[i] = hiddenAgent(ctx, h.GetAddress(), webPort) })
-		}
-	}
-	all.Wait()
-	for i, h := range hosts {
-		if hints[i] != "" {
-			problems = append(problems, h.GetName()+": "+hints[i])
-		}
-	}
-	return problems
-}
-
-// hiddenAgent says that a host lives of whose agent nothing is heard; empty if it does not.
-func hiddenAgent(ctx context.Context, agent string, web uint16) string {
-	at, err := netip.ParseAddrPort(agent)
-	if err != nil {
-		return ""
-	}
-	conn, err := (&net.Dialer{Timeout: 500 * time.Millisecond}).DialContext(ctx, "tcp", netip.AddrPortFrom(at.Addr(), web).String())
-	if err != nil {
-		return ""
-	}
-	_ = conn.Close()
-	return fmt.Sprintf("the host is on (its port %d answers), so a firewall may close port %d; on the host: hl-agent ports", web, at.Port())
-}
-
-// clockOffset is how far the host's clock is off, when that is worth saying.
+// clockOffset formats the offset of a host's clock, or returns "ok" for a small one.
 func clockOffset(h *homelabv1.HostStatus) string {
 	const worthSaying = 100 // ms; the measurement itself is off by half a round trip
 	switch ms := h.GetClockOffsetMs(); {

@@ -25,42 +25,42 @@ import (
 
 // removal takes one host out of the fleet.
 type removal struct {
-	env     *command.Env
-	name    string
-	at      string // SSH target, where it is said
-	ssh     command.SSHFlags
-	noSSH   bool
-	purge   bool
-	yes     bool
-	status  *controllerv1.StatusResponse
-	was     *homelabv1.HostStatus  // nil when it is not shown any more
-	on      *onhost.Host           // nil: it does not answer, or is not to be asked
-	silent  string                 // why
-	holders []string               // ROLE@NAME whose certificates are taken back
-	apart   *client.LiveController // a controller that is not on the host
-	// controller is the name of the one that is on it, and address its IP:PORT; empty
-	// for none and not known.
+	env             *command.Env
+	name            string
+	at              string // the SSH target from --ssh
+	ssh             command.SSHFlags
+	noSSH           bool
+	purge           bool
+	yes             bool
+	status          *controllerv1.StatusResponse
+	was             *homelabv1.HostStatus  // nil if the status no longer lists the host
+	on              *onhost.Host           // nil if SSH does not answer, or with --no-ssh
+	silent          string                 // why on is nil
+	holders         []string               // the ROLE@NAME whose certificates are revoked
+	otherController *client.LiveController // a controller that is not on the host
+	// controller is the name of the controller on the host, and address is its IP:PORT. They are empty if there is
+	// none, or if they are unknown.
 	controller, address string
-	dropped             string // the file out of which address was taken
+	dropped             string // the configuration file from which address was removed
 	last                bool   // no other host and no other controller is left
 	doc                 removalDoc
 	wait                readiness
 }
 
-// removalDoc is what became of it, in JSON.
+// removalDoc is the result in JSON.
 type removalDoc struct {
 	Name string `json:"name"`
-	// Package is removed, purged, absent, or kept: it could not be reached.
+	// Package is removed, purged, absent, or kept if the host could not be reached.
 	Package string    `json:"package"`
 	Silent  string    `json:"silent"`
 	Revoked []string  `json:"revoked"`
 	Late    []string  `json:"late"`
 	Left    []leftDoc `json:"left"`
-	// Kept are files that purge moved away and did not delete.
+	// Kept are the files that the purge moved away instead of deleting them.
 	Kept []string `json:"kept"`
-	// Last says that no host and no controller is left.
+	// Last means that no host and no controller is left.
 	Last bool `json:"last"`
-	// Needed says of the controller's issuing CA that it stays good, and for whom.
+	// Needed is set if the controller's issuing CA stays valid, and names the holders that need it.
 	Needed string `json:"needed"`
 }
 
@@ -125,10 +125,10 @@ func (r *removal) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	// A host is not left half removed because somebody goes away.
+	// Ctrl-C must not leave a host half removed.
 	away := context.WithoutCancel(ctx)
 	if r.last {
-		// The pause would stay in the controller's store, and with the fleet if it comes back.
+		// End the pause first. It would stay in the controller's store, and return if the fleet is installed again.
 		if err = held.end(ctx, nil); err == nil {
 			err = r.removeLast(away)
 		}
@@ -138,7 +138,7 @@ func (r *removal) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return r.env.Print(r.doc, r.tell)
+	return r.env.Print(r.doc, r.report)
 }
 
 func (r *removal) say(format string, args ...any) {
@@ -147,8 +147,7 @@ func (r *removal) say(format string, args ...any) {
 	}
 }
 
-// look finds out what there is of the host, and refuses what may not be. It changes
-// nothing.
+// look inspects the host and the fleet, and refuses a removal that is not allowed. It changes nothing.
 func (r *removal) look(ctx context.Context) error {
 	c, err := r.env.Connect(ctx)
 	if err != nil {
@@ -158,7 +157,7 @@ func (r *removal) look(ctx context.Context) error {
 	if r.status, err = client.Ask(ctx, c.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true}); err != nil {
 		return err
 	}
-	if err := idle(r.status); err != nil {
+	if err := checkNoRun(r.status); err != nil {
 		return fmt.Errorf("nothing was done: %w", err)
 	}
 	trust, err := client.Ask(ctx, c.Trust, &controllerv1.TrustRequest{})
@@ -176,10 +175,10 @@ func (r *removal) look(ctx context.Context) error {
 	if r.was == nil && !all[pki.RoleAgent+"@"+r.name] && !all[pki.RoleController+"@"+r.name] {
 		return errdefs.Errorf(errdefs.ErrNotFound, "there is no host %s (there are %s); see: hlctl hosts", r.name, strings.Join(known, ", "))
 	}
-	if err := r.reach(ctx); err != nil {
+	if err := r.openShell(ctx); err != nil {
 		return err
 	}
-	r.doc = removalDoc{Name: r.name, Package: "kept", Silent: r.silent, Revoked: []string{}, Late: []string{}, Left: r.left(), Kept: []string{}}
+	r.doc = removalDoc{Name: r.name, Package: "kept", Silent: r.silent, Revoked: []string{}, Late: []string{}, Left: r.remainingVMs(), Kept: []string{}}
 	if r.controller, err = r.controllerOn(ctx, valid); err != nil {
 		return err
 	}
@@ -191,7 +190,7 @@ func (r *removal) look(ctx context.Context) error {
 	return nil
 }
 
-// holdersOf are all who have certificates, and those who have any that counts.
+// holdersOf returns all holders of certificates, and those with a certificate that is not revoked.
 func holdersOf(trust *controllerv1.TrustResponse) (all, valid map[string]bool) {
 	all, valid = make(map[string]bool), make(map[string]bool)
 	for _, s := range trust.GetCertificates() {
@@ -204,9 +203,9 @@ func holdersOf(trust *controllerv1.TrustResponse) (all, valid map[string]bool) {
 	return all, valid
 }
 
-// reach opens the host's shell. One that does not answer is locked out only; one that
-// does not let us in, or is not the one that it was, is for a person to decide.
-func (r *removal) reach(ctx context.Context) error {
+// openShell logs in to the host. A host that does not answer is only locked out. A refused login or a changed host
+// key is an error, which the user must resolve.
+func (r *removal) openShell(ctx context.Context) error {
 	if r.noSSH {
 		r.silent = "SSH was not used (--no-ssh)"
 		return nil
@@ -228,8 +227,8 @@ func (r *removal) reach(ctx context.Context) error {
 	return fmt.Errorf("%w\n  nothing was done; to lock it out without SSH: hlctl hosts remove %s --no-ssh", err, r.name)
 }
 
-// controllerOn is the name of the controller on the host, empty for none, and finds one
-// that is elsewhere: that one does what is to be done, and the fleet goes on with it.
+// controllerOn returns the name of the controller on the host, or "". It also finds a controller on another host,
+// which then revokes the certificates.
 func (r *removal) controllerOn(ctx context.Context, valid map[string]bool) (string, error) {
 	every, err := r.env.LiveControllers(ctx)
 	if err != nil {
@@ -240,25 +239,25 @@ func (r *removal) controllerOn(ctx context.Context, valid map[string]bool) (stri
 	case r.on != nil && r.on.Controller != "":
 		name = r.on.Controller
 	case r.on == nil && valid[pki.RoleController+"@"+r.name]:
-		name = r.name // it cannot be asked
+		name = r.name // the host cannot be asked
 	}
 	for _, c := range every {
 		switch {
 		case c.Name == name:
 			r.address = c.Address
-		case r.on == nil && r.isAt(c.IP()): // sshd alone does not answer
+		case r.on == nil && r.isAt(c.IP()): // the controller answers, but sshd does not
 			name, r.address = c.Name, c.Address
-		case r.apart == nil:
-			r.apart = c
+		case r.otherController == nil:
+			r.otherController = c
 		}
 	}
-	if r.apart == nil {
+	if r.otherController == nil {
 		return name, r.checkLast(name, valid)
 	}
 	return name, nil
 }
 
-// checkLast decides about the last controller that answers. It goes only when nobody else needs it.
+// checkLast allows the removal of the last controller that answers only if no other host or controller is left.
 func (r *removal) checkLast(controller string, valid map[string]bool) error {
 	var others []string
 	for holder := range valid {
@@ -281,7 +280,7 @@ func (r *removal) checkLast(controller string, valid map[string]bool) error {
 	return nil
 }
 
-// removeLast ends the fleet. Nobody is left who would have to know.
+// removeLast uninstalls the last host. No peer is left that would need a revocation or a new gossip key.
 func (r *removal) removeLast(ctx context.Context) error {
 	err := r.uninstall(ctx)
 	if err == nil {
@@ -294,16 +293,16 @@ func (r *removal) removeLast(ctx context.Context) error {
 	return fmt.Errorf("host %s: %w\n  its controller may be stopped; to finish, on the host: dpkg %s homelab", r.name, err, how)
 }
 
-// isAt says whether an address is that of the host's agent.
+// isAt reports whether ip is the address of the host's agent.
 func (r *removal) isAt(ip netip.Addr) bool {
 	host, _, err := net.SplitHostPort(r.was.GetAddress())
 	own, parseErr := netip.ParseAddr(host)
 	return err == nil && parseErr == nil && own == ip
 }
 
-// left are the VMs with our mark that were seen on the host last, and guests of the Spec
-// that are remembered there.
-func (r *removal) left() []leftDoc {
+// remainingVMs returns the VMs with our mark that were last seen on the host, and the Spec's guests that are
+// recorded there.
+func (r *removal) remainingVMs() []leftDoc {
 	list := []leftDoc{}
 	seen := make(map[int32]bool)
 	for _, vm := range r.was.GetObservation().GetVms() {
@@ -342,7 +341,7 @@ func (r *removal) confirm(ctx context.Context) error {
 	return err
 }
 
-// announce says what will be done.
+// announce prints what will be done.
 func (r *removal) announce() {
 	switch {
 	case r.on == nil:
@@ -382,20 +381,20 @@ func (r *removal) carryOut(ctx context.Context) error {
 			return fmt.Errorf("host %s: %w\n  agent and controller may be stopped, but the certificates are not revoked yet; run it again: hlctl hosts remove %s", r.name, err, r.name)
 		}
 	}
-	c, err := r.env.At(ctx, r.apart.Address)
+	c, err := r.env.At(ctx, r.otherController.Address)
 	if err != nil {
-		return r.notYet(fmt.Errorf("controller %s: %s", r.apart.Address, client.Cause(err)))
+		return r.notRevokedError(fmt.Errorf("controller %s: %s", r.otherController.Address, client.Cause(err)))
 	}
 	defer c.Close()
 	for _, holder := range r.holders {
 		got, err := client.Ask(ctx, c.RevokeCertificate, &controllerv1.RevokeCertificateRequest{Holder: holder})
-		if err != nil && !errors.Is(err, errdefs.ErrNotFound) { // somebody was faster
-			return r.notYet(fmt.Errorf("revoke the certificates of %s: %w", holder, err))
+		if err != nil && !errors.Is(err, errdefs.ErrNotFound) { // ErrNotFound: somebody else has just revoked them
+			return r.notRevokedError(fmt.Errorf("revoke the certificates of %s: %w", holder, err))
 		}
 		r.doc.Revoked = append(r.doc.Revoked, got.GetSerials()...)
 	}
-	// Also when nothing was left to take back: an earlier attempt may have ended between
-	// both, and a key more costs nothing.
+	// Rotate the key even if nothing was left to revoke. An earlier attempt may have ended between the two calls,
+	// and an extra rotation is harmless.
 	rotated, err := client.Ask(ctx, c.RotateGossip, &controllerv1.RotateGossipRequest{})
 	if err != nil {
 		return fmt.Errorf("the certificates are revoked, but %s still knows the gossip key: %w\n  to change it: hlctl trust rotate-gossip", r.name, err)
@@ -410,8 +409,8 @@ func (r *removal) carryOut(ctx context.Context) error {
 	return err
 }
 
-// notYet is what people are told when the fleet's half of it is not done.
-func (r *removal) notYet(err error) error {
+// notRevokedError adds to err that the certificates are not all revoked, and how to continue.
+func (r *removal) notRevokedError(err error) error {
 	did := "nothing was done on the host"
 	if r.on != nil {
 		did = "agent and controller are stopped"
@@ -419,7 +418,7 @@ func (r *removal) notYet(err error) error {
 	return fmt.Errorf("%w\n  %s, but not all certificates are revoked; run it again: hlctl hosts remove %s", err, did, r.name)
 }
 
-// uninstall ends the daemons and removes the package.
+// uninstall stops the daemons and removes the package.
 func (r *removal) uninstall(ctx context.Context) error {
 	r.doc.Package = "absent"
 	if r.on.Installed == "" && !r.purge {
@@ -436,14 +435,14 @@ func (r *removal) uninstall(ctx context.Context) error {
 	return nil
 }
 
-// tell says what was done, and what is left to do.
-func (r *removal) tell() {
+// report prints what was done, and what is left to do.
+func (r *removal) report() {
 	r.say("%s is removed.", r.name)
 	if len(r.doc.Kept) > 0 {
 		r.say("Kept on the host, because it cannot be created again:\n  %s", strings.Join(r.doc.Kept, "\n  "))
 	}
 	if r.last {
-		r.tellLast()
+		r.reportLast()
 		return
 	}
 	if len(r.doc.Late) > 0 {
@@ -474,8 +473,8 @@ func (r *removal) tell() {
 	}
 }
 
-// tellLast says what is left of the fleet.
-func (r *removal) tellLast() {
+// reportLast prints what remains after the last host is removed.
+func (r *removal) reportLast() {
 	r.say("homelab is removed from all hosts. What is left:")
 	if len(r.doc.Left) > 0 {
 		r.say("  on %s: the VMs listed above, with their disks; to see them: qm list", r.name)
@@ -488,8 +487,8 @@ func (r *removal) tellLast() {
 	}
 }
 
-// dropAddress takes the controller that is gone out of hlctl's configuration, so that no
-// command waits for it. Where that cannot be, it is said.
+// dropAddress removes the controller from hlctl's configuration, so that no command waits for it. If that fails,
+// report tells the user to do it.
 func (r *removal) dropAddress() {
 	c, err := r.env.LoadContext()
 	if err != nil || r.address == "" {

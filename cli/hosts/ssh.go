@@ -26,8 +26,7 @@ func openHost(ctx context.Context, env *command.Env, name, target string, flags 
 	return on, err
 }
 
-// sshTarget is where SSH reaches a host: the address that a flag gives, else that of the
-// host's agent.
+// sshTarget returns the SSH target of a host: from the flag, else the address of the host's agent.
 func sshTarget(host, flag string, status *homelabv1.HostStatus) (string, error) {
 	if flag != "" {
 		return flag, nil

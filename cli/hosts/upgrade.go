@@ -21,45 +21,44 @@ import (
 	"github.com/homeiac/homelab/internal/version"
 )
 
-// readiness says how daemons are waited for.
+// readiness configures the waits for daemons.
 type readiness struct {
-	// limit is how long a host may take to be online with what was installed.
+	// limit is how long a host may take to come online with the installed version.
 	limit time.Duration
-	// poll is how often is looked, and looks how often in a row it must be well: a
-	// daemon that dies again a second after its start is not.
+	// poll is the polling interval. looks is how many checks in a row must succeed, which catches a daemon that
+	// dies a second after its start.
 	poll  time.Duration
 	looks int
-	// release is how long a pause is tried to be ended: a controller may just be
-	// starting.
+	// release is how long hlctl retries to end its pause, because a controller may be starting.
 	release time.Duration
 }
 
 var defaultReadiness = readiness{limit: 60 * time.Second, poll: time.Second, looks: 3, release: 30 * time.Second}
 
-// upgrade is the exchange of the package on hosts, one after the other.
+// upgrade replaces the package on hosts, one after the other.
 type upgrade struct {
-	env      *command.Env
-	ssh      command.SSHFlags
-	from     string            // where the package lies; empty is beside hlctl
-	checksum string            // of the one that a person trusts
-	names    []string          // of hosts; none is all
-	target   map[string]string // SSH targets by host, where they are said
-	oneWay   bool              // go on where there is no old package to go back to
-	lower    bool              // install an earlier version than is there
+	env        *command.Env
+	ssh        command.SSHFlags
+	from       string            // the folder with the package; empty for the default places
+	checksum   string            // the SHA-256 of a package that the user trusts
+	names      []string          // the hosts to upgrade; empty for all
+	target     map[string]string // the SSH targets from --ssh, by host
+	noRollback bool              // continue even if there is no old package to roll back to
+	downgrade  bool              // allow a downgrade
 
-	pkg   onhost.Package // its data is read when a host needs it
+	pkg   onhost.Package // Data is read only if a host needs it
 	hosts []*upgraded
-	held  *runPause
+	pause *runPause
 	wait  readiness
 }
 
-// upgraded is one host of it, and how it went.
+// upgraded is the state and the result of one host.
 type upgraded struct {
 	name   string
 	was    *homelabv1.HostStatus
-	on     *onhost.Host // nil when it was not reached
-	old    string       // the package to go back to; empty is none
-	at     string       // IP:PORT of the controller on it that was asked; empty is none
+	on     *onhost.Host // nil if the host was not reached
+	old    string       // the path of the package to roll back to, or ""
+	at     string       // IP:PORT of the host's controller if it answered, or ""
 	result string
 	reason string
 }
@@ -122,14 +121,14 @@ Exit codes: 0 done or nothing to do, 1 failed, 3 partial: a host was skipped.`,
 	f.StringVar(&u.from, "from", "", "folder with the package (default that of hlctl, then "+onhost.SharedPackages+")")
 	f.StringVar(&u.checksum, "checksum", "", "SHA-256 of the package in --from, if it is not the one that belongs to this hlctl")
 	f.StringArrayVar(&ssh, "ssh", nil, "HOST=root@NAME[:PORT] for SSH to a host")
-	f.BoolVar(&u.oneWay, "no-way-back", false, "continue where there is no old package to go back to")
-	f.BoolVar(&u.lower, "downgrade", false, "install an older version than the present one")
+	f.BoolVar(&u.noRollback, "no-way-back", false, "continue where there is no old package to go back to")
+	f.BoolVar(&u.downgrade, "downgrade", false, "install an older version than the present one")
 	u.ssh.Add(cmd)
 	_ = cmd.MarkFlagDirname("from")
 	return cmd
 }
 
-// targetsByHost reads --ssh. With one host its name may be left out.
+// targetsByHost parses the values of --ssh. With a single host, the value may omit the host's name.
 func targetsByHost(said, hosts []string) (map[string]string, error) {
 	targets := make(map[string]string)
 	for _, text := range said {
@@ -159,7 +158,7 @@ func (u *upgrade) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := idle(status); err != nil {
+	if err := checkNoRun(status); err != nil {
 		return fmt.Errorf("nothing was done: %w", err)
 	}
 	if err := u.choose(status); err != nil {
@@ -174,7 +173,7 @@ func (u *upgrade) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := u.mayGo(ctx); err != nil {
+	if err := u.confirmNoRollback(ctx); err != nil {
 		return err
 	}
 	err = u.carryOut(ctx)
@@ -187,14 +186,14 @@ func (u *upgrade) run(ctx context.Context) error {
 	return u.verdict()
 }
 
-// say tells a step to people.
+// say prints a line, unless the output is JSON or YAML.
 func (u *upgrade) say(format string, args ...any) {
 	if u.env.Format == "table" {
 		fmt.Fprintf(u.env.Out, format+"\n", args...)
 	}
 }
 
-// choose picks the hosts.
+// choose selects the hosts to upgrade.
 func (u *upgrade) choose(status *controllerv1.StatusResponse) error {
 	var known []string
 	for _, h := range status.GetHosts() {
@@ -224,8 +223,8 @@ func (u *upgrade) choose(status *controllerv1.StatusResponse) error {
 	return nil
 }
 
-// look finds out what is on the hosts, and changes nothing. Hosts that do not answer
-// are skipped; whom a host does not let in has to fix that first.
+// look inspects the hosts, and changes nothing. It skips a host that does not answer, and fails if a host refuses
+// the login.
 func (u *upgrade) look(ctx context.Context) error {
 	controllers, err := u.env.LiveControllers(ctx)
 	if err != nil {
@@ -252,7 +251,7 @@ func (u *upgrade) look(ctx context.Context) error {
 			return fmt.Errorf("host %s: %w", h.name, err)
 		}
 	}
-	// Controllers last, so that a host which goes wrong is seen by one that is known to work.
+	// Hosts with a controller come last, so that a controller that is known to work checks the other hosts.
 	slices.SortStableFunc(u.hosts, func(a, b *upgraded) int {
 		return b2i(a.hasController()) - b2i(b.hasController())
 	})
@@ -268,7 +267,7 @@ func b2i(b bool) int {
 
 func (h *upgraded) hasController() bool { return h.on != nil && h.on.Controller != "" }
 
-// plan decides what becomes of a host that answers.
+// plan decides whether a host that answers is upgraded, skipped or unchanged.
 func (u *upgrade) plan(ctx context.Context, h *upgraded, controllers []*client.LiveController) error {
 	if h.on.Installed == "" {
 		h.result, h.reason = resultSkipped, "the package is not installed; to install it: hlctl hosts add"
@@ -308,7 +307,7 @@ func (u *upgrade) plan(ctx context.Context, h *upgraded, controllers []*client.L
 	if err != nil {
 		return err
 	}
-	if later && !u.lower {
+	if later && !u.downgrade {
 		return errdefs.Errorf(errdefs.ErrRefused, "it has package %s, which is later than %s, that of hlctl %s: install the newer hlctl, or add --downgrade",
 			h.on.Installed, u.pkg.Version, version.String())
 	}
@@ -319,15 +318,15 @@ func (u *upgrade) plan(ctx context.Context, h *upgraded, controllers []*client.L
 	return nil
 }
 
-// mayGo asks where there is no way back.
-func (u *upgrade) mayGo(ctx context.Context) error {
+// confirmNoRollback asks before it upgrades hosts that have no old package to roll back to.
+func (u *upgrade) confirmNoRollback(ctx context.Context) error {
 	var without []string
 	for _, h := range u.hosts {
 		if h.result == resultUntouched && h.old == "" && h.on.Installed != u.pkg.Version {
 			without = append(without, h.name)
 		}
 	}
-	if len(without) == 0 || u.oneWay {
+	if len(without) == 0 || u.noRollback {
 		return nil
 	}
 	text := fmt.Sprintf("on %s, the installed package is not in %s, so there is no way back if the new one does not work", show.Enumerate(without), onhost.PackageFolder)
@@ -348,20 +347,20 @@ func (u *upgrade) carryOut(ctx context.Context) (err error) {
 	if len(names) == 0 {
 		return nil
 	}
-	if u.held, err = pauseRuns(ctx, u.env, u.wait, "upgrade of "+strings.Join(names, ", ")+" to "+u.pkg.Version); err != nil {
+	if u.pause, err = pauseRuns(ctx, u.env, u.wait, "upgrade of "+strings.Join(names, ", ")+" to "+u.pkg.Version); err != nil {
 		return err
 	}
 	u.say("All changes are paused while hosts are upgraded.")
-	defer func() { err = u.held.end(ctx, err) }()
+	defer func() { err = u.pause.end(ctx, err) }()
 	for _, h := range u.hosts {
 		if h.result != resultUntouched {
 			continue
 		}
 		err := ctx.Err()
 		if err == nil {
-			// A host that was begun is finished, whoever goes away.
+			// Finish a host that was begun, even after Ctrl-C.
 			told := context.AfterFunc(ctx, func() { fmt.Fprintf(u.env.ErrOut, "interrupted: %s is finished first\n", h.name) })
-			err = u.one(context.WithoutCancel(ctx), h)
+			err = u.upgradeHost(context.WithoutCancel(ctx), h)
 			told()
 		}
 		if err != nil {
@@ -371,7 +370,7 @@ func (u *upgrade) carryOut(ctx context.Context) (err error) {
 	return nil
 }
 
-// due are the hosts that are still to be upgraded.
+// due returns the hosts that are still to be upgraded.
 func (u *upgrade) due() []string {
 	var names []string
 	for _, h := range u.hosts {
@@ -382,7 +381,7 @@ func (u *upgrade) due() []string {
 	return names
 }
 
-// stopped is why no further host is touched, and which those are.
+// stopped returns the error that ends the upgrade, with the hosts that were not touched.
 func (u *upgrade) stopped(err error) error {
 	text, left := err.Error(), u.due()
 	if errors.Is(err, context.Canceled) {
@@ -394,7 +393,7 @@ func (u *upgrade) stopped(err error) error {
 	return &exit.Error{Code: exit.Failed, Err: errors.New(text)}
 }
 
-// verdict sums up what was not stopped.
+// verdict prints the skipped and unchanged hosts, and returns the exit code of an upgrade that ran to its end.
 func (u *upgrade) verdict() error {
 	count := make(map[string]int)
 	for _, h := range u.hosts {

@@ -11,14 +11,14 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// check has the Spec's own rules decide what it can say. What they refuse of a guest is taken out
-// of its entry, and is a note.
+// check validates the new entries with the Spec's own parser. It removes from a guest's entry each optional setting
+// that the parser refuses, and adds a note.
 func (im *Import) check() {
 	for changed := true; changed; {
 		changed = false
 		text, err := yaml.Marshal(merged(im.file.root, im.adds))
 		if err != nil {
-			return // each of its parts was YAML
+			return // cannot happen: all parts are valid YAML nodes
 		}
 		sp, faults := spec.Parse(im.file.Name, text)
 		for _, f := range faults {
@@ -33,19 +33,18 @@ func (im *Import) check() {
 		im.open = len(faults) > 0
 		if !im.open {
 			for _, g := range im.Guests {
-				changed = g.inherits(sp.Guests[g.Name]) || changed
+				changed = g.blockDefaults(sp.Guests[g.Name]) || changed
 			}
 		}
 	}
 }
 
-// optional are the keys that a guest can do without, and the parts of others.
+// optional matches the paths of the settings that a guest can do without.
 var optional = regexp.MustCompile(`^(firmware|machine|pci|usb|hookscript|startup|tags|options|k3s)\b|\.(ip|mac|options\.[^.]+)$`)
 
 var otherLine = regexp.MustCompile(` \(line \d+\)`)
 
-// refuse takes out what the Spec cannot say, if the guest can do without it, and tells whether it
-// did.
+// refuse removes a refused setting if it is optional, and reports whether it did. It adds a note in both cases.
 func (g *Guest) refuse(path, why string) bool {
 	why = otherLine.ReplaceAllString(why, "")
 	if path == "" {
@@ -64,8 +63,7 @@ func (g *Guest) refuse(path, why string) bool {
 	return true
 }
 
-// remove takes the value at a path out of a mapping, with what is empty then, and returns it on
-// one line.
+// remove deletes the value at a path, and the mappings that become empty. It returns the value as one line.
 func remove(n *yaml.Node, path []string) string {
 	if n.Kind == yaml.SequenceNode {
 		if i, err := strconv.Atoi(path[0]); err == nil && i < len(n.Content) && len(path) > 1 {
@@ -73,7 +71,7 @@ func remove(n *yaml.Node, path []string) string {
 		}
 		return ""
 	}
-	i := at(n, path[0])
+	i := keyIndex(n, path[0])
 	if i < 0 {
 		return ""
 	}
@@ -86,13 +84,13 @@ func remove(n *yaml.Node, path []string) string {
 		return gone
 	}
 	n.Content = slices.Delete(n.Content, i, i+2)
-	text, _ := yaml.Marshal(value) // of nodes that were made here
+	text, _ := yaml.Marshal(value) // cannot fail for nodes that this package built
 	return strings.TrimSpace(string(text))
 }
 
-// inherits keeps settings away that only defaults have, and notes those that it cannot: apply
-// gives them to the VM. It tells whether it changed the entry.
-func (g *Guest) inherits(want *spec.Guest) bool {
+// blockDefaults keeps the Spec's defaults from adding settings to the VM. Where it cannot, it notes that apply will
+// add them. It reports whether it changed the entry.
+func (g *Guest) blockDefaults(want *spec.Guest) bool {
 	hw := g.VM.GetHardware()
 	for name, value := range want.Options {
 		if _, has := hw.GetOptions()[name]; !has && get(g.entry, "options") != nil {
@@ -104,7 +102,7 @@ func (g *Guest) inherits(want *spec.Guest) bool {
 	if len(want.DiskOptions) == 0 || disk.Kind != yaml.ScalarNode {
 		return false
 	}
-	alone := flow(block()) // a mapping without options has none
+	alone := flow(block()) // a disk that is written as a mapping inherits no options
 	put(alone, "size", disk)
 	g.put("disk", alone)
 	return true

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Choose gives the VMs to import: that with a VMID, or with 0 all that are in no Spec. A host
-// narrows it down. left is what was left out, and why.
+// Choose returns the VMs to import: the VM with vmid, or for 0 all VMs that are not in the Spec. If host is set,
+// only that host counts. left says what was skipped, and why.
 func Choose(resp *controllerv1.StatusResponse, sp *spec.Spec, vmid int32, host string) (vms []VM, left []string, err error) {
 	known := false
 	var unseen []string
@@ -39,14 +39,14 @@ func Choose(resp *controllerv1.StatusResponse, sp *spec.Spec, vmid int32, host s
 			if vmid != 0 && vm.GetVmid() != vmid {
 				continue
 			}
-			why, ours := not(vm, h.GetName(), sp)
+			why, ours := skipReason(vm, h.GetName(), sp)
 			switch {
 			case why != "" && vmid != 0:
 				return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d on %s %s", vmid, h.GetName(), why)
 			case why != "" && !ours:
 				left = append(left, fmt.Sprintf("VM %d on %s: it %s", vm.GetVmid(), h.GetName(), why))
 			case why == "":
-				vms = append(vms, as(vm, h, resp))
+				vms = append(vms, withRole(vm, h, resp))
 			}
 		}
 	}
@@ -67,8 +67,9 @@ func Choose(resp *controllerv1.StatusResponse, sp *spec.Spec, vmid int32, host s
 	return vms, left, nil
 }
 
-// not is why a VM is not imported; ours says that nobody misses it there.
-func not(vm *homelabv1.VirtualMachine, host string, sp *spec.Spec) (why string, ours bool) {
+// skipReason returns why a VM is not imported, or "". ours means that the VM is managed or is a template, so that
+// skipping it needs no message.
+func skipReason(vm *homelabv1.VirtualMachine, host string, sp *spec.Spec) (why string, ours bool) {
 	if sp != nil {
 		for name, g := range sp.Guests {
 			if g.Host == host && g.VMID == int(vm.GetVmid()) {
@@ -81,7 +82,7 @@ func not(vm *homelabv1.VirtualMachine, host string, sp *spec.Spec) (why string, 
 	case err == nil && sp != nil && sp.Guests[m.Guest] != nil && sp.Guests[m.Guest].VMID == 0:
 		return "is in the Spec already: guests." + m.Guest, true
 	case err == nil && !spec.IsName(m.Guest):
-		return "belongs to homelab: " + m.Guest, true // it keeps disks, or is a template
+		return "belongs to homelab: " + m.Guest, true // a holder of disks, or a template
 	case vm.GetTemplate():
 		return "is a template", true
 	case vm.GetHalfBuilt():
@@ -94,9 +95,9 @@ func not(vm *homelabv1.VirtualMachine, host string, sp *spec.Spec) (why string, 
 	return "", false
 }
 
-// as is a VM with its part in the cluster, if it is a guest that the controller knows. Of another
-// one a Node may have the address.
-func as(vm *homelabv1.VirtualMachine, host *homelabv1.HostStatus, resp *controllerv1.StatusResponse) VM {
+// withRole returns a VM with its role in the cluster, if the controller knows it as a guest. For another VM, it
+// looks for a Node with the VM's address.
+func withRole(vm *homelabv1.VirtualMachine, host *homelabv1.HostStatus, resp *controllerv1.StatusResponse) VM {
 	one := VM{VirtualMachine: vm, Host: host}
 	for _, g := range resp.GetGuests() {
 		if g.GetUuid() == vm.GetUuid() && vm.GetUuid() != "" {

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// systemSlot is where the Spec has a guest's system disk.
+// systemSlot is the slot of a guest's system disk in a Spec.
 const systemSlot = "scsi0"
 
 var dataSlot = regexp.MustCompile(`^scsi([1-9]|[12][0-9]|30)$`)
@@ -63,11 +63,11 @@ func (g *Guest) write(n *names) {
 	if hw.GetExcludeFromBackup() {
 		g.put("backup", text("exclude"))
 	}
-	g.life()
+	g.lifecycle()
 }
 
-// life is what the guest is meant to be, so that nothing happens to a VM that is as it was.
-func (g *Guest) life() {
+// lifecycle writes the state, the policy and the role in the cluster, so that apply leaves the VM as it is.
+func (g *Guest) lifecycle() {
 	if g.VM.GetPower() == homelabv1.Power_POWER_STOPPED {
 		g.put("state", text(string(spec.StateStopped)))
 	}
@@ -86,7 +86,7 @@ func (g *Guest) life() {
 	g.put("k3s", member)
 }
 
-// disks writes the system disk and the data disks. The Spec knows only those at SCSI slots.
+// disks writes the system disk and the data disks. A Spec allows only SCSI slots.
 func (g *Guest) disks(n *names) {
 	hw := g.VM.GetHardware()
 	system, data := hw.GetSystemDisk(), slices.Clone(hw.GetDataDisks())
@@ -100,7 +100,7 @@ func (g *Guest) disks(n *names) {
 		data = slices.Delete(data, i, i+1)
 		g.note("its system disk stays at %s; if the guest is recreated, it gets one at %s", system.GetSlot(), systemSlot)
 	}
-	size := text(spec.FormatSize(max(spec.MinDisk, whole(system.GetSizeBytes()))))
+	size := text(spec.FormatSize(max(spec.MinDisk, specSize(system.GetSizeBytes()))))
 	if o := options(system.GetOptions()); o != nil && system.GetSlot() == systemSlot {
 		both := flow(block())
 		put(both, "size", size)
@@ -117,7 +117,7 @@ func (g *Guest) disks(n *names) {
 		disk := flow(block())
 		put(disk, "slot", text(d.GetSlot()))
 		put(disk, "storage", text(n.storage(g.VM.Host, d.GetStorage())))
-		put(disk, "size", text(spec.FormatSize(whole(d.GetSizeBytes()))))
+		put(disk, "size", text(spec.FormatSize(specSize(d.GetSizeBytes()))))
 		if o := options(d.GetOptions()); o != nil {
 			put(disk, "options", o)
 		}
@@ -135,8 +135,8 @@ func on(storage string) string {
 	return " on " + storage
 }
 
-// whole is a size as the Spec takes it: in MiB, or else the GiB that Proxmox counts.
-func whole(bytes int64) int64 {
+// specSize returns a size that a Spec accepts: unchanged if it is whole MiB, else rounded up to GiB as in Proxmox.
+func specSize(bytes int64) int64 {
 	if bytes%spec.MiB == 0 {
 		return bytes
 	}
@@ -195,11 +195,10 @@ func texts(values []string) *yaml.Node {
 	return all
 }
 
-// tpm is a volume with the state of a TPM. Its VM alone has it, so one that is recreated gets
-// another.
+// tpm matches the volume with a TPM's state. That volume belongs to one VM, so a recreated guest gets a new one.
 var tpm = regexp.MustCompile(`^([^:,]+):[^,]+(?:,size=[^,]+)?`)
 
-// options are settings of qm; nil for none.
+// options returns qm settings as a mapping, or nil if there are none.
 func options(all map[string]string) *yaml.Node {
 	if len(all) == 0 {
 		return nil

@@ -1,6 +1,5 @@
-// Package importer writes the Spec of VMs that exist, from what the controller observed of them.
-// Each setting is under the key that it has in a Spec. What a Spec cannot say is a comment with
-// the reason.
+// Package importer writes Spec entries for existing VMs, from the controller's observations. A setting that a Spec
+// cannot express becomes a comment with the reason.
 package importer
 
 import (
@@ -12,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// File is the Spec that guests are to be added to. Without a text there is none yet.
+// File is the Spec to which guests are added. Text is empty if there is no Spec yet.
 type File struct {
 	Name string
 	Text []byte
@@ -20,8 +19,8 @@ type File struct {
 	root *yaml.Node
 }
 
-// VM is a VM to write down, with its host. Role is its part in the cluster, if the controller knows
-// it as a guest. Node is the Node that it is, or without a role one that has its address.
+// VM is a VM to import, with its host. Role is its role in the cluster, if the controller knows it as a guest. Node
+// is its Node; without a role, that is a Node with the VM's address.
 type VM struct {
 	*homelabv1.VirtualMachine
 	Host *homelabv1.HostStatus
@@ -29,16 +28,16 @@ type VM struct {
 	Node string
 }
 
-// Import is what a Spec gets for VMs.
+// Import holds the additions to a Spec.
 type Import struct {
 	Guests []*Guest
 	file   File
-	// adds are all keys that the file lacks, the guests among them.
+	// adds holds all keys that the file lacks, including the guests.
 	adds *yaml.Node
 	open bool
 }
 
-// Guest is one VM as a guest of the Spec. Notes are what the Spec cannot say of it.
+// Guest is one VM as a guest of the Spec. Notes describe what the Spec cannot express.
 type Guest struct {
 	Name  string
 	VM    VM
@@ -46,15 +45,15 @@ type Guest struct {
 	entry *yaml.Node
 }
 
-// Entry is the guest as the Spec has it.
+// Entry returns the guest's entry in the Spec.
 func (g *Guest) Entry() any {
 	var all map[string]any
-	_ = g.entry.Decode(&all) // of nodes that were made here
+	_ = g.entry.Decode(&all) // cannot fail for nodes that this package built
 	return all
 }
 
-// Make writes VMs down for a file. fleet is the name of a Spec that is begun with them, and
-// version that of k3s.
+// Make returns the additions for VMs to a file. fleet is the name for a new Spec, and version is the version of
+// k3s.
 func Make(file File, fleet, version string, vms []VM) (*Import, error) {
 	file.root = block()
 	if len(file.Text) > 0 {
@@ -70,8 +69,8 @@ func Make(file File, fleet, version string, vms []VM) (*Import, error) {
 	if len(file.root.Content) == 0 {
 		im.begin(fleet)
 	}
-	names := newNames(file.Spec, in(im.adds, "networks"), in(im.adds, "hosts"))
-	guests, taken := in(im.adds, "guests"), map[string]bool{}
+	names := newNames(file.Spec, submap(im.adds, "networks"), submap(im.adds, "hosts"))
+	guests, taken := submap(im.adds, "guests"), map[string]bool{}
 	if file.Spec != nil {
 		for name := range file.Spec.Guests {
 			taken[name] = true
@@ -84,7 +83,7 @@ func Make(file File, fleet, version string, vms []VM) (*Import, error) {
 		im.Guests = append(im.Guests, g)
 	}
 	if slices.ContainsFunc(vms, func(vm VM) bool { return vm.Role != homelabv1.Role_ROLE_UNSPECIFIED }) && version != "" {
-		put(in(im.adds, "k3s"), "version", text(version))
+		put(submap(im.adds, "k3s"), "version", text(version))
 	}
 	names.complete()
 	prune(im.adds)
@@ -92,17 +91,17 @@ func Make(file File, fleet, version string, vms []VM) (*Import, error) {
 	return im, nil
 }
 
-// begin adds what a Spec has beside hosts and guests. The image is for guests that are created or
-// recreated; nothing of it concerns a VM that exists.
+// begin adds the sections of a new Spec other than hosts and guests. The image only matters when a guest is created
+// or recreated.
 func (im *Import) begin(fleet string) {
 	put(im.adds, "apiVersion", text(spec.APIVersion))
 	put(im.adds, "name", text(fleet))
-	in(im.adds, "networks") // their places
-	in(im.adds, "hosts")
-	image := in(in(im.adds, "images"), "noble")
+	submap(im.adds, "networks") // fixes the order of the sections
+	submap(im.adds, "hosts")
+	image := submap(submap(im.adds, "images"), "noble")
 	put(image, "url", text("https://cloud-images.ubuntu.com/noble/current/noble-server-cloudimg-amd64.img"))
 	put(image, "checksums", text("https://cloud-images.ubuntu.com/noble/current/SHA256SUMS"))
-	defaults := in(im.adds, "defaults")
+	defaults := submap(im.adds, "defaults")
 	put(defaults, "image", text("noble"))
 	put(defaults, "sshKeys", flow(list(text("~/.ssh/id_ed25519.pub"))))
 }

@@ -20,15 +20,15 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// names finds what the Spec calls networks and storages. What it does not name gets a name, in
-// networks and hosts.
+// names looks up the Spec's names for networks and storages. It adds those that the Spec lacks to networks and
+// hosts.
 type names struct {
 	spec            *spec.Spec
 	networks, hosts *yaml.Node
 	links           map[link]string
 }
 
-// link is what tells networks apart.
+// link identifies a network on a host.
 type link struct {
 	bridge    string
 	vlan, mtu int
@@ -41,8 +41,8 @@ func newNames(sp *spec.Spec, networks, hosts *yaml.Node) *names {
 	return &names{spec: sp, networks: networks, hosts: hosts, links: map[link]string{}}
 }
 
-// network is the name of an interface's network on a host. Of several on one bridge it is the one
-// that the VM has an address in.
+// network returns the name of an interface's network. Among several networks on one bridge, it prefers the one in
+// which the VM has an address.
 func (n *names) network(vm VM, nic *homelabv1.Nic) string {
 	l := link{nic.GetBridge(), int(nic.GetVlan()), int(nic.GetMtu())}
 	host := vm.Host.GetName()
@@ -84,7 +84,7 @@ func (n *names) newNetwork(vm VM, nic *homelabv1.Nic, l link) string {
 		}
 		n.links[l] = name
 	}
-	network := flow(in(n.networks, name))
+	network := flow(submap(n.networks, name))
 	if p, err := netip.ParsePrefix(nic.GetAddress()); err == nil && get(network, "subnet") == nil {
 		put(network, "subnet", text(p.Masked().String()))
 		if nic.GetGateway() != "" {
@@ -97,11 +97,11 @@ func (n *names) newNetwork(vm VM, nic *homelabv1.Nic, l link) string {
 	if l.mtu > 0 {
 		put(network, "mtu", bare(l.mtu))
 	}
-	put(flow(in(n.host(vm.Host), "bridges")), name, text(l.bridge))
+	put(flow(submap(n.host(vm.Host), "bridges")), name, text(l.bridge))
 	return name
 }
 
-// complete asks for the subnets that are not known: no VM has a static address there.
+// complete adds a comment to each network whose subnet is unknown, because no VM has a static address in it.
 func (n *names) complete() {
 	for i := 0; i+1 < len(n.networks.Content); i += 2 {
 		if get(n.networks.Content[i+1], "subnet") == nil {
@@ -110,7 +110,7 @@ func (n *names) complete() {
 	}
 }
 
-// storage is what the host's entry calls a storage.
+// storage returns the name of a storage in the host's entry.
 func (n *names) storage(host *homelabv1.HostStatus, storage string) string {
 	var kinds map[string]string
 	if h := n.spec.Hosts[host.GetName()]; h != nil {
@@ -127,20 +127,20 @@ func (n *names) storage(host *homelabv1.HostStatus, storage string) string {
 		}
 	}
 	kind := firstspec.OwnKind(storage)
-	put(flow(in(n.host(host), "storage")), kind, text(storage))
+	put(flow(submap(n.host(host), "storage")), kind, text(storage))
 	return kind
 }
 
-// host is what a host's entry in the Spec lacks. Of a host that has none that is all.
+// host returns the additions to a host's entry in the Spec. For a new host, that is the whole entry.
 func (n *names) host(host *homelabv1.HostStatus) *yaml.Node {
-	entry := in(n.hosts, host.GetName())
+	entry := submap(n.hosts, host.GetName())
 	if n.spec.Hosts[host.GetName()] != nil || len(entry.Content) > 0 {
 		return entry
 	}
 	if address, _, err := net.SplitHostPort(host.GetAddress()); err == nil {
 		put(entry, "address", text(address))
 	}
-	kinds := flow(in(entry, "storage"))
+	kinds := flow(submap(entry, "storage"))
 	chosen := storages(host)
 	for _, kind := range slices.Sorted(maps.Keys(chosen)) {
 		put(kinds, kind, text(chosen[kind]))
@@ -159,7 +159,7 @@ func storages(host *homelabv1.HostStatus) map[string]string {
 	return firstspec.Storages(all)
 }
 
-// nameOf is the name of a VM as a guest: that in its mark, or its own.
+// nameOf returns a VM's name as a guest: the name in its mark, else its own.
 func nameOf(vm VM, taken map[string]bool) string {
 	m, err := mark.Parse(vm.GetMark())
 	if err != nil || taken[m.Guest] {

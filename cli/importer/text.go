@@ -9,17 +9,17 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Text is what the file gets: the guests, and what it lacks for them. Guests stand without their
-// key if the file has it.
+// Text returns the additions to the file: the guests, and what they need. It omits the key guests if the file has
+// it.
 func (im *Import) Text() (string, error) {
 	guests, rest, err := im.parts()
 	return guests + rest, err
 }
 
-// parts are the entries for guests that the file has already, and what belongs at its end.
+// parts returns the entries for the file's existing key guests, and the sections for the end of the file.
 func (im *Import) parts() (guests, rest string, err error) {
 	for _, g := range im.Guests {
-		im.adds.Content[at(im.adds, "guests")+1].Content[at(get(im.adds, "guests"), g.Name)].HeadComment = strings.Join(g.Notes, "\n")
+		im.adds.Content[keyIndex(im.adds, "guests")+1].Content[keyIndex(get(im.adds, "guests"), g.Name)].HeadComment = strings.Join(g.Notes, "\n")
 	}
 	whole, missing := block(), block()
 	for i := 0; i+1 < len(im.adds.Content); i += 2 {
@@ -65,7 +65,7 @@ func encode(n *yaml.Node, indent int) (string, error) {
 	return b.String(), errors.Join(err, e.Close())
 }
 
-// indent is how far the file's guests are indented.
+// indent returns the indentation of the file's guests.
 func (im *Import) indent() int {
 	if guests := get(im.file.root, "guests"); guests != nil && len(guests.Content) > 0 && guests.Content[0].Column > 1 {
 		return guests.Content[0].Column - 1
@@ -73,16 +73,16 @@ func (im *Import) indent() int {
 	return 2
 }
 
-// Open says whether something is left to do before the Spec has no fault.
+// Open reports whether the Spec still has faults that the user must correct.
 func (im *Import) Open() bool { return im.open }
 
-// Line is the line of the file below which the guests belong; 0 is its end.
+// Line returns the line of the file below which the guests belong, or 0 for the end.
 func (im *Import) Line() int {
-	i := at(im.file.root, "guests")
+	i := keyIndex(im.file.root, "guests")
 	if i < 0 || i+2 >= len(im.file.root.Content) {
 		return 0
 	}
-	// What stands right above the next key is about that one.
+	// The comments right above the next key belong to that key.
 	lines := strings.Split(string(im.file.Text), "\n")
 	n := im.file.root.Content[i+2].Line - 1
 	for n > im.file.root.Content[i].Line && (lines[n-1] == "" || strings.HasPrefix(lines[n-1], "#")) {
@@ -91,7 +91,7 @@ func (im *Import) Line() int {
 	return n
 }
 
-// Merged is the file with the guests in it.
+// Merged returns the file with the additions.
 func (im *Import) Merged() (string, error) {
 	guests, rest, err := im.parts()
 	if v := get(im.file.root, "guests"); err == nil && v != nil && v.Style&yaml.FlowStyle != 0 {

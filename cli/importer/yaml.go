@@ -20,14 +20,14 @@ func flow(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// text is a string, in quotes where YAML would read another type.
+// text returns a string node, which is quoted if YAML would read another type.
 func text(value string) *yaml.Node {
 	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value}
 }
 
 var number = regexp.MustCompile(`^(0|[1-9][0-9]{0,17})$`)
 
-// bare is a number, true or false; any other value is a text.
+// bare returns a node for a number or a boolean, and a string node for any other value.
 func bare(value any) *yaml.Node {
 	s := fmt.Sprint(value)
 	if _, is := value.(bool); is || number.MatchString(s) {
@@ -37,15 +37,15 @@ func bare(value any) *yaml.Node {
 }
 
 func put(m *yaml.Node, key string, value *yaml.Node) {
-	if i := at(m, key); i >= 0 {
+	if i := keyIndex(m, key); i >= 0 {
 		m.Content[i+1] = value
 		return
 	}
 	m.Content = append(m.Content, text(key), value)
 }
 
-// at is the place of a key in a mapping, -1 for none.
-func at(m *yaml.Node, key string) int {
+// keyIndex returns the index of a key in a mapping, or -1.
+func keyIndex(m *yaml.Node, key string) int {
 	for i := 0; i+1 < len(m.Content); i += 2 {
 		if m.Content[i].Value == key {
 			return i
@@ -55,21 +55,21 @@ func at(m *yaml.Node, key string) int {
 }
 
 func get(m *yaml.Node, key string) *yaml.Node {
-	if i := at(m, key); i >= 0 {
+	if i := keyIndex(m, key); i >= 0 {
 		return m.Content[i+1]
 	}
 	return nil
 }
 
-// in is the mapping under a key, which is made when it is not there.
-func in(m *yaml.Node, key string) *yaml.Node {
+// submap returns the mapping under a key, and creates it if needed.
+func submap(m *yaml.Node, key string) *yaml.Node {
 	if get(m, key) == nil {
 		put(m, key, block())
 	}
 	return get(m, key)
 }
 
-// prune takes out the keys of a Spec that have nothing in them.
+// prune removes the keys whose mappings are empty.
 func prune(m *yaml.Node) {
 	for i := len(m.Content) - 2; i >= 0; i -= 2 {
 		if v := m.Content[i+1]; v.Kind == yaml.MappingNode && len(v.Content) == 0 {
@@ -78,7 +78,7 @@ func prune(m *yaml.Node) {
 	}
 }
 
-// merged is a mapping with the keys of another one, at all depths.
+// merged returns into with the keys of from, at all depths.
 func merged(into, from *yaml.Node) *yaml.Node {
 	if into.Kind == yaml.AliasNode {
 		into = into.Alias

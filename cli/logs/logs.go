@@ -1,5 +1,5 @@
-// Package logs is hlctl guests logs and hlctl k3s logs. It reads the journals of guests with
-// journalctl, which it runs in them as hlctl exec does.
+// Package logs implements hlctl guests logs and hlctl k3s logs. It runs journalctl in the guests, in the same way
+// as hlctl exec.
 package logs
 
 import (
@@ -22,7 +22,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// query is which lines of the journals a person wants to see.
+// query selects lines of the journals.
 type query struct {
 	*command.Env
 	lines  int
@@ -45,7 +45,7 @@ type lineDoc struct {
 	Text  string  `json:"text"`
 }
 
-// GuestCommand is hlctl guests logs.
+// GuestCommand returns hlctl guests logs.
 func GuestCommand(env *command.Env) *cobra.Command {
 	q := &query{Env: env}
 	cmd := &cobra.Command{
@@ -65,7 +65,7 @@ For what homelab did with the guest: hlctl why GUEST`,
 	return cmd
 }
 
-// K3sCommand is hlctl k3s logs.
+// K3sCommand returns hlctl k3s logs.
 func K3sCommand(env *command.Env) *cobra.Command {
 	q := &query{Env: env, units: []string{"k3s", "k3s-agent"}}
 	cmd := &cobra.Command{
@@ -99,11 +99,11 @@ func (q *query) flags(cmd *cobra.Command) {
 	cmd.Flags().IntVarP(&q.lines, "lines", "n", 100, "how many lines of a guest at most, the latest")
 	cmd.Flags().StringVar(&q.since, "since", "", "all lines since then: 2h, 3d, 2026-11-25 or a time in RFC 3339")
 	cmd.Flags().BoolVarP(&q.follow, "follow", "f", false, "show new lines as they come, until Ctrl-C")
-	// journalctl before systemd 254 takes the first lines since then, later ones the last.
+	// With both flags, journalctl before systemd 254 prints the first lines, and later versions the last.
 	cmd.MarkFlagsMutuallyExclusive("lines", "since")
 }
 
-// members are the guests of the cluster, without those that the Spec wants stopped.
+// members returns the guests of the cluster, except those that the Spec wants stopped.
 func (q *query) members(ctx context.Context) ([]string, error) {
 	resp, err := q.Status(ctx, true, true)
 	if err != nil {
@@ -121,7 +121,7 @@ func (q *query) members(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// argv is the command that prints the lines in a guest.
+// argv returns the journalctl command.
 func (q *query) argv() ([]string, error) {
 	argv := []string{"journalctl", "--quiet", "--no-pager", "--no-hostname", "--output=short-iso-precise"}
 	for _, u := range q.units {
@@ -146,9 +146,9 @@ func (q *query) argv() ([]string, error) {
 	return append(argv, fmt.Sprintf("--since=@%d", at.Unix())), nil
 }
 
-// unfollowed are the guests that only their guest agent reaches, each with what to say. A guest agent
-// gives the output of a command when it has ended, and following never ends.
-func (q *query) unfollowed(ctx context.Context) (map[string]error, error) {
+// unfollowable returns an error for each guest that only its guest agent can reach. A guest agent returns a
+// command's output only at its end, and --follow never ends.
+func (q *query) unfollowable(ctx context.Context) (map[string]error, error) {
 	if !q.follow {
 		return nil, nil
 	}
@@ -165,13 +165,13 @@ func (q *query) unfollowed(ctx context.Context) (map[string]error, error) {
 	return without, nil
 }
 
-// show prints the lines of guests: together by their time, or as they come.
+// show prints the lines of guests: merged by time, or with --follow as they arrive.
 func (q *query) show(ctx context.Context, guests []string, named bool) error {
 	argv, err := q.argv()
 	if err != nil {
 		return err
 	}
-	without, err := q.unfollowed(ctx)
+	without, err := q.unfollowable(ctx)
 	if err != nil {
 		return err
 	}
@@ -214,10 +214,10 @@ func (q *query) show(ctx context.Context, guests []string, named bool) error {
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil || q.follow && ctx.Err() != nil {
-				return // Ctrl-C is how one stops following
+				return // Ctrl-C is the normal end of --follow
 			}
 			failed = append(failed, err.Error())
-			if q.follow && named { // the others may go on for hours
+			if q.follow && named { // print now, because the other guests may continue for hours
 				fmt.Fprintf(q.ErrOut, "error: %v\n", err)
 			}
 		})
@@ -271,10 +271,10 @@ func (q *query) print(l line, width int) {
 
 func (l line) doc() lineDoc { return lineDoc{l.guest, terminal.TimeOrNull(l.at), l.text} }
 
-// stamps are the times of --output=short-iso-precise: before systemd 255, and since then.
+// stamps are the time formats of --output=short-iso-precise: before systemd 255, and since then.
 var stamps = []string{"2006-01-02T15:04:05.000000-0700", "2006-01-02T15:04:05.000000-07:00"}
 
-// parse reads a line. A message of several lines has a time only in its first, whose time is last.
+// parse parses a line. Only the first line of a message has a time, so the further lines get last.
 func parse(guest, text string, last time.Time) line {
 	first, rest, _ := strings.Cut(text, " ")
 	for _, stamp := range stamps {
@@ -285,7 +285,7 @@ func parse(guest, text string, last time.Time) line {
 	return line{guest, last, plain(text)}
 }
 
-// plain takes out what would do something to a terminal.
+// plain replaces the control characters that a terminal would obey.
 func plain(text string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\t' && (r < ' ' || r >= 0x7f && r < 0xa0) {
@@ -295,7 +295,7 @@ func plain(text string) string {
 	}, text)
 }
 
-// read runs the command in one guest and gives each line that it prints.
+// read runs the command in one guest, and calls each for every line.
 func read(ctx context.Context, c controllerv1.ControllerServiceClient, guest string, argv []string, each func(line)) error {
 	stream, err := c.Exec(ctx, &controllerv1.ExecRequest{Guest: guest, Argv: argv})
 	if err != nil {

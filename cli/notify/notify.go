@@ -1,5 +1,4 @@
-// Package notify holds the command about notifications. The controller sends them; see its package of
-// the same name.
+// Package notify implements hlctl notify. The controller sends the notifications; see its package of the same name.
 package notify
 
 import (
@@ -13,13 +12,13 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-// resultDoc is how one service took the message, in JSON.
+// resultDoc is the result for one service in JSON.
 type resultDoc struct {
 	Service string  `json:"service"`
 	Error   *string `json:"error"`
 }
 
-// Command is hlctl notify.
+// Command returns hlctl notify.
 func Command(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "notify", Short: "Test notifications",

@@ -16,24 +16,23 @@ import (
 )
 
 const (
-	// PackageFolder is where packages lie on a host: an upgrade can go back to them.
+	// PackageFolder holds the packages on a host, so that an upgrade can roll back.
 	PackageFolder = "/var/cache/homelab"
-	// dpkgLimit bounds dpkg with its scripts: a service that stops waits for a qm at work.
+	// dpkgLimit bounds dpkg with its scripts. A service that stops waits for a running qm.
 	dpkgLimit = 6 * time.Minute
-	// putLimit bounds the sending of a package.
+	// putLimit bounds the upload of a package.
 	putLimit = 10 * time.Minute
-	// lockLimit is how long another dpkg may be waited for, and lockPoll how often is
-	// tried.
+	// lockLimit is how long Dpkg waits for the lock of another dpkg, and lockPoll is the retry interval.
 	lockLimit = 2 * time.Minute
 	lockPoll  = 3 * time.Second
 )
 
-// KeptAt is where the package of a version lies on a host.
+// KeptAt returns the path of a version's package on a host.
 func KeptAt(version string) string {
 	return path.Join(PackageFolder, "homelab_"+version+"_amd64.deb")
 }
 
-// PutPackage puts a package beside those that are kept.
+// PutPackage uploads a package to PackageFolder.
 func (r Root) PutPackage(ctx context.Context, p Package) error {
 	if _, err := r.Look(ctx, "mkdir", "-p", "-m", "755", PackageFolder); err != nil {
 		return err
@@ -43,8 +42,7 @@ func (r Root) PutPackage(ctx context.Context, p Package) error {
 	return r.Put(ctx, KeptAt(p.Version), 0o644, bytes.NewReader(p.Data), int64(len(p.Data)))
 }
 
-// Keeps says whether the package of a version lies on the host, and is what its name
-// says.
+// Keeps reports whether the host has the package of a version, and the file's contents match its name.
 func (r Root) Keeps(ctx context.Context, version string) (bool, error) {
 	out, err := r.Look(ctx, "dpkg-deb", "--field", KeptAt(version), "Package", "Version")
 	if Failed(err) {
@@ -53,7 +51,7 @@ func (r Root) Keeps(ctx context.Context, version string) (bool, error) {
 	return err == nil && out == "Package: homelab\nVersion: "+version, err
 }
 
-// DropPackages removes packages that are kept and that nobody would go back to.
+// DropPackages removes the kept packages, except those of the versions in but.
 func (r Root) DropPackages(ctx context.Context, but ...string) error {
 	out, err := r.Look(ctx, "ls", "-A", "--", PackageFolder+"/")
 	if err != nil {
@@ -73,20 +71,19 @@ func (r Root) DropPackages(ctx context.Context, but ...string) error {
 	return err
 }
 
-// dpkgScript goes on when the connection is lost that it is told over: a dpkg that is
-// ended in the middle leaves half a package. What people changed in configuration files
-// stays.
+// dpkgScript keeps dpkg running if the connection is lost, because an interrupted dpkg leaves half a package. It
+// keeps the changes that people made to configuration files.
 //
 //go:embed dpkg.sh
 var dpkgScript string
 
-// DpkgArgv is the command line with which a host is asked to run dpkg.
+// DpkgArgv returns the command line that runs dpkg on a host.
 func DpkgArgv(args ...string) []string {
 	return append([]string{"sh", "-c", dpkgScript, "dpkg"}, args...)
 }
 
-// Dpkg runs dpkg and gives what it says, as plain text. Another one that is at work, as unattended
-// upgrades are, is waited for.
+// Dpkg runs dpkg, and returns its output without control characters. It waits for another running dpkg, such as
+// that of unattended upgrades.
 func (r Root) Dpkg(ctx context.Context, args ...string) (string, error) {
 	patient, cancel := context.WithTimeout(ctx, lockLimit)
 	defer cancel()

@@ -13,26 +13,23 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Host is a host of the fleet whose root's shell is open, and what of ours is on it.
+// Host is a root shell on a Proxmox host, and the state of our installation there.
 type Host struct {
 	Root
 	dial func(context.Context) (*remote.Host, error)
-	// Name is the one that its agent's configuration says; empty while that says nothing.
+	// Name is the name in the agent's configuration, or empty.
 	Name string
-	// Installed is the package's version, empty when it is not; broken is one that dpkg
-	// did not get to its end.
+	// Installed is the package's version, or empty. Broken means that dpkg did not finish installing it.
 	Installed string
 	Broken    bool
-	Program   string // the version that hl-agent on its disk says it is
-	// Services are those of ours that are set up on it, the agent first: they run, or are
-	// to at each boot.
+	Program   string // the version that the installed hl-agent reports
+	// Services are our services that run or are enabled, the agent first.
 	Services []string
-	// Controller is the name of the Controller that is set up on it; empty is none.
+	// Controller is the name of the controller on the host, or empty.
 	Controller string
 }
 
-// Open opens a host's shell, as dial does, and looks what of ours is there; it changes
-// nothing.
+// Open opens a shell with dial, and inspects our installation. It changes nothing.
 func Open(ctx context.Context, dial func(context.Context) (*remote.Host, error)) (*Host, error) {
 	shell, err := dial(ctx)
 	if err != nil {
@@ -47,7 +44,7 @@ func Open(ctx context.Context, dial func(context.Context) (*remote.Host, error))
 }
 
 func (h *Host) inspect(ctx context.Context) (err error) {
-	// Also where the package is not there any more: a purge takes what is.
+	// Read the name even without the package, because a purge removes the leftover files.
 	if h.Name, err = h.nameIn(ctx, AgentConfig); err != nil {
 		return err
 	}
@@ -55,7 +52,7 @@ func (h *Host) inspect(ctx context.Context) (err error) {
 		return err
 	}
 	if h.Program, err = h.ProgramNow(ctx); err != nil && !Failed(err) {
-		return err // one that does not even run may be why we are here
+		return err // a program that fails to run may be what an upgrade must repair
 	}
 	h.Services = nil
 	for _, service := range []string{AgentService, ControllerService} {
@@ -77,7 +74,7 @@ func (h *Host) inspect(ctx context.Context) (err error) {
 	return err
 }
 
-// nameIn is the name in a configuration; empty when it says none.
+// nameIn returns the name in a configuration file, or "".
 func (h *Host) nameIn(ctx context.Context, file string) (string, error) {
 	text, err := h.ReadFile(ctx, file)
 	if err != nil {
@@ -90,12 +87,12 @@ func (h *Host) nameIn(ctx context.Context, file string) (string, error) {
 	return config.Name, nil
 }
 
-// ProgramNow is the version that hl-agent on its disk says it is.
+// ProgramNow returns the version that the installed hl-agent reports.
 func (h *Host) ProgramNow(ctx context.Context) (string, error) {
 	return h.Root.Look(ctx, "/usr/sbin/hl-agent", "version")
 }
 
-// Reconnect opens the shell again, in the place of one that was lost.
+// Reconnect replaces a lost shell.
 func (h *Host) Reconnect(ctx context.Context) error {
 	shell, err := h.dial(ctx)
 	if err != nil {
@@ -106,12 +103,12 @@ func (h *Host) Reconnect(ctx context.Context) error {
 	return nil
 }
 
-// Lost says whether an error is the connection's, and not a program's.
+// Lost reports whether an error comes from the connection, and not from a program.
 func Lost(err error) bool {
 	return err != nil && !Failed(err) && errors.Is(err, errdefs.ErrUnavailable)
 }
 
-// Ready is an error unless systemd says that a service is there and ready.
+// Ready returns an error unless systemd reports a service as active.
 func (h *Host) Ready(ctx context.Context, service string) error {
 	out, err := h.Root.Look(ctx, "systemctl", "is-active", service)
 	if Failed(err) {
@@ -120,7 +117,7 @@ func (h *Host) Ready(ctx context.Context, service string) error {
 	return err
 }
 
-// Later says whether one version of a package is later than another, as dpkg counts.
+// Later reports whether dpkg considers one version later than the other.
 func (h *Host) Later(ctx context.Context, one, other string) (bool, error) {
 	_, err := h.Root.Look(ctx, "dpkg", "--compare-versions", one, "gt", other)
 	if Failed(err) {
@@ -129,9 +126,9 @@ func (h *Host) Later(ctx context.Context, one, other string) (bool, error) {
 	return err == nil, err
 }
 
-// Revive starts those of its services that do not run, and does not wait for them. dpkg
-// leaves them alone: the scripts of the package exchange only what runs, and one that its
-// last program ended for good (exit code 78), or kept starting, does not.
+// Revive starts our services that do not run, and does not wait for them. The package's scripts restart only
+// running services. They miss a service that the previous version ended for good (exit code 78), or that kept
+// crashing.
 func (h *Host) Revive(ctx context.Context) error {
 	for _, service := range h.Services {
 		unit, err := h.UnitState(ctx, service)
@@ -141,7 +138,7 @@ func (h *Host) Revive(ctx context.Context) error {
 		if unit.Active {
 			continue
 		}
-		// A start would wait for the pause before the next attempt.
+		// systemctl start would wait for the delay before the next automatic restart.
 		if _, err := h.Root.Look(ctx, "systemctl", "restart", "--no-block", service); err != nil {
 			return err
 		}
@@ -149,7 +146,7 @@ func (h *Host) Revive(ctx context.Context) error {
 	return nil
 }
 
-// Disable ends both daemons for good. A qm at work is waited for.
+// Disable stops and disables both daemons. It waits for a running qm.
 func (h *Host) Disable(ctx context.Context) error {
 	_, err := h.Do(ctx, ServiceLimit, nil, "systemctl", "disable", "--now", ControllerService, AgentService)
 	return err

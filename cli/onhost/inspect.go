@@ -14,29 +14,28 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// Seen is what was found on a host.
+// Seen is the result of Inspect.
 type Seen struct {
 	Hostname  string
 	Addresses []netip.Addr
 	Arch      string
-	Proxmox   string // its version
-	// Installed is the package's version, empty when it is not. Broken is one that dpkg
-	// did not get to its end.
+	Proxmox   string // the version of Proxmox VE
+	// Installed is the package's version, or empty. Broken means that dpkg did not finish installing it.
 	Installed string
 	Broken    bool
 
 	Agent, Controller Unit
-	// Config is what agent.yaml says; its name is empty while it says nothing.
+	// Config holds values of agent.yaml. Name is empty if the agent is not configured.
 	Config struct{ Name, Advertise, Cert string }
-	// Cert is the agent's certificate, nil when it has none.
+	// Cert is the agent's certificate, or nil.
 	Cert *x509.Certificate
-	ID   pki.Identity // in it
-	// ControllerName is the one in controller.yaml; empty while it says nothing.
+	ID   pki.Identity // the identity in Cert
+	// ControllerName is the name in controller.yaml, or empty.
 	ControllerName string
 }
 
-// Inspect finds out what is on a host. It changes nothing. What makes it no host for
-// us is Refused, all reasons at once.
+// Inspect finds out what is on a host, and changes nothing. If the agent cannot run there, it returns ErrRefused
+// with all reasons.
 func Inspect(ctx context.Context, r Root) (s Seen, err error) {
 	if s.Hostname, err = r.Look(ctx, "hostname"); err != nil {
 		return s, err
@@ -73,10 +72,10 @@ func Inspect(ctx context.Context, r Root) (s Seen, err error) {
 	if len(wrong) > 0 {
 		return s, errdefs.Errorf(errdefs.ErrRefused, "the agent cannot run on %s: %s; nothing was changed there", s.Hostname, strings.Join(wrong, "; "))
 	}
-	return s, s.lookFurther(ctx, r)
+	return s, s.inspectInstallation(ctx, r)
 }
 
-func (s *Seen) lookFurther(ctx context.Context, r Root) error {
+func (s *Seen) inspectInstallation(ctx context.Context, r Root) error {
 	out, err := r.Look(ctx, "hostname", "-I")
 	if err != nil {
 		return err
@@ -99,7 +98,7 @@ func (s *Seen) lookFurther(ctx context.Context, r Root) error {
 	if err != nil {
 		return err
 	}
-	// Only what is needed here: what else is wrong in it the agent says.
+	// Read only what is needed here. The agent reports other faults of the file.
 	if err := yaml.Unmarshal([]byte(text), &s.Config); err != nil {
 		return errdefs.Errorf(errdefs.ErrInvalid, "%s on %s: %w; correct it there", AgentConfig, s.Hostname, err)
 	}
@@ -125,7 +124,7 @@ func (s *Seen) lookFurther(ctx context.Context, r Root) error {
 	return nil
 }
 
-// CertificateIn reads the certificate of one of ours; nil when there is none.
+// CertificateIn parses a certificate of an agent or controller. It returns nil if the text has none.
 func CertificateIn(text string) (*x509.Certificate, pki.Identity) {
 	block, _ := pem.Decode([]byte(text))
 	if block == nil {

@@ -1,6 +1,5 @@
-// Package onhost is what of ours is on a Proxmox VE host, and how it gets there: by
-// root's shell over SSH, dpkg and systemd. It asks nobody and shows nothing; the commands
-// of hlctl do.
+// Package onhost inspects, installs and removes our package on a Proxmox VE host, with a root shell over SSH, dpkg
+// and systemd. It asks no questions and prints nothing; the commands of hlctl do that.
 package onhost
 
 import (
@@ -20,14 +19,13 @@ import (
 )
 
 const (
-	// SharedPackages is where a package of packages may put them.
+	// SharedPackages is a folder in which another package may provide ours.
 	SharedPackages = "/usr/share/homelab"
-	// largestPackage bounds what is read as a package, in bytes.
+	// largestPackage bounds the size of a package, in bytes.
 	largestPackage = 512 << 20
 )
 
-// PackageName is the file name of agent and controller for the one architecture that
-// Proxmox VE runs on, with its version.
+// PackageName matches the file name of our package, and captures the version. Proxmox VE runs only on amd64.
 var PackageName = regexp.MustCompile(`^homelab_([0-9][A-Za-z0-9.+~]*)_amd64\.deb$`)
 
 // Package is the package with agent and controller that belongs to this hlctl.
@@ -36,15 +34,15 @@ type Package struct {
 	Data    []byte
 }
 
-// Wanted is which package it is, before its file is read: nobody needs the file
-// for hosts that have it installed.
+// Wanted identifies a package whose file may not be read yet. Hosts that have the package installed do not need the
+// file.
 type Wanted struct {
 	name, Version, sum, dir string
-	file                    *Package // nil before it is read
+	file                    *Package // nil until Read
 }
 
-// Want is the package that was built with this hlctl, or the one that the
-// person names by its checksum. dir is where it lies, empty for the usual places.
+// Want returns the package that was built with this hlctl, or the one with the user's checksum. dir is its folder,
+// or empty for the default places.
 func Want(dir, checksum string) (Wanted, error) {
 	return wantedOf(version.Packages(), dir, checksum)
 }
@@ -71,7 +69,7 @@ func wantedOf(built map[string]string, dir, checksum string) (Wanted, error) {
   or name the package that you trust: --from DIR --checksum SHA256`, version.String())
 }
 
-// Read gives the package. What is not the file that is wanted is refused.
+// Read returns the package. It refuses a file with another checksum.
 func (w *Wanted) Read() (Package, error) {
 	if w.file != nil {
 		return *w.file, nil
@@ -98,7 +96,7 @@ func (w *Wanted) Read() (Package, error) {
 	return Package{}, errdefs.Errorf(errdefs.ErrNotFound, "the package %s is not in %s; copy it there, or name its folder with --from DIR", w.name, strings.Join(dirs, " or "))
 }
 
-// findBySum finds the package with the checksum among those of the folder.
+// findBySum searches the folder for the package with the checksum.
 func (w *Wanted) findBySum() error {
 	entries, err := os.ReadDir(w.dir)
 	if err != nil {
@@ -127,7 +125,7 @@ func (w *Wanted) findBySum() error {
 	return errdefs.Errorf(errdefs.ErrRefused, "no package in %s has the checksum %s: %s", w.dir, w.sum, strings.Join(others, ", "))
 }
 
-// usualPlaces are beside hlctl, and where a package may put them.
+// usualPlaces returns the folder of hlctl, and SharedPackages.
 func usualPlaces() []string {
 	program, err := os.Executable()
 	if err == nil {
@@ -152,7 +150,7 @@ func readPackage(file string) ([]byte, error) {
 	return data, err
 }
 
-// SHA256 is the checksum of a package, as sha256sum prints it.
+// SHA256 returns a checksum as sha256sum prints it.
 func SHA256(data []byte) string {
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:])

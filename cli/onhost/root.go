@@ -12,33 +12,33 @@ import (
 	"github.com/homeiac/homelab/cli/remote"
 )
 
-// What the package has on a host, and its two services.
+// The package's files and services on a host.
 const (
 	AgentConfig      = "/etc/homelab/agent.yaml"
 	ControllerConfig = "/etc/homelab/controller.yaml"
-	// AgentKey is where enrol makes the key of an agent that is not configured yet.
+	// AgentKey is where enrol creates the key of an agent that is not configured yet.
 	AgentKey          = "/var/lib/hl-agent/agent.key"
 	AgentService      = "hl-agent.service"
 	ControllerService = "hl-controller.service"
 )
 
 const (
-	// LookLimit bounds one look; pveversion alone takes a second of CPU.
+	// LookLimit bounds a short command. pveversion alone takes a second of CPU.
 	LookLimit = 30 * time.Second
-	// ServiceLimit bounds a systemctl that starts or ends a service: until it is ready, or
-	// has let its qm end.
+	// ServiceLimit bounds a systemctl that waits until a service is ready, or until a stopping service has let its
+	// qm finish.
 	ServiceLimit = 3 * time.Minute
-	// journalTold is how many of a daemon's last lines are shown when it does not come.
-	journalTold = 8
+	// journalLines is how many lines of its journal are shown when a daemon does not start.
+	journalLines = 8
 )
 
-// Root runs programs on a host, in English.
+// Root runs programs on a host as root, with LC_ALL=C.
 type Root struct {
 	*remote.Host
-	poll time.Duration // how often dpkg's lock is tried; 0 is lockPoll
+	poll time.Duration // the retry interval for dpkg's lock; 0 means lockPoll
 }
 
-// Do runs a program within a limit and gives what it printed, without blanks around it.
+// Do runs a program with a timeout, and returns its trimmed output.
 func (r Root) Do(ctx context.Context, limit time.Duration, stdin io.Reader, argv ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -50,19 +50,19 @@ func (r Root) Do(ctx context.Context, limit time.Duration, stdin io.Reader, argv
 	return strings.TrimSpace(string(out)), err
 }
 
-// Look runs a program that changes nothing, within LookLimit.
+// Look runs a short command, with LookLimit as its timeout.
 func (r Root) Look(ctx context.Context, argv ...string) (string, error) {
 	return r.Do(ctx, LookLimit, nil, argv...)
 }
 
-// Failed says whether a program ran and did not end well. Of any other error it is not
-// known how it ended.
+// Failed reports whether a program ran and exited with an error. After any other error, the program's result is
+// unknown.
 func Failed(err error) bool {
 	var exit *remote.ExitError
 	return errors.As(err, &exit)
 }
 
-// ReadFile gives a file; one that is not there is empty.
+// ReadFile returns the contents of a file, or "" if the file does not exist.
 func (r Root) ReadFile(ctx context.Context, file string) (string, error) {
 	text, err := r.Look(ctx, "cat", "--", file)
 	if Failed(err) && strings.Contains(err.Error(), "No such file or directory") {
@@ -71,10 +71,10 @@ func (r Root) ReadFile(ctx context.Context, file string) (string, error) {
 	return text, err
 }
 
-// Unit is what systemd says of a service.
+// Unit is the state of a systemd service.
 type Unit struct{ Active, Enabled bool }
 
-// UnitState asks systemd. One that is not installed is neither active nor enabled.
+// UnitState returns the state of a service. A service that is not installed is neither active nor enabled.
 func (r Root) UnitState(ctx context.Context, name string) (Unit, error) {
 	out, err := r.Look(ctx, "systemctl", "show", "--property=ActiveState,UnitFileState", name)
 	if err != nil {
@@ -84,20 +84,19 @@ func (r Root) UnitState(ctx context.Context, name string) (Unit, error) {
 	return Unit{slices.Contains(lines, "ActiveState=active"), slices.Contains(lines, "UnitFileState=enabled")}, nil
 }
 
-// Journal is how an error goes on that tells of a service: its last lines, if they can
-// be had.
+// Journal returns the last lines of a service's journal as a suffix for an error, or "" if it cannot read them.
 func (r Root) Journal(ctx context.Context, unit string) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), LookLimit)
 	defer cancel()
-	out, err := r.Look(ctx, "journalctl", "--unit="+unit, fmt.Sprintf("--lines=%d", journalTold), "--no-pager", "--quiet", "--output=short-iso")
+	out, err := r.Look(ctx, "journalctl", "--unit="+unit, fmt.Sprintf("--lines=%d", journalLines), "--no-pager", "--quiet", "--output=short-iso")
 	if err != nil || out == "" {
 		return ""
 	}
 	return "\n    " + strings.ReplaceAll(clean(out), "\n", "\n    ")
 }
 
-// PortsClosed returns why Proxmox's firewall lets nobody reach our daemons at the host's
-// address; empty if it does not, or if the agent there is too old to say.
+// PortsClosed returns why Proxmox's firewall blocks our daemons at the host's address. It returns "" if the ports
+// are open, or if the agent is too old to check.
 func (r Root) PortsClosed(ctx context.Context, address string) string {
 	out, err := r.Look(context.WithoutCancel(ctx), "/usr/sbin/hl-agent", "ports", "--address", address)
 	if err != nil {
@@ -106,7 +105,7 @@ func (r Root) PortsClosed(ctx context.Context, address string) string {
 	return clean(out)
 }
 
-// clean takes out what would do something to a terminal.
+// clean replaces the control characters that a terminal would obey.
 func clean(text string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\n' && (r < ' ' || r >= 0x7f && r < 0xa0) {
@@ -116,8 +115,8 @@ func clean(text string) string {
 	}, text)
 }
 
-// Package is the version of our package; empty when it is not there, or only its
-// configuration is.
+// Package returns the installed version of our package. The version is empty if the package is absent, or only its
+// configuration is left.
 func (r Root) Package(ctx context.Context) (version string, broken bool, err error) {
 	out, err := r.Look(ctx, "dpkg-query", "--show", "--showformat=${db:Status-Status} ${Version}", "homelab")
 	if Failed(err) {

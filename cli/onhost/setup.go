@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// ControllerState is where the package has the controller's files.
+// ControllerState is the controller's state folder.
 const ControllerState = "/var/lib/hl-controller"
 
-// enrolLimit bounds an enrolment, with the controller's answer.
+// enrolLimit bounds an enrolment, including the controller's answer.
 const enrolLimit = time.Minute
 
-// Enrol has the agent or controller (rpc.RoleAgent, rpc.RoleController) on the host get
-// its certificate, with a token, from the controller at IP:PORT.
+// Enrol has the agent or controller on the host (pki.RoleAgent, pki.RoleController) get its certificate with a
+// token, from the controller at IP:PORT.
 func (r Root) Enrol(ctx context.Context, role, at, token string, flags ...string) error {
 	argv := append([]string{"/usr/sbin/hl-" + role, "enrol", "--controller", at, "--token", "-"}, flags...)
-	// Through stdin: arguments are in the list of processes.
+	// Pass the token on stdin, because arguments are visible in the process list.
 	_, err := r.Do(ctx, enrolLimit, strings.NewReader(token+"\n"), argv...)
 	return err
 }
 
-// HasAgentKey says whether enrol has made the key of an agent here.
+// HasAgentKey reports whether enrol has created an agent's key on the host.
 func (r Root) HasAgentKey(ctx context.Context) (bool, error) {
 	_, err := r.Look(ctx, "test", "-s", AgentKey)
 	if Failed(err) {
@@ -32,8 +32,8 @@ func (r Root) HasAgentKey(ctx context.Context) (bool, error) {
 	return err == nil, err
 }
 
-// Begin enables and starts a service, or restarts it. systemctl returns when the
-// service says that it is ready; the error has its last words.
+// Begin enables and starts a service, or restarts it. systemctl returns when the service reports that it is ready.
+// An error includes the end of the service's journal.
 func (r Root) Begin(ctx context.Context, service string, anew bool) error {
 	commands := [][]string{{"systemctl", "enable", "--now", service}}
 	if anew {
@@ -47,8 +47,8 @@ func (r Root) Begin(ctx context.Context, service string, anew bool) error {
 	return nil
 }
 
-// ControllerFiles are the names of the files in the controller's state folder; none when
-// it is not there.
+// ControllerFiles returns the names of the files in the controller's state folder, or nil if the folder does not
+// exist.
 func (r Root) ControllerFiles(ctx context.Context) ([]string, error) {
 	out, err := r.Look(ctx, "ls", "-A", "--", ControllerState+"/")
 	if Failed(err) && strings.Contains(err.Error(), "No such file or directory") {
@@ -57,16 +57,15 @@ func (r Root) ControllerFiles(ctx context.Context) ([]string, error) {
 	return strings.Fields(out), err
 }
 
-// HasControllerFile says whether a file in it, that is there, is this one.
+// HasControllerFile reports whether an existing file in the controller's state folder has these contents.
 func (r Root) HasControllerFile(ctx context.Context, name string, data []byte) (bool, error) {
 	out, err := r.Look(ctx, "sha256sum", "--", ControllerState+"/"+name)
 	sum, _, _ := strings.Cut(out, " ")
 	return err == nil && sum == SHA256(data), err
 }
 
-// PutControllerFiles puts those of the files that are named, in that order. Whom the
-// folder belongs to reads them: root before its first start, when systemd gives it the
-// folder, a user of its own later.
+// PutControllerFiles uploads the named files, in that order. They get the owner of the folder: root before the
+// controller's first start, and afterwards the user that systemd assigns.
 func (r Root) PutControllerFiles(ctx context.Context, names []string, files map[string][]byte) error {
 	if len(names) == 0 {
 		return nil
@@ -86,8 +85,8 @@ func (r Root) PutControllerFiles(ctx context.Context, names []string, files map[
 	return err
 }
 
-// Remove ends our daemons on the host and removes the package, with purge its data too;
-// kept are the files that purge moved away and did not delete.
+// Remove stops our daemons and removes the package, with purge also its data. kept are the files that the purge
+// moved away instead of deleting them.
 func (h *Host) Remove(ctx context.Context, purge bool) (kept []string, err error) {
 	if h.Installed != "" {
 		if err := h.Disable(ctx); err != nil {
@@ -102,7 +101,7 @@ func (h *Host) Remove(ctx context.Context, purge bool) (kept []string, err error
 	if err != nil {
 		return nil, err
 	}
-	// It names them, a path on a line.
+	// The purge script prints one path on each line.
 	for line := range strings.Lines(said) {
 		if line = strings.TrimSpace(line); strings.HasPrefix(line, "/") {
 			kept = append(kept, line)

@@ -18,41 +18,35 @@ import (
 
 const (
 	connectTimeout = 10 * time.Second
-	// handshakeTimeout does not count while a person is asked.
+	// handshakeTimeout is suspended while the user is asked a question.
 	handshakeTimeout = 30 * time.Second
-	// proxyTimeout also covers the connection, for which the program in between may ask
-	// people to log in.
+	// proxyTimeout also covers the proxy's own connection, for which it may ask the user to log in.
 	proxyTimeout = 2 * time.Minute
 )
 
 // Options say how a host is reached and recognised.
 type Options struct {
-	// KnownHosts are the files of known host keys; the first is written to. None are
-	// those of the SSH configuration, else ~/.ssh/known_hosts and the machine's.
+	// KnownHosts are the files of known host keys, and new keys go into the first. The default comes from the SSH
+	// configuration, else it is ~/.ssh/known_hosts and the system's file.
 	KnownHosts []string
-	// HostKey is the fingerprint (SHA256:...) with which a key that is not known is
-	// accepted; it never stands for a key that has changed.
+	// HostKey is a fingerprint (SHA256:...) that accepts an unknown key. It never accepts a changed key.
 	HostKey string
-	// Confirm asks a person whether an unknown key is right. nil: nobody is there to be
-	// asked, and it is refused.
+	// Confirm asks the user whether an unknown key is right. If it is nil, unknown keys are refused.
 	Confirm func(ctx context.Context, question string) (bool, error)
-	// Secret asks a person for a passphrase or password, which is not shown. nil:
-	// nobody is there.
+	// Secret asks the user for a passphrase or password, without echo. It is nil without a terminal.
 	Secret func(ctx context.Context, question string) (string, error)
-	// Identity is a key file; empty are the SSH agent's keys and those of the SSH
-	// configuration, else ~/.ssh/id_*.
+	// Identity is a key file. The default is the keys of the SSH agent and of the SSH configuration, else
+	// ~/.ssh/id_*.
 	Identity string
-	// Config is the SSH configuration file: empty is ~/.ssh/config and the machine's,
-	// NoConfig none.
+	// Config is the SSH configuration file, or NoConfig. The default is ~/.ssh/config and the system's file.
 	Config string
 }
 
-// Dial opens root's shell on a host. Before anything is sent its key is compared with
-// those that are known; one that has changed is Denied, whatever the options say. An
-// unknown one that is accepted is written into the file of known hosts. Who is not root
-// there is Denied too.
+// Dial opens a root shell on a host. It verifies the host key before it sends anything, and returns ErrDenied for a
+// changed key, whatever the options say. It adds an unknown key that is accepted to the file of known hosts. It
+// also returns ErrDenied if the user is not root on the host.
 func Dial(ctx context.Context, t Target, o Options) (*Host, error) {
-	p, err := settle(ctx, t, o)
+	p, err := resolve(ctx, t, o)
 	if err != nil {
 		return nil, err
 	}
@@ -66,8 +60,8 @@ func Dial(ctx context.Context, t Target, o Options) (*Host, error) {
 	h, err := p.dial(ctx, o, known, known.wanted())
 	var unknown *unknownKeyError
 	if errors.As(err, &unknown) {
-		// Kept here too: the file of known hosts may be /dev/null.
-		if known.accepted, err = p.introduce(ctx, o, known, unknown.key); err != nil {
+		// Keep the key in memory too, because the file of known hosts may be /dev/null.
+		if known.accepted, err = p.acceptKey(ctx, o, known, unknown.key); err != nil {
 			return nil, err
 		}
 		h, err = p.dial(ctx, o, known, known.wanted())
@@ -82,16 +76,16 @@ func Dial(ctx context.Context, t Target, o Options) (*Host, error) {
 	return h, nil
 }
 
-// introduce has an unknown key accepted and remembered, or refuses it. The key that is
-// accepted may be another one of the host's.
-func (p place) introduce(ctx context.Context, o Options, known *keyring, key ssh.PublicKey) (ssh.PublicKey, error) {
+// acceptKey accepts and stores an unknown host key, or refuses it. With --host-key, it may return another key of
+// the same host.
+func (p endpoint) acceptKey(ctx context.Context, o Options, known *keyring, key ssh.PublicKey) (ssh.PublicKey, error) {
 	print := ssh.FingerprintSHA256(key)
 	who := fmt.Sprintf("%s has the unknown host key %s (%s)", known.at, print, key.Type())
 	compare := "to check it, on the host's console: ssh-keygen -lf " + keyFileOn(key.Type())
 	switch {
 	case o.HostKey != "":
-		// It may be that of another of the host's keys.
-		found, err := p.look(ctx, known, key, o.HostKey)
+		// The fingerprint may belong to another of the host's keys.
+		found, err := p.findKey(ctx, known, key, o.HostKey)
 		if err != nil {
 			return nil, err
 		}
@@ -110,15 +104,15 @@ func (p place) introduce(ctx context.Context, o Options, known *keyring, key ssh
 			return nil, errdefs.Errorf(errdefs.ErrDenied, "you did not accept the host key of %s; nothing was sent to it", known.at)
 		}
 	}
-	if err := p.add(known.at, key); err != nil {
+	if err := p.addKnownHost(known.at, key); err != nil {
 		return nil, fmt.Errorf("remember the host key of %s: %w", known.at, err)
 	}
 	return key, nil
 }
 
-// look asks the host for its keys of other kinds, and gives the one with that
-// fingerprint; nil when it has none. shown is the one that was seen.
-func (p place) look(ctx context.Context, known *keyring, shown ssh.PublicKey, print string) (ssh.PublicKey, error) {
+// findKey returns the host's key with that fingerprint, or nil. If shown does not match, it asks the host for its
+// keys of other types.
+func (p endpoint) findKey(ctx context.Context, known *keyring, shown ssh.PublicKey, print string) (ssh.PublicKey, error) {
 	if ssh.FingerprintSHA256(shown) == print {
 		return shown, nil
 	}
@@ -139,7 +133,7 @@ func (p place) look(ctx context.Context, known *keyring, shown ssh.PublicKey, pr
 }
 
 // dial makes one connection.
-func (p place) dial(ctx context.Context, o Options, known *keyring, algorithms []string) (*Host, error) {
+func (p endpoint) dial(ctx context.Context, o Options, known *keyring, algorithms []string) (*Host, error) {
 	at := net.JoinHostPort(p.name, strconv.Itoa(p.port))
 	raw, patience, err := p.connect(ctx, at)
 	if err != nil {
@@ -157,14 +151,14 @@ func (p place) dial(ctx context.Context, o Options, known *keyring, algorithms [
 			return o.Secret(ctx, question)
 		}
 	}
-	keys, err := gather(ctx, p, ask)
+	keys, err := gatherKeys(ctx, p, ask)
 	if err != nil {
 		_ = raw.Close()
 		return nil, err
 	}
 	defer keys.close()
 	whom := p.user + "@" + p.name
-	var fault error // the library passes on its text only
+	var fault error // the library would pass on only the error's text
 	conn, chans, reqs, err := ssh.NewClientConn(raw, at, &ssh.ClientConfig{
 		User: p.user, HostKeyAlgorithms: algorithms, Auth: keys.methods(whom, ask),
 		HostKeyCallback: func(_ string, _ net.Addr, key ssh.PublicKey) error {
@@ -190,8 +184,8 @@ func (p place) dial(ctx context.Context, o Options, known *keyring, algorithms [
 	return nil, err
 }
 
-// connect opens the connection, and says how long the handshake over it may take.
-func (p place) connect(ctx context.Context, at string) (net.Conn, time.Duration, error) {
+// connect opens the connection, and returns the timeout for its handshake.
+func (p endpoint) connect(ctx context.Context, at string) (net.Conn, time.Duration, error) {
 	if p.proxy != nil {
 		conn, err := connectThrough(ctx, p.proxy)
 		return conn, proxyTimeout, err
@@ -226,12 +220,10 @@ func isTimeout(err error) bool {
 	return errors.As(err, &ne) && ne.Timeout()
 }
 
-// noHandshake says why nobody was let in.
-// keysInPVE is why a Proxmox host may let nobody in by a key: root's authorized_keys is a
-// link there.
+// keysInPVE explains why a Proxmox host may refuse all keys: root's authorized_keys is a link into /etc/pve.
 const keysInPVE = "Proxmox stores root's keys in /etc/pve, which is empty while pve-cluster is down"
 
-func (p place) noHandshake(at, whom string, known *keyring, keys *proofs, err error) error {
+func (p endpoint) noHandshake(at, whom string, known *keyring, keys *loginKeys, err error) error {
 	switch text := err.Error(); {
 	case strings.Contains(text, "no common algorithm for host key"):
 		if len(known.known) > 0 {
@@ -240,8 +232,8 @@ func (p place) noHandshake(at, whom string, known *keyring, keys *proofs, err er
 		return errdefs.Errorf(errdefs.ErrUnsupported, "ssh to %s: it has no ed25519, ecdsa or rsa host key", at)
 	case strings.Contains(text, "unable to authenticate"), strings.Contains(text, "too many authentication failures"):
 		tried := "there was no key to try"
-		if len(keys.told) > 0 {
-			tried = "tried: " + strings.Join(keys.told, ", ")
+		if len(keys.tried) > 0 {
+			tried = "tried: " + strings.Join(keys.tried, ", ")
 		}
 		return errdefs.Errorf(errdefs.ErrDenied, "%s cannot log in; %s\n  add your key there: ssh-copy-id %s, or use another key with --identity FILE\n  if your key worked before: %s; log in with the password, on a terminal, and start it again: systemctl restart pve-cluster",
 			whom, tried, whom, keysInPVE)
@@ -256,7 +248,7 @@ func (p place) noHandshake(at, whom string, known *keyring, keys *proofs, err er
 	}
 }
 
-// mustBeRoot asks who we are there.
+// mustBeRoot returns an error unless the shell runs as root.
 func (h *Host) mustBeRoot(ctx context.Context, user string) error {
 	bounded, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()

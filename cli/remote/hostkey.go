@@ -18,13 +18,13 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// algorithms are the host key algorithms, in OpenSSH's order, so that the key that is
-// shown is the one that ssh would show. Certificates are not asked for.
+// algorithms are the host key algorithms in OpenSSH's order, so that hlctl shows the same key as ssh. Host
+// certificates are not requested.
 var algorithms = []string{
 	ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256,
 }
 
-// algorithmsOf are those for keys of these types.
+// algorithmsOf returns the algorithms for keys of these types.
 func algorithmsOf(types []string) []string {
 	var list []string
 	for _, t := range types {
@@ -37,25 +37,23 @@ func algorithmsOf(types []string) []string {
 	return list
 }
 
-// unknownKeyError is a host of which no key is known.
+// unknownKeyError means that no key of the host is known.
 type unknownKeyError struct{ key ssh.PublicKey }
 
 func (e *unknownKeyError) Error() string { return "its key is unknown" }
 
-// keyring is what is known of one host's keys.
+// keyring holds the known keys of one host.
 type keyring struct {
 	at    string // HOST:PORT as in known_hosts
 	check ssh.HostKeyCallback
-	// known are the keys that it may show.
 	known []knownhosts.KnownKey
-	// accepted is a key that was not known before, or nil.
+	// accepted is an unknown key that the user has accepted, or nil.
 	accepted ssh.PublicKey
 }
 
-// readKeyring reads the files, as far as they are there. Lines that are not understood
-// are passed over, as OpenSSH does; so are certificate authorities, whose certificates
-// are not asked for: the host is unknown then.
-func readKeyring(p place) (*keyring, error) {
+// readKeyring reads the files of known hosts that exist. It skips invalid lines, as OpenSSH does. It also skips
+// certificate authorities, because host certificates are not requested; such a host counts as unknown.
+func readKeyring(p endpoint) (*keyring, error) {
 	dir, err := os.MkdirTemp("", "hlctl")
 	if err != nil {
 		return nil, err
@@ -71,7 +69,7 @@ func readKeyring(p place) (*keyring, error) {
 		if err != nil {
 			return nil, err
 		}
-		// One by one: the line numbers are told to people.
+		// Blank the lines instead of removing them, because messages name line numbers.
 		lines := bytes.Split(data, []byte("\n"))
 		for i, line := range lines {
 			if marker, _, _, _, _, err := ssh.ParseKnownHosts(line); err != nil || marker == "cert-authority" {
@@ -89,9 +87,9 @@ func readKeyring(p place) (*keyring, error) {
 		return nil, fmt.Errorf("known_hosts: %w", err)
 	}
 	k := &keyring{at: net.JoinHostPort(p.known, strconv.Itoa(p.port)), check: check}
-	// A key that nobody has is answered with those that are known.
+	// The error for a key that no host has lists the known keys.
 	var told *knownhosts.KeyError
-	if err := check(k.at, &net.TCPAddr{}, nobodys{}); errors.As(err, &told) {
+	if err := check(k.at, &net.TCPAddr{}, dummyKey{}); errors.As(err, &told) {
 		k.known = told.Want
 		for i := range k.known {
 			k.known[i].Filename = clean[k.known[i].Filename]
@@ -100,15 +98,15 @@ func readKeyring(p place) (*keyring, error) {
 	return k, nil
 }
 
-// nobodys is a public key of no host.
-type nobodys struct{}
+// dummyKey is a public key that no host has.
+type dummyKey struct{}
 
-func (nobodys) Type() string                        { return "none" }
-func (nobodys) Marshal() []byte                     { return []byte("none") }
-func (nobodys) Verify([]byte, *ssh.Signature) error { return errors.New("nobody's key") }
+func (dummyKey) Type() string                        { return "none" }
+func (dummyKey) Marshal() []byte                     { return []byte("none") }
+func (dummyKey) Verify([]byte, *ssh.Signature) error { return errors.New("nobody's key") }
 
-// wanted are the algorithms to ask for: those of the known keys only, or a host with
-// several keys would show another one, which would look like a changed key.
+// wanted returns the algorithms to request. If keys are known, it requests only theirs: a host with several keys
+// might show another one, which would look like a changed key.
 func (k *keyring) wanted() []string {
 	if k.accepted != nil {
 		return algorithmsOf([]string{k.accepted.Type()})
@@ -125,8 +123,8 @@ func (k *keyring) wanted() []string {
 	return algorithmsOf(types)
 }
 
-// verify says whether a key that the host has shown is its own. said is the
-// fingerprint that the person expects, empty for none.
+// verify returns an error unless key is a known key of the host. said is the fingerprint that the user expects, or
+// "".
 func (k *keyring) verify(key ssh.PublicKey, said string) error {
 	if k.accepted != nil && bytes.Equal(k.accepted.Marshal(), key.Marshal()) {
 		return nil
@@ -148,8 +146,7 @@ func (k *keyring) verify(key ssh.PublicKey, said string) error {
 	return nil
 }
 
-// changed is the refusal of a key that is not the known one; key nil is that the host
-// has no key of the known kinds any more.
+// changed returns the error for a changed host key. key is nil if the host no longer has a key of a known type.
 func (k *keyring) changed(key ssh.PublicKey) error {
 	known := k.known[0]
 	shown, file := "it no longer has a key of that kind", keyFileOn(known.Key.Type())
@@ -172,7 +169,7 @@ func shellName(name string) string {
 	return name
 }
 
-// keyFileOn is where sshd has its public key of a type.
+// keyFileOn returns the path of sshd's public key of a type.
 func keyFileOn(keyType string) string {
 	kind := "ecdsa"
 	switch keyType {
@@ -184,8 +181,8 @@ func keyFileOn(keyType string) string {
 	return "/etc/ssh/ssh_host_" + kind + "_key.pub"
 }
 
-// add writes a key into the file of known hosts, if there is one.
-func (p place) add(at string, key ssh.PublicKey) error {
+// addKnownHost appends a key to the file of known hosts, if one is configured.
+func (p endpoint) addKnownHost(at string, key ssh.PublicKey) error {
 	file := p.writeTo
 	if file == "" {
 		return nil

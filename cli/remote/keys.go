@@ -17,35 +17,33 @@ import (
 )
 
 const (
-	// agentTimeout bounds a question to the SSH agent, which may ask its owner.
+	// agentTimeout bounds a request to the SSH agent, which may ask the user.
 	agentTimeout = 30 * time.Second
-	// attempts is how often a person may mistype.
+	// attempts is how often the user may type a passphrase or password.
 	attempts = 3
 )
 
-// proofs are the ways in which we can show who we are, and what is told of them when
-// none was good enough.
-type proofs struct {
+// loginKeys holds the keys to log in with, and their descriptions for the error if the host accepts none.
+type loginKeys struct {
 	signers []ssh.Signer
-	told    []string
+	tried   []string
 	agent   net.Conn
 }
 
-func (all *proofs) close() {
+func (all *loginKeys) close() {
 	if all.agent != nil {
 		_ = all.agent.Close()
 	}
 }
 
-func (all *proofs) tell(format string, args ...any) {
-	all.told = append(all.told, fmt.Sprintf(format, args...))
+func (all *loginKeys) describe(format string, args ...any) {
+	all.tried = append(all.tried, fmt.Sprintf(format, args...))
 }
 
-// gather finds the keys: those of the files that are named, through the SSH agent
-// where it holds them, then the agent's others. sshd counts each as an attempt, and
-// hangs up after six.
-func gather(ctx context.Context, p place, ask func(string) (string, error)) (*proofs, error) {
-	all := &proofs{}
+// gatherKeys collects the keys: first those of the named files, through the SSH agent if it has them, then the
+// agent's other keys. The order matters, because sshd disconnects after six attempts.
+func gatherKeys(ctx context.Context, p endpoint, ask func(string) (string, error)) (*loginKeys, error) {
+	all := &loginKeys{}
 	held := all.fromAgent(ctx, p.agent)
 	taken := make(map[string]bool)
 	for _, file := range p.identities {
@@ -57,7 +55,7 @@ func gather(ctx context.Context, p place, ask func(string) (string, error)) (*pr
 			all.close()
 			return nil, fmt.Errorf("the key %s: %w", file, err)
 		case err != nil:
-			all.tell("%s: %v", file, err)
+			all.describe("%s: %v", file, err)
 		}
 		if public != nil {
 			blob := string(public.Marshal())
@@ -71,7 +69,7 @@ func gather(ctx context.Context, p place, ask func(string) (string, error)) (*pr
 		}
 		if signer != nil {
 			all.signers = append(all.signers, signer)
-			all.tell("%s", file)
+			all.describe("%s", file)
 		}
 	}
 	if !p.only {
@@ -83,27 +81,27 @@ func gather(ctx context.Context, p place, ask func(string) (string, error)) (*pr
 			}
 		}
 		if more > 0 {
-			all.tell("%d of the SSH agent", more)
+			all.describe("%d of the SSH agent", more)
 		}
 	}
 	return all, nil
 }
 
-// fromAgent gives the agent's keys by their public halves.
-func (all *proofs) fromAgent(ctx context.Context, socket string) map[string]ssh.Signer {
+// fromAgent returns the SSH agent's keys, by public key.
+func (all *loginKeys) fromAgent(ctx context.Context, socket string) map[string]ssh.Signer {
 	if socket == "" {
 		return nil
 	}
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", socket)
 	if err != nil {
-		all.tell("no SSH agent answers at %s", socket)
+		all.describe("no SSH agent answers at %s", socket)
 		return nil
 	}
 	all.agent = conn
 	_ = conn.SetDeadline(time.Now().Add(agentTimeout))
 	signers, err := agent.NewClient(conn).Signers()
 	if err != nil {
-		all.tell("the SSH agent: %v", err)
+		all.describe("the SSH agent: %v", err)
 		return nil
 	}
 	held := make(map[string]ssh.Signer, len(signers))
@@ -113,12 +111,12 @@ func (all *proofs) fromAgent(ctx context.Context, socket string) map[string]ssh.
 	return held
 }
 
-// fromFile reads a private key. One with a passphrase is opened when it is used, if
-// there is somebody to ask; its public half may be beside it.
+// fromFile reads a private key. An encrypted key is decrypted when it is used, which needs ask. Its public key may
+// be in a .pub file beside it.
 func fromFile(file string, ask func(string) (string, error)) (ssh.Signer, ssh.PublicKey, error) {
 	data, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		// As with a key on a token: only the agent has the private half.
+		// Only the agent may have the private key, as with a hardware token.
 		if public := publicBeside(file); public != nil {
 			return nil, public, nil
 		}
@@ -159,7 +157,7 @@ func publicBeside(file string) ssh.PublicKey {
 	return key
 }
 
-// sealedKey asks for its passphrase when the host has said that it would take the key.
+// sealedKey is an encrypted key. It asks for its passphrase only after the host has agreed to the public key.
 type sealedKey struct {
 	file   string
 	data   []byte
@@ -200,9 +198,8 @@ func (k *sealedKey) SignWithAlgorithm(rand io.Reader, data []byte, algorithm str
 	return k.open.SignWithAlgorithm(rand, data, algorithm)
 }
 
-// methods are the ways to log in, in order. A password is asked for when no key was
-// good, and only where there is somebody to ask.
-func (all *proofs) methods(whom string, ask func(string) (string, error)) []ssh.AuthMethod {
+// methods returns the authentication methods, in order. A password comes after the keys, and only if ask is set.
+func (all *loginKeys) methods(whom string, ask func(string) (string, error)) []ssh.AuthMethod {
 	var list []ssh.AuthMethod
 	if len(all.signers) > 0 {
 		list = append(list, ssh.PublicKeys(all.signers...))
@@ -216,7 +213,7 @@ func (all *proofs) methods(whom string, ask func(string) (string, error)) []ssh.
 	}
 	password := func() (string, error) {
 		question := why + "Password of " + whom + ": "
-		why = "" // once is enough
+		why = "" // show the reason only once
 		return ask(question)
 	}
 	questions := func(_, _ string, questions []string, echos []bool) ([]string, error) {

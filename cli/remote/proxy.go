@@ -13,9 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// proxyOf returns the program through which the SSH configuration reaches a host
-// (ProxyJump, ProxyCommand), or nil. file is the configuration file for the hosts in
-// between, empty for ssh's own choice.
+// proxyOf returns the command through which the SSH configuration reaches a host (ProxyJump, ProxyCommand), or nil.
+// file is the configuration file for the jump hosts, or empty for ssh's default.
 func proxyOf(s settings, file string, tokens *strings.Replacer) ([]string, error) {
 	if hops := s.get("proxyjump"); hops != "" {
 		argv := []string{"ssh"}
@@ -27,7 +26,7 @@ func proxyOf(s settings, file string, tokens *strings.Replacer) ([]string, error
 			argv, last = append(argv, "-J", hops[:i]), hops[i+1:]
 		}
 		if !strings.HasPrefix(last, "ssh://") {
-			last = "ssh://" + last // so that it may have a port
+			last = "ssh://" + last // only the URL form allows a port
 		}
 		return append(argv, "-W", tokens.Replace("[%h]:%p"), "--", last), nil
 	}
@@ -38,7 +37,7 @@ func proxyOf(s settings, file string, tokens *strings.Replacer) ([]string, error
 	if strings.EqualFold(s.get("proxyusefdpass"), "yes") {
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "the SSH configuration reaches it by %q with ProxyUseFdpass, which hlctl does not support; ignore the configuration with --ssh-config %s", command, NoConfig)
 	}
-	// As ssh does it, so that the program itself gets the signal at the end.
+	// Use exec as ssh does, so that the program itself gets the signal on Close.
 	return []string{cmp.Or(os.Getenv("SHELL"), "/bin/sh"), "-c", "exec " + tokens.Replace(command)}, nil
 }
 
@@ -48,15 +47,15 @@ type proxied struct {
 	program *exec.Cmd
 }
 
-// Close ends the program too: some do not end with their input.
+// Close also signals the program, because some programs do not exit when their input ends.
 func (c *proxied) Close() error {
 	err := c.Conn.Close()
 	_ = c.program.Process.Signal(syscall.SIGHUP) // it may have ended
 	return err
 }
 
-// connectThrough starts the program with one end of a socket as its input and output. It
-// asks and tells people what it has to by itself.
+// connectThrough starts the program with one end of a socket pair as its input and output. The program talks to the
+// user by itself.
 func connectThrough(ctx context.Context, argv []string) (net.Conn, error) {
 	syscall.ForkLock.RLock()
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
@@ -81,6 +80,6 @@ func connectThrough(ctx context.Context, argv []string) (net.Conn, error) {
 		_ = conn.Close()
 		return nil, err
 	}
-	go func() { _ = cmd.Wait() }() // what it has to say is in its stderr
+	go func() { _ = cmd.Wait() }() // the program reports its errors on stderr
 	return &proxied{conn, cmd}, nil
 }

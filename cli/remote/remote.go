@@ -1,6 +1,5 @@
-// Package remote is a host's root shell over SSH, for the commands that install: it
-// finds out who answers before anything is sent, runs programs and puts files. What is
-// run, and when, it leaves to others.
+// Package remote provides a root shell on a host over SSH, for the commands that install. It verifies the host
+// before it sends anything, runs programs, and uploads files. Its callers decide what is run.
 package remote
 
 import (
@@ -25,19 +24,18 @@ import (
 )
 
 const (
-	// runTimeout bounds a program whose caller says nothing of time.
+	// runTimeout bounds a program whose context has no deadline.
 	runTimeout = 5 * time.Minute
-	// toldLines and toldLine bound what an error tells of a program's last words.
-	toldLines = 3
-	toldLine  = 400
+	// tailLines and tailLineBytes bound the output that an error quotes.
+	tailLines     = 3
+	tailLineBytes = 400
 )
 
-// Target is whom a person wants to reach: USER@HOST[:PORT]. HOST may be a name that
-// only the SSH configuration knows.
+// Target is a host as the user names it: USER@HOST[:PORT]. HOST may be an alias of the SSH configuration.
 type Target struct {
-	User    string // empty: as the SSH configuration says, else root
+	User    string // if empty: from the SSH configuration, else root
 	Address string // name or IP address, without port
-	Port    int    // 0: as the SSH configuration says, else 22
+	Port    int    // if 0: from the SSH configuration, else 22
 }
 
 // ParseTarget reads USER@HOST, USER@HOST:PORT, USER@[IPV6]:PORT, with or without USER@.
@@ -67,28 +65,28 @@ func ParseTarget(text string) (Target, error) {
 		}
 		t.Address, t.Port = host, int(n)
 	}
-	// What begins with a hyphen is an option that was typed at the wrong place.
-	if t.Address == "" || strings.HasPrefix(text, "-") || strings.ContainsFunc(text, strange) {
+	// A text that begins with a hyphen is a misplaced option.
+	if t.Address == "" || strings.HasPrefix(text, "-") || strings.ContainsFunc(text, invalidInName) {
 		return bad()
 	}
 	return t, nil
 }
 
-// strange are runes that are in no user's and no host's name.
-func strange(r rune) bool { return r <= ' ' || r == 0x7f || strings.ContainsRune(`/\'"$;|&<>`+"`", r) }
+// invalidInName reports whether a rune cannot occur in the name of a user or host.
+func invalidInName(r rune) bool {
+	return r <= ' ' || r == 0x7f || strings.ContainsRune(`/\'"$;|&<>`+"`", r)
+}
 
-// Host is root's shell on a host whose key was verified. It may be used by several
-// goroutines.
+// Host is a root shell on a host whose key was verified. It is safe for concurrent use.
 type Host struct {
 	client *ssh.Client
 	name   string // as it was dialled
 }
 
-// Name is what was dialled, a name or an IP address.
+// Name returns the name or IP address that was dialled.
 func (h *Host) Name() string { return h.name }
 
-// IP is the host's address at the other end of the connection; through a program it is
-// known only if it was dialled.
+// IP returns the host's address. Through a proxy, it is known only if the user named the host by its address.
 func (h *Host) IP() netip.Addr {
 	if tcp, ok := h.client.RemoteAddr().(*net.TCPAddr); ok {
 		return tcp.AddrPort().Addr().Unmap()
@@ -97,15 +95,15 @@ func (h *Host) IP() netip.Addr {
 	return ip
 }
 
-// Close ends the connection and whatever runs over it.
+// Close closes the connection and all its sessions.
 func (h *Host) Close() error { return h.client.Close() }
 
-// ExitError is a program that ended with another code than 0.
+// ExitError is a program that exited with a code other than 0.
 type ExitError struct {
-	// Program is what was run, without its arguments but the first.
+	// Program is the program's name and its first argument.
 	Program string
 	Code    int
-	// Stderr is what it said, and what it printed if it said nothing.
+	// Stderr is the program's standard error, or its standard output if that is empty.
 	Stderr string
 }
 
@@ -117,16 +115,16 @@ func (e *ExitError) Error() string {
 	return text
 }
 
-// tail gives the last lines that are not empty, on one line. A host says what it likes:
-// nothing in it is obeyed by the terminal on which it is shown.
+// tail joins the last non-empty lines into one. It replaces unprintable characters, so that a host cannot control
+// the user's terminal.
 func tail(text string) string {
 	var lines []string
 	for l := range strings.Lines(text) {
 		if l = strings.TrimSpace(l); l != "" {
-			lines = append(lines, strings.Map(shown, l[:min(len(l), toldLine)]))
+			lines = append(lines, strings.Map(shown, l[:min(len(l), tailLineBytes)]))
 		}
 	}
-	return strings.Join(lines[max(0, len(lines)-toldLines):], " | ")
+	return strings.Join(lines[max(0, len(lines)-tailLines):], " | ")
 }
 
 func shown(r rune) rune {
@@ -136,16 +134,15 @@ func shown(r rune) rune {
 	return '?'
 }
 
-// words follow the program and the host.
-var words = sshexec.ErrorTexts{
+// errorTexts follow the names of the program and the host in an error.
+var errorTexts = sshexec.ErrorTexts{
 	StartTimeout: "the command did not start in time", StartFailed: "ssh",
 	Timeout: "it did not end in time", Disconnected: "the connection was lost before it ended",
 }
 
-// Run runs a program as root and gives what it printed, 4 MiB at most. Each argument
-// arrives as it is. An exit code other than 0 is an *ExitError; any other error means
-// that it is not known how the program ended, and is Unavailable. Everybody on the
-// host can read the arguments: a secret goes through stdin.
+// Run runs a program as root, and returns at most 4 MiB of its output. The arguments arrive unchanged. An exit code
+// other than 0 is an *ExitError. Any other error is ErrUnavailable, and means that the program's result is unknown.
+// Every user of the host can read the arguments, so a secret must go through stdin.
 func (h *Host) Run(ctx context.Context, stdin io.Reader, argv ...string) ([]byte, error) {
 	if len(argv) == 0 {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "no program")
@@ -156,7 +153,7 @@ func (h *Host) Run(ctx context.Context, stdin io.Reader, argv ...string) ([]byte
 		defer cancel()
 	}
 	var out, errs sshexec.Output
-	code, err := sshexec.Run(ctx, h.client, sshexec.Command{Line: sh.Line(argv), Stdin: stdin, Stdout: &out, Stderr: &errs}, words)
+	code, err := sshexec.Run(ctx, h.client, sshexec.Command{Line: sh.Line(argv), Stdin: stdin, Stdout: &out, Stderr: &errs}, errorTexts)
 	program := strings.Join(argv[:min(2, len(argv))], " ")
 	switch {
 	case err != nil:
@@ -171,14 +168,14 @@ func (h *Host) Run(ctx context.Context, stdin io.Reader, argv ...string) ([]byte
 	return out.Bytes(), nil
 }
 
-// putScript writes its input to a file beside the one that is meant, and renames it
-// when all of it is there: $1 the path, $2 the mode, $3 the size.
+// putScript writes its input to a temporary file beside the target, and renames the file once it is complete. $1 is
+// the path, $2 the mode, $3 the size.
 //
 //go:embed put.sh
 var putScript string
 
-// Put writes a file of root's, whole or not at all: cut off, it leaves what was there.
-// The folder exists. size is in bytes.
+// Put writes a file of size bytes atomically, owned by root. If it is interrupted, the old file stays. The folder
+// must exist.
 func (h *Host) Put(ctx context.Context, path string, mode fs.FileMode, r io.Reader, size int64) error {
 	if !strings.HasPrefix(path, "/") {
 		return errdefs.Errorf(errdefs.ErrInvalid, "put %q: it is not an absolute path", path)

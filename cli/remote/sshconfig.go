@@ -16,33 +16,32 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// NoConfig is an Options.Config for no SSH configuration at all, as with ssh -F none.
+// NoConfig as Options.Config disables the SSH configuration, like ssh -F none.
 const NoConfig = "none"
 
-// configTimeout bounds how long ssh reads its configuration: Match exec runs programs.
+// configTimeout bounds ssh -G, which runs programs for Match exec.
 const configTimeout = 30 * time.Second
 
-// place is where and how a target is reached, by what the person and the SSH
-// configuration say.
-type place struct {
-	alias      string // as the person named it
+// endpoint describes how a target is reached, from the options and the SSH configuration.
+type endpoint struct {
+	alias      string // as the user named it
 	user, name string // name is what is dialled
 	port       int
-	proxy      []string // the program that connects to it; nil dials it directly
-	known      string   // its name in known_hosts
+	proxy      []string // the proxy command; nil for a direct connection
+	known      string   // the host's name in known_hosts
 	identities []string // key files, in order
-	chosen     bool     // the person named the key file
-	only       bool     // no other keys than those
+	chosen     bool     // the user named the key file
+	only       bool     // use no other keys than identities
 	agent      string   // the SSH agent's socket, empty for none
 	knownFiles []string // files of known hosts
-	writeTo    string   // the one of them that new keys go to; empty for none
-	hash       bool     // names in it are hashed
+	writeTo    string   // the file that gets new keys, or ""
+	hash       bool     // hash the names of new entries
 }
 
 // settings are the values that ssh would use for one host, by keyword in lower case.
 type settings map[string][]string
 
-// get returns the first value of a keyword; none is the same as no value.
+// get returns the first value of a keyword. The value none counts as no value.
 func (s settings) get(key string) string {
 	if len(s[key]) == 0 || strings.EqualFold(s[key][0], "none") {
 		return ""
@@ -50,14 +49,14 @@ func (s settings) get(key string) string {
 	return s[key][0]
 }
 
-// readSettings asks ssh itself (ssh -G): nothing else knows all of its configuration
-// language, with Include, Match final and Match exec.
+// readSettings runs ssh -G, because only ssh implements its whole configuration language, with Include, Match final
+// and Match exec.
 func readSettings(ctx context.Context, t Target, file, home string) (settings, error) {
 	program, err := exec.LookPath("ssh")
 	if err != nil {
 		return readWithoutSSH(t, file, home)
 	}
-	// An option that only another system's ssh knows is no reason to fail.
+	// Ignore options that only the ssh of another system knows.
 	args := []string{"-G", "-o", "IgnoreUnknown=*"}
 	if file != "" {
 		args = append(args, "-F", file)
@@ -88,9 +87,9 @@ func readSettings(ctx context.Context, t Target, file, home string) (settings, e
 	return s, nil
 }
 
-// configFile returns the configuration file to name to ssh; empty for ssh's own choice.
-// read is false if there is none to read. ssh takes the home folder from the user
-// database, and not from $HOME, which people set for programs like this one.
+// configFile returns the configuration file to pass to ssh, or "" for ssh's default. read is false if no
+// configuration is to be read. ssh takes the home folder from the user database, but people who set $HOME expect
+// hlctl to follow it.
 func configFile(file, home, databaseHome string) (name string, read bool) {
 	if file != "" {
 		return file, file != NoConfig
@@ -102,12 +101,11 @@ func configFile(file, home, databaseHome string) (name string, read bool) {
 	return "", true
 }
 
-// settle finds out where a target is. What the person said goes before the SSH
-// configuration.
-func settle(ctx context.Context, t Target, o Options) (place, error) {
+// resolve returns the endpoint of a target. The user's options override the SSH configuration.
+func resolve(ctx context.Context, t Target, o Options) (endpoint, error) {
 	home, err := os.UserHomeDir()
 	if err != nil {
-		return place{}, err
+		return endpoint{}, err
 	}
 	me, err := user.Current()
 	if err != nil {
@@ -117,18 +115,18 @@ func settle(ctx context.Context, t Target, o Options) (place, error) {
 	file, read := configFile(o.Config, home, me.HomeDir)
 	if read {
 		if s, err = readSettings(ctx, t, file, home); err != nil {
-			return place{}, err
+			return endpoint{}, err
 		}
-		// Only root can install, so the local user's name, which is ssh's default, is not
-		// meant. Asked again, since the configuration may have a part for root.
+		// ssh defaults to the local user's name, but only root can install. Read the settings again, because the
+		// configuration may have a section for root.
 		if t.User == "" && s.get("user") == me.Username && me.Username != "root" {
 			t.User = "root"
 			if s, err = readSettings(ctx, t, file, home); err != nil {
-				return place{}, err
+				return endpoint{}, err
 			}
 		}
 	}
-	p := place{alias: t.Address, user: cmp.Or(t.User, s.get("user"), "root"), name: cmp.Or(s.get("hostname"), t.Address), port: cmp.Or(t.Port, 22)}
+	p := endpoint{alias: t.Address, user: cmp.Or(t.User, s.get("user"), "root"), name: cmp.Or(s.get("hostname"), t.Address), port: cmp.Or(t.Port, 22)}
 	if n, err := strconv.ParseUint(s.get("port"), 10, 16); err == nil {
 		p.port = int(n)
 	}
@@ -143,7 +141,7 @@ func settle(ctx context.Context, t Target, o Options) (place, error) {
 		return text
 	}
 	if p.proxy, err = proxyOf(s, file, tokens); err != nil {
-		return place{}, err
+		return endpoint{}, err
 	}
 
 	p.agent = os.Getenv("SSH_AUTH_SOCK")
@@ -188,9 +186,9 @@ func settle(ctx context.Context, t Target, o Options) (place, error) {
 	return p, nil
 }
 
-// tokens replaces the % tokens of ssh_config(5) that ssh -G leaves.
-func (p place) tokens(home string, me *user.User) *strings.Replacer {
-	here, _ := os.Hostname() // without one the file is not found, and that is told
+// tokens returns a replacer for the % tokens of ssh_config(5) that ssh -G does not expand.
+func (p endpoint) tokens(home string, me *user.User) *strings.Replacer {
+	here, _ := os.Hostname() // without the name, a file with this token is not found, which is reported
 	short, _, _ := strings.Cut(here, ".")
 	return strings.NewReplacer("%%", "%", "%d", home, "%h", p.name, "%i", me.Uid, "%k", p.known, "%L", short, "%l", here,
 		"%n", p.alias, "%p", strconv.Itoa(p.port), "%r", p.user, "%u", me.Username)

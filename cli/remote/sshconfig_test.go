@@ -45,48 +45,48 @@ func TestSSHConfigurationsOfOrdinaryWorkstations(t *testing.T) {
 	}
 	own := []string{"~/.ssh/known_hosts", "~/.ssh/known_hosts2", "/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2"}
 	// usual is what holds where the file says nothing of it.
-	usual := func(change func(*place)) place {
-		p := place{alias: "pve1", user: "root", name: "pve1", port: 22, known: "pve1", agent: "/agent", knownFiles: own, writeTo: own[0]}
+	usual := func(change func(*endpoint)) endpoint {
+		p := endpoint{alias: "pve1", user: "root", name: "pve1", port: 22, known: "pve1", agent: "/agent", knownFiles: own, writeTo: own[0]}
 		change(&p)
 		return p
 	}
-	same := func(*place) {}
+	same := func(*endpoint) {}
 	for _, tc := range []struct {
 		file, host string
-		want       place
+		want       endpoint
 	}{
-		{"debian", "", usual(func(p *place) { p.hash = true })},
+		{"debian", "", usual(func(p *endpoint) { p.hash = true })},
 		{"fedora", "", usual(same)},
-		{"freeipa", "", usual(func(p *place) {
+		{"freeipa", "", usual(func(p *endpoint) {
 			p.proxy = []string{"/bin/sh", "-c", "exec /usr/bin/sss_ssh_knownhostsproxy -p 22 pve1"}
 			p.knownFiles = []string{own[0], own[1], "/var/lib/sss/pubconf/known_hosts"}
 		})},
 		{"systemd", "", usual(same)},
 		{"opensuse", "", usual(same)},
-		{"macos", "", usual(func(p *place) { p.identities = keys("ed25519") })},
-		{"1password", "", usual(func(p *place) {
+		{"macos", "", usual(func(p *endpoint) { p.identities = keys("ed25519") })},
+		{"1password", "", usual(func(p *endpoint) {
 			p.agent = "~/Library/Group Containers/2BUA8C4S2C.com.1password/t/agent.sock"
 		})},
 		{"orbstack", "", usual(same)},
-		{"lima", "", usual(func(p *place) {
+		{"lima", "", usual(func(p *endpoint) {
 			p.user, p.name, p.port, p.known, p.only = "me", "127.0.0.1", 60022, "127.0.0.1", true
 			p.identities = []string{"/home/me/.lima/_config/user"}
 			p.knownFiles, p.writeTo = []string{"/dev/null", own[2], own[3]}, "/dev/null"
 		})},
-		{"vagrant", "", usual(func(p *place) {
+		{"vagrant", "", usual(func(p *endpoint) {
 			p.user, p.name, p.port, p.known, p.only = "vagrant", "127.0.0.1", 2222, "127.0.0.1", true
 			p.identities = []string{"/home/me/lab/.vagrant/machines/pve1/virtualbox/private_key"}
 			p.knownFiles, p.writeTo = []string{"/dev/null", own[2], own[3]}, "/dev/null"
 		})},
 		{"teleport", "", usual(same)},
-		{"teleport", "pve1.example.com", usual(func(p *place) {
+		{"teleport", "pve1.example.com", usual(func(p *endpoint) {
 			p.alias, p.name, p.known, p.port = "pve1.example.com", "pve1.example.com", "pve1.example.com", 3022
 			p.identities = []string{"/home/me/.tsh/keys/example.com/me"}
 			p.proxy = []string{"/bin/sh", "-c", `exec "/usr/local/bin/tsh" proxy ssh --cluster=example.com --proxy=example.com:443 root@pve1.example.com:3022`}
 			p.knownFiles, p.writeTo = []string{"/home/me/.tsh/known_hosts", own[2], own[3]}, "/home/me/.tsh/known_hosts"
 		})},
-		{"docker", "", usual(func(p *place) { p.identities = []string{"~/.ssh/docker_root"} })},
-		{"jump", "", usual(func(p *place) {
+		{"docker", "", usual(func(p *endpoint) { p.identities = []string{"~/.ssh/docker_root"} })},
+		{"jump", "", usual(func(p *endpoint) {
 			p.name, p.known = "192.0.2.11", "192.0.2.11"
 			p.proxy = []string{"ssh", "-F", "testdata/ssh_config/jump", "-J", "me@gate.example.com:2222", "-W", "[192.0.2.11]:22", "--", "ssh://inner"}
 		})},
@@ -97,7 +97,7 @@ func TestSSHConfigurationsOfOrdinaryWorkstations(t *testing.T) {
 				host = "pve1"
 			}
 			// Without a user: the configuration's own, or root, also for who is not root here.
-			got, err := settle(t.Context(), Target{Address: host}, Options{Config: filepath.Join("testdata", "ssh_config", tc.file)})
+			got, err := resolve(t.Context(), Target{Address: host}, Options{Config: filepath.Join("testdata", "ssh_config", tc.file)})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -114,7 +114,7 @@ func TestSSHConfigurationsOfOrdinaryWorkstations(t *testing.T) {
 				}
 				got.identities = nil
 			}
-			if diff := cmp.Diff(tc.want, got, cmp.AllowUnexported(place{})); diff != "" {
+			if diff := cmp.Diff(tc.want, got, cmp.AllowUnexported(endpoint{})); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -141,12 +141,12 @@ func TestTheConfigurationIsReadWhereSSHIsNotInstalled(t *testing.T) {
 	own := filepath.Join(p.home, ".ssh", "config")
 	for _, file := range []string{"", own} {
 		p.write(own, "Host pve\n  HostName %h.example.org\n  Port 2222\n  IdentityFile ~/.ssh/hosts\nHost *\n  Port 1\n")
-		got, err := settle(t.Context(), Target{Address: "pve"}, Options{Config: file})
+		got, err := resolve(t.Context(), Target{Address: "pve"}, Options{Config: file})
 		if err != nil || got.name != "pve.example.org" || got.port != 2222 || !slices.Equal(got.identities, []string{filepath.Join(p.home, ".ssh", "hosts")}) {
 			t.Errorf("%q: %+v, %v", file, got, err)
 		}
 		p.write(own, "Match exec true\n  Port 1\n")
-		if _, err := settle(t.Context(), Target{Address: "pve"}, Options{Config: file}); !errors.Is(err, errdefs.ErrUnsupported) || !strings.Contains(err.Error(), "ssh is not installed here") {
+		if _, err := resolve(t.Context(), Target{Address: "pve"}, Options{Config: file}); !errors.Is(err, errdefs.ErrUnsupported) || !strings.Contains(err.Error(), "ssh is not installed here") {
 			t.Errorf("%q: %v", file, err)
 		}
 	}

@@ -12,13 +12,12 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// usedKeywords are those that settle asks for.
+// usedKeywords are the keywords that resolve reads.
 var usedKeywords = []string{"GlobalKnownHostsFile", "HashKnownHosts", "HostKeyAlias", "HostName", "IdentitiesOnly", "IdentityAgent", "IdentityFile",
 	"Port", "ProxyCommand", "ProxyJump", "ProxyUseFdpass", "User", "UserKnownHostsFile"}
 
-// readWithoutSSH reads the SSH configuration where ssh is not installed: file, or the
-// person's own and then the system's. What the library cannot read (Match) is an error,
-// since it may say where the host is.
+// readWithoutSSH reads the SSH configuration if ssh is not installed: file, or the user's and then the system's. A
+// directive that the library cannot parse (Match) is an error, because it may change the host's address.
 func readWithoutSSH(t Target, file, home string) (settings, error) {
 	files := []string{file}
 	if file == "" {
@@ -40,7 +39,7 @@ func readWithoutSSH(t Target, file, home string) (settings, error) {
 	return s, nil
 }
 
-// add takes over what a file says of a host and no file before it said.
+// add adopts a file's values for a host, unless an earlier file has set them.
 func (s settings) add(alias string, data []byte) error {
 	c, err := sshconfig.DecodeBytes(data)
 	if err != nil {

@@ -12,11 +12,11 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 )
 
-// firstController is the name of a controller whose address was asked for.
+// firstController is the default name of the controller when init asks for its address.
 const firstController = "controller1"
 
-// begin checks the names of the fleet and of its controller. On a terminal it asks for what is missing.
-func (f *fleetSetup) begin(cmd *cobra.Command, env *command.Env, controller string, from *fromHosts) error {
+// askMissing checks the names of the fleet and of its controller. On a terminal, it asks for what is missing.
+func (f *fleetSetup) askMissing(cmd *cobra.Command, env *command.Env, controller string, from *fromHosts) error {
 	switch {
 	case env.InIsTerm, f.fleet != "" && controller != "":
 	case f.fleet == "":
@@ -37,13 +37,13 @@ func (f *fleetSetup) begin(cmd *cobra.Command, env *command.Env, controller stri
 		return err
 	}
 	if controller != "" {
-		return f.placeAsMeant(ctx, env, controller)
+		return f.parseControllerFlag(ctx, env, controller)
 	}
 	err := ask(ctx, env, "IP address of the Proxmox host that runs the controller: ", func(answer string) error {
 		if answer == "" {
 			return errStop
 		}
-		if f.place(firstController+"@"+answer) != nil {
+		if f.parseController(firstController+"@"+answer) != nil {
 			return fmt.Errorf("%q is not the IP address of a host, as 192.0.2.11", answer)
 		}
 		return nil
@@ -67,13 +67,14 @@ func (f *fleetSetup) begin(cmd *cobra.Command, env *command.Env, controller stri
 	})
 }
 
-// placeAsMeant reads --controller. People write root@HOST there out of habit, but root is also a valid name.
-func (f *fleetSetup) placeAsMeant(ctx context.Context, env *command.Env, controller string) error {
+// parseControllerFlag parses --controller. People write root@HOST there out of habit, but root is also a valid
+// name.
+func (f *fleetSetup) parseControllerFlag(ctx context.Context, env *command.Env, controller string) error {
 	address, habit := strings.CutPrefix(controller, "root@")
 	if habit {
 		fmt.Fprintf(env.ErrOut, "%s looks like an SSH login. --controller takes a name for the\ncontroller, and the IP address of its host.\n", controller)
 	}
-	if err := f.place(controller); err != nil || !habit {
+	if err := f.parseController(controller); err != nil || !habit {
 		return err
 	}
 	if !env.InIsTerm {
@@ -81,14 +82,15 @@ func (f *fleetSetup) placeAsMeant(ctx context.Context, env *command.Env, control
 		return nil
 	}
 	return ask(ctx, env, "Name of the controller ["+firstController+"]: ", func(answer string) error {
-		return f.place(cmp.Or(answer, firstController) + "@" + address)
+		return f.parseController(cmp.Or(answer, firstController) + "@" + address)
 	})
 }
 
 // errStop ends the questions.
 var errStop = errors.New("stop")
 
-// ask repeats a question until use takes the answer. It ends at an empty answer that is refused: nobody may be there.
+// ask repeats a question until use accepts the answer. It gives up if use refuses an empty answer, because the
+// input may have ended.
 func ask(ctx context.Context, env *command.Env, question string, use func(answer string) error) error {
 	for {
 		fmt.Fprint(env.ErrOut, question)

@@ -29,13 +29,13 @@ import (
 // controllerLife is the lifetime of the first controller's certificate. The controller renews it.
 const controllerLife = 90 * 24 * time.Hour
 
-// fleetSetup is one run of hlctl init: what its flags say, and which files it made.
+// fleetSetup holds the flags of one hlctl init, and the files that it created or found.
 type fleetSetup struct {
 	fleet, dir, config, spec, admin string
 	controller                      string
 	address                         netip.Addr
 
-	done      bool // an init came to its end before
+	done      bool // an earlier init has completed
 	current   string
 	sealed    bool
 	rootThere bool
@@ -44,7 +44,7 @@ type fleetSetup struct {
 	missing   []pieceDoc
 }
 
-// pieces are the files of an init, in the order of their making.
+// pieces returns the files of an init, in the order of their creation.
 func (f *fleetSetup) pieces() []pieceDoc {
 	return []pieceDoc{
 		{"the fleet key", f.path(trust.FleetKeyFile)},
@@ -58,9 +58,9 @@ func (f *fleetSetup) pieces() []pieceDoc {
 	}
 }
 
-// settle makes paths absolute and looks what is there. A context of that name that is
-// not of this folder is nobody's to change but its owner's.
-func (f *fleetSetup) settle() (err error) {
+// inspect makes the paths absolute, and finds the existing files. It refuses to change a context with the fleet's
+// name whose files are in another folder.
+func (f *fleetSetup) inspect() (err error) {
 	if f.config, err = filepath.Abs(f.config); err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (f *fleetSetup) settle() (err error) {
 			f.config, f.fleet, filepath.Dir(client.BesideFile(f.config, ctx.Cert)))
 	}
 	at := netip.AddrPortFrom(f.address, client.ControllerPort).String()
-	if is, err := f.addressed(); err != nil || !slices.Contains(ctx.Controllers, at) && !is {
+	if is, err := f.certHasAddress(); err != nil || !slices.Contains(ctx.Controllers, at) && !is {
 		return errors.Join(err, fmt.Errorf("fleet %s already exists, and its first controller is not %s but at %s; to add another controller: hlctl hosts add --controller\n  if it is not set up yet and its address is wrong: remove %s and the context %s in %s, and init recreates them",
 			f.fleet, at, strings.Join(ctx.Controllers, ", "), f.path("controller-*"), f.fleet, f.config))
 	}
@@ -116,9 +116,8 @@ func (f *fleetSetup) settle() (err error) {
 	return f.lookAtRoot()
 }
 
-// addressed says whether the controller's certificate, in its folder, is for the address
-// that was asked for.
-func (f *fleetSetup) addressed() (bool, error) {
+// certHasAddress reports whether the certificate in the controller's folder is for the requested address.
+func (f *fleetSetup) certHasAddress() (bool, error) {
 	data, err := os.ReadFile(filepath.Join(f.folder(), "controller.crt"))
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
@@ -140,7 +139,7 @@ func (f *fleetSetup) readConfig() (client.Config, error) {
 	return c, err
 }
 
-// lookAtRoot sees whether the root's key has a passphrase.
+// lookAtRoot finds out whether the root key exists and has a passphrase.
 func (f *fleetSetup) lookAtRoot() error {
 	data, err := os.ReadFile(f.path(trust.RootKeyFile))
 	if errors.Is(err, os.ErrNotExist) {
@@ -155,9 +154,9 @@ func (f *fleetSetup) lookAtRoot() error {
 	return nil
 }
 
-// keys makes all that is secret or signed, and the context last: with it the fleet is
-// begun, and nothing is made again.
-func (f *fleetSetup) keys(passphrase func() ([]byte, error), load func(cert, key string) (*pki.CA, error)) error {
+// createKeys creates all keys and certificates. It adds the context last: once the context exists, init creates no
+// key again.
+func (f *fleetSetup) createKeys(passphrase func() ([]byte, error), load func(cert, key string) (*pki.CA, error)) error {
 	if err := os.MkdirAll(f.dir, 0o700); err != nil {
 		return err
 	}
@@ -168,7 +167,8 @@ func (f *fleetSetup) keys(passphrase func() ([]byte, error), load func(cert, key
 	if there, err := trust.Exists(f.path(trust.FleetKeyFile)); err != nil {
 		return err
 	} else if rootThere && !there {
-		// It is made first. A new one would make all guests strangers.
+		// The fleet key is created before the root, so it was lost. With a new key, no guest would be recognised as
+		// ours.
 		return fmt.Errorf("%s exists, but %s does not: restore it from a backup or from a controller (%s/%s), or use another folder with --dir",
 			f.path(trust.RootCertFile), f.path(trust.FleetKeyFile), onhost.ControllerState, trust.FleetKeyFile)
 	}
@@ -213,7 +213,7 @@ func (f *fleetSetup) root(there bool, passphrase func() ([]byte, error), load fu
 		return root, nil
 	}
 	if keyThere, err := trust.Exists(key); err != nil || keyThere {
-		// Of an init that was interrupted, or a root whose certificate was lost.
+		// An init was interrupted, or the root's certificate was lost.
 		return nil, errors.Join(err, fmt.Errorf("%s exists without %s: restore the certificate, or move the key away if you never used it", key, cert))
 	}
 	secret, err := passphrase()
@@ -233,8 +233,7 @@ func (f *fleetSetup) root(there bool, passphrase func() ([]byte, error), load fu
 	return root, err
 }
 
-// fillFolder makes what the controller's host is given. The names are those of the
-// package's configuration.
+// fillFolder creates the files for the controller's host, under the names that the package's configuration uses.
 func (f *fleetSetup) fillFolder(root *pki.CA, now time.Time) error {
 	dir := f.folder()
 	in := func(name string) string { return filepath.Join(dir, name) }
@@ -245,7 +244,7 @@ func (f *fleetSetup) fillFolder(root *pki.CA, now time.Time) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	part := &fleetSetup{} // the folder is told as one
+	part := &fleetSetup{} // the output lists the folder, and not each file
 	var issuing *pki.CA
 	err = part.pair("", in("issuing-ca.pem"), in("issuing-ca.key"), func() (*pki.Pair, error) {
 		var err error
@@ -279,8 +278,8 @@ func (f *fleetSetup) fillFolder(root *pki.CA, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if is, err := f.addressed(); err != nil || !is {
-		// Of an init that was interrupted, and was told another address.
+	if is, err := f.certHasAddress(); err != nil || !is {
+		// An interrupted init was given another address.
 		return errors.Join(err, fmt.Errorf("%s is not for the address %s: delete the folder, and init recreates it", in("controller.crt"), f.address))
 	}
 	for name, data := range map[string][]byte{
@@ -317,7 +316,7 @@ gossipPort: 7947
 	return []byte(b.String())
 }
 
-// addContext puts the context into hlctl's configuration, and leaves all else in it.
+// addContext adds the context to hlctl's configuration, and preserves the rest of the file.
 func (f *fleetSetup) addContext() error {
 	beside := func(name string) string {
 		if f.dir == filepath.Dir(f.config) {
@@ -363,7 +362,8 @@ func (f *fleetSetup) addContext() error {
 	return durable.Rewrite(f.config, data)
 }
 
-// pair makes a certificate with its key unless it is there. make may write both itself.
+// pair creates a certificate with its key, unless the certificate exists. make may write both files itself, and
+// then returns nil.
 func (f *fleetSetup) pair(what, cert, key string, make func() (*pki.Pair, error)) error {
 	is, err := trust.Exists(cert)
 	if err != nil {
@@ -386,7 +386,7 @@ func (f *fleetSetup) pair(what, cert, key string, make func() (*pki.Pair, error)
 	return nil
 }
 
-// write writes a file (0600) unless it is there.
+// write creates a file with mode 0600, unless it exists.
 func (f *fleetSetup) write(what, path string, data []byte) error {
 	is, err := trust.Exists(path)
 	if err != nil {

@@ -19,40 +19,40 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 )
 
-// rootShell is a host that init looks at.
+// rootShell is a shell on a host that init inspects.
 type rootShell interface {
 	discover.Shell
 	io.Closer
-	// IP is where the host is.
+	// IP returns the host's address.
 	IP() netip.Addr
 }
 
 func dialRemote(ctx context.Context, t remote.Target, o remote.Options) (rootShell, error) {
 	h, err := remote.Dial(ctx, t, o)
 	if err != nil {
-		return nil, err // and no *remote.Host that is nil
+		return nil, err // a nil *remote.Host would not be a nil interface
 	}
 	return h, nil
 }
 
-// fromHosts is what init --from-hosts was told.
+// fromHosts holds the options and the result of init --from-hosts.
 type fromHosts struct {
 	targets  []string
 	hostKeys []string // none, or one for each target
 	options  remote.Options
 	dial     func(ctx context.Context, t remote.Target, o remote.Options) (rootShell, error)
-	// listening asks which addresses answer on the port of the Kubernetes API.
+	// listening returns the addresses that answer on the port of the Kubernetes API.
 	listening func(ctx context.Context, all []netip.Addr) []discover.Answer
 
 	found   *firstspec.Found
-	unasked bool // since the Spec is there already
+	unasked bool // no host was inspected, because the Spec exists already
 }
 
 const (
-	// lookingLong is how long one host may take: five starts of Perl at least, and as long
-	// as a storage makes Proxmox wait.
-	lookingLong = 3 * time.Minute
-	lookAtOnce  = 8
+	// inspectTimeout bounds the inspection of one host. That takes at least five starts of Perl, and Proxmox may
+	// wait for a storage.
+	inspectTimeout = 3 * time.Minute
+	parallelHosts  = 8
 )
 
 func (f *fromHosts) check() error {
@@ -70,8 +70,7 @@ func (f *fromHosts) check() error {
 	return nil
 }
 
-// look asks all hosts. One that cannot be looked at makes all of it fail: a Spec without
-// it would look as if it were whole.
+// look inspects all hosts. It fails if any host fails, because a Spec without that host would look complete.
 func (f *fromHosts) look(ctx context.Context, d *firstspec.Dotenv, progress func(string)) (*firstspec.Found, error) {
 	if len(f.targets) == 0 {
 		return nil, nil
@@ -86,7 +85,7 @@ func (f *fromHosts) look(ctx context.Context, d *firstspec.Dotenv, progress func
 	}()
 	all := &firstspec.Found{Hosts: make([]*firstspec.Host, len(f.targets))}
 	var wrong []error
-	// One after the other: each may ask whether a host's key is the right one.
+	// Connect to one host at a time, because each may ask the user about its host key.
 	for i, t := range f.targets {
 		all.Hosts[i] = &firstspec.Host{Target: discover.Plain(t)}
 		o := f.options
@@ -106,10 +105,10 @@ func (f *fromHosts) look(ctx context.Context, d *firstspec.Dotenv, progress func
 	}
 	if len(wrong) == 0 {
 		progress("reading " + strings.Join(f.targets, ", ") + " (nothing is changed there)")
-		wrong = f.ask(ctx, shells, all)
+		wrong = f.inspectAll(ctx, shells, all)
 	}
 	if len(wrong) == 0 {
-		wrong = all.Twice()
+		wrong = all.Duplicates()
 	}
 	if len(wrong) > 0 {
 		if ctx.Err() != nil {
@@ -118,7 +117,7 @@ func (f *fromHosts) look(ctx context.Context, d *firstspec.Dotenv, progress func
 		return nil, fmt.Errorf("%w\nnothing was created; try again, or leave that host out of --from-hosts", errors.Join(wrong...))
 	}
 	for _, h := range all.Hosts {
-		h.Settle()
+		h.ChooseAddress()
 	}
 	asked := all.GuestAddresses()
 	if server, err := netip.ParseAddr(d.Values["K3S_EXISTING_NODE_IP"]); err == nil && server.Zone() == "" {
@@ -128,14 +127,14 @@ func (f *fromHosts) look(ctx context.Context, d *firstspec.Dotenv, progress func
 	return all, ctx.Err()
 }
 
-// ask looks at the hosts, several at a time, and gives what is wrong with each.
-func (f *fromHosts) ask(ctx context.Context, shells []rootShell, all *firstspec.Found) (wrong []error) {
+// inspectAll inspects the hosts in parallel, and returns their errors.
+func (f *fromHosts) inspectAll(ctx context.Context, shells []rootShell, all *firstspec.Found) (wrong []error) {
 	errs := make([]error, len(shells))
 	var g errgroup.Group
-	g.SetLimit(lookAtOnce)
+	g.SetLimit(parallelHosts)
 	for i, s := range shells {
 		g.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, lookingLong)
+			ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 			defer cancel()
 			h, err := discover.Look(ctx, s)
 			if err != nil {
@@ -145,12 +144,12 @@ func (f *fromHosts) ask(ctx context.Context, shells []rootShell, all *firstspec.
 			return nil
 		})
 	}
-	_ = g.Wait() // none gives an error
+	_ = g.Wait() // the errors are in errs
 	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
-// toAdd are the hosts for hosts add, that of the first controller before the others;
-// empty when it is not among them.
+// toAdd returns the arguments for hosts add, with the first controller's host first. It returns "" if that host was
+// not inspected.
 func (f *fromHosts) toAdd(controller netip.Addr) string {
 	first := -1
 	for i, h := range f.found.List() {
@@ -165,7 +164,7 @@ func (f *fromHosts) toAdd(controller netip.Addr) string {
 	return strings.Join(slices.Insert(targets, 0, f.targets[first]), " ")
 }
 
-// discoveredDoc is a host that init looked at, in JSON.
+// discoveredDoc is an inspected host in JSON.
 type discoveredDoc struct {
 	Name        string `json:"name"`
 	Target      string `json:"target"`

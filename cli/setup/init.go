@@ -1,5 +1,5 @@
-// Package setup is hlctl init: it makes the keys of a new fleet, a person's certificate, the
-// folder of the first controller, and a first Spec.
+// Package setup implements hlctl init. It creates the keys of a new fleet, the user's certificate, the folder of
+// the first controller, and a first Spec.
 package setup
 
 import (
@@ -23,7 +23,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Command makes the command init.
+// Command returns hlctl init.
 func Command(env *command.Env) *cobra.Command {
 	var f fleetSetup
 	var controller, passphrase, envFile string
@@ -60,11 +60,11 @@ Running init again keeps everything that exists, and creates what is missing.`,
 			if len(args) == 1 {
 				f.fleet = args[0]
 			}
-			if err := f.begin(cmd, env, controller, &from); err != nil {
+			if err := f.askMissing(cmd, env, controller, &from); err != nil {
 				return err
 			}
-			// A variable of a script that is not set: what was meant is not left out, the
-			// passphrase least of all.
+			// An empty value is probably an unset variable of a script. Ignoring it could leave the root key
+			// without a passphrase.
 			for _, name := range []string{"from-hosts", "from-env", "passphrase-file"} {
 				if flag := cmd.Flags().Lookup(name); flag.Changed && strings.Trim(flag.Value.String(), "[]") == "" {
 					return fmt.Errorf("--%s is empty; give it a value, or leave it out", name)
@@ -96,7 +96,7 @@ Running init again keeps everything that exists, and creates what is missing.`,
 	return cmd
 }
 
-// checkFleet says what is wrong with the name of a fleet.
+// checkFleet validates the name of a fleet.
 func checkFleet(name string) error {
 	if !spec.IsName(name) {
 		return fmt.Errorf("%q is not a valid name: use lower-case letters, digits and hyphens, 63 at most", name)
@@ -104,8 +104,8 @@ func checkFleet(name string) error {
 	return nil
 }
 
-// place reads NAME@IP.
-func (f *fleetSetup) place(controller string) error {
+// parseController parses NAME@IP.
+func (f *fleetSetup) parseController(controller string) error {
 	name, address, ok := strings.Cut(controller, "@")
 	ip, err := netip.ParseAddr(address)
 	if !ok || err != nil || ip.IsUnspecified() || ip.Zone() != "" || !spec.IsName(name) {
@@ -129,7 +129,7 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 				"  without the file: leave out --from-env", envFile, notKeyValue(d.Unread))
 		}
 	}
-	if err := f.settle(); err != nil {
+	if err := f.inspect(); err != nil {
 		return err
 	}
 	there, err := trust.Exists(f.spec)
@@ -146,7 +146,7 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 		return fmt.Errorf("the Spec that would be written has errors, so nothing was created: %w", command.FaultsError(faults))
 	}
 	if !f.done {
-		if err := f.keys(func() ([]byte, error) { return trust.NewPassphrase(ctx, env, f.fleet, passphraseFile) }, func(cert, key string) (*pki.CA, error) { return trust.LoadRoot(ctx, env, cert, key, passphraseFile) }); err != nil {
+		if err := f.createKeys(func() ([]byte, error) { return trust.NewPassphrase(ctx, env, f.fleet, passphraseFile) }, func(cert, key string) (*pki.CA, error) { return trust.LoadRoot(ctx, env, cert, key, passphraseFile) }); err != nil {
 			return err
 		}
 	}
@@ -171,7 +171,7 @@ func notKeyValue(unread []int) string {
 	return fmt.Sprintf(" (line %d is not KEY=VALUE)", unread[0])
 }
 
-// fleetSetupDoc is what init made and what was there, in JSON.
+// fleetSetupDoc lists in JSON the files that init created, kept or missed.
 type fleetSetupDoc struct {
 	Fleet      string          `json:"fleet"`
 	Dir        string          `json:"dir"`
@@ -250,5 +250,5 @@ which VMs are yours, and cannot be replaced:
 
 func (f *fleetSetup) path(name string) string { return filepath.Join(f.dir, name) }
 
-// folder is what goes to the controller's host.
+// folder returns the folder with the files for the controller's host.
 func (f *fleetSetup) folder() string { return f.path("controller-" + f.controller) }

@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// SchemaCommand makes the command schema.
+// SchemaCommand returns hlctl schema.
 func SchemaCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "schema", Short: "Print the JSON Schema of a Spec, for editors", Args: cobra.NoArgs,

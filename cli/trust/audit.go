@@ -15,7 +15,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-// auditDoc is one entry of the audit in JSON.
+// auditDoc is one entry of the audit log in JSON.
 type auditDoc struct {
 	Time       *string  `json:"time"`
 	Who        string   `json:"who"`
@@ -37,7 +37,7 @@ func auditJSON(e *controllerv1.AuditEntry) auditDoc {
 	}
 }
 
-// AuditCommand is hlctl audit.
+// AuditCommand returns hlctl audit.
 func AuditCommand(env *command.Env) *cobra.Command {
 	var limit int32
 	var since, by string
@@ -79,7 +79,7 @@ secrets.`,
 	return cmd
 }
 
-// widestCall is how much of a call stands in its column; more stands below.
+// widestCall is the width of the column WHAT. The details of a longer call move to the last column.
 const widestCall = 35
 
 func showAudit(env *command.Env, entries []*controllerv1.AuditEntry) {
@@ -100,7 +100,7 @@ func showAudit(env *command.Env, entries []*controllerv1.AuditEntry) {
 		if e.GetCount() > 1 {
 			text = fmt.Sprintf("%d times: %s", e.GetCount(), text)
 		}
-		// On what would be too wide for a column of its own, and so is what for at times.
+		// The targets of a call are too wide for a column of their own, so they go into the last column.
 		what, about := callText(e), ""
 		if on := onText(e.GetOn()); on != "" {
 			about = "on " + on
@@ -120,8 +120,7 @@ func showAudit(env *command.Env, entries []*controllerv1.AuditEntry) {
 	env.Table([]string{"TIME", "WHO", "WHAT", "RESULT", ""}, rows)
 }
 
-// callText is the call and what for, without saying the same word twice: create token for
-// agent@pve9.
+// callText returns the call and its details without repeating a word, such as "create token for agent@pve9".
 func callText(e *controllerv1.AuditEntry) string {
 	call, what := methodWords(e.GetMethod()), e.GetWhat()
 	last := call[strings.LastIndexByte(call, ' ')+1:]
@@ -134,7 +133,7 @@ func callText(e *controllerv1.AuditEntry) string {
 	return strings.TrimSpace(call + " " + what)
 }
 
-// methodWords is the name of a call as words: createtoken is create token.
+// methodWords splits the name of a call into words: createtoken becomes "create token".
 func methodWords(method string) string {
 	service := controllerv1.File_homelab_controller_v1_controller_proto.Services().ByName("ControllerService")
 	for i := range service.Methods().Len() {
@@ -146,10 +145,9 @@ func methodWords(method string) string {
 	return method
 }
 
-// wordStart is where a word begins in a name of a call.
 var wordStart = regexp.MustCompile(`[A-Z]`)
 
-// onText names the first few of what a call was about.
+// onText names the first targets of a call.
 func onText(on []string) string {
 	const shown = 3
 	if len(on) <= shown {

@@ -33,7 +33,7 @@ Without the root key, run hl-controller issue-admin as root on the controller's 
 		Example: "  hlctl trust renew\n  hlctl trust renew --root-key /media/usb/root-ca.key --root-cert /media/usb/root-ca.pem",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if life <= 0 {
-				// Its key would take the place of one that may still be good.
+				// The new key would replace a key that may still work.
 				return fmt.Errorf("--life %s: the certificate would already have expired; use for example --life 8760h", life)
 			}
 			c, err := env.LoadContext()
@@ -92,8 +92,8 @@ func renewWith(env *command.Env, ca *pki.CA, id pki.Identity, life time.Duration
 	})
 }
 
-// trustRoot makes a root one that is trusted: the bundle may have been lost along with the
-// certificate, or be of before the root changed.
+// trustRoot makes sure that the bundle trusts a root. The bundle may have been lost with the certificate, or may be
+// older than a rotation.
 func trustRoot(bundle string, ca *pki.CA) error {
 	if !ca.IsRoot() {
 		return nil
@@ -112,14 +112,14 @@ func trustRoot(bundle string, ca *pki.CA) error {
 	if slices.ContainsFunc(roots, ca.Certificate().Equal) {
 		return nil
 	}
-	// One that gave way to another is trusted by nobody else, and its key may be a thief's.
+	// No peer trusts a root that was replaced, and its key may be stolen.
 	for _, root := range roots {
 		if ca.Certificate().NotBefore.Before(root.NotBefore) {
 			return fmt.Errorf("the root %q was replaced by %q, and is no longer trusted; name the files of the new root "+rootHint+" (if the new one was never used, remove %s first)",
 				ca.Certificate().Subject.CommonName, root.Subject.CommonName, bundle)
 		}
 	}
-	// In their place, not beside them: why they gave way may be that their key was stolen, and
-	// controllers are known by the new one from the moment on that it is trusted.
+	// Replace the old roots, because their keys may be stolen. Controllers chain to the new root as soon as the
+	// fleet trusts it.
 	return durable.Write(bundle, pki.EncodeBundle(pki.BundleNumber(have), []*x509.Certificate{ca.Certificate()}))
 }

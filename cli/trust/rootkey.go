@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/textfile"
 )
 
-// Files that hlctl init makes beside hlctl's configuration. Flags can say other places.
+// Files that hlctl init creates beside hlctl's configuration. Flags can name other paths.
 const (
 	RootCertFile = "root-ca.pem"
 	RootKeyFile  = "root-ca.key"
@@ -31,7 +31,7 @@ const (
 	AdminLife   = 365 * 24 * time.Hour
 )
 
-// rootHint is how an error about the root's files ends.
+// rootHint ends an error about the root's files.
 const rootHint = "with --root-cert and --root-key, or " + client.IssueHint
 
 // LoadRoot reads the root's certificate and key. The passphrase of the key is the first line
@@ -48,7 +48,7 @@ func LoadRoot(ctx context.Context, env *command.Env, cert, key, passphraseFile s
 	return pki.LoadCA(cert, key, passphrase)
 }
 
-// unsealRoot reads the root and asks for the passphrase of its key, which it returns too; nil
+// unsealRoot reads the root, and asks for the passphrase of its key. It also returns the passphrase, which is nil
 // for a key without one.
 func unsealRoot(ctx context.Context, env *command.Env, cert, key string) (*pki.CA, []byte, error) {
 	ca, err := pki.LoadCA(cert, key, nil)
@@ -71,13 +71,13 @@ func unsealRoot(ctx context.Context, env *command.Env, cert, key string) (*pki.C
 	return ca, []byte(passphrase), err
 }
 
-// NewPassphrase gets the passphrase for the key of a new root: the first line of a file, or
-// what is typed twice. It is nil for none, as without a terminal.
+// NewPassphrase returns the passphrase for a new root key: the first line of a file, or what the user types twice.
+// It returns nil for no passphrase, which is the result without a terminal.
 func NewPassphrase(ctx context.Context, env *command.Env, fleet, file string) ([]byte, error) {
 	if file != "" {
 		passphrase, err := readPassphrase(file)
 		if text, unknown := textfile.Decode(passphrase); err == nil && (unknown != nil || !bytes.Equal(text, passphrase)) {
-			// Nobody could type it later.
+			// Nobody could type such a passphrase later.
 			return nil, fmt.Errorf("%s is not saved as plain text: save it with the encoding UTF-8 without BOM, then run this again", file)
 		}
 		return passphrase, err
@@ -112,7 +112,7 @@ func readPassphrase(file string) ([]byte, error) {
 	return []byte(line), nil
 }
 
-// Exists says whether there is a file. It fails when that cannot be found out.
+// Exists reports whether a file exists. It returns an error if it cannot tell.
 func Exists(path string) (bool, error) {
 	_, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -28,16 +28,15 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// introduction is what the key of the proofs is derived from the fleet's for; controllers
-// know it by the same name.
-const introduction = "introduction of a root"
+// proofPurpose is the label from which the key for the proofs is derived. Controllers use the same label.
+const proofPurpose = "introduction of a root"
 
-// rotation is one change of the root, as far as it has come.
+// rotation is the state of one replacement of the root.
 type rotation struct {
 	env   *command.Env
 	c     client.Context
 	files rootFiles
-	// fleetKey and passphrase are files; the latter may be empty.
+	// fleetKey and passphrase are paths. passphrase may be empty.
 	fleetKey, passphrase string
 	finish               bool
 
@@ -46,14 +45,14 @@ type rotation struct {
 	doc    rotationDoc
 }
 
-// rotationDoc is how it went, in JSON.
+// rotationDoc is the result in JSON.
 type rotationDoc struct {
 	Root        rootDoc          `json:"root"`
 	Kept        []string         `json:"kept"`
 	Controllers []string         `json:"controllers"`
 	Holders     []trustHolderDoc `json:"holders"`
 	Certificate *certFile        `json:"certificate"`
-	// Dropped is whether the new root is the only one, WaitsFor who needs the old one.
+	// Dropped means that only the new root is trusted. WaitsFor names the holders that still need the old root.
 	Dropped  bool     `json:"dropped"`
 	WaitsFor []string `json:"waitsFor"`
 }
@@ -147,7 +146,7 @@ func (r *rotation) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	root, ending, err := r.ending(trusted)
+	root, ending, err := r.onlyDropLeft(trusted)
 	if err != nil {
 		return err
 	}
@@ -155,11 +154,11 @@ func (r *rotation) run(ctx context.Context) error {
 	if ending && !begun && len(pki.RootsOf(creds.Leaf(), creds.PresentedChain()[1:], []*x509.Certificate{root})) == 0 {
 		return fmt.Errorf("%s was not signed by the new root, so the last step would lock you out; first run: hlctl trust renew", r.c.Cert)
 	}
-	// Said again after it was done, or when the answer was lost, --finish must not begin
-	// another one: it would shut out at once who has a certificate of this root.
+	// A repeated --finish must not begin another rotation, which would at once lock out every holder of a
+	// certificate from this root.
 	idle := r.finish && !begun && !ending
 	if !idle && (begun || !ending) {
-		next, err := r.change(ctx, c, root)
+		next, err := r.introduceRoot(ctx, c, root)
 		if err != nil {
 			return err
 		}
@@ -185,16 +184,16 @@ func (r *rotation) run(ctx context.Context) error {
 	return nil
 }
 
-// say tells a step as it is done; in JSON all is told at the end.
+// say prints a line, unless the output is JSON or YAML.
 func (r *rotation) say(format string, args ...any) {
 	if r.env.Format == "table" {
 		fmt.Fprintf(r.env.Out, format+"\n", args...)
 	}
 }
 
-// ending says whether only the last step is missing: our root is the latest of several
-// that are trusted.
-func (r *rotation) ending(trusted *controllerv1.TrustResponse) (*x509.Certificate, bool, error) {
+// onlyDropLeft returns our root, and reports whether only the last step is left: our root is the latest of several
+// trusted roots.
+func (r *rotation) onlyDropLeft(trusted *controllerv1.TrustResponse) (*x509.Certificate, bool, error) {
 	root, err := readCert(r.files.cert)
 	if err != nil {
 		return nil, false, err
@@ -211,8 +210,9 @@ func (r *rotation) ending(trusted *controllerv1.TrustResponse) (*x509.Certificat
 	return root, len(roots) > 1 && roots[len(roots)-1] == pki.RootHash(root), nil
 }
 
-// change is all but the last step: from then on nothing of ours needs the old root.
-func (r *rotation) change(ctx context.Context, c *client.Controller, old *x509.Certificate) (*x509.Certificate, error) {
+// introduceRoot runs all steps but the last. Afterwards, this machine and the controllers no longer need the old
+// root.
+func (r *rotation) introduceRoot(ctx context.Context, c *client.Controller, old *x509.Certificate) (*x509.Certificate, error) {
 	next, voucher, err := r.newRoot(ctx, old)
 	if err != nil {
 		return nil, err
@@ -242,7 +242,7 @@ func (r *rotation) change(ctx context.Context, c *client.Controller, old *x509.C
 		return nil, err
 	}
 	r.say("3. Both roots are trusted.")
-	r.tell(slices.DeleteFunc(added.GetHolders(), func(h *controllerv1.TrustHolder) bool { return h.GetHolder() == r.me }))
+	r.reportHolders(slices.DeleteFunc(added.GetHolders(), func(h *controllerv1.TrustHolder) bool { return h.GetHolder() == r.me }))
 	if err := r.renew(ctx, next, added.GetRoots()); err != nil {
 		return nil, err
 	}
@@ -255,8 +255,8 @@ func (r *rotation) change(ctx context.Context, c *client.Controller, old *x509.C
 	return root, nil
 }
 
-// newRoot makes the new root, or finds the one that was made, and the old one's word for
-// it. Without the old key there is none.
+// newRoot creates the new root, or loads the one from an interrupted rotation. It also returns the old root's
+// endorsement, which is nil if the old key is lost.
 func (r *rotation) newRoot(ctx context.Context, old *x509.Certificate) (*pki.CA, []byte, error) {
 	var was *pki.CA
 	there, err := Exists(r.files.key)
@@ -299,8 +299,8 @@ func (r *rotation) newRoot(ctx context.Context, old *x509.Certificate) (*pki.CA,
 	return next, voucher, err
 }
 
-// offer shows the new root to the controllers and gives their issuing CAs, which are
-// known to be theirs by the fleet's key.
+// offer sends the new root to the controllers, and returns their issuing CAs. A proof with the fleet key shows that
+// those CAs are genuine.
 func (r *rotation) offer(ctx context.Context, c *client.Controller, root *x509.Certificate, voucher []byte) ([]*controllerv1.IssuingCertificate, error) {
 	text, err := os.ReadFile(r.fleetKey)
 	if errors.Is(err, os.ErrNotExist) {
@@ -313,7 +313,7 @@ func (r *rotation) offer(ctx context.Context, c *client.Controller, root *x509.C
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", r.fleetKey, err)
 	}
-	key := fleet.Derive(introduction)
+	key := fleet.Derive(proofPurpose)
 	resp, err := client.Ask(ctx, c.OfferRoot, &controllerv1.OfferRootRequest{
 		Root: pki.EncodeCertificates([]*x509.Certificate{root}), Voucher: voucher, Proof: pki.OfferProof(key, root),
 	})
@@ -338,8 +338,8 @@ var stateWords = map[controllerv1.TrustState]string{
 	controllerv1.TrustState_TRUST_STATE_PERSON:  "person",
 }
 
-// tell shows how far everybody is, and keeps it for the end.
-func (r *rotation) tell(holders []*controllerv1.TrustHolder) {
+// reportHolders prints the state of each holder, and records it for the result.
+func (r *rotation) reportHolders(holders []*controllerv1.TrustHolder) {
 	by := make(map[string][]string)
 	r.doc.Holders, r.doc.WaitsFor = []trustHolderDoc{}, []string{}
 	for _, h := range holders {
@@ -360,8 +360,8 @@ func (r *rotation) tell(holders []*controllerv1.TrustHolder) {
 	}
 }
 
-// renew gives us a certificate of the new root, for the same key. It is tried at every
-// controller before it takes the old one's place, with trust in nothing but the new root.
+// renew signs a certificate for the user's key with the new root. Before that certificate replaces the old one,
+// renew tries it at every controller, while it trusts only the new root.
 func (r *rotation) renew(ctx context.Context, next *pki.CA, bundle []byte) error {
 	creds, err := rpc.LoadTLS(r.c.CA, r.c.Cert, r.c.Key)
 	if err != nil {
@@ -385,8 +385,8 @@ func (r *rotation) renew(ctx context.Context, next *pki.CA, bundle []byte) error
 		return err
 	}
 	fresh.Log = slog.New(slog.DiscardHandler)
-	// The list in force is signed below the old root still, which these do not trust; we
-	// have it from those that do.
+	// The revocation list still chains to the old root, which these credentials do not trust. Use the saved list,
+	// which the old credentials have verified.
 	if err := r.c.KeepRevocations(fresh); err != nil {
 		return err
 	}
@@ -395,7 +395,7 @@ func (r *rotation) renew(ctx context.Context, next *pki.CA, bundle []byte) error
 		if err != nil {
 			how := ""
 			if errors.Is(err, errdefs.ErrUnavailable) {
-				// One that was taken back instead of removed has its address there still.
+				// A controller that was revoked, but not removed, is still in the configuration.
 				how = fmt.Sprintf("; if that controller no longer exists, remove its address from %s", r.c.Where)
 			}
 			return fmt.Errorf("connect to the controller at %s with a certificate of the new root: %w\n  your files were not changed%s; to try again: hlctl trust rotate-ca", address, err, how)
@@ -406,7 +406,7 @@ func (r *rotation) renew(ctx context.Context, next *pki.CA, bundle []byte) error
 	if err != nil {
 		return err
 	}
-	// The bundle first: it has both.
+	// Write the bundle before the certificate, because it has both roots.
 	if err := errors.Join(durable.Write(marked(r.c.Cert, "old"), was), durable.Write(r.c.CA, bundle), durable.Write(r.c.Cert, cert)); err != nil {
 		return err
 	}
@@ -415,7 +415,7 @@ func (r *rotation) renew(ctx context.Context, next *pki.CA, bundle []byte) error
 	return errors.Join(os.Remove(tried), os.Remove(root))
 }
 
-// drop is the last step.
+// drop runs the last step, which ends the trust in the old root.
 func (r *rotation) drop(ctx context.Context, c *client.Controller, root *x509.Certificate) error {
 	resp, err := client.Ask(ctx, c.DropRoots, &controllerv1.DropRootsRequest{Sha256: pki.RootHash(root), Force: r.finish})
 	if err != nil {
@@ -424,7 +424,7 @@ func (r *rotation) drop(ctx context.Context, c *client.Controller, root *x509.Ce
 	r.doc.Dropped = resp.GetDropped()
 	if !r.doc.Dropped {
 		r.say("5. The old root is still trusted, because some need it.")
-		r.tell(resp.GetHolders())
+		r.reportHolders(resp.GetHolders())
 		r.say("   When they have new certificates: hlctl trust rotate-ca. To lock them out: hlctl trust rotate-ca --finish")
 		return nil
 	}
@@ -432,7 +432,7 @@ func (r *rotation) drop(ctx context.Context, c *client.Controller, root *x509.Ce
 		return err
 	}
 	r.say("5. The old root is no longer trusted.")
-	r.tell(resp.GetHolders())
+	r.reportHolders(resp.GetHolders())
 	r.doc.WaitsFor = []string{}
 	return nil
 }

@@ -15,31 +15,31 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// rootFiles are the root's certificate and key.
+// rootFiles are the paths of the root's certificate and key.
 type rootFiles struct{ cert, key string }
 
-// next are the files of a root that is to take the place of this one.
+// next returns the paths for the root that will replace this one.
 func (f rootFiles) next() rootFiles { return rootFiles{marked(f.cert, "next"), marked(f.key, "next")} }
 
-// kept are the files that a root has when another took its place.
+// kept returns the paths that a root gets after it is replaced.
 func (f rootFiles) kept(root *x509.Certificate) rootFiles {
 	return rootFiles{marked(f.cert, pki.RootHash(root)[:8]), marked(f.key, pki.RootHash(root)[:8])}
 }
 
-// marked is a file's name with a word before its ending.
+// marked inserts a word before a file's extension.
 func marked(file, word string) string {
 	ext := filepath.Ext(file)
 	return strings.TrimSuffix(file, ext) + "-" + word + ext
 }
 
-// swap gives the new root's files the names of the old one's, which keep theirs with a
-// part of its hash. The certificate goes last: endSwap sees by it that one was cut off.
+// swap copies the old root's files to names with a part of its hash, and moves the new root's files into their
+// place. It moves the certificate last, so that endSwap can detect an interrupted swap.
 func (r *rotation) swap(old *x509.Certificate) ([]string, error) {
 	kept, files := r.files.kept(old), []string{}
 	for from, to := range map[string]string{r.files.cert: kept.cert, r.files.key: kept.key} {
 		data, err := os.ReadFile(from)
 		if errors.Is(err, os.ErrNotExist) {
-			continue // the key, if it is lost
+			continue // the key may be lost
 		}
 		if err == nil {
 			err = durable.Write(to, data)
@@ -56,8 +56,7 @@ func (r *rotation) swap(old *x509.Certificate) ([]string, error) {
 	return files, os.Rename(r.files.next().cert, r.files.cert)
 }
 
-// endSwap ends a swap that was cut off, and removes a key that was made without its
-// certificate: nothing was signed with it.
+// endSwap finishes an interrupted swap. It also removes a new key without a certificate, which has signed nothing.
 func (r *rotation) endSwap() error {
 	next := r.files.next()
 	cert, err := Exists(next.cert)

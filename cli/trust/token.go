@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// tokenDoc is a token in JSON; token is only there when it was just made.
+// tokenDoc is a token in JSON, without its secret.
 type tokenDoc struct {
 	ID        string   `json:"id"`
 	Name      string   `json:"name"`
@@ -37,7 +37,7 @@ func tokenJSON(s *controllerv1.TokenStatus) tokenDoc {
 	}
 }
 
-// TokenCommand is hlctl token.
+// TokenCommand returns hlctl token.
 func TokenCommand(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "token", Short: "Add hosts without SSH, with tokens",

@@ -14,10 +14,10 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// one brings one host to the new package, or back to the old one. It is not cut off:
-// every part of it is bounded. The error is why no other host is touched.
-func (u *upgrade) one(ctx context.Context, h *upgraded) error {
-	if err := u.held.check(ctx); err != nil {
+// upgradeHost installs the new package on one host, and rolls back if it does not work. It is not interrupted, but
+// each of its parts has a timeout. After an error, no further host is touched.
+func (u *upgrade) upgradeHost(ctx context.Context, h *upgraded) error {
+	if err := u.pause.check(ctx); err != nil {
 		return err
 	}
 	u.say("%s: %s -> %s", h.name, h.on.Installed, u.pkg.Version)
@@ -33,7 +33,7 @@ func (u *upgrade) one(ctx context.Context, h *upgraded) error {
 			return fmt.Errorf("host %s: the new package could not be installed, and it still has %s: %w", h.name, now, err)
 		}
 		why = err.Error()
-	} else if why = u.becomesReady(ctx, h); why == "" {
+	} else if why = u.awaitReady(ctx, h); why == "" {
 		h.result = resultUpgraded
 		u.say("  online with it after %s", terminal.Short(u.env.Now().Sub(began)))
 		if err := h.on.DropPackages(ctx, u.pkg.Version, h.on.Installed); err != nil {
@@ -41,11 +41,11 @@ func (u *upgrade) one(ctx context.Context, h *upgraded) error {
 		}
 		return nil
 	}
-	return u.back(ctx, h, why)
+	return u.rollBack(ctx, h, why)
 }
 
-// install has dpkg put in a package that is on the host. A connection that is lost
-// meanwhile is made again, since dpkg goes on without it.
+// install has dpkg install a package that is on the host. If the connection is lost, dpkg continues, so install
+// connects again.
 func (u *upgrade) install(ctx context.Context, h *upgraded, file string) error {
 	_, err := h.on.Dpkg(ctx, "--install", file)
 	if !onhost.Lost(err) {
@@ -55,13 +55,13 @@ func (u *upgrade) install(ctx context.Context, h *upgraded, file string) error {
 	if again := h.on.Reconnect(ctx); again != nil {
 		return fmt.Errorf("%w; second attempt: %w", err, again)
 	}
-	_, err = h.on.Dpkg(ctx, "--install", file) // one that is in already is put in again
+	_, err = h.on.Dpkg(ctx, "--install", file) // installing the same package twice is harmless
 	return err
 }
 
-// becomesReady waits until a host is online with what is installed on it, and stays so
-// for some looks. It returns why it is not.
-func (u *upgrade) becomesReady(ctx context.Context, h *upgraded) string {
+// awaitReady waits until a host is online with the installed version for several checks in a row. It returns why
+// the host is not, or "".
+func (u *upgrade) awaitReady(ctx context.Context, h *upgraded) string {
 	program, err := h.on.ProgramNow(ctx)
 	if err != nil {
 		return err.Error()
@@ -72,7 +72,7 @@ func (u *upgrade) becomesReady(ctx context.Context, h *upgraded) string {
 	until, cancel := context.WithTimeout(ctx, u.wait.limit)
 	defer cancel()
 	for well := 0; ; {
-		// A look has a time of its own: what it says when it is cut off is only that.
+		// Each check has its own timeout, because a check that is cut off reports only that.
 		look, cancel := context.WithTimeout(ctx, onhost.LookLimit)
 		why := u.notReady(look, h, program)
 		cancel()
@@ -88,8 +88,7 @@ func (u *upgrade) becomesReady(ctx context.Context, h *upgraded) string {
 	}
 }
 
-// notReady is why a host is not online with a version, as its controllers see it now;
-// empty when it is.
+// notReady returns why a host is not online with a version, as the controllers see it now, or "".
 func (u *upgrade) notReady(ctx context.Context, h *upgraded, program string) string {
 	if why := u.controllerNotReady(ctx, h, program); why != "" {
 		return why
@@ -107,8 +106,8 @@ func (u *upgrade) notReady(ctx context.Context, h *upgraded, program string) str
 	return "the controller knows no host with that name"
 }
 
-// agentNotReady is why an agent is not online with a version; empty when it is. One that
-// was degraded before may be for reasons of its host's: no quorum.
+// agentNotReady returns why an agent is not online with a version, or "". An agent that was degraded before may
+// stay degraded, because the cause is its host, such as a missing Proxmox quorum.
 func agentNotReady(was, now *homelabv1.HostStatus, program string) string {
 	const degraded = homelabv1.HostState_HOST_STATE_DEGRADED
 	switch {
@@ -120,8 +119,8 @@ func agentNotReady(was, now *homelabv1.HostStatus, program string) string {
 	return ""
 }
 
-// controllerNotReady is the same of the controller on a host. Where hlctl's configuration
-// does not name it, systemd's word has to do.
+// controllerNotReady is agentNotReady for the controller on a host. If hlctl's configuration lacks that controller,
+// it can only ask systemd.
 func (u *upgrade) controllerNotReady(ctx context.Context, h *upgraded, program string) string {
 	switch {
 	case h.on.Controller == "":
@@ -143,9 +142,10 @@ func (u *upgrade) controllerNotReady(ctx context.Context, h *upgraded, program s
 	return ""
 }
 
-// back puts the old package in again. It returns what people are to know of it all.
-func (u *upgrade) back(ctx context.Context, h *upgraded, why string) error {
-	// Now: the old one's words would stand after them.
+// rollBack installs the old package again if there is one. It returns the error that describes the failure and the
+// rollback.
+func (u *upgrade) rollBack(ctx context.Context, h *upgraded, why string) error {
+	// Read the journal now, before the old version writes to it.
 	journal := h.on.Journal(ctx, onhost.AgentService)
 	if h.on.Controller != "" {
 		journal += h.on.Journal(ctx, onhost.ControllerService)
@@ -156,7 +156,7 @@ func (u *upgrade) back(ctx context.Context, h *upgraded, why string) error {
 		text += "  there is no old package on it to go back to"
 	} else {
 		u.say("  it does not work; going back to %s", h.on.Installed)
-		text += "  " + u.goBack(ctx, h)
+		text += "  " + u.installOld(ctx, h)
 	}
 	if journal != "" {
 		text += "\n  the end of its log with " + u.pkg.Version + ":" + journal
@@ -164,12 +164,12 @@ func (u *upgrade) back(ctx context.Context, h *upgraded, why string) error {
 	return errors.New(text)
 }
 
-// goBack gives a host its old package, and tells how that went.
-func (u *upgrade) goBack(ctx context.Context, h *upgraded) string {
+// installOld installs the old package, and describes the result.
+func (u *upgrade) installOld(ctx context.Context, h *upgraded) string {
 	if err := u.install(ctx, h, h.old); err != nil {
 		return fmt.Sprintf("it could NOT be brought back to %s: %v\n  on the host: dpkg -i %s", h.on.Installed, err, h.old)
 	}
-	if why := u.becomesReady(ctx, h); why != "" {
+	if why := u.awaitReady(ctx, h); why != "" {
 		return fmt.Sprintf("it has %s again, but does not work with it either: %s", h.on.Installed, why)
 	}
 	h.result = resultReverted

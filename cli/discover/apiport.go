@@ -13,26 +13,26 @@ import (
 	"time"
 )
 
-// Answer is an address at which something answers on the port of the Kubernetes API.
+// Answer is an address that accepts connections on the port of the Kubernetes API.
 type Answer struct {
 	Address netip.Addr
-	// K3s says that it shows a certificate as k3s makes them.
+	// K3s means that the address presents a certificate like those of k3s.
 	K3s bool
 }
 
 const (
 	apiPort = 6443
-	// What is known of guests may be much, and wrong.
+	// The hosts may report many addresses of guests, and wrong ones.
 	maxAddresses  = 512
 	parallelDials = 32
 	answerTimeout = time.Second
 )
 
-// dialer is net.Dialer's method.
+// dialer is the type of net.Dialer.DialContext.
 type dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Listening asks which of the addresses answer on 6443, in their order. It connects and
-// says the hello of TLS, nothing more, and believes nothing of what it is shown.
+// Listening returns the addresses that answer on port 6443, in their order. It only connects and starts a TLS
+// handshake, and does not trust the certificate that it gets.
 func Listening(ctx context.Context, addresses []netip.Addr) []Answer {
 	return listening(ctx, (&net.Dialer{}).DialContext, addresses)
 }
@@ -64,7 +64,7 @@ func listening(ctx context.Context, dial dialer, addresses []netip.Addr) []Answe
 	return answers
 }
 
-// errSeen ends a handshake when the certificate was seen.
+// errSeen aborts the handshake once the certificate has arrived.
 var errSeen = errors.New("seen")
 
 func answer(ctx context.Context, dial dialer, a netip.Addr) *Answer {
@@ -87,6 +87,6 @@ func answer(ctx context.Context, dial dialer, a netip.Addr) *Answer {
 			return errSeen
 		},
 	})
-	_ = hello.HandshakeContext(ctx) // whatever comes of it, something answers
+	_ = hello.HandshakeContext(ctx) // the address answers, whatever the result is
 	return got
 }

@@ -12,19 +12,20 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// holdWord begins the reason of every hold: who finds one that was left knows what it is.
-const holdWord = "hlctl hosts "
+// pausePrefix begins the reason of every pause by hlctl hosts, so that a leftover pause can be recognised.
+const pausePrefix = "hlctl hosts "
 
-// hold is the pause under which hosts are changed: no run begins meanwhile. A pause that
-// a person began serves as well, and stays.
+// runPause is the pause that keeps runs from starting while hosts are changed. A pause that a person began serves
+// as well, and is not ended.
 type runPause struct {
 	env  *command.Env
-	text string // as everybody is shown it
+	text string // the pause's text in the status
 	own  bool
 	wait readiness
 }
 
-// hold pauses all changes. It is Busy while a run is going on, or somebody else holds.
+// pauseRuns pauses all changes. It returns ErrBusy during a run, or during the pause of another hlctl hosts
+// command.
 func pauseRuns(ctx context.Context, env *command.Env, wait readiness, what string) (*runPause, error) {
 	c, err := env.Connect(ctx)
 	if err != nil {
@@ -35,36 +36,37 @@ func pauseRuns(ctx context.Context, env *command.Env, wait readiness, what strin
 	if err != nil {
 		return nil, err
 	}
-	if err := idle(was); err != nil {
+	if err := checkNoRun(was); err != nil {
 		return nil, fmt.Errorf("nothing was done: %w", err)
 	}
-	if strings.HasPrefix(was.GetPaused(), holdWord) {
+	if strings.HasPrefix(was.GetPaused(), pausePrefix) {
 		return nil, errdefs.Errorf(errdefs.ErrBusy, "nothing was done: another hlctl hosts command is running, or was interrupted: %s", was.GetPaused())
 	}
 	if was.GetPaused() != "" {
 		return &runPause{env: env, wait: wait, text: was.GetPaused()}, nil
 	}
-	paused, err := client.Ask(ctx, c.Pause, &controllerv1.PauseRequest{Reason: holdWord + what})
+	paused, err := client.Ask(ctx, c.Pause, &controllerv1.PauseRequest{Reason: pausePrefix + what})
 	if err != nil {
 		return nil, err
 	}
 	h := &runPause{env: env, wait: wait, text: paused.GetPaused(), own: true}
-	// One may have begun in between. It is let go on, and whatever it skipped is said by it.
+	// A run may have begun just before the pause. End the pause to let it continue; the run reports what it
+	// skipped.
 	if err := h.check(ctx); err != nil {
 		return nil, h.end(ctx, fmt.Errorf("nothing was done: %w", err))
 	}
 	return h, nil
 }
 
-// idle is Busy while a run is going on.
-func idle(status *controllerv1.StatusResponse) error {
+// checkNoRun returns ErrBusy during a run.
+func checkNoRun(status *controllerv1.StatusResponse) error {
 	if run := status.GetRun(); run != 0 {
 		return errdefs.Errorf(errdefs.ErrBusy, "run %d is still running; to wait for its end: hlctl runs follow", run)
 	}
 	return nil
 }
 
-// check says whether the pause is still there, and no run.
+// check returns an error unless the pause still holds and no run is in progress.
 func (h *runPause) check(ctx context.Context) error {
 	now, err := h.env.Status(ctx, false, false)
 	if err != nil {
@@ -74,14 +76,13 @@ func (h *runPause) check(ctx context.Context) error {
 	case paused == "":
 		return errdefs.Errorf(errdefs.ErrBusy, "somebody ended the pause (hlctl resume), so runs can start")
 	case paused != h.text && h.own:
-		h.own = false // it is not ours to end
+		h.own = false // somebody else's pause must stay
 		return errdefs.Errorf(errdefs.ErrBusy, "somebody else paused all changes: %s", paused)
 	}
-	return idle(now)
+	return checkNoRun(now)
 }
 
-// end ends the pause, also after Ctrl-C, and says it when it cannot. It returns err, or
-// else why the pause is still there.
+// end ends the pause, also after Ctrl-C. It returns err, and adds an error if it could not end the pause.
 func (h *runPause) end(ctx context.Context, err error) error {
 	if !h.own {
 		return err
@@ -112,7 +113,7 @@ func (h *runPause) release(ctx context.Context) error {
 	defer c.Close()
 	now, err := client.Ask(ctx, c.Status, &controllerv1.StatusRequest{})
 	if err != nil || now.GetPaused() != h.text {
-		return err // ended already, or replaced by somebody else's
+		return err // the pause has ended, or somebody else's has replaced it
 	}
 	_, err = client.Ask(ctx, c.Resume, &controllerv1.ResumeRequest{})
 	return err

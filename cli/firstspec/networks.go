@@ -1,0 +1,232 @@
+package firstspec
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/homeiac/homelab/cli/discover"
+	"github.com/homeiac/homelab/cli/terminal"
+)
+
+// foundNetwork is a network in which hosts have addresses. A bridge on which no host has an address is a network
+// without a subnet.
+type foundNetwork struct {
+	name    string
+	subnet  netip.Prefix
+	gateway netip.Addr
+	vlan    int
+	note    string
+	bridges map[string]string // by host
+}
+
+// arrange collects, sorts and names the networks. The first network is the guests' main one. The order of the NICs
+// in the .env file decides first, and then the number of hosts in a network.
+func (f *Found) arrange(d *Dotenv, env []EnvHost) {
+	at := func(subnet netip.Prefix, vlan int) *foundNetwork {
+		for i := range f.networks {
+			if n := &f.networks[i]; n.subnet == subnet && n.vlan == vlan {
+				return n
+			}
+		}
+		f.networks = append(f.networks, foundNetwork{subnet: subnet, vlan: vlan, bridges: map[string]string{}})
+		return &f.networks[len(f.networks)-1]
+	}
+	bare := map[string]*foundNetwork{}
+	var order []string
+	for _, h := range f.Hosts {
+		for _, b := range h.Bridges {
+			for _, net := range b.Nets {
+				n := at(net.Subnet, net.VLAN)
+				if !n.gateway.IsValid() {
+					n.gateway = net.Gateway
+				}
+				if n.bridges[h.Name] == "" || h.nicIndex(env, b.Name) < h.nicIndex(env, n.bridges[h.Name]) {
+					n.bridges[h.Name] = b.Name
+				}
+			}
+			if len(b.Nets) == 0 {
+				if bare[b.Name] == nil {
+					bare[b.Name] = &foundNetwork{bridges: map[string]string{}}
+					order = append(order, b.Name)
+				}
+				bare[b.Name].bridges[h.Name] = b.Name
+			}
+		}
+	}
+	if subnet, gateway := staticSubnet(d.Values["CLOUD_IP_CONFIG"]); subnet.IsValid() {
+		n := at(subnet, 0)
+		if !n.gateway.IsValid() {
+			n.gateway, n.note = gateway, "CLOUD_IP_CONFIG"
+		}
+		if len(n.bridges) == 0 {
+			f.place(n, env, bare)
+		}
+	}
+	first := func(n foundNetwork) int {
+		nic := 1 << 10
+		for host, bridge := range n.bridges {
+			nic = min(nic, f.host(host).nicIndex(env, bridge))
+		}
+		return nic
+	}
+	without := func(is bool) int {
+		if is {
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(f.networks, func(a, b foundNetwork) int {
+		return cmp.Or(cmp.Compare(first(a), first(b)), cmp.Compare(len(b.bridges), len(a.bridges)),
+			cmp.Compare(without(!a.gateway.IsValid()), without(!b.gateway.IsValid())), cmp.Compare(a.vlan, b.vlan),
+			a.subnet.Addr().Compare(b.subnet.Addr()), cmp.Compare(a.subnet.Bits(), b.subnet.Bits()))
+	})
+	for _, name := range order {
+		if len(bare[name].bridges) > 0 {
+			f.networks = append(f.networks, *bare[name])
+		}
+	}
+	for i := range f.networks {
+		f.networks[i].name = network(i)
+	}
+}
+
+// place gives the .env file's network the first bridge that the file names for each host, if the host has no
+// address on that bridge.
+func (f *Found) place(n *foundNetwork, env []EnvHost, bare map[string]*foundNetwork) {
+	n.note = "CLOUD_IP_CONFIG; no host has an address in it"
+	for _, e := range env {
+		if len(e.bridges) == 0 || bare[e.bridges[0]] == nil || bare[e.bridges[0]].bridges[e.Name] == "" {
+			continue
+		}
+		n.bridges[e.Name] = e.bridges[0]
+		delete(bare[e.bridges[0]].bridges, e.Name)
+	}
+}
+
+// network returns the network of a guest's NIC on a host, or nil if it is unknown.
+func (f *Found) network(host string, nic discover.NIC) *foundNetwork {
+	for i := range f.networks {
+		if n := &f.networks[i]; n.subnet.IsValid() && n.bridges[host] == nic.Bridge && nic.Bridge != "" && n.vlan == nic.VLAN {
+			return n
+		}
+	}
+	return nil
+}
+
+// hasSubnet reports whether any network has a subnet.
+func (f *Found) hasSubnet() bool {
+	return f != nil && slices.ContainsFunc(f.networks, func(n foundNetwork) bool { return n.subnet.IsValid() })
+}
+
+// nicIndex returns the position of a bridge in NETWORK_IFACES_n, or a large number if it is not listed.
+func (h *Host) nicIndex(env []EnvHost, bridge string) int {
+	for _, e := range env {
+		if i := slices.Index(e.bridges, bridge); e.Name == h.Name && i >= 0 {
+			return i
+		}
+	}
+	return 1 << 10
+}
+
+func (w *specText) foundNetworks(f *Found, nics int) {
+	w.commented = !f.hasSubnet()
+	w.put(0, true, "networks:", "")
+	for _, n := range f.networks {
+		if !n.subnet.IsValid() {
+			w.put(1, false, n.name+": {subnet: 198.51.100.0/24}", "fill in: the network of "+n.where()+", in which no host has an address")
+			continue
+		}
+		text := "subnet: " + n.subnet.String()
+		if n.gateway.IsValid() {
+			text += ", gateway: " + n.gateway.String()
+		}
+		if n.vlan > 0 {
+			text += ", vlan: " + strconv.Itoa(n.vlan)
+		}
+		w.put(1, true, n.name+": {"+text+"}", cmp.Or(n.note, n.where()))
+	}
+	for i := len(f.networks); i < nics; i++ {
+		w.put(1, false, network(i)+": {subnet: 198.51.100.0/24}", fmt.Sprintf("fill in: the network of a guest's NIC %d", i+1))
+	}
+	if len(f.networks) == 0 && nics < 1 {
+		w.put(1, false, "lan: {subnet: 192.0.2.0/24}", "fill in: the guests' network, and its gateway")
+	}
+	w.commented = false
+	w.WriteByte('\n')
+}
+
+// where describes the bridges on which a network was found.
+func (n foundNetwork) where() string {
+	var bridges []string
+	for _, b := range n.bridges {
+		if !slices.Contains(bridges, b) {
+			bridges = append(bridges, b)
+		}
+	}
+	slices.Sort(bridges)
+	return strings.Join(bridges, ", ") + " on " + terminal.Plural(len(n.bridges), "host", "hosts")
+}
+
+// network returns the name of the network for a guest's NIC, counted from 0.
+func network(nic int) string {
+	if nic == 0 {
+		return "lan"
+	}
+	return "lan" + strconv.Itoa(nic+1)
+}
+
+// networks writes the networks, and reports whether the first has a known subnet.
+func (w *specText) networks(d *Dotenv, hosts []EnvHost, f *Found) bool {
+	nics := 1
+	for _, h := range hosts {
+		nics = max(nics, len(h.bridges))
+	}
+	if f != nil {
+		f.arrange(d, hosts)
+		w.foundNetworks(f, nics)
+		return f.hasSubnet()
+	}
+	subnet, gateway := staticSubnet(d.Values["CLOUD_IP_CONFIG"])
+	w.commented = !subnet.IsValid()
+	w.put(0, true, "networks:", "")
+	switch {
+	case !subnet.IsValid():
+		w.put(1, false, fmt.Sprintf("lan: {subnet: %s}", w.first.subnet()), "fill in: the guests' network, and its gateway")
+	case gateway.IsValid():
+		w.put(1, true, fmt.Sprintf("lan: {subnet: %s, gateway: %s}", subnet, gateway), "CLOUD_IP_CONFIG")
+	default:
+		w.put(1, true, fmt.Sprintf("lan: {subnet: %s}", subnet), "CLOUD_IP_CONFIG")
+	}
+	for i := 1; i < nics; i++ {
+		w.put(1, false, network(i)+": {subnet: 198.51.100.0/24}", fmt.Sprintf("fill in: the network of a guest's NIC %d", i+1))
+	}
+	w.commented = false
+	w.WriteByte('\n')
+	return subnet.IsValid()
+}
+
+// staticSubnet parses the subnet and gateway of a Proxmox ipconfig0. Both are zero for DHCP.
+func staticSubnet(config string) (subnet netip.Prefix, gateway netip.Addr) {
+	for part := range strings.SplitSeq(config, ",") {
+		key, value, ok := strings.Cut(strings.TrimSpace(part), "=")
+		if !ok {
+			key, value = "ip", key
+		}
+		switch key {
+		case "ip":
+			if p, err := netip.ParsePrefix(value); err == nil && p.Addr().Is4() && p.Addr().IsPrivate() && p.Bits() >= 8 && p.Bits() <= 29 {
+				subnet = p.Masked()
+			}
+		case "gw":
+			gateway, _ = netip.ParseAddr(value)
+		}
+	}
+	if !subnet.Contains(gateway) || gateway == subnet.Addr() || !subnet.Contains(gateway.Next()) {
+		gateway = netip.Addr{}
+	}
+	return subnet, gateway
+}

@@ -1,0 +1,61 @@
+package firstspec
+
+import (
+	"fmt"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// specText writes a Spec line by line, with a note beside each.
+type specText struct {
+	strings.Builder
+	first     Place
+	commented bool // the whole section is commented out
+}
+
+const noteColumn = 44
+
+// put writes a line. A line whose value is not known is commented out, as an example.
+func (w *specText) put(indent int, known bool, text, note string) {
+	line := strings.Repeat("  ", indent)
+	switch {
+	case w.commented:
+		line = "# " + line
+	case !known:
+		line += "# "
+	}
+	line += text
+	if note != "" {
+		line = fmt.Sprintf("%-*s # %s", noteColumn, line, note)
+	}
+	w.WriteString(line + "\n")
+}
+
+// putNested is put within a section that is commented out. A line that is not known stays a comment when the user
+// uncomments the section.
+func (w *specText) putNested(indent int, known bool, text, note string) {
+	if !known {
+		text = "# " + text
+	}
+	w.put(indent, true, text, note)
+}
+
+// yamlString quotes a text if YAML would read it as another type, such as null, 007 or 2026-01-01.
+func yamlString(text string) string {
+	var v any
+	if err := yaml.Unmarshal([]byte(text), &v); err != nil || v != any(text) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
+// yamlAddress formats an address as a YAML string. An IPv6 address needs quotes because of its colons.
+func yamlAddress(a netip.Addr) string {
+	if a.Is6() {
+		return strconv.Quote(a.String())
+	}
+	return a.String()
+}

@@ -1,0 +1,115 @@
+package trust
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/show"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pki"
+)
+
+func trustRevokeCommand(env *command.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "revoke SERIAL|ROLE@NAME", Short: "Revoke certificates for good", Args: cobra.ExactArgs(1),
+		Long: `revoke revokes one certificate by the beginning of its serial number, or all
+certificates of a holder (agent@pve4), with the holder's unused tokens. Within seconds,
+all hosts refuse them and close their connections. Hosts that are off learn it before
+they accept a call. You cannot undo it. To add a host again: hlctl token create HOST
+
+The issuing CA of a controller is revoked with it, unless certificates of others depend
+on it. Then it says what to do. You cannot revoke the only controller or a root. To
+replace the root: hlctl trust rotate-ca`,
+		Example: "  hlctl trust revoke agent@pve4\n  hlctl trust revoke 3f2a9c41d07e",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, err := env.Connect(cmd.Context())
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			req := &controllerv1.RevokeCertificateRequest{Serial: args[0]}
+			if strings.Contains(args[0], "@") {
+				req = &controllerv1.RevokeCertificateRequest{Holder: args[0]}
+			}
+			resp, err := client.Ask(cmd.Context(), c.RevokeCertificate, req)
+			if err != nil {
+				own, gone := revokedOwn(cmd.Context(), env, c, args[0], err)
+				if !gone {
+					return err
+				}
+				return env.Print(map[string]any{"serials": []string{own}, "number": nil}, func() {
+					fmt.Fprintf(env.Out, "Revoked, with your own certificate: %s. You get a new one with: %s\n", own, client.RenewHint)
+				})
+			}
+			doc := map[string]any{"serials": append([]string{}, resp.GetSerials()...), "number": resp.GetNumber()}
+			var needed string
+			if name, ok := strings.CutPrefix(args[0], pki.RoleController+"@"); ok {
+				trust, err := client.Ask(cmd.Context(), c.Trust, &controllerv1.TrustRequest{})
+				if err != nil {
+					return err
+				}
+				needed = IssuingCAHint(trust, name)
+			}
+			return env.Print(doc, func() {
+				if needed != "" {
+					defer fmt.Fprintln(env.Out, needed)
+				}
+				if len(resp.GetSerials()) == 0 {
+					fmt.Fprintln(env.Out, "It was already revoked.")
+					return
+				}
+				fmt.Fprintf(env.Out, "Revoked: %s. The list now has number %d.\n", strings.Join(resp.GetSerials(), ", "), resp.GetNumber())
+			})
+		},
+	}
+}
+
+// revokedOwn reports whether a failed call has revoked the user's own certificate, which cuts the connection before
+// the answer. own is that certificate's serial number.
+func revokedOwn(ctx context.Context, env *command.Env, c *client.Controller, asked string, err error) (own string, gone bool) {
+	_, creds, load := env.Credentials()
+	if load != nil || !errors.Is(err, errdefs.ErrUnavailable) {
+		return "", false
+	}
+	own = pki.Serial(creds.Leaf())
+	id := creds.Identity()
+	if asked != id.Role+"@"+id.Name && !strings.HasPrefix(own, pki.NormalizeSerial(asked)) {
+		return own, false
+	}
+	// Ask the same controller, because another may not know of the revocation.
+	ctx, cancel := context.WithTimeout(ctx, client.ProbeTimeout)
+	defer cancel()
+	_, err = c.Version(ctx, &controllerv1.VersionRequest{Revocations: creds.Revocations().Number()})
+	return own, errors.Is(err, errdefs.ErrDenied)
+}
+
+// IssuingCAHint says what to do if a removed controller's issuing CA stays valid, because it signed certificates of
+// other holders. Otherwise it returns "".
+func IssuingCAHint(trust *controllerv1.TrustResponse, controller string) string {
+	for _, ca := range trust.GetAuthorities() {
+		if ca.GetRevoked() != nil || !strings.HasPrefix(ca.GetName(), pki.IssuingName(controller, "")) {
+			continue
+		}
+		var holders []string
+		last := ""
+		for _, s := range trust.GetCertificates() { // sorted by holder, newest first
+			holder := s.GetRole() + "@" + s.GetName()
+			if holder == last || s.GetRevoked() != nil {
+				continue
+			}
+			if last = holder; s.GetIssuer() == ca.GetName() {
+				holders = append(holders, holder)
+			}
+		}
+		return fmt.Sprintf("Its issuing CA stays valid, because it signed the certificates of %s. If others may have its key: hlctl trust rotate-ca\nOtherwise, when these are renewed: hlctl trust revoke controller@%s",
+			show.Enumerate(holders), controller)
+	}
+	return ""
+}
