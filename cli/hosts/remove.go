@@ -213,7 +213,7 @@ func (r *removal) openShell(ctx context.Context) error {
 	target, noTarget := sshTarget(r.name, r.at, r.was)
 	if noTarget != nil {
 		r.silent = noTarget.Error()
-		return nil //nolint:nilerr // one that cannot be reached is locked out
+		return nil //nolint:nilerr // a host without an address is only locked out
 	}
 	var err error
 	r.on, err = openHost(ctx, r.env, r.name, target, r.ssh)

@@ -10,7 +10,7 @@ import (
 )
 
 // seal encrypts a value for the store with a key derived from the fleet's key, so that access
-// to the store alone lets nobody in.
+// to the store alone does not give access to the fleet.
 func seal(fleet mark.Key, purpose string, plain []byte) ([]byte, error) {
 	aead, err := sealer(fleet, purpose)
 	if err != nil {
