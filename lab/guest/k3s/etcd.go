@@ -19,7 +19,6 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap"
-	"google.golang.org/grpc"
 
 	"github.com/homeiac/homelab/internal/sleep"
 	"github.com/homeiac/homelab/lab/guest/tree"
@@ -156,12 +155,11 @@ func (p *process) startEtcd(ctx context.Context, name, initial string) (*member,
 	cfg.TickMs = cfg.ElectionMs / 10
 	cfg.UnsafeNoFsync = true
 	cfg.EnableGRPCGateway = false
-	cfg.GRPCAdditionalServerOptions = []grpc.ServerOption{grpc.ChainUnaryInterceptor(containPanic)}
 	cfg.LogLevel, cfg.LogOutputs = "error", []string{log}
 	cfg.WarningApplyDuration = time.Minute
 	cfg.WarningUnaryRequestDuration = time.Minute
 	start := time.Now()
-	etcd, err := embed.StartEtcd(cfg)
+	etcd, err := startGated(cfg)
 	if err != nil {
 		return nil, err
 	}

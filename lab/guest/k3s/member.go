@@ -2,18 +2,18 @@ package k3s
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/url"
-	"os"
-	"runtime/debug"
 	"sync"
+	"sync/atomic"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/server/v3/embed"
+	"go.etcd.io/etcd/server/v3/etcdserver"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	grpcstatus "google.golang.org/grpc/status"
 )
 
 // portEtcdInner is where etcd itself listens for clients. What everybody knows is
@@ -96,14 +96,50 @@ func (p *process) leadOne(ctx context.Context, c net.Conn) {
 	<-done
 }
 
-// containPanic fails a call in which etcd panics. In life that would end k3s; here etcd runs in the
-// process of the whole guest.
-func containPanic(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			fmt.Fprintf(os.Stderr, "etcd panicked: %v\n%s", v, debug.Stack())
-			err = grpcstatus.Error(codes.Unavailable, "etcdserver: server stopped")
+// callGate keeps etcd's database open while a call runs. etcd closes the database when it stops, by itself if the
+// member was removed, and does not wait for its calls. A call that then reads, as Status does, panics. In life that
+// would end k3s; here etcd runs in the process of the whole guest.
+type callGate struct {
+	server atomic.Pointer[etcdserver.EtcdServer]
+}
+
+// startGated starts etcd with a callGate.
+func startGated(cfg *embed.Config) (*embed.Etcd, error) {
+	var gate callGate
+	cfg.GRPCAdditionalServerOptions = []grpc.ServerOption{grpc.ChainUnaryInterceptor(gate.intercept)}
+	etcd, err := embed.StartEtcd(cfg)
+	if err == nil {
+		gate.server.Store(etcd.Server)
+	}
+	return etcd, err
+}
+
+func (g *callGate) intercept(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	server := g.server.Load()
+	if server == nil {
+		return nil, rpctypes.ErrGRPCStopped
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	returned := make(chan struct{})
+	defer close(returned)
+	// etcd waits for attached goroutines before it closes the database. Once it is stopping, it attaches none.
+	server.GoAttach(func() {
+		select {
+		case <-server.StoppingNotify():
+			cancel(rpctypes.ErrGRPCStopped) // a write would wait for the end of the stop
+			<-returned
+		case <-returned:
 		}
-	}()
-	return handler(ctx, req)
+	})
+	select {
+	case <-server.StoppingNotify():
+		return nil, rpctypes.ErrGRPCStopped
+	default:
+	}
+	resp, err := handler(ctx, req)
+	if err != nil && errors.Is(context.Cause(ctx), rpctypes.ErrGRPCStopped) {
+		err = rpctypes.ErrGRPCStopped
+	}
+	return resp, err
 }

@@ -128,7 +128,7 @@ func (p *process) serve(ctx context.Context) error {
 	// It does not end: it asks for a restart in its log, and its API hangs.
 	p.removed()
 	s.hang()
-	s.etcd.Close() // asked for its state, a removed member panics
+	s.etcd.Close()
 	<-ctx.Done()
 	return nil
 }
