@@ -313,6 +313,31 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 	})
 }
 
+// No kubelet can renew its lease while etcd has no leader. That must not make its Node look silent afterwards.
+func TestANodeIsStillReadyAfterAnOutageOfEtcd(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	l.set.HeartbeatMs = 1000
+	s1, s2 := l.guest(1, "k3s-1"), l.guest(2, "k3s-2")
+	boot(s1, s2)
+	s1.installed("server", "cluster-init: true\n")
+	s2.installed("server", serverConfig(s1, s1.token()))
+	s2.must("sudo systemctl stop k3s")
+	if out, code := s1.run("timeout 3 sudo k3s kubectl get nodes"); code == 0 { // longer than the grace period
+		t.Fatalf("it answers without a quorum: %s", out)
+	}
+	s2.must("sudo systemctl start --no-block k3s")
+	var out string
+	eventually(t, "the quorum", func() bool {
+		var code int
+		out, code = s1.run("sudo k3s kubectl get node k3s-1")
+		return code == 0
+	})
+	if !strings.Contains(out, " Ready ") {
+		t.Error(out)
+	}
+}
+
 // A server whose k3s still runs when it is removed stays up and answers nobody, and
 // joins again as another member when it is restarted.
 func TestARunningServerThatIsRemovedRejoins(t *testing.T) {

@@ -88,7 +88,7 @@ func (s *server) selectedNodes(r *http.Request, only string) ([]node, int64, err
 	if err != nil {
 		return nil, 0, err
 	}
-	leases, err := s.store().leases(r.Context())
+	leases, err := s.settledLeases(r.Context())
 	if err != nil {
 		return nil, 0, err
 	}
@@ -129,7 +129,7 @@ func (s *server) oneNode(ctx context.Context, name string) (node, error) {
 	if err != nil {
 		return n, err
 	}
-	leases, err := s.store().leases(ctx)
+	leases, err := s.settledLeases(ctx)
 	if err != nil {
 		return n, err
 	}
@@ -296,6 +296,9 @@ func (s *server) renewLease(w http.ResponseWriter, r *http.Request) {
 	if err := s.store().renew(r.Context(), name, s.grace()); err != nil {
 		failed(w, "leases", name, err)
 		return
+	}
+	if name == s.name {
+		s.outage.note(time.Now(), s.lateBeat())
 	}
 	reply(w, map[string]string{"kind": "Lease"})
 }

@@ -118,6 +118,11 @@ type lease struct {
 	Restored time.Time `json:"restored,omitzero"`
 }
 
+// valid reports whether the lease keeps its Node Ready.
+func (l *lease) valid(now time.Time, grace time.Duration) bool {
+	return now.Sub(l.Renew) <= grace || now.Sub(l.Restored) <= grace
+}
+
 // withReady gives the node with the conditions that follow from its heartbeat.
 func withReady(n node, l *lease, now time.Time, grace time.Duration) node {
 	c := condition{Type: "Ready", Status: "Unknown", Reason: "NodeStatusUnknown", Message: "Kubelet stopped posting node status."}
@@ -125,7 +130,7 @@ func withReady(n node, l *lease, now time.Time, grace time.Duration) node {
 	if l != nil {
 		c.Heartbeat = l.Renew
 		c.Transition = l.Renew.Add(grace)
-		if now.Sub(l.Renew) <= grace || now.Sub(l.Restored) <= grace {
+		if l.valid(now, grace) {
 			c.Status, c.Reason, c.Message, c.Transition = "True", "KubeletReady", "kubelet is posting ready status", l.Since
 		}
 	}

@@ -35,6 +35,7 @@ type server struct {
 	caPEM     []byte // server CA
 	etcd      *member
 	client    *clientv3.Client
+	outage    outage
 
 	mu    sync.Mutex
 	ready bool // the API may be used

@@ -134,12 +134,12 @@ func (s *store) leases(ctx context.Context) (map[string]*lease, error) {
 
 // renew notes a heartbeat.
 func (s *store) renew(ctx context.Context, name string, grace time.Duration) error {
-	now := time.Now().UTC()
-	l := lease{Renew: now, Since: now}
 	r, err := s.c.Get(ctx, leasesKey+name)
 	if err != nil {
 		return err
 	}
+	now := time.Now().UTC() // after the read, which waits for an election
+	l := lease{Renew: now, Since: now}
 	if len(r.Kvs) > 0 {
 		if old, err := decode[lease](r.Kvs[0].Value); err == nil && now.Sub(old.Renew) <= grace {
 			l.Since = old.Since
@@ -149,6 +149,9 @@ func (s *store) renew(ctx context.Context, name string, grace time.Duration) err
 	if err != nil {
 		return err
 	}
+	// A write that went to a dead leader gets no answer, and must not hold up the next heartbeat.
+	ctx, cancel := context.WithTimeout(ctx, grace/2)
+	defer cancel()
 	_, err = s.c.Put(ctx, leasesKey+name, string(b))
 	return err
 }
