@@ -34,8 +34,8 @@ import (
 // etcdLimit is the timeout of one etcd call.
 const etcdLimit = 3 * time.Second
 
-// peerLimit is the timeout of a status call to another member, which may be powered off. On a LAN,
-// a member that takes longer is unhealthy.
+// peerLimit is the timeout of a status call to another member, which may be powered off. A busy member
+// can take longer. It still counts as healthy, because its own agent waits for etcdLimit.
 const peerLimit = time.Second
 
 // localEtcd is etcd's client address as seen from inside a k3s server.
@@ -189,7 +189,11 @@ func (m *etcdMember) ask(ctx context.Context, member *etcdserverpb.Member) membe
 	if len(member.ClientURLs) == 0 {
 		return memberStatus{healthy: fact.No("it has not started")}
 	}
-	ctx, cancel := context.WithTimeout(ctx, peerLimit)
+	limit := peerLimit
+	if m.name != "" && member.Name == m.name {
+		limit = etcdLimit
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var last error
 	for _, endpoint := range member.ClientURLs {

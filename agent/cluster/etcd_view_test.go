@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -48,13 +49,21 @@ func (e *electing) MemberList(ctx context.Context, req *etcdserverpb.MemberListR
 	return &etcdserverpb.MemberListResponse{Header: new(etcdserverpb.ResponseHeader), Members: e.members}, nil
 }
 
-func TestAMemberThatWasAskedInTheMiddleOfAnElectionIsWell(t *testing.T) {
+// fakeEtcd is the part of etcd that a view calls.
+type fakeEtcd interface {
+	etcdserverpb.MaintenanceServer
+	etcdserverpb.ClusterServer
+}
+
+// mustBeHealthy checks the view of the only member, k3s-1, through its own server.
+func mustBeHealthy(t *testing.T, newEtcd func(members []*etcdserverpb.Member) fakeEtcd) {
+	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	at := "http://" + listener.Addr().String()
-	e := &electing{asked: make(chan struct{}), members: []*etcdserverpb.Member{{ID: 1, Name: "k3s-1", ClientURLs: []string{at}}}}
+	e := newEtcd([]*etcdserverpb.Member{{ID: 1, Name: "k3s-1", ClientURLs: []string{at}}})
 	s := grpc.NewServer()
 	etcdserverpb.RegisterMaintenanceServer(s, e)
 	etcdserverpb.RegisterClusterServer(s, e)
@@ -66,10 +75,33 @@ func TestAMemberThatWasAskedInTheMiddleOfAnElectionIsWell(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &etcdMember{client: client}
+	m := &etcdMember{client: client, name: "k3s-1"}
 	defer m.close()
 	v := m.view(t.Context())
 	if !fact.IsYes(v.GetKnown()) || len(v.GetMembers()) != 1 || !fact.IsYes(v.GetMembers()[0].GetHealthy()) {
 		t.Errorf("%v", v)
 	}
+}
+
+func TestAMemberThatWasAskedInTheMiddleOfAnElectionIsWell(t *testing.T) {
+	mustBeHealthy(t, func(members []*etcdserverpb.Member) fakeEtcd {
+		return &electing{asked: make(chan struct{}), members: members}
+	})
+}
+
+// slow is an etcd that needs longer than peerLimit for its status. It fails a call with less time at once.
+type slow struct{ *electing }
+
+func (s slow) Status(ctx context.Context, req *etcdserverpb.StatusRequest) (*etcdserverpb.StatusResponse, error) {
+	resp, err := s.electing.Status(ctx, req)
+	if deadline, _ := ctx.Deadline(); time.Until(deadline) <= peerLimit {
+		return nil, context.DeadlineExceeded
+	}
+	return resp, err
+}
+
+func TestASlowMemberIsHealthyForItsOwnAgent(t *testing.T) {
+	mustBeHealthy(t, func(members []*etcdserverpb.Member) fakeEtcd {
+		return slow{&electing{asked: make(chan struct{}), members: members, leader: 1}}
+	})
 }
