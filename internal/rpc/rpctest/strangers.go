@@ -70,17 +70,24 @@ func (raw) Name() string                       { return "proto" }
 func (raw) Marshal(v any) ([]byte, error)      { return *v.(*[]byte), nil }
 func (raw) Unmarshal(data []byte, v any) error { *v.(*[]byte) = data; return nil }
 
-// call sends one message to a unary or streaming method, and returns the final status.
-func (s Server) call(t *testing.T, creds credentials.TransportCredentials, method string, message []byte) *status.Status {
+func (s Server) dial(t *testing.T, creds credentials.TransportCredentials) *grpc.ClientConn {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+s.Address, grpc.WithTransportCredentials(creds), grpc.WithNoProxy(), grpc.WithDisableRetry())
 	if err != nil {
 		t.Fatal(err)
 	}
+	return conn
+}
+
+// call is send on a connection of its own.
+func (s Server) call(t *testing.T, creds credentials.TransportCredentials, method string, message []byte) *status.Status {
+	t.Helper()
+	conn := s.dial(t, creds)
 	defer func() { _ = conn.Close() }()
 	return send(t, conn, method, message)
 }
 
+// send sends one message to a unary or streaming method, and returns the final status.
 func send(t *testing.T, conn *grpc.ClientConn, method string, message []byte) *status.Status {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -149,27 +156,30 @@ func (s Server) TurnedAway(t *testing.T) {
 	strangers["of a CA that was taken back"] = config(s.certificate(t, below, admin))
 	methods := s.methods(t)
 	for who, creds := range strangers {
+		conn := s.dial(t, creds)
 		for _, method := range methods {
-			if end := s.call(t, creds, method, nil); end.Code() != codes.Unavailable {
+			if end := send(t, conn, method, nil); end.Code() != codes.Unavailable {
 				t.Errorf("%s: %s ended with %s: %s", who, method, end.Code(), end.Message())
 			}
 		}
+		_ = conn.Close()
 	}
 	// A garbage message must get PermissionDenied too, which shows that the server did not parse
 	// it.
 	garbage := []byte{0xff, 0xff, 0xff}
 	for _, role := range []string{pki.RoleAdmin, pki.RoleViewer, pki.RoleAgent, pki.RoleController} {
-		creds := config(s.certificate(t, s.CA, s.person(role)))
+		conn := s.dial(t, config(s.certificate(t, s.CA, s.person(role))))
 		for _, method := range append([]string{"/" + s.Services[0] + "/NoSuchMethod", "/no.such.Service/Run"}, methods...) {
 			if slices.Contains(rpc.Rules[method].Roles, role) {
 				continue
 			}
 			for _, message := range [][]byte{nil, garbage} {
-				if end := s.call(t, creds, method, message); end.Code() != codes.PermissionDenied {
+				if end := send(t, conn, method, message); end.Code() != codes.PermissionDenied {
 					t.Errorf("%s: %s ended with %s: %s", role, method, end.Code(), end.Message())
 				}
 			}
 		}
+		_ = conn.Close()
 	}
 }
 
