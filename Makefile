@@ -113,13 +113,17 @@ race := -race -trimpath -gcflags=all=-dwarf=false
 race_tests = GORACE=atexit_sleep_ms=0 bin/gotestsum --format pkgname --format-hide-empty-pkg \
 	--packages "$$($(1) | tr '\n' ' ')" -- $(race) -vet=off -p 4 -timeout 10m $(2)
 
-# The planner alone runs without the race detector: it starts no goroutine, and ten times as many worlds are tried
-# so. go build names what it compiles, where go test would be silent for minutes.
+# These packages take longest, and mostly wait. They start first, so that none of them runs alone at the end.
+slowest := ./controller ./lab/pve ./agent/driver/proxmox ./agent ./test ./agent/image
+# These packages start no goroutine, and are ten times as fast without the race detector.
+sequential := ./controller/plan/... ./internal/spec ./internal/cloudinit/... ./internal/pveparse
+
+# go build names what it compiles, where go test would be silent for minutes.
 test: test-takes $(GOTESTSUM)
 	@go build $(race) -v $$(go list -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' ./...)
-	@$(call race_tests,go list ./... | grep -v '/controller/plan$$',-skip '^$(long)$$')
-	@echo "Now the planner without the race detector, about half a minute."
-	go test -trimpath -timeout 5m ./controller/plan
+	@$(call race_tests,go list $(slowest) ./... | grep -vxF "$$(go list $(sequential))",-skip '^$(long)$$')
+	@echo "Now the planner and the parsers without the race detector, about half a minute."
+	go test -trimpath -timeout 5m $(sequential)
 
 test-long: $(GOTESTSUM)
 	@$(call race_tests,grep -rlE --include '*_test.go' '^func $(long)\b' . | sed 's|/[^/]*$$||' | sort -u,-run '^$(long)$$')
