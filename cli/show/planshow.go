@@ -162,7 +162,8 @@ func (a Printer) ShowPlan(p *homelabv1.Plan, next string) {
 // showNextPart prints what the controller does after p under the same confirmation.
 func (a Printer) showNextPart(p *homelabv1.Plan) {
 	if guests := p.GetNext().GetRecreates(); len(guests) > 0 {
-		text := fmt.Sprintf("After that, %s %s recreated with a new system disk, one guest at a time. Data disks are kept.", Enumerate(guests), IsAre(len(guests)))
+		text := fmt.Sprintf("After that, %s %s recreated with a new system disk, one guest at a time. Data disks are kept. "+
+			"A guest that needs --destroy is left as it is.", Enumerate(guests), IsAre(len(guests)))
 		fmt.Fprintf(a.Out, "\n%s\n", a.Paint(terminal.Red, a.Wrap(text, 0)))
 	}
 	preview := p.GetNext().GetPreview()
