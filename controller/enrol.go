@@ -15,10 +15,9 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// Enrol gets a further controller its certificate. The fleet's key and its issuing CA,
-// which no controller gives to another, must be in the state folder already. endpoints
-// are for a configuration that is written: those of the etcd that all controllers share.
-// It is safe to repeat.
+// Enrol gets the certificate of an additional controller. The fleet's key and this controller's issuing CA must be
+// in the state folder already, because no controller hands them out. endpoints are those of the shared etcd, and
+// are used if Enrol writes the configuration. It is safe to repeat.
 func Enrol(ctx context.Context, q enrol.Request, endpoints []string) error {
 	var cfg Config
 	role := enrol.Daemon{
@@ -59,15 +58,16 @@ func Enrol(ctx context.Context, q enrol.Request, endpoints []string) error {
 				enrol.QuoteList(cfg.Etcd.Endpoints), cfg.Etcd.CA, cfg.Etcd.Cert, cfg.Etcd.Key)
 		},
 		ConfigMode: 0o644, // it holds no secret, and the controller's own user reads it
-		Finish:     func(d config.Daemon, _ *trustv1.Trust) error { return give(d.State, d.Key, d.Cert, d.CA, d.GossipKeys) },
+		Finish: func(d config.Daemon, _ *trustv1.Trust) error {
+			return chownLikeFolder(d.State, d.Key, d.Cert, d.CA, d.GossipKeys)
+		},
 	}
 	return role.Enrol(ctx, q)
 }
 
-// give gives files to who has the state folder: systemd gives a new folder with all in
-// it to the controller's user at the first start, and what comes later it does not look
-// at.
-func give(state string, files ...string) error {
+// chownLikeFolder gives files to the owner of the state folder. systemd hands a new folder and its contents to the
+// controller's user at the first start, but not the files that are added later.
+func chownLikeFolder(state string, files ...string) error {
 	st, err := os.Stat(state)
 	if err != nil {
 		return err

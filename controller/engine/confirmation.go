@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -65,10 +66,19 @@ func unconfirmedSteps(p *homelabv1.Plan, confirmed *homelabv1.NextPart) []*homel
 		shown[effect(s)] = s
 	}
 	return slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool {
-		// If a recreation loses more than the system disk, the planner refuses it or asks for the guest's name.
-		recreates := slices.Contains(confirmed.GetRecreates(), s.GetGuest()) && len(s.GetDeletes()) == 0
+		recreates := slices.Contains(confirmed.GetRecreates(), s.GetGuest()) && losesOnlySystemDisk(s)
 		return !needsConfirmation(s) || recreates || covers(shown[effect(s)], s)
 	})
+}
+
+// systemSlots hold the volumes that every recreation replaces: the system disk, cloud-init's drive, and the EFI and TPM state.
+var systemSlots = []string{change.SystemSlot, "ide2", "efidisk0", "tpmstate0"}
+
+// losesOnlySystemDisk reports whether a step destroys nothing beyond the volumes in systemSlots.
+func losesOnlySystemDisk(s *homelabv1.Step) bool {
+	l := s.GetLoss()
+	return len(l.GetIncoming())+len(l.GetSnapshots())+len(l.GetClaims())+len(s.GetDeletes()) == 0 &&
+		!slices.ContainsFunc(l.GetVolumes(), func(v *homelabv1.Volume) bool { return !slices.Contains(systemSlots, v.GetSlot()) })
 }
 
 // covers reports whether the step that was shown destroys at least what s destroys. shown may be nil.

@@ -9,14 +9,14 @@ import (
 )
 
 func TestWhatAConfirmedPreviewCovers(t *testing.T) {
-	volumes := func(ids ...string) *homelabv1.Loss {
+	volumes := func(slots ...string) *homelabv1.Loss {
 		l := &homelabv1.Loss{}
-		for _, id := range ids {
-			l.Volumes = append(l.Volumes, &homelabv1.Volume{Volid: id})
+		for _, slot := range slots {
+			l.Volumes = append(l.Volumes, &homelabv1.Volume{Volid: "local:" + slot, Slot: slot})
 		}
 		return l
 	}
-	destroy := &homelabv1.Step{Action: homelabv1.Action_ACTION_DESTROY, Guest: "web", Vmid: 201, Destroys: true, Loss: volumes("local:a")}
+	destroy := &homelabv1.Step{Action: homelabv1.Action_ACTION_DESTROY, Guest: "web", Vmid: 201, Destroys: true, Loss: volumes("scsi0")}
 	drain := &homelabv1.Step{Action: homelabv1.Action_ACTION_DRAIN, Guest: "web", Vmid: 201, Host: "pve1", Through: "k3s-1"}
 	update := &homelabv1.Step{Action: homelabv1.Action_ACTION_UPDATE, Guest: "k3s-1", Deletes: []string{"namespace/old"}}
 	confirmed := &homelabv1.NextPart{Preview: &homelabv1.Plan{Steps: []*homelabv1.Step{destroy, drain, update}}, Recreates: []string{"k3s-3"}}
@@ -25,16 +25,17 @@ func TestWhatAConfirmedPreviewCovers(t *testing.T) {
 		change  func(*homelabv1.Step)
 		covered bool
 	}{
-		"the same step":          {destroy, func(*homelabv1.Step) {}, true},
-		"a smaller loss":         {destroy, func(s *homelabv1.Step) { s.Loss = nil }, true},
-		"a harmless step":        {drain, func(s *homelabv1.Step) { s.Action, s.Guest = homelabv1.Action_ACTION_START, "nas" }, true},
-		"through another server": {drain, func(s *homelabv1.Step) { s.Host, s.Through = "pve2", "k3s-2" }, true},
-		"an outdated guest":      {destroy, func(s *homelabv1.Step) { s.Guest = "k3s-3" }, true},
-		"another guest":          {drain, func(s *homelabv1.Step) { s.Guest = "nas" }, false},
-		"another VM":             {destroy, func(s *homelabv1.Step) { s.Vmid = 202 }, false},
-		"another interruption":   {drain, func(s *homelabv1.Step) { s.Action = homelabv1.Action_ACTION_RESET }, false},
-		"another disk":           {destroy, func(s *homelabv1.Step) { s.Loss = volumes("local:a", "local:b") }, false},
-		"another object":         {update, func(s *homelabv1.Step) { s.Deletes = []string{"namespace/db"} }, false},
+		"the same step":             {destroy, func(*homelabv1.Step) {}, true},
+		"a smaller loss":            {destroy, func(s *homelabv1.Step) { s.Loss = nil }, true},
+		"a harmless step":           {drain, func(s *homelabv1.Step) { s.Action, s.Guest = homelabv1.Action_ACTION_START, "nas" }, true},
+		"through another server":    {drain, func(s *homelabv1.Step) { s.Host, s.Through = "pve2", "k3s-2" }, true},
+		"an outdated guest":         {destroy, func(s *homelabv1.Step) { s.Guest = "k3s-3" }, true},
+		"more of an outdated guest": {destroy, func(s *homelabv1.Step) { s.Guest, s.Loss = "k3s-3", volumes("scsi0", "scsi1") }, false},
+		"another guest":             {drain, func(s *homelabv1.Step) { s.Guest = "nas" }, false},
+		"another VM":                {destroy, func(s *homelabv1.Step) { s.Vmid = 202 }, false},
+		"another interruption":      {drain, func(s *homelabv1.Step) { s.Action = homelabv1.Action_ACTION_RESET }, false},
+		"another disk":              {destroy, func(s *homelabv1.Step) { s.Loss = volumes("scsi0", "scsi1") }, false},
+		"another object":            {update, func(s *homelabv1.Step) { s.Deletes = []string{"namespace/db"} }, false},
 	} {
 		step := proto.CloneOf(c.from)
 		c.change(step)

@@ -1087,6 +1087,7 @@ type NextPart struct {
 	// joined. Its by_name must be confirmed together with that of the first part.
 	Preview *Plan `protobuf:"bytes,1,opt,name=preview,proto3" json:"preview,omitempty"`
 	// Outdated guests that are recreated. Their steps depend on the result of the first part, so the preview lacks them.
+	// They may lose only their system disks.
 	Recreates     []string `protobuf:"bytes,2,rep,name=recreates,proto3" json:"recreates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
