@@ -270,7 +270,7 @@ func (a *app) wouldPrune(ctx context.Context, q *request) error {
 			a.ShowPlan(p, "hlctl images prune")
 			return
 		}
-		a.ShowTold(show.NewStory(p))
+		a.ShowUnchanged(show.NewStory(p))
 		fmt.Fprintln(a.Out, "Nothing to remove.")
 	})
 }

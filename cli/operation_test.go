@@ -259,7 +259,7 @@ func TestEveryActionHasWords(t *testing.T) {
 		if word, doing := action.Name(act), action.Of(act).ColumnPhase(); len(word) > 11 || len(doing) > show.PhaseWidth {
 			t.Errorf("%s: %q or %q is too long for its column", name, word, doing)
 		}
-		d := show.DeedOf([]*homelabv1.Step{{Action: act}})
+		d := show.EffectOf([]*homelabv1.Step{{Action: act}})
 		if d == nil || d.Mark == "" || d.Did == "" || len(d.Word) > 11 {
 			t.Errorf("%s alone is the deed %+v", name, d)
 		}
@@ -312,10 +312,10 @@ func TestWhatHappensToAGuestAsAWhole(t *testing.T) {
 				g.Done = append(g.Done, s.GetAction())
 			}
 		}
-		if got := show.DeedOf(g.Steps).Word; got != c.word {
+		if got := show.EffectOf(g.Steps).Word; got != c.word {
 			t.Errorf("%s: %s, want %s", c.verbs, got, c.word)
 		}
-		if got := g.Deeds(); got != c.did {
+		if got := g.Effects(); got != c.did {
 			t.Errorf("%s: %s, want %s", c.verbs, got, c.did)
 		}
 	}

@@ -35,7 +35,7 @@ func (o *runOutput) follow(p *homelabv1.Plan) {
 	if o.story.Named = o.named; !o.named {
 		o.story.Snapshot = o.options.snapshot
 	}
-	o.view = o.app.NewShow(o.story, o.options.verbose)
+	o.view = o.app.NewView(o.story, o.options.verbose)
 }
 
 func (o *runOutput) close() { o.view.Close() }

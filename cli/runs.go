@@ -176,9 +176,9 @@ func (a *app) showRecord(r *controllerv1.RunRecord) {
 // eventLog prints the events of a run as lines of a log. It drops repeated progress texts, which a waiting step
 // sends every few seconds.
 type eventLog struct {
-	a    *app
-	last map[string]string // the last progress text, by step
-	pace show.Pace
+	a        *app
+	last     map[string]string // the last progress text, by step
+	throttle show.Throttle
 }
 
 // eventWords are the labels of the kinds of events.
@@ -209,9 +209,9 @@ func (t *eventLog) event(e *homelabv1.Event) {
 	case homelabv1.EventKind_EVENT_KIND_WAITING:
 		text = strings.TrimPrefix(text, "waiting: ")
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
-		t.pace.Begin(e)
+		t.throttle.Begin(e)
 	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
-		if strings.HasPrefix(e.GetStep(), "fetch/") && !t.pace.Due(e) {
+		if strings.HasPrefix(e.GetStep(), "fetch/") && !t.throttle.Due(e) {
 			return
 		}
 		text = strings.TrimSpace(e.GetPhase() + "  " + text)

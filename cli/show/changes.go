@@ -10,14 +10,14 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// takeChanges moves the settings to change out of the steps: they have lines of their own. A
-// step that does not name its settings stays, and so does one that interrupts something.
+// takeChanges collects the changed settings, which get lines of their own, and drops their steps. It keeps a step
+// that names no settings, or that restarts something.
 func (g *group) takeChanges() {
 	g.steps = slices.DeleteFunc(g.steps, func(s *homelabv1.Step) bool {
 		g.changes = append(g.changes, s.GetChanges()...)
 		return len(s.GetChanges()) > 0 && !s.GetRestarts()
 	})
-	// A label changes on the Node and in k3s's config.yaml. For people that is one change.
+	// A label changes on the Node and in k3s's config.yaml. Show that as one change.
 	all := slices.Clone(g.changes)
 	g.changes = slices.DeleteFunc(g.changes, func(c *homelabv1.Change) bool {
 		return c.GetSetting() == "k3s.config."+k3s.NodeLabel && slices.ContainsFunc(all, func(o *homelabv1.Change) bool {
@@ -26,11 +26,11 @@ func (g *group) takeChanges() {
 	})
 }
 
-// changed counts the guests that get new settings. Those whose k3s is updated are counted there.
-func changed(all []*group) int {
+// countChanged counts the guests that get new settings, except those that are counted as updates of k3s.
+func countChanged(all []*group) int {
 	n := 0
 	for _, g := range all {
-		if d := DeedOf(g.steps); len(g.changes) > 0 && d != updating || d == changing {
+		if d := EffectOf(g.steps); len(g.changes) > 0 && d != updating || d == changing {
 			n++
 		}
 	}
@@ -40,7 +40,7 @@ func changed(all []*group) int {
 // showChanges prints one line for each setting to change: the old and the new value, and what
 // the change interrupts.
 func (a Printer) showChanges(g *group) {
-	const widest = 40 // beside it there is room for the cost
+	const widest = 40 // leaves room for the cost on the same line
 	mark, word, width := changing.Mark, changing.Word, 0
 	for _, c := range g.changes {
 		if n := len([]rune(action.ChangeText(c))); n <= widest {
@@ -58,7 +58,7 @@ func (a Printer) showChanges(g *group) {
 	}
 }
 
-// costOf is what a change interrupts, with its colour.
+// costOf returns what a change interrupts, and the colour for it.
 func costOf(c *homelabv1.Change, g *group) (text, colour string) {
 	switch {
 	case c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_K3S:
@@ -71,8 +71,8 @@ func costOf(c *homelabv1.Change, g *group) (text, colour string) {
 	return "from its next start", terminal.Yellow
 }
 
-// reason is why a deed is done. New settings that need a restart are not repeated there.
-func (g *group) reason(d *Deed) string {
+// reason returns the reason of an effect. It does not repeat the new settings that cause a restart.
+func (g *group) reason(d *Effect) string {
 	first := leading(g.steps, d)
 	if action.Upgrades(first.GetChanges()) {
 		return "installs the new version"

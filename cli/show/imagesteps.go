@@ -12,22 +12,18 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// What is done to images is shown by image and not by guest: five hosts that get
-// one image are one entry of a plan, and of the end of a run.
+// Steps on images are grouped by image, not by guest. Five hosts that get one image are one entry, both in a plan
+// and in the report of a run.
 
-// OnImage says whether a step is about an image, and so about no guest.
+// OnImage reports whether a step is about an image, and not about a guest.
 func OnImage(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Subject == action.Image }
 
-// imageName is what the image of a step is called: by its name in the Spec, or by
-// its digest when the Spec has forgotten it.
+// imageName returns the name of a step's image, or its short digest if the Spec no longer has the image.
 func imageName(s *homelabv1.Step) string {
 	return cmp.Or(s.GetImage(), ShortDigest(s.GetImageSha256()))
 }
 
-// ShortDigest is as much of a digest as tells it from others.
-func ShortDigest(sha256 string) string { return sha256[:min(12, len(sha256))] }
-
-// imageObject is what a step about an image makes or takes away.
+// imageObject names the file or template that a step creates or removes.
 func imageObject(s *homelabv1.Step) string {
 	switch {
 	case s.GetAction() == homelabv1.Action_ACTION_FETCH:
@@ -40,7 +36,7 @@ func imageObject(s *homelabv1.Step) string {
 	return strings.TrimSuffix(imageName(s)+" from "+s.GetStorage(), " from ")
 }
 
-// awaitedImage is what a step makes that others wait for.
+// awaitedImage names the image or template that other steps wait for.
 func awaitedImage(s *homelabv1.Step) string {
 	if s.GetAction() == homelabv1.Action_ACTION_FETCH {
 		return "image " + imageName(s)
@@ -48,18 +44,7 @@ func awaitedImage(s *homelabv1.Step) string {
 	return "the " + imageObject(s)
 }
 
-// loses names what a step that destroys something takes, for people.
-func loses(s *homelabv1.Step) string {
-	switch {
-	case s.GetGuest() != "" || !OnImage(s):
-		return s.GetGuest()
-	case s.GetVmid() != 0:
-		return imageObject(s) + " on " + s.GetHost()
-	}
-	return "image " + imageName(s) + " on " + s.GetHost()
-}
-
-// imageGroups gathers the steps about images by image, in the order of the plan.
+// imageGroups groups the steps on images by image, in the order of the plan.
 func imageGroups(p *homelabv1.Plan) [][]*homelabv1.Step {
 	var groups [][]*homelabv1.Step
 	at := map[string]int{}
@@ -78,8 +63,7 @@ func imageGroups(p *homelabv1.Plan) [][]*homelabv1.Step {
 	return groups
 }
 
-// showImages prints what a plan does to images: one line for all hosts on which
-// the same is done for the same reason.
+// showImages prints the plan's steps on images. Hosts with the same step and reason share one line.
 func (a Printer) showImages(p *homelabv1.Plan) {
 	for _, steps := range imageGroups(p) {
 		fmt.Fprintf(a.Out, "image %s\n", imageName(steps[0]))
@@ -96,7 +80,7 @@ func (a Printer) showImages(p *homelabv1.Plan) {
 			lines[i].hosts = append(lines[i].hosts, l.hosts...)
 		}
 		for _, l := range lines {
-			d := DeedOf([]*homelabv1.Step{{Action: l.action}})
+			d := EffectOf([]*homelabv1.Step{{Action: l.action}})
 			a.sentence(d.Mark, action.Name(l.action), d.colour(), l.text(), "")
 		}
 	}
@@ -105,16 +89,16 @@ func (a Printer) showImages(p *homelabv1.Plan) {
 // imageLine is one line about an image in a plan.
 type imageLine struct {
 	action homelabv1.Action
-	about  string // as template 9000, or its file in local
+	about  string // such as "template 9000" or "its file in local"
 	hosts  []string
 	reason string
-	// subject says that the reason is a sentence about the host.
+	// subject means that the host is the subject of the reason.
 	subject bool
 }
 
 func imageLineOf(s *homelabv1.Step) imageLine {
 	l := imageLine{action: s.GetAction(), hosts: []string{s.GetHost()}}
-	l.reason, l.subject = ofHost(s)
+	l.reason, l.subject = imageReason(s)
 	switch {
 	case s.GetAction() == homelabv1.Action_ACTION_FETCH:
 	case s.GetVmid() != 0 && s.GetAction() == homelabv1.Action_ACTION_TEMPLATE:
@@ -133,7 +117,7 @@ func imageLineOf(s *homelabv1.Step) imageLine {
 	return l
 }
 
-// text is the sentence behind the mark and the word.
+// text returns the sentence after the mark and the word.
 func (l imageLine) text() string {
 	hosts, reason := Enumerate(l.hosts), l.reason
 	if l.subject && l.about == "" {
@@ -148,8 +132,7 @@ func (l imageLine) text() string {
 	return strings.TrimSuffix(strings.TrimPrefix(l.about+" on "+hosts, " ")+": "+reason, ": ")
 }
 
-// imageSums are the parts of a plan's sum that are about images: what is taken
-// away, and what is had.
+// imageSums returns the parts of a plan's summary about images: the removals, and the additions.
 func imageSums(p *homelabv1.Plan) (away, had []string) {
 	fetched := map[string]bool{}
 	var templates, gone, files int
@@ -175,25 +158,24 @@ func imageSums(p *homelabv1.Plan) (away, had []string) {
 		slices.Concat(some(len(fetched), "image to fetch", "images to fetch"), some(templates, "template to create", "templates to create"))
 }
 
-// imageEnd is one line of the end of a run about an image: what was done on all
-// hosts where it went well, or what went wrong on one.
+// imageEnd is one line about an image in the report of a run: a success on all its hosts, or a problem on one host.
 type imageEnd struct {
 	image, word, colour, rest string
 	begun, end                time.Time
 }
 
-// imageDeeds are what may have been done to an image on a host, in their order.
-var imageDeeds = []struct {
+// imageResults are the words for the steps on an image, in their order.
+var imageResults = []struct {
 	action homelabv1.Action
-	one    string // on the host that follows
-	many   string // on as many hosts as follow
+	one    string // followed by the name of the host
+	many   string // followed by the number of hosts
 }{
 	{homelabv1.Action_ACTION_FETCH, "fetched on ", "fetched on "},
 	{homelabv1.Action_ACTION_TEMPLATE, "template on ", "templates on "},
 	{homelabv1.Action_ACTION_PRUNE, "removed on ", "removed on "},
 }
 
-// imageEnds tells of all images of a run.
+// imageEnds returns the lines for all images of a run.
 func (s *Story) imageEnds() []imageEnd {
 	var ends []imageEnd
 	names := map[string]bool{}
@@ -208,18 +190,18 @@ func (s *Story) imageEnds() []imageEnd {
 
 func (s *Story) endsOf(image string) []imageEnd {
 	var ends []imageEnd
-	for _, d := range imageDeeds {
+	for _, d := range imageResults {
 		e := imageEnd{image: image, colour: terminal.Green}
 		var hosts []string
 		for _, key := range s.order {
 			g := s.guests[key]
-			i := slices.IndexFunc(g.lasted, func(l lasted) bool { return l.action == d.action })
+			i := slices.IndexFunc(g.stepTimes, func(l stepTime) bool { return l.action == d.action })
 			if g.image != image || i < 0 {
 				continue
 			}
 			hosts = append(hosts, g.host)
-			end := g.lasted[i].end
-			if begun := end.Add(-g.lasted[i].d); e.begun.IsZero() || begun.Before(e.begun) {
+			end := g.stepTimes[i].end
+			if begun := end.Add(-g.stepTimes[i].d); e.begun.IsZero() || begun.Before(e.begun) {
 				e.begun = begun
 			}
 			if end.After(e.end) {

@@ -11,12 +11,12 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// Lines tells a run in plain lines, for logs and --verbose.
+// Lines shows a run as plain lines, for logs and --verbose.
 type Lines struct {
-	Printer Printer
-	Story   *Story
-	verbose bool
-	pace    Pace
+	Printer  Printer
+	Story    *Story
+	verbose  bool
+	throttle Throttle
 }
 
 // Close implements View.
@@ -28,7 +28,7 @@ func (l *Lines) Event(e *homelabv1.Event, changed bool) {
 	if line == "" {
 		return
 	}
-	at, wide := e.GetTime().AsTime().Local().Format("15:04:05"), l.Story.wide
+	at, wide := e.GetTime().AsTime().Local().Format("15:04:05"), l.Story.widths
 	if e.GetHost() == "" && e.GetGuest() == "" {
 		fmt.Fprintf(l.Printer.Out, "%s  %s\n", at, line)
 		return
@@ -36,8 +36,8 @@ func (l *Lines) Event(e *homelabv1.Event, changed bool) {
 	fmt.Fprintf(l.Printer.Out, "%s  %-*s  %-*s  %s\n", at, wide[0], e.GetGuest(), wide[1], l.host(e), strings.ReplaceAll(line, "\n", "\n    "))
 }
 
-// host is where the guest of an event is. A step on a guest's membership runs through another member,
-// often on another host: only a command that ran there is shown with it.
+// host returns the host of an event's guest. A step on a guest's membership runs through another member, often on
+// another host. Only the commands that ran there show that host.
 func (l *Lines) host(e *homelabv1.Event) string {
 	if e.GetGuest() == "" || e.GetKind() == homelabv1.EventKind_EVENT_KIND_CALL {
 		return e.GetHost()
@@ -45,7 +45,7 @@ func (l *Lines) host(e *homelabv1.Event) string {
 	return l.Story.home(e.GetGuest(), e.GetHost())
 }
 
-// line is what is said of an event; empty for nothing.
+// line returns the text for an event, or "" if the event is not shown.
 func (l *Lines) line(e *homelabv1.Event, changed bool) string {
 	step := l.Story.steps[e.GetStep()]
 	style := action.Of(step.GetAction())
@@ -55,7 +55,7 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) string {
 	}
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
-		l.pace.Begin(e)
+		l.throttle.Begin(e)
 		if by := step.GetThrough(); by != "" && by != step.GetGuest() && step.GetGuest() != "" {
 			about += "  through " + by
 		}
@@ -64,7 +64,7 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) string {
 		}
 		return style.ColumnPhase() + about
 	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
-		if OnImage(step) && !l.pace.Due(e) {
+		if OnImage(step) && !l.throttle.Due(e) {
 			return ""
 		}
 		if changed {
@@ -95,26 +95,26 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) string {
 	return ""
 }
 
-// Pace holds back what is told again every second: how far a transfer has come
-// needs a line now and then.
-type Pace struct {
-	told map[string]time.Time // step -> when something was said of it last
+// Throttle limits the progress lines of a step. A transfer reports every second, but needs a line only now and
+// then.
+type Throttle struct {
+	last map[string]time.Time // the time of the last line, by step
 }
 
-// paceOf is how much time there is between two lines at least.
-const paceOf = 10 * time.Second
+// throttleInterval is the minimum time between two progress lines of a step.
+const throttleInterval = 10 * time.Second
 
-// Begin says that something is told of a step now.
-func (p *Pace) Begin(e *homelabv1.Event) {
-	if p.told == nil {
-		p.told = map[string]time.Time{}
+// Begin notes that a line of the step is printed now.
+func (p *Throttle) Begin(e *homelabv1.Event) {
+	if p.last == nil {
+		p.last = map[string]time.Time{}
 	}
-	p.told[e.GetStep()] = terminal.Time(e.GetTime())
+	p.last[e.GetStep()] = terminal.Time(e.GetTime())
 }
 
-// Due says whether something may be told of a step again, and starts again then.
-func (p *Pace) Due(e *homelabv1.Event) bool {
-	if terminal.Time(e.GetTime()).Sub(p.told[e.GetStep()]) < paceOf {
+// Due reports whether the step's next progress line may be printed, and resets its timer.
+func (p *Throttle) Due(e *homelabv1.Event) bool {
+	if terminal.Time(e.GetTime()).Sub(p.last[e.GetStep()]) < throttleInterval {
 		return false
 	}
 	p.Begin(e)
@@ -122,9 +122,9 @@ func (p *Pace) Due(e *homelabv1.Event) bool {
 }
 
 // Summary implements View.
-func (l *Lines) Summary(s *homelabv1.Summary, took time.Duration) { l.Printer.tell(l.Story, s, took) }
+func (l *Lines) Summary(s *homelabv1.Summary, took time.Duration) { l.Printer.report(l.Story, s, took) }
 
-// CallLine is one call as --verbose shows it, secrets masked by who made it.
+// CallLine formats a call for --verbose. The agent has masked its secrets.
 func CallLine(c *homelabv1.Call) string {
 	var b strings.Builder
 	b.WriteString("$ " + sh.Typed(append([]string{c.GetProgram()}, c.GetArgs()...)))
@@ -133,24 +133,4 @@ func CallLine(c *homelabv1.Call) string {
 		b.WriteString(": " + c.GetError())
 	}
 	return b.String()
-}
-
-// View is how a run is shown: JSON lines, plain lines, or a live picture. It is
-// told of an event after the story was, and whether that changed what is seen.
-type View interface {
-	Event(e *homelabv1.Event, changed bool)
-	Summary(s *homelabv1.Summary, took time.Duration)
-	// Close ends what moves; it may be called twice.
-	Close()
-}
-
-// NewShow begins to show a run as the terminal and its format want it.
-func (a Printer) NewShow(s *Story, verbose bool) View {
-	switch {
-	case a.Format != "table":
-		return &JSONLines{Out: a.Out, YAML: a.Format == "yaml"}
-	case a.OutIsTerm && !verbose:
-		return &liveShow{a: a, story: s}
-	}
-	return &Lines{Printer: a, Story: s, verbose: verbose}
 }

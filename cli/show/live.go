@@ -14,53 +14,52 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// liveShow keeps one line a guest on a terminal while a run goes on, and one for
-// each image and host that is being worked on; it leaves nothing of it behind.
-type liveShow struct {
-	a      Printer
-	story  *Story
-	screen *mpb.Progress // nil until there is something to show
-	bars   []*mpb.Bar
-	closed bool
+// liveView redraws one line for each guest during a run, and one for each image that a host is working on. It
+// erases the lines when it is closed.
+type liveView struct {
+	printer Printer
+	story   *Story
+	screen  *mpb.Progress // nil until there is something to show
+	bars    []*mpb.Bar
+	closed  bool
 }
 
-// redraw is how often the clock on the lines moves.
+// redraw is the refresh interval.
 const redraw = 200 * time.Millisecond
 
-// open begins the picture with as many lines as there are guests, or as fit on
-// the screen, and one for the sum.
-func (l *liveShow) open() {
+// open starts the display, with one line for each guest and one for the total, as far as the screen has room.
+func (l *liveView) open() {
 	lines := len(l.story.order) + 1
-	if f, ok := l.a.Out.(interface{ Fd() uintptr }); ok {
+	if f, ok := l.printer.Out.(interface{ Fd() uintptr }); ok {
 		// One row stays for the cursor.
 		if _, rows, err := term.GetSize(int(f.Fd())); err == nil && rows > 2 {
 			lines = min(lines, rows-1)
 		}
 	}
-	l.screen = mpb.New(mpb.WithOutput(l.a.Out), mpb.WithRefreshRate(redraw), mpb.WithAutoRefresh())
+	l.screen = mpb.New(mpb.WithOutput(l.printer.Out), mpb.WithRefreshRate(redraw), mpb.WithAutoRefresh())
 	for i := range lines {
 		l.bars = append(l.bars, l.screen.New(0, mpb.NopStyle(), mpb.BarRemoveOnComplete(),
 			mpb.PrependDecorators(decor.Any(func(st decor.Statistics) string {
-				return l.picture(st.AvailableWidth-1, lines)[i]
+				return l.render(st.AvailableWidth-1, lines)[i]
 			}))))
 	}
 }
 
-// picture is all lines, of at most the given width.
-func (l *liveShow) picture(width, lines int) []string {
-	s, now := l.story, l.a.Now()
+// render returns all lines, each at most width wide.
+func (l *liveView) render(width, lines int) []string {
+	s, now := l.story, l.printer.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var keys []string
 	for _, key := range s.order {
-		// An image is worth a line while it comes; what was made of it is for the end.
+		// An image has a line only while it is being worked on, or has failed. The final report shows its result.
 		if g := s.guests[key]; g.image == "" || g.phase != "" || g.failed != "" {
 			keys = append(keys, key)
 		}
 	}
 	hidden := 0
 	if len(keys) > lines-1 {
-		// What works comes first when not all fit.
+		// If not all lines fit, show the active guests first.
 		keys = slices.Clone(keys)
 		slices.SortStableFunc(keys, func(a, b string) int { return s.urgency(s.guests[a]) - s.urgency(s.guests[b]) })
 		for _, key := range keys[lines-1:] {
@@ -96,8 +95,8 @@ func (s *Story) urgency(g *Progress) int {
 // PhaseWidth fits every phase and most outcomes.
 const PhaseWidth = 10
 
-// guestLine is one guest: name, host, phase, what it waits for, and the clock.
-func (l *liveShow) guestLine(g *Progress, now time.Time, width int) string {
+// guestLine returns a guest's line: name, host, phase, what it waits for, and the time.
+func (l *liveView) guestLine(g *Progress, now time.Time, width int) string {
 	s := l.story
 	phase, text, clock, colour := g.phase, g.text, "", ""
 	switch {
@@ -108,22 +107,22 @@ func (l *liveShow) guestLine(g *Progress, now time.Time, width int) string {
 		}
 	case phase == "":
 		phase, text = "waiting", s.waitsFor(g)
-	case g.image != "": // a transfer says itself how long it will take
+	case g.image != "": // a transfer's text has its own estimate
 		clock = terminal.Clock(now.Sub(g.since))
 	default:
 		clock = clockOf(now.Sub(g.since), g.expected, g.limit)
 	}
-	text, _, _ = strings.Cut(text, "\n") // the rest is for the end
-	start := fmt.Sprintf("%-*s  %-*s  ", s.wide[0], g.name(), s.wide[1], g.host)
+	text, _, _ = strings.Cut(text, "\n") // the final report shows the other lines
+	start := fmt.Sprintf("%-*s  %-*s  ", s.widths[0], g.name(), s.widths[1], g.host)
 	line := fit(fmt.Sprintf("%s%-*s %s", start, PhaseWidth, phase, text), clock, width)
 	if colour != "" && strings.HasPrefix(line, start+phase) {
-		line = start + l.a.Paint(colour, phase) + line[len(start)+len(phase):]
+		line = start + l.printer.Paint(colour, phase) + line[len(start)+len(phase):]
 	}
 	return line
 }
 
-// clockOf is the time so far, with the time that it took in an earlier run. When that is unknown or over,
-// it shows how long it may take at most.
+// clockOf formats the elapsed time with the duration from an earlier run. If that is unknown or exceeded, it shows
+// the limit instead.
 func clockOf(elapsed, expected, limit time.Duration) string {
 	clock := terminal.Clock(elapsed)
 	switch {
@@ -138,7 +137,7 @@ func clockOf(elapsed, expected, limit time.Duration) string {
 func (s *Story) sumLine(now time.Time, hidden, width int) string {
 	line, clock := "--", ""
 	if !s.started.IsZero() {
-		line += fmt.Sprintf(" %d of %d steps, %s", len(s.over), len(s.steps), terminal.Clock(now.Sub(s.started)))
+		line += fmt.Sprintf(" %d of %d steps, %s", len(s.ended), len(s.steps), terminal.Clock(now.Sub(s.started)))
 		if hidden > 0 {
 			line += ", " + terminal.Plural(hidden, "more guest", "more guests")
 		}
@@ -150,7 +149,7 @@ func (s *Story) sumLine(now time.Time, hidden, width int) string {
 	return fit(line+" "+s.wait.text, clock, width)
 }
 
-// fit puts left and right on one line of the given width, cutting left.
+// fit puts left and right on one line of the given width, and truncates left if needed.
 func fit(left, right string, width int) string {
 	runes := []rune(strings.TrimRight(left, " "))
 	room := width
@@ -167,8 +166,8 @@ func fit(left, right string, width int) string {
 }
 
 // Event implements View.
-func (l *liveShow) Event(e *homelabv1.Event, _ bool) {
-	// A run without steps is over before anything could be read, unless it waits.
+func (l *liveView) Event(e *homelabv1.Event, _ bool) {
+	// A run without steps ends before anything could be read, unless it waits.
 	worth := len(l.story.steps) > 0 || e.GetKind() == homelabv1.EventKind_EVENT_KIND_WAITING
 	if l.screen == nil && worth && !l.closed {
 		l.open()
@@ -176,7 +175,7 @@ func (l *liveShow) Event(e *homelabv1.Event, _ bool) {
 }
 
 // Close implements View.
-func (l *liveShow) Close() {
+func (l *liveView) Close() {
 	l.closed = true
 	for _, b := range l.bars {
 		b.Abort(true)
@@ -188,4 +187,6 @@ func (l *liveShow) Close() {
 }
 
 // Summary implements View.
-func (l *liveShow) Summary(s *homelabv1.Summary, took time.Duration) { l.a.tell(l.story, s, took) }
+func (l *liveView) Summary(s *homelabv1.Summary, took time.Duration) {
+	l.printer.report(l.story, s, took)
+}

@@ -11,40 +11,40 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// What a plan and its run say about single actions is in this file, and about those on images in
-// imagesteps.go. All else comes from the table of actions.
+// This file has the words for single actions in a plan and its run; imagesteps.go has those for images. All other
+// words come from the table of actions.
 
-// Deed is what happens to a guest as a whole, named by the actions of which it is
-// made; what else is done to the guest then follows from it.
-type Deed struct {
+// Effect is what happens to a guest as a whole, such as a recreation. The actions in needs identify it, and the
+// guest's other steps follow from it.
+type Effect struct {
 	needs []homelabv1.Action
 	Mark  string
 	Word  string // in a plan: recreate
-	to    string // in a plan's sum, after the number; empty: to WORD
-	Did   string // in a story: recreated
-	// minor says that it goes without saying where more was done.
+	to    string // in a plan's summary, after the number; the default is "to WORD"
+	Did   string // in the report of a run: recreated
+	// minor effects are not mentioned if the guest has others.
 	minor bool
-	// chain says that its steps are told in groups and not one a line.
+	// chain shows the steps in groups, instead of one on each line.
 	chain bool
 }
 
-// plain is the deed of a single action.
-func plain(a homelabv1.Action) *Deed {
+// plain returns the effect of a single action.
+func plain(a homelabv1.Action) *Effect {
 	i := action.Of(a)
-	return &Deed{needs: of(a), Mark: i.Mark, Word: action.Name(a), to: i.Sum, Did: i.Done, minor: i.Minor}
+	return &Effect{needs: of(a), Mark: i.Mark, Word: action.Name(a), to: i.Sum, Did: i.Done, minor: i.Minor}
 }
 
-// Deeds that are asked for by name elsewhere.
+// The effects that other code refers to.
 var (
-	recreate = &Deed{needs: of(homelabv1.Action_ACTION_DESTROY, homelabv1.Action_ACTION_CREATE), Mark: "!", Word: "recreate", Did: "recreated", chain: true}
-	deletion = &Deed{needs: of(homelabv1.Action_ACTION_DESTROY), Mark: "!", Word: "delete", Did: "deleted", chain: true}
-	undoing  = &Deed{
+	recreate = &Effect{needs: of(homelabv1.Action_ACTION_DESTROY, homelabv1.Action_ACTION_CREATE), Mark: "!", Word: "recreate", Did: "recreated", chain: true}
+	deletion = &Effect{needs: of(homelabv1.Action_ACTION_DESTROY), Mark: "!", Word: "delete", Did: "deleted", chain: true}
+	undoing  = &Effect{
 		needs: of(homelabv1.Action_ACTION_ATTACH, homelabv1.Action_ACTION_DETACH),
 		Mark:  "~", Word: "undo", to: "to get an old system disk back", Did: "has its old system disk back", chain: true,
 	}
-	renaming   = &Deed{needs: of(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "rename", Did: "renamed"}
-	rejoining  = &Deed{needs: of(homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_JOIN), Mark: "!", Word: "rejoin", Did: "rejoined", chain: true}
-	restarting = &Deed{needs: of(homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_START), Mark: "~", Word: "restart", Did: "restarted"}
+	renaming   = &Effect{needs: of(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "rename", Did: "renamed"}
+	rejoining  = &Effect{needs: of(homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_JOIN), Mark: "!", Word: "rejoin", Did: "rejoined", chain: true}
+	restarting = &Effect{needs: of(homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_START), Mark: "~", Word: "restart", Did: "restarted"}
 	rollback   = plain(homelabv1.Action_ACTION_ROLLBACK)
 	creation   = plain(homelabv1.Action_ACTION_CREATE)
 	changing   = plain(homelabv1.Action_ACTION_CHANGE)
@@ -53,12 +53,12 @@ var (
 	joining    = plain(homelabv1.Action_ACTION_JOIN)
 )
 
-// deeds are in the order in which they name best what happens: what destroys comes first.
-var deeds = func() []*Deed {
+// effects are sorted by importance, with destructions first. The first match describes a guest best.
+var effects = func() []*Effect {
 	leaving, attaching, detaching := plain(homelabv1.Action_ACTION_LEAVE), plain(homelabv1.Action_ACTION_ATTACH), plain(homelabv1.Action_ACTION_DETACH)
 	leaving.chain = true
 	attaching.Did, detaching.Did = "data disks attached", "data disks detached"
-	named := map[homelabv1.Action][]*Deed{
+	named := map[homelabv1.Action][]*Effect{
 		homelabv1.Action_ACTION_DESTROY:  {recreate, deletion},
 		homelabv1.Action_ACTION_ROLLBACK: {rollback},
 		homelabv1.Action_ACTION_CREATE:   {creation, undoing},
@@ -71,7 +71,7 @@ var deeds = func() []*Deed {
 		homelabv1.Action_ACTION_INIT:     {newCluster},
 		homelabv1.Action_ACTION_JOIN:     {joining},
 	}
-	var all []*Deed
+	var all []*Effect
 	for _, a := range action.ByWeight {
 		if list := named[a]; list != nil {
 			all = append(all, list...)
@@ -84,8 +84,8 @@ var deeds = func() []*Deed {
 
 func of(actions ...homelabv1.Action) []homelabv1.Action { return actions }
 
-// colour goes with the mark, and never alone.
-func (d *Deed) colour() string {
+// colour returns the colour for the mark.
+func (d *Effect) colour() string {
 	switch d.Mark {
 	case "+":
 		return terminal.Green
@@ -95,16 +95,16 @@ func (d *Deed) colour() string {
 	return terminal.Red
 }
 
-// sum is the deed in a plan's sum, after the number: to recreate.
-func (d *Deed) sum() string {
+// sum returns the words after the number in a plan's summary, such as "to recreate".
+func (d *Effect) sum() string {
 	if d.to != "" {
 		return d.to
 	}
 	return "to " + d.Word
 }
 
-// in says whether a list of actions makes the deed.
-func (d *Deed) in(list []homelabv1.Action) bool {
+// in reports whether the list has all actions of the effect.
+func (d *Effect) in(list []homelabv1.Action) bool {
 	for _, a := range d.needs {
 		if !slices.Contains(list, a) {
 			return false
@@ -113,18 +113,18 @@ func (d *Deed) in(list []homelabv1.Action) bool {
 	return true
 }
 
-// DeedOf is what steps do to a guest; nil when there is none.
-func DeedOf(steps []*homelabv1.Step) *Deed {
+// EffectOf returns the effect of a guest's steps, or nil.
+func EffectOf(steps []*homelabv1.Step) *Effect {
 	list := make([]homelabv1.Action, len(steps))
 	for i, s := range steps {
-		if list[i] = s.GetAction(); comesBack(s) && s.GetKept() != nil {
+		if list[i] = s.GetAction(); attaches(s) && s.GetKept() != nil {
 			return undoing
 		}
 		if s.GetWas() != "" {
 			return renaming
 		}
 	}
-	for _, d := range deeds {
+	for _, d := range effects {
 		if d.in(list) {
 			return d
 		}
@@ -135,7 +135,7 @@ func DeedOf(steps []*homelabv1.Step) *Deed {
 // noteStyle is how a note's kind is shown.
 type noteStyle struct{ mark, Word, colour string }
 
-// Notes has no entry for what is unchanged: that is only counted.
+// Notes holds the style of each kind of note. Unchanged guests have no style, because they are only counted.
 var Notes = map[homelabv1.NoteKind]noteStyle{
 	homelabv1.NoteKind_NOTE_KIND_SKIPPED: {"-", "skipped", terminal.Yellow},
 	homelabv1.NoteKind_NOTE_KIND_REFUSED: {"!", "refused", terminal.Red},
@@ -145,8 +145,8 @@ var Notes = map[homelabv1.NoteKind]noteStyle{
 	homelabv1.NoteKind_NOTE_KIND_WAITING: {"-", "waiting", terminal.Yellow},
 }
 
-// links are the lines of a chain: the actions on each, in their order. The reason
-// is that of the last of them that is named in tells.
+// links are the lines of a chain, each with its actions in order. A line shows the reason of its last step whose
+// action is in tells.
 var links = []struct{ actions, tells []homelabv1.Action }{
 	{
 		of(homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_HALT, homelabv1.Action_ACTION_STOP,
@@ -163,7 +163,7 @@ var links = []struct{ actions, tells []homelabv1.Action }{
 	{of(homelabv1.Action_ACTION_SOAK), of(homelabv1.Action_ACTION_SOAK)},
 }
 
-// linked says whether an action is on one of the lines of a chain.
+// linked reports whether an action is on one of the lines of a chain.
 func linked(a homelabv1.Action) bool {
 	for _, link := range links {
 		if slices.Contains(link.actions, a) {
@@ -173,17 +173,17 @@ func linked(a homelabv1.Action) bool {
 	return false
 }
 
-// goesWithoutSaying says whether a chain leaves an action out.
-func goesWithoutSaying(a homelabv1.Action) bool { return a == homelabv1.Action_ACTION_SAVE }
+// omittedFromChain reports whether a chain does not show an action.
+func omittedFromChain(a homelabv1.Action) bool { return a == homelabv1.Action_ACTION_SAVE }
 
-// losesData says whether the steps of a guest destroy its data disks.
+// losesData reports whether the steps of a guest destroy its data disks.
 func losesData(steps []*homelabv1.Step) bool {
 	return slices.ContainsFunc(steps, func(s *homelabv1.Step) bool {
 		return s.GetAction() == homelabv1.Action_ACTION_FREE && s.GetKept() == nil
 	})
 }
 
-// phrase is what a step does, as a part of a sentence. staysHeld says that the data disks remain in their holder.
+// phrase describes a step as a part of a sentence. staysHeld means that the data disks remain in their holder.
 func phrase(s *homelabv1.Step, staysHeld bool) string {
 	if s.GetKept() != nil {
 		return keptPhrase(s)
@@ -239,21 +239,21 @@ func keptPhrase(s *homelabv1.Step) string {
 	return action.Name(s.GetAction())
 }
 
-// checksAll says whether an action runs on all guests at once, before it is the turn of any.
+// checksAll reports whether an action runs on all guests at once, before any guest is changed.
 func checksAll(a homelabv1.Action) bool { return a == homelabv1.Action_ACTION_CHECK }
 
-// comesBack says whether a step gives a guest disks back.
-func comesBack(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_ATTACH }
+// attaches reports whether a step moves disks back to a guest.
+func attaches(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_ATTACH }
 
-// putsAway says whether a step moves disks of a guest to another VM.
-func putsAway(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_DETACH }
+// detaches reports whether a step moves a guest's disks to another VM.
+func detaches(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_DETACH }
 
-// staysMember says whether a step interrupts a member of the cluster that stays one.
+// staysMember reports whether a step interrupts a member that does not leave the cluster.
 func staysMember(s *homelabv1.Step) bool {
 	return s.GetRestarts() || s.GetAction() == homelabv1.Action_ACTION_MIGRATE
 }
 
-// KubectlAdvice says how kubectl reaches the cluster after a plan; empty when that stays the same.
+// KubectlAdvice returns how to update kubectl after a plan, or "" if nothing changes for it.
 func KubectlAdvice(p *homelabv1.Plan) string {
 	for _, s := range p.GetSteps() {
 		if newCluster.in(of(s.GetAction())) {
@@ -262,7 +262,7 @@ func KubectlAdvice(p *homelabv1.Plan) string {
 		for _, c := range s.GetChanges() {
 			switch {
 			case c.GetSetting() != "k3s.endpoint":
-			case c.GetFrom() != "" && c.GetTo() != "": // digests of kube-vip's manifest, which has more than the address
+			case c.GetFrom() != "" && c.GetTo() != "": // the values are digests of kube-vip's manifest, which holds more than the address
 				return "If the address of the API has changed, update kubectl: hlctl kubeconfig --merge"
 			default:
 				return "The address of the API has changed. To update kubectl: hlctl kubeconfig --merge"
@@ -272,15 +272,15 @@ func KubectlAdvice(p *homelabv1.Plan) string {
 	return ""
 }
 
-// Renames says whether a plan renames a guest.
+// Renames reports whether a plan renames a guest.
 func Renames(p *homelabv1.Plan) bool {
 	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetWas() != "" })
 }
 
-// Creates says whether a plan creates a VM.
+// Creates reports whether a plan creates a VM.
 func Creates(p *homelabv1.Plan) bool { return stepOf(p.GetSteps(), creation.needs[0]) != nil }
 
-// ChangesManifests says whether a plan gives the servers other manifests.
+// ChangesManifests reports whether a plan changes the manifests of the servers.
 func ChangesManifests(p *homelabv1.Plan) bool {
 	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool {
 		return slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return strings.HasPrefix(c.GetSetting(), "k3s.manifests.") })

@@ -13,66 +13,64 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// Story follows a run by guest: what each does now, and what became of it. The
-// live picture and the plain lines are told from it. Safe for use by several
-// goroutines: the picture is drawn by one of its own.
+// Story tracks a run by guest: what each guest is doing, and its result. The views and the final report read from
+// it. It is safe for concurrent use, because the live display is drawn by its own goroutine.
 type Story struct {
 	// Snapshot is the name of the etcd snapshot that the run restores; empty for other runs.
-	Snapshot string
-	mu       sync.Mutex
-	guests   map[string]*Progress
-	order    []string
-	steps    map[string]*homelabv1.Step
-	over     map[string]bool // steps done, failed or skipped
-	warnings []*homelabv1.Note
-	told     []*homelabv1.Note // what the plan says of a guest that needs nothing
-	found    []string          // what the run found out that people should know
-	Named    bool              // one thing was asked for by name, not a whole Spec
-	started  time.Time         // zero before the run's first step may begin
-	wait     wait              // of the whole run
-	acted    bool              // whether a step began that does more than check or wait
-	heard    bool              // whether anything came from the controller
-	wide     [2]int            // of the longest guest or image, and host
+	Snapshot  string
+	mu        sync.Mutex
+	guests    map[string]*Progress
+	order     []string
+	steps     map[string]*homelabv1.Step
+	ended     map[string]bool // the steps that are done, failed or skipped
+	warnings  []*homelabv1.Note
+	unchanged []*homelabv1.Note // the plan's notes about guests that need nothing
+	runNotes  []string          // the notes that steps have sent during the run
+	Named     bool              // the run is an operation, not an apply
+	started   time.Time         // zero until the run has started
+	wait      wait              // of the whole run
+	acted     bool              // a step has begun that does more than check or wait
+	heard     bool              // the controller has sent an event
+	widths    [2]int            // the widths of the longest guest or image name, and of the longest host name
 }
 
-// wait is what a run waits for before it can go on.
+// wait is what a run waits for before it can continue.
 type wait struct {
 	text  string
 	since time.Time
-	limit time.Duration // 0 is none
+	limit time.Duration // 0 for none
 }
 
-// Progress is one guest's part in a run; an image's on one host, or a host's, when it
-// has no guest.
+// Progress is the part of a run for one guest, for one image on one host, or for a host itself.
 type Progress struct {
 	Guest, host string
 	image       string
 	Steps       []*homelabv1.Step
-	working     []*homelabv1.Step // that run; of an image on a host two may at once
+	working     []*homelabv1.Step // the running steps; an image may have two on one host
 	phase, text string
 	since       time.Time     // of the present step
-	limit       time.Duration // of the present wait; 0 is none
-	expected    time.Duration // of the present step; 0 is unknown
+	limit       time.Duration // of the present wait; 0 for none
+	expected    time.Duration // of the present step; 0 if unknown
 	begun, end  time.Time
 	Done        []homelabv1.Action
-	lasted      []lasted
+	stepTimes   []stepTime
 	failed      string
-	note        string // the kind of what was left alone: skipped, refused...
+	note        string // why the guest was left alone: skipped, refused, busy or waiting
 	noteText    string
 	cause       homelabv1.Cause // of the note
-	kept        string          // where its data disks stay when it is destroyed for good
+	kept        string          // where the data disks stay if the guest is deleted
 }
 
-// lasted is how long one of a guest's steps took.
-type lasted struct {
+// stepTime is the duration of one step.
+type stepTime struct {
 	action homelabv1.Action
 	d      time.Duration
 	end    time.Time
 }
 
-// NewStory begins to follow the run of a plan.
+// NewStory returns the Story for a run of a plan.
 func NewStory(p *homelabv1.Plan) *Story {
-	s := &Story{guests: map[string]*Progress{}, steps: map[string]*homelabv1.Step{}, over: map[string]bool{}}
+	s := &Story{guests: map[string]*Progress{}, steps: map[string]*homelabv1.Step{}, ended: map[string]bool{}}
 	for _, steps := range imageGroups(p) {
 		for _, step := range steps {
 			g := s.imageAt(imageName(step), step.GetHost())
@@ -96,7 +94,7 @@ func NewStory(p *homelabv1.Plan) *Story {
 		}
 		g := s.at(step.GetGuest(), host)
 		g.Steps = append(g.Steps, step)
-		if putsAway(step) {
+		if detaches(step) {
 			g.kept = heldText(step)
 		}
 	}
@@ -112,20 +110,19 @@ func NewStory(p *homelabv1.Plan) *Story {
 		case homelabv1.NoteKind_NOTE_KIND_WARNING:
 			s.warnings = append(s.warnings, n)
 		case homelabv1.NoteKind_NOTE_KIND_UNCHANGED, homelabv1.NoteKind_NOTE_KIND_INFO:
-			s.told = append(s.told, n)
+			s.unchanged = append(s.unchanged, n)
 		}
 	}
 	return s
 }
 
-// Replan takes the plan that is carried out in place of the one that was shown. Its
-// Steps are the same ones, but what it says of the rest is newer: somebody who was busy
-// may have been waited for.
+// Replan replaces the plan that was shown with the plan that runs. Both have the same steps, but the notes may be
+// newer, for example after a wait for a busy guest.
 func (s *Story) Replan(p *homelabv1.Plan) {
 	now := NewStory(p)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.order, s.guests, s.steps, s.over, s.warnings, s.told, s.wide = now.order, now.guests, now.steps, now.over, now.warnings, now.told, now.wide
+	s.order, s.guests, s.steps, s.ended, s.warnings, s.unchanged, s.widths = now.order, now.guests, now.steps, now.ended, now.warnings, now.unchanged, now.widths
 }
 
 // heldText says where data disks are after a DETACH.
@@ -142,10 +139,10 @@ func (s *Story) at(guest, host string) *Progress {
 	if guest == "" {
 		key = "host " + host
 	}
-	return s.under(key, Progress{Guest: guest, host: host})
+	return s.entry(key, Progress{Guest: guest, host: host})
 }
 
-// home is the host of a guest, as far as the plan knows it.
+// home returns the host of a guest according to the plan, or otherwise.
 func (s *Story) home(guest, otherwise string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,22 +153,22 @@ func (s *Story) home(guest, otherwise string) string {
 }
 
 func (s *Story) imageAt(image, host string) *Progress {
-	return s.under("image "+image+" "+host, Progress{image: image, host: host})
+	return s.entry("image "+image+" "+host, Progress{image: image, host: host})
 }
 
-// under is what there is under a key, or begins it.
-func (s *Story) under(key string, empty Progress) *Progress {
+// entry returns the Progress under a key, and adds empty if there is none.
+func (s *Story) entry(key string, empty Progress) *Progress {
 	g, ok := s.guests[key]
 	if !ok {
 		g = &empty
 		s.guests[key] = g
 		s.order = append(s.order, key)
-		s.wide = [2]int{max(s.wide[0], len(g.name())), max(s.wide[1], len(g.host))}
+		s.widths = [2]int{max(s.widths[0], len(g.name())), max(s.widths[1], len(g.host))}
 	}
 	return g
 }
 
-// name is what a line is about.
+// name returns the label of g's line.
 func (g *Progress) name() string {
 	switch {
 	case g.Guest != "":
@@ -184,8 +181,7 @@ func (g *Progress) name() string {
 	return "cluster"
 }
 
-// concerned is whom an event is about: a guest, an image on a host, or a host; nil
-// for nobody.
+// concerned returns the Progress that an event belongs to, or nil.
 func (s *Story) concerned(e *homelabv1.Event) *Progress {
 	step := s.steps[e.GetStep()]
 	switch {
@@ -199,15 +195,15 @@ func (s *Story) concerned(e *homelabv1.Event) *Progress {
 	return s.at("", step.GetHost())
 }
 
-// Event takes an event in and tells whether anything to be seen changed.
+// Event records an event, and reports whether anything visible changed.
 func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.heard = true
 	step := s.steps[e.GetStep()]
 	style := action.Of(step.GetAction())
-	// How long something took is told by the clock of the controller, which makes
-	// all events that begin and end a step; what goes on is told by ours.
+	// Durations use the controller's clock, which stamps the start and end of every step. The elapsed time of a
+	// running step uses ours.
 	at := now
 	if e.GetTime() != nil {
 		at = e.GetTime().AsTime()
@@ -216,7 +212,7 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 	case homelabv1.EventKind_EVENT_KIND_RUN_STARTED:
 		s.started, s.wait = now, wait{}
 	case homelabv1.EventKind_EVENT_KIND_WAITING:
-		changed := stateOf(s.wait.text) != stateOf(e.GetText())
+		changed := withoutDurations(s.wait.text) != withoutDurations(e.GetText())
 		if changed {
 			s.wait.since = now
 		}
@@ -235,19 +231,19 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
 		return s.progressed(e)
 	case homelabv1.EventKind_EVENT_KIND_NOTE:
-		if e.GetStep() != "" { // else it is the plan's, which is told already
-			s.found = append(s.found, e.GetText())
+		if e.GetStep() != "" { // a note without a step is from the plan, and was shown with it
+			s.runNotes = append(s.runNotes, e.GetText())
 		}
 		return false
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
-		s.over[e.GetStep()] = true
+		s.ended[e.GetStep()] = true
 		if g := s.concerned(e); g != nil {
 			g.ended(step, at)
 			g.Done = append(g.Done, step.GetAction())
-			g.lasted = append(g.lasted, lasted{step.GetAction(), e.GetTook().AsDuration(), at})
+			g.stepTimes = append(g.stepTimes, stepTime{step.GetAction(), e.GetTook().AsDuration(), at})
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED, homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
-		s.over[e.GetStep()] = true
+		s.ended[e.GetStep()] = true
 		if g := s.concerned(e); g != nil {
 			g.ended(step, at)
 			if g.failed == "" && e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
@@ -264,7 +260,7 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 	return true
 }
 
-// ended takes note of the end of a step. What is left at work is what goes on.
+// ended records the end of a step. The phase becomes that of a step that still runs.
 func (g *Progress) ended(step *homelabv1.Step, at time.Time) {
 	g.phase, g.text, g.end = "", "", at
 	g.working = slices.DeleteFunc(g.working, func(w *homelabv1.Step) bool { return w.GetId() == step.GetId() })
@@ -275,8 +271,9 @@ func (g *Progress) ended(step *homelabv1.Step, at time.Time) {
 
 var duration = regexp.MustCompile(`\b(\d+h)?(\d+m)?\d+(\.\d+)?(h|m|s|ms)\b`)
 
-// stateOf is a text without how long it has lasted: one state is one line.
-func stateOf(text string) string { return duration.ReplaceAllString(text, "") }
+// withoutDurations removes the durations from a text, so that a state that only lasts longer does not print a new
+// line.
+func withoutDurations(text string) string { return duration.ReplaceAllString(text, "") }
 
 func (s *Story) progressed(e *homelabv1.Event) bool {
 	g := s.concerned(e)
@@ -285,9 +282,9 @@ func (s *Story) progressed(e *homelabv1.Event) bool {
 	}
 	phase := e.GetPhase()
 	if len(phase) > PhaseWidth {
-		phase = "" // its own word is short
+		phase = "" // keep the action's own phase, which fits the column
 	}
-	changed := stateOf(g.text) != stateOf(e.GetText()) || phase != "" && g.phase != phase
+	changed := withoutDurations(g.text) != withoutDurations(e.GetText()) || phase != "" && g.phase != phase
 	if phase != "" {
 		g.phase = phase
 	}
@@ -298,19 +295,19 @@ func (s *Story) progressed(e *homelabv1.Event) bool {
 	return changed
 }
 
-// Begun says whether the controller has told anything of the run.
+// Begun reports whether the controller has sent any event of the run.
 func (s *Story) Begun() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.heard
 }
 
-// mostly are the steps that account for a guest's time, "boot 0:31, join 0:22";
-// empty when it was one of them alone. The rest is small, or waiting.
-func (g *Progress) mostly() string {
+// longestSteps lists the steps that account for most of a guest's time, such as "(boot 0:31, join 0:22)". It
+// returns "" if a single step took nearly all of it.
+func (g *Progress) longestSteps() string {
 	var all []string
 	total := g.end.Sub(g.begun)
-	for _, l := range g.lasted {
+	for _, l := range g.stepTimes {
 		switch {
 		case l.d < time.Second || l.d < total/10:
 		case l.d > total*9/10:
@@ -342,29 +339,29 @@ func (s *Story) AtWork() []string {
 	return list
 }
 
-// finished says that nothing more comes for a guest.
+// finished reports whether all steps of a guest have ended.
 func (s *Story) finished(g *Progress) bool {
 	if g.phase != "" {
 		return false
 	}
 	for _, step := range g.Steps {
-		if !s.over[step.GetId()] {
+		if !s.ended[step.GetId()] {
 			return false
 		}
 	}
 	return true
 }
 
-// waitsFor is what a guest's next step waits for; empty when it may begin.
+// waitsFor describes what a guest's next step waits for, or returns "".
 func (s *Story) waitsFor(g *Progress) string {
 	for _, step := range g.Steps {
-		if s.over[step.GetId()] {
+		if s.ended[step.GetId()] {
 			continue
 		}
 		for _, id := range step.GetAfter() {
 			first := s.steps[id]
 			switch {
-			case first == nil || s.over[id]:
+			case first == nil || s.ended[id]:
 			case OnImage(first):
 				return "until " + awaitedImage(first) + " is " + action.Of(first.GetAction()).Done
 			case first.GetGuest() == g.Guest || first.GetGuest() == "":
@@ -377,23 +374,23 @@ func (s *Story) waitsFor(g *Progress) string {
 	return ""
 }
 
-// Deeds is what was done to a guest, in a word or two; empty for nothing.
-func (g *Progress) Deeds() string {
+// Effects describes in a word or two what was done to a guest, or returns "".
+func (g *Progress) Effects() string {
 	word, minor := "", true
-	for _, d := range deeds {
+	for _, d := range effects {
 		made := creation.in(g.Done)
 		if d == newCluster || d == joining || d == changing || d == rollback && made || !d.in(g.Done) {
 			continue
 		}
 		word, minor = d.Did, d.minor
-		if whole := DeedOf(g.Steps); whole == renaming && slices.Equal(d.needs, renaming.needs) {
+		if whole := EffectOf(g.Steps); whole == renaming && slices.Equal(d.needs, renaming.needs) {
 			word = whole.Did
 		}
 		if d == updating && !g.restarts() && !changing.in(g.Done) {
 			word = changing.Did // a label or a manifest
 		}
-		if d == deletion && DeedOf(g.Steps) != deletion {
-			word = "destroyed" // and was to be recreated
+		if d == deletion && EffectOf(g.Steps) != deletion {
+			word = "destroyed" // the guest was to be recreated
 		}
 		break
 	}
@@ -404,7 +401,7 @@ func (g *Progress) Deeds() string {
 	if changing.in(g.Done) {
 		all = append(all, changing.Did)
 	}
-	// A member that only restarts or migrates was never gone from the cluster.
+	// A member that only restarts or migrates never left the cluster.
 	joined := joining.in(g.Done) && word != "rejoined" && !g.restarts()
 	if word != "" && !(minor && (joined || len(all) > 0)) {
 		all = append(all, word)
@@ -415,15 +412,14 @@ func (g *Progress) Deeds() string {
 	return Enumerate(all)
 }
 
-// restarts says whether the guest restarts for new settings, or migrates.
+// restarts reports whether the guest restarts for new settings, or migrates.
 func (g *Progress) restarts() bool {
 	return slices.ContainsFunc(g.Steps, staysMember)
 }
 
-// outcome is what became of a guest: a word or two, its colour, and the reason
-// of what was not done.
+// outcome returns a guest's result in a word or two, its colour, and the reason for anything that was not done.
 func (g *Progress) outcome() (word, colour, text string) {
-	deeds := g.Deeds()
+	deeds := g.Effects()
 	switch {
 	case g.failed != "" && deeds == "destroyed":
 		return "failed", terminal.Red, g.failed + "\nits VM is deleted and not recreated yet; to continue, run the same command again"

@@ -21,7 +21,7 @@ type timed struct {
 	start, end      time.Time
 }
 
-// Event takes an event of the run.
+// Event records an event of the run.
 func (t *Timeline) Event(e *homelabv1.Event) {
 	at := e.GetTime().AsTime()
 	i := slices.IndexFunc(t.steps, func(s timed) bool { return s.id == e.GetStep() })
@@ -39,8 +39,7 @@ func (t *Timeline) Event(e *homelabv1.Event) {
 	}
 }
 
-// Print draws the bars, in as many columns as there are, and names the slowest step. One step alone needs
-// no bar.
+// Print draws the bars within columns, and names the slowest step. It prints nothing for a single step.
 func (t *Timeline) Print(out io.Writer, columns int) {
 	steps := slices.DeleteFunc(slices.Clone(t.steps), func(s timed) bool { return s.end.IsZero() })
 	if len(steps) < 2 {

@@ -6,9 +6,9 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Controllers of before Note.cause, Step.quorum and Step.missing say those in words only.
+// Older controllers do not set Note.cause, Step.quorum and Step.missing. This file derives them from the texts.
 
-// causeOf is what a note says.
+// causeOf returns the cause of a note.
 func causeOf(n *homelabv1.Note) homelabv1.Cause {
 	text := n.GetText()
 	switch {
@@ -22,7 +22,7 @@ func causeOf(n *homelabv1.Note) homelabv1.Cause {
 	return homelabv1.Cause_CAUSE_OTHER
 }
 
-// quorumOf is what a step means for the cluster's quorum; empty for most.
+// quorumOf returns a step's effect on the quorum, or "".
 func quorumOf(s *homelabv1.Step) string {
 	if s.GetQuorum() != "" {
 		return s.GetQuorum()
@@ -33,8 +33,9 @@ func quorumOf(s *homelabv1.Step) string {
 	return ""
 }
 
-// ofHost is the reason of a step about an image, without the host where it begins with it.
-func ofHost(s *homelabv1.Step) (reason string, begins bool) {
+// imageReason returns the reason of a step on an image. If the reason begins with the host's name, it cuts that
+// name off, and begins is true.
+func imageReason(s *homelabv1.Step) (reason string, begins bool) {
 	if !s.GetMissing() {
 		return strings.CutPrefix(s.GetReason(), s.GetHost()+" ")
 	}

@@ -1,5 +1,5 @@
-// Package show shows plans and runs to people: a plan by guest, a run as a live picture,
-// as lines or as JSON, and what came of it. It asks nobody anything.
+// Package show presents plans and runs: a plan by guest, a run as a live display, as lines or as JSON, and the
+// final report. It calls no controller, and asks no questions.
 package show
 
 import (
@@ -15,18 +15,17 @@ import (
 // Printer shows plans and runs on a terminal.
 type Printer struct{ *terminal.Terminal }
 
-// group is everything a plan says of one guest, or of a host or the cluster when
-// there is none.
+// group holds the steps and notes of one guest. Without a guest, it holds those of a host or of the cluster.
 type group struct {
 	guest, host string
-	changes     []*homelabv1.Change // its new settings; their step is not among the steps
+	changes     []*homelabv1.Change // the new settings, whose steps takeChanges has removed
 	steps       []*homelabv1.Step
 	notes       []*homelabv1.Note
-	byName      bool // its destruction must be confirmed by its name
+	byName      bool // the guest's destruction must be confirmed by name
 }
 
-// groups gathers a plan by guest, in the order of the steps, then of the notes. What
-// is done to images is in none: see imageGroups.
+// groups groups a plan by guest, in the order of the steps and then of the notes. imageGroups has the steps on
+// images.
 func groups(p *homelabv1.Plan) []*group {
 	var order []*group
 	byGuest := map[string]*group{}
@@ -74,8 +73,8 @@ func groups(p *homelabv1.Plan) []*group {
 	return order
 }
 
-// homesOf are the hosts of a plan's guests: a step that is done through another
-// server names that one's host.
+// homesOf returns the host of each guest of a plan. It ignores steps that run through another server, because they
+// name that server's host.
 func homesOf(p *homelabv1.Plan) map[string]string {
 	homes := map[string]string{}
 	for _, s := range p.GetSteps() {
@@ -86,7 +85,8 @@ func homesOf(p *homelabv1.Plan) map[string]string {
 	return homes
 }
 
-// SpecChange says what the fleet no longer follows or looks after with a Spec; empty for nothing.
+// SpecChange describes which Spec a new Spec replaces, and which guests are no longer managed. It returns "" if
+// there is neither.
 func SpecChange(c *homelabv1.SpecChange) string {
 	missing := c.GetMissing()
 	if c.GetReplaces() == "" && len(missing) == 0 {
@@ -102,9 +102,8 @@ func SpecChange(c *homelabv1.SpecChange) string {
 	return fmt.Sprintf("this Spec is named %s, the one applied last is named %s\n  %s", c.GetName(), c.GetReplaces(), left)
 }
 
-// ShowPlan prints a plan as people read it: grouped by guest, the reason in the
-// sentence, what is left alone said, a sum at the end and, where it is known, what
-// to type next.
+// ShowPlan prints a plan grouped by guest, with the reasons and with what it leaves alone. It ends with a summary,
+// followed by next.
 func (a Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	if change := SpecChange(p.GetSpecChange()); change != "" {
 		fmt.Fprintf(a.Out, "%s\n\n", change)
@@ -120,16 +119,16 @@ func (a Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		return
 	}
 	sum, had := imageSums(p)
-	for _, d := range append(slices.Clone(deeds), renaming) {
+	for _, d := range append(slices.Clone(effects), renaming) {
 		switch d {
 		case changing:
 			continue
-		case restarting: // mostly because of changes
-			sum = append(sum, Parts(Part{changed(all), changing.sum()})...)
+		case restarting: // count the changes first, because they cause most restarts
+			sum = append(sum, Parts(Part{countChanged(all), changing.sum()})...)
 		}
 		n := 0
 		for _, g := range all {
-			if DeedOf(g.steps) == d {
+			if EffectOf(g.steps) == d {
 				n++
 			}
 		}
@@ -178,23 +177,6 @@ func (a Printer) showNextPart(p *homelabv1.Plan) {
 	a.ShowPlan(preview, "")
 }
 
-// Part is a number of something, left out when there is none.
-type Part struct {
-	N    int
-	Word string
-}
-
-// Parts are the texts of those parts that there are.
-func Parts(list ...Part) []string {
-	var texts []string
-	for _, p := range list {
-		if p.N > 0 {
-			texts = append(texts, fmt.Sprintf("%d %s", p.N, p.Word))
-		}
-	}
-	return texts
-}
-
 func allHealthy(n int) string {
 	switch n {
 	case 0:
@@ -205,7 +187,7 @@ func allHealthy(n int) string {
 	return fmt.Sprintf("All %d guests healthy", n)
 }
 
-// markWidth is where a sentence begins behind its mark and its word.
+// markWidth is the column at which a sentence begins after its mark and word.
 const markWidth = 16
 
 func (a Printer) showGroup(g *group) {
@@ -234,11 +216,10 @@ func (a Printer) showGroup(g *group) {
 	}
 }
 
-// showSteps prints what is done to a guest: its deed with the reason, and what else belongs
-// to that, in the order in which it runs.
+// showSteps prints the effect on a guest with its reason, and the guest's steps in the order of execution.
 func (a Printer) showSteps(g *group) {
 	a.showChanges(g)
-	d := DeedOf(g.steps)
+	d := EffectOf(g.steps)
 	if d == nil {
 		return
 	}
@@ -259,7 +240,7 @@ func (a Printer) showSteps(g *group) {
 	}
 }
 
-// showLosses prints all that the steps destroy, one thing a line.
+// showLosses prints everything that the steps destroy, one item on each line.
 func (a Printer) showLosses(steps []*homelabv1.Step) {
 	mark, word := "!", "destroys"
 	for _, s := range steps {
@@ -270,16 +251,15 @@ func (a Printer) showLosses(steps []*homelabv1.Step) {
 	}
 }
 
-// leading is the step whose reason is that of the whole deed. What is destroyed is
-// stopped for the reason of it all.
-func leading(steps []*homelabv1.Step, d *Deed) *homelabv1.Step {
+// leading returns the step that has the reason for the whole effect. For a VM that is destroyed, that is the stop.
+func leading(steps []*homelabv1.Step, d *Effect) *homelabv1.Step {
 	if stop := stopOf(steps); stop != nil && (d == recreate || d == deletion) {
 		return stop
 	}
 	return stepOf(steps, d.needs[0])
 }
 
-// stepOf is the first step of an action; nil when there is none.
+// stepOf returns the first step with an action, or nil.
 func stepOf(steps []*homelabv1.Step, action homelabv1.Action) *homelabv1.Step {
 	for _, s := range steps {
 		if s.GetAction() == action {
@@ -289,11 +269,10 @@ func stepOf(steps []*homelabv1.Step, action homelabv1.Action) *homelabv1.Step {
 	return nil
 }
 
-// stopOf is the step that stops the VM; nil when there is none.
+// stopOf returns the step that stops the VM, or nil.
 func stopOf(steps []*homelabv1.Step) *homelabv1.Step { return stepOf(steps, restarting.needs[0]) }
 
-// sentence prints one mark, its word and a text; what is lost stands beside the
-// text where there is room, else below it.
+// sentence prints a mark, a word and a text. lost follows on the same line if it fits, else on the next.
 func (a Printer) sentence(mark, word, colour, text, lost string) {
 	a.line(mark, word, colour, a.Beside(text, lost, colour, markWidth, markWidth))
 }
@@ -302,7 +281,7 @@ func (a Printer) line(mark, word, colour, text string) {
 	fmt.Fprintf(a.Out, "  %s %s %s\n", a.Paint(colour, mark), a.Paint(colour, fmt.Sprintf("%-11s", word)), text)
 }
 
-// until is how long a note's wait takes; empty for a note that waits for nothing.
+// until returns a suffix with the end of a note's wait, or "" if the note has none.
 func (a Printer) until(n *homelabv1.Note) string {
 	if n.GetUntil() == nil {
 		return ""
@@ -310,7 +289,7 @@ func (a Printer) until(n *homelabv1.Note) string {
 	return "; until " + terminal.UpTo(n.GetUntil().AsTime(), a.Now())
 }
 
-// loss is what a step destroys; empty for nothing.
+// loss describes what a step destroys, or returns "".
 func loss(s *homelabv1.Step) string {
 	switch text := action.Of(s.GetAction()).Loss; {
 	case text != "":
@@ -325,7 +304,7 @@ func loss(s *homelabv1.Step) string {
 	return ""
 }
 
-// CountNotes counts the notes of a plan by what they say was left alone.
+// CountNotes counts the notes of a plan by kind.
 func CountNotes(p *homelabv1.Plan) Counts {
 	var c Counts
 	for _, n := range p.GetNotes() {
@@ -343,5 +322,5 @@ func CountNotes(p *homelabv1.Plan) Counts {
 	return c
 }
 
-// Counts of a plan's notes.
+// Counts are the numbers of a plan's notes.
 type Counts struct{ Unchanged, Waiting, Skipped, Refused int }

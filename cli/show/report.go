@@ -13,33 +13,33 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// tell prints the end of a run in a few lines: what became of each guest, and
-// the sum, counted in guests as people do (the JSON counts steps).
-func (a Printer) tell(s *Story, sum *homelabv1.Summary, took time.Duration) {
+// report prints the end of a run: the result of each guest, and the totals. It counts guests, whereas the JSON
+// counts steps.
+func (a Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, n := range s.warnings {
 		if s.failedAtCheck(sum) {
-			break // the plan has shown them, and they did not come true
+			break // the plan has shown the warnings, and nothing was changed
 		}
 		fmt.Fprintf(a.Out, "%s %s\n", a.Paint(terminal.Yellow, "!"), a.Wrap(strings.TrimPrefix(n.GetGuest()+": ", ": ")+n.GetText(), 2))
 	}
 	bad := sum.GetFailed() + sum.GetSkipped() + sum.GetRefused()
 	if len(s.steps)+len(s.guests) == 0 && bad == 0 && !sum.GetApiSilent() {
 		if s.Named {
-			a.ShowTold(s)
+			a.ShowUnchanged(s)
 			fmt.Fprintf(a.Out, "Nothing to do.  (%.1f s)\n", took.Seconds())
 			return
 		}
-		a.showLeft(s)
+		a.showInfoNotes(s)
 		fmt.Fprintf(a.Out, "%s, nothing to do.  (%.1f s)\n", allHealthy(int(sum.GetUnchanged())), took.Seconds())
 		return
 	}
 	if len(s.steps) == 0 && !s.Named {
-		a.showLeft(s)
+		a.showInfoNotes(s)
 	}
-	a.tellGuests(s)
-	for _, text := range s.found {
+	a.reportGuests(s)
+	for _, text := range s.runNotes {
 		fmt.Fprintln(a.Out, a.Wrap(text, 2))
 	}
 	line, verdict := fmt.Sprintf("%s in %s.", strings.Join(s.tally(sum), ", "), Brief(took)), verdict(s, sum)
@@ -59,32 +59,32 @@ func (a Printer) tell(s *Story, sum *homelabv1.Summary, took time.Duration) {
 	}
 }
 
-// showLeft prints what a plan without steps says of what is left as it is: such a plan is
-// not shown before it is carried out, and who changed the Spec would read that all is well.
-func (a Printer) showLeft(s *Story) {
-	for _, n := range s.told {
+// showInfoNotes prints the notes of a plan without steps. Such a plan is not shown before its run, so a user who
+// changed the Spec would otherwise only read that all is well.
+func (a Printer) showInfoNotes(s *Story) {
+	for _, n := range s.unchanged {
 		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_INFO {
 			fmt.Fprintln(a.Out, a.Wrap(strings.TrimPrefix(cmp.Or(n.GetGuest(), n.GetHost())+": ", ": ")+n.GetText(), 2))
 		}
 	}
 }
 
-// ShowTold prints what the plan says of those that need nothing.
-func (a Printer) ShowTold(s *Story) {
-	for _, n := range s.told {
+// ShowUnchanged prints the plan's notes about guests that need nothing.
+func (a Printer) ShowUnchanged(s *Story) {
+	for _, n := range s.unchanged {
 		if causeOf(n) == homelabv1.Cause_CAUSE_NOTHING_TO_DO {
-			continue // it is said elsewhere
+			continue // the summary says so
 		}
 		fmt.Fprintln(a.Out, a.Wrap(strings.TrimPrefix(cmp.Or(n.GetGuest(), n.GetHost())+": ", ": ")+n.GetText(), 2))
 	}
 }
 
-// thinnest is how narrow a column of sentences may be.
-const thinnest = 40
+// minTextWidth is the minimum width of a column of sentences.
+const minTextWidth = 40
 
-// tellGuests prints what became of images, and a line a guest: name, what became of it, how long it took,
-// and the parts of that or the reason.
-func (a Printer) tellGuests(s *Story) {
+// reportGuests prints the results of the images, and then a line for each guest: its name, result and duration, and
+// its longest steps or the reason.
+func (a Printer) reportGuests(s *Story) {
 	type row struct{ name, word, colour, clock, rest string }
 	var rows []row
 	var wide [3]int
@@ -109,7 +109,7 @@ func (a Printer) tellGuests(s *Story) {
 			r.rest = strings.Replace(r.rest, g.failed, "for the same reason as "+first.Guest+", on "+g.host, 1)
 		}
 		if r.rest == "" {
-			r.rest = g.mostly()
+			r.rest = g.longestSteps()
 		}
 		add(r, g.begun, g.end)
 	}
@@ -120,8 +120,8 @@ func (a Printer) tellGuests(s *Story) {
 			start += fmt.Sprintf("  %*s", wide[2], r.clock)
 			indent += wide[2] + 3
 		}
-		// A long reason beside long names would be a thin column.
-		if a.Columns-indent < thinnest && len(r.rest) > a.Columns-indent {
+		// Put a long reason on its own line if the names leave too little room.
+		if a.Columns-indent < minTextWidth && len(r.rest) > a.Columns-indent {
 			fmt.Fprintf(a.Out, "%s\n    %s\n", strings.TrimRight(start, " "), a.Wrap(r.rest, 4))
 			continue
 		}
@@ -133,7 +133,7 @@ func (a Printer) tellGuests(s *Story) {
 	}
 }
 
-// failedAlike is an earlier guest whose error differs only in the names of the guest and its host; nil for none.
+// failedAlike returns an earlier guest whose error differs only in the names of the guest and its host, or nil.
 func (s *Story) failedAlike(g *Progress) *Progress {
 	for _, key := range s.order {
 		first := s.guests[key]
@@ -148,8 +148,7 @@ func (s *Story) failedAlike(g *Progress) *Progress {
 	return nil
 }
 
-// tally counts guests by what became of them. An image that could not be had is
-// counted too; one that was, only where it was all that was asked for.
+// tally counts the guests by result. An image counts if it failed, or if the run was only about images.
 func (s *Story) tally(sum *homelabv1.Summary) []string {
 	n := map[string]int{}
 	images := true
@@ -179,7 +178,7 @@ func (s *Story) tally(sum *homelabv1.Summary) []string {
 	return list
 }
 
-// verdict says whether the run was partial or failed, and what to do then.
+// verdict says whether the run was partial or failed, and what to do next.
 func verdict(s *Story, sum *homelabv1.Summary) string {
 	var text string
 	switch exit.Code(ApplyExit(sum)) {
@@ -190,9 +189,9 @@ func verdict(s *Story, sum *homelabv1.Summary) string {
 	default:
 		return ""
 	}
-	hosts, only := s.away()
+	hosts, only := s.silentHosts()
 	switch {
-	case s.restored(): // the same command would go back to the snapshot once more
+	case s.restored(): // the same command would restore the snapshot again
 		return text + ": fix what is listed above, then: hlctl apply"
 	case len(hosts) > 0 && only:
 		return text + ": run it again when " + Enumerate(hosts) + " " + IsAre(len(hosts)) + " back."
@@ -206,7 +205,7 @@ func verdict(s *Story, sum *homelabv1.Summary) string {
 	return text + "."
 }
 
-// restored says whether a member is in a cluster that has the data of the snapshot.
+// restored reports whether a member has joined the cluster with the snapshot's data.
 func (s *Story) restored() bool {
 	for _, g := range s.guests {
 		if slices.ContainsFunc(g.Done, func(a homelabv1.Action) bool { return action.Of(a).Joins }) {
@@ -216,14 +215,14 @@ func (s *Story) restored() bool {
 	return false
 }
 
-// failedAtCheck says whether the run failed before it began to change anything.
+// failedAtCheck reports whether the run failed before it changed anything.
 func (s *Story) failedAtCheck(sum *homelabv1.Summary) bool {
 	return sum.GetFailed() > 0 && sum.GetMutatingCalls() == 0 && !s.acted
 }
 
-// away are the hosts for whose silence guests were skipped, and whether nothing
-// worse happened: what else was skipped is mostly for want of them.
-func (s *Story) away() (hosts []string, only bool) {
+// silentHosts returns the silent hosts whose guests were skipped. only means that nothing worse happened; other
+// skipped guests mostly depend on those hosts.
+func (s *Story) silentHosts() (hosts []string, only bool) {
 	only = true
 	for _, key := range s.order {
 		g := s.guests[key]
@@ -239,7 +238,7 @@ func (s *Story) away() (hosts []string, only bool) {
 	return hosts, only
 }
 
-// onlyWaits says that nothing was left undone but what must ripen first.
+// onlyWaits reports whether everything that is left undone only waits for a problem to last long enough.
 func (s *Story) onlyWaits() bool {
 	waits := false
 	for _, g := range s.guests {
@@ -251,31 +250,7 @@ func (s *Story) onlyWaits() bool {
 	return waits
 }
 
-// Enumerate is "a", "a and b" or "a, b and c".
-func Enumerate(list []string) string {
-	if len(list) < 2 {
-		return strings.Join(list, "")
-	}
-	return strings.Join(list[:len(list)-1], ", ") + " and " + list[len(list)-1]
-}
-
-// IsAre is the verb for so many.
-func IsAre(n int) string {
-	if n == 1 {
-		return "is"
-	}
-	return "are"
-}
-
-// Brief is 0.3 s for what is short, else 1:07.
-func Brief(d time.Duration) string {
-	if d < 10*time.Second {
-		return fmt.Sprintf("%.1f s", d.Seconds())
-	}
-	return terminal.Clock(d)
-}
-
-// ApplyExit is the contract's exit code of apply.
+// ApplyExit returns the exit code of apply for a summary.
 func ApplyExit(s *homelabv1.Summary) error {
 	switch {
 	case s.GetApiSilent():

@@ -12,8 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// JSONLines prints one event a line, and last the sum. In YAML each line is a
-// document of its own.
+// JSONLines prints one event on each line, and then the summary. In YAML, each line is a document of its own.
 type JSONLines struct {
 	Out  io.Writer
 	YAML bool
@@ -26,8 +25,7 @@ func (j *JSONLines) Line(v any) {
 	}
 	enc := json.NewEncoder(j.Out)
 	enc.SetEscapeHTML(false)
-	// Only strings, numbers and bools are in there; a reader that went away is
-	// no reason to let go of the run.
+	// Encoding these types cannot fail, and a closed output is no reason to stop following the run.
 	_ = enc.Encode(v)
 }
 
@@ -75,13 +73,13 @@ func eventJSON(e *homelabv1.Event) eventDoc {
 	return doc
 }
 
-// Seconds is a duration in JSON, to the millisecond.
+// Seconds converts a duration for JSON, rounded to milliseconds.
 func Seconds(d *durationpb.Duration) float64 {
-	// Duration.Seconds adds two parts, which gives 9.399000000000001.
+	// Duration.Seconds adds two floats, which gives values such as 9.399000000000001.
 	return float64(d.AsDuration().Round(time.Millisecond).Milliseconds()) / 1000
 }
 
-// SummaryDoc is the sum in JSON; its fields are a contract.
+// SummaryDoc is the summary of a run in JSON. Its fields are a contract.
 type SummaryDoc struct {
 	Done          int32   `json:"done"`
 	Failed        int32   `json:"failed"`
@@ -92,7 +90,7 @@ type SummaryDoc struct {
 	Seconds       float64 `json:"seconds"`
 }
 
-// SummaryJSON is the sum of a run in JSON.
+// SummaryJSON converts the summary of a run for JSON.
 func SummaryJSON(s *homelabv1.Summary) SummaryDoc {
 	return SummaryDoc{
 		s.GetDone(), s.GetFailed(), s.GetSkipped(), s.GetRefused(), s.GetUnchanged(),
@@ -111,7 +109,7 @@ func (j *JSONLines) Summary(s *homelabv1.Summary, _ time.Duration) {
 	j.Line(map[string]SummaryDoc{"summary": SummaryJSON(s)})
 }
 
-// PowerWord is the power state of a VM in JSON, null when it is not known.
+// PowerWord returns the power state of a VM for JSON, or nil if it is unknown.
 func PowerWord(p homelabv1.Power) *string {
 	if p == homelabv1.Power_POWER_UNSPECIFIED {
 		return nil

@@ -1,0 +1,77 @@
+package show
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	lost "github.com/homeiac/homelab/internal/loss"
+)
+
+// Destroys reports whether a step destroys something for good. The rollback of a half-built VM and the removal of
+// an image always do, even if the step's flag is not set.
+func Destroys(s *homelabv1.Step) bool {
+	return s.GetDestroys() || action.Of(s.GetAction()).AlwaysDestroys
+}
+
+// Destroyed returns the steps of a plan that destroy something, keyed by the VM, template or file.
+func Destroyed(p *homelabv1.Plan) map[string]*homelabv1.Step {
+	found := map[string]*homelabv1.Step{}
+	for _, s := range p.GetSteps() {
+		switch {
+		case !Destroys(s):
+		case OnImage(s):
+			found[fmt.Sprint("image ", s.GetHost(), " ", s.GetVmid(), " ", s.GetStorage(), " ", s.GetImage(), " ", s.GetImageSha256())] = s
+		default:
+			found[fmt.Sprint(s.GetHost(), " ", s.GetVmid(), " ", s.GetGuest(), " ", s.GetAction() == homelabv1.Action_ACTION_FREE)] = s
+		}
+	}
+	return found
+}
+
+// DestroysMore names the guests and images of which now destroys more than shown announced, or returns "". A guest
+// for which shown waits counts as announced, because it may be recreated after the wait.
+func DestroysMore(shown, now *homelabv1.Plan) string {
+	announced, destroyed, waits := Destroyed(shown), Destroyed(now), Awaited(shown)
+	maps.Copy(announced, Destroyed(shown.GetNext().GetPreview()))
+	maps.Copy(destroyed, Destroyed(now.GetNext().GetPreview()))
+	names := slices.DeleteFunc(slices.Clone(now.GetNext().GetRecreates()), func(guest string) bool {
+		return slices.Contains(shown.GetNext().GetRecreates(), guest)
+	})
+	for key, s := range destroyed {
+		more := announced[key] == nil || lost.Beyond(announced[key].GetLoss(), s.GetLoss()) != ""
+		if more && !slices.Contains(waits, s.GetGuest()) {
+			names = append(names, destroyedName(s))
+		}
+	}
+	slices.Sort(names)
+	return Enumerate(slices.Compact(names))
+}
+
+// Awaited returns the guests for which apply waits before it acts: their problem must last for a while, or somebody
+// is working on them.
+func Awaited(p *homelabv1.Plan) []string {
+	var guests []string
+	for _, n := range p.GetNotes() {
+		switch n.GetKind() {
+		case homelabv1.NoteKind_NOTE_KIND_WAITING, homelabv1.NoteKind_NOTE_KIND_BUSY:
+			if n.GetGuest() != "" {
+				guests = append(guests, n.GetGuest())
+			}
+		}
+	}
+	return guests
+}
+
+// destroyedName names the guest, template or image that a step destroys.
+func destroyedName(s *homelabv1.Step) string {
+	switch {
+	case s.GetGuest() != "" || !OnImage(s):
+		return s.GetGuest()
+	case s.GetVmid() != 0:
+		return imageObject(s) + " on " + s.GetHost()
+	}
+	return "image " + imageName(s) + " on " + s.GetHost()
+}

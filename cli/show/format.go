@@ -1,0 +1,53 @@
+package show
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/cli/terminal"
+)
+
+// Enumerate joins a list as "a", "a and b" or "a, b and c".
+func Enumerate(list []string) string {
+	if len(list) < 2 {
+		return strings.Join(list, "")
+	}
+	return strings.Join(list[:len(list)-1], ", ") + " and " + list[len(list)-1]
+}
+
+// IsAre returns the verb for n things.
+func IsAre(n int) string {
+	if n == 1 {
+		return "is"
+	}
+	return "are"
+}
+
+// Brief formats a duration as "0.3 s" if it is short, else as "1:07".
+func Brief(d time.Duration) string {
+	if d < 10*time.Second {
+		return fmt.Sprintf("%.1f s", d.Seconds())
+	}
+	return terminal.Clock(d)
+}
+
+// Part is a count with its label.
+type Part struct {
+	N    int
+	Word string
+}
+
+// Parts formats the parts whose count is not zero.
+func Parts(list ...Part) []string {
+	var texts []string
+	for _, p := range list {
+		if p.N > 0 {
+			texts = append(texts, fmt.Sprintf("%d %s", p.N, p.Word))
+		}
+	}
+	return texts
+}
+
+// ShortDigest returns the first 12 digits of a digest.
+func ShortDigest(sha256 string) string { return sha256[:min(12, len(sha256))] }

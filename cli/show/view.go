@@ -1,0 +1,27 @@
+package show
+
+import (
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// View shows a run: as JSON lines, as plain lines, or as a live display. Event gets each event after the Story did,
+// and whether the event changed anything visible.
+type View interface {
+	Event(e *homelabv1.Event, changed bool)
+	Summary(s *homelabv1.Summary, took time.Duration)
+	// Close stops any animation. It may be called twice.
+	Close()
+}
+
+// NewView returns the View that suits the terminal and the output format.
+func (a Printer) NewView(s *Story, verbose bool) View {
+	switch {
+	case a.Format != "table":
+		return &JSONLines{Out: a.Out, YAML: a.Format == "yaml"}
+	case a.OutIsTerm && !verbose:
+		return &liveView{printer: a, story: s}
+	}
+	return &Lines{Printer: a, Story: s, verbose: verbose}
+}
