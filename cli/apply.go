@@ -3,10 +3,11 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-func (a *app) applyCommand() *cobra.Command {
+func applyCommand(env *command.Env) *cobra.Command {
 	var file string
 	var o applyOptions
 	var noRestart, newCluster bool
@@ -69,9 +70,9 @@ or failed, and something else was done or is healthy, or the k3s API is silent.`
 			q.ignoreBudgets = o.ignoreBudgets
 			if newCluster {
 				op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER}
-				return a.replaceCluster(cmd.Context(), op, q, o)
+				return replaceCluster(cmd.Context(), env, op, q, o)
 			}
-			return a.execute(cmd.Context(), q, o)
+			return execute(cmd.Context(), env, q, o)
 		},
 	}
 	specFlag(cmd, &file)

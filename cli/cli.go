@@ -20,9 +20,6 @@ import (
 	"github.com/homeiac/homelab/internal/version"
 )
 
-// app holds the commands that are in this package, and that Env for which they are made.
-type app struct{ *command.Env }
-
 // Main executes one command line of hlctl, and returns the exit code. When ctx ends (Ctrl-C), Main stops waiting,
 // but the steps that a controller has started continue.
 func Main(ctx context.Context, args []string, in, out, errw *os.File) int {
@@ -31,7 +28,6 @@ func Main(ctx context.Context, args []string, in, out, errw *os.File) int {
 }
 
 func rootCommand(env *command.Env) *cobra.Command {
-	a := &app{env}
 	root := &cobra.Command{
 		Use: "hlctl", Version: version.String(),
 		Short: "Create and repair a k3s cluster on Proxmox hosts, as one file describes it",
@@ -46,14 +42,14 @@ something was skipped, refused or failed, and something else was done or is heal
   hlctl status                      show hosts and guests, problems first
   hlctl why k3s-2                   show what happened to this guest`,
 	}
-	a.Prepare(root)
+	env.Prepare(root)
 	root.Flags().Bool("version", false, "show the version of hlctl") // no shorthand -v, which people take for --verbose
 	hostsCommand := hosts.Command(env)
-	hostsCommand.AddCommand(a.maintenanceCommands()...)
+	hostsCommand.AddCommand(drainCommand(env), undrainCommand(env))
 	root.AddCommand(
-		a.validateCommand(), a.planCommand(), a.applyCommand(), a.destroyCommand(), a.statusCommand(), hostsCommand,
-		a.guestsCommand(), a.k3sCommand(), a.runsCommand(), a.execCommand(), a.sshCommand(), a.kubeconfigCommand(), a.doctorCommand(), a.versionCommand(),
-		a.whyCommand(), a.orphansCommand(), a.imagesCommand(), a.importCommand(), a.pauseCommand(), a.resumeCommand(), notify.Command(env), trust.AuditCommand(env),
+		validateCommand(env), planCommand(env), applyCommand(env), destroyCommand(env), statusCommand(env), hostsCommand,
+		guestsCommand(env), k3sCommand(env), runsCommand(env), execCommand(env), sshCommand(env), kubeconfigCommand(env), doctorCommand(env), versionCommand(env),
+		whyCommand(env), orphansCommand(env), imagesCommand(env), importCommand(env), pauseCommand(env), resumeCommand(env), notify.Command(env), trust.AuditCommand(env),
 		trust.Command(env), trust.TokenCommand(env), setup.Command(env), setup.SchemaCommand(env), dashboard.Command(env, readForController),
 	)
 	for _, c := range root.Commands() {

@@ -12,18 +12,25 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// confirm shows a plan and asks for confirmation, unless the plan changes nothing. It returns the names whose
+// confirmer asks the user to confirm a plan, as far as the command line has not done so.
+type confirmer struct {
+	printer show.Printer
+	options applyOptions
+}
+
+// plan shows a plan and asks for confirmation, unless the plan changes nothing. It returns the names whose
 // destruction is confirmed, on the command line or by typing them.
-func (a *app) confirm(ctx context.Context, p *homelabv1.Plan, o applyOptions) ([]string, error) {
+func (c confirmer) plan(ctx context.Context, p *homelabv1.Plan) ([]string, error) {
+	o := c.options
 	if len(p.GetSteps()) == 0 && !p.GetForgetsCluster() && p.GetDrain() == nil {
 		return o.destroy, nil
 	}
-	if a.Format == "table" {
+	if c.printer.Format == "table" {
 		next := ""
 		if o.secondPart != "" {
 			next = "Part 2 will " + o.secondPart + "."
 		}
-		a.ShowPlan(p, next)
+		c.printer.ShowPlan(p, next)
 	}
 	var unconfirmed []string
 	consequences, flags := map[string]string{}, ""
@@ -44,20 +51,20 @@ func (a *app) confirm(ctx context.Context, p *homelabv1.Plan, o applyOptions) ([
 		return nil, fmt.Errorf("nothing was done: --yes does not confirm that %s %s destroyed; add%s", show.Enumerate(unconfirmed), show.IsAre(len(unconfirmed)), flags)
 	case o.yes:
 		return o.destroy, nil
-	case a.Format != "table":
-		return nil, fmt.Errorf("nothing was done: -o %s cannot ask; confirm with --yes%s", a.Format, flags)
-	case !a.InIsTerm:
+	case c.printer.Format != "table":
+		return nil, fmt.Errorf("nothing was done: -o %s cannot ask; confirm with --yes%s", c.printer.Format, flags)
+	case !c.printer.InIsTerm:
 		return nil, fmt.Errorf("nothing was done: there is no terminal to ask on; confirm with --yes%s", flags)
 	}
 	if len(unconfirmed) == 0 {
-		answer, err := a.question(ctx, "Do it? [y/N] ")
+		answer, err := c.ask(ctx, "Do it? [y/N] ")
 		if err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes") {
 			err = errors.New("nothing was done: it was not confirmed")
 		}
 		return o.destroy, err
 	}
 	for _, name := range unconfirmed {
-		answer, err := a.question(ctx, "Do it? Type "+name+" to "+cmp.Or(consequences[name], "destroy it")+": ")
+		answer, err := c.ask(ctx, "Do it? Type "+name+" to "+cmp.Or(consequences[name], "destroy it")+": ")
 		if err != nil {
 			return nil, err
 		}
@@ -68,11 +75,12 @@ func (a *app) confirm(ctx context.Context, p *homelabv1.Plan, o applyOptions) ([
 	return append(slices.Clone(o.destroy), unconfirmed...), nil
 }
 
-// confirmSpec asks whether this Spec replaces the one that was applied last, and returns the confirmed name. It asks
+// spec asks whether this Spec replaces the one that was applied last, and returns the confirmed name. It asks
 // if the Spec has another name, if it lacks running guests, or if hlctl found the file by itself and showed no plan.
 // --yes is enough, except for another name.
-func (a *app) confirmSpec(ctx context.Context, p *homelabv1.Plan, o applyOptions) (string, error) {
-	change, asks := p.GetSpecChange(), a.Format == "table" && a.InIsTerm && !o.yes
+func (c confirmer) spec(ctx context.Context, p *homelabv1.Plan) (string, error) {
+	o := c.options
+	change, asks := p.GetSpecChange(), c.printer.Format == "table" && c.printer.InIsTerm && !o.yes
 	text, renamed := show.SpecChange(change), change.GetReplaces() != ""
 	planShown := len(p.GetSteps()) > 0 || p.GetForgetsCluster()
 	switch {
@@ -87,8 +95,8 @@ func (a *app) confirmSpec(ctx context.Context, p *homelabv1.Plan, o applyOptions
 	case !asks && !o.yes:
 		return "", fmt.Errorf("nothing was done: %s\n  confirm with --yes", text)
 	}
-	if !planShown || a.Format != "table" { // a plan that was shown starts with the text
-		fmt.Fprintln(a.ErrOut, text)
+	if !planShown || c.printer.Format != "table" { // a plan that was shown starts with the text
+		fmt.Fprintln(c.printer.ErrOut, text)
 	}
 	if o.yes {
 		return "", nil
@@ -97,19 +105,19 @@ func (a *app) confirmSpec(ctx context.Context, p *homelabv1.Plan, o applyOptions
 	if renamed {
 		question, confirmed = "Use this Spec from now on? Type its name: ", []string{change.GetName()}
 	}
-	answer, err := a.question(ctx, question)
-	if err == nil && !slices.ContainsFunc(confirmed, func(c string) bool { return strings.EqualFold(c, answer) }) {
+	answer, err := c.ask(ctx, question)
+	if err == nil && !slices.ContainsFunc(confirmed, func(word string) bool { return strings.EqualFold(word, answer) }) {
 		err = errors.New("nothing was done: it was not confirmed")
 	}
 	return change.GetName(), err
 }
 
-// question asks on standard error, so that a person sees it even when the plan goes to a file.
-func (a *app) question(ctx context.Context, text string) (string, error) {
-	fmt.Fprint(a.ErrOut, text)
-	answer, err := a.ReadLine(ctx)
+// ask asks on standard error, so that a person sees it even when the plan goes to a file.
+func (c confirmer) ask(ctx context.Context, text string) (string, error) {
+	fmt.Fprint(c.printer.ErrOut, text)
+	answer, err := c.printer.ReadLine(ctx)
 	if err != nil {
-		fmt.Fprintln(a.ErrOut)
+		fmt.Fprintln(c.printer.ErrOut)
 		return "", fmt.Errorf("nothing was done: %w", err)
 	}
 	return answer, nil

@@ -3,11 +3,12 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-func (a *app) destroyCommand() *cobra.Command {
-	return a.operationCommand(controllerv1.OperationKind_OPERATION_KIND_DESTROY, operationText{
+func destroyCommand(env *command.Env) *cobra.Command {
+	return operationCommand(env, controllerv1.OperationKind_OPERATION_KIND_DESTROY, operationText{
 		"destroy", "Delete the VMs of all guests, and with them the cluster",
 		`destroy deletes the VMs of all guests of the Spec, and with them the k3s cluster. If the
 cluster is healthy, it takes an etcd snapshot first.

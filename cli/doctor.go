@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/exit"
 	"github.com/homeiac/homelab/cli/hosts"
 	"github.com/homeiac/homelab/cli/terminal"
@@ -25,7 +26,7 @@ type checkDoc struct {
 	Problems []string `json:"problems"`
 }
 
-func (a *app) doctorCommand() *cobra.Command {
+func doctorCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "doctor", Short: "Check everything, and say what to type", Args: cobra.NoArgs,
 		Long: `doctor checks the controller, the hosts, their clocks and storages, the guests, the
@@ -35,11 +36,11 @@ problem it says what to type. It changes nothing.
 Exit code 0 when all is well, 3 when something is not, 1 when no controller answers.`,
 		Example: "  hlctl doctor\n  hlctl doctor -o json | jq '.[] | select(.ok | not)'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			docs, err := a.examine(cmd.Context())
+			docs, err := runChecks(cmd.Context(), env)
 			if err != nil {
 				return err
 			}
-			err = a.Print(docs, func() { a.showChecks(docs) })
+			err = env.Print(docs, func() { showChecks(env.Terminal, docs) })
 			if err == nil && slices.ContainsFunc(docs, func(d checkDoc) bool { return !d.OK }) {
 				return &exit.Error{Code: exit.Partial}
 			}
@@ -48,14 +49,14 @@ Exit code 0 when all is well, 3 when something is not, 1 when no controller answ
 	}
 }
 
-func (a *app) examine(ctx context.Context) ([]checkDoc, error) {
-	c, err := a.Connect(ctx)
+func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, error) {
+	c, err := env.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	program := c.Program
 	c.Close()
-	resp, err := a.Status(ctx, true, true)
+	resp, err := env.Status(ctx, true, true)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +115,7 @@ func (a *app) examine(ctx context.Context) ([]checkDoc, error) {
 	check("certificates", "all are valid, and renewed in time", problemsOf(resp.GetEnding(), func(s *controllerv1.CertificateStatus) string {
 		return fmt.Sprintf("the certificate of %s@%s expires %s; see: hlctl trust", s.GetRole(), s.GetName(), terminal.Day(terminal.Time(s.GetNotAfter()), false))
 	}))
-	check("firewall", "no port of homelab was found closed", hosts.Firewalls(ctx, a.Now(), enabled))
+	check("firewall", "no port of homelab was found closed", hosts.Firewalls(ctx, env.Now(), enabled))
 	if resp.GetPaused() != "" {
 		check("changes", "", []string{"paused: " + withNext(resp.GetPaused(), "hlctl resume")})
 	}
@@ -188,14 +189,14 @@ func clusterProblems(resp *controllerv1.StatusResponse) []string {
 	})...)
 }
 
-func (a *app) showChecks(docs []checkDoc) {
+func showChecks(term *terminal.Terminal, docs []checkDoc) {
 	const column = 17
 	for _, d := range docs {
 		if d.OK {
-			fmt.Fprintf(a.Out, "%s %-*s%s\n", a.Paint(terminal.Green, "+"), column-2, d.Check, d.Text)
+			fmt.Fprintf(term.Out, "%s %-*s%s\n", term.Paint(terminal.Green, "+"), column-2, d.Check, d.Text)
 		}
 		for _, p := range d.Problems {
-			fmt.Fprintf(a.Out, "%s %-*s%s\n", a.Paint(terminal.Red, "!"), column-2, d.Check, a.Wrap(p, column))
+			fmt.Fprintf(term.Out, "%s %-*s%s\n", term.Paint(terminal.Red, "!"), column-2, d.Check, term.Wrap(p, column))
 		}
 	}
 }

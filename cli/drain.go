@@ -8,15 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func (a *app) maintenanceCommands() []*cobra.Command {
-	return []*cobra.Command{a.drainCommand(), a.undrainCommand()}
-}
-
-func (a *app) drainCommand() *cobra.Command {
+func drainCommand(env *command.Env) *cobra.Command {
 	var o applyOptions
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DRAIN}
 	cmd := &cobra.Command{
@@ -36,11 +33,11 @@ never reboots a host. If it is interrupted, run the same command again.` + opera
 		Example: "  hlctl hosts drain pve2\n  hlctl hosts drain pve2 --migrate --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.Host = args[0]
-			if err := a.execute(cmd.Context(), operationRequest(op, o), o); err != nil {
+			if err := execute(cmd.Context(), env, operationRequest(op, o), o); err != nil {
 				return err
 			}
-			if a.Format == "table" {
-				a.showDrained(cmd.Context(), op.GetHost())
+			if env.Format == "table" {
+				showDrained(cmd.Context(), env, op.GetHost())
 			}
 			return nil
 		},
@@ -52,25 +49,25 @@ never reboots a host. If it is interrupted, run the same command again.` + opera
 }
 
 // showDrained tells the user that the host can be switched off, and how to continue afterwards.
-func (a *app) showDrained(ctx context.Context, host string) {
-	fmt.Fprintf(a.Out, `
+func showDrained(ctx context.Context, env *command.Env, host string) {
+	fmt.Fprintf(env.Out, `
 You can switch off or reboot %[1]s now. hlctl does not do that.
 When it has booted, start its guests with: hlctl apply
 Without a reboot:                          hlctl hosts undrain %[1]s
 `, host)
-	if a.hasAllControllers(ctx, host) {
-		fmt.Fprintf(a.Out, "Your only controller runs on %s: hlctl works again when the host is back.\n", host)
+	if hasAllControllers(ctx, env, host) {
+		fmt.Fprintf(env.Out, "Your only controller runs on %s: hlctl works again when the host is back.\n", host)
 	}
 }
 
 // hasAllControllers reports whether all configured controllers run on this host. It returns false if that is
 // unknown.
-func (a *app) hasAllControllers(ctx context.Context, host string) bool {
-	known, err := a.LoadContext()
+func hasAllControllers(ctx context.Context, env *command.Env, host string) bool {
+	known, err := env.LoadContext()
 	if err != nil {
 		return false
 	}
-	resp, err := a.Status(ctx, false, false)
+	resp, err := env.Status(ctx, false, false)
 	i := slices.IndexFunc(resp.GetHosts(), func(h *homelabv1.HostStatus) bool { return h.GetName() == host })
 	if err != nil || i < 0 {
 		return false
@@ -82,7 +79,7 @@ func (a *app) hasAllControllers(ctx context.Context, host string) bool {
 	})
 }
 
-func (a *app) undrainCommand() *cobra.Command {
+func undrainCommand(env *command.Env) *cobra.Command {
 	var o applyOptions
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UNDRAIN}
 	cmd := &cobra.Command{
@@ -93,7 +90,7 @@ them again.` + operationExits,
 		Example: "  hlctl hosts undrain pve2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.Host = args[0]
-			return a.execute(cmd.Context(), operationRequest(op, o), o)
+			return execute(cmd.Context(), env, operationRequest(op, o), o)
 		},
 	}
 	runFlags(cmd, &o)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/exit"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -26,7 +27,7 @@ type execDoc struct {
 	Stderr string `json:"stderr"`
 }
 
-func (a *app) execCommand() *cobra.Command {
+func execCommand(env *command.Env) *cobra.Command {
 	var stdin, tty bool
 	cmd := &cobra.Command{
 		Use: "exec GUEST -- CMD [ARG...]", Short: "Run a command in a guest",
@@ -53,15 +54,15 @@ With -o json or yaml, it prints both outputs and the exit code at the end.`,
 				return err
 			}
 			if tty {
-				return a.ssh(cmd.Context(), args[0], terminalArgs(argv))
+				return runSSH(cmd.Context(), env, args[0], terminalArgs(argv))
 			}
 			req := &controllerv1.ExecRequest{Guest: args[0], Argv: argv}
 			if stdin {
-				if req.Stdin, err = a.readStdin(cmd.Context()); err != nil {
+				if req.Stdin, err = readStdin(cmd.Context(), env.Terminal); err != nil {
 					return err
 				}
 			}
-			return a.exec(cmd.Context(), req)
+			return runInGuest(cmd.Context(), env, req)
 		},
 	}
 	// The arguments after GUEST belong to the command.
@@ -88,16 +89,16 @@ func guestArgv(args []string) ([]string, error) {
 	return args[1:], nil
 }
 
-func (a *app) readStdin(ctx context.Context) ([]byte, error) {
-	data, err := terminal.UntilDone(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(a.In, maxStdin+1)) })
+func readStdin(ctx context.Context, term *terminal.Terminal) ([]byte, error) {
+	data, err := terminal.UntilDone(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(term.In, maxStdin+1)) })
 	if err == nil && len(data) > maxStdin {
 		err = fmt.Errorf("the input is larger than %s; copy it to a file in the guest instead", human.Size(maxStdin))
 	}
 	return data, err
 }
 
-func (a *app) exec(ctx context.Context, req *controllerv1.ExecRequest) error {
-	c, err := a.Connect(ctx)
+func runInGuest(ctx context.Context, env *command.Env, req *controllerv1.ExecRequest) error {
+	c, err := env.Connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -106,9 +107,9 @@ func (a *app) exec(ctx context.Context, req *controllerv1.ExecRequest) error {
 	if err != nil {
 		return err
 	}
-	stdout, stderr := a.Out, a.ErrOut
+	stdout, stderr := env.Out, env.ErrOut
 	var kept [2]bytes.Buffer
-	if a.Format != "table" {
+	if env.Format != "table" {
 		stdout, stderr = &kept[0], &kept[1]
 	}
 	for {
@@ -125,7 +126,7 @@ func (a *app) exec(ctx context.Context, req *controllerv1.ExecRequest) error {
 		case *controllerv1.ExecResponse_Stderr:
 			_, err = stderr.Write(part.Stderr)
 		case *controllerv1.ExecResponse_Exit:
-			if err := a.Print(execDoc{part.Exit, kept[0].String(), kept[1].String()}, func() {}); err != nil {
+			if err := env.Print(execDoc{part.Exit, kept[0].String(), kept[1].String()}, func() {}); err != nil {
 				return err
 			}
 			if part.Exit != 0 {

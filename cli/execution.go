@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -21,7 +22,7 @@ const stopTimeout = 5 * time.Second
 
 // execution takes one request from its plan through the confirmation to the end of its runs.
 type execution struct {
-	app        *app
+	env        *command.Env
 	controller *client.Controller
 	request    *request
 	options    applyOptions
@@ -32,8 +33,8 @@ type execution struct {
 }
 
 // execute plans a request, asks for confirmation, runs the plan, and shows the run.
-func (a *app) execute(ctx context.Context, q *request, o applyOptions) error {
-	e, err := a.newExecution(ctx, q, o)
+func execute(ctx context.Context, env *command.Env, q *request, o applyOptions) error {
+	e, err := newExecution(ctx, env, q, o)
 	if err != nil {
 		return err
 	}
@@ -45,25 +46,26 @@ func (a *app) execute(ctx context.Context, q *request, o applyOptions) error {
 }
 
 // newExecution asks for the plan. The caller closes the connection to the controller.
-func (a *app) newExecution(ctx context.Context, q *request, o applyOptions) (*execution, error) {
-	start := a.Now()
-	c, resp, err := a.askPlan(ctx, q)
+func newExecution(ctx context.Context, env *command.Env, q *request, o applyOptions) (*execution, error) {
+	start := env.Now()
+	c, resp, err := askPlan(ctx, env, q)
 	if err != nil {
 		return nil, err
 	}
-	return &execution{app: a, controller: c, request: q, options: o, plan: resp.GetPlan(), start: start, carriesGoals: resp.GetCarriesGoals()}, nil
+	return &execution{env: env, controller: c, request: q, options: o, plan: resp.GetPlan(), start: start, carriesGoals: resp.GetCarriesGoals()}, nil
 }
 
 // confirmAndRun asks for confirmation and runs the plan. If the controller has another plan by then, it asks again.
 // --yes accepts one new plan, and one more after a wait that the plan announced.
 func (e *execution) confirmAndRun(ctx context.Context) (err error) {
-	a, o := e.app, e.options
+	o := e.options
+	confirm := confirmer{e.env.Printer, o}
 	for left, waited := 1, false; ; left-- {
 		confirmed := o
-		if confirmed.destroy, err = a.confirm(ctx, e.plan, o); err != nil {
+		if confirmed.destroy, err = confirm.plan(ctx, e.plan); err != nil {
 			return err
 		}
-		if confirmed.newSpec, err = a.confirmSpec(ctx, e.plan, o); err != nil {
+		if confirmed.newSpec, err = confirm.spec(ctx, e.plan); err != nil {
 			return err
 		}
 		changed, err := e.run(ctx, e.request.applyRequest(e.plan, confirmed))
@@ -74,9 +76,9 @@ func (e *execution) confirmAndRun(ctx context.Context) (err error) {
 			if !waited {
 				left, waited = left+1, true
 			}
-			fmt.Fprintln(a.ErrOut, "Nothing was done yet. This is the plan after the wait.")
+			fmt.Fprintln(e.env.ErrOut, "Nothing was done yet. This is the plan after the wait.")
 		} else {
-			fmt.Fprintln(a.ErrOut, "Something changed since the plan was made. Nothing was done.")
+			fmt.Fprintln(e.env.ErrOut, "Something changed since the plan was made. Nothing was done.")
 		}
 		// --yes confirms only the destructions that were shown.
 		more := show.DestroysMore(e.plan, changed)

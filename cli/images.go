@@ -2,13 +2,13 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/hosts"
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
@@ -68,7 +68,7 @@ func sortedImages(resp *controllerv1.StatusResponse) []*controllerv1.ImageStatus
 	})
 }
 
-func (a *app) imagesCommand() *cobra.Command {
+func imagesCommand(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "images", Short: "Show the images on the hosts; download or delete them", Args: cobra.NoArgs,
 		Long: `images lists the image files on all hosts that answer, also incomplete ones. An image is
@@ -89,26 +89,26 @@ Exit code 0, whatever it shows.`,
   hlctl images fetch noble -f homelab.yaml    # download it before it is needed
   hlctl images prune --dry-run                # what could be deleted`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			resp, err := a.Status(cmd.Context(), true, false)
+			resp, err := env.Status(cmd.Context(), true, false)
 			if err != nil {
 				return err
 			}
 			images := sortedImages(resp)
-			return a.Print(imagesJSON(images), func() { a.showImageFiles(images, resp) })
+			return env.Print(imagesJSON(images), func() { showImageFiles(env.Terminal, images, resp) })
 		},
 	}
-	cmd.AddCommand(a.imagesFetchCommand(), a.imagesPruneCommand())
+	cmd.AddCommand(imagesFetchCommand(env), imagesPruneCommand(env))
 	return cmd
 }
 
-func (a *app) showImageFiles(images []*controllerv1.ImageStatus, resp *controllerv1.StatusResponse) {
+func showImageFiles(term *terminal.Terminal, images []*controllerv1.ImageStatus, resp *controllerv1.StatusResponse) {
 	switch {
 	case len(images) > 0:
-		a.imageTable(images)
+		showImageTable(term, images)
 	case resp.GetFleet() == "":
-		fmt.Fprintln(a.Out, "There are no images yet.  hlctl images fetch -f homelab.yaml")
+		fmt.Fprintln(term.Out, "There are no images yet.  hlctl images fetch -f homelab.yaml")
 	default:
-		fmt.Fprintln(a.Out, "No host that answers has an image.  hlctl images fetch")
+		fmt.Fprintln(term.Out, "No host that answers has an image.  hlctl images fetch")
 	}
 	for _, h := range resp.GetHosts() {
 		// An online host that lists no images has none. A degraded host may be unable to read its storages.
@@ -118,15 +118,15 @@ func (a *app) showImageFiles(images []*controllerv1.ImageStatus, resp *controlle
 		}
 		text := h.GetName() + " " + hosts.State(h)
 		if t := hosts.TroubledSince(h); !t.IsZero() {
-			text += " since " + terminal.Ago(t, a.Now())
+			text += " since " + terminal.Ago(t, term.Now())
 		}
-		a.trouble(text, "its images are not shown")
+		showProblem(term, text, "its images are not shown")
 	}
 }
 
 var verifiedColours = map[string]string{"spec": terminal.Green, "list": terminal.Green, "no": terminal.Yellow}
 
-func (a *app) imageTable(images []*controllerv1.ImageStatus) {
+func showImageTable(term *terminal.Terminal, images []*controllerv1.ImageStatus) {
 	var rows [][]terminal.Cell
 	for _, i := range images {
 		size, template, how := "-", "-", verificationWord(i.GetVerification())
@@ -146,7 +146,7 @@ func (a *app) imageTable(images []*controllerv1.ImageStatus) {
 			terminal.Plain(done), terminal.Plain(cmp.Or(show.ShortDigest(i.GetSha256()), "-")), whose, terminal.Plain(template), terminal.Plain(note),
 		})
 	}
-	a.Table([]string{"NAME", "HOST", "STORAGE", "TYPE", "FORMAT", "SIZE", "DONE", "SHA256", "VERIFIED", "TEMPLATE", ""}, rows)
+	term.Table([]string{"NAME", "HOST", "STORAGE", "TYPE", "FORMAT", "SIZE", "DONE", "SHA256", "VERIFIED", "TEMPLATE", ""}, rows)
 }
 
 // formatText returns the format with its compression, such as raw.xz.
@@ -182,95 +182,4 @@ func doneText(i *controllerv1.ImageStatus) (done, note string) {
 	}
 	// Round down, so that only a complete file shows 100%.
 	return fmt.Sprintf("%d%%", min(99, i.GetDoneBytes()*100/i.GetBytes())), note
-}
-
-func (a *app) imagesFetchCommand() *cobra.Command {
-	var file string
-	var o applyOptions
-	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES}
-	cmd := &cobra.Command{
-		Use: "fetch [NAME...]", Short: "Download images to the hosts before they are needed",
-		Long: `fetch downloads all images of the Spec, or those that you name, and verifies them. They
-go to each host that needs them, or to the one of --host. One host downloads from the
-source, and the others copy from each other. An interrupted download continues where it
-stopped.
-
-A name stands for the same file until you add --newest. That reads the source again and
-shows the old and the new digest. Existing guests keep the older image until hlctl
-guests recreate --outdated.
-
-It shows the plan and asks first, as apply does; --yes does not ask. It uses the Spec
-that was applied last, or that of -f.
-
-Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
-		Example: `  hlctl images fetch -f homelab.yaml
-  hlctl images fetch noble --host pve2 --yes
-  hlctl images fetch noble --newest`,
-		RunE: func(cmd *cobra.Command, names []string) error {
-			op.Images = names
-			q := operationRequest(op, o)
-			if file != "" {
-				f, err := specForController(file)
-				if err != nil {
-					return err
-				}
-				q.spec, q.specName = f.text, f.name
-			}
-			return a.execute(cmd.Context(), q, o)
-		},
-	}
-	f := cmd.Flags()
-	f.StringVarP(&file, "file", "f", "", "the Spec (default the one that was applied last)")
-	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
-	f.StringVar(&op.Host, "host", "", "only this host, even if no guest there needs it")
-	f.BoolVar(&op.Newest, "newest", false, "read the source again, and use the file that is there now")
-	runFlags(cmd, &o)
-	return cmd
-}
-
-func (a *app) imagesPruneCommand() *cobra.Command {
-	var dry bool
-	var o applyOptions
-	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES}
-	cmd := &cobra.Command{
-		Use: "prune", Short: "Delete image files and templates that nothing needs", Args: cobra.NoArgs,
-		Long: `prune deletes image files that no guest uses and that are no longer in the Spec,
-incomplete downloads of them, and templates without clones. It lists them and asks
-first; --yes does not ask. It keeps files that it cannot prove to be homelab's, those
-that are being copied, and those on hosts that do not answer, and says so.
-
---dry-run only lists them, and exits with 0. It uses the Spec that was applied last, and
-changes nothing else.
-
-Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
-		Example: "  hlctl images prune --dry-run\n  hlctl images prune --yes\n  hlctl images prune --dry-run -o json | jq -r '.steps[].id'",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			q := operationRequest(op, o)
-			if dry {
-				return a.wouldPrune(cmd.Context(), q)
-			}
-			return a.execute(cmd.Context(), q, o)
-		},
-	}
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted")
-	runFlags(cmd, &o)
-	return cmd
-}
-
-// wouldPrune prints what a prune would remove, and why it would keep the rest.
-func (a *app) wouldPrune(ctx context.Context, q *request) error {
-	c, resp, err := a.askPlan(ctx, q)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	p := resp.GetPlan()
-	return a.Print(planJSON(p), func() {
-		if n := show.CountNotes(p); len(p.GetSteps())+n.Skipped+n.Refused+n.Waiting > 0 {
-			a.ShowPlan(p, "hlctl images prune")
-			return
-		}
-		a.ShowUnchanged(show.NewStory(p))
-		fmt.Fprintln(a.Out, "Nothing to remove.")
-	})
 }

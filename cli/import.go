@@ -34,7 +34,7 @@ type importOptions struct {
 	write      bool
 }
 
-func (a *app) importCommand() *cobra.Command {
+func importCommand(env *command.Env) *cobra.Command {
 	var do importOptions
 	var all bool
 	cmd := &cobra.Command{
@@ -70,7 +70,7 @@ Exit codes: 0 done, 1 failed, 3 some VMs could not be seen.`,
 			do.vmid = int32(n)
 			return nil
 		},
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.importVMs(cmd, do) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return importVMs(env, cmd, do) },
 	}
 	specFlag(cmd, &do.file)
 	cmd.Flags().BoolVar(&all, "all", false, "all VMs that are not in the Spec")
@@ -79,12 +79,12 @@ Exit codes: 0 done, 1 failed, 3 some VMs could not be seen.`,
 	return cmd
 }
 
-func (a *app) importVMs(cmd *cobra.Command, do importOptions) error {
+func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 	file, err := specToAddTo(do.file)
 	if err != nil {
 		return err
 	}
-	resp, err := a.Status(cmd.Context(), true, false)
+	resp, err := env.Status(cmd.Context(), true, false)
 	if err != nil {
 		return err
 	}
@@ -93,11 +93,11 @@ func (a *app) importVMs(cmd *cobra.Command, do importOptions) error {
 		return err
 	}
 	for _, one := range left {
-		fmt.Fprintln(a.ErrOut, "left out:", one)
+		fmt.Fprintln(env.ErrOut, "left out:", one)
 	}
 	if len(vms) == 0 {
-		fmt.Fprintln(a.ErrOut, "Every VM that can be seen is in the Spec.")
-	} else if err := a.printImport(resp.GetFleet(), resp.GetCluster().GetVersion(), file, vms, do); err != nil {
+		fmt.Fprintln(env.ErrOut, "Every VM that can be seen is in the Spec.")
+	} else if err := printImport(env.Terminal, resp.GetFleet(), resp.GetCluster().GetVersion(), file, vms, do); err != nil {
 		return err
 	}
 	if len(left) > 0 {
@@ -127,7 +127,7 @@ func specToAddTo(name string) (importer.File, error) {
 	return file, nil
 }
 
-func (a *app) printImport(fleet, k3s string, file importer.File, vms []importer.VM, do importOptions) error {
+func printImport(term *terminal.Terminal, fleet, k3s string, file importer.File, vms []importer.VM, do importOptions) error {
 	im, err := importer.Make(file, cmp.Or(fleet, "homelab"), k3s, vms)
 	if err != nil {
 		return err
@@ -141,25 +141,25 @@ func (a *app) printImport(fleet, k3s string, file importer.File, vms []importer.
 		return err
 	case do.write:
 		err = os.WriteFile(file.Name, []byte(text), 0o600) // an existing file keeps its mode
-	case a.Format == "json":
+	case term.Format == "json":
 		docs := []importDoc{}
 		for _, g := range im.Guests {
 			docs = append(docs, importDoc{g.Name, g.VM.Host.GetName(), g.VM.GetVmid(), terminal.List(g.Notes), g.Entry()})
 		}
-		return a.Print(docs, nil)
+		return term.Print(docs, nil)
 	default:
-		_, err = fmt.Fprint(a.Out, text)
+		_, err = fmt.Fprint(term.Out, text)
 	}
 	if err == nil {
-		a.hintImport(im, do, len(file.Text) == 0)
+		hintImport(term, im, do, len(file.Text) == 0)
 	}
 	return err
 }
 
 // hintImport prints the next commands. whole means that there was no Spec, so that the import printed a complete
 // one.
-func (a *app) hintImport(im *importer.Import, do importOptions, whole bool) {
-	say := func(format string, args ...any) { fmt.Fprintf(a.ErrOut, format+"\n", args...) }
+func hintImport(term *terminal.Terminal, im *importer.Import, do importOptions, whole bool) {
+	say := func(format string, args ...any) { fmt.Fprintf(term.ErrOut, format+"\n", args...) }
 	switch line := im.Line(); {
 	case do.write:
 		say("%s has %s now.", do.file, terminal.Plural(len(im.Guests), "guest more", "guests more"))

@@ -11,9 +11,9 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func (a *app) showMembers(docs []memberDoc) {
+func showMembers(term *terminal.Terminal, docs []memberDoc) {
 	if len(docs) == 0 {
-		fmt.Fprintln(a.Out, "No member is known.  hlctl k3s status")
+		fmt.Fprintln(term.Out, "No member is known.  hlctl k3s status")
 		return
 	}
 	var rows [][]terminal.Cell
@@ -34,23 +34,23 @@ func (a *app) showMembers(docs []memberDoc) {
 		}
 		rows = append(rows, []terminal.Cell{guest, terminal.Plain(m.Role), terminal.Plain(vote), health, terminal.Plain(m.Name), terminal.Plain(m.ID)})
 	}
-	a.Table([]string{"GUEST", "ROLE", "ETCD", "HEALTH", "NAME", "ID"}, rows)
+	term.Table([]string{"GUEST", "ROLE", "ETCD", "HEALTH", "NAME", "ID"}, rows)
 }
 
-func (a *app) showCluster(resp *controllerv1.StatusResponse) {
+func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 	c := resp.GetCluster()
 	if c == nil {
-		fmt.Fprintln(a.Out, "There is no k3s cluster yet.  hlctl apply -f homelab.yaml")
+		fmt.Fprintln(term.Out, "There is no k3s cluster yet.  hlctl apply -f homelab.yaml")
 		return
 	}
 	version := c.GetVersion()
 	if nodes := c.GetNodes(); len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n *homelabv1.Node) bool { return n.GetVersion() == version }) {
 		version += " wanted"
 	}
-	fmt.Fprintf(a.Out, "k3s %s   %s\n", version, votersText(c))
-	a.showClusterTroubles(resp)
+	fmt.Fprintf(term.Out, "k3s %s   %s\n", version, votersText(c))
+	showClusterTroubles(term, resp)
 	if rows := clusterRows(resp); len(rows) > 0 {
-		fmt.Fprintln(a.Out)
+		fmt.Fprintln(term.Out)
 		heading := []string{"GUEST", "NODE", "READY", "VERSION", "ROLE", "ETCD"}
 		// Drop the column NODE if every Node has its guest's name.
 		if !slices.ContainsFunc(rows, func(r []terminal.Cell) bool { return r[1].Text != r[0].Text && r[1].Text != "-" }) {
@@ -59,7 +59,7 @@ func (a *app) showCluster(resp *controllerv1.StatusResponse) {
 				rows[i] = slices.Delete(rows[i], 1, 2)
 			}
 		}
-		a.Table(heading, rows)
+		term.Table(heading, rows)
 	}
 	gap := "\n"
 	for _, f := range c.GetFindings() {
@@ -70,12 +70,12 @@ func (a *app) showCluster(resp *controllerv1.StatusResponse) {
 		if f.GetBad() {
 			mark, colour = "!", terminal.Red
 		}
-		fmt.Fprintf(a.Out, "%s%s %s\n", gap, a.Paint(colour, mark), a.Wrap(findingText(f), 2))
+		fmt.Fprintf(term.Out, "%s%s %s\n", gap, term.Paint(colour, mark), term.Wrap(findingText(f), 2))
 		gap = ""
 	}
-	fmt.Fprintf(a.Out, "\n%s\n", a.Wrap(quorumText(c), 0))
+	fmt.Fprintf(term.Out, "\n%s\n", term.Wrap(quorumText(c), 0))
 	if at := terminal.Time(c.GetLastSnapshot()); !at.IsZero() {
-		fmt.Fprintf(a.Out, "%s\n", a.Wrap(fmt.Sprintf("Last etcd snapshot: %s, on %s.", terminal.OnClock(at, a.Now()), show.Enumerate(c.GetLastSnapshotOn())), 0))
+		fmt.Fprintf(term.Out, "%s\n", term.Wrap(fmt.Sprintf("Last etcd snapshot: %s, on %s.", terminal.OnClock(at, term.Now()), show.Enumerate(c.GetLastSnapshotOn())), 0))
 	}
 }
 
@@ -115,16 +115,17 @@ func quorumText(c *controllerv1.ClusterStatus) string {
 }
 
 // showClusterTroubles prints whether the API or etcd did not answer. The findings cover all other problems.
-func (a *app) showClusterTroubles(resp *controllerv1.StatusResponse) {
+func showClusterTroubles(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 	c := resp.GetCluster()
 	if c == nil {
 		return
 	}
 	if c.GetApi().GetTruth() != homelabv1.Truth_TRUTH_YES {
-		a.trouble(silentAPI(c))
+		why, next := silentAPI(c)
+		showProblem(term, why, next)
 	}
 	if e := c.GetEtcd(); e.GetTruth() != homelabv1.Truth_TRUTH_YES && e.GetReason() != c.GetApi().GetReason() {
-		a.trouble("etcd did not answer", e.GetReason())
+		showProblem(term, "etcd did not answer", e.GetReason())
 	}
 }
 

@@ -3,10 +3,11 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-func (a *app) k3sUpgradeCommand() *cobra.Command {
+func k3sUpgradeCommand(env *command.Env) *cobra.Command {
 	var o applyOptions
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPGRADE}
 	cmd := &cobra.Command{
@@ -28,7 +29,7 @@ the same minor version.` + operationExits,
 			if len(args) == 1 {
 				op.K3SVersion = args[0]
 			}
-			return a.execute(cmd.Context(), operationRequest(op, o), o)
+			return execute(cmd.Context(), env, operationRequest(op, o), o)
 		},
 	}
 	applyFlags(cmd, &o)

@@ -17,11 +17,13 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/durable"
 )
 
-func (a *app) kubeconfigCommand() *cobra.Command {
+func kubeconfigCommand(env *command.Env) *cobra.Command {
 	var merge bool
 	cmd := &cobra.Command{
 		Use: "kubeconfig", Short: "Print the cluster's admin kubeconfig (a secret)", Args: cobra.NoArgs,
@@ -33,7 +35,7 @@ name of your fleet. The other contexts stay. If another cluster had that name, a
 the old file is kept beside it.`,
 		Example: "  hlctl kubeconfig --merge\n  kubectl --context homelab get nodes\n  (umask 077; hlctl kubeconfig > ~/.kube/homelab)",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := a.Connect(cmd.Context())
+			c, err := env.Connect(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -47,16 +49,16 @@ the old file is kept beside it.`,
 				if err != nil {
 					return err
 				}
-				return a.mergeKubeconfig(resp.GetKubeconfig(), status)
+				return mergeKubeconfig(env.Terminal, resp.GetKubeconfig(), status)
 			}
-			if a.Format == "json" {
+			if env.Format == "json" {
 				v, err := readKubeconfig(resp.GetKubeconfig())
 				if err != nil {
 					return err
 				}
-				return a.Print(v, nil)
+				return env.Print(v, nil)
 			}
-			_, err = a.Out.Write(resp.GetKubeconfig())
+			_, err = env.Out.Write(resp.GetKubeconfig())
 			return err
 		},
 	}
@@ -84,7 +86,7 @@ func kubeconfigFile() (string, error) {
 
 var serverLine = regexp.MustCompile(`(?m)^\s*server: (https://\S+)`)
 
-func (a *app) mergeKubeconfig(text []byte, status *controllerv1.StatusResponse) error {
+func mergeKubeconfig(term *terminal.Terminal, text []byte, status *controllerv1.StatusResponse) error {
 	name := cmp.Or(status.GetFleet(), "homelab")
 	file, err := kubeconfigFile()
 	if err != nil {
@@ -119,14 +121,14 @@ func (a *app) mergeKubeconfig(text []byte, status *controllerv1.StatusResponse) 
 		if err := durable.Write(saved, old); err != nil {
 			return err
 		}
-		fmt.Fprintf(a.Out, "The name %s stood for another cluster. The old file is kept as %s\n", name, saved)
+		fmt.Fprintf(term.Out, "The name %s stood for another cluster. The old file is kept as %s\n", name, saved)
 	}
 	if err := durable.Rewrite(file, merged); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.Out, "%s now has the context %s. To try it:\n  kubectl --context %[2]s get nodes\n", file, name)
+	fmt.Fprintf(term.Out, "%s now has the context %s. To try it:\n  kubectl --context %[2]s get nodes\n", file, name)
 	if server := serverLine.FindSubmatch(text); server != nil {
-		fmt.Fprintln(a.Out, a.Wrap(serverText(string(server[1]), status), 0))
+		fmt.Fprintln(term.Out, term.Wrap(serverText(string(server[1]), status), 0))
 	}
 	return nil
 }

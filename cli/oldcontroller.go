@@ -18,7 +18,7 @@ func (e *execution) chainRuns(ctx context.Context) error {
 	if err := e.confirmAndRun(ctx); err != nil || !finishesRecreationFirst(e.plan) && !show.Renames(e.plan) {
 		return err
 	}
-	next, err := e.app.newExecution(ctx, e.request, e.options)
+	next, err := newExecution(ctx, e.env, e.request, e.options)
 	if err != nil {
 		return err
 	}
@@ -35,8 +35,8 @@ func (e *execution) chainClusterRuns(ctx context.Context, apply *request, o appl
 	if err := e.confirmAndRun(ctx); err != nil {
 		return err
 	}
-	e.app.heading("\nPart 2 of 2: " + e.options.secondPart)
-	next, err := e.app.newExecution(ctx, apply, o)
+	showHeading(e.env.Terminal, "\nPart 2 of 2: "+e.options.secondPart)
+	next, err := newExecution(ctx, e.env, apply, o)
 	if err != nil {
 		return err
 	}

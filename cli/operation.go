@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
@@ -33,7 +34,7 @@ var needEmptyNode = []controllerv1.OperationKind{
 }
 
 // operationCommand returns the command of an operation. Its arguments are the names of guests.
-func (a *app) operationCommand(kind controllerv1.OperationKind, text operationText, args cobra.PositionalArgs) *cobra.Command {
+func operationCommand(env *command.Env, kind controllerv1.OperationKind, text operationText, args cobra.PositionalArgs) *cobra.Command {
 	var o applyOptions
 	var outdated bool
 	var file string
@@ -55,7 +56,7 @@ func (a *app) operationCommand(kind controllerv1.OperationKind, text operationTe
 			if err := q.useSpecFile(file); err != nil {
 				return err
 			}
-			return a.execute(cmd.Context(), q, o)
+			return execute(cmd.Context(), env, q, o)
 		},
 	}
 	applyFlags(cmd, &o)
@@ -89,12 +90,12 @@ func (a *app) operationCommand(kind controllerv1.OperationKind, text operationTe
 }
 
 // guestOperations returns the commands that change a guest's VM.
-func (a *app) guestOperations() []*cobra.Command {
+func guestOperations(env *command.Env) []*cobra.Command {
 	one := func(kind controllerv1.OperationKind, text operationText) *cobra.Command {
-		return a.operationCommand(kind, text, cobra.ExactArgs(1))
+		return operationCommand(env, kind, text, cobra.ExactArgs(1))
 	}
 	some := func(kind controllerv1.OperationKind, text operationText) *cobra.Command {
-		return a.operationCommand(kind, text, cobra.MinimumNArgs(1))
+		return operationCommand(env, kind, text, cobra.MinimumNArgs(1))
 	}
 	return []*cobra.Command{
 		one(controllerv1.OperationKind_OPERATION_KIND_RECREATE, operationText{
@@ -191,11 +192,11 @@ its Node is Ready if it belongs to the cluster.`,
 }
 
 // k3sOperations returns the commands that change the cluster's members and its snapshots.
-func (a *app) k3sOperations() []*cobra.Command {
+func k3sOperations(env *command.Env) []*cobra.Command {
 	one := func(kind controllerv1.OperationKind, text operationText) *cobra.Command {
-		return a.operationCommand(kind, text, cobra.ExactArgs(1))
+		return operationCommand(env, kind, text, cobra.ExactArgs(1))
 	}
-	snapshot := a.operationCommand(controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, operationText{
+	snapshot := operationCommand(env, controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, operationText{
 		"snapshot", "Take an etcd snapshot, which is stored on two hosts",
 		`snapshot takes an etcd snapshot from a healthy server. It is stored with the server
 token, which a restore needs, on that server's host and on a second one. Only root can
@@ -205,7 +206,7 @@ The controller takes a snapshot every 12 hours (k3s.snapshots in the Spec) and d
 old ones, except those with a name. To go back to one: hlctl k3s restore`,
 		"  hlctl k3s snapshot\n  hlctl k3s snapshot --name before-upgrade\n  hlctl k3s snapshot ls",
 	}, cobra.NoArgs)
-	snapshot.AddCommand(a.snapshotListCommand())
+	snapshot.AddCommand(snapshotListCommand(env))
 	return []*cobra.Command{
 		one(controllerv1.OperationKind_OPERATION_KIND_JOIN, operationText{
 			"join GUEST", "Join a guest to the cluster",
@@ -230,6 +231,6 @@ also works if the VM or its host no longer exists.`,
 k3s. The VM stays. To replace the VM too: hlctl guests recreate GUEST`,
 			"  hlctl k3s rejoin k3s-3 --yes",
 		}),
-		snapshot, a.k3sRestoreCommand(),
+		snapshot, k3sRestoreCommand(env),
 	}
 }

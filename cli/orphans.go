@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -39,36 +40,6 @@ type holderDoc struct {
 	Disks []diskDoc `json:"disks"`
 }
 
-type diskDoc struct {
-	Slot    string `json:"slot"`
-	Storage string `json:"storage"`
-	Bytes   *int64 `json:"bytes"`
-}
-
-// unknownDoc is a host that could not be asked, with the reason.
-type unknownDoc struct {
-	Host   string `json:"host"`
-	Reason string `json:"reason"`
-}
-
-func unknownJSON(notes []*homelabv1.Note) []unknownDoc {
-	docs := []unknownDoc{}
-	for _, n := range notes {
-		docs = append(docs, unknownDoc{n.GetHost(), n.GetText()})
-	}
-	return docs
-}
-
-// truthOrNull returns nil for an unknown fact.
-func truthOrNull(f *homelabv1.Fact) *bool {
-	switch f.GetTruth() {
-	case homelabv1.Truth_TRUTH_YES, homelabv1.Truth_TRUTH_NO:
-		yes := f.GetTruth() == homelabv1.Truth_TRUTH_YES
-		return &yes
-	}
-	return nil
-}
-
 func orphansJSON(resp *controllerv1.OrphansResponse) orphansDoc {
 	doc := orphansDoc{Orphans: []orphanDoc{}, Holders: []holderDoc{}, Unknown: unknownJSON(resp.GetUnknown())}
 	for _, o := range resp.GetOrphans() {
@@ -87,7 +58,7 @@ func orphansJSON(resp *controllerv1.OrphansResponse) orphansDoc {
 	return doc
 }
 
-func (a *app) orphansCommand() *cobra.Command {
+func orphansCommand(env *command.Env) *cobra.Command {
 	var remove bool
 	var o applyOptions
 	cmd := &cobra.Command{
@@ -105,12 +76,12 @@ Exit code 0, whatever it shows; with --delete those of apply.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if remove {
 				op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_CLEAR_ORPHANS}
-				return a.execute(cmd.Context(), operationRequest(op, o), o)
+				return execute(cmd.Context(), env, operationRequest(op, o), o)
 			}
 			if o.yes || len(o.destroy) > 0 {
 				return errors.New("nothing was done: --yes and --destroy are for hlctl orphans --delete")
 			}
-			c, err := a.Connect(cmd.Context())
+			c, err := env.Connect(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -119,7 +90,7 @@ Exit code 0, whatever it shows; with --delete those of apply.`,
 			if err != nil {
 				return err
 			}
-			return a.Print(orphansJSON(resp), func() { a.showOrphans(resp) })
+			return env.Print(orphansJSON(resp), func() { showOrphans(env.Terminal, resp) })
 		},
 	}
 	cmd.Flags().BoolVar(&remove, "delete", false, "delete those that are certainly homelab's, and empty holders")
@@ -127,17 +98,17 @@ Exit code 0, whatever it shows; with --delete those of apply.`,
 	return cmd
 }
 
-func (a *app) showOrphans(resp *controllerv1.OrphansResponse) {
-	a.showUnknown(resp.GetUnknown())
+func showOrphans(term *terminal.Terminal, resp *controllerv1.OrphansResponse) {
+	showUnknown(term, resp.GetUnknown())
 	if len(resp.GetOrphans()) == 0 {
-		fmt.Fprintln(a.Out, "Every volume belongs to a VM.")
+		fmt.Fprintln(term.Out, "Every volume belongs to a VM.")
 	} else {
-		a.showVolumes(resp.GetOrphans())
+		showVolumes(term, resp.GetOrphans())
 	}
 	if len(resp.GetHolders()) == 0 {
 		return
 	}
-	fmt.Fprintln(a.Out)
+	fmt.Fprintln(term.Out)
 	var rows [][]terminal.Cell
 	for _, h := range resp.GetHolders() {
 		text := "nothing; to delete it: hlctl orphans --delete"
@@ -154,10 +125,10 @@ func (a *app) showOrphans(resp *controllerv1.OrphansResponse) {
 		}
 		rows = append(rows, []terminal.Cell{terminal.Plain("hl-holder-" + h.GetGuest()), terminal.Plain(h.GetHost()), terminal.Plain(fmt.Sprint(h.GetVmid())), terminal.Plain(text)})
 	}
-	a.Table([]string{"HOLDER", "HOST", "VMID", "HOLDS"}, rows)
+	term.Table([]string{"HOLDER", "HOST", "VMID", "HOLDS"}, rows)
 }
 
-func (a *app) showVolumes(orphans []*homelabv1.Orphan) {
+func showVolumes(term *terminal.Terminal, orphans []*homelabv1.Orphan) {
 	var rows [][]terminal.Cell
 	ours := 0
 	for _, o := range orphans {
@@ -177,18 +148,11 @@ func (a *app) showVolumes(orphans []*homelabv1.Orphan) {
 		}
 		rows = append(rows, []terminal.Cell{terminal.Plain(o.GetHost()), terminal.Plain(o.GetVolid()), terminal.Plain(size), terminal.Plain(vmid), whose, terminal.Plain(o.GetOurs().GetReason())})
 	}
-	a.Table([]string{"HOST", "VOLUME", "SIZE", "VMID", "OURS", "WHY"}, rows)
+	term.Table([]string{"HOST", "VOLUME", "SIZE", "VMID", "OURS", "WHY"}, rows)
 	if ours > 0 {
-		fmt.Fprintf(a.Out, "\n%s certainly homelab's.   hlctl orphans --delete\n", terminal.Plural(ours, "volume is", "volumes are"))
+		fmt.Fprintf(term.Out, "\n%s certainly homelab's.   hlctl orphans --delete\n", terminal.Plural(ours, "volume is", "volumes are"))
 	}
 	if ours < len(orphans) {
-		fmt.Fprintln(a.Out, "\nVolumes that are not certainly homelab's are left alone: they may hold data.\nProxmox shows each at its storage, under VM Disks.")
-	}
-}
-
-// showUnknown prints the hosts that could not be asked.
-func (a *app) showUnknown(notes []*homelabv1.Note) {
-	for _, n := range notes {
-		a.trouble(n.GetHost()+" did not answer", n.GetText())
+		fmt.Fprintln(term.Out, "\nVolumes that are not certainly homelab's are left alone: they may hold data.\nProxmox shows each at its storage, under VM Disks.")
 	}
 }

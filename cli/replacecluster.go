@@ -7,14 +7,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/show"
+	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // replaceCluster runs a restore or starts a new cluster. Part 1 is op, which ends the old cluster. Part 2 is apply,
 // which builds the next one. If no old cluster is left to end, only part 2 runs.
-func (a *app) replaceCluster(ctx context.Context, op *controllerv1.Operation, apply *request, o applyOptions) error {
+func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Operation, apply *request, o applyOptions) error {
 	apply.goal, o.snapshot = true, op.GetSnapshot()
 	q, both := *apply, o.withConfirm()
 	q.operation, q.planCommand, both.nameFlag = op, sameWithoutYes, "--confirm"
@@ -24,21 +26,21 @@ func (a *app) replaceCluster(ctx context.Context, op *controllerv1.Operation, ap
 		firstPart = "stop the cluster, and remove k3s from its members"
 		both.consequence, both.secondPart = "go back to snapshot "+o.snapshot, "install k3s again, with the data of snapshot "+o.snapshot
 	}
-	e, err := a.newExecution(ctx, &q, both)
+	e, err := newExecution(ctx, env, &q, both)
 	if err != nil {
 		return err
 	}
 	defer e.controller.Close()
 	if !e.plan.GetForgetsCluster() {
-		if err := a.explainNoFirstPart(e.plan); err != nil {
+		if err := explainNoFirstPart(env.Terminal, e.plan); err != nil {
 			return err
 		}
-		return a.execute(ctx, apply, o)
+		return execute(ctx, env, apply, o)
 	}
 	if names := e.plan.GetByName(); o.confirm != "" && !slices.Contains(names, o.confirm) {
 		return fmt.Errorf("nothing was done: the Spec is named %s, not %s; use --confirm %[1]s", show.Enumerate(names), o.confirm)
 	}
-	a.heading("Part 1 of 2: " + firstPart)
+	showHeading(env.Terminal, "Part 1 of 2: "+firstPart)
 	if !e.carriesGoals {
 		return e.chainClusterRuns(ctx, apply, o)
 	}
@@ -46,13 +48,13 @@ func (a *app) replaceCluster(ctx context.Context, op *controllerv1.Operation, ap
 }
 
 // explainNoFirstPart prints why a plan does not end the old cluster. It returns an error if that was refused.
-func (a *app) explainNoFirstPart(p *homelabv1.Plan) error {
+func explainNoFirstPart(term *terminal.Terminal, p *homelabv1.Plan) error {
 	for _, n := range p.GetNotes() {
 		switch n.GetKind() {
 		case homelabv1.NoteKind_NOTE_KIND_REFUSED, homelabv1.NoteKind_NOTE_KIND_SKIPPED:
 			return errors.New("nothing was done: " + strings.ReplaceAll(n.GetText(), "\n", "\n  "))
 		case homelabv1.NoteKind_NOTE_KIND_INFO:
-			fmt.Fprintln(a.ErrOut, n.GetText())
+			fmt.Fprintln(term.ErrOut, n.GetText())
 		default:
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -65,8 +66,8 @@ func (q *request) applyRequest(p *homelabv1.Plan, o applyOptions) *controllerv1.
 }
 
 // askPlan connects to a controller and asks for the plan. The caller closes the connection, unless there is an error.
-func (a *app) askPlan(ctx context.Context, q *request) (*client.Controller, *controllerv1.PlanResponse, error) {
-	c, err := a.Connect(ctx)
+func askPlan(ctx context.Context, env *command.Env, q *request) (*client.Controller, *controllerv1.PlanResponse, error) {
+	c, err := env.Connect(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -82,8 +83,8 @@ func (a *app) askPlan(ctx context.Context, q *request) (*client.Controller, *con
 		return nil, nil, err
 	}
 	p := resp.GetPlan()
-	if a.Format == "table" && (q.operation == nil && (show.Creates(p) || show.ChangesManifests(p)) || p.GetForgetsCluster() && p.GetNext() != nil) {
-		a.warn(q.warnings)
+	if env.Format == "table" && (q.operation == nil && (show.Creates(p) || show.ChangesManifests(p)) || p.GetForgetsCluster() && p.GetNext() != nil) {
+		showWarnings(env.Terminal, q.warnings)
 		q.warnings = nil
 	}
 	return c, resp, nil

@@ -7,10 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-func (a *app) k3sRestoreCommand() *cobra.Command {
+func k3sRestoreCommand(env *command.Env) *cobra.Command {
 	var file string
 	var o applyOptions
 	cmd := &cobra.Command{
@@ -53,7 +54,7 @@ is healthy.`,
 				return err
 			}
 			op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE, Snapshot: args[0]}
-			return a.replaceCluster(cmd.Context(), op, q, o)
+			return replaceCluster(cmd.Context(), env, op, q, o)
 		},
 	}
 	specFlag(cmd, &file)

@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/cli/show"
+	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // runOutput shows the responses of one Apply call: one run, or one run for each part of a goal.
 type runOutput struct {
-	app     *app
+	printer show.Printer
 	options applyOptions
 	named   bool // the current part is an operation, not an apply
 	start   time.Time
@@ -24,7 +25,7 @@ type runOutput struct {
 }
 
 func newRunOutput(e *execution) *runOutput {
-	o := &runOutput{app: e.app, options: e.options, named: e.request.operation != nil, start: e.start}
+	o := &runOutput{printer: e.env.Printer, options: e.options, named: e.request.operation != nil, start: e.start}
 	o.follow(e.plan)
 	return o
 }
@@ -35,7 +36,7 @@ func (o *runOutput) follow(p *homelabv1.Plan) {
 	if o.story.Named = o.named; !o.named {
 		o.story.Snapshot = o.options.snapshot
 	}
-	o.view = o.app.NewView(o.story, o.options.verbose)
+	o.view = o.printer.NewView(o.story, o.options.verbose)
 }
 
 func (o *runOutput) close() { o.view.Close() }
@@ -52,18 +53,17 @@ func (o *runOutput) add(resp *controllerv1.ApplyResponse) {
 	if o.summary != nil {
 		o.startNextPart()
 	}
-	a := o.app
 	switch part := resp.GetPart().(type) {
 	case *controllerv1.ApplyResponse_Event:
-		o.view.Event(part.Event, o.story.Event(part.Event, a.Now()))
+		o.view.Event(part.Event, o.story.Event(part.Event, o.printer.Now()))
 	case *controllerv1.ApplyResponse_Plan:
 		o.replan(part.Plan)
 	case *controllerv1.ApplyResponse_Summary:
 		o.summary = part.Summary
 		o.view.Close()
-		o.view.Summary(part.Summary, a.Now().Sub(o.start))
-		if advice := show.KubectlAdvice(o.plan); show.ApplyExit(part.Summary) == nil && a.Format == "table" && advice != "" {
-			fmt.Fprintln(a.Out, advice)
+		o.view.Summary(part.Summary, o.printer.Now().Sub(o.start))
+		if advice := show.KubectlAdvice(o.plan); show.ApplyExit(part.Summary) == nil && o.printer.Format == "table" && advice != "" {
+			fmt.Fprintln(o.printer.Out, advice)
 		}
 	}
 }
@@ -76,10 +76,10 @@ func (o *runOutput) replan(p *homelabv1.Plan) {
 	}
 	o.view.Close()
 	if o.plan != nil {
-		fmt.Fprintln(o.app.ErrOut, "Something changed since the plan was made. Continuing with the new plan.")
+		fmt.Fprintln(o.printer.ErrOut, "Something changed since the plan was made. Continuing with the new plan.")
 	}
-	if o.app.Format == "table" && len(p.GetSteps()) > 0 && !o.previewed {
-		o.app.ShowPlan(p, "")
+	if o.printer.Format == "table" && len(p.GetSteps()) > 0 && !o.previewed {
+		o.printer.ShowPlan(p, "")
 	}
 	o.follow(p)
 }
@@ -88,21 +88,21 @@ func (o *runOutput) startNextPart() {
 	ended := o.plan
 	switch {
 	case ended.GetForgetsCluster():
-		o.app.heading("\nPart 2 of 2: " + o.options.secondPart)
+		showHeading(o.printer.Terminal, "\nPart 2 of 2: "+o.options.secondPart)
 		o.named = false
 	case show.Renames(ended):
-		o.app.heading("\nAfter the rename: the other changes")
+		showHeading(o.printer.Terminal, "\nAfter the rename: the other changes")
 		o.previewed = len(ended.GetNext().GetPreview().GetSteps()) > 0
 	default:
-		o.app.heading("\nNext: the other outdated guests")
+		showHeading(o.printer.Terminal, "\nNext: the other outdated guests")
 	}
-	o.summary, o.start = nil, o.app.Now()
+	o.summary, o.start = nil, o.printer.Now()
 	o.follow(nil)
 }
 
-// heading announces a part of a goal. JSON and YAML have no headings.
-func (a *app) heading(text string) {
-	if a.Format == "table" {
-		fmt.Fprint(a.Out, text, ".\n\n")
+// showHeading announces a part of a goal. JSON and YAML have no headings.
+func showHeading(term *terminal.Terminal, text string) {
+	if term.Format == "table" {
+		fmt.Fprint(term.Out, text, ".\n\n")
 	}
 }

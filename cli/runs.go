@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/human"
 )
 
 // runDoc is one run in JSON.
@@ -38,7 +38,7 @@ func runJSON(r *controllerv1.RunRecord) runDoc {
 	return doc
 }
 
-func (a *app) runsCommand() *cobra.Command {
+func runsCommand(env *command.Env) *cobra.Command {
 	var limit int32
 	cmd := &cobra.Command{
 		Use: "runs", Short: "Show the latest runs", Args: cobra.NoArgs,
@@ -46,7 +46,7 @@ func (a *app) runsCommand() *cobra.Command {
 is running, done, partial, failed or interrupted.`,
 		Example: "  hlctl runs\n  hlctl runs show 17\n  hlctl runs follow",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := a.Connect(cmd.Context())
+			c, err := env.Connect(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -59,7 +59,7 @@ is running, done, partial, failed or interrupted.`,
 			for _, r := range resp.GetRuns() {
 				docs = append(docs, runJSON(r))
 			}
-			return a.Print(docs, func() { a.showRuns(resp.GetRuns()) })
+			return env.Print(docs, func() { showRuns(env.Terminal, resp.GetRuns()) })
 		},
 	}
 	cmd.Flags().Int32Var(&limit, "limit", 20, "how many at most")
@@ -77,7 +77,7 @@ is running, done, partial, failed or interrupted.`,
 					}
 					run = n
 				}
-				return a.followRun(cmd.Context(), run, follow)
+				return followRun(cmd.Context(), env, run, follow)
 			},
 		}
 	}
@@ -90,9 +90,9 @@ is running, done, partial, failed or interrupted.`,
 	return cmd
 }
 
-func (a *app) showRuns(runs []*controllerv1.RunRecord) {
+func showRuns(term *terminal.Terminal, runs []*controllerv1.RunRecord) {
 	if len(runs) == 0 {
-		fmt.Fprintln(a.Out, "There are no runs yet.  hlctl apply -f homelab.yaml")
+		fmt.Fprintln(term.Out, "There are no runs yet.  hlctl apply -f homelab.yaml")
 		return
 	}
 	colours := map[string]string{"done": terminal.Green, "partial": terminal.Yellow, "failed": terminal.Red, "interrupted": terminal.Red, "running": terminal.Yellow}
@@ -103,11 +103,11 @@ func (a *app) showRuns(runs []*controllerv1.RunRecord) {
 			took = show.Brief(r.GetEnded().AsTime().Sub(terminal.Time(r.GetStarted())))
 		}
 		rows = append(rows, []terminal.Cell{
-			terminal.Plain(fmt.Sprint(r.GetRun())), {Text: r.GetState(), Colour: colours[r.GetState()]}, terminal.Plain(terminal.Ago(terminal.Time(r.GetStarted()), a.Now())),
+			terminal.Plain(fmt.Sprint(r.GetRun())), {Text: r.GetState(), Colour: colours[r.GetState()]}, terminal.Plain(terminal.Ago(terminal.Time(r.GetStarted()), term.Now())),
 			terminal.Plain(took), terminal.Plain(r.GetBy()), terminal.Plain(strings.Trim(r.GetWhat()+": "+sumText(r.GetSummary()), ": ")),
 		})
 	}
-	a.Table([]string{"RUN", "STATE", "STARTED", "TOOK", "BY", "WHAT, STEPS"}, rows)
+	term.Table([]string{"RUN", "STATE", "STARTED", "TOOK", "BY", "WHAT, STEPS"}, rows)
 }
 
 // sumText formats the counts of a run's summary.
@@ -118,8 +118,8 @@ func sumText(s *homelabv1.Summary) string {
 	), ", ")
 }
 
-func (a *app) followRun(ctx context.Context, run int64, follow bool) error {
-	c, err := a.Connect(ctx)
+func followRun(ctx context.Context, env *command.Env, run int64, follow bool) error {
+	c, err := env.Connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -128,8 +128,8 @@ func (a *app) followRun(ctx context.Context, run int64, follow bool) error {
 	if err != nil {
 		return err
 	}
-	js := &show.JSONLines{Out: a.Out, YAML: a.Format == "yaml"}
-	told, line := &eventLog{a: a}, &show.Timeline{}
+	js := &show.JSONLines{Out: env.Out, YAML: env.Format == "yaml"}
+	log, line := &eventLog{out: env.Out}, &show.Timeline{}
 	for {
 		resp, err := stream.Recv()
 		switch {
@@ -140,18 +140,18 @@ func (a *app) followRun(ctx context.Context, run int64, follow bool) error {
 		}
 		switch part := resp.GetPart().(type) {
 		case *controllerv1.FollowRunResponse_Event:
-			if a.Format == "table" {
-				told.event(part.Event)
+			if env.Format == "table" {
+				log.event(part.Event)
 				line.Event(part.Event)
 			} else {
 				js.Event(part.Event, true)
 			}
 		case *controllerv1.FollowRunResponse_Record:
-			if a.Format == "table" {
+			if env.Format == "table" {
 				if !follow {
-					line.Print(a.Out, 80)
+					line.Print(env.Out, 80)
 				}
-				a.showRecord(part.Record)
+				showRecord(env.Terminal, part.Record)
 			} else {
 				js.Line(map[string]runDoc{"run": runJSON(part.Record)})
 			}
@@ -159,7 +159,7 @@ func (a *app) followRun(ctx context.Context, run int64, follow bool) error {
 	}
 }
 
-func (a *app) showRecord(r *controllerv1.RunRecord) {
+func showRecord(term *terminal.Terminal, r *controllerv1.RunRecord) {
 	text := fmt.Sprintf("run %d by %s: %s", r.GetRun(), r.GetBy(), r.GetState())
 	if sum := sumText(r.GetSummary()); sum != "" {
 		text += ", " + sum
@@ -170,66 +170,5 @@ func (a *app) showRecord(r *controllerv1.RunRecord) {
 	if r.GetState() == "running" {
 		text += "   hlctl runs follow " + fmt.Sprint(r.GetRun())
 	}
-	fmt.Fprintln(a.Out, text)
-}
-
-// eventLog prints the events of a run as lines of a log. It drops repeated progress texts, which a waiting step
-// sends every few seconds.
-type eventLog struct {
-	a        *app
-	last     map[string]string // the last progress text, by step
-	throttle show.Throttle
-}
-
-// eventWords are the labels of the kinds of events.
-var eventWords = map[homelabv1.EventKind]string{
-	homelabv1.EventKind_EVENT_KIND_RUN_STARTED:   "run",
-	homelabv1.EventKind_EVENT_KIND_RUN_ENDED:     "ended",
-	homelabv1.EventKind_EVENT_KIND_STEP_STARTED:  "started",
-	homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS: "",
-	homelabv1.EventKind_EVENT_KIND_STEP_DONE:     "done",
-	homelabv1.EventKind_EVENT_KIND_STEP_FAILED:   "failed",
-	homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:  "skipped",
-	homelabv1.EventKind_EVENT_KIND_CALL:          "call",
-	homelabv1.EventKind_EVENT_KIND_WAITING:       "waiting",
-}
-
-func (t *eventLog) event(e *homelabv1.Event) {
-	word, ok := eventWords[e.GetKind()]
-	switch {
-	case e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE:
-		word = e.GetNote()
-	case !ok:
-		word = human.Word(e.GetKind(), "EVENT_KIND_")
-	}
-	text := e.GetText()
-	switch e.GetKind() {
-	case homelabv1.EventKind_EVENT_KIND_CALL:
-		text = show.CallLine(e.GetCall())
-	case homelabv1.EventKind_EVENT_KIND_WAITING:
-		text = strings.TrimPrefix(text, "waiting: ")
-	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
-		t.throttle.Begin(e)
-	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
-		if strings.HasPrefix(e.GetStep(), "fetch/") && !t.throttle.Due(e) {
-			return
-		}
-		text = strings.TrimSpace(e.GetPhase() + "  " + text)
-		if t.last[e.GetStep()] == text {
-			return
-		}
-		if t.last == nil {
-			t.last = map[string]string{}
-		}
-		t.last[e.GetStep()] = text
-	}
-	name := e.GetGuest()
-	if name == "" {
-		name = e.GetHost()
-	}
-	if took := e.GetTook().AsDuration(); e.GetTook() != nil && e.GetKind() != homelabv1.EventKind_EVENT_KIND_CALL {
-		text += "  " + show.Brief(took)
-	}
-	line := fmt.Sprintf("%s  %-9s  %-8s  %s", terminal.Time(e.GetTime()).Local().Format("15:04:05"), word, name, strings.ReplaceAll(text, "\n", "\n    "))
-	fmt.Fprintln(t.a.Out, strings.TrimRight(line, " "))
+	fmt.Fprintln(term.Out, text)
 }

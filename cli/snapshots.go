@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -39,7 +40,7 @@ func snapshotsJSON(resp *controllerv1.ListSnapshotsResponse) snapshotsDoc {
 	return doc
 }
 
-func (a *app) snapshotListCommand() *cobra.Command {
+func snapshotListCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Short: "List the etcd snapshots on the hosts", Args: cobra.NoArgs,
 		Long: `ls lists the etcd snapshots on all hosts that answer, newest first. Each is kept on two
@@ -49,7 +50,7 @@ lists each copy, with its path and its SHA-256.
 Exit code 0, whatever it shows.`,
 		Example: "  hlctl k3s snapshot ls\n  hlctl k3s snapshot ls -o json | jq -r '.snapshots[0] | .host, .path'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := a.Connect(cmd.Context())
+			c, err := env.Connect(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -58,17 +59,17 @@ Exit code 0, whatever it shows.`,
 			if err != nil {
 				return err
 			}
-			return a.Print(snapshotsJSON(resp), func() {
-				a.showUnknown(resp.GetUnknown())
-				a.showSnapshots(resp.GetSnapshots())
+			return env.Print(snapshotsJSON(resp), func() {
+				showUnknown(env.Terminal, resp.GetUnknown())
+				showSnapshots(env.Terminal, resp.GetSnapshots())
 			})
 		},
 	}
 }
 
-func (a *app) showSnapshots(snapshots []*homelabv1.Snapshot) {
+func showSnapshots(term *terminal.Terminal, snapshots []*homelabv1.Snapshot) {
 	if len(snapshots) == 0 {
-		fmt.Fprintln(a.Out, "There are no snapshots yet.  hlctl k3s snapshot")
+		fmt.Fprintln(term.Out, "There are no snapshots yet.  hlctl k3s snapshot")
 		return
 	}
 	var rows [][]terminal.Cell
@@ -84,8 +85,8 @@ func (a *app) showSnapshots(snapshots []*homelabv1.Snapshot) {
 			size = human.Size(s.GetBytes())
 		}
 		rows = append(rows, []terminal.Cell{
-			terminal.Plain(s.GetName()), terminal.Plain(s.GetHost()), terminal.Plain(s.GetGuest()), terminal.Plain(terminal.OnClock(terminal.Time(s.GetAt()), a.Now())), terminal.Plain(size), terminal.Plain(s.GetK3SVersion()),
+			terminal.Plain(s.GetName()), terminal.Plain(s.GetHost()), terminal.Plain(s.GetGuest()), terminal.Plain(terminal.OnClock(terminal.Time(s.GetAt()), term.Now())), terminal.Plain(size), terminal.Plain(s.GetK3SVersion()),
 		})
 	}
-	a.Table([]string{"NAME", "HOSTS", "GUEST", "TAKEN", "SIZE", "VERSION"}, rows)
+	term.Table([]string{"NAME", "HOSTS", "GUEST", "TAKEN", "SIZE", "VERSION"}, rows)
 }

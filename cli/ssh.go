@@ -10,11 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/exit"
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-func (a *app) sshCommand() *cobra.Command {
+func sshCommand(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ssh GUEST [ARG...]", Short: "Log in to a guest with your own SSH key", Args: cobra.MinimumNArgs(1),
 		Long: `ssh runs your own ssh with the guest's address, login user and host key. So it asks
@@ -25,7 +26,7 @@ hlctl.yaml, ssh reads it instead of ~/.ssh/config.
 hlctl exec needs no key: it goes through the guest's host.`,
 		Example: "  hlctl ssh k3s-1\n  hlctl ssh k3s-1 uptime\n  hlctl ssh k3s-1 -L 8080:localhost:80",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.ssh(cmd.Context(), args[0], args[1:])
+			return runSSH(cmd.Context(), env, args[0], args[1:])
 		},
 	}
 	cmd.Flags().SetInterspersed(false)
@@ -36,8 +37,8 @@ hlctl exec needs no key: it goes through the guest's host.`,
 const sshFailed = 255
 
 // runSSH runs this machine's ssh with the guest's address, user and host keys.
-func (a *app) ssh(ctx context.Context, guest string, args []string) error {
-	g, err := a.oneGuest(ctx, guest)
+func runSSH(ctx context.Context, env *command.Env, guest string, args []string) error {
+	g, err := findGuest(ctx, env, guest)
 	if err != nil {
 		return err
 	}
@@ -59,7 +60,7 @@ func (a *app) ssh(ctx context.Context, guest string, args []string) error {
 		return err
 	}
 	argv := []string{"-o", "HostKeyAlias=" + guest, "-o", "UserKnownHostsFile=" + known.Name(), "-o", "StrictHostKeyChecking=yes"}
-	fleet, err := a.LoadContext()
+	fleet, err := env.LoadContext()
 	if err != nil {
 		return err
 	}
@@ -71,7 +72,7 @@ func (a *app) ssh(ctx context.Context, guest string, args []string) error {
 		argv = append(argv, "-l", g.GetUser())
 	}
 	cmd := exec.CommandContext(ctx, "ssh", append(append(argv, g.GetAddresses()[0]), args...)...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.In, a.Out, a.ErrOut
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = env.In, env.Out, env.ErrOut
 	err = cmd.Run()
 	var ended *exec.ExitError
 	switch {
@@ -79,7 +80,7 @@ func (a *app) ssh(ctx context.Context, guest string, args []string) error {
 		return fmt.Errorf("ssh is not installed on this machine; without it: hlctl exec %s -- CMD", guest)
 	case errors.As(err, &ended) && ended.Exited():
 		if ended.ExitCode() == sshFailed {
-			fmt.Fprintf(a.ErrOut, "If ssh did not find your key, name it: hlctl ssh %s -i KEYFILE\nWithout a key: hlctl exec %[1]s -- CMD\n", guest)
+			fmt.Fprintf(env.ErrOut, "If ssh did not find your key, name it: hlctl ssh %s -i KEYFILE\nWithout a key: hlctl exec %[1]s -- CMD\n", guest)
 		}
 		return &exit.Error{Code: ended.ExitCode()}
 	}

@@ -5,10 +5,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/internal/version"
 )
 
-func (a *app) versionCommand() *cobra.Command {
+func versionCommand(env *command.Env) *cobra.Command {
 	var client bool
 	cmd := &cobra.Command{
 		Use: "version", Short: "Show the versions of hlctl and the controller", Args: cobra.NoArgs,
@@ -23,7 +24,7 @@ exits with 1.`,
 			}{Client: version.String()}
 			var why error
 			if !client {
-				c, err := a.Connect(cmd.Context())
+				c, err := env.Connect(cmd.Context())
 				if err == nil {
 					defer c.Close()
 					v, n := c.Program.GetVersion(), c.Program.GetName()
@@ -31,10 +32,10 @@ exits with 1.`,
 				}
 				why = err
 			}
-			err := a.Print(doc, func() {
-				fmt.Fprintln(a.Out, "hlctl      ", doc.Client)
+			err := env.Print(doc, func() {
+				fmt.Fprintln(env.Out, "hlctl      ", doc.Client)
 				if doc.Controller != nil {
-					fmt.Fprintf(a.Out, "controller  %s (%s)\n", *doc.Controller, *doc.Name)
+					fmt.Fprintf(env.Out, "controller  %s (%s)\n", *doc.Controller, *doc.Name)
 				}
 			})
 			if err == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
@@ -21,7 +22,7 @@ type whyDoc struct {
 	Run  *int64  `json:"run"`
 }
 
-func (a *app) whyCommand() *cobra.Command {
+func whyCommand(env *command.Env) *cobra.Command {
 	var limit int32
 	cmd := &cobra.Command{
 		Use: "why GUEST", Short: "Show what happened to a guest, and why", Args: cobra.ExactArgs(1),
@@ -31,14 +32,14 @@ its present state.
 
 With -o json or yaml, the entries are a list, without that last line.`,
 		Example: "  hlctl why k3s-2\n  hlctl why k3s-2 -o json | jq -r '.[] | select(.kind == \"planned\").text'",
-		RunE:    func(cmd *cobra.Command, args []string) error { return a.why(cmd.Context(), args[0], limit) },
+		RunE:    func(cmd *cobra.Command, args []string) error { return runWhy(cmd.Context(), env, args[0], limit) },
 	}
 	cmd.Flags().Int32Var(&limit, "limit", 100, "how many entries at most, the latest")
 	return cmd
 }
 
-func (a *app) why(ctx context.Context, guest string, limit int32) error {
-	c, err := a.Connect(ctx)
+func runWhy(ctx context.Context, env *command.Env, guest string, limit int32) error {
+	c, err := env.Connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -51,22 +52,22 @@ func (a *app) why(ctx context.Context, guest string, limit int32) error {
 	for _, e := range resp.GetEntries() {
 		docs = append(docs, whyDoc{Time: terminal.TimeOrNull(terminal.Time(e.GetTime())), Kind: e.GetKind(), Text: e.GetText(), Run: numberOrNull(e.GetRun())})
 	}
-	return a.Print(docs, func() { a.showWhy(guest, resp) })
+	return env.Print(docs, func() { showWhy(env.Terminal, guest, resp) })
 }
 
 var whyColours = map[string]string{"failed": terminal.Red, "refused": terminal.Red, "parked": terminal.Red, "skipped": terminal.Yellow, "done": terminal.Green}
 
 // showWhy prints one line for each entry of a story. It prints the date whenever the day changes, starting from
 // today.
-func (a *app) showWhy(guest string, resp *controllerv1.WhyResponse) {
+func showWhy(term *terminal.Terminal, guest string, resp *controllerv1.WhyResponse) {
 	const indent = 20
-	day := a.Now()
+	day := term.Now()
 	line := func(t time.Time, kind, colour, text string) {
 		if !terminal.SameDay(t, day) {
-			fmt.Fprintln(a.Out, t.Local().Format("2006-01-02"))
+			fmt.Fprintln(term.Out, t.Local().Format("2006-01-02"))
 			day = t
 		}
-		fmt.Fprintf(a.Out, "%s  %s  %s\n", t.Local().Format("15:04:05"), a.Paint(colour, fmt.Sprintf("%-8s", kind)), a.Wrap(text, indent))
+		fmt.Fprintf(term.Out, "%s  %s  %s\n", t.Local().Format("15:04:05"), term.Paint(colour, fmt.Sprintf("%-8s", kind)), term.Wrap(text, indent))
 	}
 	for _, e := range resp.GetEntries() {
 		text := e.GetText()
@@ -76,15 +77,15 @@ func (a *app) showWhy(guest string, resp *controllerv1.WhyResponse) {
 		line(terminal.Time(e.GetTime()), e.GetKind(), whyColours[e.GetKind()], text)
 	}
 	if len(resp.GetEntries()) == 0 {
-		fmt.Fprintf(a.Out, "There is no history of %s yet.\n", guest)
+		fmt.Fprintf(term.Out, "There is no history of %s yet.\n", guest)
 	}
 	now := resp.GetNow()
 	if now == nil {
-		line(a.Now(), "now", terminal.Yellow, "it is not in the Spec that was applied last")
+		line(term.Now(), "now", terminal.Yellow, "it is not in the Spec that was applied last")
 		return
 	}
 	health := healthText(now)
-	text, more := health, a.condition(now)
+	text, more := health, conditionText(term, now)
 	if more != "" && now.GetSince() == nil {
 		text += ":"
 	}
@@ -97,5 +98,5 @@ func (a *app) showWhy(guest string, resp *controllerv1.WhyResponse) {
 	case health == "healthy":
 		text += fmt.Sprintf(", VM %d on %s", now.GetVmid(), now.GetHost())
 	}
-	line(a.Now(), "now", healthColours[health], text)
+	line(term.Now(), "now", healthColours[health], text)
 }

@@ -57,8 +57,8 @@ func DefaultConfigText() string {
 }
 
 // LoadContext reads the configuration file and picks the context.
-func (a *Client) LoadContext() (Context, error) {
-	path := a.Config
+func (cl *Client) LoadContext() (Context, error) {
+	path := cl.Config
 	if path == "" {
 		var err error
 		if path, err = DefaultConfig(); err != nil {
@@ -78,7 +78,7 @@ func (a *Client) LoadContext() (Context, error) {
 	if err != nil {
 		return Context{}, err
 	}
-	ctx, err := c.pick(a.Context)
+	ctx, err := c.pick(cl.Context)
 	if err != nil {
 		return Context{}, fmt.Errorf("%s: %w", path, err)
 	}

@@ -20,8 +20,8 @@ const RenewHint = "hlctl trust renew (with the root's key), or " + IssueHint
 const IssueHint = "as root on a controller's host: hl-controller issue-admin --out DIR"
 
 // Credentials returns the context and the user's credentials in it.
-func (a *Client) Credentials() (Context, *rpc.Credentials, error) {
-	c, err := a.LoadContext()
+func (cl *Client) Credentials() (Context, *rpc.Credentials, error) {
+	c, err := cl.LoadContext()
 	if err != nil {
 		return c, nil, err
 	}
@@ -34,7 +34,7 @@ func (a *Client) Credentials() (Context, *rpc.Credentials, error) {
 	if err := c.KeepRevocations(creds); err != nil {
 		return c, nil, err
 	}
-	a.warnOfExpiry(creds)
+	cl.warnOfExpiry(creds)
 	return c, creds, nil
 }
 
@@ -44,12 +44,12 @@ func (c Context) KeepRevocations(creds *rpc.Credentials) error {
 }
 
 // warnOfExpiry warns once if the user's certificate expires soon, while it is still easy to renew.
-func (a *Client) warnOfExpiry(creds *rpc.Credentials) {
+func (cl *Client) warnOfExpiry(creds *rpc.Credentials) {
 	leaf := creds.Leaf()
 	left := leaf.NotAfter.Sub(creds.Now())
-	if left > 0 && left < EndsSoon && left < leaf.NotAfter.Sub(leaf.NotBefore)/3 && !a.warned {
-		a.warned = true
-		fmt.Fprintf(a.Terminal.ErrOut, "warning: the certificate of %s ends on %s; get a new one with: %s\n", creds.Identity(), terminal.Day(leaf.NotAfter, true), RenewHint)
+	if left > 0 && left < EndsSoon && left < leaf.NotAfter.Sub(leaf.NotBefore)/3 && !cl.warned {
+		cl.warned = true
+		fmt.Fprintf(cl.Warnings, "warning: the certificate of %s ends on %s; get a new one with: %s\n", creds.Identity(), terminal.Day(leaf.NotAfter, true), RenewHint)
 	}
 }
 

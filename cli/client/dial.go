@@ -6,13 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"time"
 
 	"google.golang.org/grpc"
 
-	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
@@ -51,7 +51,7 @@ const (
 
 // Client connects to the controllers of the chosen context.
 type Client struct {
-	Terminal *terminal.Terminal // for warnings
+	Warnings io.Writer
 	// Config and Context are the values of --config and --context. They are empty for the defaults.
 	Config  string
 	Context string
@@ -71,14 +71,14 @@ type Controller struct {
 
 // Connect returns a controller that answers, preferring the first in the configuration. If none answers, the error
 // has the reason for each.
-func (a *Client) Connect(ctx context.Context) (*Controller, error) {
-	c, creds, err := a.Credentials()
+func (cl *Client) Connect(ctx context.Context) (*Controller, error) {
+	c, creds, err := cl.Credentials()
 	if err != nil {
 		return nil, err
 	}
 	found, err := firstToAnswer(ctx, c, func(ctx context.Context, address string) (*Controller, error) { return Probe(ctx, creds, address) })
 	if err == nil && found.saveErr != nil {
-		fmt.Fprintf(a.Terminal.ErrOut, "warning: the list of revoked certificates cannot be saved, so it is downloaded each time: %v\n", found.saveErr)
+		fmt.Fprintf(cl.Warnings, "warning: the list of revoked certificates cannot be saved, so it is downloaded each time: %v\n", found.saveErr)
 	}
 	return found, err
 }

@@ -21,8 +21,8 @@ func (c *LiveController) IP() netip.Addr {
 }
 
 // LiveControllers probes all controllers of the context, and returns those that answer, in the configured order.
-func (a *Client) LiveControllers(ctx context.Context) ([]*LiveController, error) {
-	c, creds, err := a.Credentials()
+func (cl *Client) LiveControllers(ctx context.Context) ([]*LiveController, error) {
+	c, creds, err := cl.Credentials()
 	if err != nil {
 		return nil, err
 	}
@@ -47,8 +47,8 @@ func (a *Client) LiveControllers(ctx context.Context) ([]*LiveController, error)
 }
 
 // At opens a connection to one controller.
-func (a *Client) At(ctx context.Context, address string) (*Controller, error) {
-	_, creds, err := a.Credentials()
+func (cl *Client) At(ctx context.Context, address string) (*Controller, error) {
+	_, creds, err := cl.Credentials()
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ func countChanged(all []*group) int {
 
 // showChanges prints one line for each setting to change: the old and the new value, and what
 // the change interrupts.
-func (a Printer) showChanges(g *group) {
+func (pr Printer) showChanges(g *group) {
 	const widest = 40 // leaves room for the cost on the same line
 	mark, word, width := changing.Mark, changing.Word, 0
 	for _, c := range g.changes {
@@ -49,11 +49,11 @@ func (a Printer) showChanges(g *group) {
 	}
 	for _, c := range g.changes {
 		cost, colour := costOf(c, g)
-		text := fmt.Sprintf("%-*s   %s", width, action.ChangeText(c), a.Paint(colour, cost))
+		text := fmt.Sprintf("%-*s   %s", width, action.ChangeText(c), pr.Paint(colour, cost))
 		if len([]rune(action.ChangeText(c))) > widest {
-			text = a.Wrap(action.ChangeText(c)+" ("+cost+")", markWidth)
+			text = pr.Wrap(action.ChangeText(c)+" ("+cost+")", markWidth)
 		}
-		a.line(mark, word, changing.colour(), text)
+		pr.line(mark, word, changing.colour(), text)
 		mark, word = " ", ""
 	}
 }

@@ -64,9 +64,9 @@ func imageGroups(p *homelabv1.Plan) [][]*homelabv1.Step {
 }
 
 // showImages prints the plan's steps on images. Hosts with the same step and reason share one line.
-func (a Printer) showImages(p *homelabv1.Plan) {
+func (pr Printer) showImages(p *homelabv1.Plan) {
 	for _, steps := range imageGroups(p) {
-		fmt.Fprintf(a.Out, "image %s\n", imageName(steps[0]))
+		fmt.Fprintf(pr.Out, "image %s\n", imageName(steps[0]))
 		var lines []imageLine
 		for _, s := range steps {
 			l := imageLineOf(s)
@@ -81,7 +81,7 @@ func (a Printer) showImages(p *homelabv1.Plan) {
 		}
 		for _, l := range lines {
 			d := EffectOf([]*homelabv1.Step{{Action: l.action}})
-			a.sentence(d.Mark, action.Name(l.action), d.colour(), l.text(), "")
+			pr.sentence(d.Mark, action.Name(l.action), d.colour(), l.text(), "")
 		}
 	}
 }

@@ -104,18 +104,18 @@ func SpecChange(c *homelabv1.SpecChange) string {
 
 // ShowPlan prints a plan grouped by guest, with the reasons and with what it leaves alone. It ends with a summary,
 // followed by next.
-func (a Printer) ShowPlan(p *homelabv1.Plan, next string) {
+func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	if change := SpecChange(p.GetSpecChange()); change != "" {
-		fmt.Fprintf(a.Out, "%s\n\n", change)
+		fmt.Fprintf(pr.Out, "%s\n\n", change)
 	}
-	a.showImages(p)
+	pr.showImages(p)
 	all := groups(p)
 	for _, g := range all {
-		a.showGroup(g)
+		pr.showGroup(g)
 	}
 	c := CountNotes(p)
 	if len(p.GetSteps()) == 0 && !p.GetForgetsCluster() && p.GetDrain() == nil && c.Skipped+c.Refused+c.Waiting == 0 {
-		fmt.Fprintf(a.Out, "%s, nothing to do.\n", allHealthy(c.Unchanged))
+		fmt.Fprintf(pr.Out, "%s, nothing to do.\n", allHealthy(c.Unchanged))
 		return
 	}
 	sum, had := imageSums(p)
@@ -148,22 +148,22 @@ func (a Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	)...)
 	line := strings.Join(sum, ", ") + "."
 	if len(p.GetSteps()) > 0 && next != "" {
-		if len(line)+3+len(next) > a.Columns {
+		if len(line)+3+len(next) > pr.Columns {
 			line += "\n  " + next
 		} else {
 			line += "   " + next
 		}
 	}
-	fmt.Fprintf(a.Out, "\n%s\n", line)
-	a.showNextPart(p)
+	fmt.Fprintf(pr.Out, "\n%s\n", line)
+	pr.showNextPart(p)
 }
 
 // showNextPart prints what the controller does after p under the same confirmation.
-func (a Printer) showNextPart(p *homelabv1.Plan) {
+func (pr Printer) showNextPart(p *homelabv1.Plan) {
 	if guests := p.GetNext().GetRecreates(); len(guests) > 0 {
 		text := fmt.Sprintf("After that, %s %s recreated with a new system disk, one guest at a time. Data disks are kept. "+
 			"A guest that needs --destroy is left as it is.", Enumerate(guests), IsAre(len(guests)))
-		fmt.Fprintf(a.Out, "\n%s\n", a.Paint(terminal.Red, a.Wrap(text, 0)))
+		fmt.Fprintf(pr.Out, "\n%s\n", pr.Paint(terminal.Red, pr.Wrap(text, 0)))
 	}
 	preview := p.GetNext().GetPreview()
 	if len(preview.GetSteps()) == 0 {
@@ -173,8 +173,8 @@ func (a Printer) showNextPart(p *homelabv1.Plan) {
 	if p.GetForgetsCluster() {
 		heading = "Part 2 also does this:"
 	}
-	fmt.Fprintf(a.Out, "\n%s\n\n", heading)
-	a.ShowPlan(preview, "")
+	fmt.Fprintf(pr.Out, "\n%s\n\n", heading)
+	pr.ShowPlan(preview, "")
 }
 
 func allHealthy(n int) string {
@@ -190,7 +190,7 @@ func allHealthy(n int) string {
 // markWidth is the column at which a sentence begins after its mark and word.
 const markWidth = 16
 
-func (a Printer) showGroup(g *group) {
+func (pr Printer) showGroup(g *group) {
 	visible := len(g.steps)+len(g.changes) > 0
 	for _, n := range g.notes {
 		_, shown := Notes[n.GetKind()]
@@ -201,51 +201,51 @@ func (a Printer) showGroup(g *group) {
 	}
 	switch {
 	case g.guest != "" && g.host != "":
-		fmt.Fprintf(a.Out, "%s  on %s\n", g.guest, g.host)
+		fmt.Fprintf(pr.Out, "%s  on %s\n", g.guest, g.host)
 	case g.guest != "" || g.host != "":
-		fmt.Fprintf(a.Out, "%s\n", g.guest+g.host)
+		fmt.Fprintf(pr.Out, "%s\n", g.guest+g.host)
 	default:
-		fmt.Fprintln(a.Out, "cluster")
+		fmt.Fprintln(pr.Out, "cluster")
 	}
-	a.showSteps(g)
-	a.showLosses(g.steps)
+	pr.showSteps(g)
+	pr.showLosses(g.steps)
 	for _, n := range g.notes {
 		if style, ok := Notes[n.GetKind()]; ok {
-			a.sentence(style.mark, style.Word, style.colour, n.GetText()+a.until(n), "")
+			pr.sentence(style.mark, style.Word, style.colour, n.GetText()+pr.until(n), "")
 		}
 	}
 }
 
 // showSteps prints the effect on a guest with its reason, and the guest's steps in the order of execution.
-func (a Printer) showSteps(g *group) {
-	a.showChanges(g)
+func (pr Printer) showSteps(g *group) {
+	pr.showChanges(g)
 	d := EffectOf(g.steps)
 	if d == nil {
 		return
 	}
 	if d.chain {
-		a.sentence(d.Mark, d.Word, d.colour(), leading(g.steps, d).GetReason(), chainLoss(g, d))
+		pr.sentence(d.Mark, d.Word, d.colour(), leading(g.steps, d).GetReason(), chainLoss(g, d))
 		for _, line := range chainLines(g, d) {
-			fmt.Fprintf(a.Out, "      %s\n", a.Beside(line.text, line.why, "", 6, 8))
+			fmt.Fprintf(pr.Out, "      %s\n", pr.Beside(line.text, line.why, "", 6, 8))
 		}
 		return
 	}
 	first := leading(g.steps, d)
 	for _, s := range g.steps {
 		if s == first {
-			a.sentence(d.Mark, d.Word, d.colour(), g.reason(d), loss(first))
+			pr.sentence(d.Mark, d.Word, d.colour(), g.reason(d), loss(first))
 		} else {
-			fmt.Fprintf(a.Out, "      %-11s %s\n", action.Name(s.GetAction()), a.Beside(s.GetReason(), loss(s), terminal.Red, 18, 18))
+			fmt.Fprintf(pr.Out, "      %-11s %s\n", action.Name(s.GetAction()), pr.Beside(s.GetReason(), loss(s), terminal.Red, 18, 18))
 		}
 	}
 }
 
 // showLosses prints everything that the steps destroy, one item on each line.
-func (a Printer) showLosses(steps []*homelabv1.Step) {
+func (pr Printer) showLosses(steps []*homelabv1.Step) {
 	mark, word := "!", "destroys"
 	for _, s := range steps {
 		for _, line := range action.Losses(s) {
-			a.sentence(mark, word, terminal.Red, line, "")
+			pr.sentence(mark, word, terminal.Red, line, "")
 			mark, word = " ", ""
 		}
 	}
@@ -273,20 +273,20 @@ func stepOf(steps []*homelabv1.Step, action homelabv1.Action) *homelabv1.Step {
 func stopOf(steps []*homelabv1.Step) *homelabv1.Step { return stepOf(steps, restarting.needs[0]) }
 
 // sentence prints a mark, a word and a text. lost follows on the same line if it fits, else on the next.
-func (a Printer) sentence(mark, word, colour, text, lost string) {
-	a.line(mark, word, colour, a.Beside(text, lost, colour, markWidth, markWidth))
+func (pr Printer) sentence(mark, word, colour, text, lost string) {
+	pr.line(mark, word, colour, pr.Beside(text, lost, colour, markWidth, markWidth))
 }
 
-func (a Printer) line(mark, word, colour, text string) {
-	fmt.Fprintf(a.Out, "  %s %s %s\n", a.Paint(colour, mark), a.Paint(colour, fmt.Sprintf("%-11s", word)), text)
+func (pr Printer) line(mark, word, colour, text string) {
+	fmt.Fprintf(pr.Out, "  %s %s %s\n", pr.Paint(colour, mark), pr.Paint(colour, fmt.Sprintf("%-11s", word)), text)
 }
 
 // until returns a suffix with the end of a note's wait, or "" if the note has none.
-func (a Printer) until(n *homelabv1.Note) string {
+func (pr Printer) until(n *homelabv1.Note) string {
 	if n.GetUntil() == nil {
 		return ""
 	}
-	return "; until " + terminal.UpTo(n.GetUntil().AsTime(), a.Now())
+	return "; until " + terminal.UpTo(n.GetUntil().AsTime(), pr.Now())
 }
 
 // loss describes what a step destroys, or returns "".

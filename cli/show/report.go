@@ -15,67 +15,67 @@ import (
 
 // report prints the end of a run: the result of each guest, and the totals. It counts guests, whereas the JSON
 // counts steps.
-func (a Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
+func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, n := range s.warnings {
 		if s.failedAtCheck(sum) {
 			break // the plan has shown the warnings, and nothing was changed
 		}
-		fmt.Fprintf(a.Out, "%s %s\n", a.Paint(terminal.Yellow, "!"), a.Wrap(strings.TrimPrefix(n.GetGuest()+": ", ": ")+n.GetText(), 2))
+		fmt.Fprintf(pr.Out, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(strings.TrimPrefix(n.GetGuest()+": ", ": ")+n.GetText(), 2))
 	}
 	bad := sum.GetFailed() + sum.GetSkipped() + sum.GetRefused()
 	if len(s.steps)+len(s.guests) == 0 && bad == 0 && !sum.GetApiSilent() {
 		if s.Named {
-			a.ShowUnchanged(s)
-			fmt.Fprintf(a.Out, "Nothing to do.  (%.1f s)\n", took.Seconds())
+			pr.ShowUnchanged(s)
+			fmt.Fprintf(pr.Out, "Nothing to do.  (%.1f s)\n", took.Seconds())
 			return
 		}
-		a.showInfoNotes(s)
-		fmt.Fprintf(a.Out, "%s, nothing to do.  (%.1f s)\n", allHealthy(int(sum.GetUnchanged())), took.Seconds())
+		pr.showInfoNotes(s)
+		fmt.Fprintf(pr.Out, "%s, nothing to do.  (%.1f s)\n", allHealthy(int(sum.GetUnchanged())), took.Seconds())
 		return
 	}
 	if len(s.steps) == 0 && !s.Named {
-		a.showInfoNotes(s)
+		pr.showInfoNotes(s)
 	}
-	a.reportGuests(s)
+	pr.reportGuests(s)
 	for _, text := range s.runNotes {
-		fmt.Fprintln(a.Out, a.Wrap(text, 2))
+		fmt.Fprintln(pr.Out, pr.Wrap(text, 2))
 	}
 	line, verdict := fmt.Sprintf("%s in %s.", strings.Join(s.tally(sum), ", "), Brief(took)), verdict(s, sum)
 	switch {
 	case verdict == "":
-	case len(line)+2+len(verdict) > a.Columns:
+	case len(line)+2+len(verdict) > pr.Columns:
 		line += "\n" + verdict
 	default:
 		line += "  " + verdict
 	}
-	fmt.Fprintln(a.Out, line)
+	fmt.Fprintln(pr.Out, line)
 	if s.Snapshot != "" && bad == 0 || s.restored() {
-		fmt.Fprintln(a.Out, a.Wrap("The cluster is back at snapshot "+s.Snapshot+".", 0))
+		fmt.Fprintln(pr.Out, pr.Wrap("The cluster is back at snapshot "+s.Snapshot+".", 0))
 	}
 	if sum.GetApiSilent() {
-		fmt.Fprintln(a.Out, "The k3s API does not answer, so the state of the cluster is unknown.  hlctl k3s status")
+		fmt.Fprintln(pr.Out, "The k3s API does not answer, so the state of the cluster is unknown.  hlctl k3s status")
 	}
 }
 
 // showInfoNotes prints the notes of a plan without steps. Such a plan is not shown before its run, so a user who
 // changed the Spec would otherwise only read that all is well.
-func (a Printer) showInfoNotes(s *Story) {
+func (pr Printer) showInfoNotes(s *Story) {
 	for _, n := range s.unchanged {
 		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_INFO {
-			fmt.Fprintln(a.Out, a.Wrap(strings.TrimPrefix(cmp.Or(n.GetGuest(), n.GetHost())+": ", ": ")+n.GetText(), 2))
+			fmt.Fprintln(pr.Out, pr.Wrap(strings.TrimPrefix(cmp.Or(n.GetGuest(), n.GetHost())+": ", ": ")+n.GetText(), 2))
 		}
 	}
 }
 
 // ShowUnchanged prints the plan's notes about guests that need nothing.
-func (a Printer) ShowUnchanged(s *Story) {
+func (pr Printer) ShowUnchanged(s *Story) {
 	for _, n := range s.unchanged {
 		if causeOf(n) == homelabv1.Cause_CAUSE_NOTHING_TO_DO {
 			continue // the summary says so
 		}
-		fmt.Fprintln(a.Out, a.Wrap(strings.TrimPrefix(cmp.Or(n.GetGuest(), n.GetHost())+": ", ": ")+n.GetText(), 2))
+		fmt.Fprintln(pr.Out, pr.Wrap(strings.TrimPrefix(cmp.Or(n.GetGuest(), n.GetHost())+": ", ": ")+n.GetText(), 2))
 	}
 }
 
@@ -84,7 +84,7 @@ const minTextWidth = 40
 
 // reportGuests prints the results of the images, and then a line for each guest: its name, result and duration, and
 // its longest steps or the reason.
-func (a Printer) reportGuests(s *Story) {
+func (pr Printer) reportGuests(s *Story) {
 	type row struct{ name, word, colour, clock, rest string }
 	var rows []row
 	var wide [3]int
@@ -114,22 +114,22 @@ func (a Printer) reportGuests(s *Story) {
 		add(r, g.begun, g.end)
 	}
 	for _, r := range rows {
-		start := fmt.Sprintf("%-*s  %s", wide[0], r.name, a.Paint(r.colour, fmt.Sprintf("%-*s", wide[1], r.word)))
+		start := fmt.Sprintf("%-*s  %s", wide[0], r.name, pr.Paint(r.colour, fmt.Sprintf("%-*s", wide[1], r.word)))
 		indent := wide[0] + 2 + wide[1] + 2
 		if wide[2] > 0 {
 			start += fmt.Sprintf("  %*s", wide[2], r.clock)
 			indent += wide[2] + 3
 		}
 		// Put a long reason on its own line if the names leave too little room.
-		if a.Columns-indent < minTextWidth && len(r.rest) > a.Columns-indent {
-			fmt.Fprintf(a.Out, "%s\n    %s\n", strings.TrimRight(start, " "), a.Wrap(r.rest, 4))
+		if pr.Columns-indent < minTextWidth && len(r.rest) > pr.Columns-indent {
+			fmt.Fprintf(pr.Out, "%s\n    %s\n", strings.TrimRight(start, " "), pr.Wrap(r.rest, 4))
 			continue
 		}
 		gap := "  "
 		if wide[2] > 0 {
 			gap = "   "
 		}
-		fmt.Fprintln(a.Out, strings.TrimRight(start+gap+a.Wrap(r.rest, indent), " "))
+		fmt.Fprintln(pr.Out, strings.TrimRight(start+gap+pr.Wrap(r.rest, indent), " "))
 	}
 }
 

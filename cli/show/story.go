@@ -419,24 +419,24 @@ func (g *Progress) restarts() bool {
 
 // outcome returns a guest's result in a word or two, its colour, and the reason for anything that was not done.
 func (g *Progress) outcome() (word, colour, text string) {
-	deeds := g.Effects()
+	effects := g.Effects()
 	switch {
-	case g.failed != "" && deeds == "destroyed":
+	case g.failed != "" && effects == "destroyed":
 		return "failed", terminal.Red, g.failed + "\nits VM is deleted and not recreated yet; to continue, run the same command again"
 	case g.failed != "":
 		return "failed", terminal.Red, g.failed
-	case g.note != "" && deeds != "":
-		return deeds, terminal.Yellow, g.note + ": " + g.noteText
+	case g.note != "" && effects != "":
+		return effects, terminal.Yellow, g.note + ": " + g.noteText
 	case g.note == "refused":
 		return "refused", terminal.Red, g.noteText
 	case g.note != "":
 		return g.note, terminal.Yellow, g.noteText
-	case deeds == "":
+	case effects == "":
 		return "done", terminal.Green, ""
-	case deeds == deletion.Did && losesData(g.Steps):
-		return deeds, terminal.Green, "with its data disks"
-	case deeds == deletion.Did && g.kept != "":
-		return deeds, terminal.Green, g.kept
+	case effects == deletion.Did && losesData(g.Steps):
+		return effects, terminal.Green, "with its data disks"
+	case effects == deletion.Did && g.kept != "":
+		return effects, terminal.Green, g.kept
 	}
-	return deeds, terminal.Green, ""
+	return effects, terminal.Green, ""
 }

@@ -16,12 +16,12 @@ type View interface {
 }
 
 // NewView returns the View that suits the terminal and the output format.
-func (a Printer) NewView(s *Story, verbose bool) View {
+func (pr Printer) NewView(s *Story, verbose bool) View {
 	switch {
-	case a.Format != "table":
-		return &JSONLines{Out: a.Out, YAML: a.Format == "yaml"}
-	case a.OutIsTerm && !verbose:
-		return &liveView{printer: a, story: s}
+	case pr.Format != "table":
+		return &JSONLines{Out: pr.Out, YAML: pr.Format == "yaml"}
+	case pr.OutIsTerm && !verbose:
+		return &liveView{printer: pr, story: s}
 	}
-	return &Lines{Printer: a, Story: s, verbose: verbose}
+	return &Lines{Printer: pr, Story: s, verbose: verbose}
 }

@@ -7,17 +7,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-func (a *app) pauseCommand() *cobra.Command {
+func pauseCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "pause [REASON]", Short: "Stop all changes until resume",
 		Long: `pause stops all changes until hlctl resume. Running steps finish, and no new ones start.
 status, plan and why still work. Everybody sees the reason.`,
 		Example: "  hlctl pause\n  hlctl pause replacing the switch",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := a.Connect(cmd.Context())
+			c, err := env.Connect(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -26,21 +27,21 @@ status, plan and why still work. Everybody sees the reason.`,
 			if err != nil {
 				return err
 			}
-			return a.Print(map[string]string{"paused": resp.GetPaused()}, func() {
-				fmt.Fprintln(a.Out, a.Wrap("Paused: "+withNext(resp.GetPaused(), "hlctl resume"), 0))
+			return env.Print(map[string]string{"paused": resp.GetPaused()}, func() {
+				fmt.Fprintln(env.Out, env.Wrap("Paused: "+withNext(resp.GetPaused(), "hlctl resume"), 0))
 			})
 		},
 	}
 }
 
-func (a *app) resumeCommand() *cobra.Command {
+func resumeCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "resume [GUEST]", Short: "Resume changes, or retry a guest after repeated failures", Args: cobra.MaximumNArgs(1),
 		Long: `resume allows changes again after hlctl pause. With GUEST, it retries a guest that is
 parked: its recreation failed several times, so homelab stopped trying.`,
 		Example: "  hlctl resume\n  hlctl resume k3s-2",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := a.Connect(cmd.Context())
+			c, err := env.Connect(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -49,7 +50,7 @@ parked: its recreation failed several times, so homelab stopped trying.`,
 			if err != nil {
 				return err
 			}
-			return a.Print(map[string]string{"text": resp.GetText()}, func() { fmt.Fprintln(a.Out, a.Wrap(resp.GetText(), 0)) })
+			return env.Print(map[string]string{"text": resp.GetText()}, func() { fmt.Fprintln(env.Out, env.Wrap(resp.GetText(), 0)) })
 		},
 	}
 }

@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/homeiac/homelab/cli/show"
+	"github.com/homeiac/homelab/cli/terminal"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// eventLog prints the events of a run as lines of a log. It drops repeated progress texts, which a waiting step
+// sends every few seconds.
+type eventLog struct {
+	out      io.Writer
+	last     map[string]string // the last progress text, by step
+	throttle show.Throttle
+}
+
+// eventWords are the labels of the kinds of events.
+var eventWords = map[homelabv1.EventKind]string{
+	homelabv1.EventKind_EVENT_KIND_RUN_STARTED:   "run",
+	homelabv1.EventKind_EVENT_KIND_RUN_ENDED:     "ended",
+	homelabv1.EventKind_EVENT_KIND_STEP_STARTED:  "started",
+	homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS: "",
+	homelabv1.EventKind_EVENT_KIND_STEP_DONE:     "done",
+	homelabv1.EventKind_EVENT_KIND_STEP_FAILED:   "failed",
+	homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:  "skipped",
+	homelabv1.EventKind_EVENT_KIND_CALL:          "call",
+	homelabv1.EventKind_EVENT_KIND_WAITING:       "waiting",
+}
+
+func (t *eventLog) event(e *homelabv1.Event) {
+	word, ok := eventWords[e.GetKind()]
+	switch {
+	case e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE:
+		word = e.GetNote()
+	case !ok:
+		word = human.Word(e.GetKind(), "EVENT_KIND_")
+	}
+	text := e.GetText()
+	switch e.GetKind() {
+	case homelabv1.EventKind_EVENT_KIND_CALL:
+		text = show.CallLine(e.GetCall())
+	case homelabv1.EventKind_EVENT_KIND_WAITING:
+		text = strings.TrimPrefix(text, "waiting: ")
+	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
+		t.throttle.Begin(e)
+	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
+		if strings.HasPrefix(e.GetStep(), "fetch/") && !t.throttle.Due(e) {
+			return
+		}
+		text = strings.TrimSpace(e.GetPhase() + "  " + text)
+		if t.last[e.GetStep()] == text {
+			return
+		}
+		if t.last == nil {
+			t.last = map[string]string{}
+		}
+		t.last[e.GetStep()] = text
+	}
+	name := e.GetGuest()
+	if name == "" {
+		name = e.GetHost()
+	}
+	if took := e.GetTook().AsDuration(); e.GetTook() != nil && e.GetKind() != homelabv1.EventKind_EVENT_KIND_CALL {
+		text += "  " + show.Brief(took)
+	}
+	line := fmt.Sprintf("%s  %-9s  %-8s  %s", terminal.Time(e.GetTime()).Local().Format("15:04:05"), word, name, strings.ReplaceAll(text, "\n", "\n    "))
+	fmt.Fprintln(t.out, strings.TrimRight(line, " "))
+}

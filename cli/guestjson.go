@@ -1,0 +1,80 @@
+package cli
+
+import (
+	"github.com/homeiac/homelab/cli/show"
+	"github.com/homeiac/homelab/cli/terminal"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// guestDoc is one guest in JSON; its fields are a contract.
+type guestDoc struct {
+	Name      string   `json:"name"`
+	Host      string   `json:"host"`
+	VMID      *int32   `json:"vmid"`
+	UUID      string   `json:"uuid"`
+	Power     *string  `json:"power"`
+	Health    string   `json:"health"`
+	Reason    string   `json:"reason"`
+	Addresses []string `json:"addresses"`
+	// These fields are in addition to the contract:
+	Role       string `json:"role"`
+	Node       string `json:"node"`
+	Generation *int32 `json:"generation"`
+	// Since and Signal say since when and why the guest is unhealthy. Until is the deadline of a guest that is
+	// starting.
+	Since   *string `json:"since"`
+	Signal  string  `json:"signal"`
+	Until   *string `json:"until"`
+	Parked  string  `json:"parked"`
+	Policy  string  `json:"policy"`
+	Adopted bool    `json:"adopted"`
+	// Outdated means that the guest was created from an older file than its image name resolves to now.
+	Outdated bool `json:"outdated"`
+	// Dropped means that the Spec no longer names the guest.
+	Dropped bool `json:"dropped"`
+	// CPUs, MemoryBytes and Disks are those of the VM. They are null or empty if the VM was not seen.
+	CPUs        *int32         `json:"cpus"`
+	MemoryBytes *int64         `json:"memoryBytes"`
+	Disks       []guestDiskDoc `json:"disks"`
+	User        string         `json:"user"`
+	HostKeys    []string       `json:"hostKeys"`
+}
+
+// guestDiskDoc is one disk of a guest in JSON.
+type guestDiskDoc struct {
+	Slot    string `json:"slot"`
+	Storage string `json:"storage"`
+	Bytes   int64  `json:"bytes"`
+}
+
+// disksOf returns the disks of a guest's VM, the system disk first.
+func disksOf(g *controllerv1.GuestStatus) []guestDiskDoc {
+	docs := []guestDiskDoc{}
+	for _, d := range append([]*homelabv1.Disk{g.GetHardware().GetSystemDisk()}, g.GetHardware().GetDataDisks()...) {
+		if d != nil {
+			docs = append(docs, guestDiskDoc{d.GetSlot(), d.GetStorage(), d.GetSizeBytes()})
+		}
+	}
+	return docs
+}
+
+func guestJSON(g *controllerv1.GuestStatus) guestDoc {
+	return guestDoc{
+		Name: g.GetName(), Host: g.GetHost(), VMID: numberOrNull(g.GetVmid()), UUID: g.GetUuid(),
+		Power: show.PowerWord(g.GetPower()), Health: healthWord(g.GetHealth()), Reason: g.GetReason(), Addresses: terminal.List(g.GetAddresses()),
+		Role: roleWord(g.GetRole()), Node: g.GetNodeName(), Generation: numberOrNull(g.GetGeneration()),
+		Since: terminal.TimeOrNull(terminal.Time(g.GetSince())), Signal: g.GetSignal(), Until: terminal.TimeOrNull(terminal.Time(g.GetUntil())),
+		Parked: g.GetParked(), Policy: g.GetPolicy(), Adopted: g.GetAdopted(), Outdated: g.GetOutdated(), Dropped: g.GetDropped(),
+		CPUs: numberOrNull(g.GetHardware().GetCpus()), MemoryBytes: numberOrNull(g.GetHardware().GetMemoryBytes()), Disks: disksOf(g),
+		User: g.GetUser(), HostKeys: terminal.List(g.GetHostKeys()),
+	}
+}
+
+func guestsJSON(guests []*controllerv1.GuestStatus) []guestDoc {
+	docs := []guestDoc{}
+	for _, g := range guests {
+		docs = append(docs, guestJSON(g))
+	}
+	return docs
+}

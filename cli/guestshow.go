@@ -1,0 +1,199 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/cli/show"
+	"github.com/homeiac/homelab/cli/terminal"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+func showGuests(term *terminal.Terminal, guests []*controllerv1.GuestStatus) {
+	if len(guests) == 0 {
+		fmt.Fprintln(term.Out, "No Spec was applied yet.  hlctl apply -f homelab.yaml")
+		return
+	}
+	var rows [][]terminal.Cell
+	for _, g := range guests {
+		rows = append(rows, guestRow(term, g))
+	}
+	term.Table([]string{"GUEST", "HOST", "VMID", "POWER", "HEALTH", "ROLE", "ADDRESS", ""}, rows)
+}
+
+func guestRow(term *terminal.Terminal, g *controllerv1.GuestStatus) []terminal.Cell {
+	vmid, power, health := "-", "-", healthText(g)
+	if g.GetVmid() != 0 {
+		vmid = fmt.Sprint(g.GetVmid())
+	}
+	if p := show.PowerWord(g.GetPower()); p != nil {
+		power = *p
+	}
+	address := "-"
+	if len(g.GetAddresses()) > 0 {
+		address = g.GetAddresses()[0]
+	}
+	text := conditionText(term, g)
+	if text == power {
+		text = ""
+	}
+	if g.GetParked() != "" {
+		text = strings.TrimPrefix(text+"\nparked: "+parkedText(g), "\n")
+	}
+	return []terminal.Cell{
+		terminal.Plain(g.GetName()), terminal.Plain(g.GetHost()), terminal.Plain(vmid), terminal.Plain(power), {Text: health, Colour: healthColours[health]},
+		terminal.Plain(roleWord(g.GetRole())), terminal.Plain(address), terminal.Plain(text),
+	}
+}
+
+func showGuest(term *terminal.Terminal, g *controllerv1.GuestStatus) {
+	power := "not known"
+	if p := show.PowerWord(g.GetPower()); p != nil {
+		power = *p
+	}
+	line := func(name, text string) {
+		if text != "" {
+			fmt.Fprintf(term.Out, "  %-12s %s\n", name, term.Wrap(text, 15))
+		}
+	}
+	health := healthText(g)
+	fmt.Fprintf(term.Out, "%s  on %s\n", g.GetName(), g.GetHost())
+	line("health", strings.TrimSuffix(term.Paint(healthColours[health], health)+": "+reasonText(g), ": "))
+	line("signal", g.GetSignal())
+	line("since", terminal.Ago(terminal.Time(g.GetSince()), term.Now()))
+	if g.GetUntil().AsTime().After(term.Now()) {
+		line("until", terminal.UpTo(g.GetUntil().AsTime(), term.Now())+" at most")
+	}
+	line("policy", policyText(g))
+	if g.GetParked() != "" {
+		line("parked", parkedText(g))
+	}
+	line("power", power)
+	if g.GetVmid() != 0 {
+		made := fmt.Sprintf("generation %d", g.GetGeneration())
+		if g.GetAdopted() {
+			made = "adopted"
+		}
+		line("VMID", fmt.Sprintf("%d, %s", g.GetVmid(), made))
+	}
+	if g.GetOutdated() {
+		line("image", "older than the current one; to update: hlctl guests recreate "+g.GetName()+" --outdated")
+	}
+	if h := g.GetHardware(); h != nil {
+		line("CPUs", fmt.Sprint(h.GetCpus()))
+		line("memory", human.Size(h.GetMemoryBytes()))
+	}
+	for _, d := range disksOf(g) {
+		line("disk", fmt.Sprintf("%s, %s on %s", d.Slot, human.Size(d.Bytes), d.Storage))
+	}
+	line("uuid", g.GetUuid())
+	line("addresses", strings.Join(g.GetAddresses(), ", "))
+	line("user", g.GetUser())
+	for _, key := range g.GetHostKeys() {
+		line("host key", key)
+	}
+	if g.GetNodeName() != "" {
+		line("node", g.GetNodeName()+", "+roleWord(g.GetRole()))
+	}
+	look := g.GetLook()
+	if look == nil {
+		return
+	}
+	line("hostname", look.GetHostname())
+	line("machine-id", look.GetMachineId())
+	line("ssh", factText(look.GetSsh()))
+	line("guest agent", factText(look.GetGuestAgent()))
+	line("cloud-init", factText(look.GetCloudInit()))
+	line("k3s", look.GetK3S().GetVersion())
+}
+
+func healthWord(h controllerv1.Health) string {
+	if h == controllerv1.Health_HEALTH_UNSPECIFIED {
+		return "unknown"
+	}
+	return human.Word(h, "HEALTH_")
+}
+
+// healthText returns a guest's health for people. A guest that somebody stopped is "stopped", not "unhealthy".
+func healthText(g *controllerv1.GuestStatus) string {
+	switch {
+	case stoppedOnPurpose(g):
+		return "stopped"
+	case g.GetHealth() == controllerv1.Health_HEALTH_UNWELL:
+		return "unhealthy"
+	}
+	return healthWord(g.GetHealth())
+}
+
+// stoppedOnPurpose reports whether somebody stopped a guest that the Spec wants to run.
+func stoppedOnPurpose(g *controllerv1.GuestStatus) bool {
+	return g.GetStoppedOnPurpose() && g.GetPower() == homelabv1.Power_POWER_STOPPED && g.GetHealth() == controllerv1.Health_HEALTH_UNWELL
+}
+
+var healthColours = map[string]string{
+	"healthy": terminal.Green, "booting": terminal.Yellow, "unhealthy": terminal.Red, "stopped": terminal.Yellow, "standby": terminal.Dim, "unknown": terminal.Yellow,
+}
+
+// reasonText returns why a guest is not healthy. For a guest that hlctl stopped, it adds the command that starts
+// it.
+func reasonText(g *controllerv1.GuestStatus) string {
+	if stoppedOnPurpose(g) {
+		return "on purpose; to start it: hlctl guests start " + g.GetName()
+	}
+	return strings.TrimSpace(g.GetReason())
+}
+
+// conditionText returns why a guest is not healthy, since when, and how long it may still take to start.
+func conditionText(term *terminal.Terminal, g *controllerv1.GuestStatus) string {
+	text := reasonText(g)
+	if g.GetSince() != nil {
+		text = strings.TrimSuffix("since "+terminal.Ago(g.GetSince().AsTime(), term.Now())+": "+text, ": ")
+	}
+	if g.GetUntil().AsTime().After(term.Now()) {
+		text = strings.TrimPrefix(text+"; may take until "+terminal.UpTo(g.GetUntil().AsTime(), term.Now()), "; ")
+	}
+	return text
+}
+
+func roleWord(r homelabv1.Role) string {
+	if r == homelabv1.Role_ROLE_UNSPECIFIED {
+		return ""
+	}
+	return human.Word(r, "ROLE_")
+}
+
+// parkedText returns why a guest is parked, and the command that resumes it.
+func parkedText(g *controllerv1.GuestStatus) string {
+	return withNext(strings.TrimPrefix(g.GetParked(), "parked: "), "hlctl resume "+g.GetName())
+}
+
+// policyText explains what apply does when the guest is unhealthy.
+func policyText(g *controllerv1.GuestStatus) string {
+	switch g.GetPolicy() {
+	case "report":
+		return "report: apply does not repair it"
+	case "restart":
+		if g.GetRole() == homelabv1.Role_ROLE_UNSPECIFIED {
+			return "restart: apply starts it, then resets it, and keeps its disk"
+		}
+		return "restart: apply starts it, then resets it, then recreates it"
+	}
+	return g.GetPolicy()
+}
+
+// factText formats a Fact with its reason.
+func factText(f *homelabv1.Fact) string {
+	word := "unknown"
+	switch f.GetTruth() {
+	case homelabv1.Truth_TRUTH_YES:
+		word = "yes"
+	case homelabv1.Truth_TRUTH_NO:
+		word = "no"
+	}
+	if f.GetReason() != "" {
+		word += ", " + f.GetReason()
+	}
+	return word
+}

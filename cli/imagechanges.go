@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/show"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+)
+
+func imagesFetchCommand(env *command.Env) *cobra.Command {
+	var file string
+	var o applyOptions
+	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES}
+	cmd := &cobra.Command{
+		Use: "fetch [NAME...]", Short: "Download images to the hosts before they are needed",
+		Long: `fetch downloads all images of the Spec, or those that you name, and verifies them. They
+go to each host that needs them, or to the one of --host. One host downloads from the
+source, and the others copy from each other. An interrupted download continues where it
+stopped.
+
+A name stands for the same file until you add --newest. That reads the source again and
+shows the old and the new digest. Existing guests keep the older image until hlctl
+guests recreate --outdated.
+
+It shows the plan and asks first, as apply does; --yes does not ask. It uses the Spec
+that was applied last, or that of -f.
+
+Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
+		Example: `  hlctl images fetch -f homelab.yaml
+  hlctl images fetch noble --host pve2 --yes
+  hlctl images fetch noble --newest`,
+		RunE: func(cmd *cobra.Command, names []string) error {
+			op.Images = names
+			q := operationRequest(op, o)
+			if file != "" {
+				f, err := specForController(file)
+				if err != nil {
+					return err
+				}
+				q.spec, q.specName = f.text, f.name
+			}
+			return execute(cmd.Context(), env, q, o)
+		},
+	}
+	f := cmd.Flags()
+	f.StringVarP(&file, "file", "f", "", "the Spec (default the one that was applied last)")
+	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
+	f.StringVar(&op.Host, "host", "", "only this host, even if no guest there needs it")
+	f.BoolVar(&op.Newest, "newest", false, "read the source again, and use the file that is there now")
+	runFlags(cmd, &o)
+	return cmd
+}
+
+func imagesPruneCommand(env *command.Env) *cobra.Command {
+	var dry bool
+	var o applyOptions
+	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES}
+	cmd := &cobra.Command{
+		Use: "prune", Short: "Delete image files and templates that nothing needs", Args: cobra.NoArgs,
+		Long: `prune deletes image files that no guest uses and that are no longer in the Spec,
+incomplete downloads of them, and templates without clones. It lists them and asks
+first; --yes does not ask. It keeps files that it cannot prove to be homelab's, those
+that are being copied, and those on hosts that do not answer, and says so.
+
+--dry-run only lists them, and exits with 0. It uses the Spec that was applied last, and
+changes nothing else.
+
+Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
+		Example: "  hlctl images prune --dry-run\n  hlctl images prune --yes\n  hlctl images prune --dry-run -o json | jq -r '.steps[].id'",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			q := operationRequest(op, o)
+			if dry {
+				return wouldPrune(cmd.Context(), env, q)
+			}
+			return execute(cmd.Context(), env, q, o)
+		},
+	}
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted")
+	runFlags(cmd, &o)
+	return cmd
+}
+
+// wouldPrune prints what a prune would remove, and why it would keep the rest.
+func wouldPrune(ctx context.Context, env *command.Env, q *request) error {
+	c, resp, err := askPlan(ctx, env, q)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	p := resp.GetPlan()
+	return env.Print(planJSON(p), func() {
+		if n := show.CountNotes(p); len(p.GetSteps())+n.Skipped+n.Refused+n.Waiting > 0 {
+			env.ShowPlan(p, "hlctl images prune")
+			return
+		}
+		env.ShowUnchanged(show.NewStory(p))
+		fmt.Fprintln(env.Out, "Nothing to remove.")
+	})
+}

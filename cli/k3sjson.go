@@ -1,0 +1,112 @@
+package cli
+
+import (
+	"github.com/homeiac/homelab/cli/terminal"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// memberDoc is one member in JSON; its fields are a contract.
+type memberDoc struct {
+	Name    string `json:"name"`
+	ID      string `json:"id"`
+	Guest   string `json:"guest"`
+	Role    string `json:"role"`
+	Voter   bool   `json:"voter"`
+	Learner bool   `json:"learner"`
+	Healthy bool   `json:"healthy"`
+}
+
+// nodeDoc is one Kubernetes Node in JSON.
+type nodeDoc struct {
+	Name    string `json:"name"`
+	Guest   string `json:"guest"`
+	Role    string `json:"role"`
+	Ready   *bool  `json:"ready"`
+	Version string `json:"version"`
+	Address string `json:"address"`
+}
+
+// clusterDoc is the cluster in JSON.
+type clusterDoc struct {
+	API           string `json:"api"`
+	Etcd          string `json:"etcd"`
+	Version       string `json:"version"`
+	Voters        int32  `json:"voters"`
+	HealthyVoters int32  `json:"healthyVoters"`
+	Quorum        int32  `json:"quorum"`
+	// MayFail is negative if the quorum is lost, and null if it is unknown.
+	MayFail *int32 `json:"mayFail"`
+	// LastSnapshot is the time of the last etcd snapshot. LastSnapshotOn names the hosts that have it.
+	LastSnapshot   *string  `json:"lastSnapshot"`
+	LastSnapshotOn []string `json:"lastSnapshotOn"`
+
+	Nodes    []nodeDoc    `json:"nodes"`
+	Members  []memberDoc  `json:"members"`
+	Findings []findingDoc `json:"findings"`
+}
+
+// findingDoc is one difference between Spec, Nodes and etcd members in JSON.
+type findingDoc struct {
+	Kind  string `json:"kind"`
+	Guest string `json:"guest"`
+	Name  string `json:"name"`
+	Text  string `json:"text"`
+	Bad   bool   `json:"bad"`
+}
+
+func truthWord(f *homelabv1.Fact) string {
+	switch f.GetTruth() {
+	case homelabv1.Truth_TRUTH_YES:
+		return "yes"
+	case homelabv1.Truth_TRUTH_NO:
+		return "no"
+	}
+	return "unknown"
+}
+
+func clusterJSON(resp *controllerv1.StatusResponse) *clusterDoc {
+	c := resp.GetCluster()
+	if c == nil {
+		return nil
+	}
+	doc := &clusterDoc{
+		API: truthWord(c.GetApi()), Etcd: truthWord(c.GetEtcd()), Version: c.GetVersion(), Voters: c.GetVoters(),
+		HealthyVoters: c.GetHealthyVoters(), Quorum: c.GetQuorum(), Nodes: []nodeDoc{}, Members: membersJSON(resp),
+	}
+	doc.LastSnapshot, doc.LastSnapshotOn = terminal.TimeOrNull(terminal.Time(c.GetLastSnapshot())), append([]string{}, c.GetLastSnapshotOn()...)
+	if c.GetVoters() > 0 {
+		n := c.GetMayFail()
+		doc.MayFail = &n
+	}
+	doc.Findings = []findingDoc{}
+	for _, f := range c.GetFindings() {
+		doc.Findings = append(doc.Findings, findingDoc{f.GetKind(), f.GetGuest(), f.GetName(), f.GetText(), f.GetBad()})
+	}
+	for _, n := range c.GetNodes() {
+		node := nodeDoc{Name: n.GetName(), Guest: guestOfNode(resp, n.GetName()), Role: nodeRole(n), Version: n.GetVersion(), Address: n.GetAddress(), Ready: truthOrNull(n.GetReady())}
+		doc.Nodes = append(doc.Nodes, node)
+	}
+	return doc
+}
+
+// membersJSON lists the etcd members, and then the k3s agents, which have no id and no vote.
+func membersJSON(resp *controllerv1.StatusResponse) []memberDoc {
+	docs := []memberDoc{}
+	for _, m := range resp.GetCluster().GetMembers() {
+		e := m.GetMember()
+		docs = append(docs, memberDoc{
+			Name: e.GetName(), ID: e.GetId(), Guest: m.GetGuest(), Role: "server", Voter: !e.GetLearner(), Learner: e.GetLearner(),
+			Healthy: e.GetHealthy().GetTruth() == homelabv1.Truth_TRUTH_YES,
+		})
+	}
+	for _, n := range resp.GetCluster().GetNodes() {
+		if !n.GetServer() {
+			docs = append(docs, memberDoc{
+				Name: n.GetName(), Guest: guestOfNode(resp, n.GetName()), Role: "agent",
+				Healthy: n.GetReady().GetTruth() == homelabv1.Truth_TRUTH_YES,
+			})
+		}
+	}
+	return docs
+}

@@ -1,0 +1,138 @@
+package cli
+
+import (
+	"github.com/homeiac/homelab/cli/show"
+	"github.com/homeiac/homelab/cli/terminal"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// planDoc is a plan in JSON.
+type planDoc struct {
+	Digest string    `json:"digest"`
+	Steps  []stepDoc `json:"steps"`
+	Notes  []noteDoc `json:"notes"`
+	// ByName are the guests whose destruction must be confirmed by name.
+	ByName []string `json:"byName"`
+	// SpecChange is set if the fleet follows another Spec so far.
+	SpecChange *specChangeDoc `json:"specChange,omitempty"`
+}
+
+type specChangeDoc struct {
+	Name string `json:"name"`
+	// Replaces is the name of the other Spec. It is empty if the name is the same.
+	Replaces string `json:"replaces"`
+	// Missing are running guests that the other Spec has and this one lacks.
+	Missing []string `json:"missing"`
+}
+
+type stepDoc struct {
+	ID         string   `json:"id"`
+	Action     string   `json:"action"`
+	Guest      string   `json:"guest"`
+	Host       string   `json:"host"`
+	After      []string `json:"after"`
+	Reason     string   `json:"reason"`
+	VMID       *int32   `json:"vmid"`
+	UUID       string   `json:"uuid"`
+	Image      string   `json:"image"`
+	Generation int32    `json:"generation"`
+	Through    string   `json:"through"`
+	Destroys   bool     `json:"destroys"`
+	HolderVMID *int32   `json:"holderVmid"`
+	Slots      []string `json:"slots"`
+	// For steps that involve images:
+	ImageSHA256  string `json:"imageSha256"`
+	Storage      string `json:"storage"`
+	Clone        string `json:"clone"`
+	TemplateVMID *int32 `json:"templateVmid"`
+	// Changes are the settings that the step changes.
+	Changes []changeDoc `json:"changes,omitempty"`
+	// Deletes are the Kubernetes objects that the step deletes with their manifests.
+	Deletes []string `json:"deletes,omitempty"`
+	// Kept is the old system disk that the step keeps, restores or frees.
+	Kept *keptDoc `json:"kept,omitempty"`
+	// Loss is everything that the step may destroy. Only a step that destroys a VM has it.
+	Loss *lossDoc `json:"loss,omitempty"`
+}
+
+type lossDoc struct {
+	Volumes []volumeDoc `json:"volumes"`
+	// Incoming are disks that an earlier step moves into the VM, where they get new names.
+	Incoming  []diskDoc `json:"incoming"`
+	Snapshots []string  `json:"snapshots"`
+	Claims    []string  `json:"claims"`
+}
+
+type volumeDoc struct {
+	Volume string `json:"volume"`
+	Slot   string `json:"slot"`
+	Bytes  *int64 `json:"bytes"`
+}
+
+func lossJSON(l *homelabv1.Loss) *lossDoc {
+	doc := &lossDoc{Volumes: []volumeDoc{}, Incoming: []diskDoc{}, Snapshots: terminal.List(l.GetSnapshots()), Claims: terminal.List(l.GetClaims())}
+	for _, v := range l.GetVolumes() {
+		doc.Volumes = append(doc.Volumes, volumeDoc{v.GetVolid(), v.GetSlot(), numberOrNull(v.GetSizeBytes())})
+	}
+	for _, d := range l.GetIncoming() {
+		doc.Incoming = append(doc.Incoming, diskDoc{d.GetSlot(), d.GetStorage(), numberOrNull(d.GetSizeBytes())})
+	}
+	return doc
+}
+
+type changeDoc struct {
+	Setting string `json:"setting"`
+	From    string `json:"from"`
+	To      string `json:"to"`
+	// Cost is live or restart.
+	Cost string `json:"cost"`
+}
+
+type noteDoc struct {
+	Kind  string  `json:"kind"`
+	Guest string  `json:"guest"`
+	Host  string  `json:"host"`
+	Text  string  `json:"text"`
+	Until *string `json:"until"`
+}
+
+// cloneWord names how a step creates a system disk. It returns "" for a step that creates none.
+func cloneWord(c homelabv1.CloneKind) string {
+	if c == homelabv1.CloneKind_CLONE_KIND_UNSPECIFIED {
+		return ""
+	}
+	return human.Word(c, "CLONE_KIND_")
+}
+
+func planJSON(p *homelabv1.Plan) planDoc {
+	doc := planDoc{Digest: p.GetDigest(), Steps: []stepDoc{}, Notes: []noteDoc{}, ByName: terminal.List(p.GetByName())}
+	if c := p.GetSpecChange(); c != nil {
+		doc.SpecChange = &specChangeDoc{c.GetName(), c.GetReplaces(), terminal.List(c.GetMissing())}
+	}
+	for _, s := range p.GetSteps() {
+		step := stepDoc{
+			ID: s.GetId(), Action: human.Word(s.GetAction(), "ACTION_"), Guest: s.GetGuest(), Host: s.GetHost(),
+			After: terminal.List(s.GetAfter()), Reason: s.GetReason(), VMID: numberOrNull(s.GetVmid()), UUID: s.GetUuid(),
+			Image: s.GetImage(), Generation: s.GetGeneration(),
+			Through: s.GetThrough(), Destroys: show.Destroys(s), HolderVMID: numberOrNull(s.GetHolderVmid()), Slots: terminal.List(s.GetSlots()),
+			ImageSHA256: s.GetImageSha256(), Storage: s.GetStorage(), Clone: cloneWord(s.GetClone()), TemplateVMID: numberOrNull(s.GetTemplateVmid()),
+		}
+		step.Deletes = s.GetDeletes()
+		for _, c := range s.GetChanges() {
+			step.Changes = append(step.Changes, changeDoc{c.GetSetting(), c.GetFrom(), c.GetTo(), human.Word(c.GetCost(), "CHANGE_COST_")})
+		}
+		if k := s.GetKept(); k != nil {
+			kept := keptJSON(k)
+			step.Kept = &kept
+		}
+		if s.GetDestroys() && s.GetLoss() != nil {
+			step.Loss = lossJSON(s.GetLoss())
+		}
+		doc.Steps = append(doc.Steps, step)
+	}
+	for _, n := range p.GetNotes() {
+		doc.Notes = append(doc.Notes, noteDoc{human.Word(n.GetKind(), "NOTE_KIND_"), n.GetGuest(), n.GetHost(), n.GetText(), terminal.TimeOrNull(terminal.Time(n.GetUntil()))})
+	}
+	return doc
+}

@@ -1,0 +1,82 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/terminal"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// validateDoc is what validate found, in JSON.
+type validateDoc struct {
+	File     string     `json:"file"`
+	Name     string     `json:"name"`
+	Hosts    int        `json:"hosts"`
+	Guests   int        `json:"guests"`
+	Faults   []faultDoc `json:"faults"`
+	Warnings []faultDoc `json:"warnings"`
+}
+
+// faultDoc is one fault. Line and Column are null for a fault of the whole file.
+type faultDoc struct {
+	File    string `json:"file"`
+	Line    *int32 `json:"line"`
+	Column  *int32 `json:"column"`
+	Path    string `json:"path"`
+	Message string `json:"message"`
+}
+
+func faultsJSON(faults spec.Faults) []faultDoc {
+	docs := []faultDoc{}
+	for _, f := range faults {
+		docs = append(docs, faultDoc{f.File, numberOrNull(int32(f.Line)), numberOrNull(int32(f.Column)), f.Path, f.Message}) //nolint:gosec // places in a file of at most 16 MiB
+	}
+	return docs
+}
+
+func validateCommand(env *command.Env) *cobra.Command {
+	var file string
+	cmd := &cobra.Command{
+		Use: "validate -f homelab.yaml", Short: "Check a Spec, without a controller", Args: cobra.NoArgs,
+		Long: `validate checks a Spec and lists all errors with line and column. It works without a
+controller. A missing key file is only a warning here, but an error for plan and apply.
+
+Exit codes: 0 valid (perhaps with warnings), 1 errors.`,
+		Example: "  hlctl validate -f homelab.yaml\n  hlctl validate -f homelab.yaml -o json | jq '.faults[].message'",
+		RunE:    func(*cobra.Command, []string) error { return validate(env.Terminal, file) },
+	}
+	specFlag(cmd, &file)
+	return cmd
+}
+
+func validate(term *terminal.Terminal, file string) error {
+	f, err := readSpec(file)
+	if err != nil {
+		return err
+	}
+	doc := validateDoc{File: file}
+	warnings := slices.Clone(f.missing)
+	if f.spec != nil && len(f.faults) == 0 {
+		doc.Name, doc.Hosts, doc.Guests = f.spec.Name, len(f.spec.Hosts), len(f.spec.Guests)
+		warnings = sortFaults(append(warnings, f.spec.Warnings...))
+	}
+	doc.Faults, doc.Warnings = faultsJSON(f.faults), faultsJSON(warnings)
+	showWarnings(term, warnings)
+	err = term.Print(doc, func() {
+		switch {
+		case len(f.faults) > 0:
+		case doc.Hosts+doc.Guests == 0:
+			fmt.Fprintf(term.Out, "%s is valid, but defines no hosts or guests.\n", file)
+		default:
+			fmt.Fprintf(term.Out, "%s is valid: %s, %s.   hlctl plan -f %s\n", file, terminal.Plural(doc.Hosts, "host", "hosts"), terminal.Plural(doc.Guests, "guest", "guests"), file)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return command.FaultsError(f.faults)
+}
