@@ -54,7 +54,12 @@ func (c *client) unary(
 	err := c.mapError(next(ctx, method, req, reply, cc, opts...), &far)
 	if slices.Contains(c.target.ReadMethods, method) {
 		for _, wait := range retryDelays {
-			if !errors.Is(err, errdefs.ErrUnavailable) || !sleep.For(ctx, wait) {
+			if !errors.Is(err, errdefs.ErrUnavailable) {
+				break
+			}
+			// Between two connection attempts gRPC fails all calls, for longer than these retries last.
+			cc.ResetConnectBackoff()
+			if !sleep.For(ctx, wait) {
 				break
 			}
 			err = c.mapError(next(ctx, method, req, reply, cc, opts...), &far)

@@ -135,9 +135,14 @@ var everyone = rpc.Allow{
 // serve runs a server until the test ends and returns its address.
 func serve(t *testing.T, creds *rpc.Credentials, h handlers, log *slog.Logger) string {
 	t.Helper()
+	return serveAt(t, "127.0.0.1:0", creds, h, log)
+}
+
+func serveAt(t *testing.T, address string, creds *rpc.Credentials, h handlers, log *slog.Logger) string {
+	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	s, err := rpc.Listen(ctx, rpc.ServerConfig{
-		Address: "127.0.0.1:0", Credentials: creds, Allow: everyone, Log: log, Grace: 50 * time.Millisecond,
+		Address: address, Credentials: creds, Allow: everyone, Log: log, Grace: 50 * time.Millisecond,
 	}, h.register)
 	if err != nil {
 		t.Fatal(err)

@@ -198,7 +198,33 @@ func TestNobodyThereIsUnavailable(t *testing.T) {
 	}
 }
 
+// After some failed connections, gRPC pauses for longer than a read is retried.
+func TestAReadReachesAPeerThatHasJustComeBack(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, "home")
+	cfg := rpc.ServerConfig{Address: "127.0.0.1:0", Credentials: f.creds(pki.RoleAgent, "pve1"), Allow: everyone, Log: quiet}
+	s, err := rpc.Listen(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.Address = s.Addr().String()
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	conn := dial(t, rpc.Target{Address: cfg.Address, Credentials: f.creds(pki.RoleAdmin, "me"), ReadMethods: []string{look}})
+	for range 3 {
+		if _, err := call(t, conn, look, ""); !errors.Is(err, errdefs.ErrUnavailable) {
+			t.Fatal(err)
+		}
+	}
+	serveAt(t, cfg.Address, cfg.Credentials, handlers{unary: func(context.Context, string, string) (string, error) { return "here", nil }}, quiet)
+	if got, err := call(t, conn, look, ""); got != "here" || err != nil {
+		t.Error(got, err)
+	}
+}
+
 func TestASilentPeerEndsAStream(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "home")
 	h := handlers{stream: func(ctx context.Context, send func(string) error) error {
 		if err := send("first"); err != nil {
@@ -209,7 +235,7 @@ func TestASilentPeerEndsAStream(t *testing.T) {
 	}}
 	relay := newMuffle(t, serve(t, f.creds(pki.RoleAgent, "pve1"), h, quiet))
 	conn := dial(t, rpc.Target{
-		Address: relay.Addr().String(), Name: "pve1", Credentials: f.creds(pki.RoleAdmin, "me"), KeepaliveTimeout: 500 * time.Millisecond,
+		Address: relay.Addr().String(), Name: "pve1", Credentials: f.creds(pki.RoleAdmin, "me"), KeepaliveTimeout: 2 * time.Second,
 	})
 	s, err := open(t.Context(), conn, "")
 	if err != nil {
@@ -221,7 +247,7 @@ func TestASilentPeerEndsAStream(t *testing.T) {
 	relay.hush()
 	start := time.Now()
 	_, err = receive(s)
-	if !errors.Is(err, errdefs.ErrUnavailable) || !strings.Contains(err.Error(), "agent pve1 at "+relay.Addr().String()+" has not answered for 500ms") {
+	if !errors.Is(err, errdefs.ErrUnavailable) || !strings.Contains(err.Error(), "agent pve1 at "+relay.Addr().String()+" has not answered for 2s") {
 		t.Error(err)
 	}
 	if d := time.Since(start); d > 5*time.Second {
@@ -230,13 +256,14 @@ func TestASilentPeerEndsAStream(t *testing.T) {
 }
 
 func TestAQuietStreamOfALivingPeerGoesOn(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "home")
 	h := handlers{stream: func(_ context.Context, send func(string) error) error {
-		time.Sleep(time.Second) // quiet for twice the silence allowed
+		time.Sleep(3 * time.Second) // quiet for longer than the silence allowed
 		return send("late")
 	}}
 	addr := serve(t, f.creds(pki.RoleAgent, "pve1"), h, quiet)
-	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAdmin, "me"), KeepaliveTimeout: 500 * time.Millisecond})
+	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAdmin, "me"), KeepaliveTimeout: 2 * time.Second})
 	s, err := open(t.Context(), conn, "")
 	if err != nil {
 		t.Fatal(err)
