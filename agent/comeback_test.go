@@ -23,6 +23,7 @@ func wasMember(t *testing.T, w *world) (*k3sGuest, *agentv1.RunRequest) {
 }
 
 func TestAMemberThatStartsAgainIsOnlyWaitedFor(t *testing.T) {
+	t.Parallel()
 	alone := func(r *agentv1.RunRequest) { r.Token, r.K3S.ServerUrl = nil, "" }
 	for name, tc := range map[string]struct {
 		unit string
@@ -34,16 +35,17 @@ func TestAMemberThatStartsAgainIsOnlyWaitedFor(t *testing.T) {
 		"another one can, and it still starts": {"activating", func(*agentv1.RunRequest) {}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			w := newWorld(t)
 			g, req := wasMember(t, w)
 			g.unit, g.journal = tc.unit, "Starting k3s.service - Lightweight Kubernetes...\nlevel=fatal msg=\"critical configuration mismatched: flannel-backend\"\n"
-			req.Want.JoinTimeout = durationpb.New(2e9)
+			req.Want.JoinTimeout = durationpb.New(runsOut)
 			tc.turn(req)
 			_, err := w.do(req)
 			if tc.up != (err == nil) {
 				t.Error(err)
 			}
-			if !tc.up && (!errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "it did not join within 2s") || !strings.Contains(err.Error(), "flannel-backend")) {
+			if !tc.up && (!errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "it did not join within") || !strings.Contains(err.Error(), "flannel-backend")) {
 				t.Error(err)
 			}
 			if len(g.scripts) != 0 {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -15,20 +14,22 @@ import (
 
 // A restored Node is Ready, with the version of its snapshot, before its kubelet has said anything.
 func TestAnOldStatusIsNeitherASuccessNorAWrongVersion(t *testing.T) {
-	w := newWorld(t)
-	g := newK3sGuest(t, w)
+	t.Parallel()
 	for _, version := range []string{release, "v1.34.0+k3s1"} {
-		g.unit = ""
-		g.install = func(g *k3sGuest) (string, string) {
-			comesUp(g)
-			g.restarts, g.nodeVers = 1, version
-			return "", "0"
-		}
-		req := w.joinRequest(joinStep)
-		req.Want.JoinTimeout = durationpb.New(1500 * time.Millisecond)
-		if _, err := w.do(req); err == nil || !strings.Contains(err.Error(), "its Node has an old status") {
-			t.Errorf("%s: %v", version, err)
-		}
+		t.Run(version, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t)
+			newK3sGuest(t, w).install = func(g *k3sGuest) (string, string) {
+				comesUp(g)
+				g.restarts, g.nodeVers = 1, version
+				return "", "0"
+			}
+			req := w.joinRequest(joinStep)
+			req.Want.JoinTimeout = durationpb.New(runsOut)
+			if _, err := w.do(req); err == nil || !strings.Contains(err.Error(), "its Node has an old status") {
+				t.Error(err)
+			}
+		})
 	}
 }
 

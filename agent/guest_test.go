@@ -132,7 +132,12 @@ func TestBootWaitsForWhatIsMissingAndLearns(t *testing.T) {
 	}
 }
 
+// runsOut is a timeout that a test lets pass. On a busy machine, the work before the wait must still fit into it.
+// Such tests are parallel, so that they wait together.
+const runsOut = 5 * time.Second
+
 func TestBootFailsWithTheCause(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		name, want string
 		kind       errdefs.Kind
@@ -145,16 +150,17 @@ func TestBootFailsWithTheCause(t *testing.T) {
 		{"stopped meanwhile", "VM 201 is stopped", errdefs.ErrUnavailable, func(w *world, _ *inside, _ *homelabv1.GuestWant) {
 			w.hyp.vms[201].Power = homelabv1.Power_POWER_STOPPED
 		}},
-		{"never reachable", "not reachable within 300ms: waiting for SSH at 127.0.0.1; to see its console: qm terminal 201", "", func(w *world, _ *inside, _ *homelabv1.GuestWant) { w.svc.guests.SSHPort = 1 }},
-		{"never done", "not booted within 300ms: cloud-init is running", "", func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.cloudInit = `{"status":"running"}` }},
+		{"never reachable", "not reachable within 5s: waiting for SSH at 127.0.0.1; to see its console: qm terminal 201", "", func(w *world, _ *inside, _ *homelabv1.GuestWant) { w.svc.guests.SSHPort = 1 }},
+		{"never done", "not booted within 5s: cloud-init is running", "", func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.cloudInit = `{"status":"running"}` }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
 			w := newWorld(t)
 			w.hyp.vms[201] = running(w)
 			in := goodInside()
 			w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
 			req := w.request(bootStep)
-			req.Want.BootTimeout = durationpb.New(300 * 1e6)
+			req.Want.BootTimeout = durationpb.New(runsOut)
 			req.Want.CloudInitTimeout = req.Want.BootTimeout
 			tc.turn(w, in, req.GetWant())
 			_, err := w.do(req)
@@ -174,7 +180,7 @@ func TestAGuestThatHasBootedOnceDoesNotWaitForCloudInit(t *testing.T) {
 	in.cloudInit = `{"status":"running"}`
 	w.guestOS(func(c sshtest.Command) int { return in.answer(c) })
 	req := w.request(bootStep)
-	req.Want.MachineId, req.Want.CloudInitTimeout = in.machineID, durationpb.New(300*time.Millisecond)
+	req.Want.MachineId, req.Want.CloudInitTimeout = in.machineID, durationpb.New(runsOut)
 	if _, err := w.do(req); err != nil {
 		t.Error(err)
 	}

@@ -412,6 +412,7 @@ func TestAJoinWhoseLearnerWasTakenBackStartsClean(t *testing.T) {
 }
 
 func TestAServerWithAVoteIsLeftRunning(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
 	g.install = func(g *k3sGuest) (string, string) {
@@ -420,7 +421,7 @@ func TestAServerWithAVoteIsLeftRunning(t *testing.T) {
 		return "", "0"
 	}
 	req := w.joinRequest(joinStep)
-	req.Want.JoinTimeout = durationpb.New(2e9)
+	req.Want.JoinTimeout = durationpb.New(runsOut)
 	_, err := w.do(req)
 	if err == nil || !strings.Contains(err.Error(), "its Node is not Ready: KubeletNotReady") || !strings.Contains(err.Error(), "has a vote, so k3s is left running") {
 		t.Errorf("got %v", err)

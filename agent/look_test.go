@@ -21,6 +21,7 @@ import (
 
 // TestASlowCheckHidesNoOther: on a loaded guest one of them may never end.
 func TestASlowCheckHidesNoOther(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.hyp.vms[201] = running(w)
 	in, hangs := goodInside(), make(chan struct{})
@@ -31,7 +32,7 @@ func TestASlowCheckHidesNoOther(t *testing.T) {
 		return in.answer(c)
 	})
 	defer close(hangs)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), runsOut)
 	defer cancel()
 	o, err := w.svc.Observe(ctx, &agentv1.ObserveRequest{Looks: []*agentv1.LookRequest{{Want: w.want()}}})
 	if err != nil || len(o.GetObservation().GetLooks()) != 1 {

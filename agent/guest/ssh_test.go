@@ -181,7 +181,7 @@ func TestAHungCommandEndsWithItsContext(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer sh.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // the first output must arrive
 	defer cancel()
 	res, err := sh.Run(ctx, "sleep 1000", nil)
 	if !errors.Is(err, errdefs.ErrUnavailable) || !errors.Is(err, context.DeadlineExceeded) {

@@ -329,7 +329,7 @@ func TestRedirectsAreFollowed(t *testing.T) {
 func TestAServerThatStandsStillEndsAnAttempt(t *testing.T) {
 	content := noise(megs, 1)
 	g, s := newGround(t), wan.New(content)
-	g.s.Hurry(300*time.Millisecond, 0)
+	g.s.Hurry(2*time.Second, 0)
 	stood := false
 	s.ETag = `"1"`
 	s.Gate = func(offset int64, done <-chan struct{}) {

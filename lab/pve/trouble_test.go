@@ -21,7 +21,8 @@ func TestAHungProgramGoesOnWhenItMay(t *testing.T) {
 	w := newWorld(t)
 	w.trouble(func(tr *node.Trouble) { tr.Hang = true })
 	done := make(chan result, 1)
-	go func() { done <- w.try("qm", "create", "201", "--name", "late") }()
+	other := openWorld(t, w.dir, w.Config().Name) // a Host is for one goroutine
+	go func() { done <- other.try("qm", "create", "201", "--name", "late") }()
 	select {
 	case r := <-done:
 		t.Fatalf("it did not hang: %+v", r)
