@@ -202,7 +202,7 @@ func TestNobodyThereIsUnavailable(t *testing.T) {
 func TestAReadReachesAPeerThatHasJustComeBack(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "home")
-	cfg := rpc.ServerConfig{Address: "127.0.0.1:0", Credentials: f.creds(pki.RoleAgent, "pve1"), Allow: everyone, Log: quiet}
+	cfg := rpc.ServerConfig{Address: "127.0.0.1:0", Credentials: f.creds(pki.RoleAgent, "pve1"), Log: quiet}
 	s, err := rpc.Listen(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
