@@ -21,7 +21,7 @@ func (s *service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (*cont
 	if err != nil {
 		return nil, err
 	}
-	return &controllerv1.PlanResponse{Plan: p, Hosts: hostStatuses(w.Hosts), Guests: s.c.guestStatuses(req.Spec, w), CarriesGoals: true}, nil
+	return &controllerv1.PlanResponse{Plan: p, Hosts: hostStatuses(w.Hosts), Guests: guestStatuses(s.c.Assess(req.Spec, w), w), CarriesGoals: true}, nil
 }
 
 // Apply runs the plan that was confirmed. When the caller disconnects, a goal continues. Any other run only finishes

@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -78,7 +77,7 @@ func markPossibleDataDisks(orphans []*homelabv1.Orphan, guests map[string]record
 
 func (c *Controller) holders(sp *spec.Spec, w fleet.State) []*controllerv1.HolderStatus {
 	var list []*controllerv1.HolderStatus
-	for _, h := range plan.Holders(c.Want(sp, w), fleet.Seen(sp, w)) {
+	for _, h := range c.Assess(sp, w).Holders() {
 		s := &controllerv1.HolderStatus{Host: h.Host, Vmid: h.VM.GetVmid(), Guest: h.Guest, Disks: h.Disks()}
 		list = append(list, s)
 	}

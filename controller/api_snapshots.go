@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -66,7 +66,7 @@ func (c *Controller) checkSnapshotName(ctx context.Context, sp *spec.Spec, name 
 
 // findSnapshot completes a restore operation with the snapshot's details, and with the hosts that have a usable
 // copy.
-func (c *Controller) findSnapshot(ctx context.Context, sp *spec.Spec, op *plan.Operation) error {
+func (c *Controller) findSnapshot(ctx context.Context, sp *spec.Spec, op *assess.Operation) error {
 	name := op.Snapshot.GetName()
 	all, unusable, err := c.listSnapshots(ctx, sp, "")
 	if slices.ContainsFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return s.GetName() == name }) {

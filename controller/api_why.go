@@ -26,7 +26,7 @@ func (s *service) Why(ctx context.Context, req *controllerv1.WhyRequest) (*contr
 		if err != nil {
 			return nil, err
 		}
-		for _, g := range c.guestStatuses(sp, w) {
+		for _, g := range guestStatuses(c.Assess(sp, w), w) {
 			if g.GetName() == name {
 				resp.Now = g
 			}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleettest"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -75,7 +75,7 @@ func (r *running) stopGoal(t *testing.T) bool {
 func (r *running) betweenParts(do func()) {
 	var once sync.Once
 	makePlan := r.engine.MakePlan
-	r.engine.MakePlan = func(want plan.Want, seen plan.Seen, now time.Time) *homelabv1.Plan {
+	r.engine.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
 		if runs, _ := r.Store.Runs.Latest(context.Background(), 2); len(runs) == 2 && runs[1].GetNextRun() != 0 {
 			once.Do(do)
 		}

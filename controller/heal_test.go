@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/sleep"
@@ -77,7 +78,7 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 	f.tune = func(c *Controller) {
 		c.observeEvery = time.Hour
 		c.Now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }
-		c.engine.MakePlan = func(want plan.Want, seen plan.Seen, now time.Time) *homelabv1.Plan {
+		c.engine.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
 			if !want.HealOnly {
 				return plan.Make(want, seen, now)
 			}

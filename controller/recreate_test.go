@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/homeiac/homelab/controller/fleettest"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -146,7 +146,7 @@ func TestAGuestThatIsMuteIsWaitedForAndThenMadeAnew(t *testing.T) {
 	}
 	f.well(3, 3)
 	f.anew(before, c.guest(t, "k3s-2"))
-	if h, err := c.Store.Histories.All(t.Context()); err != nil || slices.ContainsFunc(h["k3s-2"], func(s plan.Sighting) bool { return s.Signal == plan.SignalSilent }) {
+	if h, err := c.Store.Histories.All(t.Context()); err != nil || slices.ContainsFunc(h["k3s-2"], func(s assess.Sighting) bool { return s.Signal == assess.SignalSilent }) {
 		t.Errorf("what was seen of the one before is held against it: %v, %v", h["k3s-2"], err)
 	}
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -14,34 +14,34 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-var operations = map[controllerv1.OperationKind]plan.OperationKind{
-	controllerv1.OperationKind_OPERATION_KIND_RECREATE:      plan.OpRecreate,
-	controllerv1.OperationKind_OPERATION_KIND_DELETE:        plan.OpDelete,
-	controllerv1.OperationKind_OPERATION_KIND_ADOPT:         plan.OpAdopt,
-	controllerv1.OperationKind_OPERATION_KIND_START:         plan.OpStart,
-	controllerv1.OperationKind_OPERATION_KIND_STOP:          plan.OpStop,
-	controllerv1.OperationKind_OPERATION_KIND_RESTART:       plan.OpRestart,
-	controllerv1.OperationKind_OPERATION_KIND_JOIN:          plan.OpJoin,
-	controllerv1.OperationKind_OPERATION_KIND_REMOVE:        plan.OpRemove,
-	controllerv1.OperationKind_OPERATION_KIND_REJOIN:        plan.OpRejoin,
-	controllerv1.OperationKind_OPERATION_KIND_UNDO:          plan.OpUndo,
-	controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT:      plan.OpSnapshot,
-	controllerv1.OperationKind_OPERATION_KIND_CLEAR_ORPHANS: plan.OpClearOrphans,
-	controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES:  plan.OpFetchImages,
-	controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES:  plan.OpPruneImages,
-	controllerv1.OperationKind_OPERATION_KIND_RESTORE:       plan.OpRestore,
+var operations = map[controllerv1.OperationKind]assess.OperationKind{
+	controllerv1.OperationKind_OPERATION_KIND_RECREATE:      assess.OpRecreate,
+	controllerv1.OperationKind_OPERATION_KIND_DELETE:        assess.OpDelete,
+	controllerv1.OperationKind_OPERATION_KIND_ADOPT:         assess.OpAdopt,
+	controllerv1.OperationKind_OPERATION_KIND_START:         assess.OpStart,
+	controllerv1.OperationKind_OPERATION_KIND_STOP:          assess.OpStop,
+	controllerv1.OperationKind_OPERATION_KIND_RESTART:       assess.OpRestart,
+	controllerv1.OperationKind_OPERATION_KIND_JOIN:          assess.OpJoin,
+	controllerv1.OperationKind_OPERATION_KIND_REMOVE:        assess.OpRemove,
+	controllerv1.OperationKind_OPERATION_KIND_REJOIN:        assess.OpRejoin,
+	controllerv1.OperationKind_OPERATION_KIND_UNDO:          assess.OpUndo,
+	controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT:      assess.OpSnapshot,
+	controllerv1.OperationKind_OPERATION_KIND_CLEAR_ORPHANS: assess.OpClearOrphans,
+	controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES:  assess.OpFetchImages,
+	controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES:  assess.OpPruneImages,
+	controllerv1.OperationKind_OPERATION_KIND_RESTORE:       assess.OpRestore,
 
-	controllerv1.OperationKind_OPERATION_KIND_RECREATE_OUTDATED: plan.OpRecreateOutdated,
-	controllerv1.OperationKind_OPERATION_KIND_UPGRADE:           plan.OpUpgrade,
-	controllerv1.OperationKind_OPERATION_KIND_DRAIN:             plan.OpDrain,
-	controllerv1.OperationKind_OPERATION_KIND_UNDRAIN:           plan.OpUndrain,
+	controllerv1.OperationKind_OPERATION_KIND_RECREATE_OUTDATED: assess.OpRecreateOutdated,
+	controllerv1.OperationKind_OPERATION_KIND_UPGRADE:           assess.OpUpgrade,
+	controllerv1.OperationKind_OPERATION_KIND_DRAIN:             assess.OpDrain,
+	controllerv1.OperationKind_OPERATION_KIND_UNDRAIN:           assess.OpUndrain,
 
-	controllerv1.OperationKind_OPERATION_KIND_DESTROY:        plan.OpDestroy,
-	controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER: plan.OpForgetCluster,
+	controllerv1.OperationKind_OPERATION_KIND_DESTROY:        assess.OpDestroy,
+	controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER: assess.OpForgetCluster,
 }
 
 // parseOperation checks an operation, and translates it for the planner. It returns nil for a plain apply.
-func parseOperation(op *controllerv1.Operation) (*plan.Operation, error) {
+func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	if op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_UNSPECIFIED {
 		return nil, nil //nolint:nilnil // no operation is the usual case
 	}
@@ -49,20 +49,20 @@ func parseOperation(op *controllerv1.Operation) (*plan.Operation, error) {
 	if !ok {
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this controller does not know operation %d, because it is older than hlctl; see: hlctl version", op.GetKind())
 	}
-	ofFleet := []plan.OperationKind{
-		plan.OpSnapshot, plan.OpRestore, plan.OpClearOrphans, plan.OpFetchImages, plan.OpPruneImages, plan.OpRecreateOutdated, plan.OpUpgrade, plan.OpDestroy, plan.OpForgetCluster,
+	ofFleet := []assess.OperationKind{
+		assess.OpSnapshot, assess.OpRestore, assess.OpClearOrphans, assess.OpFetchImages, assess.OpPruneImages, assess.OpRecreateOutdated, assess.OpUpgrade, assess.OpDestroy, assess.OpForgetCluster,
 	}
-	host := kind == plan.OpDrain || kind == plan.OpUndrain
+	host := kind == assess.OpDrain || kind == assess.OpUndrain
 	if host && op.GetHost() == "" {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a host; see: hlctl hosts", kind)
 	}
 	if !slices.Contains(ofFleet, kind) && !host && op.GetGuest() == "" && len(op.GetGuests()) == 0 {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: name a guest; see: hlctl guests", kind)
 	}
-	if len(op.GetGuests()) > 0 && kind != plan.OpStart && kind != plan.OpStop {
+	if len(op.GetGuests()) > 0 && kind != assess.OpStart && kind != assess.OpStop {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s takes one guest at a time", kind)
 	}
-	out := &plan.Operation{
+	out := &assess.Operation{
 		Kind: kind, Guest: op.GetGuest(), Guests: op.GetGuests(), Host: op.GetHost(), VMID: op.GetVmid(), Images: op.GetImages(), Newest: op.GetNewest(),
 		Version: op.GetK3SVersion(), Back: op.GetBack(), Migrate: op.GetMigrate(), WithoutQuorum: op.GetWithoutQuorum(),
 		DataDisks: op.GetDataDisks(),
@@ -105,9 +105,9 @@ func (c *Controller) engineRequest(ctx context.Context, in planFields) (engine.R
 	}
 	switch {
 	case err != nil || op == nil:
-	case op.Kind == plan.OpRestore:
+	case op.Kind == assess.OpRestore:
 		err = c.findSnapshot(ctx, sp, op)
-	case op.Kind == plan.OpSnapshot && op.Snapshot != nil:
+	case op.Kind == assess.OpSnapshot && op.Snapshot != nil:
 		err = c.checkSnapshotName(ctx, sp, op.Snapshot.GetName())
 	}
 	return engine.Request{
@@ -125,7 +125,7 @@ func setOf(names []string) map[string]bool {
 }
 
 // withVersion returns a copy of the Spec with the k3s version of op, and notes the Spec's own version in op.
-func withVersion(sp *spec.Spec, op *plan.Operation) (*spec.Spec, error) {
+func withVersion(sp *spec.Spec, op *assess.Operation) (*spec.Spec, error) {
 	if _, err := k3s.ParseVersion(op.Version); err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%w", err)
 	}

@@ -11,14 +11,15 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // waits is a planner whose evidence against the first guest must last until what
 // ripe tells, then it plans as ever.
-func waits(ripe func(now time.Time) time.Time) func(plan.Want, plan.Seen, time.Time) *homelabv1.Plan {
-	return func(want plan.Want, seen plan.Seen, now time.Time) *homelabv1.Plan {
+func waits(ripe func(now time.Time) time.Time) func(assess.Want, assess.Seen, time.Time) *homelabv1.Plan {
+	return func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
 		if until := ripe(now); until.After(now) {
 			return &homelabv1.Plan{Digest: "waits", Notes: []*homelabv1.Note{{
 				Kind: homelabv1.NoteKind_NOTE_KIND_WAITING, Guest: "k3s-1", Host: "pve1", Text: "it is silent", Until: timestamppb.New(until),
@@ -100,7 +101,7 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 			var looks atomic.Int32
 			f.tune = func(c *Controller) {
 				c.engine.Timing.GuestBusy = 10 * time.Second // the third look ends it, however slow the machine
-				c.engine.MakePlan = func(want plan.Want, seen plan.Seen, now time.Time) *homelabv1.Plan {
+				c.engine.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
 					switch {
 					case looks.Load() == 0:
 						return plan.Make(want, seen, now)

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/spec"
@@ -56,8 +55,9 @@ func (c *Controller) status(ctx context.Context, fresh, looks bool) (*controller
 	resp.Fleet, resp.Spec = c.Name, sp.Name
 	resp.Hosts, resp.At = hostStatuses(w.Hosts), oldestObservation(w.Hosts, c.Now())
 	c.addDrains(sp, w, resp.GetHosts())
-	resp.Guests, resp.Cluster = c.guestStatuses(sp, w), c.clusterStatus(sp, w)
-	for _, g := range plan.Dropped(c.Want(sp, w), fleet.Seen(sp, w), c.Now()) {
+	st := c.Assess(sp, w)
+	resp.Guests, resp.Cluster = guestStatuses(st, w), c.clusterStatus(st, w)
+	for _, g := range st.Dropped() {
 		s := guestStatus(g, w.Guests[g.Name])
 		s.Dropped = true
 		resp.Dropped = append(resp.Dropped, s)
@@ -66,7 +66,7 @@ func (c *Controller) status(ctx context.Context, fresh, looks bool) (*controller
 		return nil, err
 	}
 	resp.Images = c.imageStatuses(sp, w)
-	resp.Kept = plan.KeptDisks(c.Want(sp, w), fleet.Seen(sp, w))
+	resp.Kept = st.KeptDisks()
 	return resp, nil
 }
 
@@ -78,7 +78,8 @@ type guestCheck struct {
 
 // overview returns the part of the status that w provides: hosts, guests and the cluster.
 func (c *Controller) overview(sp *spec.Spec, w fleet.State) *controllerv1.StatusResponse {
-	s := &controllerv1.StatusResponse{Paused: w.Paused, Hosts: hostStatuses(w.Hosts), Guests: c.guestStatuses(sp, w), Cluster: c.clusterStatus(sp, w)}
+	st := c.Assess(sp, w)
+	s := &controllerv1.StatusResponse{Paused: w.Paused, Hosts: hostStatuses(w.Hosts), Guests: guestStatuses(st, w), Cluster: c.clusterStatus(st, w)}
 	c.addDrains(sp, w, s.GetHosts())
 	return s
 }

@@ -7,28 +7,26 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
-	"github.com/homeiac/homelab/controller/plan/cluster"
-	"github.com/homeiac/homelab/controller/plan/findings"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
 // clusterStatus returns the status of the cluster, or nil if the Spec has none.
-func (c *Controller) clusterStatus(sp *spec.Spec, w fleet.State) *controllerv1.ClusterStatus {
+func (c *Controller) clusterStatus(st *assess.State, w fleet.State) *controllerv1.ClusterStatus {
+	sp, cluster := st.Spec, st.Cluster
 	if sp.K3s == nil {
 		return nil
 	}
-	cluster := plan.ClusterOf(c.Want(sp, w), fleet.Seen(sp, w))
 	s := &controllerv1.ClusterStatus{
 		Api: cluster.API, Etcd: cluster.Etcd, Nodes: cluster.Nodes, Version: sp.K3s.Version, Lost: cluster.Lost,
-		Voters: int32(cluster.Voters), HealthyVoters: int32(cluster.Healthy), Quorum: int32(cluster.Quorum), //nolint:gosec // counts of members
+		Voters: int32(cluster.Voters), HealthyVoters: int32(cluster.Healthy), Quorum: int32(cluster.Tally().Needed()), //nolint:gosec // counts of members
 	}
-	s.MayFail = int32(k3s.Tolerance(cluster.Voters, cluster.Healthy)) //nolint:gosec // a count of members
-	for _, f := range findings.Of(c.Want(sp, w), fleet.Seen(sp, w), c.Now()) {
+	s.MayFail = int32(cluster.Tally().Spare()) //nolint:gosec // a count of members
+	for _, f := range st.Findings() {
 		s.Findings = append(s.Findings, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad})
 	}
 	for _, m := range cluster.Members {

@@ -4,24 +4,23 @@ import (
 	"cmp"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/spec"
 )
 
 // guestStatuses returns the status of each guest of the Spec, sorted by name.
-func (c *Controller) guestStatuses(sp *spec.Spec, w fleet.State) []*controllerv1.GuestStatus {
+func guestStatuses(st *assess.State, w fleet.State) []*controllerv1.GuestStatus {
 	var list []*controllerv1.GuestStatus
-	for _, g := range plan.Survey(c.Want(sp, w), fleet.Seen(sp, w), c.Now()) {
+	for _, g := range st.Survey() {
 		list = append(list, guestStatus(g, w.Guests[g.Name]))
 	}
 	return list
 }
 
 // guestStatus combines the observed state of a guest with its record.
-func guestStatus(g plan.GuestState, rec records.Guest) *controllerv1.GuestStatus {
+func guestStatus(g assess.GuestState, rec records.Guest) *controllerv1.GuestStatus {
 	s := &controllerv1.GuestStatus{
 		Name: g.Name, Host: g.Want.Host, Vmid: rec.VMID, Uuid: rec.UUID, Generation: g.Generation,
 		Health: healths[g.Health], Reason: g.Reason, Role: fleet.ProtoRole(g.Want), Look: g.Look,
@@ -37,7 +36,7 @@ func guestStatus(g plan.GuestState, rec records.Guest) *controllerv1.GuestStatus
 	if g.VM != nil {
 		s.Vmid, s.Uuid, s.Power = g.VM.GetVmid(), g.VM.GetUuid(), g.VM.GetPower()
 	}
-	if g.Situation == plan.Absent {
+	if g.Situation == assess.Absent {
 		s.Power = homelabv1.Power_POWER_ABSENT
 	}
 	if g.Want.K3s != nil {
@@ -49,16 +48,16 @@ func guestStatus(g plan.GuestState, rec records.Guest) *controllerv1.GuestStatus
 	return s
 }
 
-var healths = map[plan.Health]controllerv1.Health{
-	plan.Healthy:  controllerv1.Health_HEALTH_HEALTHY,
-	plan.OnItsWay: controllerv1.Health_HEALTH_BOOTING,
-	plan.Unwell:   controllerv1.Health_HEALTH_UNWELL,
-	plan.Standby:  controllerv1.Health_HEALTH_STANDBY,
-	plan.Unknown:  controllerv1.Health_HEALTH_UNKNOWN,
+var healths = map[assess.Health]controllerv1.Health{
+	assess.Healthy:  controllerv1.Health_HEALTH_HEALTHY,
+	assess.OnItsWay: controllerv1.Health_HEALTH_BOOTING,
+	assess.Unwell:   controllerv1.Health_HEALTH_UNWELL,
+	assess.Standby:  controllerv1.Health_HEALTH_STANDBY,
+	assess.Unknown:  controllerv1.Health_HEALTH_UNKNOWN,
 }
 
 // statusAddresses returns the addresses that were seen inside a guest, or else those that its guest agent reports.
-func statusAddresses(g plan.GuestState) []string {
+func statusAddresses(g assess.GuestState) []string {
 	if list := fleet.PlainAddresses(g.Look.GetAddresses()); len(list) > 0 {
 		return list
 	}

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -40,7 +40,7 @@ func oldestObservation(hosts map[string]fleet.HostState, now time.Time) *timesta
 
 // addDrains marks the drained hosts.
 func (c *Controller) addDrains(sp *spec.Spec, w fleet.State, hosts []*homelabv1.HostStatus) {
-	off, back := plan.Drained(c.Want(sp, w), fleet.Seen(sp, w), c.Now())
+	off, back := assess.Drained(c.Want(sp, w), fleet.Seen(sp, w), c.Now())
 	for _, h := range hosts {
 		_, drained := off[h.GetName()]
 		if is := slices.Contains(back, h.GetName()); drained || is {

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/mark"
@@ -14,8 +14,8 @@ import (
 
 // imageStatuses returns the status of the image files on the hosts that answer.
 func (c *Controller) imageStatuses(sp *spec.Spec, w fleet.State) []*controllerv1.ImageStatus {
-	want := plan.Want{Images: w.Images}
-	verify := plan.VerifyWith(c.Signer.Key, c.Name)
+	want := assess.Want{Images: w.Images}
+	verify := assess.VerifyWith(c.Signer.Key, c.Name)
 	current := func(name, sha256 string) bool {
 		present := w.Images[name].SHA256 // for an image that the Spec does not name: the file that was fetched last
 		if sp != nil && sp.Images[name] != nil {

@@ -26,8 +26,8 @@ var mains = []string{"agent/hl-agent", "controller/hl-controller", "cli/hlctl", 
 
 // pure packages decide on values alone: no files, network, clocks, cancellation.
 var pure = []string{
-	"controller/plan", "controller/plan/block", "controller/plan/change", "controller/plan/cluster", "controller/plan/digest",
-	"controller/plan/findings", "controller/plan/inventory", "controller/plan/order", "controller/plan/records",
+	"controller/plan", "controller/plan/assess", "controller/plan/assess/cluster", "controller/plan/decide", "controller/plan/rollout", "controller/plan/steps",
+	"controller/plan/block", "controller/plan/change", "controller/plan/inventory", "controller/plan/records",
 	"agent/driver/proxmox/args", "internal/cloudinit", "internal/cloudinit/schema", "internal/cloudinit/yamlnode",
 	"internal/human", "internal/k3s", "internal/loss", "internal/mark", "internal/pveparse", "internal/sh", "internal/space", "internal/spec", "internal/yamlsyntax",
 }
@@ -101,6 +101,7 @@ func faults(f file) []string {
 			all = append(all, "imports "+imp+" in a pure package")
 		}
 	}
+	all = append(all, stageFaults(f)...)
 	if isPure(f) {
 		for _, w := range uses(f, "log/slog", writers) {
 			all = append(all, "uses "+w+" in a pure package")

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -26,8 +25,7 @@ type Cordons struct {
 
 // node returns the Node of a guest in w, or nil.
 func (c *Cordons) node(w fleet.State, guest string) *homelabv1.Node {
-	want, seen := c.run.inputs(w)
-	return plan.NodeOf(want, seen, guest)
+	return c.run.assess(w).NodeOf(guest)
 }
 
 // fill completes a drain or an uncordon. Before the first attempt of a drain, it notes whether somebody else has

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -27,8 +26,7 @@ type creator struct {
 }
 
 func newCreator(r *run, guests *guestRecords, progress *progress, images *images, macs *macPool) *creator {
-	want, seen := r.inputs(r.state)
-	return &creator{run: r, guests: guests, progress: progress, images: images, macs: macs, memory: plan.MemorySizes(want, seen, r.fleet.Now())}
+	return &creator{run: r, guests: guests, progress: progress, images: images, macs: macs, memory: r.assess(r.state).MemorySizes()}
 }
 
 // prepare stores the record of a guest before its VM is created. Every further attempt then creates the same VM,

@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
@@ -32,8 +31,7 @@ func (d *delegates) fill(s *homelabv1.Step, w fleet.State, req *agentv1.RunReque
 		return nil
 	}
 	if req.Member = d.members.get(s.GetId()); req.GetMember() == nil {
-		want, seen := d.run.inputs(w)
-		req.Member = plan.MemberOf(want, seen, s.GetGuest())
+		req.Member = d.run.assess(w).MemberRef(s.GetGuest())
 		d.members.set(s.GetId(), req.GetMember())
 	}
 	if req.GetMember() == nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -31,7 +31,7 @@ func (d *disks) fillHolder(ctx context.Context, s *homelabv1.Step, req *agentv1.
 	have := rec.Holder
 	seen, err := mark.Parse(d.observedHolder(s).GetMark())
 	switch {
-	case err == nil && seen.Guest == plan.HolderName(s.GetGuest()): // a guest may have several holders, but its record names one
+	case err == nil && seen.Guest == assess.HolderName(s.GetGuest()): // a guest may have several holders, but its record names one
 		rec.Name, rec.Holder = s.GetGuest(), records.Holder{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid(), Generation: seen.Generation}
 	case s.GetHolderVmid() == 0:
 		return errdefs.Errorf(errdefs.ErrInvalid, "%s names no holder VM", s.GetId())

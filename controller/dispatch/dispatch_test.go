@@ -11,7 +11,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/fleettest"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -121,11 +121,11 @@ func TestAVMIsForcedToStopOnlyWhenNothingInItAnswers(t *testing.T) {
 	paused := running(fact.Yes(""), fact.Yes(""))
 	paused.Hosts["pve1"].Observation.Vms[0].Power = homelabv1.Power_POWER_PAUSED
 	step := &homelabv1.Step{Guest: "k3s-1", Host: "pve1", Vmid: 201, Uuid: "u"}
-	byPerson := &plan.Operation{Kind: plan.OpStop, Guest: "k3s-1"}
+	byPerson := &assess.Operation{Kind: assess.OpStop, Guest: "k3s-1"}
 	for _, c := range []struct {
 		name string
 		w    fleet.State
-		op   *plan.Operation
+		op   *assess.Operation
 		want bool
 	}{
 		{"both answer", running(fact.Yes(""), fact.Yes("")), nil, false},
@@ -151,14 +151,14 @@ func TestLeftoversAreNamedOnlyByWhoClearsOrphans(t *testing.T) {
 		t.Fatal(err)
 	}
 	step := &homelabv1.Step{Id: "rollback/pve1/k3s-1", Action: homelabv1.Action_ACTION_ROLLBACK, Guest: "k3s-1", Host: "pve1", Vmid: 201, Uuid: "u"}
-	for op, named := range map[plan.OperationKind]bool{"": false, plan.OpRecreate: false, plan.OpClearOrphans: true} {
+	for op, named := range map[assess.OperationKind]bool{"": false, assess.OpRecreate: false, assess.OpClearOrphans: true} {
 		r := &run{fleet: &fleet.Fleet{Signer: fleet.NewSigner(fleettest.Name, key)}, sp: sp}
 		d := &Dispatcher{run: r, preflight: &preflight{run: r}, subjects: &subjects{run: r, guests: newGuestRecords(r)}}
 		r.state.Hosts = map[string]fleet.HostState{"pve1": {Observation: &homelabv1.Observation{Intents: []*homelabv1.Intent{{
 			Identity: &homelabv1.Identity{Guest: "k3s-1", Vmid: 201, Uuid: "u", Generation: 1},
 		}}}}}
 		if op != "" {
-			r.state.Request.Op = &plan.Operation{Kind: op, Guest: "k3s-1"}
+			r.state.Request.Op = &assess.Operation{Kind: op, Guest: "k3s-1"}
 		}
 		req, err := d.Request(t.Context(), step)
 		if err != nil || req.GetNamed() != named {

@@ -8,7 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -50,7 +50,7 @@ func (im *images) cdromDigest(host string, g *spec.Guest, rec records.Guest) str
 	if digest := im.fetched.get(host + "/" + g.CDROM); digest != "" {
 		return digest
 	}
-	return plan.Want{Images: im.resolved.clone()}.Present(image).SHA256
+	return assess.Want{Images: im.resolved.clone()}.Present(image).SHA256
 }
 
 func hasFile(host fleet.HostState, sha256 string) bool {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
@@ -25,7 +24,7 @@ func (m *manifests) withhold(guest string, want *homelabv1.K3SWant) {
 	}
 	var paths []string
 	if !m.serverUpdated.Load() {
-		paths = plan.ShrinkingManifests(m.run.inputs(m.run.state))
+		paths = m.run.assess(m.run.state).ShrinkingManifests()
 	}
 	m.withheld.set(guest, paths)
 	want.Files = slices.DeleteFunc(want.GetFiles(), func(f *homelabv1.K3SFile) bool { return slices.Contains(paths, f.GetPath()) })

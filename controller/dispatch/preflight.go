@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -81,11 +82,10 @@ const mayLeaveTimeout = 15 * time.Second
 // cluster is destroyed or restored, and when the server leaves etcd first (that step makes the check).
 func (p *preflight) checkQuorum(ctx context.Context, s *homelabv1.Step, w fleet.State) error {
 	op := p.run.state.Request.Op
-	if op != nil && (op.Kind == plan.OpStop || op.Kind == plan.OpDestroy || op.Kind == plan.OpRestore || op.WithoutQuorum) || s.GetLeavesFirst() {
+	if op != nil && (op.Kind == assess.OpStop || op.Kind == assess.OpDestroy || op.Kind == assess.OpRestore || op.WithoutQuorum) || s.GetLeavesFirst() {
 		return nil
 	}
-	want, seen := p.run.inputs(w)
-	member := plan.MemberOf(want, seen, s.GetGuest())
+	member := p.run.assess(w).MemberRef(s.GetGuest())
 	if member.GetEtcdId() == "" {
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -104,7 +104,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		err = errors.Join(d.images.fillNextGeneration(s, rec, req.GetWant()), d.joiner.fillRejoinCheck(s, req))
 	case homelabv1.Action_ACTION_ROLLBACK:
 		// Named lets the agent also free the leftovers of a VM that a person removed.
-		req.Named = op != nil && op.Kind == plan.OpClearOrphans
+		req.Named = op != nil && op.Kind == assess.OpClearOrphans
 	case homelabv1.Action_ACTION_SOAK:
 		err = d.updater.fillSoak(s, req)
 	default:
@@ -135,13 +135,13 @@ func (d *Dispatcher) fillImageStep(ctx context.Context, s *homelabv1.Step, req *
 // forcesStop reports whether a VM is stopped without a shutdown. A running VM that a person wants stopped always
 // gets a shutdown. Any other VM gets one only if its guest agent or SSH answers, so that the run does not wait for
 // a mute guest.
-func forcesStop(s *homelabv1.Step, w fleet.State, op *plan.Operation) bool {
+func forcesStop(s *homelabv1.Step, w fleet.State, op *assess.Operation) bool {
 	host := w.Hosts[s.GetHost()]
 	vm := fleet.VMOf(host, records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()})
 	if vm.GetPower() != homelabv1.Power_POWER_RUNNING {
 		return true
 	}
-	if op != nil && (op.Kind == plan.OpDrain || op.Names(s.GetGuest()) && (op.Kind == plan.OpStop || op.Kind == plan.OpRestart || op.Kind == plan.OpUndo)) {
+	if op != nil && (op.Kind == assess.OpDrain || op.Names(s.GetGuest()) && (op.Kind == assess.OpStop || op.Kind == assess.OpRestart || op.Kind == assess.OpUndo)) {
 		return false
 	}
 	look := host.Looks[s.GetGuest()]

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
-	"github.com/homeiac/homelab/controller/plan/cluster"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/records"
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -36,14 +36,16 @@ func newRun(cfg Config) *run {
 		fleet: cfg.Fleet, sp: cfg.Spec, lock: cfg.Lock, fence: cfg.Fence, emit: cfg.Emit, stopped: cfg.Stopped,
 		state: cfg.State, steps: cfg.Plan.GetSteps(), recreated: recreatedGuests(cfg.Plan),
 	}
-	r.cluster = plan.ClusterOf(r.inputs(r.state))
+	r.cluster = assess.ClusterOf(r.inputs(r.state))
 	return r
 }
 
 // inputs returns the planner's view of a state.
-func (r *run) inputs(w fleet.State) (plan.Want, plan.Seen) {
+func (r *run) inputs(w fleet.State) (assess.Want, assess.Seen) {
 	return r.fleet.Want(r.sp, w), fleet.Seen(r.sp, w)
 }
+
+func (r *run) assess(w fleet.State) *assess.State { return r.fleet.Assess(r.sp, w) }
 
 // observe returns the present state of the fleet.
 func (r *run) observe(ctx context.Context) (fleet.State, error) {
@@ -94,14 +96,14 @@ func (r *run) upgrades(guest string) bool {
 // namedForDestroy reports whether a person named the guest for its destruction.
 func (r *run) namedForDestroy(guest string) bool {
 	op := r.state.Request.Op
-	return r.state.Request.Destroy[guest] || op != nil && (op.Names(guest) && op.Kind == plan.OpRecreate || op.Deletes())
+	return r.state.Request.Destroy[guest] || op != nil && (op.Names(guest) && op.Kind == assess.OpRecreate || op.Deletes())
 }
 
 // purges reports whether the run deletes the guest together with its record. A guest that the Spec still names
 // keeps its record: it is created again, with the MACs that its old system disk knows.
 func (r *run) purges(guest string) bool {
 	op := r.state.Request.Op
-	return op != nil && op.Guest == guest && op.Kind == plan.OpDelete && r.sp.Guests[guest] == nil
+	return op != nil && op.Guest == guest && op.Kind == assess.OpDelete && r.sp.Guests[guest] == nil
 }
 
 // recreatedGuests returns the guests that a plan destroys and creates again.

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -25,9 +25,9 @@ func newSnapshot(r *run, guest string) (snap *homelabv1.Snapshot, keep int32) {
 	case r.upgrades(guest):
 		snap = &homelabv1.Snapshot{Before: "upgrade"}
 	case op == nil:
-	case op.Kind == plan.OpDestroy:
+	case op.Kind == assess.OpDestroy:
 		snap = &homelabv1.Snapshot{Before: "destroy"}
-	case op.Kind == plan.OpRestore:
+	case op.Kind == assess.OpRestore:
 		snap = &homelabv1.Snapshot{Before: "restore"}
 		keep = math.MaxInt32 // the oldest snapshot may be the one to restore
 	case op.Snapshot.GetName() != "":

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -50,7 +50,7 @@ func (u *updater) fillCheck(s *homelabv1.Step, req *agentv1.RunRequest) {
 	first := slices.IndexFunc(r.steps, func(o *homelabv1.Step) bool {
 		return o.GetAction() == s.GetAction() && r.sp.Guests[o.GetGuest()].IsServer()
 	})
-	if op := r.state.Request.Op; op != nil && op.Kind == plan.OpRestore && first >= 0 && r.steps[first].GetId() == s.GetId() {
+	if op := r.state.Request.Op; op != nil && op.Kind == assess.OpRestore && first >= 0 && r.steps[first].GetId() == s.GetId() {
 		req.Snapshot, req.ImagePeers = snapshotRef(op.Snapshot), r.peers(op.SnapshotOn)
 	}
 }

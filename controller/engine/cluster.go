@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -14,7 +14,7 @@ import (
 // nextCluster returns the record that replaces a forgotten cluster. For a restore, it names the snapshot that the next
 // cluster starts with. Otherwise it is nil.
 func nextCluster(req Request) *homelabv1.ClusterRecord {
-	if !req.is(plan.OpRestore) {
+	if !req.is(assess.OpRestore) {
 		return nil
 	}
 	op := req.Options.Op

@@ -7,8 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan"
-	"github.com/homeiac/homelab/controller/plan/change"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -71,14 +70,11 @@ func unconfirmedSteps(p *homelabv1.Plan, confirmed *homelabv1.NextPart) []*homel
 	})
 }
 
-// systemSlots hold the volumes that every recreation replaces: the system disk, cloud-init's drive, and the EFI and TPM state.
-var systemSlots = []string{change.SystemSlot, "ide2", "efidisk0", "tpmstate0"}
-
-// losesOnlySystemDisk reports whether a step destroys nothing beyond the volumes in systemSlots.
+// losesOnlySystemDisk reports whether a step destroys nothing beyond the volumes that every VM has.
 func losesOnlySystemDisk(s *homelabv1.Step) bool {
 	l := s.GetLoss()
 	return len(l.GetIncoming())+len(l.GetSnapshots())+len(l.GetClaims())+len(s.GetDeletes()) == 0 &&
-		!slices.ContainsFunc(l.GetVolumes(), func(v *homelabv1.Volume) bool { return !slices.Contains(systemSlots, v.GetSlot()) })
+		!slices.ContainsFunc(l.GetVolumes(), func(v *homelabv1.Volume) bool { return !slices.Contains(assess.StandardSlots, v.GetSlot()) })
 }
 
 // covers reports whether the step that was shown destroys at least what s destroys. shown may be nil.
@@ -102,7 +98,7 @@ func describeSteps(steps []*homelabv1.Step) string {
 
 // continueCommand returns the command that plans a later part again.
 func (r *run) continueCommand() string {
-	if r.req.is(plan.OpRecreateOutdated) {
+	if r.req.is(assess.OpRecreateOutdated) {
 		return strings.TrimSpace("hlctl guests recreate --outdated " + r.req.Options.Op.Guest)
 	}
 	command := "hlctl apply"

@@ -2,7 +2,7 @@ package engine
 
 import (
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/internal/fact"
 )
 
@@ -10,7 +10,7 @@ import (
 // the run.
 func (r *run) forgetDeletedGuest(w fleet.State) {
 	op := r.req.Options.Op
-	if op == nil || op.Kind != plan.OpDelete || r.req.Spec.Guests[op.Guest] != nil || !r.flawless() {
+	if op == nil || op.Kind != assess.OpDelete || r.req.Spec.Guests[op.Guest] != nil || !r.flawless() {
 		return
 	}
 	rec, ok := w.Guests[op.Guest]

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -16,7 +16,7 @@ func (r *run) storeDrain(ctx context.Context, w fleet.State, drain *homelabv1.Ho
 		return r.fleet.Store.Drains.Put(ctx, r.lock, drain.GetHost(), records.Drain{At: r.fleet.Now().UTC(), By: r.req.By, Guests: drain.GetGuests()})
 	}
 	op := r.req.Options.Op
-	if op == nil || op.Kind != plan.OpUndrain {
+	if op == nil || op.Kind != assess.OpUndrain {
 		return nil
 	}
 	d, drained := w.Drained[op.Host]
@@ -32,10 +32,10 @@ func (r *run) storeDrain(ctx context.Context, w fleet.State, drain *homelabv1.Ho
 // start, the next apply tries again.
 func (r *run) forgetDrains(w fleet.State) {
 	op := r.req.Options.Op
-	if op != nil && op.Kind != plan.OpUndrain {
+	if op != nil && op.Kind != assess.OpUndrain {
 		return
 	}
-	_, back := plan.Drained(r.fleet.Want(r.req.Spec, w), fleet.Seen(r.req.Spec, w), r.fleet.Now())
+	_, back := assess.Drained(r.fleet.Want(r.req.Spec, w), fleet.Seen(r.req.Spec, w), r.fleet.Now())
 	for _, host := range back {
 		if op != nil && op.Host != host {
 			continue

@@ -20,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/gauges"
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/rpc"
@@ -41,8 +42,8 @@ type Hooks struct {
 // Engine runs the plans of one controller. Its exported fields may be changed before its first use.
 type Engine struct {
 	Timing   Timing
-	MakePlan func(plan.Want, plan.Seen, time.Time) *homelabv1.Plan // plan.Make, except in tests
-	Metrics  *gauges.Metrics                                       // may be nil
+	MakePlan func(assess.Want, assess.Seen, time.Time) *homelabv1.Plan // plan.Make, except in tests
+	Metrics  *gauges.Metrics                                           // may be nil
 
 	fleet *fleet.Fleet
 	hooks Hooks

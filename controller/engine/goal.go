@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
@@ -37,14 +37,14 @@ func nextRequest(req Request, p *homelabv1.Plan) (next Request, ok bool) {
 	switch {
 	case req.Options.Op == nil:
 		return next, slices.ContainsFunc(p.GetSteps(), isRename)
-	case req.is(plan.OpRecreateOutdated):
+	case req.is(assess.OpRecreateOutdated):
 		return next, len(p.GetSteps()) > 0 && len(postponedGuests(p)) > 0
-	case req.is(plan.OpRestore, plan.OpForgetCluster):
+	case req.is(assess.OpRestore, assess.OpForgetCluster):
 		next.Options.Op, next.AllParts = nil, true
 		// The Spec's name confirmed the end of the cluster, not of a guest with the same name.
 		next.Options.Destroy = maps.Clone(req.Options.Destroy)
 		delete(next.Options.Destroy, req.Spec.Name)
-		if req.is(plan.OpForgetCluster) {
+		if req.is(assess.OpForgetCluster) {
 			next.What = "new cluster"
 		}
 		return next, p.GetForgetsCluster()

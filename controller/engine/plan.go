@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -41,7 +41,7 @@ func (e *Engine) makePlan(sp *spec.Spec, w fleet.State) *homelabv1.Plan {
 	return p
 }
 
-func (e *Engine) plannerInput(sp *spec.Spec, w fleet.State) (plan.Want, plan.Seen) {
+func (e *Engine) plannerInput(sp *spec.Spec, w fleet.State) (assess.Want, assess.Seen) {
 	return e.fleet.Want(sp, w), fleet.Seen(sp, w)
 }
 

@@ -81,7 +81,7 @@ func (r *run) forgetEndedCordons(ctx context.Context, w fleet.State) error {
 		if !rec.Cordoned {
 			continue
 		}
-		if node := plan.NodeOf(r.fleet.Want(r.req.Spec, w), fleet.Seen(r.req.Spec, w), name); node == nil || node.GetCordoned() {
+		if node := r.fleet.Assess(r.req.Spec, w).NodeOf(name); node == nil || node.GetCordoned() {
 			continue
 		}
 		kept, err := r.fleet.Store.Guests.Change(ctx, r.lock, name, func(g *records.Guest) error {

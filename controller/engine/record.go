@@ -13,7 +13,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/dispatch"
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -49,10 +49,9 @@ func (r *run) begin(ctx context.Context) error {
 
 // end completes the record of a run that executed its plan, and sends the summary. interrupted and next may be nil.
 func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *part) {
-	want, seen := r.plannerInput(r.req.Spec, w)
 	sum := proto.CloneOf(&r.sum)
 	sum.MutatingCalls = r.journal.mutatingCalls()
-	sum.SomethingHealthy = slices.ContainsFunc(plan.Survey(want, seen, r.fleet.Now()), func(g plan.GuestState) bool { return g.Health == plan.Healthy })
+	sum.SomethingHealthy = slices.ContainsFunc(r.fleet.Assess(r.req.Spec, w).Survey(), func(g assess.GuestState) bool { return g.Health == assess.Healthy })
 	sum.ApiSilent = r.apiSilent(w)
 	sum.Took = durationpb.New(r.fleet.Now().Sub(r.began))
 	state := finalState(sum)
@@ -129,7 +128,7 @@ func finalState(sum *homelabv1.Summary) string {
 // on a host that answers.
 func (r *run) apiSilent(w fleet.State) bool {
 	sp := r.req.Spec
-	if sp.K3s == nil || w.Cluster == nil || fact.IsYes(plan.ClusterOf(r.plannerInput(sp, w)).API) {
+	if sp.K3s == nil || w.Cluster == nil || fact.IsYes(assess.ClusterOf(r.plannerInput(sp, w)).API) {
 		return false
 	}
 	return slices.ContainsFunc(sp.GuestNames(), func(name string) bool {

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -33,7 +33,7 @@ type Request struct {
 }
 
 // is reports whether the request is for one of the operations.
-func (req Request) is(kinds ...plan.OperationKind) bool {
+func (req Request) is(kinds ...assess.OperationKind) bool {
 	return req.Options.Op != nil && slices.Contains(kinds, req.Options.Op.Kind)
 }
 
@@ -42,11 +42,11 @@ func (req Request) is(kinds ...plan.OperationKind) bool {
 func checkNames(sp *spec.Spec, w fleet.State) error {
 	op := w.Request.Op
 	switch {
-	case op != nil && (op.Kind == plan.OpFetchImages || op.Kind == plan.OpDrain || op.Kind == plan.OpUndrain):
+	case op != nil && (op.Kind == assess.OpFetchImages || op.Kind == assess.OpDrain || op.Kind == assess.OpUndrain):
 		return checkImagesAndHost(sp, op)
-	case op != nil && op.Kind == plan.OpUndo:
+	case op != nil && op.Kind == assess.OpUndo:
 		return nil // only the guest's old disk may be left
-	case op != nil && op.Kind == plan.OpForgetCluster && w.ReplacedSpec(sp) != nil:
+	case op != nil && op.Kind == assess.OpForgetCluster && w.ReplacedSpec(sp) != nil:
 		return errdefs.Errorf(errdefs.ErrRefused, "the cluster that would be given up is of Spec %s, and this is %s; apply this one first: hlctl apply --new-spec %[2]s", w.LastSpec.Name, sp.Name)
 	}
 	named := slices.Concat(op.On(), slices.Sorted(maps.Keys(w.Request.IgnoreBudgets)))
@@ -64,14 +64,14 @@ func checkNames(sp *spec.Spec, w fleet.State) error {
 		}
 	}
 	slices.Sort(names)
-	if op != nil && op.Kind == plan.OpAdopt {
+	if op != nil && op.Kind == assess.OpAdopt {
 		return errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no guest %s; to add the VM to it: hlctl import VMID -f homelab.yaml --write, then the same command with -f homelab.yaml", named[i])
 	}
 	return errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s (there are %s); see: hlctl guests", named[i], strings.Join(names, ", "))
 }
 
 // checkImagesAndHost returns an error if the Spec lacks an image or the host of an operation.
-func checkImagesAndHost(sp *spec.Spec, op *plan.Operation) error {
+func checkImagesAndHost(sp *spec.Spec, op *assess.Operation) error {
 	for _, name := range op.Images {
 		if sp.Images[name] == nil {
 			return errdefs.Errorf(errdefs.ErrNotFound, "there is no image %s in the Spec (there are %s)", name, strings.Join(sp.ImageNames(), ", "))

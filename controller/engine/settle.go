@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/sleep"
 )
@@ -80,8 +80,8 @@ func (r *run) settle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) 
 func (r *run) noteAwaited(p *homelabv1.Plan, w fleet.State) {
 	r.awaited = make(map[string]bool)
 	unwell := make(map[string]bool)
-	for _, g := range plan.Survey(r.fleet.Want(r.req.Spec, w), fleet.Seen(r.req.Spec, w), r.fleet.Now()) {
-		unwell[g.Name] = g.Health == plan.Unwell
+	for _, g := range r.fleet.Assess(r.req.Spec, w).Survey() {
+		unwell[g.Name] = g.Health == assess.Unwell
 	}
 	for _, n := range p.GetNotes() {
 		waits := n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -25,7 +25,7 @@ func (e *Engine) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.State
 	if err != nil || !e.snapshotDue(sp, w, last) || !e.lockIsFree(ctx) {
 		return
 	}
-	w.Request = fleet.Request{Op: &plan.Operation{Kind: plan.OpSnapshot}}
+	w.Request = fleet.Request{Op: &assess.Operation{Kind: assess.OpSnapshot}}
 	p := e.makePlan(sp, w)
 	e.snapshotting.Store(true)
 	e.runs.Go(func() {

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan/digest"
+	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -15,7 +15,7 @@ import (
 // specChange returns how a Spec differs from the Spec that was applied last, or nil. hosts holds the last known
 // state of all hosts, including those that only the last Spec names.
 func specChange(sp, last *spec.Spec, guests map[string]records.Guest, hosts map[string]fleet.HostState) *homelabv1.SpecChange {
-	if last == nil || digest.Spec(last) == digest.Spec(sp) {
+	if last == nil || plan.SpecDigest(last) == plan.SpecDigest(sp) {
 		return nil
 	}
 	change := &homelabv1.SpecChange{Name: sp.Name}

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/rpc"
@@ -45,9 +45,9 @@ func New(creds *rpc.Credentials, controller string, key mark.Key, g Gossip, log 
 
 // Request is what a caller asks for in addition to the Spec.
 type Request struct {
-	Op      *plan.Operation // nil to apply the Spec
-	Destroy map[string]bool // guests whose destruction was confirmed by name
-	Heal    bool            // the controller started the run by itself
+	Op      *assess.Operation // nil to apply the Spec
+	Destroy map[string]bool   // guests whose destruction was confirmed by name
+	Heal    bool              // the controller started the run by itself
 	// NoRestart postpones the changes that need a restart of the guest.
 	NoRestart bool
 	// IgnoreBudgets are the guests that may lose their disk although pods stay on their Nodes.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
@@ -16,7 +16,7 @@ import (
 func (f *Fleet) recoverImages(sp *spec.Spec, w *State) {
 	for _, name := range sp.ImageNames() {
 		i := sp.Images[name]
-		present := plan.Want{Images: w.Images}.Present(i)
+		present := assess.Want{Images: w.Images}.Present(i)
 		if present.SHA256 != "" && present.Bytes > 0 {
 			continue
 		}

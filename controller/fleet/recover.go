@@ -3,7 +3,7 @@ package fleet
 import (
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -16,7 +16,7 @@ import (
 // name another VM or host. It returns the hosts to observe again.
 func (f *Fleet) recoverGuests(sp *spec.Spec, w *State) map[string]bool {
 	again := make(map[string]bool)
-	for _, g := range plan.Survey(f.Want(sp, *w), Seen(sp, *w), f.Now()) {
+	for _, g := range f.Assess(sp, *w).Survey() {
 		if g.VM == nil {
 			continue
 		}
@@ -47,10 +47,10 @@ func (f *Fleet) recoverGuests(sp *spec.Spec, w *State) map[string]bool {
 // has no record and is not in the Spec, its holder is only in w, and is not stored.
 func (f *Fleet) recoverHolders(sp *spec.Spec, w *State) {
 	want := f.Want(sp, *w)
-	holders := plan.Holders(want, Seen(sp, *w))
+	holders := assess.Of(want, Seen(sp, *w), f.Now()).Holders()
 	for _, h := range holders {
 		rec, known := w.Guests[h.Guest]
-		remembered := func(o plan.HolderState) bool {
+		remembered := func(o assess.HolderState) bool {
 			return o.Guest == h.Guest && o.VM.GetVmid() == rec.Holder.VMID && o.VM.GetUuid() == rec.Holder.UUID
 		}
 		if slices.ContainsFunc(holders, remembered) || known && rec.Host != h.Host {
@@ -59,7 +59,7 @@ func (f *Fleet) recoverHolders(sp *spec.Spec, w *State) {
 		if !known {
 			rec = records.Guest{Name: h.Guest, Host: h.Host}
 		}
-		owner := want.VerifyMark(h.VM, plan.HolderName(h.Guest))
+		owner := want.VerifyMark(h.VM, assess.HolderName(h.Guest))
 		rec.Holder = records.Holder{VMID: h.VM.GetVmid(), UUID: h.VM.GetUuid(), Generation: owner.Generation}
 		w.Guests[h.Guest] = rec
 		if known || sp.Guests[h.Guest] != nil {
@@ -71,7 +71,7 @@ func (f *Fleet) recoverHolders(sp *spec.Spec, w *State) {
 // recoverDropped adds records for our VMs that have no record and are not in the Spec. A guest needs a record to be
 // removed.
 func (f *Fleet) recoverDropped(sp *spec.Spec, w *State) {
-	verify := plan.VerifyWith(f.Signer.Key, f.Name)
+	verify := assess.VerifyWith(f.Signer.Key, f.Name)
 	for _, host := range sp.HostNames() {
 		if !Answers(w.Hosts[host]) {
 			continue // the VMs of an old observation may be gone
@@ -81,7 +81,7 @@ func (f *Fleet) recoverDropped(sp *spec.Spec, w *State) {
 			if err != nil || sp.Guests[m.Guest] != nil || w.Guests[m.Guest].UUID != "" {
 				continue
 			}
-			if plan.NoGuest(m.Guest) {
+			if assess.NoGuest(m.Guest) {
 				continue
 			}
 			if owner := verify(vm, m.Guest); owner.Ours {
@@ -99,7 +99,7 @@ func (f *Fleet) recoverDropped(sp *spec.Spec, w *State) {
 // was killed before a step's result arrived.
 func correctedRecords(sp *spec.Spec, w State) map[string]records.Guest {
 	learned := make(map[string]records.Guest)
-	cluster := plan.ClusterOf(plan.Want{Spec: sp}, Seen(sp, w))
+	cluster := assess.ClusterOf(assess.Want{Spec: sp}, Seen(sp, w))
 	for name, rec := range w.Guests {
 		g := rec.AsCreated(sp.Guests[name])
 		if g == nil {

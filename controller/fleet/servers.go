@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -66,7 +66,7 @@ func (f *Fleet) AddressOf(host string) string {
 // HealthyServerNames returns the servers whose Node is Ready and whose etcd member is a healthy voter. The guest
 // that started the cluster comes first.
 func (f *Fleet) HealthyServerNames(sp *spec.Spec, w State) []string {
-	cluster := plan.ClusterOf(f.Want(sp, w), Seen(sp, w))
+	cluster := assess.ClusterOf(f.Want(sp, w), Seen(sp, w))
 	var names []string
 	for _, name := range sp.GuestNames() {
 		rec := w.Guests[name]

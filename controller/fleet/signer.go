@@ -1,7 +1,7 @@
 package fleet
 
 import (
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/mark"
@@ -27,5 +27,5 @@ func (s Signer) Identity(g records.Guest) *homelabv1.Identity {
 // Holder returns the identity of the VM that holds a guest's data disks. The holder outlives the generation in
 // which it was created, so the identity names that generation.
 func (s Signer) Holder(g records.Guest) *homelabv1.Identity {
-	return s.Identity(records.Guest{Name: plan.HolderName(g.Name), VMID: g.Holder.VMID, UUID: g.Holder.UUID, Generation: g.Holder.Generation})
+	return s.Identity(records.Guest{Name: assess.HolderName(g.Name), VMID: g.Holder.VMID, UUID: g.Holder.UUID, Generation: g.Holder.Generation})
 }

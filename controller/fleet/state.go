@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/records"
 	"github.com/homeiac/homelab/controller/store"
@@ -21,7 +21,7 @@ type Stored struct {
 	Cluster       *homelabv1.ClusterRecord      // nil if there is no cluster
 	Paused        string                        // why all changes are paused; empty when they are not
 	Drained       map[string]records.Drain      // by host
-	histories     map[string]plan.History       // by guest
+	histories     map[string]assess.History     // by guest
 	inactiveSpecs map[string]store.InactiveSpec // the Specs that the fleet followed earlier, by name
 	Request       Request
 	// LastSpec is the Spec that the fleet follows. It is nil if there is none, or if it was not loaded.
@@ -201,22 +201,27 @@ func (f *Fleet) lookRequests(sp *spec.Spec, guests []records.Guest) []*agentv1.L
 	return looks
 }
 
+// Assess returns the planner's assessment of a state.
+func (f *Fleet) Assess(sp *spec.Spec, w State) *assess.State {
+	return assess.Of(f.Want(sp, w), Seen(sp, w), f.Now())
+}
+
 // Want returns the planner's input from the Spec, the records and the request.
-func (f *Fleet) Want(sp *spec.Spec, w State) plan.Want {
+func (f *Fleet) Want(sp *spec.Spec, w State) assess.Want {
 	vmids := make(map[string][]int32)
 	for name, s := range f.Observer.All() {
 		vmids[name] = s.VMIDs
 	}
-	return plan.Want{
+	return assess.Want{
 		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, LastVMIDs: vmids,
 		OfOthers: w.guestsOfOtherSpecs(sp), Paused: w.Paused, Drained: w.Drained, History: w.histories,
 		Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
-		IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: plan.VerifyWith(f.Signer.Key, f.Name),
+		IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: assess.VerifyWith(f.Signer.Key, f.Name),
 	}
 }
 
 // Seen returns the planner's input from the observations.
-func Seen(sp *spec.Spec, w State) plan.Seen {
+func Seen(sp *spec.Spec, w State) assess.Seen {
 	hosts := make(map[string]inventory.Observed, len(sp.Hosts))
 	for name := range sp.Hosts {
 		s := w.Hosts[name]
@@ -224,5 +229,5 @@ func Seen(sp *spec.Spec, w State) plan.Seen {
 			State: s.State, Since: s.Since, Reason: s.Reason, Observation: s.Observation, ClockOffset: s.ClockOffset, Looked: s.Looks,
 		}
 	}
-	return plan.Seen{Hosts: hosts, External: w.external}
+	return assess.Seen{Hosts: hosts, External: w.external}
 }

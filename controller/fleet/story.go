@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 )
 
@@ -30,13 +30,13 @@ type reported struct {
 }
 
 // stateOf returns a guest's health as a key for comparisons, and as a sentence.
-func stateOf(g plan.GuestState) (state, text string) {
+func stateOf(g assess.GuestState) (state, text string) {
 	state = string(g.Health)
 	if g.Signal != "" {
 		state += "/" + string(g.Signal)
 	}
 	text = string(g.Health)
-	if g.Signal != "" && g.Health == plan.Unwell {
+	if g.Signal != "" && g.Health == assess.Unwell {
 		text += fmt.Sprintf(" (%s)", g.Signal)
 	}
 	if g.Reason != "" {
@@ -46,7 +46,7 @@ func stateOf(g plan.GuestState) (state, text string) {
 }
 
 // reportState adds an entry to a guest's story when its health changes, and when it becomes parked.
-func (f *Fleet) reportState(ctx context.Context, g plan.GuestState) error {
+func (f *Fleet) reportState(ctx context.Context, g assess.GuestState) error {
 	state, text := stateOf(g)
 	f.Tracker.mu.Lock()
 	last, known := f.Tracker.reported[g.Name]
@@ -94,7 +94,7 @@ func lastReported(story []store.StoryEntry) reported {
 			t.parked = false
 		case e.Kind == kindSeen:
 			t.state = e.State
-			t.parked = t.parked && !strings.HasPrefix(e.State, string(plan.Healthy))
+			t.parked = t.parked && !strings.HasPrefix(e.State, string(assess.Healthy))
 		}
 	}
 	return t

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/spec"
@@ -21,7 +21,7 @@ const historyEvery = time.Minute
 // that was down for long must start the history again anyway.
 type Tracker struct {
 	mu           sync.Mutex
-	current      map[string]plan.History
+	current      map[string]assess.History
 	stored       map[string]storedHistory
 	reported     map[string]reported
 	anyUnhealthy bool // a guest was unhealthy at the last observation
@@ -29,16 +29,16 @@ type Tracker struct {
 
 // storedHistory is a history as it was last written to the store.
 type storedHistory struct {
-	history plan.History
+	history assess.History
 	at      time.Time
 }
 
 func newTracker() *Tracker {
-	return &Tracker{current: make(map[string]plan.History), stored: make(map[string]storedHistory), reported: make(map[string]reported)}
+	return &Tracker{current: make(map[string]assess.History), stored: make(map[string]storedHistory), reported: make(map[string]reported)}
 }
 
 // Restore sets the histories from the store.
-func (t *Tracker) Restore(histories map[string]plan.History) {
+func (t *Tracker) Restore(histories map[string]assess.History) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.current = maps.Clone(histories)
@@ -47,7 +47,7 @@ func (t *Tracker) Restore(histories map[string]plan.History) {
 	}
 }
 
-func (t *Tracker) histories() map[string]plan.History {
+func (t *Tracker) histories() map[string]assess.History {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return maps.Clone(t.current)
@@ -79,11 +79,11 @@ func (t *Tracker) Forget(guest string) {
 
 // advance updates the histories with track. It holds the lock meanwhile, so that concurrent observations do not
 // overwrite each other. It returns all histories, and those that must be stored.
-func (t *Tracker) advance(track func(map[string]plan.History) map[string]plan.History, guests []string, now time.Time) (all, store map[string]plan.History) {
+func (t *Tracker) advance(track func(map[string]assess.History) map[string]assess.History, guests []string, now time.Time) (all, store map[string]assess.History) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	next := track(maps.Clone(t.current))
-	store = make(map[string]plan.History)
+	store = make(map[string]assess.History)
 	names := make(map[string]bool, len(guests))
 	for _, name := range guests {
 		names[name] = true
@@ -112,8 +112,8 @@ func (t *Tracker) advance(track func(map[string]plan.History) map[string]plan.Hi
 }
 
 // sameSignals reports whether two histories differ only in the time of the last observation.
-func sameSignals(a, b plan.History) bool {
-	return slices.EqualFunc(a, b, func(x, y plan.Sighting) bool {
+func sameSignals(a, b assess.History) bool {
+	return slices.EqualFunc(a, b, func(x, y assess.Sighting) bool {
 		return x.Signal == y.Signal && x.Since.Equal(y.Since) && x.Text == y.Text && x.UUID == y.UUID
 	})
 }
@@ -121,9 +121,9 @@ func sameSignals(a, b plan.History) bool {
 // TrackGuests adds the observations in w to the guests' histories. With keep, it stores the histories, and updates
 // the guests' records and stories. Without keep, it changes only w, which suits a Spec that is not applied.
 func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep bool) {
-	track := func(have map[string]plan.History) map[string]plan.History {
+	track := func(have map[string]assess.History) map[string]assess.History {
 		w.histories = have
-		return plan.Track(f.Want(sp, *w), Seen(sp, *w), f.Now())
+		return f.Assess(sp, *w).Track()
 	}
 	if !keep {
 		w.histories = track(f.Tracker.histories())
@@ -143,16 +143,16 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep b
 			}
 		})
 	}
-	states := plan.Survey(f.Want(sp, *w), Seen(sp, *w), f.Now())
+	states := f.Assess(sp, *w).Survey()
 	f.Tracker.mu.Lock()
-	f.Tracker.anyUnhealthy = slices.ContainsFunc(states, func(g plan.GuestState) bool { return g.Health == plan.Unwell })
+	f.Tracker.anyUnhealthy = slices.ContainsFunc(states, func(g assess.GuestState) bool { return g.Health == assess.Unwell })
 	f.Tracker.mu.Unlock()
 	for _, g := range states {
 		if f.Busy(g.Name) {
 			continue // the steps of the run write the guest's story
 		}
 		var well func(*records.Guest) error
-		if g.Health == plan.Healthy {
+		if g.Health == assess.Healthy {
 			well = f.markHealthy(w, g.Name)
 		}
 		writes.Go(func() {

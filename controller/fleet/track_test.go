@@ -7,32 +7,32 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/homeiac/homelab/controller/fleettest"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 )
 
 func TestAHistoryIsWrittenDownWhenItChangesAndNowAndThen(t *testing.T) {
 	tr := newTracker()
-	since := func(signal plan.Signal, last time.Time) plan.History {
-		return plan.History{{Signal: signal, Since: fleettest.Noon, Last: last, UUID: "u"}}
+	since := func(signal assess.Signal, last time.Time) assess.History {
+		return assess.History{{Signal: signal, Since: fleettest.Noon, Last: last, UUID: "u"}}
 	}
-	look := func(h plan.History, now time.Time) map[string]plan.History {
-		_, changed := tr.advance(func(map[string]plan.History) map[string]plan.History {
-			return map[string]plan.History{"k3s-1": h}
+	look := func(h assess.History, now time.Time) map[string]assess.History {
+		_, changed := tr.advance(func(map[string]assess.History) map[string]assess.History {
+			return map[string]assess.History{"k3s-1": h}
 		}, []string{"k3s-1"}, now)
 		return changed
 	}
 	for _, c := range []struct {
 		name  string
 		after time.Duration
-		see   plan.History
+		see   assess.History
 		wrote bool
 	}{
 		{"well from the first", 0, nil, false},
-		{"unwell", 10 * time.Second, since(plan.SignalStopped, fleettest.Noon.Add(10*time.Second)), true},
-		{"still", 20 * time.Second, since(plan.SignalStopped, fleettest.Noon.Add(20*time.Second)), false},
-		{"for a minute", 75 * time.Second, since(plan.SignalStopped, fleettest.Noon.Add(75*time.Second)), true},
-		{"otherwise unwell", 80 * time.Second, since(plan.SignalPaused, fleettest.Noon.Add(80*time.Second)), true},
+		{"unwell", 10 * time.Second, since(assess.SignalStopped, fleettest.Noon.Add(10*time.Second)), true},
+		{"still", 20 * time.Second, since(assess.SignalStopped, fleettest.Noon.Add(20*time.Second)), false},
+		{"for a minute", 75 * time.Second, since(assess.SignalStopped, fleettest.Noon.Add(75*time.Second)), true},
+		{"otherwise unwell", 80 * time.Second, since(assess.SignalPaused, fleettest.Noon.Add(80*time.Second)), true},
 		{"well", 90 * time.Second, nil, true},
 	} {
 		if changed := look(c.see, fleettest.Noon.Add(c.after)); (len(changed) == 1) != c.wrote {
@@ -42,11 +42,11 @@ func TestAHistoryIsWrittenDownWhenItChangesAndNowAndThen(t *testing.T) {
 			t.Errorf("%s: tracked %v", c.name, now)
 		}
 	}
-	look(since(plan.SignalSilent, fleettest.Noon), fleettest.Noon.Add(2*time.Minute))
-	if _, changed := tr.advance(func(map[string]plan.History) map[string]plan.History { return nil }, nil, fleettest.Noon.Add(3*time.Minute)); len(changed) != 1 || len(tr.histories()) != 0 {
+	look(since(assess.SignalSilent, fleettest.Noon), fleettest.Noon.Add(2*time.Minute))
+	if _, changed := tr.advance(func(map[string]assess.History) map[string]assess.History { return nil }, nil, fleettest.Noon.Add(3*time.Minute)); len(changed) != 1 || len(tr.histories()) != 0 {
 		t.Errorf("one that the Spec dropped: wrote %v, tracked %v", changed, tr.histories())
 	}
-	look(since(plan.SignalSilent, fleettest.Noon), fleettest.Noon.Add(4*time.Minute))
+	look(since(assess.SignalSilent, fleettest.Noon), fleettest.Noon.Add(4*time.Minute))
 	if tr.Forget("k3s-1"); len(tr.histories()) != 0 {
 		t.Errorf("not forgotten: %v", tr.histories())
 	}

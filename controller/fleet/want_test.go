@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/homeiac/homelab/controller/fleettest"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/mark"
@@ -70,7 +70,7 @@ func TestAHolderBearsTheGenerationThatItWasMadeIn(t *testing.T) {
 	s := testSigner(t)
 	rec := records.Guest{Name: "k3s-1", VMID: 201, UUID: "u-1", Generation: 2, Holder: records.Holder{VMID: 250, UUID: "u-2", Generation: 1}}
 	id := s.Holder(rec)
-	generation, err := mark.Verify(s.Key, fleettest.Name, plan.HolderName("k3s-1"), 250, "u-2", id.GetMark())
+	generation, err := mark.Verify(s.Key, fleettest.Name, assess.HolderName("k3s-1"), 250, "u-2", id.GetMark())
 	if err != nil || generation != 1 || id.GetVmid() != 250 || id.GetGeneration() != 1 {
 		t.Errorf("%v: %d, %v", id, generation, err)
 	}

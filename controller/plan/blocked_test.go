@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan"
-	"github.com/homeiac/homelab/controller/plan/findings"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
@@ -132,11 +132,11 @@ func TestAVMWithSnapshotsMigrates(t *testing.T) {
 func TestWhatTheClusterHoldsOfAGuestIsNamedForItsRemoval(t *testing.T) {
 	w := threeServers(t)
 	stop(w, "pve2", 202)
-	ref := plan.MemberOf(w.Want(), w.Seen(), "k3s-2")
+	ref := assess.Of(w.Want(), w.Seen(), w.Now).MemberRef("k3s-2")
 	if ref.GetNode() != "k3s-2" || ref.GetEtcdId() != w.Members["k3s-2"].ID || !strings.HasPrefix(ref.GetEtcdName(), "k3s-2-") || ref.GetNeeded() != 2 {
 		t.Errorf("%v", ref)
 	}
-	if ref := plan.MemberOf(w.Want(), w.Seen(), "nobody"); ref.GetNode() != "" || ref.GetEtcdId() != "" {
+	if ref := assess.Of(w.Want(), w.Seen(), w.Now).MemberRef("nobody"); ref.GetNode() != "" || ref.GetEtcdId() != "" {
 		t.Errorf("nobody: %v", ref)
 	}
 }
@@ -145,13 +145,13 @@ func TestWhatTheClusterHoldsOfAGuestIsNamedForItsRemoval(t *testing.T) {
 // another VM, and what cannot be seen is neither there nor gone.
 func TestHistoryTellsSinceWhen(t *testing.T) {
 	w := threeServers(t)
-	track := func() plan.History {
-		w.History = plan.Track(w.Want(), w.Seen(), w.Now)
+	track := func() assess.History {
+		w.History = assess.Of(w.Want(), w.Seen(), w.Now).Track()
 		return w.History["k3s-2"]
 	}
-	since := func(h plan.History) time.Time {
+	since := func(h assess.History) time.Time {
 		for _, s := range h {
-			if s.Signal == plan.SignalSilent {
+			if s.Signal == assess.SignalSilent {
 				return s.Since
 			}
 		}
@@ -219,16 +219,16 @@ func TestFindingsSayWhatDoesNotAgree(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := threeServers(t)
-			if f := findings.Of(w.Want(), w.Seen(), w.Now); len(f) > 0 {
+			if f := assess.Of(w.Want(), w.Seen(), w.Now).Findings(); len(f) > 0 {
 				t.Fatalf("of a cluster that is well: %v", f)
 			}
 			c.happen(w)
-			for _, f := range findings.Of(w.Want(), w.Seen(), w.Now) {
+			for _, f := range assess.Of(w.Want(), w.Seen(), w.Now).Findings() {
 				if f.Kind == c.kind && strings.Contains(f.Text, c.text) {
 					return
 				}
 			}
-			t.Errorf("no %s with %q: %v", c.kind, c.text, findings.Of(w.Want(), w.Seen(), w.Now))
+			t.Errorf("no %s with %q: %v", c.kind, c.text, assess.Of(w.Want(), w.Seen(), w.Now).Findings())
 		})
 	}
 }
@@ -245,7 +245,7 @@ func TestALeaseOfTheVIPAndAnUnfinishedRestoreAreFound(t *testing.T) {
 			}
 		}
 	}
-	found := fmt.Sprint(findings.Of(want, seen, w.Now))
+	found := fmt.Sprint(assess.Of(want, seen, w.Now).Findings())
 	for _, text := range []string{"has 192.0.2.50, which is also k3s.endpoint.vip", "hlctl k3s restore good"} {
 		if !strings.Contains(found, text) {
 			t.Errorf("no %q in %s", text, found)
@@ -262,12 +262,12 @@ func TestServersThatWereStartedDifferentlyAreFound(t *testing.T) {
 		k.ConfigYaml = "node-name: " + guest + "\ndisable: [servicelb]\n"
 		k.ServingNames = []string{"127.0.0.1", "192.168.4.79"}
 	}
-	if f := findings.Of(w.Want(), seen, w.Now); len(f) > 0 {
+	if f := assess.Of(w.Want(), seen, w.Now).Findings(); len(f) > 0 {
 		t.Fatalf("%v", f)
 	}
 	odd := seen.Hosts["pve2"].Looked["k3s-2"].GetK3S()
 	odd.ConfigYaml, odd.ServingNames = "node-name: k3s-2\n", []string{"127.0.0.1"}
-	f := findings.Of(w.Want(), seen, w.Now)
+	f := assess.Of(w.Want(), seen, w.Now).Findings()
 	if len(f) != 2 || f[0].Kind != "certificate" || !strings.Contains(f[0].Text, "192.168.4.79") || f[1].Kind != "config" || !strings.Contains(f[1].Text, "k3s-2: not set") {
 		t.Errorf("%v", f)
 	}

@@ -17,21 +17,23 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/loss"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-var update = flag.Bool("update", false, "write the plans of testdata anew")
+var update = flag.Bool("update", false, "rewrite the plans in testdata")
 
-// Each file in testdata is a story: what was wanted and seen, and the plan. A
-// seen/HOST.yaml is laid over a healthy host, a VM with `guest` over the VM of
-// ours that the Spec would make, a look over a guest that booted well.
+// Each file in testdata is a story: what was wanted and seen, and the plan. The section "graph" has the steps and their
+// order, and "prose" has all wording, so that a new text cannot hide a new order.
+//
+// seen/HOST.yaml overrides fields of a healthy host. In it, a VM with `guest` overrides the VM that the Spec would
+// create, and a look overrides a guest that has booted.
 func TestGoldenPlans(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txtar")
 	if err != nil || len(files) == 0 {
@@ -45,7 +47,6 @@ func TestGoldenPlans(t *testing.T) {
 			}
 			story := tell(t, archive)
 			p := plan.Make(story.want, story.seen, story.now)
-			got := render(p)
 			for _, secret := range story.addresses() {
 				for _, s := range p.GetSteps() {
 					if strings.Contains(s.String(), secret) && !strings.Contains(s.GetReason(), "its address differs from the Spec") {
@@ -53,28 +54,33 @@ func TestGoldenPlans(t *testing.T) {
 					}
 				}
 			}
-			for i, f := range archive.Files {
-				if f.Name != "plan" {
-					continue
+			compareSection(t, archive, "graph", graph(p))
+			compareSection(t, archive, "prose", prose(p))
+			if *update {
+				if err := os.WriteFile(file, txtar.Format(archive), 0o600); err != nil {
+					t.Fatal(err)
 				}
-				if *update {
-					archive.Files[i].Data = []byte(got)
-					if err := os.WriteFile(file, txtar.Format(archive), 0o600); err != nil {
-						t.Fatal(err)
-					}
-					return
-				}
-				if diff := cmp.Diff(string(f.Data), got); diff != "" {
-					t.Errorf("plan (-golden +now):\n%s", diff)
-				}
-				return
 			}
-			t.Fatal("the file has no -- plan --")
 		})
 	}
 }
 
-// Whatever the texts say that agents send for people, the same is done.
+// compareSection compares one section of a golden file, or replaces it with -update.
+func compareSection(t *testing.T, archive *txtar.Archive, name, got string) {
+	t.Helper()
+	switch i := slices.IndexFunc(archive.Files, func(f txtar.File) bool { return f.Name == name }); {
+	case i < 0:
+		t.Fatalf("the file has no -- %s --", name)
+	case *update:
+		archive.Files[i].Data = []byte(got)
+	default:
+		if diff := cmp.Diff(string(archive.Files[i].Data), got); diff != "" {
+			t.Errorf("%s (-golden +now):\n%s", name, diff)
+		}
+	}
+}
+
+// No step depends on the wording of an agent's reasons.
 func TestNoStepDependsOnAText(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.txtar")
 	for _, file := range files {
@@ -106,55 +112,9 @@ func TestNoStepDependsOnAText(t *testing.T) {
 	}
 }
 
-func render(p *homelabv1.Plan) string {
-	var b strings.Builder
-	for _, s := range p.GetSteps() {
-		b.WriteString(s.GetId())
-		if s.GetVmid() != 0 {
-			fmt.Fprintf(&b, "  VM %d", s.GetVmid())
-			if s.GetGeneration() != 1 {
-				fmt.Fprintf(&b, " generation %d", s.GetGeneration())
-			}
-		}
-		fmt.Fprintf(&b, "\n    %s\n", s.GetReason())
-		if s.GetDestroys() {
-			fmt.Fprintln(&b, strings.TrimRight("    destroys "+strings.Join(loss.Lines(s.GetLoss()), ", "), " "))
-		}
-		if s.GetImageSha256() != "" && s.GetAction() != homelabv1.Action_ACTION_CREATE {
-			fmt.Fprintf(&b, "    sha256 %s\n", s.GetImageSha256()[:12])
-		}
-		if s.GetHolderVmid() != 0 {
-			fmt.Fprintf(&b, "    %s, holder VM %d\n", strings.Join(s.GetSlots(), " "), s.GetHolderVmid())
-		} else if len(s.GetSlots()) > 0 {
-			fmt.Fprintf(&b, "    but %s\n", strings.Join(s.GetSlots(), " "))
-		}
-		for _, after := range s.GetAfter() {
-			fmt.Fprintf(&b, "    after %s\n", after)
-		}
-	}
-	if d := p.GetDrain(); d != nil {
-		fmt.Fprintf(&b, "drained: %s, where %s ran\n", d.GetHost(), strings.Join(d.GetGuests(), ", "))
-	}
-	if len(p.GetByName()) > 0 {
-		fmt.Fprintf(&b, "to be confirmed by name: %s\n", strings.Join(p.GetByName(), ", "))
-	}
-	for _, n := range p.GetNotes() {
-		kind := strings.ToLower(strings.TrimPrefix(n.GetKind().String(), "NOTE_KIND_"))
-		subject := n.GetGuest()
-		if n.GetHost() != "" {
-			subject = strings.TrimSpace(subject + " on " + n.GetHost())
-		}
-		if n.GetUntil() != nil {
-			kind += " until " + n.GetUntil().AsTime().Format("15:04:05")
-		}
-		fmt.Fprintf(&b, "%s: %s\n    %s\n", kind, subject, strings.ReplaceAll(n.GetText(), "\n", "\n    "))
-	}
-	return b.String()
-}
-
 type story struct {
-	want plan.Want
-	seen plan.Seen
+	want assess.Want
+	seen assess.Seen
 	now  time.Time
 	key  mark.Key
 }
@@ -186,8 +146,8 @@ func tell(t *testing.T, archive *txtar.Archive) *story {
 	if err := faults.Err(); err != nil {
 		t.Fatal(err)
 	}
-	s.want = plan.Want{Spec: parsed, Fleet: parsed.Name, Guests: map[string]records.Guest{}, VerifyMark: plan.VerifyWith(key, parsed.Name)}
-	s.seen = plan.Seen{Hosts: map[string]inventory.Observed{}}
+	s.want = assess.Want{Spec: parsed, Fleet: parsed.Name, Guests: map[string]records.Guest{}, VerifyMark: assess.VerifyWith(key, parsed.Name)}
+	s.seen = assess.Seen{Hosts: map[string]inventory.Observed{}}
 	s.remember(t, files["remembered.yaml"])
 	s.asked(t, files["asked.yaml"], files["history.yaml"])
 	var cluster any
@@ -323,7 +283,7 @@ func (s *story) asked(t *testing.T, asked, history []byte) {
 	t.Helper()
 	var a struct {
 		Destroy       []string
-		Operation     *plan.Operation
+		Operation     *assess.Operation
 		Snapshot      struct{ Name, At, Version string } // for restore
 		Heal          bool
 		NoRestart     bool            `yaml:"noRestart"`
@@ -342,21 +302,21 @@ func (s *story) asked(t *testing.T, asked, history []byte) {
 	}
 	var h map[string][]struct{ Signal, Since, Last, Text string }
 	read(t, history, &h)
-	s.want.History = map[string]plan.History{}
+	s.want.History = map[string]assess.History{}
 	for name, list := range h {
 		for _, x := range list {
 			last := s.now
 			if x.Last != "" {
 				last = s.at(t, x.Last)
 			}
-			s.want.History[name] = append(s.want.History[name], plan.Sighting{
-				Signal: plan.Signal(x.Signal), Since: s.at(t, x.Since), Last: last, UUID: uuidOf(int32(s.want.Spec.Guests[name].VMID)), Text: x.Text,
+			s.want.History[name] = append(s.want.History[name], assess.Sighting{
+				Signal: assess.Signal(x.Signal), Since: s.at(t, x.Since), Last: last, UUID: uuidOf(int32(s.want.Spec.Guests[name].VMID)), Text: x.Text,
 			})
 		}
 	}
 	for name, g := range s.want.Guests {
-		if told := func(x plan.Sighting) bool { return x.Signal == plan.SignalVolumes }; !a.VolumesUnknown && !slices.ContainsFunc(s.want.History[name], told) {
-			s.want.History[name] = append(s.want.History[name], plan.Sighting{Signal: plan.SignalVolumes, UUID: g.UUID})
+		if told := func(x assess.Sighting) bool { return x.Signal == assess.SignalVolumes }; !a.VolumesUnknown && !slices.ContainsFunc(s.want.History[name], told) {
+			s.want.History[name] = append(s.want.History[name], assess.Sighting{Signal: assess.SignalVolumes, UUID: g.UUID})
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
@@ -79,7 +79,7 @@ func checkOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) {
 	}
 }
 
-func healing(w *plan.Want) { w.HealOnly = true }
+func healing(w *assess.Want) { w.HealOnly = true }
 
 // Heal does nothing that the Spec asks for, and nothing that --no-restart left for later.
 func TestHealPlansNothingForAHealthyFleet(t *testing.T) {
@@ -90,7 +90,7 @@ func TestHealPlansNothingForAHealthyFleet(t *testing.T) {
 			w.edit()
 		}
 		if rapid.Bool().Draw(t, "--no-restart") {
-			w.Apply(anyOrder(t, w.World, w.PlanWith(func(want *plan.Want) { want.NoRestart = true })), well)
+			w.Apply(anyOrder(t, w.World, w.PlanWith(func(want *assess.Want) { want.NoRestart = true })), well)
 			w.Watch(time.Hour)
 		}
 		if p := w.PlanWith(healing); len(p.GetSteps()) > 0 && w.ill() == "" {

@@ -10,7 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
@@ -44,7 +44,7 @@ func (w *people) act() string {
 		return name + " comes back into the Spec"
 	case kind == 2 && len(gone) > 0:
 		name := pick(gone)
-		w.Ask(plan.Operation{Kind: plan.OpDelete, Guest: name})
+		w.Ask(assess.Operation{Kind: assess.OpDelete, Guest: name})
 		return name + " is deleted"
 	case kind <= 4:
 		if vm := w.vm(pick(names)); vm != nil && vm.Power == homelabv1.Power_POWER_RUNNING {
@@ -61,7 +61,7 @@ func (w *people) act() string {
 		return "the power failed and came back"
 	case kind == 7:
 		w.Spec.Images["noble"].SHA256 = rapid.StringMatching("[0-9a-f]{64}").Draw(w.t, "image")
-		w.Ask(plan.Operation{Kind: plan.OpRecreateOutdated})
+		w.Ask(assess.Operation{Kind: assess.OpRecreateOutdated})
 		return "there is a newer image, and outdated guests are recreated"
 	}
 	return "nothing happens"
@@ -111,8 +111,8 @@ func (w *people) later() {
 // ill are the guests of the Spec that are not as they should be.
 func (w *people) ill() string {
 	var b strings.Builder
-	for _, g := range plan.Survey(w.Want(), w.Seen(), w.Now) {
-		if g.Health != plan.Healthy && g.Health != plan.Standby {
+	for _, g := range assess.Of(w.Want(), w.Seen(), w.Now).Survey() {
+		if g.Health != assess.Healthy && g.Health != assess.Standby {
 			fmt.Fprintf(&b, "%s is %s: %s\n", g.Name, g.Health, g.Reason)
 		}
 	}
@@ -155,7 +155,7 @@ func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 		// A server that left the Spec and that somebody stopped is started by hand.
 		for _, name := range slices.Sorted(maps.Keys(w.Dropped)) {
 			if strings.Contains(render(w.Plan()), "hlctl guests start "+name) {
-				w.Ask(plan.Operation{Kind: plan.OpStart, Guest: name})
+				w.Ask(assess.Operation{Kind: assess.OpStart, Guest: name})
 			}
 		}
 		w.Apply(w.Plan(), well)

@@ -1,16 +1,13 @@
 package plan_test
 
 import (
-	"go/ast"
-	"go/parser"
-	"go/token"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -41,44 +38,6 @@ func twoServers() *plantest.World {
 
 func well(*homelabv1.Step) plantest.Outcome { return plantest.Well }
 
-// The package only decides: what it imports and calls cannot do anything.
-func TestThePackageIsPure(t *testing.T) {
-	files, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	set := token.NewFileSet()
-	for _, name := range files {
-		if strings.HasSuffix(name, "_test.go") {
-			continue
-		}
-		f, err := parser.ParseFile(set, name, nil, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, i := range f.Imports {
-			path := strings.Trim(i.Path.Value, `"`)
-			first, _, _ := strings.Cut(path, "/")
-			switch {
-			case first == "os", first == "net", first == "syscall", path == "context", path == "log/slog", path == "math/rand", path == "sync",
-				strings.Contains(path, "grpc"), strings.HasPrefix(strings.Replace(path, "/controller/plan/", "/plan/", 1), "github.com/homeiac/homelab/controller/"):
-				t.Errorf("%s imports %s", name, path)
-			}
-		}
-		ast.Inspect(f, func(n ast.Node) bool {
-			switch n := n.(type) {
-			case *ast.GoStmt:
-				t.Errorf("%s starts a goroutine", set.Position(n.Pos()))
-			case *ast.SelectorExpr:
-				if x, ok := n.X.(*ast.Ident); ok && x.Name == "time" && (n.Sel.Name == "Now" || n.Sel.Name == "Since" || n.Sel.Name == "Sleep") {
-					t.Errorf("%s calls time.%s", set.Position(n.Pos()), n.Sel.Name)
-				}
-			}
-			return true
-		})
-	}
-}
-
 func TestOneApplyMakesTheClusterAndTheSecondDoesNothing(t *testing.T) {
 	w := twoServers()
 	first := w.Plan()
@@ -91,13 +50,13 @@ func TestOneApplyMakesTheClusterAndTheSecondDoesNothing(t *testing.T) {
 	if c := summarise(w.Plan()); c != (count{Unchanged: 3}) {
 		t.Errorf("second plan: %+v", c)
 	}
-	for _, s := range plan.Survey(w.Want(), w.Seen(), w.Now) {
-		if s.Health != plan.Healthy || s.Reason != "" || s.Situation != plan.Booted || s.VM == nil || s.Generation != 1 {
+	for _, s := range assess.Of(w.Want(), w.Seen(), w.Now).Survey() {
+		if s.Health != assess.Healthy || s.Reason != "" || s.Situation != assess.Booted || s.VM == nil || s.Generation != 1 {
 			t.Errorf("%s: %s (%s), %s", s.Name, s.Health, s.Reason, s.Situation)
 		}
 	}
-	c := plan.ClusterOf(w.Want(), w.Seen())
-	if c.Voters != 2 || c.Healthy != 2 || c.Quorum != 2 || c.Node("k3s-3") == nil || c.Member("k3s-2", nil) == nil || c.Member("k3s", nil) != nil {
+	c := assess.ClusterOf(w.Want(), w.Seen())
+	if c.Voters != 2 || c.Healthy != 2 || c.Tally().Needed() != 2 || c.Node("k3s-3") == nil || c.Member("k3s-2", nil) == nil || c.Member("k3s", nil) != nil {
 		t.Errorf("cluster: %+v", c)
 	}
 }
@@ -106,29 +65,29 @@ func TestHealthSaysHowAGuestIs(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		happen func(*plantest.World)
-		health plan.Health
+		health assess.Health
 		reason string // a part of it
 	}{
-		{"well", func(*plantest.World) {}, plan.Healthy, ""},
-		{"host off", func(w *plantest.World) { w.Hosts["pve3"].Off = true }, plan.Unknown, "silent since 13:58 (4 min)"},
-		{"gone", func(w *plantest.World) { delete(w.Hosts["pve3"].VMs, 203) }, plan.Unknown, plan.Absence},
-		{"stopped", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Power = homelabv1.Power_POWER_STOPPED }, plan.Unwell, "stopped"},
-		{"paused", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Power = homelabv1.Power_POWER_PAUSED }, plan.Unwell, "paused"},
-		{"mute", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mute = true }, plan.Unwell, "neither"},
-		{"mute on a host just up", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mute = true; w.Hosts["pve3"].Uptime = 60e9 }, plan.OnItsWay, "SSH"},
-		{"k3s down", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Active = false }, plan.Unwell, "k3s does not run"},
-		{"API down", func(w *plantest.World) { w.Hosts["pve2"].VMs[202].Active = false }, plan.Unknown, "the k3s API does not answer"},
+		{"well", func(*plantest.World) {}, assess.Healthy, ""},
+		{"host off", func(w *plantest.World) { w.Hosts["pve3"].Off = true }, assess.Unknown, "silent since 13:58 (4 min)"},
+		{"gone", func(w *plantest.World) { delete(w.Hosts["pve3"].VMs, 203) }, assess.Unknown, assess.Absence},
+		{"stopped", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Power = homelabv1.Power_POWER_STOPPED }, assess.Unwell, "stopped"},
+		{"paused", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Power = homelabv1.Power_POWER_PAUSED }, assess.Unwell, "paused"},
+		{"mute", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mute = true }, assess.Unwell, "neither"},
+		{"mute on a host just up", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mute = true; w.Hosts["pve3"].Uptime = 60e9 }, assess.OnItsWay, "SSH"},
+		{"k3s down", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Active = false }, assess.Unwell, "k3s does not run"},
+		{"API down", func(w *plantest.World) { w.Hosts["pve2"].VMs[202].Active = false }, assess.Unknown, "the k3s API does not answer"},
 		{"standby", func(w *plantest.World) {
 			w.Spec.Guests["k3s-3"].State = spec.StateStopped
 			w.Hosts["pve3"].VMs[203].Power = homelabv1.Power_POWER_STOPPED
-		}, plan.Standby, ""},
-		{"somebody else's", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mark = "" }, plan.Unknown, "not"},
+		}, assess.Standby, ""},
+		{"somebody else's", func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mark = "" }, assess.Unknown, "not"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := twoServers()
 			w.Apply(w.Plan(), well)
 			c.happen(w)
-			s := plan.Survey(w.Want(), w.Seen(), w.Now)[2]
+			s := assess.Of(w.Want(), w.Seen(), w.Now).Survey()[2]
 			if s.Health != c.health || !strings.Contains(s.Reason, c.reason) || c.reason == "" && s.Reason != "" {
 				t.Errorf("%s (%s), want %s (…%s…)", s.Health, s.Reason, c.health, c.reason)
 			}
@@ -172,12 +131,12 @@ func TestSharesOfMemoryAreResolvedOnce(t *testing.T) {
 	w := twoServers()
 	w.Spec.Guests["k3s-1"].Memory = spec.Memory{Percent: 50}
 	w.Spec.Hosts["pve1"].Reserve.Memory = 4 << 30
-	sizes := plan.MemorySizes(w.Want(), w.Seen(), w.Now)
+	sizes := assess.Of(w.Want(), w.Seen(), w.Now).MemorySizes()
 	if sizes["k3s-1"] != 30<<30 || sizes["k3s-2"] != 4<<30 {
 		t.Errorf("%v", sizes)
 	}
 	w.Memory["k3s-1"] = records.Guest{Host: "pve1", VMID: 201, MemoryBytes: 8 << 30}
-	if got := plan.MemorySizes(w.Want(), w.Seen(), w.Now)["k3s-1"]; got != 8<<30 {
+	if got := assess.Of(w.Want(), w.Seen(), w.Now).MemorySizes()["k3s-1"]; got != 8<<30 {
 		t.Errorf("%d", got)
 	}
 }
@@ -226,7 +185,7 @@ func TestMembersAreKnownByNameOrAddress(t *testing.T) {
 		{Id: "6", PeerUrls: []string{"https://[fd00::6]:2380"}},
 	}}}
 	w := twoServers()
-	c := plan.ClusterOf(w.Want(), plan.Seen{External: look})
+	c := assess.ClusterOf(w.Want(), assess.Seen{External: look})
 	for _, x := range []struct{ node, address, id string }{
 		{"k3s-1", "", "1"}, {"k3s-1-gpu", "", "2"}, {"k3s", "", ""}, {"new", "10.0.0.3", "3"}, {"new", "10.0.0.30", ""}, {"new", "fd00::6", "6"}, {"k3s-4", "", "5"},
 	} {

@@ -17,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -129,7 +130,7 @@ func drawWorld(t *rapid.T, accidents bool) *plantest.World {
 func apply(t *rapid.T, w *plantest.World, luck int) bool {
 	w.Watch(rapid.SampledFrom([]time.Duration{0, 0, 2 * time.Minute, 11 * time.Minute}).Draw(t, "watched"))
 	heal := luck > 0 && rapid.IntRange(0, 3).Draw(t, "heal") == 3
-	return w.Apply(anyOrder(t, w, w.PlanWith(func(want *plan.Want) { want.HealOnly = heal })), func(*homelabv1.Step) plantest.Outcome {
+	return w.Apply(anyOrder(t, w, w.PlanWith(func(want *assess.Want) { want.HealOnly = heal })), func(*homelabv1.Step) plantest.Outcome {
 		if luck == 0 || rapid.IntRange(0, 4).Draw(t, "goes") > 0 {
 			return plantest.Well
 		}
@@ -280,7 +281,7 @@ func TestUnknownNeverAddsAStep(t *testing.T) {
 	check(t, worlds, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		seen := w.Seen()
-		w.History = plan.Track(w.Want(), seen, w.Now)
+		w.History = assess.Of(w.Want(), seen, w.Now).Track()
 		base := deeds(plan.Make(w.Want(), seen, w.Now))
 		what := forget(t, w, seen)
 		for id := range deeds(plan.Make(w.Want(), seen, w.Now)) {
@@ -320,7 +321,7 @@ func deeds(p *homelabv1.Plan) map[string]bool {
 }
 
 // forget makes one thing unknown: a host, a VM's power, a look or any Fact.
-func forget(t *rapid.T, w *plantest.World, seen plan.Seen) string {
+func forget(t *rapid.T, w *plantest.World, seen assess.Seen) string {
 	name := rapid.SampledFrom(w.Spec.HostNames()).Draw(t, "forget")
 	h := seen.Hosts[name]
 	if h.Observation == nil {
@@ -446,7 +447,7 @@ func TestACarriedOutPlanLeavesAnEmptyPlan(t *testing.T) {
 		if p := w.Plan(); len(p.GetSteps()) > 0 {
 			t.Fatalf("still to do after %d rounds: %v", rounds, p)
 		}
-		cluster := plan.ClusterOf(w.Want(), w.Seen())
+		cluster := assess.ClusterOf(w.Want(), w.Seen())
 		if cluster.Healthy != cluster.Voters {
 			t.Fatalf("%d of %d voters are healthy", cluster.Healthy, cluster.Voters)
 		}

@@ -5,19 +5,19 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 )
 
 // HistoryTable holds since when each guest has shown its health signals.
 type HistoryTable struct{ db *db }
 
 // All returns the histories, by guest.
-func (t HistoryTable) All(ctx context.Context) (map[string]plan.History, error) {
-	return mapJSON[plan.History](ctx, t.db, "history/")
+func (t HistoryTable) All(ctx context.Context) (map[string]assess.History, error) {
+	return mapJSON[assess.History](ctx, t.db, "history/")
 }
 
 // Put stores the history of a guest, or removes it if h is empty.
-func (t HistoryTable) Put(ctx context.Context, guest string, h plan.History) error {
+func (t HistoryTable) Put(ctx context.Context, guest string, h assess.History) error {
 	if len(h) == 0 {
 		_, err := t.db.commit(ctx, "forget the history of "+guest, nil, deleteOp(t.db.key("history/"+guest)))
 		return err

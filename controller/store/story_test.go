@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -31,7 +31,7 @@ func TestAllThatARecreationNeedsIsThereAfterARestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	history := plan.History{{Signal: plan.SignalStopped, Since: noon, Last: noon.Add(time.Second), Text: "stopped", UUID: "u-1"}}
+	history := assess.History{{Signal: assess.SignalStopped, Since: noon, Last: noon.Add(time.Second), Text: "stopped", UUID: "u-1"}}
 	pause := store.Pause{By: "admin@laptop", Reason: "moving house", At: noon}
 	for _, err := range []error{
 		s.Histories.Put(ctx, "k3s-1", history), s.Histories.Put(ctx, "k3s-2", history), s.Histories.Put(ctx, "k3s-2", nil), s.Pause.Put(ctx, pause),
@@ -47,7 +47,7 @@ func TestAllThatARecreationNeedsIsThereAfterARestart(t *testing.T) {
 	if guests, err := s.Guests.All(ctx); err != nil || !cmp.Equal(guests["k3s-1"], want) {
 		t.Errorf("%v\n%s", err, cmp.Diff(want, guests["k3s-1"]))
 	}
-	if got, err := s.Histories.All(ctx); err != nil || !cmp.Equal(got, map[string]plan.History{"k3s-1": history}) {
+	if got, err := s.Histories.All(ctx); err != nil || !cmp.Equal(got, map[string]assess.History{"k3s-1": history}) {
 		t.Errorf("histories %v, %v", got, err)
 	}
 	if got, ok, err := s.Pause.Get(ctx); err != nil || !ok || !cmp.Equal(got, pause) {

@@ -8,6 +8,7 @@ package block
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -16,14 +17,20 @@ import (
 type Reason struct {
 	Kind homelabv1.NoteKind
 	Text string
+	// Until is when a reason of the kind "waiting" ends; zero if that is unknown.
+	Until time.Time
+	// Cause is set only where a program must tell this reason from others.
+	Cause homelabv1.Cause
 }
 
 // Blocks says whether there is a reason.
 func (r Reason) Blocks() bool { return r.Kind != homelabv1.NoteKind_NOTE_KIND_UNSPECIFIED }
 
-// After is the same reason with a text before it.
+// After puts a text before the reason. The zero Reason stays zero.
 func (r Reason) After(text string) Reason {
-	r.Text = text + r.Text
+	if r.Blocks() {
+		r.Text = text + r.Text
+	}
 	return r
 }
 
@@ -40,6 +47,26 @@ func Skipped(text string) Reason {
 // Busy is a reason for as long as something else is at work.
 func Busy(text string) Reason {
 	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_BUSY, Text: text}
+}
+
+// Waiting returns a reason that ends by itself after a short time.
+func Waiting(text string) Reason {
+	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_WAITING, Text: text}
+}
+
+// Unchanged returns the reason that there is nothing to do.
+func Unchanged(text string) Reason {
+	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_UNCHANGED, Text: text}
+}
+
+// Info returns a remark. It does not make a run incomplete.
+func Info(text string) Reason {
+	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_INFO, Text: text}
+}
+
+// Warning returns a remark about a risk.
+func Warning(text string) Reason {
+	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Text: text}
 }
 
 // Reasons are all reasons against one thing.
@@ -77,6 +104,9 @@ func (all *Reasons) Reason() Reason {
 		if len(texts) > 0 {
 			return Reason{Kind: kind, Text: strings.Join(texts, "\n")}
 		}
+	}
+	if len(*all) > 0 {
+		return (*all)[0]
 	}
 	return Reason{}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -45,15 +46,15 @@ func (vm *VM) ShutDown() {
 func (vm *VM) Pause() { vm.Power, vm.QEMU, vm.Active = homelabv1.Power_POWER_PAUSED, "paused", false }
 
 // Ask plans and carries out an operation that a person confirmed, all of it well.
-func (w *World) Ask(op plan.Operation) (*homelabv1.Plan, bool) {
+func (w *World) Ask(op assess.Operation) (*homelabv1.Plan, bool) {
 	want, seen := w.Want(), w.Seen()
-	w.History = plan.Track(want, seen, w.Now)
+	w.History = assess.Of(want, seen, w.Now).Track()
 	want.History, want.Operation = w.History, &op
 	p := plan.Make(want, seen, w.Now)
 	w.named = op.On()
 	defer func() { w.named = nil }()
 	ok := w.Apply(p, func(*homelabv1.Step) Outcome { return Well })
-	if ok && op.Kind == plan.OpDelete && !slices.ContainsFunc(p.GetNotes(), refuses) {
+	if ok && op.Kind == assess.OpDelete && !slices.ContainsFunc(p.GetNotes(), refuses) {
 		delete(w.Memory, op.Guest)
 	}
 	return p, ok

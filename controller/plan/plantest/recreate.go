@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/mark"
@@ -58,7 +58,7 @@ func (w *World) holds(volume string) bool {
 func (w *World) missingData(vm *VM) string {
 	for _, holder := range w.HostOf(vm).VMs {
 		for _, d := range w.guest(vm.Guest).DataDisks {
-			if holder.Guest == plan.HolderName(vm.Guest) && holder.DataDisks[d.Slot] != "" && vm.DataDisks[d.Slot] == "" {
+			if holder.Guest == assess.HolderName(vm.Guest) && holder.DataDisks[d.Slot] != "" && vm.DataDisks[d.Slot] == "" {
 				return d.Slot
 			}
 		}
@@ -317,10 +317,10 @@ func (w *World) detach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 		w.violate("step %s moves disks to VM %d, which is not our holder", s.GetId(), holder.VMID)
 		return errStep
 	case holder == nil:
-		w.mayMake(h, &homelabv1.Step{Id: s.GetId(), Guest: plan.HolderName(vm.Guest), Vmid: r.Holder.VMID})
+		w.mayMake(h, &homelabv1.Step{Id: s.GetId(), Guest: assess.HolderName(vm.Guest), Vmid: r.Holder.VMID})
 		holder = &VM{
-			VMID: r.Holder.VMID, Name: "hl-holder-" + vm.Guest, UUID: r.Holder.UUID, Guest: plan.HolderName(vm.Guest), Generation: vm.Generation,
-			Mark: w.Mark(plan.HolderName(vm.Guest), r.Holder.VMID, r.Holder.UUID, vm.Generation), Power: homelabv1.Power_POWER_STOPPED, Memory: 1 << 24, Hardware: &homelabv1.Hardware{},
+			VMID: r.Holder.VMID, Name: "hl-holder-" + vm.Guest, UUID: r.Holder.UUID, Guest: assess.HolderName(vm.Guest), Generation: vm.Generation,
+			Mark: w.Mark(assess.HolderName(vm.Guest), r.Holder.VMID, r.Holder.UUID, vm.Generation), Power: homelabv1.Power_POWER_STOPPED, Memory: 1 << 24, Hardware: &homelabv1.Hardware{},
 		}
 		h.VMs[holder.VMID] = holder
 	}
@@ -367,7 +367,7 @@ func (w *World) move(from, to *VM, slots []string, how Outcome) {
 
 func (w *World) attach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	if holder := h.VMs[s.GetHolderVmid()]; holder != nil {
-		if holder.Guest != plan.HolderName(vm.Guest) {
+		if holder.Guest != assess.HolderName(vm.Guest) {
 			w.violate("step %s takes disks from VM %d, which is not our holder", s.GetId(), holder.VMID)
 			return errStep
 		}

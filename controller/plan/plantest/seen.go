@@ -7,14 +7,14 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // Seen is the world as agents and gossip would show it now.
-func (w *World) Seen() plan.Seen {
-	seen := plan.Seen{Hosts: map[string]inventory.Observed{}}
+func (w *World) Seen() assess.Seen {
+	seen := assess.Seen{Hosts: map[string]inventory.Observed{}}
 	_, _, quorum := w.Quorum()
 	for _, name := range w.Spec.HostNames() {
 		h := w.Hosts[name]

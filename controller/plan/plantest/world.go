@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -35,7 +36,7 @@ type World struct {
 	Cluster *homelabv1.ClusterRecord
 	Last    map[string][]int32
 	Paused  string
-	History map[string]plan.History
+	History map[string]assess.History
 	// Data are the data volumes that were ever made, by guest and slot: none of
 	// them may be lost.
 	Data map[string]map[string]string
@@ -193,21 +194,21 @@ func (w *World) Mark(guest string, vmid int32, uuid string, generation int32) st
 }
 
 // Want is the planner's first argument.
-func (w *World) Want() plan.Want {
-	return plan.Want{
+func (w *World) Want() assess.Want {
+	return assess.Want{
 		Spec: w.Spec, Fleet: Fleet, Guests: maps.Clone(w.Memory), Cluster: w.Cluster, LastVMIDs: w.Last,
-		Paused: w.Paused, VerifyMark: plan.VerifyWith(w.key, Fleet), History: w.History,
+		Paused: w.Paused, VerifyMark: assess.VerifyWith(w.key, Fleet), History: w.History,
 	}
 }
 
 // Plan is what the planner makes of the world as it is seen now, what is seen
 // taken into the histories first.
-func (w *World) Plan() *homelabv1.Plan { return w.PlanWith(func(*plan.Want) {}) }
+func (w *World) Plan() *homelabv1.Plan { return w.PlanWith(func(*assess.Want) {}) }
 
 // PlanWith is Plan for another request, such as that of heal.
-func (w *World) PlanWith(ask func(*plan.Want)) *homelabv1.Plan {
+func (w *World) PlanWith(ask func(*assess.Want)) *homelabv1.Plan {
 	seen := w.Seen()
-	w.History = plan.Track(w.Want(), seen, w.Now)
+	w.History = assess.Of(w.Want(), seen, w.Now).Track()
 	want := w.Want()
 	ask(&want)
 	return plan.Make(want, seen, w.Now)
@@ -224,11 +225,11 @@ func (w *World) Watch(d time.Duration) {
 	if d == 0 {
 		return
 	}
-	w.History = plan.Track(w.Want(), w.Seen(), w.Now)
+	w.History = assess.Of(w.Want(), w.Seen(), w.Now).Track()
 	w.Now = w.Now.Add(d)
 	for _, h := range w.History {
 		for i := range h {
-			if h[i].Signal != plan.SignalWell {
+			if h[i].Signal != assess.SignalWell {
 				h[i].Last = w.Now
 			}
 		}

@@ -1,0 +1,266 @@
+// Package cluster tells the state of the k3s cluster, and whether a guest may join or leave it.
+//
+// No single server is trusted with the whole truth: one may answer late, or be cut off from the
+// others. So the answers of all servers are merged, and the worst one counts. Without an answer
+// nobody joins and nobody leaves.
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// State is the k3s cluster as all servers that answered describe it.
+type State struct {
+	API *homelabv1.Fact // yes when at least one server's API listed the Nodes
+	// Etcd is yes when at least one server's etcd listed its members, no when none
+	// did and one says that the quorum is lost.
+	Etcd    *homelabv1.Fact
+	Nodes   []*homelabv1.Node
+	Members []*homelabv1.EtcdMember
+	Voters  int // members that are no learners
+	Healthy int // voters seen to be healthy
+	// Had is the number of voters that a server without quorum knows of; 0 for none.
+	Had int
+	// Lost says why the cluster can never answer again, and what to type. It is set from outside.
+	Lost string
+	// Split is set when the servers belong to different clusters, and says so.
+	Split string
+	// Found are the guests on which k3s data or an answering server was seen: then there is a cluster.
+	Found []string
+	// TokenID identifies the server token; empty when not known. Rotated says that a server starts with another.
+	TokenID string
+	Rotated bool
+
+	nodes map[string]*homelabv1.Node
+	// claims are the claims whose volumes exist on one Node only, by Node. volumes says that a
+	// server listed them.
+	claims  map[string][]string
+	volumes bool
+}
+
+// Of merges the looks into guests, by guest, and that into an existing server, which may be nil. A
+// Node is Ready only when no server says otherwise. An etcd member is healthy when any server
+// reached it, and a learner when any server says so.
+func Of(looks map[string][]*homelabv1.GuestLook, existing *homelabv1.K3SLook) *State {
+	c := &State{
+		nodes: map[string]*homelabv1.Node{}, claims: map[string][]string{},
+		API:  &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no server runs"},
+		Etcd: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no server runs"},
+	}
+	members, ids := map[string]*homelabv1.EtcdMember{}, map[string]bool{}
+	for _, name := range slices.Sorted(maps.Keys(looks)) {
+		for _, l := range looks[name] {
+			c.merge(name, l.GetK3S(), members, ids)
+		}
+	}
+	if existing != nil {
+		c.merge("the existing server", existing, members, ids)
+	}
+	if !fact.IsYes(c.Etcd) && fact.IsYes(existing.GetNodes().GetKnown()) {
+		c.guess(existing.GetNodes().GetNodes(), members)
+	}
+	c.finish(members, ids)
+	for _, l := range slices.Concat(slices.Collect(maps.Values(looks))...) {
+		c.Rotated = c.Rotated || fact.IsYes(l.GetK3S().GetServerData()) && k3s.TokenOutdated(l.GetK3S().GetTokenId(), c.TokenID)
+	}
+	return c
+}
+
+func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*homelabv1.EtcdMember, ids map[string]bool) {
+	if fact.IsYes(k.GetServerData()) || fact.IsYes(k.GetServerActive()) || fact.IsYes(k.GetAgentData()) || fact.IsYes(k.GetAgentActive()) ||
+		len(k.GetNodes().GetNodes()) > 0 || len(k.GetEtcd().GetMembers()) > 0 {
+		c.Found = append(c.Found, who)
+	}
+	keepBest(&c.API, k.GetNodes().GetKnown(), who)
+	c.addClaims(k.GetNodes())
+	if fact.IsYes(k.GetNodes().GetKnown()) {
+		for _, n := range k.GetNodes().GetNodes() {
+			if old := c.nodes[n.GetName()]; old == nil || worse(n.GetReady(), old.GetReady()) {
+				c.nodes[n.GetName()] = n
+			}
+		}
+	}
+	keepBest(&c.Etcd, k.GetEtcd().GetKnown(), who)
+	if !fact.IsYes(k.GetEtcd().GetKnown()) {
+		c.Had = max(c.Had, int(k.GetEtcd().GetVotersWithoutQuorum()))
+		return
+	}
+	c.TokenID = cmp.Or(c.TokenID, k.GetEtcd().GetTokenId())
+	if id := k.GetEtcd().GetClusterId(); id != "" {
+		ids[id] = true
+	}
+	for _, e := range k.GetEtcd().GetMembers() {
+		old := members[e.GetId()]
+		if old == nil {
+			old = &homelabv1.EtcdMember{Id: e.GetId(), Name: e.GetName(), PeerUrls: slices.Clone(e.GetPeerUrls()), Learner: e.GetLearner(), Healthy: e.GetHealthy()}
+			members[e.GetId()] = old
+			continue
+		}
+		old.Learner = old.GetLearner() || e.GetLearner()
+		if old.GetName() == "" {
+			old.Name = e.GetName()
+		}
+		if worse(old.GetHealthy(), e.GetHealthy()) {
+			old.Healthy = e.GetHealthy()
+		}
+	}
+}
+
+// guess takes the members of an existing cluster from its Nodes, as long as no server of ours has
+// joined it whose etcd answers. k3s writes the member's name into the Node, and the member of a
+// server that is Ready is healthy.
+func (c *State) guess(nodes []*homelabv1.Node, members map[string]*homelabv1.EtcdMember) {
+	for _, n := range nodes {
+		if n.GetServer() && n.GetEtcdName() != "" {
+			members["node/"+n.GetName()] = &homelabv1.EtcdMember{Id: "node/" + n.GetName(), Name: n.GetEtcdName(), Healthy: n.GetReady()}
+		}
+	}
+	c.Etcd = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES, Reason: "from the Nodes of the existing server"}
+}
+
+// keepBest keeps the best answer to whether a list was readable.
+func keepBest(have **homelabv1.Fact, f *homelabv1.Fact, who string) {
+	switch {
+	case fact.IsYes(*have):
+	case fact.IsYes(f):
+		*have = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}
+	case fact.IsNo(*have):
+	case fact.IsNo(f):
+		*have = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO, Reason: who + ": " + f.GetReason()}
+	case f.GetReason() != "":
+		*have = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: who + ": " + f.GetReason()}
+	}
+}
+
+// worse orders facts: no is worse than unknown, unknown worse than yes.
+func worse(a, b *homelabv1.Fact) bool {
+	rank := func(f *homelabv1.Fact) int {
+		switch {
+		case fact.IsNo(f):
+			return 0
+		case fact.IsYes(f):
+			return 2
+		}
+		return 1
+	}
+	return rank(a) < rank(b)
+}
+
+func (c *State) finish(members map[string]*homelabv1.EtcdMember, ids map[string]bool) {
+	for _, name := range slices.Sorted(maps.Keys(c.nodes)) {
+		c.Nodes = append(c.Nodes, c.nodes[name])
+	}
+	for _, id := range slices.Sorted(maps.Keys(members)) {
+		e := members[id]
+		c.Members = append(c.Members, e)
+		if e.GetLearner() {
+			continue
+		}
+		c.Voters++
+		if fact.IsYes(e.GetHealthy()) {
+			c.Healthy++
+		}
+	}
+	if len(ids) > 1 {
+		c.TokenID = ""
+		c.Split = "the servers belong to " + fmt.Sprint(len(ids)) + " etcd clusters (" + strings.Join(slices.Sorted(maps.Keys(ids)), ", ") + ")"
+	}
+}
+
+// Node is the Node of that name, nil when there is none.
+func (c *State) Node(name string) *homelabv1.Node { return c.nodes[name] }
+
+// Servers are the Nodes of servers, without old records.
+func (c *State) Servers() []*homelabv1.Node {
+	var all []*homelabv1.Node
+	for _, n := range c.Nodes {
+		if n.GetServer() && !c.oldRecord(n) {
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
+// oldRecord says whether a Node is that of a server which etcd no longer has, as in a restored snapshot.
+// Such a Node keeps its version, and is Ready for a minute.
+func (c *State) oldRecord(n *homelabv1.Node) bool {
+	return n.GetEtcdName() != "" && fact.IsYes(c.Etcd) && c.Member(n.GetName(), nil) == nil
+}
+
+// Member is the etcd member of the Node of that name; nil when there is none. A member that never
+// started has no name yet. It is recognized by its peer address, which must be one of addresses.
+func (c *State) Member(node string, addresses []string) *homelabv1.EtcdMember {
+	var found *homelabv1.EtcdMember
+	for _, e := range c.Members {
+		if (Guest{Node: node, Addresses: addresses}).Owns(e) && (found == nil || found.GetLearner()) {
+			found = e
+		}
+	}
+	return found
+}
+
+// Held are the Node and the etcd member that the cluster has of a guest.
+func (c *State) Held(g Guest) (*homelabv1.Node, *homelabv1.EtcdMember) {
+	node := c.Node(g.Node)
+	if !g.Server {
+		return node, nil
+	}
+	return node, c.Member(g.Node, g.Addresses)
+}
+
+// HasQuorum says whether the cluster answers and enough of its voters are healthy.
+func (c *State) HasQuorum() bool {
+	return fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Tally().Holds()
+}
+
+// Answers reports whether any server of the cluster answers.
+func (c *State) Answers() bool { return fact.IsYes(c.API) || fact.IsYes(c.Etcd) }
+
+// Counts is "3 voters, 2 healthy".
+func (c *State) Counts() string {
+	voters := "voters"
+	if c.Voters == 1 {
+		voters = "voter"
+	}
+	return fmt.Sprintf("%d %s, %d healthy", c.Voters, voters, c.Healthy)
+}
+
+// Arithmetic is "3 voters, 2 healthy, 2 needed".
+func (c *State) Arithmetic() string {
+	return fmt.Sprintf("%s, %d needed", c.Counts(), c.Tally().Needed())
+}
+
+// LocalClaims are the claims (namespace/name) whose volumes exist on one Node only. Known is false
+// when no server listed the volumes.
+func (c *State) LocalClaims(node string) (claims []string, known bool) {
+	return c.claims[node], fact.IsYes(c.API) && c.volumes
+}
+
+// addClaims adds the volumes that one server lists.
+func (c *State) addClaims(view *homelabv1.NodesView) {
+	if !fact.IsYes(view.GetKnown()) || !fact.IsYes(view.GetVolumesKnown()) {
+		return
+	}
+	c.volumes = true
+	for _, n := range view.GetNodes() {
+		all := append(slices.Clone(c.claims[n.GetName()]), n.GetLocalClaims()...)
+		slices.Sort(all)
+		c.claims[n.GetName()] = slices.Compact(all)
+	}
+}
+
+// MemberName is an etcd member's name; its id while it has none.
+func MemberName(e *homelabv1.EtcdMember) string {
+	if e.GetName() != "" {
+		return e.GetName()
+	}
+	return e.GetId()
+}

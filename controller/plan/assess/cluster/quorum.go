@@ -1,0 +1,160 @@
+package cluster
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// MayJoin is why no server or agent may join now (rule 4), with the arithmetic.
+func (c *State) MayJoin() block.Reason {
+	switch {
+	case c.Split != "":
+		return block.Refused(c.Split + "; see: hlctl k3s status")
+	case c.Lost != "":
+		return block.Refused(c.Lost)
+	case !fact.IsYes(c.API):
+		return block.Skipped("the k3s API does not answer" + block.Because(c.API))
+	case !fact.IsYes(c.Etcd):
+		return block.Skipped("etcd does not answer" + block.Because(c.Etcd))
+	case c.Voters == 0:
+		return block.Refused("the cluster has no embedded etcd, so no server can join it")
+	case !c.Tally().Holds():
+		return block.Skipped("no quorum: " + c.Arithmetic())
+	}
+	return block.Reason{}
+}
+
+// OtherLearner is why no server may join or leave beside this one: etcd takes one learner at a time,
+// and there is one of another server.
+func (c *State) OtherLearner(g Guest) block.Reason {
+	for _, e := range c.Members {
+		if e.GetLearner() && !g.Owns(e) {
+			return block.Skipped(fmt.Sprintf("another server is joining (learner %s is still in etcd), and only one can join or leave at a time; run it again in 5 minutes", MemberName(e)))
+		}
+	}
+	return block.Reason{}
+}
+
+// Leaving is what a guest takes with it when it leaves the cluster, and what the cluster keeps.
+type Leaving struct {
+	Node   *homelabv1.Node       // nil for none
+	Member *homelabv1.EtcdMember // nil for none
+	// Left counts the voters afterwards. Arithmetic describes that, if the guest is a voter.
+	Left       Tally
+	Arithmetic string
+	// First says that the guest is one of two healthy servers. Stopped, it would take the quorum along
+	// that has to let it go, so its member is removed before its k3s stops.
+	First bool
+	// old says that no kubelet runs for the Node, whatever its status is.
+	old bool
+}
+
+// Any says whether the cluster has anything of the guest.
+func (l Leaving) Any() bool { return l.Node != nil || l.Member != nil }
+
+// Votes says whether the guest is a voter.
+func (l Leaving) Votes() bool { return l.Member != nil && !l.Member.GetLearner() }
+
+// Dead says whether neither the guest's Node nor its etcd member answers. What is not known counts
+// as an answer.
+func (l Leaving) Dead() bool {
+	silent := l.Node == nil || l.old || fact.IsNo(l.Node.GetReady()) || block.CauseOf(l.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
+	return silent && (l.Member == nil || fact.IsNo(l.Member.GetHealthy()))
+}
+
+// What names what the cluster has of the guest.
+func (l Leaving) What() string {
+	var words []string
+	if l.Member != nil {
+		words = append(words, "etcd member")
+	}
+	if l.Node != nil {
+		words = append(words, "Node", "node password")
+	}
+	switch len(words) {
+	case 0:
+		return "remains"
+	case 1:
+		return words[0]
+	}
+	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
+}
+
+// MayLeave judges whether a guest may leave (rule 4). Its VM is stopped first, and until it has left
+// it still counts as a voter. ofGuest says whether an etcd member has the name of any guest.
+func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Leaving, block.Reason) {
+	switch {
+	case c.Split != "":
+		return Leaving{}, block.Refused(c.Split + "; see: hlctl k3s status")
+	case c.Lost != "":
+		return Leaving{}, block.Refused(c.Lost)
+	case fact.IsNo(c.Etcd):
+		return Leaving{}, block.Refused(c.Etcd.GetReason() + "; without a quorum no member can be removed")
+	case !fact.IsYes(c.API):
+		return Leaving{}, block.Skipped("the k3s API does not answer" + block.Because(c.API))
+	case !fact.IsYes(c.Etcd) && (g.Server || c.Voters > 0):
+		return Leaving{}, block.Skipped("etcd does not answer" + block.Because(c.Etcd))
+	}
+	var l Leaving
+	l.Node, l.Member = c.Held(g)
+	l.old = c.oldRecord(l.Node) || !g.HoldsK3s && g.MachineID != "" && g.MachineID == l.Node.GetMachineId()
+	if why := c.ambiguous(g, ofGuest); why != "" {
+		return l, block.Refused(why + "\nsee: hlctl k3s members")
+	}
+	now := c.Tally()
+	noQuorum := block.Refused(fmt.Sprintf("no quorum: %s; without a quorum no member can be removed", c.Arithmetic()))
+	if !l.Votes() {
+		if l.Left = now; l.Any() && !now.Holds() { // etcd must record the removal
+			return l, noQuorum
+		}
+		return l, block.Reason{}
+	}
+	stopped := now.Down(l.Member)
+	if l.Left = (Tally{Voters: now.Voters - 1, Up: stopped.Up}); l.Left.Voters < 1 {
+		return l, block.Refused("it is the only server and has all data of the cluster, so it is never destroyed alone\nto destroy all guests: hlctl destroy")
+	}
+	l.Arithmetic = fmt.Sprintf("%s -> %d of %d stay healthy, %d needed", c.Counts(), l.Left.Up, l.Left.Voters, l.Left.Needed())
+	switch {
+	case stopped.Holds():
+		return l, block.Reason{}
+	case !now.Holds():
+		return l, noQuorum
+	case !l.Left.Holds():
+		return l, block.Refused("that would cost the cluster its quorum: " + l.Arithmetic)
+	}
+	l.First = now.Voters == 2
+	return l, block.Refused(fmt.Sprintf("that would cost the cluster its quorum: %s; it must stop before it can leave, and then only %d of %d are healthy, with %d needed\nadd another server first, then hlctl plan",
+		c.Counts(), stopped.Up, stopped.Voters, stopped.Needed()))
+}
+
+// ambiguous is why it cannot be told which etcd member a server is: two voters have its name, or the
+// member at its address has a name that belongs to no guest. Whoever counts a wrong one, or none,
+// loses a vote without noticing.
+func (c *State) ambiguous(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) string {
+	if !g.Server {
+		return ""
+	}
+	var named, strange []string
+	for _, e := range c.Members {
+		switch {
+		case e.GetName() == "":
+		case g.Owns(e):
+			if !e.GetLearner() {
+				named = append(named, e.GetName())
+			}
+		case g.HasPeer(e) && !ofGuest(e):
+			strange = append(strange, e.GetName())
+		}
+	}
+	switch {
+	case len(named) > 1:
+		return "two etcd members have its name: " + strings.Join(named, ", ")
+	case len(named) == 0 && len(strange) > 0:
+		return "etcd member " + strange[0] + " is at its address and has another name"
+	}
+	return ""
+}

@@ -1,0 +1,37 @@
+package cluster
+
+import (
+	"fmt"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// Tally counts a cluster's voters, and those of them that are up. Every question about a quorum goes through it.
+type Tally struct{ Voters, Up int }
+
+// Tally returns etcd's own count of voters and healthy voters.
+func (c *State) Tally() Tally { return Tally{Voters: c.Voters, Up: c.Healthy} }
+
+// Needed returns the number of voters that make a quorum.
+func (t Tally) Needed() int { return k3s.Quorum(t.Voters) }
+
+// Spare returns how many more voters may fail. It is negative without a quorum.
+func (t Tally) Spare() int { return t.Up - t.Needed() }
+
+// Holds reports whether enough voters are up.
+func (t Tally) Holds() bool { return t.Spare() >= 0 }
+
+// Down returns the tally while a voter is stopped. A stopped voter still counts in Voters.
+func (t Tally) Down(voter *homelabv1.EtcdMember) Tally {
+	if fact.IsYes(voter.GetHealthy()) {
+		t.Up--
+	}
+	return t
+}
+
+// Afterwards describes a future tally, such as "3 voters, 2 healthy then, 2 needed".
+func (t Tally) Afterwards() string {
+	return fmt.Sprintf("%d voters, %d healthy then, %d needed", t.Voters, t.Up, t.Needed())
+}

@@ -1,0 +1,86 @@
+package assess
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// CheckDevices adds the CPUs, passed-through devices and files that the guest needs and its host lacks.
+func CheckDevices(st *State, g *Guest, f *block.Reasons) {
+	h := g.Host
+	key := "guests." + g.Name
+	if limit := h.Want.Limits.CPUs; limit > 0 && g.Want.CPUs > limit {
+		f.Refuse("%d CPUs needed, %s allows a guest %d (hosts.%s.limits.cpus)\n  %s", g.Want.CPUs, h.Name, limit, h.Name, st.Correct(key+".cpus"))
+	}
+	switch there := int(h.Obs.GetCpus()) - h.Want.Reserve.CPUs; {
+	case h.Obs.GetCpus() == 0:
+		f.Unknown("the number of CPUs of %s is unknown", h.Name)
+	case g.Want.CPUs > there:
+		f.Refuse("%d CPUs needed, %s has %d and keeps %d for itself\n  %s", g.Want.CPUs, h.Name, h.Obs.GetCpus(), h.Want.Reserve.CPUs, st.Correct(key+".cpus"))
+	}
+	for _, d := range g.Want.PCI {
+		if a := deviceAddress(d); a != "" && !slices.ContainsFunc(h.Obs.GetPciDevices(), func(there string) bool {
+			return there == a || strings.HasPrefix(there, a+".")
+		}) {
+			f.Refuse("PCI device %s does not exist on %s\n  %s", a, h.Name, st.Correct(key+".pci"))
+		}
+	}
+	for _, d := range g.Want.USB {
+		a := deviceAddress(d)
+		if strings.Contains(a, "-") {
+			a = "" // a port, which may be empty now
+		}
+		if a != "" && !slices.Contains(h.Obs.GetUsbDevices(), a) {
+			f.Refuse("USB device %s does not exist on %s\n  %s", a, h.Name, st.Correct(key+".usb"))
+		}
+	}
+	for _, cd := range []bool{false, true} {
+		if i := st.Images.For(g, cd); i != nil && (cd || st.Images.Template(g, i.SHA256) == nil) {
+			CheckSource(st, h, i, f)
+		}
+	}
+	CheckK3sFiles(st, g, f)
+	checkHookScript(st, g, f)
+}
+
+// deviceAddress returns the long form of the address in a passthrough option. It returns "" for a mapping of
+// the Proxmox cluster, which only Proxmox can resolve.
+func deviceAddress(option string) string {
+	a, _, _ := strings.Cut(option, ",")
+	switch {
+	case strings.HasPrefix(a, "mapping="):
+		return ""
+	case len(a) >= 5 && a[2] == ':': // b3:00.0 is 0000:b3:00.0
+		return "0000:" + a
+	}
+	return a
+}
+
+// checkCloudInit refuses a guest with its own user-data if the host's agent would ignore that.
+func checkCloudInit(g *Guest, f *block.Reasons) {
+	if g.Want.CloudInit != "" && !g.Host.Obs.GetTakesCloudInit() {
+		f.Refuse("the agent of %s is too old for cloudInit; hlctl hosts upgrade %s", g.Host.Name, g.Host.Name)
+	}
+}
+
+// checkHookScript refuses a hook script that the host does not have: Proxmox would neither set it nor start
+// the VM. If the host's scripts are unknown, the agent checks before it creates the VM.
+func checkHookScript(st *State, g *Guest, f *block.Reasons) {
+	storage, name, _ := strings.Cut(g.Want.HookScript, ":snippets/")
+	h := g.Host
+	s := h.Storages[storage]
+	switch {
+	case g.Want.HookScript == "":
+	case s == nil && fact.IsYes(h.Obs.GetStoragesKnown()):
+		f.Refuse("hook script %s: there is no storage %s on %s\n  %s", name, storage, h.Name, st.Correct("guests."+g.Name+".hookscript"))
+	case fact.IsYes(s.GetHookScriptsKnown()) && !slices.Contains(s.GetHookScripts(), name):
+		file := path.Join(cmp.Or(s.GetFolders()["snippets"], path.Join(s.GetPath(), "snippets")), name)
+		f.Refuse("hook script %s is not in storage %s of %s, or is not executable\n  copy it to %s on %s, and run there: chmod +x %s\n  or correct guests.%s.hookscript in %s, then hlctl plan",
+			name, storage, h.Name, file, h.Name, file, g.Name, st.At("guests."+g.Name+".hookscript"))
+	}
+}

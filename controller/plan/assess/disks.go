@@ -1,0 +1,193 @@
+package assess
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/change"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/loss"
+	"github.com/homeiac/homelab/internal/pveparse"
+)
+
+// Disks answers questions about a guest's disks, in its VM and in its holder.
+type Disks struct{ g *Guest }
+
+// Disks returns the guest's disks.
+func (g *Guest) Disks() Disks { return Disks{g} }
+
+// StandardSlots are the slots that any VM of ours may use beside its data disks: the system disk, the
+// cloud-init drive, and the EFI and TPM state.
+var StandardSlots = []string{change.SystemSlot, "ide2", "efidisk0", "tpmstate0"}
+
+// System returns the VM's own system disk, or nil.
+func (ds Disks) System() *homelabv1.Disk {
+	if ds.ForeignAt(change.SystemSlot) != nil {
+		return nil
+	}
+	return DiskAt(ds.g.VM.GetDisks(), change.SystemSlot)
+}
+
+// InHolder returns the disks that were seen in the guest's holder.
+func (ds Disks) InHolder() []*homelabv1.Disk {
+	if len(ds.g.Holders) != 1 {
+		return nil
+	}
+	return ds.g.Holders[0].VM.GetDisks()
+}
+
+// Wanted returns the slots of the data disks in the Spec.
+func (ds Disks) Wanted() []string {
+	var slots []string
+	for _, d := range ds.g.Want.DataDisks {
+		slots = append(slots, d.Slot)
+	}
+	slices.Sort(slots)
+	return slots
+}
+
+// WantedSize returns the size that the Spec gives the disk in a slot, or 0.
+func (ds Disks) WantedSize(slot string) int64 {
+	if slot == change.SystemSlot {
+		return ds.g.Want.Disk
+	}
+	for _, d := range ds.g.Want.DataDisks {
+		if d.Slot == slot {
+			return d.Size
+		}
+	}
+	return 0
+}
+
+// Recorded returns the slots of the data disks that the VM was given.
+func (ds Disks) Recorded() []string {
+	var slots []string
+	for _, d := range ds.g.Record.DataDisks {
+		slots = append(slots, d.Slot)
+	}
+	return slots
+}
+
+// Data returns the slots of all data disks, from the Spec and the record.
+func (ds Disks) Data() []string {
+	slots := slices.Concat(ds.Wanted(), ds.Recorded(), SlotsOf(ds.g.Record.LastApplied().GetDataDisks()))
+	slices.Sort(slots)
+	return slices.DeleteFunc(slices.Compact(slots), func(slot string) bool { return ds.ForeignAt(slot) != nil })
+}
+
+// Has reports whether the VM has a disk of its own in a slot.
+func (ds Disks) Has(slot string) bool {
+	return DiskIn(ds.g.VM.GetDisks(), slot) && ds.ForeignAt(slot) == nil
+}
+
+// Outgoing returns the slots of the disks that go to the holder before the VM is destroyed: data disks, and
+// detached disks that Proxmox can reassign.
+func (ds Disks) Outgoing() []string {
+	slots := slices.DeleteFunc(ds.Data(), func(slot string) bool { return !ds.Has(slot) })
+	if ds.g.dropsUnused || !ds.g.Host.Obs.GetMovesUnusedDisks() || len(ds.g.VM.GetSnapshots()) > 0 {
+		return slots
+	}
+	for _, v := range loss.Of(ds.g.VM).GetVolumes() {
+		if pveparse.Unused(v.GetSlot()) && ds.CanReassign(pveparse.Storage(v.GetVolid())) {
+			slots = append(slots, v.GetSlot())
+		}
+	}
+	return slots
+}
+
+// CanReassign reports whether a storage of the guest's host can give a disk to another VM.
+func (ds Disks) CanReassign(storage string) bool {
+	return pveparse.StorageConfig{Type: ds.g.Host.Storages[storage].GetType()}.Renames()
+}
+
+// HeldAfterwards returns the slots that the holder uses once the Outgoing disks have arrived.
+func (ds Disks) HeldAfterwards() []string {
+	slots := append(ds.Outgoing(), SlotsOf(ds.InHolder())...)
+	slices.Sort(slots)
+	return slices.Compact(slots)
+}
+
+// Returning returns the slots of the disks that a recreated VM gets from the holder.
+func (ds Disks) Returning() []string {
+	return slices.DeleteFunc(ds.Wanted(), func(slot string) bool { return !ds.Has(slot) && !DiskIn(ds.InHolder(), slot) })
+}
+
+// Waiting returns the slots of the Spec's data disks that are in the holder now.
+func (ds Disks) Waiting() []string {
+	return slices.DeleteFunc(ds.Wanted(), func(slot string) bool { return !DiskIn(ds.InHolder(), slot) })
+}
+
+// Expected returns the slots of the data disks that the guest must not run without: all in the Spec for a
+// new VM, and otherwise those that the VM was given.
+func (ds Disks) Expected() []string {
+	return slices.DeleteFunc(ds.Wanted(), func(slot string) bool { return ds.g.VM != nil && !slices.Contains(ds.Recorded(), slot) })
+}
+
+// HolderEmpty reports whether the guest has a holder without disks.
+func (ds Disks) HolderEmpty() bool {
+	return len(ds.g.Holders) == 1 && len(ds.InHolder())+len(ds.g.Holders[0].VM.GetVolumes()) == 0
+}
+
+// ForeignAt returns the volume in a slot if it belongs to another VMID, or nil. Such a volume is never ours.
+func (ds Disks) ForeignAt(slot string) *homelabv1.Volume {
+	for _, v := range ds.g.VM.GetVolumes() {
+		if v.GetSlot() == slot && pveparse.Foreign(v.GetVolid(), ds.g.VM.GetVmid()) {
+			return v
+		}
+	}
+	return nil
+}
+
+// Unknown describes the VM's disks that are not its system disk and do not go to its holder.
+func (ds Disks) Unknown() []string {
+	var all []string
+	for _, v := range loss.Of(ds.g.VM, slices.Concat(StandardSlots, ds.Outgoing())...).GetVolumes() {
+		switch {
+		case pveparse.Unused(v.GetSlot()):
+			all = append(all, fmt.Sprintf("it holds disk %s (%s), which was detached", v.GetVolid(), v.GetSlot()))
+		case ds.g.Adopted() && (v.GetSlot() == ds.adoptedSystemSlot() || pveparse.Owner(v.GetVolid()) == 0 && !DiskIn(ds.g.VM.GetDisks(), v.GetSlot())):
+		default:
+			all = append(all, fmt.Sprintf("it holds volume %s (%s), which the Spec does not know", v.GetVolid(), v.GetSlot()))
+		}
+	}
+	return all
+}
+
+// adoptedSystemSlot returns the slot of an adopted VM's system disk: its only disk, or else scsi0.
+func (ds Disks) adoptedSystemSlot() string {
+	var slots []string
+	data := ds.Data()
+	for _, d := range ds.g.VM.GetDisks() {
+		if d.GetSlot() != "efidisk0" && d.GetSlot() != "tpmstate0" && !slices.Contains(data, d.GetSlot()) && ds.ForeignAt(d.GetSlot()) == nil {
+			slots = append(slots, d.GetSlot())
+		}
+	}
+	if len(slots) == 1 {
+		return slots[0]
+	}
+	return change.SystemSlot
+}
+
+// DiskAt returns the disk in a slot, or nil.
+func DiskAt(disks []*homelabv1.Disk, slot string) *homelabv1.Disk {
+	if i := slices.IndexFunc(disks, func(d *homelabv1.Disk) bool { return d.Slot == slot }); i >= 0 {
+		return disks[i]
+	}
+	return nil
+}
+
+// DiskIn reports whether one of the disks is in the slot.
+func DiskIn(disks []*homelabv1.Disk, slot string) bool { return DiskAt(disks, slot) != nil }
+
+// SlotsOf returns the sorted slots of the disks.
+func SlotsOf(disks []*homelabv1.Disk) []string {
+	slots := make([]string, 0, len(disks))
+	for _, d := range disks {
+		slots = append(slots, d.Slot)
+	}
+	slices.Sort(slots)
+	return slots
+}
+
+// GiB rounds bytes up to whole GiB, as Proxmox does for disks.
+func GiB(bytes int64) int64 { return (bytes + 1<<30 - 1) >> 30 }

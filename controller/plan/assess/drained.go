@@ -1,0 +1,59 @@
+package assess
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/records"
+)
+
+// The guests of a drained host stay off until the host has booted again, or a person ends the drain. It is
+// not enough that the host answers again: somebody may still be working on it.
+
+// Drained returns the hosts whose guests stay off, and the drained hosts that are back.
+func Drained(want Want, seen Seen, now time.Time) (off map[string]records.Drain, back []string) {
+	off = map[string]records.Drain{}
+	if len(want.Drained) == 0 {
+		return off, nil
+	}
+	for _, h := range inventory.Hosts(want.Spec, seen.Hosts, "") {
+		switch d, drained := want.Drained[h.Name]; {
+		case !drained || !h.Want.Enabled:
+		case !d.Ended && !h.BootedAfter(d.At, now):
+			off[h.Name] = d
+		case h.Obs != nil:
+			back = append(back, h.Name)
+		}
+	}
+	return off, back
+}
+
+// markDrained blocks all changes on drained hosts, except for the operation that drains or undrains the host.
+func markDrained(st *State, seen Seen) {
+	off, _ := Drained(st.Want, seen, st.Now)
+	for name := range off {
+		if st.Want.Operation.Maintains(name) {
+			continue
+		}
+		h := st.Fleet.Hosts[name]
+		h.Drained = true
+		if !h.Blocked.Blocks() {
+			h.Blocked = block.Skipped(drainedText(h))
+		}
+	}
+}
+
+func drainedText(h *inventory.Host) string {
+	return fmt.Sprintf("host %s is drained\nto start its guests again: hlctl hosts undrain %[1]s", h.Name)
+}
+
+// whyDrained returns the reason that blocks a guest of a drained host. It is only a remark in an apply, and a
+// refusal in an operation.
+func whyDrained(st *State, g *Guest) block.Reason {
+	if st.Want.Operation != nil {
+		return block.Refused(drainedText(g.Host))
+	}
+	return block.Info(drainedText(g.Host))
+}

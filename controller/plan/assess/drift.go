@@ -1,0 +1,130 @@
+package assess
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/change"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// Drift compares one guest with the Spec.
+type Drift struct {
+	st *State
+	g  *Guest
+}
+
+// Drift returns the comparison of a guest with the Spec.
+func (st *State) Drift(g *Guest) Drift { return Drift{st, g} }
+
+// Hardware returns the VM settings that differ.
+func (dr Drift) Hardware() []*homelabv1.Change {
+	if dr.g.VM == nil || dr.g.VM.GetHardware() == nil || dr.g.VM.GetHalfBuilt() || !fact.IsYes(dr.g.VM.GetReadable()) || dr.st.Spec.Guests[dr.g.Name] == nil {
+		return nil
+	}
+	want, err := change.Hardware(dr.st.Spec, dr.g.Host.Want, dr.g.Want, dr.g.Record.MACs, dr.g.Record.MemoryBytes)
+	if err != nil {
+		return nil // the host lacks a storage or bridge, which another note reports
+	}
+	all := change.Diff(change.Target(want, dr.g.VM.GetHardware(), dr.g.Record.LastApplied()), dr.g.VM.GetHardware())
+	all = slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
+		return change.Releases(c) && dr.g.Disks().ForeignAt(c.GetSetting()) != nil
+	})
+	if dr.g.Adopted() {
+		// In an adopted VM, only the keys in the guest's own entry count.
+		all = slices.DeleteFunc(all, func(c *homelabv1.Change) bool { return !dr.g.Want.Own[change.Key(c.GetSetting())] })
+	}
+	return all
+}
+
+// Inside returns the settings inside the guest that differ, as far as the record shows them.
+func (dr Drift) Inside() []*homelabv1.Change {
+	want := dr.st.Spec.Guests[dr.g.Name]
+	if want == nil || dr.g.VM == nil || dr.g.VM.GetHalfBuilt() || dr.g.Record.UUID != dr.g.VM.GetUuid() {
+		return nil
+	}
+	all := change.DiffInside(change.Inside(dr.st.Spec, want), dr.g.Record.Inside)
+	for i, nic := range want.NICs {
+		if mac := dr.g.Want.NICs[i].MAC; nic.MAC != "" && mac != nic.MAC { // cloud-init finds the interface by its MAC
+			all = append(all, &homelabv1.Change{Setting: fmt.Sprintf("net%d.mac", i), From: mac, To: nic.MAC, Cost: homelabv1.ChangeCost_CHANGE_COST_RECREATE})
+		}
+	}
+	return slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
+		// A guest gets its role and labels when it joins.
+		joins := !dr.g.Record.Joined && (c.GetSetting() == "k3s.role" || c.GetSetting() == "k3s.labels")
+		return joins || dr.g.Adopted() && !(change.InGuest(c.GetSetting()) && want.Own[c.GetSetting()])
+	})
+}
+
+// NewAddress reports whether the Spec gives the guest another address at its next start.
+func (dr Drift) NewAddress() bool {
+	return slices.ContainsFunc(dr.Inside(), func(c *homelabv1.Change) bool {
+		return change.IsAddress(c.GetSetting()) && c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART
+	})
+}
+
+// Pending lists the settings that wait in Proxmox for the VM's next start: those from the Spec, and others.
+func (dr Drift) Pending() (ofSpec, others string) {
+	if !dr.g.Running() || dr.st.Spec.Guests[dr.g.Name] == nil {
+		return "", ""
+	}
+	var names, rest []string
+	for _, key := range dr.g.VM.GetPending() {
+		switch name := change.OfSpec(key, dr.g.Want); {
+		case name == "" || dr.g.Adopted():
+			rest = append(rest, key)
+		case !slices.Contains(names, name):
+			names = append(names, name)
+		}
+	}
+	if want := dr.st.Spec.Guests[dr.g.Name]; dr.g.Record.UUID == dr.g.VM.GetUuid() {
+		names = append(names, change.Waiting(change.Inside(dr.st.Spec, want), dr.g.Record.Inside)...)
+	}
+	return strings.Join(names, ", "), strings.Join(rest, ", ")
+}
+
+// Unmanaged describes differences that an apply does not correct: those of an adopted VM, and of a VM whose
+// agent is too old to report its hardware. Values that were not observed are left out.
+func (dr Drift) Unmanaged() []string {
+	vm, w := dr.g.VM, dr.g.Want
+	var d []string
+	differs := func(what, has, wanted string) {
+		if has != wanted {
+			d = append(d, fmt.Sprintf("%s %s, wanted %s", what, has, wanted))
+		}
+	}
+	if vm.GetHardware() != nil && !dr.g.Adopted() {
+		return nil
+	}
+	if vm.GetCpus() != 0 {
+		differs("cpus", fmt.Sprint(vm.GetCpus()), fmt.Sprint(w.CPUs))
+	}
+	memory := change.Memory(w, dr.g.Record.MemoryBytes)
+	if vm.GetMemoryBytes() != 0 && memory != 0 && memory != vm.GetMemoryBytes() {
+		differs("memory", human.Size(vm.GetMemoryBytes()), human.Size(memory))
+	}
+	for _, disk := range vm.GetDisks() {
+		if wanted := dr.g.Disks().WantedSize(disk.GetSlot()); wanted != 0 && disk.GetSizeBytes() != 0 && GiB(wanted) != GiB(disk.GetSizeBytes()) {
+			differs("disk "+disk.GetSlot(), human.Size(disk.GetSizeBytes()), human.Size(wanted))
+		}
+	}
+	var bridges []string
+	for _, nic := range w.NICs {
+		b, _ := dr.g.Host.Want.Bridge(nic.Network)
+		bridges = append(bridges, b)
+	}
+	if len(vm.GetBridges()) > 0 {
+		differs("bridges", strings.Join(vm.GetBridges(), " "), strings.Join(bridges, " "))
+	}
+	has, wanted := slices.Clone(vm.GetTags()), slices.Clone(w.Tags)
+	slices.Sort(has)
+	slices.Sort(wanted)
+	differs("tags", List(has), List(slices.Compact(wanted)))
+	if vm.GetOnboot() != w.OnBoot {
+		differs("onboot", fmt.Sprint(vm.GetOnboot()), fmt.Sprint(w.OnBoot))
+	}
+	return d
+}

@@ -1,0 +1,123 @@
+package assess
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/change"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// A dropped guest is a guest of ours that the Spec no longer names. An apply never deletes it.
+
+// droppedGuest builds a dropped guest from its record and its VM. It returns nil if there is neither.
+func droppedGuest(st *State, name string) *Guest {
+	r, recorded := st.Want.Guests[name]
+	there := st.Fleet.Ours[name]
+	if !recorded && len(there) == 0 {
+		return nil
+	}
+	g := &Guest{
+		Name: name, Record: r, History: st.Want.History[name],
+		Want: &spec.Guest{Name: name, Host: r.Host, State: spec.StateRunning, OnUnhealthy: spec.PolicyReport, Keep: spec.DefaultKeep},
+	}
+	if len(there) > 0 {
+		g.Want.Host = there[0].Host
+	}
+	if r.Role != "" {
+		g.Want.K3s = &spec.Member{Role: r.Role, Name: r.NodeName}
+	} else if role := observedRole(st, name); r.NodeName == "" && role != "" {
+		g.Want.K3s = &spec.Member{Role: role} // without a record, assume that the Node has the guest's name
+	}
+	g.Host = st.Fleet.Hosts[g.Want.Host]
+	findHolder(st, g)
+	classify(st, g)
+	if !r.Made && !g.Adopted() { // nothing says which disks hold data, so all but the system disk count
+		g.Record.DataDisks = nil
+		for _, d := range g.VM.GetDisks() {
+			if strings.HasPrefix(d.GetSlot(), "scsi") && d.GetSlot() != change.SystemSlot {
+				g.Record.DataDisks = append(g.Record.DataDisks, records.Disk{Slot: d.GetSlot()})
+			}
+		}
+		g.Record.DataDisks = append(g.Record.DataDisks, r.DataDisks...)
+	}
+	g.Uses = usedAddresses(st, g)
+	return g
+}
+
+// observedRole returns the role that the cluster shows for a name, or "" if it has no such member.
+func observedRole(st *State, name string) spec.Role {
+	node := st.Cluster.Node(name)
+	switch {
+	case node.GetServer() || st.Cluster.Member(name, nil) != nil:
+		return spec.RoleServer
+	case node != nil:
+		return spec.RoleAgent
+	}
+	return ""
+}
+
+// DroppedHosts returns the host of each dropped guest, by guest. A recorded VM on a host that cannot be
+// observed counts as present.
+func (st *State) DroppedHosts() map[string]string {
+	hosts := map[string]string{}
+	for name, r := range st.Want.Guests {
+		if h := st.Fleet.Hosts[r.Host]; st.Spec.Guests[name] == nil && r.VMID != 0 && h != nil && !st.Fleet.Shows(h) && !st.DroppedHalfBuilt(name) {
+			hosts[name] = r.Host
+		}
+	}
+	for name, there := range st.Fleet.Ours {
+		if !NoGuest(name) && st.Spec.Guests[name] == nil {
+			hosts[name] = there[0].Host
+		}
+	}
+	for name, g := range st.Spec.Guests {
+		if g.Was != "" && len(st.Fleet.Ours[name]) == 0 { // a guest with its own VM is not renamed
+			delete(hosts, g.Was)
+		}
+	}
+	return hosts
+}
+
+// DroppedHalfBuilt reports whether an interrupted creation is all that is left of a dropped guest.
+func (st *State) DroppedHalfBuilt(name string) bool {
+	return len(st.Work.Intents[name]) > 0 && !NoGuest(name) && st.Spec.Guests[name] == nil && len(st.Fleet.Ours[name]) == 0
+}
+
+// DroppedText says that a guest is no longer in the Spec, and how to delete it.
+func (st *State) DroppedText(name string) string {
+	if st.Want.OfOthers[name] {
+		return OfAnotherSpec
+	}
+	if slices.ContainsFunc(st.Quorum.Voters, func(g *Guest) bool { return g.Name == name }) {
+		return "no longer in the Spec, but still a server of the cluster, so it is not deleted; to remove and delete it: hlctl guests delete " + name
+	}
+	return "no longer in the Spec, but not deleted; to delete it: hlctl guests delete " + name + "\nif you only renamed it, add \"was: " + name + "\" to the new guest before that gets a VM"
+}
+
+// AwaitsRename reports whether the guest's VM still has the name in the key "was".
+func (st *State) AwaitsRename(g *Guest) bool {
+	was := g.Want.Was
+	return was != "" && !st.Want.OfOthers[was] && len(st.Fleet.Ours[was]) == 1 && len(st.Fleet.Ours[g.Name]) == 0 && st.Spec.Guests[was] == nil
+}
+
+// DroppedAt returns the dropped guest that runs with an address, or "".
+func (st *State) DroppedAt(address string) string { return st.droppedAt[address] }
+
+func addressesOfDropped(st *State) map[string]string {
+	at := map[string]string{}
+	for name, r := range st.Want.Guests {
+		there := st.Fleet.Ours[name]
+		if st.Spec.Guests[name] != nil || len(there) == 0 || there[0].VM.GetPower() != homelabv1.Power_POWER_RUNNING {
+			continue
+		}
+		for _, address := range r.Addresses {
+			if other := at[address]; other == "" || name < other { // independent of the map's order
+				at[address] = name
+			}
+		}
+	}
+	return at
+}

@@ -1,0 +1,85 @@
+package assess
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Failures counts the unhealthy guests and silent hosts, for the safety limit. Guests and hosts that are off
+// on purpose do not count.
+type Failures struct {
+	Unhealthy []string // the unhealthy guests, of Guests in all
+	Guests    int
+	Silent    []string // the hosts that do not answer, of Hosts in all
+	Hosts     int
+}
+
+func countFailures(st *State) (f Failures) {
+	for _, g := range st.Guests {
+		if g.Host == nil || !g.Host.Want.Enabled || g.Host.Drained || g.Want.Standby() || g.Record.Resting {
+			continue
+		}
+		f.Guests++
+		if failed(g) {
+			f.Unhealthy = append(f.Unhealthy, g.Name)
+		}
+	}
+	for _, h := range st.Fleet.Order {
+		if !h.Want.Enabled || h.Drained {
+			continue
+		}
+		f.Hosts++
+		if h.Obs == nil {
+			f.Silent = append(f.Silent, h.Name)
+		}
+	}
+	return f
+}
+
+func unhealthyMembers(st *State) []*Guest {
+	return slices.DeleteFunc(slices.Clone(st.Guests), func(g *Guest) bool {
+		return !g.Want.IsMember() || !g.Record.Joined || g.Host == nil || !g.Host.Want.Enabled || g.Condition.Health == Healthy
+	})
+}
+
+// failed reports whether a guest shows a fault now, or showed one when it was last observed. A guest that
+// was healthy before its host fell silent does not count, because the host does.
+func failed(g *Guest) bool {
+	switch c := g.Condition; c.Health {
+	case Unwell:
+		return isFault(g, c.Signal)
+	case Unknown, OnItsWay:
+		if c.Health == OnItsWay && (g.Look != nil || g.VM == nil) {
+			return false
+		}
+		return c.Reason != Absence && slices.ContainsFunc(g.History, func(s Sighting) bool { return isFault(g, s.Signal) })
+	case Healthy, Standby:
+	}
+	return false
+}
+
+// isFault reports whether a signal counts as a failure. An adopted VM that was never reachable has not failed.
+func isFault(g *Guest, s Signal) bool {
+	noWayIn := g.Record.Generation == 0 && (s == SignalSSHRefused || s == SignalSilent && !g.healthyAfter(time.Time{}))
+	return slices.Contains(allSignals, s) && !noWayIn
+}
+
+// MaxAttempts is how often a repair is tried before a person must decide.
+const MaxAttempts = 3
+
+// Parked says why a guest is no longer repaired automatically, or returns "".
+func Parked(g *Guest) string {
+	if n := FailedRecreations(g); n >= MaxAttempts {
+		return fmt.Sprintf("parked: it was recreated %d times and never became healthy; to see why: hlctl why %s; then hlctl resume %[2]s, or hlctl guests recreate %[2]s", n, g.Name)
+	}
+	return ""
+}
+
+// FailedRecreations counts the recreations in a row after which the guest never became healthy.
+func FailedRecreations(g *Guest) int {
+	if g.Record.Generation <= 1 || !g.Record.ReadyAt.IsZero() || g.Record.Began.IsZero() {
+		return 0
+	}
+	return g.Record.Failures + 1
+}

@@ -1,0 +1,273 @@
+package assess
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// Finding is one disagreement between the Spec, the Nodes and etcd's members.
+type Finding struct {
+	// Kind is ghost-node, ghost-member, learner, version, address, certificate,
+	// config, not-ready, not-member, quorum, two-servers, stopped-voter, cordoned, restore or unknown.
+	Kind  string
+	Guest string
+	Name  string // of the Node or member
+	Text  string
+	Bad   bool // more than a warning
+}
+
+// Findings compares the cluster with the Spec, and returns the worst findings first.
+func (st *State) Findings() []Finding {
+	if st.Spec.K3s == nil {
+		return nil
+	}
+	f := &finder{now: st.Now, spec: st.Spec, cluster: st.Cluster, exists: st.ClusterExists, guests: st.Survey()}
+	if name := st.Want.Cluster.GetRestoring(); name != "" {
+		f.add("restore", "", name, true, "the restore of snapshot %s has not finished; if it was interrupted: hlctl k3s restore %[1]s", name)
+	}
+	f.unanswered()
+	f.quorum()
+	f.members()
+	f.nodes()
+	f.servers()
+	slices.SortStableFunc(f.all, func(a, b Finding) int {
+		switch {
+		case a.Bad == b.Bad:
+			return 0
+		case a.Bad:
+			return -1
+		}
+		return 1
+	})
+	return f.all
+}
+
+type finder struct {
+	now     time.Time
+	spec    *spec.Spec
+	cluster *cluster.State
+	exists  bool // true also for a cluster that does not answer
+	guests  []GuestState
+	all     []Finding
+}
+
+// enabled reports whether the Spec uses the guest's host.
+func (f *finder) enabled(g GuestState) bool {
+	h := f.spec.Hosts[g.Want.Host]
+	return h != nil && h.Enabled
+}
+
+func (f *finder) add(kind, guest, name string, bad bool, format string, args ...any) {
+	f.all = append(f.all, Finding{Kind: kind, Guest: guest, Name: name, Bad: bad, Text: fmt.Sprintf(format, args...)})
+}
+
+// unanswered reports the parts of the cluster that could not be asked.
+func (f *finder) unanswered() {
+	c := f.cluster
+	switch {
+	case c.Split != "":
+		f.add("quorum", "", "", true, "%s", c.Split)
+	case !fact.IsYes(c.API) && f.exists:
+		f.add("unknown", "", "", true, "the k3s API does not answer%s, so the members are unknown", block.Because(c.API))
+	case fact.IsYes(c.API) && !fact.IsYes(c.Etcd):
+		f.add("unknown", "", "", true, "etcd does not answer%s", block.Because(c.Etcd))
+	}
+	for _, g := range f.guests {
+		if g.Want.IsServer() && g.Want.IsMember() && f.enabled(g) && g.Look == nil && f.exists {
+			if g.Reason != "" {
+				f.add("unknown", g.Name, "", true, "it could not be checked: %s", g.Text(f.now))
+			}
+		}
+	}
+}
+
+func (f *finder) quorum() {
+	c := f.cluster
+	if !fact.IsYes(c.Etcd) || c.Voters == 0 {
+		return
+	}
+	switch left := c.Tally().Spare(); {
+	case left < 0:
+		f.add("quorum", "", "", true, "the quorum is lost: %s; Kubernetes does not answer until enough of them are back", c.Arithmetic())
+	case left == 0 && c.Voters > 1:
+		f.add("quorum", "", "", c.Healthy < c.Voters, "no voter may fail: %s", c.Arithmetic())
+	}
+	if c.Voters == 2 {
+		f.add("two-servers", "", "", false, "with two servers, the cluster stops if either fails: add a third one, or keep only one")
+	}
+}
+
+func (f *finder) members() {
+	for _, e := range f.cluster.Members {
+		g := f.guestOf(e)
+		switch {
+		case g == nil && e.GetLearner():
+			f.add("ghost-member", "", cluster.MemberName(e), true, "learner %s belongs to no guest of the Spec; k3s removes it after 5 minutes if it does not continue", cluster.MemberName(e))
+		case g == nil && f.spec.K3s.Existing == nil:
+			f.add("ghost-member", "", cluster.MemberName(e), true, "etcd member %s belongs to no guest of the Spec, but counts as a voter", cluster.MemberName(e))
+		case g == nil:
+		case e.GetLearner():
+			f.add("learner", g.Name, cluster.MemberName(e), false, "its member %s has no vote yet", cluster.MemberName(e))
+		case g.Drained:
+			f.add("stopped-voter", g.Name, cluster.MemberName(e), false, "it is off while %s is drained, but still counts as a voter", g.Want.Host)
+		case g.Want.Standby() || g.Situation == Stopped:
+			f.add("stopped-voter", g.Name, cluster.MemberName(e), true, "it is stopped, but still counts as a voter, so fewer others may fail: start it, or remove it with hlctl k3s remove %s", g.Name)
+		case fact.IsNo(e.GetHealthy()):
+			f.add("not-member", g.Name, cluster.MemberName(e), true, "its etcd member is unhealthy%s", block.Because(e.GetHealthy()))
+		}
+	}
+}
+
+func (f *finder) guestOf(e *homelabv1.EtcdMember) *GuestState {
+	for i, g := range f.guests {
+		if g.Want.IsServer() && g.Member.Owns(e) {
+			return &f.guests[i]
+		}
+	}
+	return nil
+}
+
+func (f *finder) nodes() {
+	byNode := map[string]*GuestState{}
+	for i, g := range f.guests {
+		if g.Want.K3s != nil {
+			byNode[g.Want.NodeName()] = &f.guests[i]
+		}
+		if g.HasVIP {
+			f.add("address", g.Name, g.Want.NodeName(), true, "%s has %s, which is also k3s.endpoint.vip; choose one that DHCP does not give out, then: hlctl apply", g.Name, f.spec.K3s.VIP)
+		}
+	}
+	for _, n := range f.cluster.Nodes {
+		g := byNode[n.GetName()]
+		if g == nil {
+			f.add("ghost-node", "", n.GetName(), !fact.IsYes(n.GetReady()), "Node %s belongs to no guest of the Spec%s", n.GetName(), ghostAdvice(n))
+			continue
+		}
+		switch {
+		case fact.IsNo(n.GetReady()):
+			f.add("not-ready", g.Name, n.GetName(), true, "Node %s is not Ready%s", n.GetName(), block.Because(n.GetReady()))
+		case !fact.IsYes(n.GetReady()):
+			f.add("not-ready", g.Name, n.GetName(), true, "it is unknown whether Node %s is Ready%s", n.GetName(), block.Because(n.GetReady()))
+		}
+		// Only a person can tell whether the cordon is wanted, or left over from an interrupted run.
+		if n.GetCordoned() {
+			f.add("cordoned", g.Name, n.GetName(), false, "Node %s is cordoned and takes no new pods; to change that: k3s kubectl uncordon %s", n.GetName(), n.GetName())
+		}
+		if v := n.GetVersion(); v != "" && v != f.spec.K3s.Version {
+			f.add("version", g.Name, n.GetName(), true, "Node %s runs k3s %s, the Spec says %s; see: hlctl plan", n.GetName(), v, f.spec.K3s.Version)
+		}
+		want := f.spec.Guests[g.Name]
+		if n.GetServer() != want.IsServer() {
+			f.add("config", g.Name, n.GetName(), true, "Node %s is %s, the Spec says %s; to change it: hlctl guests recreate %s", n.GetName(), roleWord(n.GetServer()), roleWord(want.IsServer()), g.Name)
+		}
+		if a := n.GetAddress(); a != "" && want.NICs[0].Address.IsValid() && a != want.NICs[0].Address.Addr().String() {
+			f.add("address", g.Name, n.GetName(), true, "Node %s is at %s, the Spec says %s", n.GetName(), a, want.NICs[0].Address.Addr())
+		}
+	}
+	if !fact.IsYes(f.cluster.API) {
+		return
+	}
+	for _, g := range f.guests {
+		if g.Want.IsMember() && f.enabled(g) && f.cluster.Node(g.Want.NodeName()) == nil && g.VM != nil {
+			f.add("not-member", g.Name, g.Want.NodeName(), true, "it has no Node; join it with: hlctl k3s join %s", g.Name)
+		}
+	}
+}
+
+func roleWord(server bool) string {
+	if server {
+		return "a server"
+	}
+	return "an agent"
+}
+
+// servers checks the servers' tokens, the names in their certificates, and the flags that they must share.
+func (f *finder) servers() {
+	configs := map[string]map[string]string{}
+	names := map[string]string{}
+	var oldToken []string
+	for _, g := range f.guests {
+		if !g.Want.IsServer() || g.Look == nil {
+			continue
+		}
+		k := g.Look.GetK3S()
+		if k3s.TokenOutdated(k.GetTokenId(), f.cluster.TokenID) {
+			oldToken = append(oldToken, g.Name)
+		}
+		if flags := k3s.Settings(k.GetConfigYaml()); flags != nil && k.GetConfigYaml() != "" {
+			configs[g.Name] = flags
+		}
+		if list := k.GetServingNames(); len(list) > 0 {
+			names[g.Name] = strings.Join(list, " ")
+			f.certificate(g, list)
+		}
+	}
+	if len(oldToken) > 0 {
+		f.add("config", "", "", true, "the cluster's token was rotated, and k3s would not start again with the old one in %s; to give them the new one: hlctl apply", strings.Join(oldToken, ", "))
+	}
+	keys := map[string]bool{}
+	for _, flags := range configs {
+		for key := range flags {
+			keys[key] = k3s.Shared(key)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		values := map[string][]string{}
+		for _, guest := range slices.Sorted(maps.Keys(configs)) {
+			values[configs[guest][key]] = append(values[configs[guest][key]], guest)
+		}
+		if len(values) > 1 && keys[key] {
+			var parts []string
+			for _, value := range slices.Sorted(maps.Keys(values)) {
+				shown := value
+				if shown == "" {
+					shown = "not set"
+				}
+				parts = append(parts, strings.Join(values[value], ", ")+": "+shown)
+			}
+			f.add("config", "", key, true, "server flag %s differs (%s)", key, strings.Join(parts, "; "))
+		}
+	}
+}
+
+// certificate reports the names that a server's certificate lacks.
+func (f *finder) certificate(g GuestState, has []string) {
+	var wanted []string
+	if e := f.spec.K3s.Endpoint; e != "" {
+		wanted = append(wanted, e)
+	}
+	switch san := f.spec.K3s.Config["tls-san"].(type) {
+	case string:
+		wanted = append(wanted, strings.Split(san, ",")...)
+	case []string:
+		wanted = append(wanted, san...)
+	}
+	var missing []string
+	for _, name := range wanted {
+		if name = strings.TrimSpace(name); name != "" && !slices.Contains(has, name) {
+			missing = append(missing, name)
+		}
+	}
+	if len(missing) > 0 {
+		f.add("certificate", g.Name, "", true, "the certificate of its API lacks %s (k3s.config.tls-san, k3s.endpoint)", strings.Join(missing, ", "))
+	}
+}
+
+// ghostAdvice says how to remove a Node that has no machine, as after the restore of an older snapshot. k3s then
+// removes its etcd member too.
+func ghostAdvice(n *homelabv1.Node) string {
+	if fact.IsYes(n.GetReady()) {
+		return ""
+	}
+	return ", and is not Ready; if its machine is gone: kubectl delete node " + n.GetName()
+}

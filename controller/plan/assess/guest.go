@@ -1,0 +1,179 @@
+package assess
+
+import (
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// Guest is one guest with its Spec, its record and its observations. The methods that return a *Guest
+// return a changed copy.
+type Guest struct {
+	Name string
+	// Want is the guest's entry in the Spec. Settings that only a recreation changes have the values
+	// that the VM was created with.
+	Want    *spec.Guest
+	Record  records.Guest
+	History History
+	Host    *inventory.Host // nil if the host is not in the Spec
+	Target  *inventory.Host // the host that the guest is to move to, or nil
+
+	Situation Situation
+	Blocked   block.Reason              // why nothing can be done in this situation
+	VM        *homelabv1.VirtualMachine // nil unless our VM was seen on Host
+	Owner     inventory.Ownership
+	Look      *homelabv1.GuestLook // nil unless the agent looked into the guest
+	Abandoned *Intent              // an interrupted creation that must be rolled back first
+	Condition Condition
+	Uses      UsedAddresses
+
+	// VMID, UUID and Generation identify the VM, or the VM to create.
+	VMID       int32
+	UUID       string
+	Generation int32
+	NoVMID     string       // why a new VM gets no VMID
+	Memory     int64        // the memory of a new VM, in bytes
+	Lacks      block.Reason // what the host lacks to create or start the VM
+
+	Holder       records.Holder    // the VM that holds its data disks; zero if there is none
+	Holders      []inventory.Place // its holder VMs on its host
+	OtherHolders []inventory.Place // its holder VMs on other hosts, or with its earlier name
+	dropsUnused  bool              // its detached disks are destroyed with its VM
+}
+
+// specGuest builds a guest of the Spec. If the Spec gives it another host, it stays on the old one and
+// gets a Target.
+func specGuest(st *State, name string) *Guest {
+	g := &Guest{Name: name, Want: st.Spec.Guests[name], Record: st.Want.Guests[name], History: st.Want.History[name]}
+	g.Host = st.Fleet.Hosts[g.Want.Host]
+	if from := hostToLeave(st, g); from != nil {
+		here := *g.Want
+		here.Host = from.Name
+		g.Want, g.Host, g.Target = &here, from, g.Host
+		if g.Target != nil && g.Target.Drained {
+			g.Target = nil // it moves when that host is back
+		}
+	}
+	findHolder(st, g)
+	classify(st, g)
+	return g
+}
+
+// hostToLeave returns the recorded host of a guest that the Spec puts elsewhere, or nil. The recorded VM
+// must still be there: otherwise Proxmox has moved it.
+func hostToLeave(st *State, g *Guest) *inventory.Host {
+	from, there := st.Fleet.Hosts[g.Record.Host], st.Fleet.Ours[g.Name]
+	if from == nil || from.Name == g.Want.Host || !from.Want.Enabled || len(there) != 1 || there[0].Host != from.Name || there[0].VM.GetUuid() != g.Record.UUID {
+		return nil
+	}
+	return from
+}
+
+// setIdentity sets UUID and Generation. A missing VM is created again with its old uuid if it stays on
+// its host. It gets the next generation if it had booted.
+func (g *Guest) setIdentity() {
+	r := g.Record
+	switch {
+	case g.VM != nil:
+		g.UUID, g.Generation = g.VM.GetUuid(), g.Owner.Generation
+		return
+	case r.MachineID != "" || r.Joined:
+		g.Generation = r.Generation + 1
+	default:
+		g.Generation = max(r.Generation, 1)
+	}
+	if r.Host == g.Want.Host && r.VMID == g.VMID && r.Made {
+		g.UUID = r.UUID
+	}
+}
+
+// Adopted reports whether somebody else created the VM.
+func (g *Guest) Adopted() bool { return g.VM != nil && g.Owner.Ours && g.Owner.Generation == 0 }
+
+// Policy returns the guest's onUnhealthy. An adopted guest is only reported, unless its own entry sets the key.
+func (g *Guest) Policy() spec.Policy {
+	if g.Adopted() && !g.Want.Own["onUnhealthy"] {
+		return spec.PolicyReport
+	}
+	return g.Want.OnUnhealthy
+}
+
+// Running reports whether the VM is not known to be stopped.
+func (g *Guest) Running() bool { return g.VM.GetPower() != homelabv1.Power_POWER_STOPPED }
+
+// Off reports whether the VM is stopped or paused.
+func (g *Guest) Off() bool { return g.Situation == Stopped || g.Situation == Paused }
+
+// FullyRecorded reports whether the record covers this VM from its creation on.
+func (g *Guest) FullyRecorded() bool {
+	return g.VM != nil && g.Record.Made && g.Record.UUID == g.VM.GetUuid() && g.Record.Generation == g.Owner.Generation
+}
+
+// NeverBooted reports whether the record proves that the VM has not booted yet. Such a VM has no k3s.
+func (g *Guest) NeverBooted() bool {
+	return g.FullyRecorded() && g.Record.MachineID == "" && !g.Record.Joined
+}
+
+// NeverJoined reports whether the record proves that the guest was never in the cluster.
+func (g *Guest) NeverJoined() bool {
+	return g.FullyRecorded() && !g.Record.Joined && g.Record.ReadyAt.IsZero()
+}
+
+// WasHealthy reports whether this VM has ever been healthy.
+func (g *Guest) WasHealthy() bool {
+	if g.VM == nil || g.Record.UUID != g.VM.GetUuid() || g.Record.Generation != g.Owner.Generation {
+		return false
+	}
+	return !g.Record.ReadyAt.IsZero() || g.FullyRecorded() && (g.Record.Joined || g.Record.MachineID != "")
+}
+
+// LostMark reports whether a VM is the guest's own and only lacks its mark. That happens when people
+// edit the VM's notes in Proxmox.
+func (g *Guest) LostMark(host string, vm *homelabv1.VirtualMachine) bool {
+	return vm.GetMark() == "" && vm.GetUuid() != "" && g.Record.Generation > 0 && g.Record.UUID == vm.GetUuid() && g.Record.VMID == vm.GetVmid() && g.Record.Host == host
+}
+
+// WithoutAbandoned removes the guest's abandoned VM from a list. A half-built clone already has the
+// guest's name and mark.
+func (g *Guest) WithoutAbandoned(list []inventory.Place) []inventory.Place {
+	if g.Abandoned == nil {
+		return list
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(p inventory.Place) bool {
+		return p.VM.GetHalfBuilt() && p.Host == g.Abandoned.Host.Name && p.VM.GetVmid() == g.Abandoned.Intent.GetIdentity().GetVmid()
+	})
+}
+
+// Addresses returns all known addresses of the guest, without prefix length.
+func (g *Guest) Addresses() []string {
+	var all []string
+	for _, nic := range g.Want.NICs {
+		if nic.Address.IsValid() {
+			all = append(all, nic.Address.Addr().String())
+		}
+	}
+	all = append(all, g.Record.Addresses...)
+	all = append(all, g.VM.GetAddresses()...)
+	for _, a := range g.Look.GetAddresses() {
+		a, _, _ = strings.Cut(a, "/")
+		all = append(all, a)
+	}
+	return all
+}
+
+// StartOrder returns the guest's place in its host's start order. Proxmox starts guests without a place last.
+func (g *Guest) StartOrder() int32 {
+	if s := g.VM.GetHardware().GetStartup(); s.GetOrdered() || s.GetOrder() > 0 {
+		return s.GetOrder()
+	}
+	return math.MaxInt32
+}
+
+// Pending reports whether a setting in Proxmox waits for the VM's next start.
+func (g *Guest) Pending(key string) bool { return slices.Contains(g.VM.GetPending(), key) }

@@ -1,0 +1,306 @@
+package assess
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// Health is the state of a guest that people see. Its values are part of the JSON contract.
+type Health string
+
+// The values of Health.
+const (
+	Healthy  Health = "healthy" // booted and, for a member, Ready
+	OnItsWay Health = "booting"
+	Unwell   Health = "unwell"
+	Standby  Health = "standby"
+	Unknown  Health = "unknown" // not observed, or absent
+)
+
+// Absence is the reason in the Condition of a guest that has no VM.
+const Absence = "absent"
+
+// Condition is a guest's health, with the evidence.
+type Condition struct {
+	Health Health
+	Reason string // empty if healthy
+	Signal Signal // the signal that makes the guest unhealthy, if any
+	Since  time.Time
+	Until  time.Time // when a booting guest should have booted
+	// Due is true if the signal has lasted long enough for a repair. Otherwise DueAt is when it will
+	// have; zero means never.
+	Due   bool
+	DueAt time.Time
+	// Warning is a remark about a healthy guest.
+	Warning string
+}
+
+// OfK3s reports whether the guest runs and only its k3s is unhealthy.
+func (c Condition) OfK3s() bool { return c.Signal == SignalK3sDown || c.Signal == SignalNotReady }
+
+// Text returns the reason with its start time, such as "stopped since 14:02 (4 min): qmstop by root@pam".
+func (c Condition) Text(now time.Time) string { return sinceText(c.Reason, c.Since, now) }
+
+func sinceText(reason string, since, now time.Time) string {
+	if since.IsZero() || !since.Before(now) {
+		return reason
+	}
+	what, why, ok := strings.Cut(reason, ": ")
+	if ok {
+		why = ": " + why
+	}
+	return what + block.Since(since, now) + why
+}
+
+func conditionOf(st *State, g *Guest) Condition {
+	c := judgeHealth(st, g)
+	if !c.Until.After(st.Now) {
+		c.Until = time.Time{} // the boot is overdue, so its end is unknown
+	}
+	return c
+}
+
+func judgeHealth(st *State, g *Guest) Condition {
+	if (g.Situation == Stopped || g.Situation == Unseen) && g.Host != nil && g.Host.Drained {
+		return Condition{Health: Standby, Reason: "host " + g.Host.Name + " is drained"}
+	}
+	switch g.Situation {
+	case HostDisabled, Unseen, Foreign, Elsewhere, Twice, Unreadable:
+		return Condition{Health: Unknown, Reason: g.Blocked.Text}
+	case Absent:
+		return Condition{Health: Unknown, Reason: Absence}
+	case HalfBuilt:
+		return Condition{Health: Unwell, Signal: SignalHalfBuilt, Reason: "half-built"}
+	case Unfinished:
+		return Condition{Health: Unwell, Signal: SignalHalfBuilt, Reason: "its creation was interrupted"}
+	case InFlight:
+		return Condition{Health: OnItsWay, Reason: g.Blocked.Text}
+	case Stopped, Paused, Booting, Booted:
+	}
+	if g.Want.Standby() {
+		c := Condition{Health: Standby}
+		if g.Situation != Stopped {
+			c.Reason = "it runs"
+		}
+		return c
+	}
+	seen, _ := sense(st, g)
+	for _, s := range seen {
+		if s.Signal != SignalWell && s.Signal != SignalK3sDown && s.Signal != SignalNotReady {
+			return judgeSignal(st, g, s)
+		}
+	}
+	if g.Situation == Booting {
+		if c, final := judgeBooting(st, g); final {
+			return c
+		}
+	}
+	return judgeMember(st, g, seen)
+}
+
+// grace says why a silent guest counts as booting and not as unhealthy, and until when. It returns "" if
+// there is no such reason.
+func grace(st *State, g *Guest) (why string, until time.Time) {
+	h := g.Host
+	switch {
+	case h.JustBooted():
+		return "its host has just booted", st.Now.Add(inventory.BootGrace - time.Duration(h.Obs.GetUptimeSeconds())*time.Second)
+	case fact.IsYes(h.Obs.GetShuttingDown()):
+		return "its host is shutting down", time.Time{}
+	case len(g.VM.GetTasks()) > 0:
+		return "a task is running: " + g.VM.GetTasks()[0], time.Time{}
+	}
+	return "", time.Time{}
+}
+
+// bootLimit returns how long the guest may take to boot. Its agent may add time to the Spec's limit.
+func (g *Guest) bootLimit() time.Duration {
+	return g.Want.Timeouts.Boot + g.Look.GetExtraBootTime().AsDuration()
+}
+
+// lastStart returns when the guest last began to boot, by a start or a reset. If the start of its process
+// is unknown, it uses otherwise.
+func (g *Guest) lastStart(otherwise time.Time) time.Time {
+	started := otherwise
+	if at := g.Host.Time(g.VM.GetProcessStarted()); !at.IsZero() {
+		started = at
+	}
+	if n := len(g.Record.Attempts); n > 0 && g.Record.Attempts[n-1].At.After(started) {
+		started = g.Record.Attempts[n-1].At
+	}
+	return started
+}
+
+// bootsUntil returns until when a started or reset guest may still be booting, or zero if that time is
+// over. If the start is unknown, the time counts from when the guest fell silent.
+func bootsUntil(st *State, g *Guest, silent time.Time) time.Time {
+	started := g.lastStart(silent)
+	if until := started.Add(g.bootLimit()); until.After(st.Now) && !g.healthyAfter(started) {
+		return until
+	}
+	return time.Time{}
+}
+
+// ReadyBy returns when the Node of a member that has booted should be Ready again, or zero if that is unknown.
+func (g *Guest) ReadyBy() time.Time {
+	at := g.Host.Time(g.VM.GetProcessStarted())
+	if at.IsZero() || g.Situation != Booted {
+		return time.Time{}
+	}
+	return at.Add(g.bootLimit())
+}
+
+// judgeSignal returns the condition of a guest that shows a signal.
+func judgeSignal(st *State, g *Guest, s Sighting) Condition {
+	c := Condition{Health: Unwell, Signal: s.Signal, Reason: s.Text, Since: signalSince(st, g, s)}
+	if why, until := grace(st, g); why != "" {
+		return Condition{Health: OnItsWay, Reason: s.Text + "; " + why, Until: until}
+	}
+	switch s.Signal {
+	case SignalStopped, SignalPaused, SignalIOError, SignalInternalError, SignalPanicked:
+		c.Due = true
+	case SignalSilent:
+		if until := bootsUntil(st, g, c.Since); !until.IsZero() {
+			return Condition{Health: OnItsWay, Reason: s.Text, Until: until}
+		}
+		heard, lag := heardByCluster(st, g)
+		c.DueAt = c.Since.Add(max(g.Want.Timeouts.UnwellAfter, lag))
+		c.Due = !st.Now.Before(c.DueAt)
+		if c.Due && heard != "" {
+			c.Due, c.DueAt, c.Reason = false, time.Time{}, s.Text+", but "+heard
+		}
+	case SignalSSHRefused, SignalWrongMachine: // normal until sshd runs and has its host key
+		if until := bootsUntil(st, g, c.Since); !until.IsZero() && g.VM.GetProcessStarted() != nil {
+			return Condition{Health: OnItsWay, Reason: s.Text, Until: until}
+		}
+	default: // only shown
+	}
+	return c
+}
+
+// heardByCluster says which part of the cluster still hears from a guest that its host cannot reach, or
+// returns "". Then only the network between host and guest is broken. lag is how old that evidence may be.
+func heardByCluster(st *State, g *Guest) (who string, lag time.Duration) {
+	if !g.Want.IsMember() || st.Spec.K3s == nil || st.Cluster.Split != "" {
+		return "", 0
+	}
+	if e := st.Cluster.Member(g.Want.NodeName(), g.Addresses()); g.Want.IsServer() && fact.IsYes(st.Cluster.Etcd) && fact.IsYes(e.GetHealthy()) {
+		return "its etcd member answers the other servers", 0
+	}
+	if node := st.Cluster.Node(g.Want.NodeName()); fact.IsYes(st.Cluster.API) && fact.IsYes(node.GetReady()) {
+		return "its Node is Ready", nodeLag
+	}
+	return "", 0
+}
+
+// nodeLag is longer than Kubernetes takes to notice a silent kubelet: 40 s, or 50 s in newer releases.
+const nodeLag = time.Minute
+
+// judgeBooting judges a running guest that has not booted yet and shows no signal. If final is false, the
+// guest's membership decides.
+func judgeBooting(st *State, g *Guest) (c Condition, final bool) {
+	waits := g.Look.GetBooted().GetReason()
+	why, until := grace(st, g)
+	switch {
+	case g.VM.GetPower() != homelabv1.Power_POWER_RUNNING:
+		return Condition{Health: Unknown, Reason: PowerUnknownText(g)}, true
+	case g.NeverBooted(), why != "":
+		if waits == "" {
+			waits = "still booting"
+		}
+		if until.IsZero() && g.VM.GetProcessStarted() != nil {
+			until = g.Host.Time(g.VM.GetProcessStarted()).Add(g.Want.Timeouts.Boot + g.Want.Timeouts.CloudInit)
+		}
+		return Condition{Health: OnItsWay, Reason: waits, Until: until}, true
+	case g.Look == nil:
+		return Condition{Health: Unknown, Reason: "not checked"}, true
+	case fact.IsNo(g.Look.GetBooted()):
+		if waits == "" {
+			waits = "not booted"
+		}
+		if until := bootsUntil(st, g, st.Now); !until.IsZero() {
+			return Condition{Health: OnItsWay, Reason: waits, Until: until}, true
+		}
+		return Condition{Health: Unwell, Reason: waits}, true
+	case partlySilent(st, g) != "":
+		return Condition{}, false
+	}
+	return Condition{Health: Unknown, Reason: "it is unknown whether it has booted" + block.Because(g.Look.GetBooted())}, true
+}
+
+// PowerUnknownText describes a VM whose process runs while QEMU does not answer.
+func PowerUnknownText(g *Guest) string {
+	text := fmt.Sprintf("it is unknown whether VM %d runs", g.VMID)
+	if r := g.VM.GetPowerReason(); r != "" {
+		text += ": " + r
+	}
+	return text
+}
+
+// partlySilent describes a guest in which either the guest agent or SSH answers, but not both. Otherwise
+// it returns "".
+func partlySilent(st *State, g *Guest) string {
+	switch {
+	case g.Look == nil || g.NeverBooted() || justStarted(st, g): // the observation may be a few seconds old
+	case fact.IsYes(g.Look.GetBooted()) && fact.IsNo(g.Look.GetGuestAgent()) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING:
+		return "its guest agent does not answer, but SSH does" + block.Because(g.Look.GetGuestAgent())
+	case fact.IsNo(g.Look.GetSsh()) && sshSilent(g.Look.GetSshWhy()) && fact.IsYes(g.VM.GetGuestAgent()):
+		return "SSH does not answer, but its guest agent does" + block.Because(g.Look.GetSsh())
+	}
+	return ""
+}
+
+// justStarted reports whether the guest's process is too young for its silence to count.
+func justStarted(st *State, g *Guest) bool {
+	at := g.Host.Time(g.VM.GetProcessStarted())
+	return !at.IsZero() && st.Now.Sub(at) < g.Want.Timeouts.UnwellAfter
+}
+
+// judgeMember judges a booted guest by its membership in the cluster.
+func judgeMember(st *State, g *Guest, seen []Sighting) Condition {
+	doubt := partlySilent(st, g)
+	if !g.Want.IsMember() {
+		return Condition{Health: Healthy, Warning: doubt}
+	}
+	state, why := st.Membership(g)
+	ofK3s := slices.IndexFunc(seen, func(s Sighting) bool { return s.Signal == SignalK3sDown || s.Signal == SignalNotReady })
+	c := Condition{Health: Unwell, Signal: SignalMember, Reason: why}
+	switch {
+	case state == cluster.Healthy:
+		return Condition{Health: Healthy, Warning: cmp.Or(doubt, k3sWarning(st, g))}
+	case state == cluster.Unknown && ofK3s < 0:
+		return Condition{Health: Unknown, Reason: why}
+	case state == cluster.None && why == "":
+		c.Reason = "not a member of the cluster; to join it: hlctl apply"
+		return c
+	case state == cluster.None, state == cluster.Stale:
+		return c
+	}
+	if grace, until := grace(st, g); grace != "" {
+		return Condition{Health: OnItsWay, Reason: why, Until: until}
+	}
+	if ofK3s < 0 {
+		return c
+	}
+	s := seen[ofK3s]
+	c.Signal, c.Since, c.Reason = s.Signal, signalSince(st, g, s), s.Text
+	from := c.Since
+	if up := g.lastStart(time.Time{}).Add(g.bootLimit()); up.After(from) {
+		from = up // k3s can start only when the guest has booted
+	}
+	c.DueAt = from.Add(g.Want.Timeouts.Join)
+	if g.K3sDeadAndUntried() { // k3s is not starting, so a restart disturbs nothing
+		c.DueAt = g.Host.Time(g.VM.GetProcessStarted()).Add(g.Want.Timeouts.UnwellAfter)
+	}
+	c.Due = !st.Now.Before(c.DueAt)
+	return c
+}

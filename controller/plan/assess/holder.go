@@ -1,0 +1,67 @@
+package assess
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pveparse"
+)
+
+// Data disks survive the recreation of their guest. In between they are attached to a holder: a VM of ours
+// on the same host. A disk that left the Spec, or that somebody detached, stays in the holder.
+
+// HolderState is a holder VM with its guest.
+type HolderState struct {
+	Guest, Host string
+	VM          *homelabv1.VirtualMachine
+}
+
+// Disks returns all disks in the holder, including those that somebody had detached from the guest.
+func (h HolderState) Disks() []*homelabv1.Disk {
+	disks := slices.Clone(h.VM.GetDisks())
+	for _, v := range h.VM.GetVolumes() {
+		if pveparse.Unused(v.GetSlot()) {
+			disks = append(disks, &homelabv1.Disk{Slot: v.GetSlot(), Storage: pveparse.Storage(v.GetVolid()), SizeBytes: v.GetSizeBytes()})
+		}
+	}
+	return disks
+}
+
+// findHolder sets the guest's holder: the VM seen on its host, or else the recorded one. Holders stay behind
+// when a guest moves or is renamed; those become OtherHolders.
+func findHolder(st *State, g *Guest) {
+	g.Holder = g.Record.Holder
+	for _, p := range st.Fleet.Used[g.Holder.VMID] {
+		if _, ours := HeldGuest(p.Guest); ours {
+			g.Holder = records.Holder{}
+		}
+	}
+	for _, p := range st.Fleet.Ours[HolderName(g.Name)] {
+		if p.Host != g.Want.Host {
+			g.OtherHolders = append(g.OtherHolders, p)
+			continue
+		}
+		g.Holders = append(g.Holders, p)
+		g.Holder = records.Holder{VMID: g.Holders[0].VM.GetVmid(), UUID: g.Holders[0].VM.GetUuid()}
+	}
+	if was := g.Want.Was; was != "" && st.Spec.Guests[was] == nil {
+		g.OtherHolders = append(g.OtherHolders, st.Fleet.Ours[HolderName(was)]...)
+	}
+}
+
+// Holders returns all observed holder VMs, sorted by guest.
+func (st *State) Holders() []HolderState {
+	var all []HolderState
+	for _, name := range slices.Sorted(maps.Keys(st.Fleet.Ours)) {
+		guest, ok := HeldGuest(name)
+		if !ok {
+			continue
+		}
+		for _, p := range st.Fleet.Ours[name] {
+			all = append(all, HolderState{Guest: guest, Host: p.Host, VM: p.VM})
+		}
+	}
+	return all
+}

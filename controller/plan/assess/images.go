@@ -1,0 +1,151 @@
+package assess
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// From its first fetch on, an image's name stands for one digest in the whole fleet. A recreated guest gets
+// the image that it had, if any host still has that. All other guests get the name's current digest.
+
+// Images answers which images and templates the hosts have, and which ones the guests need.
+type Images struct {
+	st      *State
+	current map[string]records.Image // by name
+	guests  map[[2]string]int        // the number of guests in the Spec, by host and image
+}
+
+func imagesOf(st *State) *Images {
+	im := &Images{st: st, current: map[string]records.Image{}, guests: map[[2]string]int{}}
+	for _, i := range st.Spec.Images {
+		im.current[i.Name] = st.Want.Present(i)
+	}
+	for _, g := range st.Spec.Guests {
+		im.guests[[2]string{g.Host, g.Image}]++
+	}
+	return im
+}
+
+// Present returns the image that a name in the Spec currently stands for. Its SHA256 is empty until the
+// first fetch.
+func (w Want) Present(i *spec.Image) records.Image {
+	known, ok := w.Images[i.Name]
+	switch {
+	case i.SHA256 != "" && known.SHA256 != i.SHA256:
+		return records.Image{SHA256: i.SHA256, Verification: homelabv1.Verification_VERIFICATION_SPEC}
+	case i.SHA256 != "":
+		known.Verification = homelabv1.Verification_VERIFICATION_SPEC
+		return known
+	case i.SHA512 != "" && (!ok || known.SHA512 != i.SHA512):
+		return records.Image{SHA512: i.SHA512, Verification: homelabv1.Verification_VERIFICATION_SPEC}
+	case ok && known.Source == records.SourceOf(i):
+		return known
+	}
+	return records.Image{SHA512: i.SHA512}
+}
+
+// Current returns the cached result of Want.Present.
+func (im *Images) Current(i *spec.Image) records.Image { return im.current[i.Name] }
+
+// ImageChoice is the image that a guest is to be created from.
+type ImageChoice struct {
+	Entry         *spec.Image
+	records.Image        // SHA256 is empty while it is unknown
+	Old           bool   // this is not the name's current digest
+	Why           string // why the guest does not get the image that it had; empty if it does
+}
+
+// FetchID returns the id under which an agent reports the fetch of this image.
+func (c *ImageChoice) FetchID(host string) string { return c.workID("fetch", host) }
+
+// TemplateID returns the id under which an agent reports the build of this image's template.
+func (c *ImageChoice) TemplateID(host string) string { return c.workID("template", host) }
+
+// workID adds the digest for an old image, because one host may need both the old and the current one.
+func (c *ImageChoice) workID(verb, host string) string {
+	id := verb + "/" + host + "/" + c.Entry.Name
+	if c.Old {
+		id += "@" + Short(c.SHA256)
+	}
+	return id
+}
+
+// For returns the image of a guest's system disk, or of its CD. It returns nil if the Spec names none.
+func (im *Images) For(g *Guest, cdrom bool) *ImageChoice {
+	name, was, wasName := g.Want.Image, g.Record.ImageSHA256, g.Record.Image
+	if cdrom {
+		name, was, wasName = g.Want.CDROM, g.Record.CDROMSHA256, g.Record.CDROM
+	}
+	image := im.st.Spec.Images[name]
+	if image == nil {
+		return nil
+	}
+	now := &ImageChoice{Entry: image, Image: im.Current(image)}
+	switch {
+	case was == "" || was == now.SHA256 || wasName != "" && wasName != name, !cdrom && im.st.Want.Operation.Is(OpRecreateOutdated):
+		return now
+	case im.copyOf(was) != nil:
+		c := im.copyOf(was)
+		return &ImageChoice{Entry: image, Old: true, Image: records.Image{
+			SHA256: was, SHA512: c.GetSha512(), Bytes: c.GetBytes(), VirtualBytes: c.GetVirtualBytes(), UnpackedBytes: c.GetUnpackedBytes(),
+			Verification: c.GetVerification(),
+		}}
+	case !cdrom && im.Template(g, was) != nil:
+		return &ImageChoice{Entry: image, Old: true, Image: records.Image{SHA256: was}}
+	}
+	now.Why = fmt.Sprintf("the image that it was created from (%s, sha256 %s…) is on no host that answers, and its source has another one now", name, Short(was))
+	return now
+}
+
+// copyOf returns a complete copy of an image on any host that answers, or nil.
+func (im *Images) copyOf(sha256 string) *homelabv1.ImageCopy {
+	if sha256 == "" {
+		return nil
+	}
+	for _, h := range im.st.Fleet.Order {
+		for _, c := range h.Obs.GetImages() {
+			if c.GetSha256() == sha256 {
+				return c
+			}
+		}
+	}
+	return nil
+}
+
+// Outdated reports whether the guest's VM was created from another digest than its image's current one. It
+// is false if either is unknown.
+func (im *Images) Outdated(g *Guest) bool {
+	image := im.st.Spec.Images[g.Want.Image]
+	if image == nil || g.VM == nil || g.Record.UUID != g.VM.GetUuid() || g.Record.ImageSHA256 == "" {
+		return false
+	}
+	now := im.Current(image).SHA256
+	return now != "" && now != g.Record.ImageSHA256
+}
+
+// HasImage reports whether a host has a complete copy of the image, of the right type and on the right storage.
+func HasImage(h *inventory.Host, c *ImageChoice) bool {
+	storage, iso := ImageStorage(h.Want, c.Entry), c.Entry.Type == spec.ImageISO
+	return c.SHA256 != "" && slices.ContainsFunc(h.Obs.GetImages(), func(held *homelabv1.ImageCopy) bool {
+		return held.GetSha256() == c.SHA256 && held.GetStorage() == storage && (held.GetType() == homelabv1.ImageType_IMAGE_TYPE_ISO) == iso
+	})
+}
+
+// ImageStorage returns the storage on which a host keeps an image.
+func ImageStorage(h *spec.Host, i *spec.Image) string {
+	storage, _ := h.Storage(StorageKindOf(i))
+	return storage
+}
+
+// StorageKindOf returns the key below hosts.NAME.storage that names an image's storage.
+func StorageKindOf(i *spec.Image) string {
+	if i.Type == spec.ImageISO {
+		return KindISO
+	}
+	return KindImages
+}

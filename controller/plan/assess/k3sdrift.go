@@ -1,0 +1,110 @@
+package assess
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// ConfigPrefix precedes a key of k3s's config.yaml in a Change.
+const ConfigPrefix = "k3s.config."
+
+// K3s returns the settings of a member's k3s that differ.
+func (dr Drift) K3s() []*homelabv1.Change {
+	want, node := dr.st.Spec.Guests[dr.g.Name], dr.st.Cluster.Node(dr.g.Want.NodeName())
+	if dr.st.Spec.K3s == nil || want == nil || want.K3s == nil || dr.g.VM == nil || !dr.g.Record.Joined || dr.g.Adopted() || node == nil && !dr.g.K3sDead() {
+		return nil
+	}
+	var all []*homelabv1.Change
+	if v := node.GetVersion(); v != "" && v != dr.st.Spec.K3s.Version {
+		all = append(all, &homelabv1.Change{Setting: "k3s.version", From: v, To: dr.st.Spec.K3s.Version, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
+	}
+	// An unhealthy agent would not start with a token that its servers do not accept yet.
+	if dr.st.OldToken(dr.g) && (dr.g.Want.IsServer() || !dr.st.Cluster.Rotated || !dr.g.Condition.OfK3s()) {
+		all = append(all, &homelabv1.Change{Setting: k3s.TokenSetting, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
+	}
+	all = append(all, filesChanged(dr.st.Spec.K3s.FilesOf(want.K3s), dr.g.Record.K3sFiles)...)
+	all = append(all, staleLabels(dr.g, want.K3s.LabelList())...)
+	have := dr.st.k3sSettings.Of(dr.g.Look.GetK3S().GetConfigYaml())
+	if len(have) == 0 && dr.g.Look.GetK3S().GetConfigYaml() == "" {
+		return all // config.yaml was not read
+	}
+	config := dr.st.Spec.K3s.ConfigOf(want.K3s)
+	for _, s := range k3s.Differ(have, k3s.Comparable(k3s.OfRole(dr.g.Want.K3s.Role, config)), dr.g.Record.K3s) {
+		c := &homelabv1.Change{Setting: ConfigPrefix + s.Key, From: s.From, To: s.To, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}
+		if k3s.WhyFixed(s.Key) != "" {
+			c.Cost = homelabv1.ChangeCost_CHANGE_COST_REFUSED
+		}
+		all = append(all, c)
+	}
+	if names := missingNames(dr.st, dr.g, config); names != "" {
+		all = append(all, &homelabv1.Change{Setting: ConfigPrefix + "tls-san", To: names, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
+	}
+	return all
+}
+
+// OwnLabels returns the labels that the guest's Node got from a Spec.
+func OwnLabels(g *Guest) []string {
+	return append(strings.Fields(g.Record.Inside["k3s.labels"]), g.Record.NodeLabels...)
+}
+
+// staleLabels returns old labels in the guest's config.yaml. The next start of k3s would bring them back.
+func staleLabels(g *Guest, want []string) (all []*homelabv1.Change) {
+	config := g.Look.GetK3S().GetConfigYaml()
+	if !strings.Contains(config, k3s.NodeLabel) {
+		return nil
+	}
+	for _, s := range k3s.DifferLists(k3s.LabelsIn(config), want, OwnLabels(g)) {
+		if s.From != "" {
+			all = append(all, &homelabv1.Change{Setting: ConfigPrefix + k3s.NodeLabel, From: s.From, To: s.To, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
+		}
+	}
+	return all
+}
+
+// filesChanged compares the settings of k3s that have files of their own with the digests that a member got.
+func filesChanged(want []k3s.File, got map[string]string) []*homelabv1.Change {
+	var all []*homelabv1.Change
+	add := func(setting, from, to string) {
+		c := &homelabv1.Change{Setting: "k3s." + setting, From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}
+		if k3s.IsLive(setting) {
+			c.Cost = homelabv1.ChangeCost_CHANGE_COST_LIVE
+		}
+		all = append(all, c)
+	}
+	for _, f := range want {
+		if sum := f.Sum(); got[f.Setting] != sum {
+			add(f.Setting, got[f.Setting], sum)
+		}
+	}
+	for _, setting := range slices.Sorted(maps.Keys(got)) {
+		if !slices.ContainsFunc(want, func(f k3s.File) bool { return f.Setting == setting }) {
+			add(setting, got[setting], "")
+		}
+	}
+	return all
+}
+
+// missingNames returns the names that the certificate of a server's API should have and lacks.
+func missingNames(st *State, g *Guest, config map[string]any) string {
+	has := g.Look.GetK3S().GetServingNames()
+	if !g.Want.IsServer() || len(has) == 0 {
+		return ""
+	}
+	names := k3s.Config{Endpoint: st.Spec.K3s.Endpoint, User: config}.TLSSAN()
+	return strings.Join(slices.DeleteFunc(names, func(name string) bool { return name == "" || slices.Contains(has, name) }), " ")
+}
+
+// Critical compares the settings that all servers must share with those of a member in the Spec. An adopted
+// server may have more settings than its config.yaml shows.
+func (dr Drift) Critical(member *spec.Member) (differ []k3s.Setting, known bool) {
+	s, config := dr.g, dr.st.Spec.K3s.ConfigOf(member)
+	text := s.Look.GetK3S().GetConfigYaml()
+	have := dr.st.k3sSettings.Of(text)
+	differ = slices.DeleteFunc(k3s.CriticalDiffer(have, k3s.Comparable(config)), func(d k3s.Setting) bool { return s.Adopted() && d.From == "" })
+	return differ, text != "" && have != nil && s.HoldsCluster() && (s.Record.Joined || !s.FullyRecorded())
+}

@@ -1,0 +1,107 @@
+package assess
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/plan/change"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/mark"
+)
+
+// The system disk of a recreated or deleted guest is kept for a while in a VM of its own. The name in that
+// VM's mark says whose disk it is and until when it is kept (mark.Kept), so it needs no record.
+
+// KeptDisk is an earlier system disk of a guest.
+type KeptDisk struct {
+	mark.Kept
+	inventory.Place // the VM that keeps it
+}
+
+func keptDisks(st *State) (all []KeptDisk) {
+	for _, name := range slices.Sorted(maps.Keys(st.Fleet.Ours)) {
+		if k, ok := mark.KeptOf(name); ok {
+			for _, p := range st.Fleet.Ours[name] {
+				all = append(all, KeptDisk{k, p})
+			}
+		}
+	}
+	// The Spec's keep time may have been shortened, so the newest disk need not expire last.
+	newest := func(k KeptDisk) int {
+		if st.Want.Guests[k.Kept.Guest].Keeper.UUID == k.VM.GetUuid() {
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(all, func(a, b KeptDisk) int {
+		return cmp.Or(cmp.Compare(a.Kept.Guest, b.Kept.Guest), newest(a)-newest(b), a.Until.Compare(b.Until))
+	})
+	return all
+}
+
+// KeptOf returns the earlier system disks of a guest, oldest first.
+func (st *State) KeptOf(guest string) (all []KeptDisk) {
+	for _, k := range st.Kept {
+		if k.Kept.Guest == guest {
+			all = append(all, k)
+		}
+	}
+	return all
+}
+
+// Describe returns the disk as a message. Its size is 0 if the VM no longer holds it.
+func (k KeptDisk) Describe() *homelabv1.KeptDisk {
+	d := &homelabv1.KeptDisk{Guest: k.Kept.Guest, Host: k.Host, Vmid: k.VM.GetVmid(), Slot: change.SystemSlot, Until: timestamppb.New(k.Until)}
+	for _, have := range k.VM.GetDisks() {
+		if have.GetSlot() == change.SystemSlot {
+			d.Storage, d.SizeBytes = have.GetStorage(), have.GetSizeBytes()
+		}
+	}
+	return d
+}
+
+// KeptDisks describes all earlier system disks that still exist.
+func (st *State) KeptDisks() []*homelabv1.KeptDisk {
+	var all []*homelabv1.KeptDisk
+	for _, k := range st.Kept {
+		if d := k.Describe(); d.GetStorage() != "" {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// DiskForUndo returns the system disk that an undo gives back, or nil. That is the newest kept disk, except
+// for the one that an interrupted undo has just put away.
+func (st *State) DiskForUndo(g *Guest) *KeptDisk {
+	all := slices.DeleteFunc(st.KeptOf(g.Name), func(k KeptDisk) bool { return !DiskIn(k.VM.GetDisks(), change.SystemSlot) })
+	if n := len(all); n > 1 && g.VM != nil && !g.Record.Recreating && !DiskIn(g.VM.GetDisks(), change.SystemSlot) && all[n-1].VM.GetUuid() == g.Record.Keeper.UUID {
+		all = all[:n-1]
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	return &all[len(all)-1]
+}
+
+// MissingSystemDisk returns the kept disk of a VM that has no system disk, because a destruction or an undo
+// was interrupted. It returns nil if the VM has its disk.
+func (st *State) MissingSystemDisk(g *Guest) *KeptDisk {
+	if g.VM == nil || !fact.IsYes(g.VM.GetReadable()) || DiskIn(g.VM.GetDisks(), change.SystemSlot) {
+		return nil
+	}
+	return st.DiskForUndo(g)
+}
+
+// KeptText says where a disk is kept, until when, and how large it is.
+func KeptText(d *homelabv1.KeptDisk) string {
+	return fmt.Sprintf("VM %d until %s (%s on %s)", d.GetVmid(), d.GetUntil().AsTime().Format(time.DateOnly), human.Size(d.GetSizeBytes()), d.GetStorage())
+}

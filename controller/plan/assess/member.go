@@ -1,0 +1,161 @@
+package assess
+
+import (
+	"slices"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// ClusterOf merges the servers' answers into the state of the k3s cluster. It is faster than Of while the
+// cluster answers.
+func ClusterOf(want Want, seen Seen) *cluster.State {
+	c := clusterOf(seen, inventory.Hosts(want.Spec, seen.Hosts, want.Paused))
+	if want.Cluster != nil && !fact.IsYes(c.API) {
+		return Of(want, seen, time.Time{}).Cluster // Of also finds out whether it is lost, which does not depend on the time
+	}
+	return c
+}
+
+func clusterOf(seen Seen, hosts []*inventory.Host) *cluster.State {
+	looks := map[string][]*homelabv1.GuestLook{}
+	for _, h := range hosts {
+		if h.Obs == nil {
+			continue
+		}
+		for name, l := range h.Seen.Looked {
+			looks[name] = append(looks[name], l)
+		}
+		for _, l := range h.Obs.GetLooks() {
+			if name := l.GetIdentity().GetGuest(); h.Seen.Looked[name] == nil {
+				looks[name] = append(looks[name], l)
+			}
+		}
+	}
+	return cluster.Of(looks, seen.External)
+}
+
+// clusterExists reports whether a new cluster would be a second one. An interrupted cluster-init does not
+// count, as long as no other guest has k3s.
+func clusterExists(st *State) bool {
+	r := st.Want.Cluster
+	begun := r != nil && r.GetCaHash() == ""
+	if st.Spec.K3s.Existing != nil || r != nil && !begun {
+		return true
+	}
+	for _, who := range st.Cluster.Found {
+		if !begun || who != r.GetFirstGuest() {
+			return true
+		}
+	}
+	if !begun || len(st.Cluster.Found) == 0 {
+		return false
+	}
+	g := st.byName[r.GetFirstGuest()]
+	if g == nil || !g.Want.IsMember() {
+		return true
+	}
+	state, _ := st.Membership(g)
+	return state == cluster.Healthy || g.Record.Joined
+}
+
+// Member returns the facts about the guest that package cluster needs.
+func (g *Guest) Member() cluster.Guest {
+	return cluster.Guest{
+		Node: g.Want.NodeName(), Server: g.Want.IsServer(), Addresses: g.Addresses(), HoldsK3s: mayHoldK3s(g), Joining: g.FullyRecorded() && !g.Record.Joined,
+		MachineID: g.Look.GetMachineId(), Down: fact.IsNo(g.K3sActive()),
+	}
+}
+
+// mayHoldK3s reports whether the guest's VM may be the machine that the cluster knows by its name. A VM that
+// does not exist or has no k3s data cannot be.
+func mayHoldK3s(g *Guest) bool {
+	if g.VM == nil {
+		return false
+	}
+	k := g.Look.GetK3S()
+	if g.NeverBooted() && !fact.IsYes(k.GetServerData()) && !fact.IsYes(k.GetAgentData()) {
+		return false
+	}
+	if g.Want.IsServer() {
+		return !fact.IsNo(k.GetServerData())
+	}
+	return !fact.IsNo(k.GetAgentData())
+}
+
+// InCluster reports whether the guest may be a member of an existing cluster.
+func (st *State) InCluster(g *Guest) bool {
+	return g.Want.K3s != nil && st.Spec.K3s != nil && (st.ClusterExists || len(st.Cluster.Found) > 0)
+}
+
+// Membership returns the guest's relation to the cluster, and the reason.
+func (st *State) Membership(g *Guest) (cluster.Membership, string) {
+	return st.Cluster.Membership(g.Member())
+}
+
+// Node returns the guest's Node, or nil.
+func (st *State) Node(g *Guest) *homelabv1.Node { return st.Cluster.Node(g.Want.NodeName()) }
+
+// NodeOf returns the Node of the guest with that name. It returns nil if there is none, or if that is unknown.
+func (st *State) NodeOf(guest string) *homelabv1.Node {
+	if g := st.Guest(guest); g != nil {
+		return st.Node(g)
+	}
+	return nil
+}
+
+// EtcdMember returns the guest's etcd member, or nil.
+func (st *State) EtcdMember(g *Guest) *homelabv1.EtcdMember {
+	return st.Cluster.Member(g.Want.NodeName(), g.Addresses())
+}
+
+// HealthyVoter reports whether the guest is a healthy etcd voter with a Ready Node.
+func (st *State) HealthyVoter(g *Guest) bool {
+	e := st.EtcdMember(g)
+	return e != nil && !e.GetLearner() && fact.IsYes(e.GetHealthy()) && fact.IsYes(st.Node(g).GetReady())
+}
+
+// IsGuest reports whether an etcd member has the name of a guest in the Spec.
+func (st *State) IsGuest(e *homelabv1.EtcdMember) bool {
+	return slices.ContainsFunc(st.Guests, func(g *Guest) bool { return k3s.EtcdMemberOf(e.GetName(), g.Want.NodeName()) })
+}
+
+// Leaving returns what the cluster loses when the guest leaves, and why it cannot afford that.
+func (st *State) Leaving(g *Guest) (cluster.Leaving, block.Reason) {
+	if st.Spec.K3s == nil {
+		return cluster.Leaving{}, block.Reason{}
+	}
+	return st.Cluster.MayLeave(g.Member(), st.IsGuest)
+}
+
+// MemberRef identifies a guest's Node and etcd member, for their removal.
+func (st *State) MemberRef(guest string) *homelabv1.MemberRef {
+	g := st.Guest(guest)
+	if g == nil {
+		return &homelabv1.MemberRef{}
+	}
+	l, _ := st.Leaving(g)
+	addresses := g.Addresses()
+	slices.Sort(addresses)
+	return &homelabv1.MemberRef{
+		Node: g.Want.NodeName(), NodeUid: l.Node.GetUid(), EtcdId: l.Member.GetId(), EtcdName: l.Member.GetName(),
+		Addresses: slices.Compact(addresses), Needed: int32(l.Left.Needed()), //nolint:gosec // a count of members
+	}
+}
+
+// OwnCordon reports whether we cordoned the guest's Node. The Node itself says so, except after a drain by
+// an older agent, which only the record shows.
+func (st *State) OwnCordon(g *Guest) bool {
+	node := st.Cluster.Node(g.Want.NodeName())
+	return node.GetCordoned() && (node.GetOwnCordon() || g.Record.Cordoned)
+}
+
+// OldToken reports whether a member's k3s starts with a token from before k3s token rotate.
+func (st *State) OldToken(g *Guest) bool {
+	return k3s.TokenOutdated(g.Look.GetK3S().GetTokenId(), st.Cluster.TokenID)
+}

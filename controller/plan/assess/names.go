@@ -1,0 +1,21 @@
+package assess
+
+import (
+	"strings"
+
+	"github.com/homeiac/homelab/internal/mark"
+)
+
+// HolderName returns the name in the mark of a guest's holder VM.
+func HolderName(guest string) string { return "holder@" + guest }
+
+// HeldGuest is the reverse of HolderName. ok is false for any other name.
+func HeldGuest(name string) (guest string, ok bool) { return strings.CutPrefix(name, "holder@") }
+
+// NoGuest reports whether the name in a mark belongs to a holder, a template or a kept disk.
+func NoGuest(name string) bool {
+	_, holder := HeldGuest(name)
+	_, template := mark.TemplateOf(name)
+	_, kept := mark.KeptOf(name)
+	return holder || template || kept
+}

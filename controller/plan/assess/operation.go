@@ -1,0 +1,92 @@
+package assess
+
+import (
+	"slices"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// OperationKind names a request other than apply.
+type OperationKind string
+
+// The operations.
+const (
+	OpRecreate     OperationKind = "recreate"
+	OpDelete       OperationKind = "delete"
+	OpAdopt        OperationKind = "adopt"
+	OpStart        OperationKind = "start"
+	OpStop         OperationKind = "stop"
+	OpRestart      OperationKind = "restart"
+	OpJoin         OperationKind = "join"
+	OpRemove       OperationKind = "remove"
+	OpRejoin       OperationKind = "rejoin"
+	OpUndo         OperationKind = "undo"
+	OpSnapshot     OperationKind = "snapshot"
+	OpClearOrphans OperationKind = "clear-orphans"
+	OpFetchImages  OperationKind = "fetch-images"
+	OpPruneImages  OperationKind = "prune-images"
+	OpRestore      OperationKind = "restore"
+	// OpRecreateOutdated recreates all guests whose image is outdated, or only the named one.
+	OpRecreateOutdated OperationKind = "recreate-outdated"
+	// OpUpgrade changes k3s to the Spec's version, and no VM.
+	OpUpgrade OperationKind = "upgrade"
+	// OpDrain and OpUndrain begin and end the maintenance of a host.
+	OpDrain   OperationKind = "drain"
+	OpUndrain OperationKind = "undrain"
+	// OpDestroy destroys all guests of the Spec, and their cluster.
+	OpDestroy OperationKind = "destroy"
+	// OpForgetCluster gives up a cluster in which no server answers.
+	OpForgetCluster OperationKind = "forget-cluster"
+)
+
+// Operation is a request other than apply. Its plan holds only its own steps.
+type Operation struct {
+	Kind  OperationKind
+	Guest string // empty if Guests is set, or if the operation is about the whole fleet
+	// Guests names several guests, for start and stop.
+	Guests []string
+	// Host is the host to drain, to fetch images to, or to adopt a VM on. For the last two, empty means
+	// the hosts in the Spec.
+	Host   string
+	VMID   int32    // the VM to adopt; 0 means the VMID in the Spec
+	Images []string // the images to fetch; empty means all
+	Newest bool     // read the images' sources again
+	// Version is the k3s version that a person named, and Pinned the version in the Spec's file. Back
+	// allows an earlier version.
+	Version, Pinned string
+	Back            bool
+	// Snapshot is the snapshot to restore, and SnapshotOn are the hosts that have it. For a new
+	// snapshot it holds only the chosen name, or is nil.
+	Snapshot   *homelabv1.Snapshot
+	SnapshotOn []string
+	// Migrate moves the guests of a drained host away where possible. WithoutQuorum drains the host
+	// even if the cluster stops until the host is back.
+	Migrate, WithoutQuorum bool
+	// DataDisks makes OpDestroy destroy data disks too.
+	DataDisks bool
+}
+
+// Is reports whether the operation has one of the kinds. It is false for an apply.
+func (op *Operation) Is(kinds ...OperationKind) bool {
+	return op != nil && slices.Contains(kinds, op.Kind)
+}
+
+// Deletes reports whether the operation destroys guests without creating them again.
+func (op *Operation) Deletes() bool { return op.Is(OpDelete, OpDestroy) }
+
+// On returns the guests that the operation names.
+func (op *Operation) On() []string {
+	if op == nil || op.Guest == "" && len(op.Guests) == 0 {
+		return nil
+	}
+	if len(op.Guests) > 0 {
+		return op.Guests
+	}
+	return []string{op.Guest}
+}
+
+// Names reports whether the operation names the guest.
+func (op *Operation) Names(guest string) bool { return slices.Contains(op.On(), guest) }
+
+// Maintains reports whether the operation drains the host or ends its drain.
+func (op *Operation) Maintains(host string) bool { return op.Is(OpDrain, OpUndrain) && op.Host == host }

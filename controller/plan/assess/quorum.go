@@ -1,0 +1,204 @@
+package assess
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// Quorum counts the cluster's voters without asking etcd. After a power cut the cluster answers nothing
+// until enough servers run again, so the planner must know from VMs and records which ones to start.
+type Quorum struct {
+	// Voters are the guests that hold the cluster's data. That includes guests that the Spec dropped or
+	// wants stopped, unless they have left the cluster.
+	Voters []*Guest
+	// Lost is true if the cluster is silent because too few voters run. If enough run, the cause is unknown.
+	Lost bool
+	// Apart explains that the voters cannot find each other after changes of address. It is empty if they can.
+	Apart string
+
+	st *State
+}
+
+// Starts reports whether a plan starts a voter. Nil stands for a plan that starts none.
+type Starts func(*Guest) bool
+
+func (starts Starts) includes(g *Guest) bool { return starts != nil && starts(g) }
+
+// HoldsCluster reports whether a server holds the cluster's data, and therefore counts in the quorum.
+func (g *Guest) HoldsCluster() bool {
+	return g.Want.IsServer() && (g.Record.Joined || fact.IsYes(g.Look.GetK3S().GetServerData()) || g.VM != nil && !g.Record.Made && !g.Want.Standby())
+}
+
+func votersOf(st *State) (voters []*Guest) {
+	for _, g := range st.Guests {
+		if g.HoldsCluster() {
+			voters = append(voters, g)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(st.Want.Guests)) {
+		if r := st.Want.Guests[name]; st.Spec.Guests[name] == nil && !st.Want.OfOthers[name] && r.Joined && r.Role == spec.RoleServer {
+			voters = append(voters, droppedGuest(st, name))
+		}
+	}
+	return voters
+}
+
+// Dropped returns the voters that are no longer in the Spec.
+func (q *Quorum) Dropped() []*Guest {
+	return slices.DeleteFunc(slices.Clone(q.Voters), func(g *Guest) bool { return q.st.byName[g.Name] != nil })
+}
+
+// Responds reports whether the guest runs and is not silent, so that its k3s may answer.
+func (g *Guest) Responds() bool {
+	return (g.Situation == Booting || g.Situation == Booted) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING && g.Condition.Signal != SignalSilent
+}
+
+// Running counts the voters that run, or that the plan starts.
+func (q *Quorum) Running(starts Starts) cluster.Tally {
+	t := cluster.Tally{Voters: len(q.Voters)}
+	for _, g := range q.Voters {
+		if g.Responds() || starts.includes(g) {
+			t.Up++
+		}
+	}
+	return t
+}
+
+// Text describes the result of Running.
+func (q *Quorum) Text(starts Starts) string {
+	switch t := q.Running(starts); {
+	case t.Voters == 1:
+		return "it has one server, which does not run"
+	case t.Holds():
+		return "no other server runs"
+	default:
+		return fmt.Sprintf("%d of %d servers run, %d are needed", t.Up, t.Voters, t.Needed())
+	}
+}
+
+func (q *Quorum) isLost() bool {
+	st := q.st
+	if !st.ClusterExists || st.Cluster.Split != "" || st.Cluster.HasQuorum() || len(q.Voters) == 0 {
+		return false
+	}
+	return !q.Running(nil).Holds() || !slices.ContainsFunc(st.Servers, (*Guest).Responds)
+}
+
+// Returning reports whether a silent cluster is worth waiting for: enough voters run or are started, and
+// one of them has only just started.
+func (q *Quorum) Returning(starts Starts) bool {
+	if c := q.st.Cluster; c.Split != "" || c.HasQuorum() || q.Apart != "" {
+		return false
+	}
+	return q.Running(starts).Holds() && slices.ContainsFunc(q.Voters, func(g *Guest) bool { return starts.includes(g) || q.JustStarted(g) })
+}
+
+// JustStarted reports whether a server started so recently that its k3s may not answer yet.
+func (q *Quorum) JustStarted(s *Guest) bool {
+	began := s.Host.Time(s.VM.GetProcessStarted())
+	young := !began.IsZero() && q.st.Now.Sub(began) < s.bootLimit()+s.Want.Timeouts.Join && !s.Record.ReadyAt.After(began)
+	return s.Responds() && (s.Host.JustBooted() || young)
+}
+
+// whyApart computes Apart. Servers know each other by their addresses in etcd. A server with a new address
+// can still reach those that kept theirs, and completes their quorum if they lack one vote at most.
+func (q *Quorum) whyApart() string {
+	var moved, back []string
+	var t cluster.Tally
+	for _, s := range q.st.Servers {
+		if !s.Record.Joined {
+			continue
+		}
+		t.Voters++
+		if s.Uses.Old == "" {
+			t.Up++
+		} else {
+			moved, back = append(moved, s.Name), append(back, s.Name+" "+s.Uses.Old)
+		}
+	}
+	missing := t.Needed() - 1 - t.Up
+	if missing <= 0 || q.st.Cluster.HasQuorum() {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d servers got new addresses, so they do not find each other, and etcd has no quorum\ngive back %s: in your DHCP server, or as ip: in the Spec\nthen: hlctl guests restart %s; hlctl apply",
+		len(moved), t.Voters, strings.Join(back[:missing], ", "), strings.Join(moved[:missing], "; hlctl guests restart "))
+}
+
+// Missing says which servers the cluster still needs for a quorum, and what to type. It returns "" if
+// enough run or are started.
+func (q *Quorum) Missing(starts Starts) string {
+	if q.st.Cluster.Lost != "" {
+		return q.st.Cluster.Lost
+	}
+	if text := q.Apart; text != "" {
+		return text
+	}
+	if !q.Lost || q.Running(starts).Holds() {
+		return ""
+	}
+	var absent, off []string
+	for _, s := range q.Voters {
+		switch {
+		case s.Responds() || starts.includes(s):
+		case s.Off():
+			off = append(off, s.Name)
+		case s.Host == nil || s.Host.Obs == nil:
+			absent = append(absent, s.Name+" ("+s.Want.Host+" does not answer)")
+		default:
+			absent = append(absent, s.Name)
+		}
+	}
+	text := fmt.Sprintf("the cluster has no quorum: %s; missing: %s", q.Text(starts), strings.Join(append(slices.Clone(off), absent...), ", "))
+	switch {
+	case len(off) > 0:
+		text += "\nstart them together: hlctl guests start " + strings.Join(off, " ")
+	case len(q.st.UnseenHosts()) > 0:
+		text += "\nswitch their hosts on; for a host that is gone for good, set hosts.NAME.enabled: false, then: hlctl k3s restore SNAPSHOT; or, for an empty cluster: hlctl apply --new-cluster"
+	}
+	return text
+}
+
+// Survivors returns the voters that may still have the cluster's data, and counts them against the voters
+// that the cluster had. It leaves out guests on disabled hosts, and guests for which givenUp is true.
+func (q *Quorum) Survivors(givenUp func(*Guest) bool) (left []*Guest, t cluster.Tally) {
+	for _, s := range q.Voters {
+		if (s.VM != nil || s.Situation != Absent && s.Host != nil && s.Host.Want.Enabled) && !givenUp(s) {
+			left = append(left, s)
+		}
+	}
+	return left, cluster.Tally{Voters: max(len(q.Voters), q.st.Cluster.Had), Up: len(left)}
+}
+
+// clusterLost says that a recorded cluster has too few servers left to ever answer again, and what to
+// type. Otherwise it returns "".
+func (q *Quorum) clusterLost() string {
+	st := q.st
+	if st.Spec.K3s == nil || st.Spec.K3s.Existing != nil || st.Want.Cluster.GetCaHash() == "" || st.Cluster.Answers() || len(st.UnseenHosts()) > 0 {
+		return ""
+	}
+	switch _, t := q.Survivors(func(*Guest) bool { return false }); {
+	case t.Up == 0:
+		return "the cluster is lost: none of its servers exists; " + StartOver
+	case !t.Holds():
+		return fmt.Sprintf("the cluster is lost: it needs %d of its %d servers, and only %d exists; %s", t.Needed(), t.Voters, t.Up, StartOver)
+	}
+	return ""
+}
+
+// Without returns etcd's own count of healthy voters while the guests are off.
+func (q *Quorum) Without(off []*Guest) cluster.Tally {
+	t := q.st.Cluster.Tally()
+	for _, g := range off {
+		if q.st.HealthyVoter(g) {
+			t.Up--
+		}
+	}
+	return t
+}

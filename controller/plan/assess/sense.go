@@ -1,0 +1,262 @@
+package assess
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// Signal is one observation about a guest's health.
+type Signal string
+
+// The signals, grouped by what they may lead to.
+const (
+	// One current observation is enough for a repair.
+	SignalStopped       Signal = "stopped"
+	SignalPaused        Signal = "paused"
+	SignalIOError       Signal = "io-error"
+	SignalInternalError Signal = "internal-error"
+	SignalPanicked      Signal = "guest-panicked"
+	// This must last for timeouts.unwellAfter.
+	SignalSilent Signal = "silent" // neither guest agent nor SSH answers, but the host does
+	// These must last for timeouts.join, while the k3s API answers.
+	SignalK3sDown  Signal = "k3s-not-running"
+	SignalNotReady Signal = "node-not-ready"
+	// These are shown, and never lead to a destruction.
+	SignalSSHRefused   Signal = "ssh-refused"
+	SignalWrongMachine Signal = "wrong-machine"
+	SignalCloudInit    Signal = "cloud-init-failed"
+	SignalWrongAddress Signal = "wrong-address"
+	SignalMember       Signal = "membership" // not a member, or its etcd member is unhealthy
+	SignalHalfBuilt    Signal = "half-built"
+	// SignalWell means that the guest was seen booted.
+	SignalWell Signal = "well"
+	// SignalVolumes is not about health. Its text lists the claims (namespace/name) whose volumes exist
+	// only on this guest.
+	SignalVolumes Signal = "volumes"
+)
+
+// The values of GuestLook.ssh_why.
+const (
+	sshRefused     = "refused"
+	sshFiltered    = "filtered"
+	sshUnreachable = "unreachable"
+	sshTimeout     = "timeout"
+	SSHAuth        = "auth"
+	sshHostKey     = "host key"
+	sshMachine     = "machine"
+)
+
+// allSignals are the faults that sense looks for. They keep their sightings while the guest cannot be observed.
+var allSignals = []Signal{
+	SignalStopped, SignalPaused, SignalIOError, SignalInternalError, SignalPanicked, SignalSilent, SignalK3sDown, SignalNotReady,
+	SignalSSHRefused, SignalWrongMachine, SignalCloudInit, SignalWrongAddress,
+}
+
+// sense returns the signals of a guest that has a VM, the most important first. blind are the signals that
+// could not be checked.
+func sense(st *State, g *Guest) (seen []Sighting, blind []Signal) {
+	vm := g.VM
+	if !fact.IsYes(vm.GetReadable()) || g.Want.Standby() {
+		return nil, allSignals
+	}
+	add := func(s Signal, format string, args ...any) {
+		seen = append(seen, Sighting{Signal: s, Text: fmt.Sprintf(format, args...)})
+	}
+	switch vm.GetPower() {
+	case homelabv1.Power_POWER_STOPPED:
+		text, since := g.howStopped()
+		return []Sighting{{Signal: SignalStopped, Text: text, Since: since}}, nil
+	case homelabv1.Power_POWER_PAUSED:
+		add(pausedSignal(vm), "%s", pausedText(vm))
+		return seen, nil
+	case homelabv1.Power_POWER_RUNNING:
+	case homelabv1.Power_POWER_ABSENT, homelabv1.Power_POWER_UNSPECIFIED:
+		if !fact.IsYes(vm.GetProcess()) {
+			return nil, allSignals
+		}
+	}
+	look := g.Look
+	switch why := look.GetSshWhy(); {
+	case fact.IsYes(look.GetSsh()):
+	case unexpectedAddress(st, g) != "":
+		add(SignalWrongAddress, "%s", unexpectedAddress(st, g))
+	case look.GetSsh() == nil || !fact.IsNo(look.GetSsh()):
+		blind = append(blind, SignalSilent, SignalSSHRefused, SignalWrongMachine)
+	case why == sshHostKey || why == sshMachine:
+		add(SignalWrongMachine, "another machine answers at its address%s", block.Because(look.GetSsh()))
+	case why == sshRefused || why == SSHAuth:
+		add(SignalSSHRefused, "SSH refuses the connection%s", block.Because(look.GetSsh()))
+	case !sshSilent(why):
+	case fact.IsNo(vm.GetGuestAgent()):
+		add(SignalSilent, "neither its guest agent nor SSH answers%s", block.Because(look.GetSsh()))
+	case !fact.IsYes(vm.GetGuestAgent()):
+		blind = append(blind, SignalSilent)
+	}
+	switch reason, cause := look.GetBooted().GetReason(), block.CauseOf(look.GetBooted()); {
+	case fact.IsYes(look.GetBooted()):
+		add(SignalWell, "booted")
+	case fact.IsNo(look.GetBooted()) && cause == homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED:
+		if tail := look.GetCloudInit().GetReason(); len(tail) > len(reason) {
+			reason = "cloud-init failed: " + tail
+		}
+		add(SignalCloudInit, "%s", reason)
+	case fact.IsNo(look.GetBooted()) && cause == homelabv1.Cause_CAUSE_WRONG_ADDRESS:
+		add(SignalWrongAddress, "%s", reason)
+	case !fact.IsNo(look.GetBooted()):
+		blind = append(blind, SignalCloudInit, SignalWrongAddress)
+	}
+	if u := g.Uses; u.Old != "" {
+		add(SignalWrongAddress, "%s", u.Why)
+	}
+	more, less := senseK3s(st, g)
+	return append(seen, more...), append(blind, less...)
+}
+
+// unexpectedAddress describes a guest whose guest agent reports none of the Spec's addresses. It returns ""
+// if the address is right or unknown.
+func unexpectedAddress(st *State, g *Guest) string {
+	want, at := st.Spec.Guests[g.Name], g.VM.GetAddresses()
+	if want == nil || !g.Want.NICs[0].Address.IsValid() || len(at) == 0 {
+		return ""
+	}
+	for _, nic := range slices.Concat(g.Want.NICs, want.NICs) {
+		if nic.Address.IsValid() && slices.Contains(at, nic.Address.Addr().String()) {
+			return ""
+		}
+	}
+	return fmt.Sprintf("its address is %s, but the Spec says %s", at[0], cmp.Or(want.NICs[0].Address, g.Want.NICs[0].Address).Addr())
+}
+
+// senseK3s returns the signals of a member's k3s. While the API does not answer, only a dead k3s counts.
+func senseK3s(st *State, g *Guest) (seen []Sighting, blind []Signal) {
+	if !g.Want.IsMember() || !g.Record.Joined {
+		return nil, nil
+	}
+	asked, active, provided := fact.IsYes(st.Cluster.API), g.K3sActive(), g.Look.GetK3S().GetProvided()
+	text := "k3s does not run" + block.Because(active)
+	text, _, _ = strings.Cut(text, "\n")
+	if fact.IsNo(provided) {
+		text += "; " + provided.GetReason()
+	}
+	switch {
+	case fact.IsNo(active) && (asked || g.K3sDead()):
+		seen = append(seen, Sighting{Signal: SignalK3sDown, Text: text})
+	case g.K3sDead():
+		seen = append(seen, Sighting{Signal: SignalK3sDown, Text: provided.GetReason()})
+	case !asked || !fact.IsYes(active):
+		blind = append(blind, SignalK3sDown)
+	}
+	if !asked {
+		return seen, append(blind, SignalNotReady)
+	}
+	node := st.Cluster.Node(g.Want.NodeName())
+	switch {
+	case node == nil, fact.IsYes(node.GetReady()):
+	case fact.IsNo(node.GetReady()), block.CauseOf(node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT:
+		seen = append(seen, Sighting{Signal: SignalNotReady, Text: "Node " + node.GetName() + " is not Ready" + block.Because(node.GetReady())})
+	default:
+		blind = append(blind, SignalNotReady)
+	}
+	return seen, blind
+}
+
+// K3sActive returns whether the systemd unit of k3s is active in the guest.
+func (g *Guest) K3sActive() *homelabv1.Fact {
+	if g.Want.IsAgent() {
+		return g.Look.GetK3S().GetAgentActive()
+	}
+	return g.Look.GetK3S().GetServerActive()
+}
+
+// K3sDead reports whether k3s will not come back without a restart.
+func (g *Guest) K3sDead() bool {
+	active, provided := g.K3sActive(), g.Look.GetK3S().GetProvided()
+	return fact.IsNo(active) && active.GetCause() == homelabv1.Cause_CAUSE_K3S_DEAD ||
+		fact.IsNo(provided) && provided.GetCause() == homelabv1.Cause_CAUSE_CERTIFICATES_EXPIRED
+}
+
+// K3sDeadAndUntried reports whether k3s is dead, and no repair has been tried.
+func (g *Guest) K3sDeadAndUntried() bool { return g.K3sDead() && len(g.Record.Attempts) == 0 }
+
+// k3sWarning warns of a full disk, a wrong clock or expiring certificates in a guest that is still healthy.
+func k3sWarning(st *State, g *Guest) string {
+	f := g.Look.GetK3S().GetProvided()
+	switch {
+	case f.GetReason() == "" || !fact.IsNo(f) && !fact.IsYes(f):
+		return ""
+	case f.GetCause() == homelabv1.Cause_CAUSE_DISK_FULL:
+		return fmt.Sprintf("%s\ngive it a larger disk (%s), or remove images that no pod needs: hlctl exec %s -- sudo k3s crictl rmi --prune", f.GetReason(), st.At("guests."+g.Name), g.Name)
+	case f.GetCause() == homelabv1.Cause_CAUSE_CLOCK_WRONG:
+		return fmt.Sprintf("%s\nto check whether it reaches a time server: hlctl exec %s -- timedatectl", f.GetReason(), g.Name)
+	}
+	return fmt.Sprintf("%s\na restart renews them: hlctl guests restart %s", f.GetReason(), g.Name)
+}
+
+// sshSilent reports whether SSH failed as it does when a machine hangs. A machine that refuses the
+// connection is running.
+func sshSilent(why string) bool {
+	return why == sshFiltered || why == sshUnreachable || why == sshTimeout
+}
+
+// taskSlack allows for Proxmox's task times, which are whole seconds of the host's clock.
+const taskSlack = 3 * time.Second
+
+// howStopped says how and when a VM stopped, as far as that is known. It ignores a stop task from before the
+// guest was last healthy.
+func (g *Guest) howStopped() (text string, since time.Time) {
+	if g.Record.Resting {
+		return "stopped on purpose", time.Time{}
+	}
+	t := g.VM.GetLastStop()
+	since = g.Host.Time(t.GetEnded())
+	if since.IsZero() || since.Before(g.Record.Began) || g.healthyAfter(since.Add(taskSlack)) {
+		return "stopped: crashed, or shut down from inside the VM", time.Time{}
+	}
+	return fmt.Sprintf("stopped: %s by %s", t.GetType(), t.GetUser()), since
+}
+
+// ShutDown reports whether somebody shut the VM down cleanly through Proxmox.
+func (g *Guest) ShutDown() bool {
+	_, since := g.howStopped()
+	return g.Situation == Stopped && !since.IsZero() && g.VM.GetLastStop().GetType() == "qmshutdown"
+}
+
+// OffSinceBoot reports whether a VM went down with its host and has not been started since.
+func (st *State) OffSinceBoot(g *Guest) bool {
+	boot := st.Now.Add(-time.Duration(g.Host.Obs.GetUptimeSeconds()) * time.Second)
+	return boot.Before(st.Now) && g.healthyAfter(time.Time{}) && !g.healthyAfter(boot) && !g.Host.Time(g.VM.GetLastStop().GetEnded()).After(boot)
+}
+
+func pausedSignal(vm *homelabv1.VirtualMachine) Signal {
+	switch vm.GetQemuStatus() {
+	case "io-error":
+		return SignalIOError
+	case "internal-error":
+		return SignalInternalError
+	case "guest-panicked":
+		return SignalPanicked
+	}
+	return SignalPaused
+}
+
+func pausedText(vm *homelabv1.VirtualMachine) string {
+	switch pausedSignal(vm) {
+	case SignalIOError:
+		return "paused by an I/O error of its disk"
+	case SignalInternalError:
+		return "QEMU had an internal error"
+	case SignalPanicked:
+		return "its kernel panicked"
+	}
+	if r := vm.GetPowerReason(); r != "" {
+		return "paused: " + r
+	}
+	return "paused"
+}

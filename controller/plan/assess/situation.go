@@ -1,0 +1,221 @@
+package assess
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// Situation is the state in which a guest was found. It depends on observations only.
+type Situation string
+
+// The situations.
+const (
+	HostDisabled Situation = "host-disabled" // the Spec disables its host
+	Unseen       Situation = "unseen"        // its host, or its VM there, cannot be observed
+	InFlight     Situation = "in-flight"     // an agent is working on it
+	Foreign      Situation = "foreign"       // a VM that is not ours has its name or VMID
+	Elsewhere    Situation = "elsewhere"     // its VM is on another host than the Spec says
+	Twice        Situation = "twice"         // two VMs have its mark
+	HalfBuilt    Situation = "half-built"    // its creation was interrupted before the VM was complete
+	Unfinished   Situation = "unfinished"    // the VM is complete, but its creation was not seen to end
+	Absent       Situation = "absent"        // its host shows no VM of it
+	Unreadable   Situation = "unreadable"    // the VM exists, but its state is unknown
+	Stopped      Situation = "stopped"
+	Paused       Situation = "paused"
+	Booting      Situation = "booting" // the VM runs, and was not seen to have booted
+	Booted       Situation = "booted"
+)
+
+// classify sets the guest's situation, VM and look.
+func classify(st *State, g *Guest) {
+	g.VMID = int32(g.Want.VMID)
+	g.Situation, g.Blocked = situationOf(st, g)
+	if g.Host != nil && g.Host.Drained {
+		g.Blocked = whyDrained(st, g)
+	}
+	if g.VM != nil {
+		g.VMID = g.VM.GetVmid()
+		g.Look = g.Host.Look(g.Name, g.VM)
+		// A guest counts as booting until its first boot is recorded. NeverBooted relies on that.
+		if g.Situation == Booting && fact.IsYes(g.Look.GetBooted()) && !g.NeverBooted() {
+			g.Situation = Booted
+		}
+		if g.Record.UUID == g.VM.GetUuid() {
+			g.Want = g.Record.AsCreated(g.Want)
+		}
+	}
+}
+
+func situationOf(st *State, g *Guest) (Situation, block.Reason) {
+	h := g.Host
+	switch {
+	case h == nil:
+		return Unseen, block.Skipped("host " + g.Want.Host + " is not in the Spec")
+	case !h.Want.Enabled:
+		return HostDisabled, block.Info("host " + h.Name + " is disabled")
+	case h.Obs == nil:
+		return Unseen, block.Skipped(h.Silence(st.Now))
+	}
+	ours := st.Fleet.Ours[g.Name]
+	if len(ours) == 1 && ours[0].Host == h.Name {
+		g.VM, g.Owner = ours[0].VM, ours[0].Owner
+	}
+	switch s := workInFlight(st, g); {
+	case s != "":
+		return InFlight, block.Busy(s)
+	case len(ours) > 1:
+		return Twice, block.Refused(fmt.Sprintf("there are %d VMs of it: %s; none is changed\n%s", len(ours), Places(ours), RetireAdvice("the one that it shall not use", "VMID", g.Name)))
+	case len(ours) == 1 && g.VM == nil:
+		return Elsewhere, block.Refused(fmt.Sprintf("it already exists on %s as VM %d, so it is not created again: set guests.%s.host to %s", ours[0].Host, ours[0].VM.GetVmid(), g.Name, ours[0].Host))
+	}
+	switch {
+	case !fact.IsYes(h.Obs.GetVmsKnown()) && h.Blocked.Blocks():
+		return Unseen, h.Blocked
+	case !fact.IsYes(h.Obs.GetVmsKnown()):
+		return Unseen, block.Skipped("the VMs on " + h.Name + " could not be listed" + block.Because(h.Obs.GetVmsKnown()))
+	}
+	if s, v := interruptedCreation(st, g); s != "" {
+		return s, v
+	}
+	if g.VM == nil {
+		if v := st.Conflict(g); v.Blocks() {
+			return Foreign, v
+		}
+		return Absent, block.Reason{}
+	}
+	if g.Record.UUID == g.VM.GetUuid() && g.Record.Generation > g.Owner.Generation {
+		return Foreign, block.Refused(fmt.Sprintf("VM %d is an older copy of it (generation %d, the present one is %d), probably restored from a backup, and is not changed\nit may have the only copy of the guest's data: to keep its disks, clone it to another VMID in Proxmox. Once VMID %[1]d is free, hlctl apply creates the guest again",
+			g.VM.GetVmid(), g.Owner.Generation, g.Record.Generation))
+	}
+	return situationByPower(g.VM)
+}
+
+// workInFlight describes the work that an agent is doing for the guest, or returns "".
+func workInFlight(st *State, g *Guest) string {
+	if text := st.Work.running[g.Name]; text != "" {
+		return text
+	}
+	if len(st.Fleet.Ours[g.Name]) > 0 {
+		return ""
+	}
+	for _, cd := range []bool{false, true} {
+		c := st.Images.For(g, cd)
+		if c == nil {
+			continue
+		}
+		for _, id := range []string{c.FetchID(g.Host.Name), c.TemplateID(g.Host.Name)} {
+			if st.Work.Transfers[id] {
+				return fmt.Sprintf("it waits for step %s, which is still running", id)
+			}
+		}
+	}
+	return ""
+}
+
+// interruptedCreation classifies a guest whose creation did not end, and returns "" for any other. The VM
+// at that VMID is rolled back only if it is half-built or has our mark: Proxmox may have reused the VMID.
+func interruptedCreation(st *State, g *Guest) (Situation, block.Reason) {
+	open := st.Work.Intents[g.Name]
+	if len(open) == 0 {
+		return "", block.Reason{}
+	}
+	first := open[0]
+	id := first.Intent.GetIdentity()
+	where := fmt.Sprintf("VM %d on %s", id.GetVmid(), first.Host.Name)
+	switch w := first.Intent.GetWorker(); {
+	case fact.IsYes(w):
+		return InFlight, block.Busy("it is still being created: " + where)
+	case !fact.IsNo(w):
+		return Unseen, block.Skipped("it is unknown whether it is still being created: " + where + block.Because(w))
+	case !fact.IsYes(first.Host.Obs.GetVmsKnown()):
+		return Unseen, block.Skipped("its creation was interrupted, and the rest of it cannot be seen: " + where)
+	}
+	there := first.Host.VMs[id.GetVmid()]
+	mine := g.VM != nil && there == g.VM && g.VM.GetUuid() == id.GetUuid()
+	locked := there.GetLock() == "create"
+	switch {
+	case mine && first.Intent.GetDestroying() && !there.GetHalfBuilt():
+		return "", block.Reason{} // its destruction has begun, but the VM is still complete
+	case mine && !locked && (there.GetLock() != "" || !powerKnown(there)):
+		return "", block.Reason{} // the VM is locked or its state is unknown, which blocks it anyway
+	case mine && !locked && !there.GetHalfBuilt():
+		return Unfinished, block.Reason{}
+	case there != nil && !mine && !there.GetHalfBuilt():
+		return Foreign, block.Refused(fmt.Sprintf("its creation as %s was interrupted, and another VM has that VMID now%s", where, InBrackets(there.GetName())))
+	}
+	g.Abandoned = &first
+	if len(open) > 1 {
+		return HalfBuilt, block.Skipped(fmt.Sprintf("%d creations of it were interrupted; they are cleaned up one at a time: run it again", len(open)))
+	}
+	if g.VM != nil && !mine {
+		return HalfBuilt, block.Skipped("its creation as " + where + " was interrupted, and is cleaned up first: run it again")
+	}
+	g.VM = nil
+	return HalfBuilt, block.Reason{}
+}
+
+// powerKnown reports whether the VM is known to be running or stopped.
+func powerKnown(vm *homelabv1.VirtualMachine) bool {
+	return fact.IsYes(vm.GetReadable()) && (vm.GetPower() == homelabv1.Power_POWER_RUNNING || vm.GetPower() == homelabv1.Power_POWER_STOPPED)
+}
+
+// Conflict returns a refusal if another VM has the name or VMID of a guest that has no VM.
+func (st *State) Conflict(g *Guest) block.Reason {
+	if vm := g.Host.VMs[g.Record.VMID]; vm != nil && g.LostMark(g.Host.Name, vm) {
+		return block.Refused(fmt.Sprintf("VM %d%s was created for it, but its mark is gone: somebody replaced the VM's notes\nto write it again: hlctl guests adopt %s --vmid %[1]d", vm.GetVmid(), InBrackets(vm.GetName()), g.Name))
+	}
+	if named := st.Fleet.Named[g.Name]; len(named) > 0 {
+		p := named[0]
+		return block.Refused(fmt.Sprintf("VM %d on %s has its name, but is another VM: %s\nit is not changed; to manage it: hlctl guests adopt %s --vmid %[1]d; otherwise rename one of them", p.VM.GetVmid(), p.Host, p.WhyNot(), g.Name))
+	}
+	vm := g.Host.VMs[int32(g.Want.VMID)]
+	switch {
+	case vm == nil:
+		return block.Reason{}
+	case vm.GetHalfBuilt():
+		return block.Refused(fmt.Sprintf("VM %d on %s is half-created by somebody else\nit is not changed; change guests.%s.vmid (%s)", vm.GetVmid(), g.Host.Name, g.Name, st.At("guests."+g.Name+".vmid")))
+	}
+	p := st.Fleet.Used[vm.GetVmid()][0]
+	for _, q := range st.Fleet.Used[vm.GetVmid()] {
+		if q.VM == vm {
+			p = q
+		}
+	}
+	if st.Want.Guests[p.Guest].UUID == vm.GetUuid() && st.Spec.Guests[p.Guest] == nil {
+		return block.Refused(fmt.Sprintf("VM %d on %s is %s, which is no longer in the Spec\n%s", vm.GetVmid(), g.Host.Name, p.Guest, RenameOrDeleteAdvice(g.Name, p.Guest)))
+	}
+	if p.Guest != "" {
+		return block.Refused(fmt.Sprintf("VM %d%s on %s is another guest of homelab: %s\nit is not changed; change guests.%s.vmid (%s)", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.Guest, g.Name, st.At("guests."+g.Name+".vmid")))
+	}
+	return block.Refused(fmt.Sprintf("VM %d%s on %s belongs to somebody else: %s\nit is not changed; to manage it: hlctl guests adopt %[5]s; otherwise change guests.%[5]s.vmid (%[6]s)", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.WhyNot(), g.Name, st.At("guests."+g.Name+".vmid")))
+}
+
+// situationByPower classifies a VM of ours by its process.
+func situationByPower(vm *homelabv1.VirtualMachine) (Situation, block.Reason) {
+	reason := ""
+	if vm.GetPowerReason() != "" {
+		reason = ": " + vm.GetPowerReason()
+	}
+	switch {
+	case !fact.IsYes(vm.GetReadable()):
+		return Unreadable, block.Skipped(fmt.Sprintf("the configuration of VM %d cannot be read%s", vm.GetVmid(), block.Because(vm.GetReadable())))
+	case vm.GetTemplate():
+		return Unreadable, block.Refused(fmt.Sprintf("VM %d was made a template", vm.GetVmid()))
+	}
+	switch vm.GetPower() {
+	case homelabv1.Power_POWER_RUNNING:
+		return Booting, block.Reason{}
+	case homelabv1.Power_POWER_STOPPED:
+		return Stopped, block.Reason{}
+	case homelabv1.Power_POWER_PAUSED:
+		return Paused, block.Reason{}
+	case homelabv1.Power_POWER_ABSENT, homelabv1.Power_POWER_UNSPECIFIED:
+		if fact.IsYes(vm.GetProcess()) {
+			return Booting, block.Reason{} // the process runs, but QEMU does not answer
+		}
+	}
+	return Unreadable, block.Skipped(fmt.Sprintf("it is unknown whether VM %d runs%s", vm.GetVmid(), reason))
+}

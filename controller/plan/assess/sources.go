@@ -1,0 +1,55 @@
+package assess
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+)
+
+// CheckSource refuses an image that could only come from files that the host's agent may not read. The
+// checksum list is not needed once the digest is known.
+func CheckSource(st *State, h *inventory.Host, i *ImageChoice, f *block.Reasons) {
+	if HasImage(h, i) || st.Images.copyOf(i.SHA256) != nil {
+		return
+	}
+	key := "images." + i.Entry.Name
+	if !slices.ContainsFunc(append([]string{i.Entry.URL}, i.Entry.Mirrors...), func(address string) bool {
+		file := filePath(address)
+		return file == "" || h.Reads(file)
+	}) {
+		refuseUnreadable(st, h, "image "+i.Entry.Name, filePath(i.Entry.URL), key+".url", f)
+	}
+	if list := filePath(i.Entry.Checksums); list != "" && i.SHA256 == "" && i.SHA512 == "" && !h.Reads(list) {
+		refuseUnreadable(st, h, "the checksums of image "+i.Entry.Name, list, key+".checksums", f)
+	}
+}
+
+// CheckK3sFiles refuses files of k3s.source that the agent of the member's host may not read.
+func CheckK3sFiles(st *State, g *Guest, f *block.Reasons) {
+	if st.Spec.K3s == nil || !g.Want.IsMember() {
+		return
+	}
+	from := st.Spec.K3s.Source
+	for _, one := range []struct{ key, address string }{{"script", from.Script}, {"binary", from.Binary}, {"images", from.Images}} {
+		if file := filePath(one.address); file != "" && !g.Host.Reads(file) {
+			refuseUnreadable(st, g.Host, "k3s's "+one.key, file, "k3s.source."+one.key, f)
+		}
+	}
+}
+
+func refuseUnreadable(st *State, h *inventory.Host, what, file, key string, f *block.Reasons) {
+	f.Refuse("%s is the file %s, and the agent on %s reads files only below %s\n  put it there and correct %s in %s, or add its folder to fileRoots in /etc/homelab/agent.yaml on %s (then: systemctl restart hl-agent)",
+		what, file, h.Name, strings.Join(h.Obs.GetFileRoots(), ", "), key, st.At(key), h.Name)
+}
+
+// filePath returns the file that an address in the Spec names. It returns "" for a network address, and for
+// an escaped path, which only the agent decodes.
+func filePath(address string) string {
+	file, _ := strings.CutPrefix(address, "file:")
+	if !strings.HasPrefix(file, "/") || strings.Contains(file, "%") {
+		return ""
+	}
+	return "/" + strings.TrimLeft(file, "/")
+}

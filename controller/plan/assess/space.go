@@ -1,0 +1,121 @@
+package assess
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/space"
+)
+
+// diskRoom returns the bytes that a new VM's disks need on each storage.
+func diskRoom(st *State, g *Guest) map[string]int64 {
+	need := dataRoom(g)
+	if name, ok := g.Host.Want.Storage(KindDisks); ok {
+		var image int64
+		if i := st.Images.For(g, false); i != nil {
+			image = i.VirtualBytes
+		}
+		need[name] += space.SystemDisk(g.Host.Storages[name].GetProvisioning(), g.Want.Disk, image)
+	}
+	return need
+}
+
+// dataRoom returns the bytes that the guest's data disks need beyond their present size, on each storage.
+func dataRoom(g *Guest) map[string]int64 {
+	need := map[string]int64{}
+	for _, d := range g.Want.DataDisks {
+		name, ok := g.Host.Want.Storage(d.Storage)
+		if p := g.Host.Storages[name].GetProvisioning(); ok && !DiskIn(g.Disks().InHolder(), d.Slot) {
+			need[name] += max(space.DataDisk(p, d.Size)-space.DataDisk(p, DiskAt(g.VM.GetDisks(), d.Slot).GetSizeBytes()), 0)
+		}
+	}
+	return need
+}
+
+// fullSizes returns the bytes that the guest's disks take on each storage when they are full. A copy may
+// need that much, also on thin storage.
+func fullSizes(g *Guest) map[string]int64 {
+	need := map[string]int64{}
+	if name, ok := g.Host.Want.Storage(KindDisks); ok {
+		need[name] += g.Want.Disk
+	}
+	for _, d := range g.Want.DataDisks {
+		if name, ok := g.Host.Want.Storage(d.Storage); ok {
+			need[name] += d.Size
+		}
+	}
+	return need
+}
+
+// roomWithImages returns diskRoom, plus the room for the guest's images and template as far as it is known.
+// An image that the claim already includes adds nothing.
+func (cp *Capacity) roomWithImages(g *Guest, c *claim) map[string]int64 {
+	need := diskRoom(cp.st, g)
+	cp.addImageRoom(g, c, need)
+	return need
+}
+
+func (cp *Capacity) addImageRoom(g *Guest, c *claim, need map[string]int64) {
+	for _, cd := range []bool{false, true} {
+		i := cp.st.Images.For(g, cd)
+		if i == nil || i.Bytes == 0 || g.Situation == Unfinished {
+			continue
+		}
+		storage := ImageStorage(g.Host.Want, i.Entry)
+		if key := storage + "/" + i.SHA256; !HasImage(g.Host, i) && !c.images[key] {
+			need[storage] += i.Bytes
+		}
+		if !cd && i.UnpackedBytes > 0 {
+			need[storage] += i.UnpackedBytes
+		}
+		if kind := cp.CloneKind(g); !cd && kind != homelabv1.CloneKind_CLONE_KIND_IMPORT && cp.st.Images.Template(g, i.SHA256) == nil {
+			disks, _ := g.Host.Want.Storage(KindDisks)
+			if !c.images["template/"+i.SHA256] {
+				need[disks] += i.VirtualBytes
+			}
+		}
+	}
+}
+
+// claimImages marks the guest's images as included in the claim.
+func claimImages(st *State, g *Guest, c *claim) {
+	for _, cd := range []bool{false, true} {
+		if i := st.Images.For(g, cd); i != nil {
+			c.images[ImageStorage(g.Host.Want, i.Entry)+"/"+i.SHA256] = true
+			if !cd {
+				c.images["template/"+i.SHA256] = true
+			}
+		}
+	}
+}
+
+// CheckDataDisks adds what the host's storages lack for the guest's new or larger data disks.
+func (cp *Capacity) CheckDataDisks(g *Guest, f *block.Reasons) {
+	cp.checkStorages(g, cp.claims[g.Host.Name], dataRoom(g), f)
+}
+
+// ReserveBeside reserves room for the guest's new disks beside its old system disk. If there is none, it
+// returns the reason.
+func (cp *Capacity) ReserveBeside(g *Guest, old *homelabv1.Disk) string {
+	name, c := old.GetStorage(), cp.claims[g.Host.Name]
+	free, need := g.Host.Storages[name].GetFreeBytes()-c.storage[name], cp.roomWithImages(g, c)[name]
+	if need > free {
+		return fmt.Sprintf("storage %s has no room for both: %s free, %s needed", name, human.Less(free, need), human.Size(need))
+	}
+	c.storage[name] += diskRoom(cp.st, g)[name]
+	return ""
+}
+
+// ThinWarnings describes the thin storages that could not hold the guest's new disks once they are full.
+func ThinWarnings(g *Guest) (warnings []string) {
+	sizes := fullSizes(g)
+	for name, s := range g.Host.Storages {
+		if s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN && sizes[name] > s.GetFreeBytes() {
+			warnings = append(warnings, fmt.Sprintf("its disks of %s on %s are thin, and only %s are free there; guests pause when a storage is full",
+				human.Size(sizes[name]), name, human.Size(s.GetFreeBytes())))
+		}
+	}
+	return warnings
+}

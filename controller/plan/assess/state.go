@@ -1,0 +1,143 @@
+// Package assess is the first stage of the planner. It works out what is: the situation and health of each
+// guest, the cluster and its voters, and the capacity of each host. It decides nothing and knows no steps.
+// All quorum arithmetic of the controller is here (quorum.go) and in the folder cluster.
+//
+// # Health
+//
+// A guest is unhealthy when a signal (sense.go) has lasted long enough (health.go):
+//
+//   - stopped, paused, I/O error, QEMU error, kernel panic: one current observation is enough
+//   - neither guest agent nor SSH answers: timeouts.unwellAfter, and timeouts.boot after a start
+//   - k3s is not running or the Node is not Ready, while the k3s API answers: timeouts.join
+//   - k3s is stopped, keeps crashing, or has expired certificates: at once
+//   - SSH is refused, another machine answers, cloud-init failed, wrong address: only reported
+//
+// A guest counts as booting while its host has been up for less than ten minutes, is shutting
+// down, or runs a task on the VM.
+package assess
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// State is the assessment of a fleet. Nothing changes it after Of returns.
+type State struct {
+	Want    Want
+	Spec    *spec.Spec
+	Now     time.Time
+	Fleet   *inventory.Fleet
+	Cluster *cluster.State
+	// ClusterExists is true if the Spec names a cluster, one is recorded, or k3s was seen in any guest.
+	ClusterExists bool
+	Guests        []*Guest // the Spec's guests, sorted by name
+	Servers       []*Guest // the Guests that are to be servers of the cluster
+	Work          Work
+	Quorum        *Quorum
+	Images        *Images
+	Failures      Failures
+	// UnhealthyMembers are the members on enabled hosts that have joined and are not healthy now.
+	UnhealthyMembers []*Guest
+	Kept             []KeptDisk // sorted by guest, oldest first
+	VIPTaken         string     // the host or guest that has k3s.endpoint.vip as its own address, if any
+
+	capacity       *Capacity
+	byName, byNode map[string]*Guest
+	droppedAt      map[string]string // running guests that left the Spec, by address
+	k3sSettings    k3s.KnownSettings // cache of parsed config.yaml files
+	manifests      k3s.Manifests     // cache of the Spec's parsed manifests
+}
+
+// Of assesses a fleet. Each part below reads only the parts above it.
+func Of(want Want, seen Seen, now time.Time) *State {
+	st := &State{Want: want, Spec: want.Spec, Now: now, byName: map[string]*Guest{}, byNode: map[string]*Guest{}, k3sSettings: k3s.KnownSettings{}}
+	st.Fleet = inventory.New(inventory.Input{
+		Spec: st.Spec, Hosts: seen.Hosts, Paused: want.Paused, LastVMIDs: want.LastVMIDs, VerifyMark: want.VerifyMark, Now: now,
+	})
+	markDrained(st, seen)
+	st.Cluster = clusterOf(seen, st.Fleet.Order)
+	st.Work = workOf(st)
+	st.Images = imagesOf(st)
+	st.Kept = keptDisks(st)
+	st.droppedAt = addressesOfDropped(st)
+
+	for _, name := range st.Spec.GuestNames() {
+		g := specGuest(st, name)
+		st.Guests, st.byName[name] = append(st.Guests, g), g
+		if w := st.Spec.Guests[name]; w.K3s != nil {
+			st.byNode[w.NodeName()] = g
+		}
+		if g.Want.IsServer() && g.Want.IsMember() {
+			st.Servers = append(st.Servers, g)
+		}
+	}
+	assignVMIDs(st)
+	st.capacity = claimCapacity(st)
+
+	st.Quorum = &Quorum{st: st, Voters: votersOf(st)}
+	st.Cluster.Lost = st.Quorum.clusterLost()
+	st.ClusterExists = st.Spec.K3s != nil && clusterExists(st)
+	st.VIPTaken = vipOwner(st)
+
+	findUsedAddresses(st)
+	for _, g := range slices.Concat(st.Guests, st.Quorum.Dropped()) {
+		g.setIdentity()
+		g.Condition = conditionOf(st, g)
+	}
+	st.Quorum.Lost, st.Quorum.Apart = st.Quorum.isLost(), st.Quorum.whyApart()
+	st.Failures, st.UnhealthyMembers = countFailures(st), unhealthyMembers(st)
+	return st
+}
+
+// Guest returns the guest with that name, also one that left the Spec. It returns nil if there is
+// neither a record nor a VM of it.
+func (st *State) Guest(name string) *Guest {
+	if g := st.byName[name]; g != nil {
+		return g
+	}
+	g := droppedGuest(st, name)
+	if g != nil {
+		g.setIdentity()
+		g.Condition = conditionOf(st, g)
+	}
+	return g
+}
+
+// GuestOfNode returns the Spec's guest whose Node has that name, or nil.
+func (st *State) GuestOfNode(node string) *Guest { return st.byNode[node] }
+
+// At returns the place of a key in the Spec, such as homelab.yaml:14. If the line is unknown, it returns
+// the file name alone.
+func (st *State) At(path string) string {
+	file := st.Spec.File
+	if file == "" {
+		file = "homelab.yaml"
+	}
+	if line, _ := st.Spec.Line(path); line > 0 {
+		return fmt.Sprintf("%s:%d", file, line)
+	}
+	return file
+}
+
+// Correct returns the last line of a refusal that an edit of the Spec resolves.
+func (st *State) Correct(path string) string {
+	return fmt.Sprintf("nothing was changed; correct %s in %s, then hlctl plan", path, st.At(path))
+}
+
+// UnseenHosts returns the enabled hosts whose VMs cannot be listed.
+func (st *State) UnseenHosts() []string {
+	var names []string
+	for _, h := range st.Fleet.Order {
+		if h.Want.Enabled && !fact.IsYes(h.Obs.GetVmsKnown()) {
+			names = append(names, h.Name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,129 @@
+package assess
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// The keys below hosts.NAME.storage.
+const (
+	KindDisks    = "disks"
+	KindImages   = "images"
+	KindSnippets = "snippets"
+	KindISO      = "iso"
+)
+
+// contentImages is Proxmox's content type for VM disks.
+const contentImages = "images"
+
+// checkStorages adds what is wrong with the storages that the guest uses. need holds bytes by storage.
+func (cp *Capacity) checkStorages(g *Guest, c *claim, need map[string]int64, f *block.Reasons) {
+	h := g.Host
+	if !fact.IsYes(h.Obs.GetStoragesKnown()) {
+		f.Unknown("the storages of %s are unknown%s", h.Name, block.Because(h.Obs.GetStoragesKnown()))
+		return
+	}
+	kinds := []string{KindDisks, KindImages, KindSnippets}
+	if g.Want.CDROM != "" {
+		kinds = append(kinds, KindISO)
+	}
+	for _, d := range g.Want.DataDisks {
+		if !slices.Contains(kinds, d.Storage) {
+			kinds = append(kinds, d.Storage)
+		}
+	}
+	for _, kind := range kinds {
+		key := "hosts." + h.Name + ".storage." + kind
+		name, ok := h.Want.Storage(kind)
+		if !ok {
+			f.Refuse("%s has no storage for %s\n  %s", h.Name, kind, cp.st.Correct(key))
+			continue
+		}
+		s := h.Storages[name]
+		switch {
+		case s == nil:
+			f.Refuse("storage %s (%s) does not exist on %s; it has %s\n  %s", name, kind, h.Name, StorageList(h.Obs.GetStorages()), cp.st.Correct(key))
+		case fact.IsNo(s.GetActive()):
+			f.Refuse("storage %s (%s) of %s is not active%s\n  %s", name, kind, h.Name, block.Because(s.GetActive()), ActivateAdvice(cp.st, h, key))
+		case !fact.IsYes(s.GetActive()):
+			f.Unknown("it is unknown whether storage %s (%s) of %s is active%s", name, kind, h.Name, block.Because(s.GetActive()))
+		default:
+			CheckContent(cp.st, h, s, kind, key, f)
+		}
+	}
+	cp.checkClone(g, f)
+	checkImageFits(cp.st, g, f)
+	for _, name := range slices.Sorted(maps.Keys(need)) {
+		s := h.Storages[name]
+		if s == nil || !fact.IsYes(s.GetActive()) {
+			continue
+		}
+		if !fact.IsYes(s.GetSpaceKnown()) {
+			f.Unknown("the free space of storage %s of %s is unknown%s", name, h.Name, block.Because(s.GetSpaceKnown()))
+		} else if there := s.GetFreeBytes() - c.storage[name]; need[name] > there {
+			way := cp.st.Correct("guests." + g.Name + ".disk")
+			if s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN { // a smaller disk needs no less
+				way = "nothing was changed; make room there, then hlctl plan"
+			}
+			f.Refuse("storage %s of %s: %s needed, %s free%s\n  %s", name, h.Name, human.Size(need[name]), human.Less(there, need[name]),
+				usedFor("guests of this plan", c.storage[name]), way)
+		}
+	}
+}
+
+// CheckContent adds a refusal if a storage does not allow the content that its kind needs.
+func CheckContent(st *State, h *inventory.Host, s *homelabv1.Storage, kind, key string, f *block.Reasons) {
+	content := contentImages
+	switch kind {
+	case KindImages: // image files go into a plain folder, which needs no content type
+		if s.GetPath() == "" {
+			f.Refuse("storage %s (images) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), st.Correct(key))
+		}
+		return
+	case KindSnippets, KindISO:
+		content = kind
+		if kind == KindISO && s.GetPath() == "" {
+			f.Refuse("storage %s (iso) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), st.Correct(key))
+			return
+		}
+	}
+	if !slices.Contains(s.GetContent(), content) {
+		f.Refuse("storage %s (%s) of %s does not allow content %q\n  allow it on the host (pvesm set %s --content %s), or correct %s in %s, then hlctl plan", s.GetName(), kind, h.Name, content,
+			s.GetName(), strings.Join(append(slices.Clone(s.GetContent()), content), ","), key, st.At(key))
+	}
+}
+
+// checkImageFits refuses an image that is larger than the guest's disk.
+func checkImageFits(st *State, g *Guest, f *block.Reasons) {
+	if i := st.Images.For(g, false); i != nil && i.VirtualBytes > g.Want.Disk {
+		f.Refuse("image %s has a disk of %s, but the guest's disk has only %s\n  %s", i.Entry.Name, human.Size(i.VirtualBytes), human.Size(g.Want.Disk), st.Correct("guests."+g.Name+".disk"))
+	}
+}
+
+// ActivateAdvice returns the last line of the refusal of an inactive storage.
+func ActivateAdvice(st *State, h *inventory.Host, key string) string {
+	return fmt.Sprintf("activate it in Proxmox, or correct %s in %s (%s has %s), then hlctl plan", key, st.At(key), h.Name, StorageList(h.Obs.GetStorages()))
+}
+
+// StorageList names the storages that are not known to be inactive.
+func StorageList(storages []*homelabv1.Storage) string {
+	var words []string
+	for _, s := range storages {
+		if !fact.IsNo(s.GetActive()) {
+			words = append(words, s.GetName())
+		}
+	}
+	if len(words) == 0 {
+		return "no active storage"
+	}
+	slices.Sort(words)
+	return block.FewReasons(words, 6)
+}

@@ -1,0 +1,140 @@
+package assess
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// A template is a VM of ours from whose disk guests are cloned. Its mark names the image's digest
+// (mark.TemplateName), so it needs no record.
+
+// linkingStorages are the types of storage that support linked clones.
+var linkingStorages = []string{"dir", "nfs", "cifs", "btrfs", "zfspool", "lvmthin", "rbd"}
+
+// Template returns the complete template of an image on the guest's host and storage, or nil.
+func (im *Images) Template(g *Guest, sha256 string) *homelabv1.VirtualMachine {
+	if g.Host == nil {
+		return nil
+	}
+	disks, _ := g.Host.Want.Storage(KindDisks)
+	for _, p := range im.st.Fleet.Ours[mark.TemplateName(sha256)] {
+		if p.Host == g.Host.Name && onStorage(p.VM, disks) && fact.IsYes(p.VM.GetReadable()) && p.VM.GetTemplate() && !p.VM.GetHalfBuilt() {
+			return p.VM
+		}
+	}
+	return nil
+}
+
+// UnfinishedTemplate returns a complete VM that only remains to be converted into a template, or nil.
+func (im *Images) UnfinishedTemplate(g *Guest, sha256 string) *homelabv1.VirtualMachine {
+	disks, _ := g.Host.Want.Storage(KindDisks)
+	for _, p := range im.st.Fleet.Ours[mark.TemplateName(sha256)] {
+		if p.Host == g.Host.Name && onStorage(p.VM, disks) && fact.IsYes(p.VM.GetReadable()) && !p.VM.GetHalfBuilt() && p.VM.GetLock() == "" {
+			return p.VM
+		}
+	}
+	return nil
+}
+
+// TemplateIntent returns the interrupted creation of a template on a host, or nil.
+func (im *Images) TemplateIntent(host, sha256 string) *Intent {
+	name := mark.TemplateName(sha256)
+	for i := range im.st.Work.Intents[name] {
+		if im.st.Work.Intents[name][i].Host.Name == host && !im.st.Work.Intents[name][i].Intent.GetDestroying() {
+			return &im.st.Work.Intents[name][i]
+		}
+	}
+	return nil
+}
+
+// CanRollBack reports whether a half-built template may be rolled back now.
+func (im *Images) CanRollBack(open *Intent) bool {
+	vmid := open.Intent.GetIdentity().GetVmid()
+	there := open.Host.VMs[vmid]
+	return fact.IsNo(open.Intent.GetWorker()) && fact.IsYes(open.Host.Obs.GetVmsKnown()) && !open.Host.Blocked.Blocks() && !im.st.Spec.Protected(int(vmid)) &&
+		(there == nil || there.GetHalfBuilt() && !there.GetHaManaged() && !there.GetProtection() && len(there.GetTasks()) == 0)
+}
+
+// sharing counts the Spec's guests with the same image and host as g, including g.
+func (im *Images) sharing(g *Guest) int { return im.guests[[2]string{g.Want.Host, g.Want.Image}] }
+
+func onStorage(vm *homelabv1.VirtualMachine, storage string) bool {
+	return slices.ContainsFunc(vm.GetDisks(), func(d *homelabv1.Disk) bool { return d.GetStorage() == storage })
+}
+
+// TemplateKey identifies the template that a guest needs: one for each host, image and storage.
+func TemplateKey(g *Guest, c *ImageChoice) string {
+	disks, _ := g.Host.Want.Storage(KindDisks)
+	return c.TemplateID(g.Host.Name) + " " + disks
+}
+
+// WithoutTemplates returns the type of the guest's storage if that cannot hold templates, such as thick LVM.
+// Otherwise it returns "".
+func WithoutTemplates(g *Guest) string {
+	disks, _ := g.Host.Want.Storage(KindDisks)
+	kind := g.Host.Storages[disks].GetType()
+	if slices.Contains(linkingStorages, kind) || kind == "zfs" {
+		return ""
+	}
+	return kind
+}
+
+func canLink(g *Guest) bool {
+	disks, _ := g.Host.Want.Storage(KindDisks)
+	return slices.Contains(linkingStorages, g.Host.Storages[disks].GetType())
+}
+
+// CloneKind returns how the guest's system disk is created.
+func (cp *Capacity) CloneKind(g *Guest) homelabv1.CloneKind {
+	switch g.Want.Clone {
+	case spec.CloneLinked:
+		return homelabv1.CloneKind_CLONE_KIND_LINKED
+	case spec.CloneFull:
+		if WithoutTemplates(g) != "" {
+			return homelabv1.CloneKind_CLONE_KIND_IMPORT
+		}
+		return homelabv1.CloneKind_CLONE_KIND_FULL
+	case spec.CloneOff:
+		return homelabv1.CloneKind_CLONE_KIND_IMPORT
+	}
+	if cp.st.Images.sharing(g) < 2 || !canLink(g) {
+		return homelabv1.CloneKind_CLONE_KIND_IMPORT
+	}
+	if c := cp.st.Images.For(g, false); c == nil || cp.VMIDs.Template(g, c) == 0 {
+		return homelabv1.CloneKind_CLONE_KIND_IMPORT
+	}
+	return homelabv1.CloneKind_CLONE_KIND_LINKED
+}
+
+// reserveTemplates reserves a VMID for every template that may be needed, also on hosts that do not answer.
+// So no VMID depends on which hosts answer.
+func (cp *Capacity) reserveTemplates() {
+	for _, g := range cp.st.Guests {
+		image := cp.st.Spec.Images[g.Want.Image]
+		if image == nil || g.Host == nil || g.Want.Clone == spec.CloneOff {
+			continue
+		}
+		if g.Want.Clone == spec.CloneLinked || g.Want.Clone == spec.CloneFull || cp.st.Images.sharing(g) > 1 {
+			cp.VMIDs.Template(g, &ImageChoice{Entry: image, Image: cp.st.Images.Current(image)})
+		}
+	}
+}
+
+// checkClone refuses a kind of clone that the guest's storage cannot hold, or that has no VMID for its template.
+func (cp *Capacity) checkClone(g *Guest, f *block.Reasons) {
+	disks, _ := g.Host.Want.Storage(KindDisks)
+	if g.Want.Clone == spec.CloneLinked && g.Host.Storages[disks] != nil && !canLink(g) {
+		f.Refuse("storage %s of %s (%s) cannot hold linked clones\n  %s", disks, g.Host.Name, g.Host.Storages[disks].GetType(), cp.st.Correct("guests."+g.Name+".clone"))
+	}
+	if g.Want.Clone != spec.CloneLinked && (g.Want.Clone != spec.CloneFull || WithoutTemplates(g) != "") {
+		return
+	}
+	if i := cp.st.Images.For(g, false); i != nil && cp.VMIDs.Template(g, i) == 0 {
+		f.Refuse("no VMID is free in templates: %d-%d (%s)", cp.st.Spec.Templates.First, cp.st.Spec.Templates.Last, cp.st.At("templates"))
+	}
+}

@@ -1,0 +1,74 @@
+package assess
+
+import (
+	"cmp"
+
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// The functions here return copies of a guest as it would be after a change. Later stages use them, so
+// that they never change the State.
+
+// MovingTo returns the guest with another Target, which may be nil.
+func MovingTo(g *Guest, target *inventory.Host) *Guest {
+	next := *g
+	next.Target = target
+	return &next
+}
+
+// Migrated returns the guest after Proxmox has moved its VM to its Target.
+func Migrated(g *Guest) *Guest {
+	next := *g
+	next.Host = g.Target
+	return &next
+}
+
+// AtTarget returns the guest as a new VM on its Target, for the checks of that host. Without a Target it
+// returns g.
+func (st *State) AtTarget(g *Guest) *Guest {
+	if g.Target == nil {
+		return g
+	}
+	next := *g
+	next.Want, next.Host, next.Target, next.VM, next.Holders = st.Spec.Guests[g.Name], g.Target, nil, nil, nil
+	return &next
+}
+
+// Recreated returns the guest's next generation, on its Target if it has one. VM is still the old VM.
+func (st *State) Recreated(g *Guest) *Guest {
+	next := *g
+	next.Want = cmp.Or(st.Spec.Guests[g.Name], g.Want)
+	next.Generation = max(g.Owner.Generation, g.Record.Generation) + 1
+	if g.Target != nil {
+		next.Host, next.Holders, next.UUID = g.Target, nil, ""
+	}
+	return &next
+}
+
+// AsRecorded returns a guest without a VM with its recorded generation, for plans that do not create it.
+func AsRecorded(g *Guest) *Guest {
+	next := *g
+	if g.VM == nil {
+		next.Generation = g.Record.Generation
+	}
+	return &next
+}
+
+// AdoptedFrom returns the guest as the owner of a VM on a host.
+func AdoptedFrom(g *Guest, h *inventory.Host, vm *homelabv1.VirtualMachine) *Guest {
+	next := *g
+	next.VM, next.Host, next.VMID, next.Owner = vm, h, vm.GetVmid(), inventory.Ownership{Ours: true}
+	if g.LostMark(h.Name, vm) {
+		next.Owner.Generation = g.Record.Generation
+	}
+	next.setIdentity()
+	return &next
+}
+
+// DroppingDetachedDisks returns the guest with detached disks that are destroyed with its VM.
+func DroppingDetachedDisks(g *Guest) *Guest {
+	next := *g
+	next.dropsUnused = true
+	return &next
+}

@@ -1,0 +1,216 @@
+package assess
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/records"
+	"github.com/homeiac/homelab/internal/mark"
+)
+
+// assignVMIDs gives each guest without a VM a VMID: the Spec's, else the recorded one, else the lowest
+// free one. Guests that cannot be created now get one too, so no VMID depends on which hosts answer.
+func assignVMIDs(st *State) {
+	taken, claims := takenVMIDs(st), vmidClaimsOf(st)
+	for _, g := range st.Guests {
+		if ours := st.Fleet.Ours[g.Name]; len(ours) > 0 {
+			g.VMID = ours[0].VM.GetVmid()
+		}
+	}
+	next := st.Spec.VMIDs.First
+	for _, g := range st.Guests {
+		switch {
+		case len(st.Fleet.Ours[g.Name]) > 0:
+			continue
+		case g.VMID != 0:
+			g.NoVMID = vmidConflict(st, claims, g, g.VMID)
+			continue
+		case g.Record.VMID != 0 && vmidConflict(st, claims, g, g.Record.VMID) == "":
+			g.VMID = g.Record.VMID
+			continue
+		}
+		for st.Spec.VMIDs.Contains(next) && (taken[int32(next)] || st.Spec.Protected(next)) {
+			next++
+		}
+		if !st.Spec.VMIDs.Contains(next) {
+			g.NoVMID = st.NoFreeVMID()
+			continue
+		}
+		g.VMID = int32(next)
+		next++
+	}
+}
+
+// takenVMIDs returns all VMIDs that are in use, were in use, or are reserved.
+func takenVMIDs(st *State) map[int32]bool {
+	taken := map[int32]bool{}
+	for vmid := range st.Fleet.Used {
+		taken[vmid] = true
+	}
+	for vmid := range st.Fleet.Leftover {
+		taken[vmid] = true
+	}
+	for vmid := range st.Fleet.Last {
+		taken[vmid] = true
+	}
+	for _, r := range st.Want.Guests {
+		taken[r.VMID], taken[r.Holder.VMID] = true, true
+	}
+	for vmid := range st.Work.intentAt {
+		taken[vmid] = true
+	}
+	for _, g := range st.Spec.Guests {
+		taken[int32(g.VMID)] = true //nolint:gosec // checked by the Spec
+	}
+	return taken
+}
+
+// vmidClaims indexes the guests that claim a VMID without a visible VM.
+type vmidClaims struct {
+	inSpec map[int32]string   // the Spec gives the guest this VMID
+	unseen map[int32][]string // the guests were recorded with it on a host that cannot be observed
+}
+
+func vmidClaimsOf(st *State) vmidClaims {
+	claims := vmidClaims{inSpec: map[int32]string{}, unseen: map[int32][]string{}}
+	for _, name := range st.Spec.GuestNames() {
+		if vmid := int32(st.Spec.Guests[name].VMID); vmid != 0 {
+			claims.inSpec[vmid] = name
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(st.Want.Guests)) {
+		r := st.Want.Guests[name]
+		if h := st.Fleet.Hosts[r.Host]; r.VMID != 0 && (h == nil || !st.Fleet.Shows(h)) {
+			claims.unseen[r.VMID] = append(claims.unseen[r.VMID], name)
+		}
+	}
+	return claims
+}
+
+// vmidConflict says why a guest without a VM cannot have a VMID, or returns "". Its own half-built VM is no
+// conflict, because that is rolled back first.
+func vmidConflict(st *State, claims vmidClaims, g *Guest, vmid int32) string {
+	own := func(host string) bool {
+		return g.Abandoned != nil && g.Abandoned.Intent.GetIdentity().GetVmid() == vmid && g.Abandoned.Host.Name == host
+	}
+	if st.Spec.Protected(int(vmid)) {
+		return fmt.Sprintf("VMID %d is protected (%s)", vmid, st.At("protect"))
+	}
+	for _, p := range st.Fleet.Used[vmid] {
+		switch {
+		case p.Kind != "qemu":
+			return fmt.Sprintf("VMID %d is used by a container on %s", vmid, p.Host)
+		case !own(p.Host):
+			return fmt.Sprintf("VMID %d is used by a VM%s on %s", vmid, InBrackets(p.VM.GetName()), p.Host)
+		}
+	}
+	for _, host := range st.Fleet.Leftover[vmid] {
+		// Leftovers on other hosts do no harm. If their storage is shared, this host shows them too.
+		if host == g.Want.Host && !own(host) {
+			return fmt.Sprintf("volumes of VMID %d on %s belong to no VM\nto see whose they are: hlctl orphans; or give the guest another VMID", vmid, host)
+		}
+	}
+	if host := st.Fleet.Last[vmid]; host != "" && (g.Record.VMID != vmid || g.Record.Host != host) {
+		return fmt.Sprintf("VMID %d was last used on %s, which does not answer", vmid, host)
+	}
+	if guest := st.Work.intentAt[vmid]; guest != "" && guest != g.Name {
+		return fmt.Sprintf("VMID %d is taken by the interrupted creation of %s", vmid, guest)
+	}
+	if guest := claims.inSpec[vmid]; guest != "" && guest != g.Name {
+		return fmt.Sprintf("the Spec gives VMID %d to %s", vmid, guest)
+	}
+	for _, guest := range claims.unseen[vmid] {
+		if guest != g.Name {
+			return fmt.Sprintf("VMID %d was last used by %s on %s, which cannot be checked", vmid, guest, st.Want.Guests[guest].Host)
+		}
+	}
+	return ""
+}
+
+// VMIDPool gives out the VMIDs of holders, templates, and VMs that keep an old system disk.
+type VMIDPool struct {
+	st        *State
+	taken     map[int32]bool
+	next      int                       // no lower VMID is free for a holder
+	holders   map[string]records.Holder // by guest
+	templates map[string]int32          // by TemplateKey
+}
+
+func newVMIDPool(st *State) *VMIDPool {
+	pool := &VMIDPool{st: st, taken: takenVMIDs(st), next: st.Spec.VMIDs.First, holders: map[string]records.Holder{}, templates: map[string]int32{}}
+	for _, g := range st.Guests {
+		pool.taken[g.VMID], pool.taken[g.Holder.VMID] = true, true
+	}
+	return pool
+}
+
+func (pool *VMIDPool) clone() *VMIDPool {
+	return &VMIDPool{st: pool.st, taken: maps.Clone(pool.taken), next: pool.next, holders: maps.Clone(pool.holders), templates: maps.Clone(pool.templates)}
+}
+
+// take reserves a VMID, and reports whether it was free.
+func (pool *VMIDPool) take(id int) (vmid int32, ok bool) {
+	vmid = int32(id) //nolint:gosec // checked by the Spec
+	if pool.taken[vmid] || pool.st.Spec.Protected(id) {
+		return 0, false
+	}
+	pool.taken[vmid] = true
+	return vmid, true
+}
+
+// Holder returns the guest's holder VM: the one that ReserveHolder chose, or else the existing or recorded one.
+func (pool *VMIDPool) Holder(g *Guest) records.Holder { return cmp.Or(pool.holders[g.Name], g.Holder) }
+
+// ReserveHolder makes sure that the guest's holder has a VMID. It returns false if none is free.
+func (pool *VMIDPool) ReserveHolder(g *Guest) bool {
+	if h := pool.Holder(g); h.VMID != 0 && (len(g.Holders) > 0 || len(pool.st.Fleet.Used[h.VMID]) == 0) {
+		return true
+	}
+	for ; pool.st.Spec.VMIDs.Contains(pool.next); pool.next++ {
+		if vmid, ok := pool.take(pool.next); ok {
+			pool.holders[g.Name] = records.Holder{VMID: vmid}
+			return true
+		}
+	}
+	return false
+}
+
+// Keeper returns a VMID for the VM that keeps the guest's system disk, or 0. It reuses the VMID of an
+// interrupted attempt. Otherwise it takes the highest free one, because people give low ones to new guests.
+func (pool *VMIDPool) Keeper(g *Guest) int32 {
+	last := g.Record.Keeper
+	if k, ok := mark.KeptOf(last.Name); ok && k.UUID == g.VM.GetUuid() && !pool.taken[last.VMID] {
+		return last.VMID
+	}
+	for id := pool.st.Spec.VMIDs.Last; pool.st.Spec.VMIDs.Contains(id); id-- {
+		if vmid, ok := pool.take(id); ok {
+			return vmid
+		}
+	}
+	return 0
+}
+
+// Template returns the VMID of the guest's template. A new template gets the lowest free VMID, or 0 if
+// none is free.
+func (pool *VMIDPool) Template(g *Guest, c *ImageChoice) int32 {
+	im, sp := pool.st.Images, pool.st.Spec
+	if there := cmp.Or(im.Template(g, c.SHA256), im.UnfinishedTemplate(g, c.SHA256)); there != nil {
+		return there.GetVmid()
+	}
+	if open := im.TemplateIntent(g.Host.Name, c.SHA256); open != nil && im.CanRollBack(open) {
+		return open.Intent.GetIdentity().GetVmid() // free again after the rollback
+	}
+	key := TemplateKey(g, c)
+	if vmid, ok := pool.templates[key]; ok {
+		return vmid
+	}
+	pool.templates[key] = 0
+	for id := sp.Templates.First; sp.Templates.Contains(id) && pool.templates[key] == 0; id++ {
+		if !sp.VMIDs.Contains(id) {
+			pool.templates[key], _ = pool.take(id)
+		}
+	}
+	return pool.templates[key]
+}

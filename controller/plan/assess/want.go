@@ -1,0 +1,65 @@
+package assess
+
+import (
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// Want holds what people ask for, and the records of earlier runs.
+type Want struct {
+	Spec *spec.Spec
+	// Last is the Spec that was applied last, or nil.
+	Last *spec.Spec
+	// SpecDigest identifies the Spec in the plan's digest. If it is empty, the planner computes it.
+	SpecDigest string
+	Fleet      string
+	Guests     map[string]records.Guest // by name, including guests that left the Spec
+	// OfOthers are the guests of Specs with other names. They belong to other clusters.
+	OfOthers map[string]bool
+	Images   map[string]records.Image // by name
+	// Cluster is nil if no cluster is recorded. An empty CaHash means that its cluster-init has begun
+	// and may not have ended.
+	Cluster *homelabv1.ClusterRecord
+	// LastVMIDs are the VMIDs last seen on each host, including containers. They stand in for hosts
+	// that do not answer.
+	LastVMIDs map[string][]int32
+	Paused    string // why all changes are paused; empty if they are not
+	// Drained are the hosts that a person drained, by name.
+	Drained map[string]records.Drain
+	// History is the result of the last State.Track.
+	History map[string]History
+	// Destroy are the guests whose destruction a person confirmed by name.
+	Destroy map[string]bool
+	// IgnoreBudgets are the guests that may lose their disk although pods stay on their Nodes.
+	IgnoreBudgets map[string]bool
+	// Operation is nil for an apply.
+	Operation *Operation
+	// NoRestart postpones changes that restart a guest or its k3s.
+	NoRestart bool
+	// HealOnly limits the plan to the repair of unhealthy guests.
+	HealOnly bool
+	// VerifyMark checks that a VM is the guest that its mark names. If it is nil, no VM is ours.
+	VerifyMark func(vm *homelabv1.VirtualMachine, guest string) inventory.Ownership
+}
+
+// Seen holds the observations of the hosts.
+type Seen struct {
+	Hosts map[string]inventory.Observed // every host of the Spec
+	// External is the answer of the server in k3s.existing. It is nil if that server was not asked or
+	// did not answer.
+	External *homelabv1.K3SLook
+}
+
+// VerifyWith returns the VerifyMark function of the fleet with that key.
+func VerifyWith(key mark.Key, fleet string) func(*homelabv1.VirtualMachine, string) inventory.Ownership {
+	return func(vm *homelabv1.VirtualMachine, guest string) inventory.Ownership {
+		generation, err := mark.Verify(key, fleet, guest, vm.GetVmid(), vm.GetUuid(), vm.GetMark())
+		if err != nil {
+			return inventory.Ownership{Why: err.Error()}
+		}
+		return inventory.Ownership{Ours: true, Generation: generation}
+	}
+}

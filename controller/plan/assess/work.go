@@ -1,0 +1,63 @@
+package assess
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Work is the unfinished work of the agents.
+type Work struct {
+	// Intents are the creations and destructions that have begun and not ended, by the name in their mark.
+	Intents map[string][]Intent
+	// Transfers are the running fetches and template builds, by id.
+	Transfers map[string]bool
+
+	running  map[string]string // by guest: a text about what its agent is running
+	intentAt map[int32]string  // by VMID: the guest of an intent, of any fleet
+}
+
+// Intent is an unfinished creation or destruction on a host.
+type Intent struct {
+	Intent *homelabv1.Intent
+	Host   *inventory.Host
+}
+
+// Reason says why the intent is rolled back.
+func (i *Intent) Reason() string {
+	if i.Intent.GetDestroying() {
+		return "its deletion was interrupted, and is finished first"
+	}
+	return "its creation was interrupted"
+}
+
+func workOf(st *State) Work {
+	w := Work{Intents: map[string][]Intent{}, Transfers: map[string]bool{}, running: map[string]string{}, intentAt: map[int32]string{}}
+	for _, h := range st.Fleet.Order {
+		for _, s := range h.Obs.GetSteps() {
+			if s.GetGuest() == "" {
+				w.Transfers[s.GetStep()] = true
+			} else if w.running[s.GetGuest()] == "" {
+				w.running[s.GetGuest()] = fmt.Sprintf("step %s is still running on %s", s.GetStep(), h.Name)
+			}
+		}
+		for _, i := range h.Obs.GetIntents() {
+			id := i.GetIdentity()
+			if old := w.intentAt[id.GetVmid()]; old == "" || id.GetGuest() < old {
+				w.intentAt[id.GetVmid()] = id.GetGuest()
+			}
+			if id.GetFleet() == st.Want.Fleet {
+				w.Intents[id.GetGuest()] = append(w.Intents[id.GetGuest()], Intent{Intent: i, Host: h})
+			}
+		}
+	}
+	for _, open := range w.Intents {
+		slices.SortFunc(open, func(a, b Intent) int {
+			return cmp.Or(cmp.Compare(a.Host.Name, b.Host.Name), cmp.Compare(a.Intent.GetIdentity().GetVmid(), b.Intent.GetIdentity().GetVmid()))
+		})
+	}
+	return w
+}

@@ -1,0 +1,153 @@
+package decide
+
+import (
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// apply decides what makes the hosts match the Spec. The rules are listed by priority: a repair comes before a
+// restart, and a restart before a move, so that a failed move holds up no repair.
+func apply(p *planner) {
+	rollBackTemplates(p)
+	needs := needs{}
+	for _, g := range p.guests {
+		if covers(p, g) {
+			needs[g.Name] = decideGuest(p, g)
+		} else {
+			p.skip(g)
+		}
+	}
+	recreateGuests(p, needs)
+	restartGuests(p, needs)
+	followServers(p, needs)
+	migrateGuests(p, needs)
+	startDroppedVoters(p)
+	joinMembers(p, needs)
+	labelNodes(p)
+	uncordonNodes(p)
+	freeKeptDisks(p)
+	verifyGuests(p)
+	noteGuests(p)
+	noteHosts(p)
+	noteDropped(p)
+	noteOutdated(p)
+}
+
+// need is what a guest requires beyond what decideGuest can decide by looking at that guest alone.
+type need struct {
+	recreate bool
+	migrate  bool
+	restart  restartNeed
+	// newK3s is true if its k3s is unhealthy and the Spec has other settings, which may be the cure.
+	newK3s bool
+	// follow says why its k3s must use another address.
+	follow string
+}
+
+// needs holds the need of each guest, by name.
+type needs map[string]need
+
+// decideGuest decides what happens to one guest up to its boot.
+func decideGuest(p *planner, g *assess.Guest) need {
+	if p.AwaitsRename(g) {
+		rename(p, g)
+		return need{}
+	}
+	if rollBack(p, g).Blocks() {
+		return need{}
+	}
+	switch {
+	case g.Blocked.Blocks():
+		p.block(g, Nothing, g.Blocked)
+	case g.Situation == assess.Absent, g.Situation == assess.HalfBuilt, g.Situation == assess.Unfinished:
+		create(p, g)
+	case g.Want.Standby() && g.Target != nil:
+		return move(p, g)
+	case g.Want.Standby():
+		return need{restart: changeSettings(p, g)}
+	case lacksAccess(g):
+		p.add(Decision{Guest: g, Kind: Adopt, Cause: Unhealthy, Reason: "Proxmox moved it here from " + g.Record.MovedFrom + ", and this host's agent has no access to it yet"})
+	case whyFollow(p, g) != "":
+		return followAddress(p, g)
+	case needsNewK3s(p, g):
+		if !attachHeld(p, g) {
+			return need{newK3s: true}
+		}
+		return need{newK3s: true, restart: changeSettings(p, g)}
+	default:
+		return decideByHealth(p, g)
+	}
+	return need{}
+}
+
+// lacksAccess reports whether the agent of a guest's host cannot log in, because Proxmox moved the guest there.
+// User-data admits only the agent that created the guest. An adoption adds the new key through the guest agent.
+func lacksAccess(g *assess.Guest) bool {
+	return g.Record.MovedFrom != "" && g.Look.GetSshWhy() == assess.SSHAuth && fact.IsYes(g.VM.GetGuestAgent()) && !g.Host.Blocked.Blocks()
+}
+
+// decideByHealth repairs an unhealthy guest, and gives a healthy one its host and settings.
+func decideByHealth(p *planner, g *assess.Guest) need {
+	r, until := chooseRepair(p, g), g.Condition.DueAt
+	if k3sStarting(p, g) {
+		until = g.ReadyBy()
+	} else if _, log, _ := strings.Cut(g.K3sActive().GetReason(), "\n"); log != "" && g.Condition.OfK3s() {
+		p.note(g, block.Info("the end of its k3s log:\n"+log))
+	}
+	switch {
+	case r.kind == Recreate, g.Record.Recreating && p.MissingSystemDisk(g) != nil:
+		return need{recreate: true}
+	case !attachHeld(p, g):
+		return need{}
+	case r.blocked.Blocks():
+		p.block(g, Nothing, waitUntil(p, r.blocked, until))
+		return need{}
+	case g.Target != nil && r.kind == Nothing && (g.Situation == assess.Booted || g.Situation == assess.Stopped):
+		return move(p, g)
+	}
+	n := need{restart: changeSettings(p, g)}
+	switch {
+	case r.kind != Nothing:
+		repairInPlace(p, g, r)
+	case g.Situation == assess.Booting && g.VM.GetPower() != homelabv1.Power_POWER_RUNNING:
+		p.block(g, Boot, block.Skipped(assess.PowerUnknownText(g)))
+	case g.Situation == assess.Booting && g.Condition.Warning == "":
+		awaitBoot(p, g)
+	}
+	return n
+}
+
+// waitUntil gives a waiting reason its end, so that a run can wait for it. A run waits before its first step, so
+// there is no end while servers must be started for the quorum.
+func waitUntil(p *planner, v block.Reason, until time.Time) block.Reason {
+	if v.Kind == homelabv1.NoteKind_NOTE_KIND_WAITING && !p.Quorum.Lost {
+		v.Until = until
+	}
+	return v
+}
+
+// verifyGuests runs the Spec's verify commands where they are due.
+func verifyGuests(p *planner) {
+	for _, g := range p.guests {
+		if needsVerify(p, g) {
+			p.add(Decision{Guest: g, Kind: Verify})
+		}
+	}
+}
+
+// needsVerify reports whether the verify commands are due: after any work on a running guest, and again after
+// they failed.
+func needsVerify(p *planner, g *assess.Guest) bool {
+	if len(g.Want.Verify) == 0 || g.Want.Standby() || p.leftAlone(g) {
+		return false
+	}
+	if p.acts(g) {
+		return p.boots(g) || g.Situation == assess.Booted
+	}
+	return g.Situation == assess.Booted && g.Record.Unverified && !mayChange(p, g).Blocks()
+}

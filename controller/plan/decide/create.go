@@ -1,0 +1,152 @@
+package decide
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// create creates the guest's VM or completes its creation, and starts it unless it is a standby.
+func create(p *planner, g *assess.Guest) {
+	if v := mayCreate(p, g); v.Blocks() {
+		p.block(g, Create, v)
+		return
+	}
+	cause, reason := Missing, describeVM(g, g.Memory)
+	switch g.Situation {
+	case assess.Unfinished:
+		cause, reason = Interrupted, "its creation was interrupted"
+	case assess.HalfBuilt:
+		reason = "recreated: " + reason
+	default:
+	}
+	if k := p.DiskForUndo(g); k != nil && !g.Record.Recreating {
+		p.note(g, block.Info(fmt.Sprintf("its old system disk is kept in %s\nto bring that back afterwards: hlctl guests undo %s", assess.KeptText(k.Describe()), g.Name)))
+	}
+	c, needs := provideImages(p, g, reason)
+	c.Slots = g.Disks().Waiting()
+	noteNewDisks(p, g)
+	d := p.add(Decision{Guest: g, Kind: Create, Cause: cause, Details: Details{Needs: needs, Creation: c, Return: diskReturn(p, g, c.Slots)}})
+	if !g.Want.Standby() {
+		d.Starts, d.Boots = g.VM.GetPower() != homelabv1.Power_POWER_RUNNING, canAwaitBoot(p, g)
+	}
+}
+
+// describeVM describes a new VM in a few words. memory is in bytes.
+func describeVM(g *assess.Guest, memory int64) string {
+	cpus := "1 CPU"
+	if g.Want.CPUs != 1 {
+		cpus = fmt.Sprintf("%d CPUs", g.Want.CPUs)
+	}
+	storage, _ := g.Host.Want.Storage(assess.KindDisks)
+	text := fmt.Sprintf("VM %d with %s, %s memory, %s on %s", g.VMID, cpus, human.Size(memory), human.Size(g.Want.Disk), storage)
+	for _, d := range g.Want.DataDisks {
+		storage, _ := g.Host.Want.Storage(d.Storage)
+		text += fmt.Sprintf(", data disk %s of %s on %s", d.Slot, human.Size(d.Size), storage)
+	}
+	return text
+}
+
+// noteNewDisks warns of thin storages that the guest could overfill, and notes a clone that becomes an import.
+func noteNewDisks(p *planner, g *assess.Guest) {
+	for _, text := range assess.ThinWarnings(g) {
+		p.note(g, block.Warning(text))
+	}
+	if kind := assess.WithoutTemplates(g); g.Want.Clone == spec.CloneFull && kind != "" {
+		storage, _ := g.Host.Want.Storage(assess.KindDisks)
+		p.note(g, block.Info(fmt.Sprintf("its disk is imported from the image and not cloned: storage %s (%s) has no templates", storage, kind)))
+	}
+}
+
+// mayCreate returns why the guest must not be created now.
+func mayCreate(p *planner, g *assess.Guest) block.Reason {
+	if g.Situation == assess.Unfinished {
+		var f block.Reasons
+		f.Add(mayChange(p, g))
+		f.Add(mayUseHolder(p, g))
+		f.Add(runsWithoutDisks(g))
+		f.Add(g.Lacks)
+		return f.Reason()
+	}
+	var f block.Reasons
+	f.Add(g.Host.Blocked)
+	f.Add(mayUseHolder(p, g))
+	if why := missingDisks(g); why != "" {
+		f.Refuse("%s", why)
+	}
+	if len(p.Fleet.Unseen) > 0 {
+		f.Unknown("it is not created, because it may exist on a host that cannot be checked: %s", block.FewReasons(p.Fleet.Unseen, 3))
+	}
+	if where := unseenOnLastHost(p, g); where != "" {
+		f.Refuse("%s", where)
+	}
+	if why := addressOfDropped(p, g); why != "" {
+		f.Refuse("%s", why)
+	}
+	if g.NoVMID != "" {
+		f.Refuse("%s", g.NoVMID)
+	}
+	f.Add(nameTaken(p, g))
+	if g.Want.IsMember() && p.Spec.K3s != nil {
+		if state, why := p.Membership(g); state == cluster.Stale {
+			_, v := mayRemoveStale(p, g, why)
+			f.Add(v)
+		}
+	}
+	checkImageNames(p, g, &f)
+	f.Add(g.Lacks)
+	return f.Reason()
+}
+
+// nameTaken refuses a guest whose name another VM has.
+func nameTaken(p *planner, g *assess.Guest) block.Reason {
+	named := g.WithoutAbandoned(p.Fleet.Named[g.Name])
+	if len(named) == 0 {
+		return block.Reason{}
+	}
+	return block.Refused(fmt.Sprintf("VM %d on %s has its name, but is another VM: %s", named[0].VM.GetVmid(), named[0].Host, named[0].WhyNot()))
+}
+
+// checkImageNames refuses a guest whose image or CD is not in the Spec.
+func checkImageNames(p *planner, g *assess.Guest, f *block.Reasons) {
+	if p.Spec.Images[g.Want.Image] == nil {
+		f.Refuse("image %q is not in the Spec", g.Want.Image)
+	}
+	if g.Want.CDROM != "" && p.Spec.Images[g.Want.CDROM] == nil {
+		f.Refuse("image %q is not in the Spec", g.Want.CDROM)
+	}
+}
+
+// unseenOnLastHost says that the guest's VM may still exist on its recorded host, which cannot be observed.
+// Otherwise it returns "".
+func unseenOnLastHost(p *planner, g *assess.Guest) string {
+	last := g.Record.Host
+	if last == "" || last == g.Want.Host {
+		return ""
+	}
+	h := p.Fleet.Hosts[last]
+	switch {
+	case h == nil:
+		return fmt.Sprintf("it was last on %s (VM %d), which is no longer in the Spec and does not answer; if that host is gone for good, give the guest another name", last, g.Record.VMID)
+	case p.Fleet.Shows(h):
+		return ""
+	}
+	return fmt.Sprintf("it was last on %s (VM %d), which cannot be seen: %s", last, g.Record.VMID, strings.TrimPrefix(h.Silence(p.Now), "host "))
+}
+
+// addressOfDropped says that a running guest which left the Spec has this guest's address, or returns "".
+func addressOfDropped(p *planner, g *assess.Guest) string {
+	for _, nic := range g.Want.NICs {
+		if name := p.DroppedAt(nic.Address.Addr().String()); nic.Address.IsValid() && name != "" {
+			return fmt.Sprintf("%s runs as VM %d on %s with its address %s, and is no longer in the Spec\n%s",
+				name, p.Want.Guests[name].VMID, p.Fleet.Ours[name][0].Host, nic.Address.Addr(), assess.RenameOrDeleteAdvice(g.Name, name))
+		}
+	}
+	return ""
+}

@@ -1,0 +1,72 @@
+// Package decide is the second stage of the planner. It reads the assessment and decides what should happen to
+// each guest. Package rollout orders the decisions, and package steps turns them into steps.
+//
+// A rule is a function that adds decisions to a ledger. A later rule may read earlier decisions: a member joins
+// only if the plan starts it, for example. Every decision passes the policy (policy.go) as it is added, so no rule
+// builds on a decision that heal or --no-restart holds back.
+//
+// apply.go lists the rules of an apply by priority. Each operation has a file op_NAME.go. The functions whose
+// names begin with "may" return the reason against something, or the zero Reason. recheck.go calls them again
+// just before a step is sent.
+package decide
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Result is everything that was decided.
+type Result struct {
+	Decisions []*Decision // in the order of the rules, including blocked ones
+	Notes     []*homelabv1.Note
+	// ByName are the names that a person must type to confirm the plan.
+	ByName []string
+	// Drain is the host that the plan drains, or nil.
+	Drain *homelabv1.HostDrain
+	// ForgetsCluster makes the controller forget the cluster once all steps have succeeded.
+	ForgetsCluster bool
+}
+
+// operations has the rule of each operation that is not about single guests.
+var operations = map[assess.OperationKind]func(*planner, assess.Operation){
+	assess.OpSnapshot:         snapshotCluster,
+	assess.OpClearOrphans:     clearOrphans,
+	assess.OpFetchImages:      fetchImages,
+	assess.OpPruneImages:      pruneImages,
+	assess.OpRecreateOutdated: recreateOutdated,
+	assess.OpUpgrade:          upgrade,
+	assess.OpRestore:          restore,
+	assess.OpDrain:            drainHost,
+	assess.OpUndrain:          undrainHost,
+	assess.OpDestroy:          destroyAll,
+	assess.OpForgetCluster:    forgetCluster,
+}
+
+// All makes the decisions for the request in st.Want.
+func All(st *assess.State) Result {
+	p := newPlanner(st)
+	switch op := st.Want.Operation; {
+	case op == nil:
+		apply(p)
+	case operations[op.Kind] != nil:
+		operations[op.Kind](p, *op)
+	default:
+		operateOnGuests(p, *op)
+	}
+	warnOfDeletes(p)
+	p.result.ByName = slices.Compact(slices.Sorted(slices.Values(p.result.ByName)))
+	return p.result
+}
+
+// planner is the input of every rule.
+type planner struct {
+	*assess.State
+	*ledger
+	capacity *assess.Capacity
+}
+
+func newPlanner(st *assess.State) *planner {
+	return &planner{State: st, ledger: newLedger(st), capacity: st.Capacity()}
+}

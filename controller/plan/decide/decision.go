@@ -1,0 +1,121 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+)
+
+// Decision is one thing that should happen. It does not say when, compared with other guests.
+type Decision struct {
+	Guest    *assess.Guest // nil if the decision is about a host or the cluster
+	Kind     Kind
+	Cause    Cause
+	Disrupts Disruption
+	Blocked  block.Reason // why it does not happen now
+	Reason   string       // the cause, in words for people
+	// Becomes is the guest afterwards, if the decision recreates or moves it.
+	Becomes *assess.Guest
+	Comeback
+	Details
+}
+
+// Outcome returns the guest as it is after the decision.
+func (d *Decision) Outcome() *assess.Guest { return cmp.Or(d.Becomes, d.Guest) }
+
+// Kind says what a decision does.
+type Kind int
+
+// The kinds.
+const (
+	Nothing Kind = iota // only in a blocked decision: the guest is left alone
+
+	// These change a VM.
+	RollBack // remove what an interrupted creation or destruction left
+	Create
+	Recreate
+	Delete
+	Forget // delete the record of a guest that has no VM
+	Undo   // give a guest its old system disk back
+	Adopt
+	Rename
+	Change // change settings that need no restart now
+	Attach // bring data disks back from the holder
+	Start
+	Resume
+	Reset
+	Boot // wait for a running VM to boot
+	Stop
+	Restart // restart the VM or its k3s with new settings
+	Migrate
+
+	// These change k3s or the cluster.
+	Init    // create the cluster on its first server
+	Restore // create the cluster from an etcd snapshot
+	Join
+	AwaitReady // wait until a member's Node is Ready again
+	Follow     // make a member's k3s use a new address
+	Remove     // take a member out of the cluster
+	Clean      // remove the k3s of an old system disk
+	Wipe       // remove the k3s of a cluster that is given up
+	RestartK3s
+	Update // change settings of k3s that need no restart
+	Label
+	Drain
+	Uncordon
+	FinishRestart // uncordon a Node that an interrupted run drained
+
+	// These protect a later decision, or check an earlier one.
+	Check
+	Snapshot
+	Soak
+	Verify
+
+	// These are about images and old disks.
+	Fetch
+	Template
+	Prune
+	FreeKept
+	FreeData
+)
+
+// Cause says why a decision is made. The policies depend on it.
+type Cause int
+
+// The causes.
+const (
+	Requested      Cause = iota + 1 // a person asked for it
+	Missing                         // the guest has no VM, or is not in the cluster yet
+	Unhealthy                       // the guest is stopped or does not work
+	Interrupted                     // an earlier run did not finish
+	SpecChanged                     // the guest works, but differs from the Spec
+	AddressChanged                  // the guest works, but its k3s uses an old address
+	HostDrained                     // its host is drained, or is back from a drain
+	Expired                         // the time for which a disk was kept is over
+)
+
+// Disruption says what a decision takes away while it is carried out.
+type Disruption int
+
+// The disruptions.
+const (
+	NoDisruption Disruption = iota
+	MovesVM                 // a live migration, which loses the VM only if it fails
+	RestartsK3s
+	StopsVM
+)
+
+// Comeback says how a guest gets back to work at the end of a decision.
+type Comeback struct {
+	Starts   bool   // it is started, resumed, reset or migrated while running
+	Boots    bool   // its boot is awaited
+	Rejoin   string // if not empty, it joins the cluster, for this reason
+	Verifies bool   // the Spec's verify commands run
+}
+
+// joins reports whether the decision ends with the guest in the cluster.
+func (d *Decision) joins() bool {
+	return d.Rejoin != "" || slices.Contains([]Kind{Init, Restore, Join, AwaitReady, Follow}, d.Kind)
+}

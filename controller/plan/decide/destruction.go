@@ -1,0 +1,162 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// purpose says why a VM is destroyed.
+type purpose int
+
+const (
+	forRecreation purpose = iota
+	forDeletion
+	withCluster // all other members are destroyed too
+)
+
+// mayDestroy is the one check before a guest's VM is destroyed. It gathers every reason against that, and for a
+// recreation also against creating the new VM. named is true if a person named the guest.
+func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.Leaving, block.Reason) {
+	var f block.Reasons
+	f.Add(mayChange(p, g))
+	var limit block.Reason
+	if what != withCluster {
+		limit = safetyLimit(p, g, named)
+	}
+	f.Add(limit)
+	checkContents(g, named, &f)
+	f.Add(mayUseHolder(p, g))
+	if !limit.Blocks() && len(g.Disks().HeldAfterwards()) > 0 && !p.capacity.VMIDs.ReserveHolder(g) {
+		f.Refuse("its data disks need a holder VM, and %s", p.NoFreeVMID())
+	}
+	var l cluster.Leaving
+	if what != withCluster && p.InCluster(g) {
+		next := cmp.Or(p.Spec.Guests[g.Name], g.Want)
+		var v block.Reason
+		l, v = mayLeave(p, g)
+		f.Add(v)
+		// While etcd has another learner, no voter may leave and no server may join.
+		if joins := what == forRecreation && next.IsServer() && next.IsMember(); joins || l.Votes() {
+			f.Add(p.Cluster.OtherLearner(g.Member()))
+		}
+		if what == forDeletion && l.Votes() {
+			f.Add(tokenSpread(p, g))
+		}
+		if l.Any() {
+			_, v := healthyServer(p, g)
+			f.Add(v)
+		}
+	}
+	if what == forRecreation {
+		if why := g.VM.GetBound(); why != "" {
+			f.Refuse("%s", why)
+		}
+		checkNewVM(p, g, &f)
+		if p.InCluster(g) {
+			f.Add(mayJoin(p, g))
+			if g.Want.IsServer() {
+				f.Add(g.Host.ClockOff())
+			}
+		}
+	}
+	return l, f.Reason()
+}
+
+// safetyLimit refuses any destruction while more than a third of the guests are unhealthy, or more than a third of
+// the hosts are silent. One of each is always allowed, and a guest that a person named does not count.
+func safetyLimit(p *planner, g *assess.Guest, named bool) block.Reason {
+	const shown = 6
+	t := p.Failures
+	unhealthy := t.Unhealthy
+	if named {
+		unhealthy = slices.DeleteFunc(slices.Clone(unhealthy), func(name string) bool { return name == g.Name })
+	}
+	if most := max(1, t.Guests/3); len(unhealthy) > most {
+		return block.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d guests are unhealthy: %s (safety limit: %d)", len(unhealthy), t.Guests, block.Few(unhealthy, shown), most))
+	}
+	if most := max(1, t.Hosts/3); len(t.Silent) > most {
+		return block.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d hosts do not answer: %s (safety limit: %d)", len(t.Silent), t.Hosts, block.Few(t.Silent, shown), most))
+	}
+	return block.Reason{}
+}
+
+// checkContents adds the reasons against destroying what the VM holds.
+func checkContents(g *assess.Guest, named bool, f *block.Reasons) {
+	vm := g.VM
+	f.Add(mayUseDisks(g))
+	for _, name := range volumeStorages(vm) {
+		switch s := g.Host.Storages[name]; {
+		case s == nil && !fact.IsYes(g.Host.Obs.GetStoragesKnown()):
+			f.Unknown("the storages of %s are unknown%s", g.Host.Name, block.Because(g.Host.Obs.GetStoragesKnown()))
+		case s != nil && !fact.IsYes(s.GetActive()) && !fact.IsNo(s.GetActive()):
+			f.Unknown("it is unknown whether its storage %s is active%s", name, block.Because(s.GetActive()))
+		}
+	}
+	if named {
+		return
+	}
+	if g.Host.Obs.GetUptimeSeconds() == 0 {
+		f.Unknown("it is unknown since when %s is up, so its guests may still be booting", g.Host.Name)
+	}
+	for _, what := range alsoDestroyed(g) {
+		f.Refuse("%s; to destroy that too, add --destroy %s", what, g.Name)
+	}
+}
+
+// checkNewVM adds the reasons against creating the guest again, on its host or its Target.
+func checkNewVM(p *planner, old *assess.Guest, f *block.Reasons) {
+	g := p.AtTarget(old)
+	if len(p.Fleet.Unseen) > 0 {
+		f.Unknown("it is not recreated, because VMs may exist on hosts that cannot be checked: %s", block.FewReasons(p.Fleet.Unseen, 3))
+	}
+	f.Add(nameTaken(p, g))
+	if why := missingDisks(g); why != "" {
+		f.Refuse("%s", why)
+	}
+	f.Add(heldElsewhere(old, g.Disks().Wanted()))
+	checkImageNames(p, g, f)
+	if w := int32(g.Want.VMID); w != 0 && w != g.VMID { //nolint:gosec // checked by the Spec
+		f.Refuse("it is VM %d, but the Spec says VMID %d. A VMID cannot change: correct guests.%s.vmid (%s)", g.VMID, w, g.Name, p.At("guests."+g.Name+".vmid"))
+	}
+	p.capacity.CheckRecreation(g, f)
+}
+
+// mayHoldOnlyCopy returns why a VM that a person wants destroyed may hold the only copy of the cluster's data: it is
+// a server and no cluster is known, or its role is unknown because the cluster does not answer.
+func mayHoldOnlyCopy(p *planner, g *assess.Guest) block.Reason {
+	if p.Spec.K3s == nil || g.VM == nil || g.NeverBooted() || g.Record.Recreating {
+		return block.Reason{}
+	}
+	switch {
+	case g.Want.IsServer() && !p.InCluster(g) && !fact.IsNo(g.Look.GetK3S().GetServerData()):
+		return block.Skipped("no cluster is known, and it may have the only copy of its data" + block.Because(g.Look.GetK3S().GetServerData()) +
+			"\nstart it, so that it can be checked: hlctl guests start " + g.Name)
+	case g.Want.K3s == nil && p.Spec.Guests[g.Name] == nil && g.Record.NodeName == "" && !fact.IsYes(p.Cluster.API):
+		return block.Skipped("its role in the cluster is unknown, because the k3s API does not answer" + block.Because(p.Cluster.API))
+	}
+	return block.Reason{}
+}
+
+// destruction decides what happens to the disks of a VM that is destroyed. The system disk of a guest that moves is
+// not kept, because such a guest has nothing to lose.
+func destruction(p *planner, g *assess.Guest, what purpose) *Destruction {
+	d := &Destruction{Holder: p.capacity.VMIDs.Holder(g)}
+	if what != forRecreation || g.Target == nil {
+		d.Kept, d.KeeperUUID = keepSystemDisk(p, g, what)
+	}
+	d.Loss = listLoss(p, g, d.Kept)
+	return d
+}
+
+// deleteVM adds the destruction of a guest that this plan does not create again.
+func deleteVM(p *planner, g *assess.Guest, l cluster.Leaving, reason string) {
+	p.add(Decision{Guest: g, Kind: Delete, Cause: Requested, Disrupts: StopsVM, Reason: reason, Details: Details{
+		Destruction: destruction(p, g, forDeletion), Departure: departure(p, g, l, "it leaves the cluster for good"),
+	}})
+}

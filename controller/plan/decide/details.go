@@ -1,0 +1,122 @@
+package decide
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Details holds the values that the steps of a decision need. Each Kind uses only a few of the fields.
+type Details struct {
+	Host  *inventory.Host // the host, if it is not the guest's
+	Via   *assess.Guest   // the server through which the cluster is changed
+	Needs []*Decision     // the fetches, templates and rollbacks that must have ended
+	// Relies are the guests that must have booted (Init, Restore) or have their new address (Follow).
+	Relies  []*assess.Guest
+	Guards  Kind // the kind of decision that a Soak precedes
+	NewName string
+	Changes []*homelabv1.Change
+	Deletes []string // the Kubernetes objects that leave the server's manifests
+
+	Intent      *assess.Intent
+	Creation    *Creation
+	Departure   *Departure
+	Destruction *Destruction
+	Return      *DiskReturn
+	Offline     *OfflineChanges
+	Restarting  *Restarting
+	Joining     *Joining
+	Swap        *DiskSwap
+	Image       *ImageWork
+	Pruning     *Pruning
+	Kept        *assess.KeptDisk
+	Freeing     *Freeing
+}
+
+// Creation describes a new VM.
+type Creation struct {
+	Reason       string
+	ImageSHA256  string
+	Clone        homelabv1.CloneKind
+	TemplateVMID int32
+	TemplateUUID string   // empty if this plan builds the template
+	Slots        []string // the data disks that come from the holder, and are not created
+}
+
+// Departure describes how a member leaves the cluster. Without Via, the cluster has nothing of it.
+type Departure struct {
+	cluster.Leaving
+	Via            *assess.Guest
+	Reason         string
+	Drains         bool
+	IgnoresBudgets bool
+}
+
+// Destruction describes what happens to the disks of a VM that is destroyed.
+type Destruction struct {
+	Loss       *homelabv1.Loss
+	Kept       *homelabv1.KeptDisk // the system disk, if it is kept
+	KeeperUUID string              // the VM that already keeps it, after an interrupted run
+	Holder     records.Holder      // the VM that gets the data disks
+}
+
+// DiskReturn describes data disks that come back from a holder. Without Slots, only the empty holder is removed.
+type DiskReturn struct {
+	Holder records.Holder
+	Slots  []string
+}
+
+// OfflineChanges are changes that are made while the VM is stopped.
+type OfflineChanges struct {
+	Holder                     records.Holder
+	Released, Returned, Others []*homelabv1.Change // disks to the holder, disks from it, and the rest
+}
+
+// Restarting describes a restart of a VM, of its k3s, or of both.
+type Restarting struct {
+	VM, K3s     string        // the reasons; empty if that part does not restart
+	NewAddress  bool          // the guest comes back with another address
+	SnapshotVia *assess.Guest // the server that takes a snapshot, if this is the first upgrade of the plan
+	DrainVia    *assess.Guest // nil if the Node is not drained
+	Uncordons   bool
+}
+
+// Joining describes a join.
+type Joining struct {
+	Returns bool   // the guest is a member already
+	Votes   bool   // it is a voter already, so it adds no learner
+	Learner bool   // an earlier attempt left its learner in etcd
+	Detail  string // the end of the reason
+}
+
+// DiskSwap describes an undo.
+type DiskSwap struct {
+	Back   *assess.KeptDisk
+	Away   *homelabv1.KeptDisk // the present system disk; nil if the VM has none
+	Cleans bool                // the old disk has data of the cluster, which is removed before the join
+}
+
+// ImageWork describes a fetch or a template.
+type ImageWork struct {
+	*assess.ImageChoice
+	Missing, Newest bool   // of a fetch: the host lacks the current image; its source is read again
+	VMID            int32  // of a template
+	UUID            string // of an unfinished template
+}
+
+// Pruning describes an image file or a template that is removed.
+type Pruning struct {
+	Name, SHA256, Storage string
+	Type                  homelabv1.ImageType
+	Partial               bool             // the file is an incomplete download
+	SecondCopy            bool             // the plan also removes a copy on another storage
+	Template              *inventory.Place // nil for a file
+}
+
+// Freeing describes a holder VM that is destroyed with its data disks.
+type Freeing struct {
+	Holder records.Holder
+	Loss   *homelabv1.Loss
+}

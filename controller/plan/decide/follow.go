@@ -1,0 +1,122 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// k3s does not start with an address that its guest no longer has, and a recreation would not help. So its
+// configuration follows the guest's new address, or the new address of the server that it uses.
+
+// whyFollow says why a member's k3s must use another address, or returns "".
+func whyFollow(p *planner, g *assess.Guest) string {
+	if g.Situation == assess.Booting && reachable(p, g) {
+		return "SSH does not reach it"
+	}
+	return g.Uses.Why
+}
+
+// followAddress decides for a guest whose k3s must use another address. Agents follow after all servers (followServers).
+func followAddress(p *planner, g *assess.Guest) need {
+	n := need{follow: whyFollow(p, g)}
+	switch {
+	case p.Drift(g).NewAddress(): // the restart sets the address, and the present one may have been a mistake
+		n.restart = changeSettings(p, g)
+	case g.Uses.Old != "" && g.Policy() == spec.PolicyReport:
+		p.block(g, Follow, block.Refused(n.follow+"; its policy is report, so you decide\nto have its k3s use the new one: hlctl k3s join "+g.Name))
+	case g.Want.IsAgent():
+		n.restart = changeSettings(p, g)
+	default:
+		follow(p, g, n.follow, nil)
+	}
+	return n
+}
+
+// follow makes a member's k3s use the present addresses, or says why not. servers get their new addresses first.
+func follow(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
+	var f block.Reasons
+	f.Add(mayChange(p, g))
+	if g.Want.IsServer() {
+		f.Add(g.Host.ClockOff())
+	}
+	if p.HealthyVoter(g) {
+		f.Add(mayInterrupt(p, g))
+	} else if p.Quorum.Apart != "" {
+		p.noteFleet(block.Refused(p.Quorum.Apart))
+		f.Add(block.Skipped("it waits for the quorum of its cluster"))
+	}
+	d := Decision{Guest: g, Kind: Follow, Cause: Unhealthy, Disrupts: RestartsK3s, Reason: why, Details: Details{Relies: servers}}
+	if fact.IsYes(p.Node(g).GetReady()) {
+		d.Cause = AddressChanged
+	}
+	if v := cmp.Or(f.Reason(), p.policy.postpones(d)); v.Blocks() {
+		p.block(g, Follow, v.After(why+": "))
+		return
+	}
+	p.add(d)
+	if g.Want.IsServer() && len(p.Drift(g).Hardware())+len(p.Drift(g).Inside()) > 0 {
+		p.note(g, block.Info("its other changes follow when its k3s is healthy again: hlctl apply"))
+	}
+}
+
+// followServers makes agents use their own present address, and the new address of their server. An agent that this
+// plan restarts learns both at that restart.
+func followServers(p *planner, needs needs) {
+	var changing []*assess.Guest
+	readdressed := map[string]string{} // servers that restart with another address, by their present one
+	for _, s := range p.servers {
+		restarts := p.started(s) && needs[s.Name].restart.reason != "" && hasOtherAddress(p, s)
+		if !p.acts(s) || needs[s.Name].follow == "" && !restarts {
+			continue
+		}
+		changing = append(changing, s)
+		if p.Spec.K3s.Endpoint == "" {
+			p.note(s, block.Info("if kubectl uses its old address, get another kubeconfig: hlctl k3s kubeconfig"))
+		}
+		if restarts {
+			readdressed[s.Want.NICs[0].Address.Addr().String()] = s.Name
+			warnOfOtherSubnet(p, s)
+		}
+	}
+	for _, g := range p.guests {
+		n := needs[g.Name]
+		if !g.Want.IsAgent() || p.leftAlone(g) || p.started(g) || n.recreate || n.migrate {
+			continue
+		}
+		if server := readdressed[g.Uses.Server]; n.follow == "" && server != "" {
+			n.follow = "server " + server + ", which its k3s uses, gets another address"
+		}
+		if n.follow != "" {
+			follow(p, g, n.follow, changing)
+		}
+	}
+}
+
+// warnOfOtherSubnet warns if a server's new address is in the subnet of no other server.
+func warnOfOtherSubnet(p *planner, g *assess.Guest) {
+	if to := p.Spec.Guests[g.Name].NICs[0]; to.Address.IsValid() && !nearServers(p, g, to) {
+		p.note(g, block.Warning(fmt.Sprintf("%s is in another subnet: the other servers must reach it there, or it does not come back\nthen write its old address into guests.%s.networks (%s), and: hlctl apply",
+			to.Address.Addr(), g.Name, p.At("guests."+g.Name))))
+	}
+}
+
+// nearServers reports whether an address is in the subnet of another server, or there is no other server.
+func nearServers(p *planner, g *assess.Guest, to spec.NIC) bool {
+	alone := true
+	for _, s := range p.servers {
+		if s.Name == g.Name {
+			continue
+		}
+		alone = false
+		nic := s.Want.NICs[0]
+		if network := p.Spec.Networks[nic.Network]; to.Address.Masked().Contains(nic.Address.Addr()) || network != nil && network.Subnet.Contains(to.Address.Addr()) {
+			return true
+		}
+	}
+	return alone
+}

@@ -1,0 +1,150 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// A restore and a new cluster both begin by giving up the present cluster. The next plan then creates the new one.
+
+// givenUp reports whether a person named a guest to be destroyed. A guest with the Spec's name does not count,
+// because that name confirms the whole operation.
+func givenUp(p *planner, g *assess.Guest) bool {
+	return p.Want.Destroy[g.Name] && g.Name != p.Spec.Name
+}
+
+// survivors returns the servers that may still have the cluster's data and are not given up.
+func survivors(p *planner) ([]*assess.Guest, cluster.Tally) {
+	return p.Quorum.Survivors(func(g *assess.Guest) bool { return givenUp(p, g) })
+}
+
+// mayGiveUp returns why the cluster must not be given up: one of its servers may come back. command is what the
+// person typed.
+func mayGiveUp(p *planner, command string) block.Reason {
+	if p.Spec.K3s.Existing != nil {
+		return block.Refused("the Spec names a server of a cluster that was created elsewhere: take k3s.existing out first (" + p.At("k3s.existing") + ")")
+	}
+	if unseen := p.UnseenHosts(); len(unseen) > 0 {
+		return block.Skipped("a server may run on a host that cannot be checked: " + block.Few(unseen, 3) +
+			"\nsee them with hlctl hosts; for a host that is gone for good, set hosts.NAME.enabled: false in the Spec")
+	}
+	left, t := survivors(p)
+	var off, unchecked []string
+	for _, s := range left {
+		switch {
+		case s.Off():
+			off = append(off, s.Name)
+		case s.Situation != assess.Booted || !fact.IsYes(s.Look.GetK3S().GetLooked()) || !p.Cluster.Answers() && p.Quorum.JustStarted(s):
+			unchecked = append(unchecked, s.Name)
+		}
+	}
+	named := command + " --destroy "
+	switch {
+	case len(unchecked) > 0 && p.Cluster.Answers():
+		return block.Skipped(fmt.Sprintf("%s cannot be checked, and would keep its present data\nsee: hlctl why %s; or give up what is on its disk: %s", strings.Join(unchecked, ", "), unchecked[0], named+strings.Join(unchecked, " --destroy ")))
+	case len(unchecked) > 0:
+		return block.Skipped(fmt.Sprintf("the cluster may still answer: %s has just started, or cannot be checked\nwait some minutes and run it again, or see: hlctl why %s\nif that does not help, give them up with their disks: %s",
+			strings.Join(unchecked, ", "), unchecked[0], named+strings.Join(unchecked, " --destroy ")))
+	case !p.Cluster.Answers() && len(off) > 0 && t.Holds():
+		return block.Refused(fmt.Sprintf("the cluster can come back: %d of its %d servers exist, %d are needed, and these are off: %s\nstart them: hlctl guests start %s\nif they do not start, give them up with their disks: %s",
+			t.Up, t.Voters, t.Needed(), strings.Join(off, ", "), strings.Join(off, " "), named+strings.Join(off, " --destroy ")))
+	}
+	return mayStartOver(p)
+}
+
+// mayStartOver returns why no cluster could be created once the present one is given up.
+func mayStartOver(p *planner) block.Reason {
+	var f, first block.Reasons
+	if warnOfVIP(p); p.VIPTaken != "" {
+		f.Refuse("k3s.endpoint.vip is the address of %s: choose a free one (%s)", p.VIPTaken, p.At("k3s.endpoint.vip"))
+	}
+	can := false
+	for _, g := range p.guests {
+		if !g.Want.IsMember() || g.Host == nil || !g.Host.Want.Enabled || g.Host.Obs == nil {
+			continue
+		}
+		if assess.CheckK3sFiles(p.State, g, &f); !g.Want.IsServer() {
+			continue
+		}
+		if g.VM != nil && !fact.IsNo(g.Look.GetK3S().GetServerData()) {
+			f.Add(mayChange(p, g).After("server " + g.Name + " would keep its data: "))
+		}
+		var v block.Reasons
+		v.Add(g.Blocked)
+		v.Add(g.Host.Blocked)
+		v.Add(g.Host.ClockOff())
+		v.Add(g.Lacks)
+		can = can || !v.Reason().Blocks()
+		first.Add(v.Reason().After("server " + g.Name + ": "))
+	}
+	if !can {
+		f.Add(cmp.Or(first.Reason(), block.Refused("the Spec has no server on an enabled host")))
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.Fleet.Ours)) {
+		if why := droppedMayHoldData(p, name); why != "" && !p.Want.Guests[name].Made {
+			f.Refuse("%s", why)
+		}
+	}
+	v := f.Reason()
+	if v.Kind == homelabv1.NoteKind_NOTE_KIND_BUSY { // these operations do not wait for a busy VM
+		v.Kind = homelabv1.NoteKind_NOTE_KIND_SKIPPED
+	}
+	return v.After("no cluster could be started afterwards: ")
+}
+
+// giveUpCluster removes k3s from all members, because their data would keep a new cluster from starting. Before that,
+// it checks that k3s can be installed again in each.
+func giveUpCluster(p *planner) {
+	p.result.ForgetsCluster = true
+	p.confirm(p.Spec.Name)
+	for _, g := range p.guests {
+		if g.Want.IsMember() && g.Situation == assess.Booted && !givenUp(p, g) && !mayChange(p, g).Blocks() {
+			checkReinstall(p, g)
+		}
+		if g.VM == nil || g.Want.K3s == nil {
+			continue
+		}
+		if v := wipe(p, g); v.Blocks() {
+			p.note(g, block.Warning("it keeps the k3s of the old cluster: "+v.Text+"\nafterwards: hlctl guests recreate "+g.Name))
+		}
+	}
+}
+
+// wipe removes the old cluster's k3s from a guest, or destroys a guest that is given up. It returns why it cannot.
+func wipe(p *planner, g *assess.Guest) block.Reason {
+	d := Decision{Guest: g, Kind: Wipe, Cause: Requested, Disrupts: RestartsK3s}
+	k := g.Look.GetK3S()
+	switch v := mayChange(p, g); {
+	case v.Blocks():
+		return v
+	case givenUp(p, g):
+		if _, v = mayDestroy(p, g, withCluster, true); !v.Blocks() {
+			deleteVM(p, g, cluster.Leaving{}, "you gave it up; the next apply creates it again")
+		}
+		return v
+	case g.Situation == assess.Stopped && g.Want.Standby(), fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData()):
+		return block.Reason{}
+	case g.Situation == assess.Stopped:
+		if v = mayUseDisks(g); v.Blocks() {
+			return v
+		}
+		if d.Return, v = heldDisks(p, g); v.Blocks() {
+			p.block(g, Attach, v)
+			return block.Reason{}
+		}
+		d.Starts, d.Boots = true, canAwaitBoot(p, g)
+	case g.Situation != assess.Booted:
+		return block.Skipped("it cannot be checked")
+	}
+	p.add(d)
+	return block.Reason{}
+}

@@ -1,0 +1,113 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// mayChange returns why a VM of ours must not be changed now.
+func mayChange(p *planner, g *assess.Guest) block.Reason {
+	v, tasks := mayStart(p, g), g.VM.GetTasks()
+	if v.Blocks() || len(tasks) == 0 {
+		return v
+	}
+	return block.Busy(fmt.Sprintf("VM %d has a task running: %s", g.VM.GetVmid(), tasks[0]))
+}
+
+// mayStart is mayChange, except that a running start task is no reason: a host that has just booted may be
+// starting the VM itself.
+func mayStart(p *planner, g *assess.Guest) block.Reason {
+	vm := g.VM
+	id := fmt.Sprintf("VM %d", vm.GetVmid())
+	switch {
+	case g.Host.Blocked.Blocks():
+		return g.Host.Blocked
+	case p.Spec.Protected(int(vm.GetVmid())):
+		return block.Refused(id + " is in the Spec's protect list (" + p.At("protect") + ")")
+	case vm.GetHaManaged():
+		return block.Refused(id + " is managed by Proxmox HA\n  remove it from HA (ha-manager remove vm:" + fmt.Sprint(vm.GetVmid()) + "), or leave it to HA")
+	case vm.GetProtection():
+		return block.Refused(id + " has Proxmox's protection flag set\n  qm set " + fmt.Sprint(vm.GetVmid()) + " --protection 0 allows changes")
+	case vm.GetLock() != "":
+		return block.Busy(id + " is locked (" + vm.GetLock() + ")")
+	}
+	for _, task := range vm.GetTasks() {
+		if !strings.Contains(task, ":qmstart:") {
+			return block.Busy(id + " has a task running: " + task)
+		}
+	}
+	return block.Reason{}
+}
+
+// mayUseDisks returns why a VM can be neither run nor destroyed: other VMs use its disks, or its storage is
+// unavailable.
+func mayUseDisks(g *assess.Guest) block.Reason {
+	switch {
+	case g.VM.GetTemplate():
+		return block.Refused(fmt.Sprintf("VM %d is a template", g.VM.GetVmid()))
+	case len(g.VM.GetLinkedClones()) > 0:
+		return block.Refused("other VMs are linked clones of its disks: " + strings.Join(g.VM.GetLinkedClones(), ", "))
+	}
+	for _, name := range volumeStorages(g.VM) {
+		switch s := g.Host.Storages[name]; {
+		case s == nil && fact.IsYes(g.Host.Obs.GetStoragesKnown()):
+			return block.Refused("its storage " + name + " does not exist on " + g.Host.Name)
+		case fact.IsNo(s.GetActive()):
+			return block.Refused("its storage " + name + " is not active" + block.Because(s.GetActive()))
+		}
+	}
+	return block.Reason{}
+}
+
+func volumeStorages(vm *homelabv1.VirtualMachine) []string {
+	var names []string
+	for _, v := range vm.GetVolumes() {
+		name, _, ok := strings.Cut(v.GetVolid(), ":")
+		if ok && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// mayInterrupt returns why a guest must not be off for a moment: its cluster would lose its quorum, or that is
+// unknown. The only server may be interrupted, and so may any server of a cluster without quorum.
+func mayInterrupt(p *planner, g *assess.Guest) block.Reason {
+	idle := g.Uses.Old != "" && !p.HealthyVoter(g) // its k3s cannot run with its old address
+	if !p.InCluster(g) || p.Quorum.Lost || idle || g.K3sDead() && fact.IsNo(g.K3sActive()) {
+		return block.Reason{}
+	}
+	l, v := mayLeave(p, g)
+	if !l.Any() && fact.IsYes(p.Cluster.API) || l.Member != nil && p.Cluster.Voters == 1 {
+		return block.Reason{}
+	}
+	return v
+}
+
+// mayRestart is mayInterrupt for a restart that nobody asked for by name. The guest must also be reachable.
+func mayRestart(p *planner, g *assess.Guest) block.Reason {
+	if !reachable(p, g) {
+		return block.Skipped("it has not booted" + block.Because(g.Look.GetBooted()))
+	}
+	if v := mayChange(p, g); v.Blocks() {
+		return v
+	}
+	if v := mayUseDisks(g); v.Blocks() {
+		return v
+	}
+	return mayInterrupt(p, g)
+}
+
+// reachable reports whether the agent can change settings in a guest: it has booted, or only its address is wrong
+// and its guest agent answers.
+func reachable(p *planner, g *assess.Guest) bool {
+	return g.Situation == assess.Booted || g.Situation == assess.Booting && !g.NeverBooted() && fact.IsNo(g.Look.GetSsh()) &&
+		fact.IsYes(g.VM.GetGuestAgent()) && p.Drift(g).NewAddress() && g.Condition.Health != assess.OnItsWay
+}

@@ -1,0 +1,39 @@
+package decide
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+)
+
+// needsHealing reports whether heal looks after a guest: it is unhealthy, no person wanted that, and it worked
+// before, is needed for the quorum, or has a fault that calls for a repair.
+func needsHealing(p *planner, g *assess.Guest) bool {
+	switch health := g.Condition.Health; {
+	case g.VM == nil, g.Situation == assess.Unfinished:
+		// A guest that has no record of a recreation and no holder was destroyed on purpose, or never created.
+		missing := g.Situation == assess.Absent || g.Situation == assess.HalfBuilt || g.Situation == assess.Unfinished
+		return missing && (g.Record.Recreating || len(g.Holders) > 0 && !g.Record.Resting)
+	case health == assess.Healthy, health == assess.Standby:
+		return false
+	case g.Record.Recreating:
+		return true
+	case g.Want.IsMember() && !g.Record.Joined && !g.Record.ReadyAt.IsZero():
+		return false // a person ran hlctl k3s remove
+	case g.Situation == assess.Stopped && stoppedByPerson(p, g):
+		return false
+	case g.WasHealthy(), g.Blocked.Blocks(), g.Off() && g.HoldsCluster() && p.ClusterExists && !p.Cluster.HasQuorum():
+		return true
+	}
+	r := chooseRepair(p, g)
+	return r.blocked.Blocks() || r.kind != Nothing && r.kind != Start
+}
+
+// stoppedByPerson reports whether somebody stopped the guest with hlctl, or shut it down in Proxmox while its
+// host kept running.
+func stoppedByPerson(p *planner, g *assess.Guest) bool {
+	if g.Record.Resting {
+		return !g.Record.Restarting && !slices.Contains(p.Want.Drained[g.Host.Name].Guests, g.Name)
+	}
+	return g.ShutDown() && !g.Host.BootedAfter(g.Host.Time(g.VM.GetLastStop().GetEnded()), p.Now)
+}

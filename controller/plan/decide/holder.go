@@ -1,0 +1,158 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pveparse"
+)
+
+// attachHeld brings back the data disks that are still in the guest's holder. It reports whether the guest may be
+// started afterwards, and says why not.
+func attachHeld(p *planner, g *assess.Guest) bool {
+	back, v := heldDisks(p, g)
+	switch {
+	case v.Blocks():
+		p.block(g, Attach, v)
+	case back != nil:
+		p.add(Decision{Guest: g, Kind: Attach, Cause: Interrupted, Details: Details{Return: back}})
+	}
+	return !v.Blocks()
+}
+
+// heldDisks returns the disks that the guest must get back before it runs, or why it cannot get them.
+func heldDisks(p *planner, g *assess.Guest) (*DiskReturn, block.Reason) {
+	if k := p.MissingSystemDisk(g); k != nil {
+		return nil, block.Refused(fmt.Sprintf("its system disk is in VM %d, because a command was interrupted\nto bring the disk back: hlctl guests undo %s", k.VM.GetVmid(), g.Name))
+	}
+	disks := g.Disks()
+	if v := heldElsewhere(g, disks.Expected()); v.Blocks() {
+		return nil, v
+	}
+	// A running guest gets a disk that has returned to the Spec at a restart (changeSettings).
+	lacks := slices.ContainsFunc(disks.Waiting(), func(slot string) bool { return !g.Running() || slices.Contains(disks.Expected(), slot) })
+	if !lacks && !disks.HolderEmpty() && len(g.Holders) < 2 {
+		return nil, block.Reason{}
+	}
+	if v := cmp.Or(mayUseHolder(p, g), mayChange(p, g), runsWithoutDisks(g)); v.Blocks() {
+		return nil, v
+	}
+	return diskReturn(p, g, disks.Waiting()), block.Reason{}
+}
+
+// diskReturn describes the return of disks from the holder. It returns nil if there is neither a disk to attach nor
+// an empty holder to remove.
+func diskReturn(p *planner, g *assess.Guest, slots []string) *DiskReturn {
+	if len(slots) == 0 && !g.Disks().HolderEmpty() {
+		return nil
+	}
+	return &DiskReturn{Holder: p.capacity.VMIDs.Holder(g), Slots: slots}
+}
+
+// heldElsewhere returns why the guest gets no empty disk in one of the slots: a holder on another host, or with the
+// guest's earlier name, may have the old disk.
+func heldElsewhere(g *assess.Guest, slots []string) block.Reason {
+	for _, slot := range slots {
+		if g.Disks().Has(slot) || assess.DiskIn(g.Disks().InHolder(), slot) {
+			continue
+		}
+		for _, place := range g.OtherHolders {
+			switch {
+			case !fact.IsYes(place.VM.GetReadable()):
+				return block.Skipped(fmt.Sprintf("its data disk %s may be in holder VM %d on %s, which cannot be seen", slot, place.VM.GetVmid(), place.Host))
+			case !assess.DiskIn(place.VM.GetDisks(), slot):
+			case place.Host != g.Want.Host:
+				return block.Refused(fmt.Sprintf("its data disk %s is in holder VM %d on %s, but the Spec has it on %s\nto bring the disk, on %[3]s: qm migrate %[2]d %[4]s; for an empty disk, choose another slot",
+					slot, place.VM.GetVmid(), place.Host, g.Want.Host))
+			default:
+				return block.Refused(fmt.Sprintf("its data disk %s is in holder VM %d, which has its earlier name\nto attach it, on %s: qm disk move %[2]d %[1]s --target-vmid %[4]d; for an empty disk, choose another slot",
+					slot, place.VM.GetVmid(), place.Host, g.VMID))
+			}
+		}
+	}
+	return block.Reason{}
+}
+
+// mayUseHolder returns why the guest's holder cannot be used: there are two, its disks are on another host, it is
+// unreadable or busy, or it has a disk in a slot that the VM uses too.
+func mayUseHolder(p *planner, g *assess.Guest) block.Reason {
+	var f block.Reasons
+	switch v := heldElsewhere(g, g.Disks().Expected()); {
+	case v.Blocks():
+		return v
+	case len(g.Holders) > 1:
+		return block.Refused(fmt.Sprintf("two VMs keep data disks of it: %s\nin Proxmox, remove the line that begins with hl1: from the notes of the one that it shall not use", assess.Places(g.Holders)))
+	case len(g.Holders) == 0:
+		if g.Holder.UUID != "" && len(p.Fleet.Used[g.Holder.VMID]) > 0 {
+			return block.Refused(fmt.Sprintf("VMID %d was reserved for its data disks, but another VM has it", g.Holder.VMID))
+		}
+		return block.Reason{}
+	}
+	vm := g.Holders[0].VM
+	for _, d := range g.Disks().InHolder() {
+		if v := g.Disks().ForeignAt(d.Slot); v != nil && slices.Contains(g.Disks().Wanted(), d.Slot) {
+			f.Refuse("its disk %s waits in holder VM %d, and its slot is taken: %s", d.Slot, vm.GetVmid(), foreignText(v))
+		} else if g.Disks().Has(d.Slot) && slices.Contains(g.Disks().Data(), d.Slot) {
+			f.Refuse("its disk %s is in VM %d and in holder VM %d: check which one is right", d.Slot, g.VMID, vm.GetVmid())
+		}
+	}
+	switch {
+	case !fact.IsYes(vm.GetReadable()):
+		f.Unknown("the configuration of its holder VM %d cannot be read%s", vm.GetVmid(), block.Because(vm.GetReadable()))
+	case vm.GetLock() != "":
+		f.Add(block.Busy(fmt.Sprintf("holder VM %d is locked (%s)", vm.GetVmid(), vm.GetLock())))
+	case len(vm.GetTasks()) > 0:
+		f.Add(block.Busy(fmt.Sprintf("holder VM %d has a task running: %s", vm.GetVmid(), vm.GetTasks()[0])))
+	case vm.GetProtection() || vm.GetHaManaged():
+		f.Refuse("holder VM %d is protected or managed by Proxmox HA", vm.GetVmid())
+	case vm.GetPower() != homelabv1.Power_POWER_STOPPED:
+		f.Refuse("holder VM %d runs", vm.GetVmid())
+	}
+	return f.Reason()
+}
+
+// missingDisks says that the guest's old data disks were not found, or returns "". The guest is then not created
+// with empty ones.
+func missingDisks(g *assess.Guest) string {
+	// A guest that has never booted and has no holder cannot have lost any data.
+	if g.Record.Made && g.Record.MachineID == "" && g.Record.Holder.UUID == "" {
+		return ""
+	}
+	var missing []string
+	for _, slot := range g.Disks().Recorded() {
+		if slices.Contains(g.Disks().Wanted(), slot) && !slices.Contains(g.Disks().Returning(), slot) && g.Disks().ForeignAt(slot) == nil {
+			missing = append(missing, slot)
+		}
+	}
+	if len(missing) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("its data disk %s is missing, so it is not created with an empty one\n  look for it (pvesm list on %s); to go on without it, remove it from guests.%s.dataDisks", strings.Join(missing, ", "), g.Want.Host, g.Name)
+}
+
+// runsWithoutDisks refuses to attach disks to a running VM.
+func runsWithoutDisks(g *assess.Guest) block.Reason {
+	if len(g.Disks().Waiting()) == 0 || g.VM == nil || g.VM.GetPower() == homelabv1.Power_POWER_STOPPED {
+		return block.Reason{}
+	}
+	return block.Refused(fmt.Sprintf("its data disks are in VM %d, and it runs without them\nstop it first: hlctl guests stop %s; then hlctl apply", g.Holder.VMID, g.Name))
+}
+
+// noteDetached warns that a new data disk is empty while the guest's holder has a detached disk. That may be the old
+// one, but nothing records its slot.
+func noteDetached(p *planner, g *assess.Guest, slot string) {
+	for _, place := range g.Holders {
+		for _, v := range place.VM.GetVolumes() {
+			if pveparse.Unused(v.GetSlot()) {
+				p.note(g, block.Warning(fmt.Sprintf("%s is a new, empty disk, and holder VM %d keeps a detached one\nto get that one instead, first on %s: qm set %[2]d --%[1]s %[4]s",
+					slot, place.VM.GetVmid(), place.Host, v.GetVolid())))
+			}
+		}
+	}
+}

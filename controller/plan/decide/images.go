@@ -1,0 +1,89 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// provideImages decides how a new VM gets its image: by a fetch, from a template, or both. It returns the
+// creation and the decisions that must precede it.
+func provideImages(p *planner, g *assess.Guest, reason string) (c *Creation, needs []*Decision) {
+	c = &Creation{Reason: reason}
+	if g.Situation == assess.Unfinished { // the VM already has its disk
+		c.ImageSHA256 = g.Record.ImageSHA256
+		return c, nil
+	}
+	disk := p.Images.For(g, false)
+	needs, c.Clone = fetch(p, g.Host, p.Images.For(g, true)), p.capacity.CloneKind(g)
+	if disk == nil {
+		return c, needs
+	}
+	c.ImageSHA256 = disk.SHA256
+	switch {
+	case disk.Why != "":
+		c.Reason += "; " + disk.Why
+	case disk.Old:
+		c.Reason += fmt.Sprintf("; from its older image (sha256 %s…), not from the current %s", assess.Short(disk.SHA256), disk.Entry.Name)
+	}
+	if c.Clone == homelabv1.CloneKind_CLONE_KIND_IMPORT {
+		return c, append(needs, fetch(p, g.Host, disk)...)
+	}
+	if there := p.Images.Template(g, disk.SHA256); there != nil && p.Images.TemplateIntent(g.Host.Name, disk.SHA256) == nil {
+		c.TemplateVMID, c.TemplateUUID = there.GetVmid(), there.GetUuid()
+	} else {
+		t := buildTemplate(p, g, disk)
+		c.TemplateVMID, c.TemplateUUID, needs = t.Image.VMID, t.Image.UUID, append(needs, t)
+	}
+	kind := "linked"
+	if c.Clone == homelabv1.CloneKind_CLONE_KIND_FULL {
+		kind = "full"
+	}
+	c.Reason += fmt.Sprintf(", %s clone of template %d", kind, c.TemplateVMID)
+	return c, needs
+}
+
+// fetch brings an image to a host that lacks it, once for all guests there.
+func fetch(p *planner, h *inventory.Host, c *assess.ImageChoice) []*Decision {
+	if c == nil || assess.HasImage(h, c) {
+		return nil
+	}
+	key := c.FetchID(h.Name)
+	if p.shared[key] == nil {
+		reason := h.Name + " does not have it yet"
+		switch {
+		case c.Old:
+			reason = fmt.Sprintf("a guest of %s was created from this older image (sha256 %s…)", h.Name, assess.Short(c.SHA256))
+		case c.SHA256 == "":
+			reason += "; the Spec has no checksum, so the first download is trusted"
+		}
+		p.shared[key] = p.add(Decision{Kind: Fetch, Cause: Missing, Reason: reason, Details: Details{Host: h, Image: &ImageWork{ImageChoice: c, Missing: !c.Old}}})
+	}
+	return []*Decision{p.shared[key]}
+}
+
+// buildTemplate creates or completes the template that a guest needs, once for all guests on its host.
+func buildTemplate(p *planner, g *assess.Guest, c *assess.ImageChoice) *Decision {
+	key := assess.TemplateKey(g, c)
+	if d := p.shared[key]; d != nil {
+		return d
+	}
+	there := cmp.Or(p.Images.Template(g, c.SHA256), p.Images.UnfinishedTemplate(g, c.SHA256))
+	d := Decision{Kind: Template, Cause: Missing, Reason: "new guests of " + g.Host.Name + " are cloned from it"}
+	d.Host, d.Image = g.Host, &ImageWork{ImageChoice: c, VMID: p.capacity.VMIDs.Template(g, c), UUID: there.GetUuid()}
+	if !there.GetTemplate() {
+		d.Needs = fetch(p, g.Host, c)
+	}
+	if there != nil {
+		d.Reason = "its creation was interrupted"
+	} else if open := p.Images.TemplateIntent(g.Host.Name, c.SHA256); open != nil {
+		if undo := rollBackTemplate(p, open, Missing); undo != nil {
+			d.Needs = append(d.Needs, undo)
+		}
+	}
+	p.shared[key] = p.add(d)
+	return p.shared[key]
+}

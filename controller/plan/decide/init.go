@@ -1,0 +1,142 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// initCluster creates the cluster on the first server that can do it. It returns that server, or why there is none.
+func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, block.Reason) {
+	unchecked, v := mayInit(p, nil)
+	if p.VIPTaken != "" {
+		v = block.Refused("k3s.endpoint.vip is the address of " + p.VIPTaken)
+	}
+	if v.Blocks() {
+		return nil, v.After("no new cluster is started: ")
+	}
+	begun, from := p.Want.Cluster.GetFirstGuest(), p.Want.Cluster.GetRestoration().GetSnapshot()
+	var firstReason string
+	for _, g := range members {
+		if begun != "" && begun != g.Name || !g.Want.IsServer() {
+			continue
+		}
+		if !covers(p, g) && !g.WasHealthy() { // an apply would prepare it, and create the cluster there
+			return nil, block.Skipped("there is no cluster yet; to create it: hlctl apply")
+		}
+		v := mayInstall(p, g)
+		if !v.Blocks() && begun != "" && !initEnded(p, g) {
+			v = block.Skipped("the cluster was being created on it, and its state cannot be seen now: run it again")
+		}
+		if v.Blocks() {
+			firstReason = cmp.Or(firstReason, "first server "+g.Name+": "+v.Text)
+			continue
+		}
+		d := Decision{Guest: g, Kind: Init, Cause: Missing, Reason: "first server: creates the cluster", Details: Details{Relies: unchecked}}
+		switch {
+		case from != nil:
+			d.Kind, d.Reason = Restore, "first server: gets the data of etcd snapshot "+from.GetName()
+		case begun != "":
+			d.Reason = "first server: creating the cluster was interrupted"
+		}
+		p.add(d)
+		return g, block.Reason{}
+	}
+	switch {
+	case firstReason != "":
+		return nil, block.Skipped("there is no cluster yet, and none can be created: " + strings.ReplaceAll(firstReason, "\n", "\n  "))
+	case begun != "":
+		return nil, block.Refused("the cluster was being created on " + begun + ", which is no longer a server in the Spec\n" + assess.StartOver)
+	}
+	return nil, block.Skipped("there is no cluster yet, and no server to create one")
+}
+
+// initEnded reports whether an interrupted cluster-init may run again: it left no data, its k3s is not running, or
+// the API answers and the guest is not a full member.
+func initEnded(p *planner, g *assess.Guest) bool {
+	k := g.Look.GetK3S()
+	if g.VM == nil || g.NeverBooted() || fact.IsNo(k.GetServerData()) || fact.IsNo(k.GetServerActive()) {
+		return true
+	}
+	state, _ := p.Membership(g)
+	return state == cluster.None
+}
+
+// mayInit returns why no cluster may be created: a server may already hold k3s data. It also returns the servers that
+// have never booted, which InitBlocked checks after their boot. created are guests that this run has just created.
+func mayInit(p *planner, created map[string]bool) (unchecked []*assess.Guest, v block.Reason) {
+	var f block.Reasons
+	for _, g := range p.guests {
+		// The data in the first guest belong to the init that continues.
+		if !g.Want.IsServer() || g.Host == nil || !g.Host.Want.Enabled || created[g.Name] || p.Want.Cluster.GetFirstGuest() == g.Name {
+			continue
+		}
+		if later, why := mayHoldData(p, g); why != "" {
+			f.Unknown("%s", why)
+		} else if later {
+			unchecked = append(unchecked, g)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.Fleet.Ours)) {
+		if why := droppedMayHoldData(p, name); why != "" {
+			f.Unknown("%s", why)
+		}
+	}
+	v = f.Reason()
+	v.Text, _, _ = strings.Cut(v.Text, "\n")
+	return unchecked, v
+}
+
+// droppedMayHoldData says why a guest that left the Spec may hold the cluster's data, or returns "". Only a complete
+// record proves that it never joined.
+func droppedMayHoldData(p *planner, name string) string {
+	if assess.NoGuest(name) || p.Spec.Guests[name] != nil || p.Want.OfOthers[name] {
+		return ""
+	}
+	r := p.Want.Guests[name]
+	for _, place := range p.Fleet.Ours[name] {
+		if r.Made && !r.Joined && r.UUID == place.VM.GetUuid() && r.Generation == place.Owner.Generation {
+			continue
+		}
+		return fmt.Sprintf("VM %d on %s is guest %s, which is no longer in the Spec but may be a server: put it back into the Spec", place.VM.GetVmid(), place.Host, name)
+	}
+	return ""
+}
+
+// mayHoldData says why a server may hold a cluster's data, or returns "". afterBoot is true if it can be checked only
+// after its first boot.
+func mayHoldData(p *planner, g *assess.Guest) (afterBoot bool, why string) {
+	k := g.Look.GetK3S()
+	switch {
+	case g.Host.Obs == nil || !fact.IsYes(g.Host.Obs.GetVmsKnown()):
+		return false, "the host of server " + g.Name + ", " + g.Host.Name + ", cannot be seen: " + g.Host.Silence(p.Now)
+	case g.VM == nil && len(g.WithoutAbandoned(p.Fleet.Named[g.Name])) > 0:
+		place := g.WithoutAbandoned(p.Fleet.Named[g.Name])[0]
+		return false, fmt.Sprintf("VM %d on %s has the name of server %s and cannot be checked", place.VM.GetVmid(), place.Host, g.Name)
+	case g.VM == nil && len(g.WithoutAbandoned(p.Fleet.Copies[g.Name])) > 0: // a restored VM, or a mark made with another fleet key
+		place := g.WithoutAbandoned(p.Fleet.Copies[g.Name])[0]
+		return false, fmt.Sprintf("VM %d%s on %s has the mark of server %s and cannot be checked: %s", place.VM.GetVmid(), assess.InBrackets(place.VM.GetName()), place.Host, g.Name, place.WhyNot())
+	case g.VM == nil && (len(p.Fleet.Ours[g.Name]) > 0 || g.Situation == assess.Unseen):
+		return false, "server " + g.Name + " cannot be checked: " + g.Blocked.Text
+	case g.VM == nil && len(p.Fleet.Unseen) > 0 && g.Situation == assess.Absent:
+		return false, "server " + g.Name + " may exist on a host that cannot be checked: " + block.FewReasons(p.Fleet.Unseen, 1)
+	case g.VM == nil, g.Want.Standby():
+		return false, ""
+	case fact.IsYes(k.GetLooked()) && fact.IsNo(k.GetServerData()):
+		return false, ""
+	case fact.IsYes(k.GetServerData()):
+		return false, "server " + g.Name + " has data of a k3s server; if that cluster is lost, " + assess.StartOver
+	case g.NeverBooted():
+		return true, ""
+	case p.boots(g):
+		return false, "server " + g.Name + " exists and must be checked first: it is starting now, run it again"
+	}
+	return false, "server " + g.Name + " exists, but could not be checked" + block.Because(k.GetLooked())
+}

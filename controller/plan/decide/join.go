@@ -1,0 +1,211 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// joinMembers creates the cluster if there is none, and joins the guests that are not members yet.
+func joinMembers(p *planner, needs needs) {
+	members := slices.DeleteFunc(slices.Clone(p.guests), func(g *assess.Guest) bool { return !g.Want.IsMember() || g.Host == nil || !g.Host.Want.Enabled })
+	if len(members) == 0 || p.Spec.K3s == nil {
+		return
+	}
+	if p.Cluster.Lost != "" {
+		p.noteFleet(block.Refused(p.Cluster.Lost))
+		for _, g := range members {
+			if !p.leftAlone(g) {
+				p.block(g, Join, block.Skipped("it waits for the new cluster"))
+			}
+		}
+		return
+	}
+	if !p.ClusterExists {
+		if first, v := initCluster(p, members); first == nil {
+			for _, g := range members {
+				if !p.leftAlone(g) || p.acts(g) {
+					p.block(g, Join, v)
+				}
+			}
+			return
+		}
+	}
+	joinAll(p, slices.DeleteFunc(members, func(g *assess.Guest) bool {
+		return p.has(g, Recreate) || p.joins(g) || needs[g.Name].follow != "" || needs[g.Name].newK3s
+	}))
+}
+
+// joinAll joins those of the guests that need it, to the existing cluster or to the one that this plan creates.
+func joinAll(p *planner, guests []*assess.Guest) {
+	var joins []Decision
+	for _, g := range guests {
+		if p.ClusterExists && awaitQuorum(p, g) {
+			continue
+		}
+		if stale, ok := needsJoin(p, g); ok {
+			joins = append(joins, join(p, g, stale))
+		}
+	}
+	// etcd allows one learner at a time. While it has one of another machine, no server joins.
+	stranger := slices.IndexFunc(p.Cluster.Members, func(e *homelabv1.EtcdMember) bool {
+		owner := slices.IndexFunc(joins, func(d Decision) bool { return d.Guest.Want.IsServer() && d.Guest.Member().Owns(e) })
+		if e.GetLearner() && owner >= 0 {
+			joins[owner].Joining.Learner = p.ClusterExists
+		}
+		return p.ClusterExists && e.GetLearner() && owner < 0
+	})
+	for _, d := range joins {
+		g := d.Guest
+		if stranger >= 0 && g.Want.IsServer() {
+			p.block(g, Join, block.Skipped(fmt.Sprintf("does not join: another server is joining (learner %s is still in etcd), and only one can at a time; run it again in 5 minutes",
+				cluster.MemberName(p.Cluster.Members[stranger]))))
+			continue
+		}
+		if hasOldClusterData(g) && (!hasVote(p, g) || d.Departure != nil) {
+			p.add(Decision{Guest: g, Kind: Clean, Cause: Interrupted})
+		}
+		p.add(d)
+	}
+}
+
+// join returns the decision to join a guest. stale is what an earlier VM of it left in the cluster, or nil.
+func join(p *planner, g *assess.Guest, stale *cluster.Leaving) Decision {
+	d := Decision{Guest: g, Kind: Join, Cause: Missing, Reason: "as agent", Details: Details{Joining: &Joining{}}}
+	if g.Want.IsServer() {
+		d.Reason, d.Joining.Votes = "as server", g.Record.Joined && hasVote(p, g) && stale == nil
+	}
+	if stale != nil {
+		via, _ := healthyServer(p, g)
+		d.Departure = &Departure{Leaving: *stale, Via: via, Reason: "its " + stale.What() + " of an earlier VM must be removed before it joins"}
+		return d
+	}
+	if !p.ClusterExists {
+		return d
+	}
+	switch state, why := p.Membership(g); {
+	case g.Record.Joined, state == cluster.Unhealthy, state == cluster.Healthy:
+		d.Reason, d.Joining.Returns = readyAgain, true
+	case why != "":
+		d.Joining.Detail = ": " + why
+	}
+	if g.Want.IsServer() {
+		d.Joining.Detail += " (" + p.Cluster.Arithmetic() + ")"
+	}
+	return d
+}
+
+func hasVote(p *planner, g *assess.Guest) bool {
+	e := p.EtcdMember(g)
+	return e != nil && !e.GetLearner()
+}
+
+// hasOldClusterData reports whether the guest is a server that got an old system disk back, and has not joined with it yet.
+func hasOldClusterData(g *assess.Guest) bool {
+	return g.Want.IsServer() && !g.Record.Joined && g.VM != nil && g.Record.Disk.UUID != "" &&
+		g.Record.UUID == g.VM.GetUuid() && g.Record.Generation == g.Owner.Generation
+}
+
+// awaitQuorum handles a member of a cluster that has no quorum: it waits for the member's return, or notes which
+// servers are missing. It reports whether it did either.
+func awaitQuorum(p *planner, g *assess.Guest) bool {
+	switch {
+	case !g.Record.Joined, p.leftAlone(g) && !p.acts(g), !p.started(g) && !g.Responds(), mayStart(p, g).Blocks():
+		return false
+	case g.Want.IsServer() && g.Host.ClockOff().Blocks():
+		return false // needsJoin reports it
+	case p.Quorum.Returning(p.revives):
+		p.add(Decision{Guest: g, Kind: AwaitReady, Cause: Unhealthy, Reason: readyAgain})
+		return true
+	}
+	missing := p.Quorum.Missing(p.revives)
+	if missing != "" {
+		p.noteFleet(block.Skipped(missing))
+		p.block(g, Join, block.Skipped("it waits for the quorum of its cluster"))
+	}
+	return missing != ""
+}
+
+// needsJoin reports whether a guest is to join now, and says why not if it should. stale is what an earlier VM of it
+// left in the cluster, or nil.
+func needsJoin(p *planner, g *assess.Guest) (stale *cluster.Leaving, ok bool) {
+	refuse := func(v block.Reason) (*cluster.Leaving, bool) {
+		p.block(g, Join, v)
+		return nil, false
+	}
+	if !p.ClusterExists {
+		v := mayInstall(p, g)
+		if v.Blocks() && !p.leftAlone(g) {
+			return refuse(v.After("does not join: "))
+		}
+		return nil, !v.Blocks()
+	}
+	repaired := p.has(g, Resume, Reset, RestartK3s)
+	switch state, why := p.Membership(g); {
+	case p.leftAlone(g) && !p.acts(g):
+		return nil, false
+	case state == cluster.Healthy && (g.Situation == assess.Booted || g.Situation == assess.Booting):
+		return nil, false
+	case state == cluster.Stale:
+		l, v := mayRemoveStale(p, g, why)
+		if v.Blocks() {
+			return refuse(v.After("does not join: "))
+		}
+		stale = &l
+	case repaired && (state == cluster.Unhealthy || state == cluster.Unknown && g.Record.Joined && clusterAnswers(p, g)):
+		// The repair brings it back.
+	case state == cluster.Unknown && g.ReadyBy().After(p.Now) && clusterAnswers(p, g):
+		return refuse(waitUntil(p, block.Waiting(why), g.ReadyBy()))
+	case g.Situation == assess.Stopped:
+	case state == cluster.Unhealthy && g.Condition.Health != assess.OnItsWay && !g.Host.JustBooted(),
+		state == cluster.Unknown && !(g.Host.JustBooted() && g.Record.Joined && clusterAnswers(p, g)):
+		return refuse(block.Skipped(why))
+	}
+	v := cmp.Or(mayInstall(p, g), p.Cluster.MayJoin())
+	switch {
+	case v.Blocks():
+	case g.Record.Joined && stale == nil: // it only comes back, with its own settings
+		v = sameVersion(p, g)
+	default:
+		v = mayJoin(p, g)
+	}
+	if v.Blocks() {
+		return refuse(v.After("does not join: "))
+	}
+	return stale, true
+}
+
+// clusterAnswers reports whether the cluster can be asked about a member.
+func clusterAnswers(p *planner, g *assess.Guest) bool {
+	return fact.IsYes(p.Cluster.API) && p.Cluster.Split == "" && (!g.Want.IsServer() || fact.IsYes(p.Cluster.Etcd))
+}
+
+// mayInstall returns why k3s must not be installed in a guest now: the guest will not be reachable, or its host's
+// clock is too far off for etcd.
+func mayInstall(p *planner, g *assess.Guest) block.Reason {
+	var f block.Reasons
+	switch why := cmp.Or(p.blockedAt(g, RollBack), g.Blocked); {
+	case p.leftAlone(g) && why.Blocks():
+		f.Add(why)
+	case p.leftAlone(g):
+		f.Add(block.Skipped("it is not running"))
+	case g.VM != nil:
+		f.Add(mayChange(p, g))
+	}
+	if g.Situation != assess.Booted && !p.boots(g) && len(f) == 0 {
+		f.Unknown("it will not be running")
+	}
+	if g.Want.IsServer() {
+		f.Add(g.Host.ClockOff())
+	}
+	if !g.Record.Joined && g.Host != nil && g.Host.Obs != nil {
+		assess.CheckK3sFiles(p.State, g, &f)
+	}
+	return f.Reason()
+}

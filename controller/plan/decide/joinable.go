@@ -1,0 +1,101 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// mayJoin returns why the cluster would not accept a guest with the Spec's k3s. Every rule that makes a guest join
+// asks this first.
+func mayJoin(p *planner, g *assess.Guest) block.Reason {
+	var f block.Reasons
+	f.Add(sameVersion(p, g))
+	f.Add(sameSettings(p, g))
+	f.Add(tokenSpread(p, g))
+	return f.Reason()
+}
+
+// sameVersion refuses a join while another server runs another version of k3s, unless this plan updates that server.
+func sameVersion(p *planner, g *assess.Guest) block.Reason {
+	for _, n := range p.Cluster.Servers() {
+		if n.GetVersion() == "" || n.GetVersion() == p.Spec.K3s.Version {
+			continue
+		}
+		if other := p.GuestOfNode(n.GetName()); other != nil && (other.Name == g.Name || p.updatesK3s(other)) {
+			continue
+		}
+		return block.Refused(fmt.Sprintf("server %s runs k3s %s, the Spec says %s: a join with another version than the cluster's is refused\nhlctl apply upgrades the cluster first; if the version is wrong, correct k3s.version in %s",
+			n.GetName(), n.GetVersion(), p.Spec.K3s.Version, p.At("k3s.version")))
+	}
+	return block.Reason{}
+}
+
+// sameSettings refuses critical settings that no other server has, or will have after this plan. For an agent only
+// cluster-cidr counts, which decides the addresses of its Node.
+func sameSettings(p *planner, g *assess.Guest) block.Reason {
+	next := p.Spec.Guests[g.Name]
+	if next == nil || !next.IsMember() {
+		return block.Reason{}
+	}
+	var v block.Reason
+	for _, s := range p.servers {
+		differ, known := p.Drift(s).Critical(next.K3s)
+		if s.Name == g.Name || !known {
+			continue
+		}
+		differ = slices.DeleteFunc(differ, func(d k3s.Setting) bool {
+			return !next.IsServer() && d.Key != "cluster-cidr" || p.updatesK3s(s) && k3s.WhyFixed(d.Key) == ""
+		})
+		if len(differ) == 0 {
+			return block.Reason{}
+		}
+		if !v.Blocks() {
+			v = refuseSetting(p, s, differ[0])
+		}
+	}
+	return v
+}
+
+// refuseSetting refuses a critical setting that the server s does not have.
+func refuseSetting(p *planner, s *assess.Guest, d k3s.Setting) block.Reason {
+	text := action.ChangeText(&homelabv1.Change{Setting: assess.ConfigPrefix + d.Key, From: d.From, To: d.To})
+	correct := fmt.Sprintf("set k3s.config.%s to %s, as %s has it", d.Key, d.From, s.Name)
+	if d.From == "" {
+		correct = "take k3s.config." + d.Key + " out of the Spec"
+	}
+	correct += " (" + p.At("k3s.config."+d.Key) + ")"
+	if !p.Want.Operation.Is(assess.OpRestore) {
+		correct += ", then: hlctl apply"
+	}
+	if why := k3s.WhyFixed(d.Key); why != "" {
+		return block.Refused(fmt.Sprintf("%s is not possible in this cluster: %s\n%s", text, why, correct))
+	}
+	return block.Refused(fmt.Sprintf("k3s refuses a server whose settings differ from the others', and %s still lacks: %s\nfirst change the servers: hlctl apply; or %s", s.Name, text, correct))
+}
+
+// tokenSpread refuses to let a guest leave or join after k3s token rotate, until another server has the new token.
+// Before that no server accepts the token, and the guest may have its only copy.
+func tokenSpread(p *planner, g *assess.Guest) block.Reason {
+	var old []string
+	for _, s := range p.servers {
+		switch {
+		case s.Name == g.Name || !s.Record.Joined || s.Look.GetK3S().GetTokenId() == "":
+		case !p.OldToken(s) || p.updatesK3s(s):
+			return block.Reason{}
+		default:
+			old = append(old, s.Name)
+		}
+	}
+	if len(old) == 0 {
+		return block.Reason{}
+	}
+	return block.Refused(fmt.Sprintf("the cluster's token was rotated, and the old one is still in %s\nfirst give them the new one: hlctl apply; while a member is unhealthy, write it into %s there and restart k3s",
+		strings.Join(old, ", "), k3s.TokenPath))
+}

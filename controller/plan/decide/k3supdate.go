@@ -1,0 +1,154 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// k3sUpdate is a change of a member's k3s that needs a restart of k3s.
+type k3sUpdate struct {
+	reason  string // empty if there is none
+	changes []*homelabv1.Change
+}
+
+// needsNewK3s reports whether a member's k3s is unhealthy and the Spec has other settings for it. They may be the
+// cure, so they come before any repair and wait for no other member. Another version is no such cure.
+func needsNewK3s(p *planner, g *assess.Guest) bool {
+	switch {
+	case p.policy.omits(SpecChanged), p.policy.postpones(k3sRestart(g)).Blocks():
+		return false
+	case p.Want.Destroy[g.Name], g.Situation != assess.Booted, g.Target != nil, g.Record.Recreating:
+		return false
+	case !g.Condition.OfK3s(), k3sStarting(p, g), fact.IsNo(g.Look.GetK3S().GetProvided()):
+		return false
+	}
+	return g.Look.GetK3S().GetVersion() == p.Spec.K3s.Version && slices.ContainsFunc(p.Drift(g).K3s(), func(c *homelabv1.Change) bool {
+		return c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_K3S && c.GetSetting() != "k3s.version"
+	})
+}
+
+// k3sRestart is the decision that an update of k3s would be, for the policy.
+func k3sRestart(g *assess.Guest) Decision {
+	return Decision{Guest: g, Kind: Restart, Cause: SpecChanged, Disrupts: RestartsK3s}
+}
+
+// updateK3s gives a member's k3s the Spec's settings, if that needs no restart. Otherwise it returns the update, or
+// notes why there is none.
+func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
+	if p.policy.omits(SpecChanged) || !p.policy.shows(g.Name) || g.Want.Standby() || g.Situation != assess.Booted || p.started(g) {
+		return k3sUpdate{}
+	}
+	var changes []*homelabv1.Change
+	for _, c := range p.Drift(g).K3s() {
+		if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_REFUSED {
+			p.noteFleet(block.Refused(action.ChangeText(c) + " is not possible: " + k3s.WhyFixed(strings.TrimPrefix(c.GetSetting(), assess.ConfigPrefix))))
+		} else {
+			changes = append(changes, c)
+		}
+	}
+	reason := ChangeTexts(changes)
+	switch {
+	case len(changes) == 0 && !g.Record.Updating:
+		return k3sUpdate{}
+	case p.VIPTaken != "": // every update writes the manifest of kube-vip
+		p.noteFleet(block.Refused("k3s is not changed until k3s.endpoint.vip is a free address"))
+		return k3sUpdate{}
+	case !canReplaceManifests(p, g):
+		return k3sUpdate{}
+	case len(changes) == 0:
+		reason = "the interrupted update of k3s"
+	case action.LiveOnly(changes) && !g.Record.Updating:
+		p.add(Decision{Guest: g, Kind: Update, Cause: SpecChanged, Reason: reason, Details: Details{Changes: changes, Deletes: manifestDeletes(p, g)}})
+		return k3sUpdate{}
+	}
+	switch v := cmp.Or(mayUpdate(p, g, changes, needs), p.policy.postpones(k3sRestart(g))); {
+	case !v.Blocks():
+		return k3sUpdate{reason: reason, changes: changes}
+	case v.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED: // the same for all members
+		p.noteFleet(v.After(reason + " is not possible: "))
+	default:
+		p.note(g, v.After(reason+" is left for later: "))
+	}
+	return k3sUpdate{}
+}
+
+// mayUpdate returns why a member's k3s must not be changed now: the version is out of reach, or a member is unhealthy.
+func mayUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, needs needs) block.Reason {
+	if needs[g.Name].newK3s {
+		return block.Reason{}
+	}
+	for _, c := range changes {
+		if c.GetSetting() != "k3s.version" {
+			continue
+		}
+		if v := mayUpgrade(p, c.GetFrom()); v.Blocks() {
+			return v
+		}
+	}
+	for _, other := range p.UnhealthyMembers {
+		switch c := other.Condition; {
+		case other.Name == g.Name && g.Record.Updating:
+		case needs[other.Name].newK3s:
+			return block.Skipped(other.Name + " is repaired first; then run hlctl apply again")
+		default:
+			return block.Skipped(fmt.Sprintf("k3s changes only while all members are healthy, and %s is not: %s", other.Name, cmp.Or(c.Text(p.Now), string(c.Health))))
+		}
+	}
+	return block.Reason{}
+}
+
+// mayUpgrade returns why the cluster cannot go from a version of k3s to the Spec's.
+func mayUpgrade(p *planner, from string) block.Reason {
+	want, err := k3s.ParseVersion(p.Spec.K3s.Version)
+	have, err2 := k3s.ParseVersion(from)
+	if err != nil || err2 != nil {
+		return block.Refused(fmt.Sprintf("%q is not a release of k3s", from))
+	}
+	at := p.At("k3s.version")
+	back := p.Want.Operation != nil && p.Want.Operation.Back
+	switch {
+	case want.Compare(have) < 0 && !want.SameMinor(have):
+		return block.Refused(fmt.Sprintf("k3s cannot go back to an earlier minor version: its data are those of %s\ncorrect k3s.version (%s); to go back with the data of then: hlctl k3s restore", from, at))
+	case want.Compare(have) < 0 && !want.SameData(have):
+		return block.Refused(fmt.Sprintf("%s has etcd 3.5, which cannot read the data of etcd 3.6 in %s\ncorrect k3s.version (%s); to go back with the data of then: hlctl k3s restore", want, from, at))
+	case want.Compare(have) < 0 && !back:
+		return block.Refused(fmt.Sprintf("the cluster runs a newer k3s, and an apply does not go back\ncorrect k3s.version (%s), or go back: hlctl k3s upgrade %s --back", at, want))
+	}
+	var early block.Reason
+	begun := false // a server already has etcd 3.6, so the upgrade must continue
+	for _, n := range p.Cluster.Servers() {
+		v, err := k3s.ParseVersion(n.GetVersion())
+		begun = begun || v.HasEtcd36()
+		switch {
+		case err != nil:
+		case want.Major != v.Major || want.Minor > v.Minor+1:
+			return block.Refused(fmt.Sprintf("server %s runs %s, and k3s cannot skip a minor version: first write a release of v%d.%d into k3s.version (%s)", n.GetName(), v, v.Major, v.Minor+1, at))
+		case p.GuestOfNode(n.GetName()) == nil && v.Compare(want) < 0:
+			return block.Refused(fmt.Sprintf("server %s runs %s and is not a guest of the Spec: upgrade it first, since no member may be newer than a server", n.GetName(), v))
+		case want.HasEtcd36() && !v.ReadyForEtcd36() && !early.Blocks():
+			early = block.Refused(fmt.Sprintf("%s has etcd 3.6, which needs etcd 3.5.26 first, or removed members can come back and cost the quorum; server %s runs %s\nfirst write a release from %s to %s into k3s.version (%s), and apply that",
+				want, n.GetName(), v, k3s.EtcdBridge, k3s.LastEtcd35, at))
+		}
+	}
+	if begun {
+		return block.Reason{}
+	}
+	return early
+}
+
+// warnOfVIP warns of a host or guest that has the API's shared address as its own.
+func warnOfVIP(p *planner) {
+	if p.VIPTaken != "" {
+		p.noteFleet(block.Warning(fmt.Sprintf("%s has the address %s, which is also k3s.endpoint.vip (%s)\nchoose a free one that DHCP does not give out, then: hlctl apply",
+			p.VIPTaken, p.Spec.K3s.VIP, p.At("k3s.endpoint.vip"))))
+	}
+}

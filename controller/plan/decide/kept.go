@@ -1,0 +1,102 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/change"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// keepSystemDisk returns where the system disk of a VM that is destroyed is kept, or nil with a note that says why not.
+//
+// While an older disk is still kept, two kinds are not: the disk of a guest that was never healthy, which has no
+// data, and a disk that heal replaces, which could fill the storage while nobody watches.
+func keepSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.KeptDisk, keeperUUID string) {
+	if g.Want.Keep == 0 || !g.Host.Obs.GetKeepsDisks() || g.NeverBooted() {
+		return nil, ""
+	}
+	if k := p.MissingSystemDisk(g); k != nil {
+		return k.Describe(), k.VM.GetUuid()
+	}
+	why := cmp.Or(olderDiskKept(p, g), whyImmovable(g))
+	if why == "" && what == forRecreation {
+		why = p.capacity.ReserveBeside(g, g.Disks().System())
+	}
+	if why == "" {
+		kept, why = chooseKeeper(p, g)
+	}
+	if why != "" {
+		p.note(g, block.Info("its old system disk is not kept: "+why))
+	}
+	return kept, ""
+}
+
+// olderDiskKept names the kept disk that takes precedence over the present one, or returns "".
+func olderDiskKept(p *planner, g *assess.Guest) string {
+	if !p.policy.heal && !g.Record.ReadyAt.IsZero() {
+		return ""
+	}
+	present := g.Record.SystemDiskOf(g.VM.GetUuid(), g.Owner.Generation)
+	for _, k := range p.KeptOf(g.Name) {
+		if k.Until.After(p.Now) && k.Owner.Generation < present.Generation && assess.DiskIn(k.VM.GetDisks(), change.SystemSlot) {
+			return "an older one is kept in " + assess.KeptText(k.Describe())
+		}
+	}
+	return ""
+}
+
+// whyImmovable says why the guest's system disk cannot be given to another VM, or returns "".
+func whyImmovable(g *assess.Guest) string {
+	switch disk := g.Disks().System(); {
+	case disk == nil:
+		return "it has no disk of its own at " + change.SystemSlot
+	case len(g.VM.GetSnapshots()) > 0:
+		return "the VM has snapshots"
+	case g.VM.GetPendingChanges():
+		return "changes of the VM wait for its next start"
+	case !g.Disks().CanReassign(disk.GetStorage()):
+		return fmt.Sprintf("storage %s (%s) cannot give a disk to another VM", disk.GetStorage(), g.Host.Storages[disk.GetStorage()].GetType())
+	}
+	return ""
+}
+
+// chooseKeeper chooses the VM that keeps the guest's present system disk, or says why there is none.
+func chooseKeeper(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk, why string) {
+	vmid, disk := p.capacity.VMIDs.Keeper(g), g.Disks().System()
+	if vmid == 0 {
+		return nil, p.NoFreeVMID()
+	}
+	return &homelabv1.KeptDisk{
+		Guest: g.Name, Host: g.Host.Name, Vmid: vmid, Slot: change.SystemSlot, Storage: disk.GetStorage(), SizeBytes: disk.GetSizeBytes(),
+		Until: timestamppb.New(p.Now.Add(cmp.Or(g.Want.Keep, spec.DefaultKeep))),
+	}, ""
+}
+
+// freeKeptDisks destroys the kept system disks whose time is over.
+func freeKeptDisks(p *planner) {
+	if p.policy.omits(Expired) {
+		return
+	}
+	for _, k := range p.Kept {
+		vm := k.VM
+		inUse := vm.GetHaManaged() || vm.GetProtection() || vm.GetLock() != "" || len(vm.GetTasks()) > 0 || vm.GetPower() != homelabv1.Power_POWER_STOPPED
+		if k.Until.After(p.Now) || inUse || p.Fleet.Hosts[k.Host].Blocked.Blocks() || p.Spec.Protected(int(vm.GetVmid())) {
+			continue
+		}
+		if g := p.Guest(k.Kept.Guest); g != nil && p.MissingSystemDisk(g) != nil {
+			continue // the guest's VM has no other system disk
+		}
+		if more := besideSystemDisk(vm); more != "" {
+			p.noteHost(k.Host, block.Info(fmt.Sprintf("the old system disk of %s is not freed yet: VM %d, which keeps it, also holds %s\nmove that to another VM in Proxmox, then: hlctl apply",
+				k.Kept.Guest, vm.GetVmid(), more)))
+			continue
+		}
+		p.add(Decision{Kind: FreeKept, Cause: Expired, Reason: "its old system disk was kept in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})
+	}
+}

@@ -1,0 +1,74 @@
+package decide
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// labelNodes gives each Node the Spec's labels and taints, and leaves those of others. A kubelet may not set role
+// labels, so a member that joins in this plan gets them afterwards.
+func labelNodes(p *planner) {
+	for _, g := range p.guests {
+		cause := SpecChanged
+		if p.has(g, Recreate) {
+			cause = Missing
+		}
+		// A guest that only may not move still gets its labels where it is.
+		leftAlone := p.leftAlone(g) && !p.acts(g) && p.blockedAt(g, Migrate).Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED
+		if p.Spec.K3s == nil || !p.Spec.Guests[g.Name].IsMember() || leftAlone || p.policy.omits(cause) {
+			continue
+		}
+		changes := labelChanges(p, g)
+		if len(changes) == 0 {
+			continue
+		}
+		if server := labelVia(p); server != nil {
+			p.add(Decision{Guest: g, Kind: Label, Cause: cause, Details: Details{Via: server, Changes: changes}})
+		} else {
+			p.note(g, block.Skipped("its labels and taints are left for later: no server answers"))
+		}
+	}
+}
+
+func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
+	want, node, recreated := p.Spec.Guests[g.Name].K3s, p.Node(g), p.has(g, Recreate)
+	add := func(setting, from, to string) {
+		changes = append(changes, &homelabv1.Change{Setting: setting, From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
+	}
+	switch {
+	case p.joins(g) && (!g.Record.Joined || recreated):
+		for _, l := range want.LabelList() {
+			if key, _, _ := strings.Cut(l, "="); k3s.KubeletRefusesLabel(key) {
+				add("k3s.labels", "", l)
+			}
+		}
+	case fact.IsYes(node.GetReady()) && len(node.GetLabels()) > 0 && g.Record.Joined && !recreated:
+		for _, c := range k3s.DifferLists(node.GetLabels(), want.LabelList(), assess.OwnLabels(g)) {
+			add("k3s.labels", c.From, c.To)
+		}
+		for _, c := range k3s.DifferLists(node.GetTaints(), want.Taints, g.Record.NodeTaints) {
+			add("k3s.taints", c.From, c.To)
+		}
+	}
+	return changes
+}
+
+// labelVia returns a server that can change a Node: a healthy one, or else one that joins in this plan. Of those it
+// prefers one that has nothing else to do.
+func labelVia(p *planner) *assess.Guest {
+	if server, _ := healthyServer(p, nil); server != nil {
+		return server
+	}
+	for _, fits := range []func(*assess.Guest) bool{p.endsWithJoin, p.joins} {
+		if i := slices.IndexFunc(p.servers, fits); i >= 0 {
+			return p.servers[i]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,113 @@
+package decide
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// mayLeave returns what the cluster loses when a guest leaves, and why the guest must stay. One of two servers may
+// leave only if a person removes or deletes it.
+func mayLeave(p *planner, g *assess.Guest) (cluster.Leaving, block.Reason) {
+	l, v := p.Leaving(g)
+	if p.demoted != "" && p.demoted != g.Name && l.Votes() && !v.Blocks() {
+		return l, block.Skipped(p.demoted + " stops being a server in this plan, which changes the quorum; run it again afterwards")
+	}
+	if op := p.Want.Operation; l.First && op.Names(g.Name) && op.Is(assess.OpRemove, assess.OpDelete) {
+		return l, block.Reason{}
+	}
+	l.First = false
+	return l, v
+}
+
+// departure describes how a member leaves the cluster. Its pods move away first. If some stay, nothing more happens,
+// unless a person named the guest with --ignore-budgets.
+func departure(p *planner, g *assess.Guest, l cluster.Leaving, reason string) *Departure {
+	d := &Departure{Leaving: l, Reason: reason}
+	if !l.Any() {
+		return d
+	}
+	d.Via, _ = healthyServer(p, g)
+	d.Drains = d.Via != nil && canDrain(g, l)
+	if d.IgnoresBudgets = d.Drains && p.Want.IgnoreBudgets[g.Name]; d.IgnoresBudgets {
+		p.note(g, block.Warning("--ignore-budgets: "+DrainLimitText(g)+"; what only this Node has may be lost"))
+	}
+	return d
+}
+
+// healthyServer returns a server other than g through which the cluster can be changed: a voter with a Ready Node that
+// answers over SSH, on a host that may do etcd work. Otherwise it returns nil and the reason. g may be nil.
+func healthyServer(p *planner, g *assess.Guest) (*assess.Guest, block.Reason) {
+	if p.Cluster.Lost != "" {
+		return nil, block.Skipped(p.Cluster.Lost)
+	}
+	var f block.Reasons
+	for _, s := range p.servers {
+		if g != nil && s.Name == g.Name || s.VM == nil || s.Host.Obs == nil {
+			continue
+		}
+		switch {
+		case s.Host == s.Target: // this plan moves it
+			f.Add(block.Skipped(s.Name + " moves to " + s.Target.Name + " first; then run hlctl apply again"))
+		case p.Want.Operation.Maintains(s.Host.Name):
+			f.Add(block.Skipped(s.Name + " is on that host too"))
+		case s.Host.Blocked.Blocks():
+			f.Add(s.Host.Blocked)
+		case s.Host.ClockOff().Blocks():
+			f.Add(s.Host.ClockOff())
+		case !fact.IsYes(s.Look.GetSsh()) || !fact.IsYes(s.Look.GetBooted()):
+			f.Unknown("%s cannot be checked%s", s.Name, block.Because(s.Look.GetSsh()))
+		case !fact.IsYes(s.Look.GetK3S().GetEtcd().GetKnown()) || !fact.IsYes(s.Look.GetK3S().GetNodes().GetKnown()):
+			f.Unknown("k3s on %s does not answer%s", s.Name, block.Because(s.Look.GetK3S().GetNodes().GetKnown()))
+		case !p.HealthyVoter(s):
+			f.Unknown("%s is not a healthy voter", s.Name)
+		default:
+			return s, block.Reason{}
+		}
+	}
+	v := f.Reason()
+	if v.Text != "" {
+		v.Text = ": " + strings.ReplaceAll(v.Text, "\n", "; ")
+	}
+	return nil, block.Skipped("no other server can remove it from the cluster" + v.Text)
+}
+
+// mayRemoveStale returns why the Node and etcd member of an earlier VM must not be removed. They block the join of the
+// new VM. If they still answer, another machine may have the guest's name.
+func mayRemoveStale(p *planner, g *assess.Guest, why string) (cluster.Leaving, block.Reason) {
+	l, v := mayLeave(p, g)
+	if v.Blocks() {
+		return l, v.After(why + "\n")
+	}
+	if !l.Dead() {
+		return l, block.Skipped(why + ", and it is still running: an old VM or another machine may have its name\nlook at it: hlctl k3s status; then run it again")
+	}
+	if _, v := healthyServer(p, g); v.Blocks() {
+		return l, v.After(why + "\n")
+	}
+	return l, p.Cluster.OtherLearner(g.Member())
+}
+
+// warnOfTolerance warns that the cluster survives fewer failures once a voter has left.
+func warnOfTolerance(p *planner, g *assess.Guest, l cluster.Leaving) {
+	if !l.Votes() {
+		return
+	}
+	before, after := p.Cluster.Tally().Spare(), l.Left.Spare()
+	var text string
+	switch {
+	case l.Left.Voters == 1:
+		text = "one server is left: if it fails, the cluster stops, and only its disk has the cluster's data; use three"
+	case l.Left.Voters == 2:
+		text = "two servers are left: if either fails, the cluster stops; use one or three"
+	case after < before:
+		text = fmt.Sprintf("afterwards %d voters may fail, now it is %d", max(after, 0), max(before, 0))
+	default:
+		return
+	}
+	p.note(g, block.Warning(text))
+}

@@ -1,0 +1,175 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// ledger collects the decisions and notes of one plan, and answers questions about them.
+type ledger struct {
+	result Result
+	policy policy
+	// guests and servers are those of the State, as the decisions so far leave them.
+	guests, servers []*assess.Guest
+
+	hosts   map[string]*inventory.Host
+	byGuest map[string][]*Decision
+	shared  map[string]*Decision // fetches, templates and their rollbacks, which several guests may need
+	demoted string               // a voter that the plan recreates as something else
+}
+
+func newLedger(st *assess.State) *ledger {
+	l := &ledger{
+		policy: policyOf(st.Want), guests: slices.Clone(st.Guests), servers: slices.Clone(st.Servers),
+		hosts: st.Fleet.Hosts, byGuest: map[string][]*Decision{}, shared: map[string]*Decision{},
+	}
+	for _, g := range st.Guests {
+		if g.Target != nil && l.policy.omits(SpecChanged) {
+			l.replace(assess.MovingTo(g, nil))
+		}
+	}
+	return l
+}
+
+// add passes a decision through the policy, and records it unless the policy omits it. The rule that made the
+// decision may complete it through the returned pointer.
+func (l *ledger) add(d Decision) *Decision {
+	if l.policy.omits(d.Cause) {
+		return &d
+	}
+	if v := l.policy.postpones(d); v.Blocks() {
+		return l.block(d.Guest, d.Kind, v)
+	}
+	if d.Becomes != nil {
+		l.replace(d.Becomes)
+	}
+	return l.record(&d)
+}
+
+func (l *ledger) record(d *Decision) *Decision {
+	l.result.Decisions = append(l.result.Decisions, d)
+	if d.Guest != nil {
+		l.byGuest[d.Guest.Name] = append(l.byGuest[d.Guest.Name], d)
+	}
+	return d
+}
+
+func (l *ledger) replace(next *assess.Guest) {
+	for _, list := range [][]*assess.Guest{l.guests, l.servers} {
+		if i, ok := slices.BinarySearchFunc(list, next.Name, func(g *assess.Guest, name string) int { return cmp.Compare(g.Name, name) }); ok {
+			list[i] = next
+		}
+	}
+}
+
+// block records that something does not happen to a guest, with a note that says why.
+func (l *ledger) block(g *assess.Guest, kind Kind, v block.Reason) *Decision {
+	l.noteOn(g.Name, g.Want.Host, v)
+	return l.record(&Decision{Guest: g, Kind: kind, Blocked: v})
+}
+
+// skip leaves a guest alone without a note.
+func (l *ledger) skip(g *assess.Guest) {
+	l.record(&Decision{Guest: g, Blocked: block.Info("not part of this plan")})
+}
+
+// confirm makes a person type a name before the plan runs.
+func (l *ledger) confirm(name string) { l.result.ByName = append(l.result.ByName, name) }
+
+// noteOn adds a note about a guest, a host, or both.
+func (l *ledger) noteOn(guest, host string, v block.Reason) *homelabv1.Note {
+	n := &homelabv1.Note{Kind: v.Kind, Guest: guest, Host: host, Text: v.Text, Cause: v.Cause}
+	switch h := l.hosts[host]; {
+	case v.Kind == homelabv1.NoteKind_NOTE_KIND_SKIPPED && h != nil && h.Obs == nil:
+		n.Cause = homelabv1.Cause_CAUSE_HOST_SILENT
+	case v.Cause == homelabv1.Cause_CAUSE_UNSPECIFIED:
+		n.Cause = homelabv1.Cause_CAUSE_OTHER
+	}
+	if !v.Until.IsZero() {
+		n.Until = timestamppb.New(v.Until)
+	}
+	if l.policy.shows(guest) {
+		l.result.Notes = append(l.result.Notes, n)
+	}
+	return n
+}
+
+func (l *ledger) note(g *assess.Guest, v block.Reason) { l.noteOn(g.Name, g.Host.Name, v) }
+
+func (l *ledger) noteHost(host string, v block.Reason) { l.noteOn("", host, v) }
+
+func (l *ledger) noteFleet(v block.Reason) { l.noteOn("", "", v) }
+
+// last returns the guest's latest decision that is not blocked and that matches, or nil.
+func (l *ledger) last(g *assess.Guest, match func(*Decision) bool) *Decision {
+	for _, d := range slices.Backward(l.byGuest[g.Name]) {
+		if !d.Blocked.Blocks() && match(d) {
+			return d
+		}
+	}
+	return nil
+}
+
+// acts reports whether the plan does anything with the guest.
+func (l *ledger) acts(g *assess.Guest) bool {
+	return l.last(g, func(*Decision) bool { return true }) != nil
+}
+
+// has reports whether the plan has a decision of one of the kinds for the guest.
+func (l *ledger) has(g *assess.Guest, kinds ...Kind) bool {
+	return l.last(g, func(d *Decision) bool { return slices.Contains(kinds, d.Kind) }) != nil
+}
+
+// started reports whether the plan starts, resumes or resets the guest, or migrates it while it runs.
+func (l *ledger) started(g *assess.Guest) bool {
+	return l.last(g, func(d *Decision) bool { return d.Starts }) != nil
+}
+
+// revives reports whether the plan starts the VM that has the guest's k3s, rather than a new one.
+func (l *ledger) revives(g *assess.Guest) bool {
+	return g.VM != nil && l.started(g) && !l.has(g, Recreate)
+}
+
+func (l *ledger) boots(g *assess.Guest) bool {
+	return l.last(g, func(d *Decision) bool { return d.Boots }) != nil
+}
+
+func (l *ledger) joins(g *assess.Guest) bool { return l.last(g, (*Decision).joins) != nil }
+
+// endsWithJoin reports whether the guest's latest decision is its join.
+func (l *ledger) endsWithJoin(g *assess.Guest) bool {
+	d := l.last(g, func(*Decision) bool { return true })
+	return d != nil && d.joins()
+}
+
+// updatesK3s reports whether the plan restarts the guest's k3s with the Spec's version and settings.
+func (l *ledger) updatesK3s(g *assess.Guest) bool {
+	return l.last(g, func(d *Decision) bool { return d.Restarting != nil && d.Restarting.K3s != "" }) != nil
+}
+
+// leftAlone reports whether any decision for the guest is blocked.
+func (l *ledger) leftAlone(g *assess.Guest) bool {
+	return slices.ContainsFunc(l.byGuest[g.Name], func(d *Decision) bool { return d.Blocked.Blocks() })
+}
+
+// blockedAt returns why a decision of that kind is blocked for the guest, or the zero Reason.
+func (l *ledger) blockedAt(g *assess.Guest, kind Kind) block.Reason {
+	for _, d := range l.byGuest[g.Name] {
+		if d.Kind == kind && d.Blocked.Blocks() {
+			return d.Blocked
+		}
+	}
+	return block.Reason{}
+}
+
+// idle reports whether the plan does nothing so far.
+func (l *ledger) idle() bool {
+	return !slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool { return !d.Blocked.Blocks() })
+}

@@ -1,0 +1,77 @@
+package decide
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/change"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/loss"
+	"github.com/homeiac/homelab/internal/pveparse"
+)
+
+// listLoss lists what the destruction of the guest's VM takes with it (package loss). If the list includes a
+// person's data, it warns of that and has the guest confirmed by name. kept is the system disk, if that is kept.
+func listLoss(p *planner, g *assess.Guest, kept *homelabv1.KeptDisk) *homelabv1.Loss {
+	l := loss.Of(g.VM, append(g.Disks().Outgoing(), kept.GetSlot())...)
+	lost := alsoDestroyed(g)
+	warn := func(text string) { p.note(g, block.Warning(text)) }
+	switch claims, known := claimsOnDisk(p, g); {
+	case kept != nil && len(claims) > 0:
+		warn(fmt.Sprintf("pods have volumes on it (%s); they stay on its old system disk, and are deleted with that on %s",
+			block.Few(claims, 3), kept.GetUntil().AsTime().Format(time.DateOnly)))
+	case kept != nil:
+	case !known:
+		lost = append(lost, "pods may have volumes on its system disk")
+	case len(claims) > 0:
+		l.Claims, lost = claims, append(lost, "pods have volumes on its system disk ("+block.Few(claims, 3)+")")
+	}
+	for _, what := range lost {
+		warn(what + "; that is destroyed too")
+	}
+	if len(lost) > 0 && !p.Want.Operation.Is(assess.OpDestroy) { // hlctl destroy asks for the Spec's name instead
+		p.confirm(g.Name)
+	}
+	for _, v := range g.VM.GetVolumes() {
+		if pveparse.Foreign(v.GetVolid(), g.VM.GetVmid()) {
+			p.note(g, block.Info(foreignText(v)+", so it is only unplugged"))
+		}
+	}
+	return l
+}
+
+// claimsOnDisk returns the claims whose volumes may be on the guest's system disk.
+func claimsOnDisk(p *planner, g *assess.Guest) (claims []string, known bool) {
+	if !p.InCluster(g) || g.NeverJoined() {
+		return nil, true
+	}
+	return p.LocalClaims(g)
+}
+
+// alsoDestroyed describes what would be lost with the VM beside its system disk. Such a VM is destroyed only by name.
+func alsoDestroyed(g *assess.Guest) []string {
+	var all []string
+	if s := g.VM.GetSnapshots(); len(s) > 0 {
+		all = append(all, "it has snapshots ("+strings.Join(s, ", ")+")")
+	}
+	if g.VM.GetPendingChanges() {
+		all = append(all, fmt.Sprintf("changes of it wait for its next start (qm pending %d)", g.VM.GetVmid()))
+	}
+	return append(all, g.Disks().Unknown()...)
+}
+
+func foreignText(v *homelabv1.Volume) string {
+	if pveparse.OfKubernetes(v.GetVolid()) {
+		return fmt.Sprintf("%s (%s) is a volume of Kubernetes", v.GetVolid(), v.GetSlot())
+	}
+	return fmt.Sprintf("volume %s (%s) belongs to VMID %d", v.GetVolid(), v.GetSlot(), pveparse.Owner(v.GetVolid()))
+}
+
+// besideSystemDisk describes what a template, or a VM that keeps an old system disk, holds beside that disk.
+// Somebody else put it there, so the VM is not destroyed.
+func besideSystemDisk(vm *homelabv1.VirtualMachine) string {
+	return strings.Join(loss.Lines(loss.Of(vm, change.SystemSlot)), ", ")
+}

@@ -1,0 +1,59 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// canReplaceManifests reports whether a member may get the Spec's manifests, and notes why not. With an older agent,
+// k3s would delete an object that only moves to another file.
+func canReplaceManifests(p *planner, g *assess.Guest) bool {
+	if !g.Want.IsServer() || g.Look.GetK3S().GetManifests() != nil {
+		return true
+	}
+	l, known := p.Drift(g).Manifests()
+	if known && len(l.Moved) == 0 {
+		return true
+	}
+	p.note(g, block.Refused(fmt.Sprintf(
+		"its k3s is not changed: the agent of %s is too old to keep the objects of a manifest that changes\nto upgrade it: hlctl hosts upgrade", g.Host.Name)))
+	return false
+}
+
+// manifestDeletes returns the objects that k3s deletes when a server is updated. Objects that hold data must be
+// confirmed by name.
+func manifestDeletes(p *planner, g *assess.Guest) (objects []string) {
+	if !g.Want.IsServer() {
+		return nil
+	}
+	l, _ := p.Drift(g).Manifests()
+	for _, id := range l.Gone {
+		objects = append(objects, string(id))
+		if id.HoldsData() {
+			p.confirm(string(id))
+		}
+	}
+	return objects
+}
+
+// warnOfDeletes lists all objects that the plan's updates delete, in one note.
+func warnOfDeletes(p *planner) {
+	var all []string
+	for _, d := range p.result.Decisions {
+		all = append(all, d.Deletes...)
+	}
+	if len(all) == 0 {
+		return
+	}
+	text := "k3s deletes what no manifest holds any more:"
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(all))) {
+		if text += "\n" + id; k3s.ObjectID(id).HoldsData() {
+			text += ", with all its data"
+		}
+	}
+	p.noteFleet(block.Warning(text))
+}

@@ -1,0 +1,91 @@
+package decide
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// guestOperations has the rule of each operation on single guests. A rule returns why it does nothing.
+var guestOperations = map[assess.OperationKind]func(*planner, *assess.Guest) block.Reason{
+	assess.OpAdopt:    adoptGuest,
+	assess.OpDelete:   deleteGuest,
+	assess.OpRecreate: recreateGuest,
+	assess.OpUndo:     undoRecreation,
+	assess.OpStart:    startGuest,
+	assess.OpStop:     stopGuest,
+	assess.OpRestart:  restartGuest,
+	assess.OpJoin:     joinGuest,
+	assess.OpRemove:   removeGuest,
+	assess.OpRejoin:   rejoinGuest,
+}
+
+// operateOnGuests applies an operation to each guest that it names.
+func operateOnGuests(p *planner, op assess.Operation) {
+	var guests []*assess.Guest
+	for _, name := range op.On() {
+		g := p.Guest(name)
+		if g == nil {
+			p.noteOn(name, "", block.Refused(noSuchGuest(p, name)))
+			continue
+		}
+		v := mayOperate(p, g, op)
+		if !v.Blocks() {
+			v = guestOperations[op.Kind](p, g)
+		}
+		if v.Blocks() {
+			p.block(g, Nothing, v)
+		}
+		guests = append(guests, g)
+	}
+	for _, g := range guests { // after all starts, because together they may make a quorum
+		if p.has(g, Start, Resume) {
+			awaitReady(p, g)
+		}
+		if !p.acts(g) && !p.leftAlone(g) {
+			v := block.Unchanged("nothing to do")
+			v.Cause = homelabv1.Cause_CAUSE_NOTHING_TO_DO
+			p.block(g, Nothing, v)
+		}
+	}
+}
+
+// mayOperate returns the reasons that all operations on a guest have in common.
+func mayOperate(p *planner, g *assess.Guest, op assess.Operation) block.Reason {
+	switch {
+	case guestOperations[op.Kind] == nil:
+		return block.Refused(fmt.Sprintf("operation %q is not known", op.Kind))
+	case op.Is(assess.OpAdopt):
+		return block.Reason{}
+	case p.Want.OfOthers[g.Name]:
+		return block.Refused(assess.OfAnotherSpec)
+	case g.Host == nil:
+		return block.Refused(fmt.Sprintf("its host %s is not in the Spec", g.Want.Host))
+	case op.Is(assess.OpRemove) && g.Host.Obs == nil:
+		return block.Reason{}
+	case g.Blocked.Blocks():
+		return g.Blocked
+	case op.Is(assess.OpDelete, assess.OpUndo), op.Is(assess.OpRemove) && g.Situation == assess.Absent:
+		return block.Reason{}
+	case g.VM == nil:
+		return block.Refused("it has no VM; to create it: hlctl apply")
+	case op.Is(assess.OpRecreate):
+		return block.Reason{} // mayDestroy lists all reasons at once
+	case op.Is(assess.OpStart):
+		return mayStart(p, g)
+	}
+	return mayChange(p, g)
+}
+
+// requested is the reason of a step that a person asked for.
+const requested = "you asked for it"
+
+// noSuchGuest explains that no guest has a name.
+func noSuchGuest(p *planner, name string) string {
+	if len(p.KeptOf(name)) > 0 {
+		return putBackAdvice(name)
+	}
+	return fmt.Sprintf("there is no guest %s; see: hlctl guests", name)
+}

@@ -1,0 +1,112 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// noteGuests adds the remarks about each guest. Every guest ends up with a decision or a note.
+func noteGuests(p *planner) {
+	for _, g := range p.guests {
+		if !p.acts(g) && !p.leftAlone(g) {
+			text := "healthy"
+			if g.Want.Standby() {
+				text = "standby"
+			}
+			p.noteOn(g.Name, g.Want.Host, block.Unchanged(text))
+		}
+		if g.Want.Standby() && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING {
+			p.noteOn(g.Name, g.Want.Host, block.Warning("it runs, but the Spec says state: stopped; to stop it: hlctl guests stop "+g.Name))
+		}
+		if g.Condition.Warning != "" {
+			p.noteOn(g.Name, g.Want.Host, block.Warning(g.Condition.Warning))
+		}
+		noteDrift(p, g)
+		noteLookalikes(p, g)
+	}
+}
+
+// noteDrift notes the differences from the Spec that an apply does not correct.
+func noteDrift(p *planner, g *assess.Guest) {
+	if g.VM == nil || g.VM.GetHalfBuilt() || !fact.IsYes(g.VM.GetReadable()) || g.Situation == assess.Unfinished {
+		return
+	}
+	if has, wanted := int(g.VM.GetVmid()), g.Want.VMID; wanted != 0 && has != wanted {
+		p.note(g, block.Refused(fmt.Sprintf("VMID %d -> %d is not possible: a VMID cannot change\nin the Spec, correct guests.%s.vmid (%s): %d", has, wanted, g.Name, p.At("guests."+g.Name+".vmid"), has)))
+	}
+	if d := p.Drift(g).Unmanaged(); len(d) > 0 {
+		p.note(g, block.Info("differs from the Spec: "+strings.Join(d, ", ")))
+	}
+}
+
+// noteLookalikes warns of other VMs that have the guest's mark or name.
+func noteLookalikes(p *planner, g *assess.Guest) {
+	for _, other := range g.WithoutAbandoned(p.Fleet.Copies[g.Name]) {
+		p.noteOn(g.Name, other.Host, block.Warning(fmt.Sprintf("VM %d%s has its mark, but is another VM: %s", other.VM.GetVmid(), assess.InBrackets(other.VM.GetName()), other.Owner.Why)))
+	}
+	if g.VM == nil {
+		return
+	}
+	for _, other := range p.Fleet.Named[g.Name] {
+		p.noteOn(g.Name, other.Host, block.Warning(fmt.Sprintf("VM %d on %s has its name too: %s", other.VM.GetVmid(), other.Host, other.WhyNot())))
+	}
+}
+
+// noteHosts notes silent hosts that no guest's note mentions, and volumes without a VM, which would block a
+// later creation.
+func noteHosts(p *planner) {
+	withGuests := map[string]bool{}
+	for _, g := range p.guests {
+		withGuests[g.Want.Host] = true
+	}
+	for _, h := range p.Fleet.Order {
+		switch {
+		case !h.Want.Enabled:
+		case h.Obs == nil:
+			if !withGuests[h.Name] {
+				p.noteHost(h.Name, block.Skipped(h.Silence(p.Now)))
+			}
+		case len(h.Obs.GetLeftoverVmids()) > 0:
+			p.noteHost(h.Name, block.Info("volumes that belong to no VM, of VMID "+block.Numbers(h.Obs.GetLeftoverVmids())))
+		}
+	}
+}
+
+// noteDropped notes our VMs that are no longer in the Spec.
+func noteDropped(p *planner) {
+	for name, there := range p.Fleet.Ours {
+		if guest, holder := assess.HeldGuest(name); holder && p.Spec.Guests[guest] == nil {
+			p.noteOn(guest, there[0].Host, block.Info(fmt.Sprintf("holder VM %d keeps data disks of it (%s)", there[0].VM.GetVmid(), strings.Join(assess.SlotsOf(assess.HolderState{VM: there[0].VM}.Disks()), ", "))))
+		}
+	}
+	for name, open := range p.Work.Intents {
+		if p.DroppedHalfBuilt(name) {
+			id := open[0].Intent.GetIdentity()
+			p.noteOn(name, open[0].Host.Name, block.Info(fmt.Sprintf("no longer in the Spec; its creation as VM %d was interrupted; to delete the rest: hlctl orphans --delete", id.GetVmid())))
+		}
+	}
+	for name, host := range p.DroppedHosts() {
+		if !slices.ContainsFunc(p.Quorum.Voters, func(g *assess.Guest) bool { return g.Name == name && p.started(g) }) {
+			p.noteOn(name, host, block.Info(p.DroppedText(name)))
+		}
+	}
+}
+
+// noteOutdated names the guests that were created from an older image.
+func noteOutdated(p *planner) {
+	var names []string
+	for _, g := range p.guests {
+		if p.Images.Outdated(g) && !p.has(g, Recreate) && !g.Want.Standby() {
+			names = append(names, g.Name)
+		}
+	}
+	if len(names) > 0 {
+		p.noteFleet(block.Info("created from an older image: " + block.Few(names, 5) + "\nto recreate them from the present one: hlctl guests recreate --outdated"))
+	}
+}

@@ -1,0 +1,69 @@
+package decide
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/change"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// Most settings that need a restart wait in Proxmox for the VM's next start. Some do not: Proxmox unplugs a mounted
+// disk or a network card at once. Those changes are made between the stop and the start.
+
+// needsStop reports whether a change must be made while the VM is stopped.
+func needsStop(g *assess.Guest, c *homelabv1.Change) bool {
+	return change.Releases(c) || assess.DiskIn(g.Disks().InHolder(), c.GetSetting()) || change.Replugs(c) && g.Running()
+}
+
+// mayRelease returns why a data disk that left the Spec cannot go to the guest's holder.
+func mayRelease(p *planner, g *assess.Guest, slot string) block.Reason {
+	storage := assess.DiskAt(g.VM.GetDisks(), slot).GetStorage()
+	const stays = "; it stays attached until then, or write it into the Spec again"
+	switch {
+	case len(g.VM.GetSnapshots()) > 0:
+		return block.Refused("Proxmox moves no disk to a holder VM while the VM has snapshots (" + strings.Join(g.VM.GetSnapshots(), ", ") + ")" + stays)
+	case !g.Disks().CanReassign(storage):
+		return block.Refused("storage " + storage + " cannot give a disk to a holder VM; move the disk to another storage in Proxmox" + stays)
+	case g.Running() && g.Pending(slot):
+		return block.Skipped(fmt.Sprintf("a change of it waits for the next start: hlctl guests restart %s; then hlctl apply", g.Name))
+	}
+	if v := mayUseHolder(p, g); v.Blocks() || p.capacity.VMIDs.ReserveHolder(g) {
+		return v
+	}
+	return block.Refused("it needs a holder VM, and " + p.NoFreeVMID())
+}
+
+// offlineChanges sorts the changes for a stopped VM by how they are made. A returning disk grows to its size in the Spec.
+func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *OfflineChanges {
+	o := &OfflineChanges{Holder: p.capacity.VMIDs.Holder(g)}
+	for _, c := range changes {
+		switch held := assess.DiskAt(g.Disks().InHolder(), c.GetSetting()); {
+		case change.Releases(c):
+			o.Released = append(o.Released, c)
+		case held != nil:
+			o.Returned = append(o.Returned, c)
+			if has, wanted := held.GetSizeBytes(), g.Disks().WantedSize(c.GetSetting()); assess.GiB(wanted) > assess.GiB(has) {
+				o.Others = append(o.Others, &homelabv1.Change{Setting: c.GetSetting(), From: human.Size(has), To: human.Size(wanted), Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
+			}
+		default:
+			o.Others = append(o.Others, c)
+		}
+	}
+	if len(o.Released) > 0 {
+		p.note(g, block.Info(fmt.Sprintf("if its /etc/fstab mounts %s without nofail, remove that line first, or it will not boot", strings.Join(SettingsOf(o.Released), ", "))))
+	}
+	return o
+}
+
+// SettingsOf returns the names of the settings in changes.
+func SettingsOf(changes []*homelabv1.Change) []string {
+	names := make([]string, len(changes))
+	for i, c := range changes {
+		names[i] = c.GetSetting()
+	}
+	return names
+}

@@ -1,0 +1,93 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// adoptGuest takes over a VM that somebody else created. It writes the guest's mark into the VM, and gives the agent
+// access to it.
+func adoptGuest(p *planner, g *assess.Guest) block.Reason {
+	op := p.Want.Operation
+	host, vmid := cmp.Or(op.Host, g.Want.Host), cmp.Or(op.VMID, int32(g.Want.VMID)) //nolint:gosec // checked by the Spec
+	h := p.Fleet.Hosts[host]
+	switch {
+	case p.Spec.Guests[g.Name] == nil:
+		return block.Refused("it is not in the Spec: describe it under guests." + g.Name + " first, then hlctl plan")
+	case host != g.Want.Host:
+		return block.Refused(fmt.Sprintf("the Spec wants it on %s, and the VM is on %s: correct guests.%s.host (%s)", g.Want.Host, host, g.Name, p.At("guests."+g.Name+".host")))
+	case h == nil || h.Obs == nil:
+		return block.Skipped("host " + host + " cannot be seen")
+	case len(p.Fleet.Ours[g.Name]) > 0 && (!g.Adopted() || op.VMID != 0 && op.VMID != g.VM.GetVmid()):
+		return block.Refused("it already exists: " + assess.Places(p.Fleet.Ours[g.Name]))
+	case g.Adopted():
+		v := mayChange(p, g)
+		if !v.Blocks() {
+			p.add(Decision{Guest: g, Kind: Adopt, Cause: Requested, Reason: "again: the agent's SSH key is put into the guest if it is not there, and its host keys are read"})
+		}
+		return v
+	case vmid == 0:
+		return block.Refused(fmt.Sprintf("which VM? add --vmid, or guests.%s.vmid (%s)", g.Name, p.At("guests."+g.Name)))
+	case h.VMs[vmid] == nil:
+		return block.Refused(fmt.Sprintf("there is no VM %d on %s", vmid, host))
+	}
+	g = assess.AdoptedFrom(g, h, h.VMs[vmid])
+	if v := mayAdopt(p, g); v.Blocks() {
+		return v
+	}
+	p.note(g, block.Info(describeAdoption(g)))
+	if d := p.Drift(g).Unmanaged(); len(d) > 0 {
+		p.note(g, block.Warning("differs from the Spec: "+strings.Join(d, ", ")))
+	}
+	p.add(Decision{Guest: g, Kind: Adopt, Cause: Requested, Reason: "a line is written into the VM's notes, and the agent's SSH key into the guest; nothing else is changed"})
+	return block.Reason{}
+}
+
+// mayAdopt returns why the guest's VM cannot be adopted.
+func mayAdopt(p *planner, g *assess.Guest) block.Reason {
+	var f block.Reasons
+	f.Add(mayChange(p, g))
+	if len(p.Fleet.Unseen) > 0 {
+		f.Unknown("it may exist on a host that cannot be checked: %s", block.FewReasons(p.Fleet.Unseen, 3))
+	}
+	switch vm := g.VM; {
+	case !fact.IsYes(vm.GetReadable()):
+		f.Unknown("the configuration of VM %d cannot be read%s", g.VMID, block.Because(vm.GetReadable()))
+	case vm.GetHalfBuilt():
+		f.Refuse("VM %d is half-created", g.VMID)
+	case vm.GetTemplate():
+		f.Refuse("VM %d is a template", g.VMID)
+	case vm.GetUuid() == "":
+		f.Refuse("VM %d has no uuid; give it one: qm set %[1]d --smbios1 uuid=$(uuidgen)", g.VMID)
+	case vm.GetMark() != "":
+		for _, place := range p.Fleet.Used[g.VMID] {
+			if place.VM == vm {
+				f.Refuse("VM %d already has a mark: %s", g.VMID, place.WhyNot())
+			}
+		}
+	}
+	return f.Reason()
+}
+
+func describeAdoption(g *assess.Guest) string {
+	vm := g.VM
+	var disks []string
+	for _, d := range vm.GetDisks() {
+		disks = append(disks, fmt.Sprintf("%s %s on %s", d.GetSlot(), human.Size(d.GetSizeBytes()), d.GetStorage()))
+	}
+	policy := "report, so homelab does not repair it"
+	switch {
+	case !g.Adopted():
+		policy = string(g.Policy()) + ", as before: uuid and VMID are those of the VM that was created for it"
+	case g.Want.Own["onUnhealthy"]:
+		policy = string(g.Want.OnUnhealthy) + ", by its own entry"
+	}
+	return fmt.Sprintf("takes over VM %d%s: uuid %s, %d CPUs, %s memory, disks %s, interfaces %s on %s\nits policy is %s", vm.GetVmid(), assess.InBrackets(vm.GetName()), vm.GetUuid(),
+		vm.GetCpus(), human.Size(vm.GetMemoryBytes()), assess.List(disks), assess.List(vm.GetMacs()), assess.List(vm.GetBridges()), policy)
+}

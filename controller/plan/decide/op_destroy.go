@@ -1,0 +1,135 @@
+package decide
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/loss"
+)
+
+// destroyAll destroys all guests of the Spec. Their cluster goes with them, so none of them leaves it first, and
+// nothing waits for a quorum.
+func destroyAll(p *planner, op assess.Operation) {
+	if why := sharesCluster(p); why != "" {
+		p.noteFleet(block.Refused(why))
+		return
+	}
+	if v := keepsUnknownDisks(p, op); v.Blocks() {
+		p.noteFleet(v)
+		return
+	}
+	forgets := p.Want.Cluster != nil
+	for _, g := range p.guests {
+		if v := destroyOne(p, g, op.DataDisks); v.Blocks() {
+			p.block(g, Delete, v)
+		}
+		forgets = forgets && (g.Want.K3s == nil || p.acts(g) || g.Situation == assess.Absent)
+	}
+	if server, _ := healthyServer(p, nil); server != nil && p.Spec.K3s != nil && !p.idle() {
+		snapshot(p, "")
+	}
+	if p.result.ForgetsCluster = forgets; forgets || !p.idle() {
+		p.confirm(p.Spec.Name)
+	}
+	noteDropped(p)
+}
+
+// sharesCluster says why the cluster must not go with the Spec's guests, or returns "": other machines are in it.
+func sharesCluster(p *planner) string {
+	if p.Spec.K3s != nil && p.Spec.K3s.Existing != nil {
+		return "the cluster was created elsewhere (k3s.existing) and would lose its quorum: delete its members one by one: hlctl guests delete NAME"
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.Fleet.Ours)) {
+		if droppedMayHoldData(p, name) != "" {
+			return fmt.Sprintf("%s is no longer in the Spec, but may still be in its cluster; first delete it: hlctl guests delete %[1]s", name)
+		}
+	}
+	for _, g := range p.guests {
+		if g.VM != nil && staysAdopted(p, g) && p.InCluster(g) {
+			return fmt.Sprintf("%s was adopted, so it stays, and would lose its cluster\nto keep it: hlctl k3s remove %[1]s; to destroy it too: hlctl destroy --destroy %[1]s", g.Name)
+		}
+	}
+	for _, e := range p.Cluster.Members {
+		if !p.IsGuest(e) {
+			return fmt.Sprintf("etcd member %s is not a guest of the Spec, and would lose its cluster: remove it first; see: hlctl k3s members", cluster.MemberName(e))
+		}
+	}
+	return ""
+}
+
+// keepsUnknownDisks refuses to destroy anything while a guest has a disk that cannot go to its holder. hlctl destroy
+// promises to keep data disks.
+func keepsUnknownDisks(p *planner, op assess.Operation) block.Reason {
+	var f block.Reasons
+	for _, g := range p.guests {
+		if op.DataDisks || g.VM == nil || g.Blocked.Blocks() || staysAdopted(p, g) || givenUp(p, g) {
+			continue
+		}
+		for _, what := range g.Disks().Unknown() {
+			f.Refuse("%s: %s\nto keep it, move it to another VM in Proxmox; to destroy it too, add --destroy %[1]s", g.Name, what)
+		}
+	}
+	return f.Reason()
+}
+
+// staysAdopted reports whether a guest was adopted, and nobody named it to be destroyed.
+func staysAdopted(p *planner, g *assess.Guest) bool { return g.Adopted() && !givenUp(p, g) }
+
+// destroyOne destroys one guest, with its data disks if data is true. It returns why it does nothing.
+func destroyOne(p *planner, g *assess.Guest, data bool) block.Reason {
+	switch {
+	case rollBack(p, g).Blocks():
+		return block.Reason{} // already noted
+	case g.Blocked.Blocks():
+		return g.Blocked
+	case staysAdopted(p, g):
+		return block.Info("it was adopted, so it is kept; to destroy it too: hlctl destroy --destroy " + g.Name)
+	case data:
+		g = assess.DroppingDetachedDisks(g)
+	}
+	if g.VM != nil {
+		if _, v := mayDestroy(p, g, withCluster, true); v.Blocks() {
+			return v
+		}
+		deleteVM(p, g, cluster.Leaving{}, requested)
+	}
+	if data {
+		freeDataDisks(p, g)
+	}
+	if !p.acts(g) {
+		return block.Unchanged("it has no VM")
+	}
+	return block.Reason{}
+}
+
+// freeDataDisks destroys the guest's holder VMs, with the data disks in them.
+func freeDataDisks(p *planner, g *assess.Guest) {
+	destroy := func(h *inventory.Host, holder records.Holder, lost *homelabv1.Loss) {
+		p.add(Decision{Guest: g, Kind: FreeData, Cause: Requested, Details: Details{Host: h, Freeing: &Freeing{Holder: holder, Loss: lost}}})
+	}
+	lost := &homelabv1.Loss{}
+	if len(g.Holders) > 0 {
+		lost = loss.Of(g.Holders[0].VM)
+	}
+	for _, slot := range g.Disks().Outgoing() {
+		d := assess.DiskAt(g.VM.GetDisks(), slot)
+		lost.Incoming = append(lost.Incoming, &homelabv1.Disk{Slot: slot, Storage: d.GetStorage(), SizeBytes: d.GetSizeBytes()})
+	}
+	if len(g.Holders)+len(lost.GetIncoming()) > 0 {
+		destroy(g.Host, p.capacity.VMIDs.Holder(g), lost)
+	}
+	for _, place := range g.OtherHolders {
+		if h := p.Fleet.Hosts[place.Host]; h != nil && h != g.Host && h.Obs != nil && !h.Blocked.Blocks() && place.Guest == assess.HolderName(g.Name) {
+			destroy(h, records.Holder{VMID: place.VM.GetVmid(), UUID: place.VM.GetUuid()}, loss.Of(place.VM))
+		} else {
+			p.note(g, block.Info(fmt.Sprintf("holder VM %d on %s stays, with older data disks of it; to see them: hlctl orphans", place.VM.GetVmid(), place.Host)))
+		}
+	}
+}

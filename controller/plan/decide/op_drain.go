@@ -1,0 +1,166 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// drainHost stops the guests of a host, or moves them away.
+func drainHost(p *planner, op assess.Operation) {
+	h := p.Fleet.Hosts[op.Host]
+	if v := mayDrainHost(p, h); v.Blocks() {
+		p.noteHost(h.Name, v)
+		return
+	}
+	stop := runningOn(p, h)
+	if len(stop) == 0 && slices.ContainsFunc(p.guests, func(g *assess.Guest) bool { return g.Host == h && p.leftAlone(g) }) {
+		return // all its guests would keep running, so the host is not recorded as drained
+	}
+	var move []*assess.Guest
+	if op.Migrate {
+		stop, move = findOtherHosts(p, stop)
+	}
+	switch v := mayStopServers(p, h, stop); {
+	case !v.Blocks():
+	case op.WithoutQuorum:
+		p.noteHost(h.Name, block.Warning(v.Text))
+	default:
+		v.Text += fmt.Sprintf("\nto drain it anyway: hlctl hosts drain %s --without-quorum", h.Name)
+		p.noteHost(h.Name, v)
+		return
+	}
+	warnOfOtherVMs(p, h)
+	for _, g := range move {
+		migrate(p, g, HostDrained, h.Name+" is drained", restartNeed{})
+	}
+	stopped := slices.Clone(p.Want.Drained[h.Name].Guests)
+	for _, g := range stop {
+		if server := drainVia(p, g); server != nil {
+			p.add(Decision{Guest: g, Kind: Drain, Cause: HostDrained, Details: Details{Via: server}})
+		}
+		p.add(Decision{Guest: g, Kind: Stop, Cause: HostDrained, Disrupts: StopsVM, Reason: h.Name + " is drained"})
+		stopped = append(stopped, g.Name)
+	}
+	slices.Sort(stopped)
+	p.result.Drain = &homelabv1.HostDrain{Host: h.Name, Guests: slices.Compact(stopped)}
+	if p.idle() {
+		p.noteHost(h.Name, block.Unchanged("no guest runs on it"))
+	}
+}
+
+// mayDrainHost returns why there is nothing to drain, or why the host cannot be drained.
+func mayDrainHost(p *planner, h *inventory.Host) block.Reason {
+	switch _, drained := p.Want.Drained[h.Name]; {
+	case !h.Want.Enabled:
+		return block.Unchanged("the Spec says enabled: false, so nothing is done there anyway")
+	case h.Obs == nil && drained:
+		return block.Unchanged("it was drained before, and does not answer now")
+	case h.Obs == nil:
+		return block.Skipped(h.Silence(p.Now) + "; its guests cannot be seen")
+	}
+	return h.Blocked
+}
+
+// runningOn returns the Spec's guests that run on a host and may be stopped. Those that Proxmox starts last come first,
+// and so get the first choice of another host.
+func runningOn(p *planner, h *inventory.Host) []*assess.Guest {
+	var run []*assess.Guest
+	for _, g := range p.guests {
+		if g.Host != h {
+			continue
+		}
+		v := g.Blocked
+		switch g.Situation {
+		case assess.Stopped, assess.Absent, assess.HalfBuilt:
+			continue
+		case assess.Booting, assess.Booted, assess.Paused, assess.Unfinished:
+			v = mayChange(p, g)
+		default:
+		}
+		if v.Blocks() {
+			p.block(g, Stop, v)
+			continue
+		}
+		run = append(run, g)
+	}
+	slices.SortStableFunc(run, func(a, b *assess.Guest) int { return cmp.Compare(b.StartOrder(), a.StartOrder()) })
+	return run
+}
+
+// findOtherHosts gives each guest the host with the most free memory to which Proxmox can migrate it, preferably while
+// it runs. Guests without such a host stay.
+func findOtherHosts(p *planner, guests []*assess.Guest) (stay, move []*assess.Guest) {
+	for _, g := range guests {
+		var best *inventory.Host
+		bestLive := false
+		for _, h := range p.Fleet.Order {
+			moving := assess.MovingTo(g, h)
+			if h == g.Host || !p.Fleet.SamePVE(g.Host, h) || mayMove(p, moving, true).Blocks() {
+				continue
+			}
+			live := otherCPU(moving) == ""
+			if best == nil || live && !bestLive || live == bestLive && p.capacity.FreeMemory(h) > p.capacity.FreeMemory(best) {
+				best, bestLive = h, live
+			}
+		}
+		if hw := g.VM.GetHardware(); best == nil || g.Situation != assess.Booted || len(hw.GetPci())+len(hw.GetUsb()) > 0 {
+			p.note(g, block.Info("it is stopped, because no other host can take it while it runs"))
+			stay = append(stay, g)
+			continue
+		}
+		p.capacity.ReserveMemory(best, g.VM.GetMemoryBytes())
+		move = append(move, assess.MovingTo(g, best))
+	}
+	return stay, move
+}
+
+// mayStopServers returns why the cluster cannot do without the servers that stop with a host.
+func mayStopServers(p *planner, h *inventory.Host, stop []*assess.Guest) block.Reason {
+	servers := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return !p.InCluster(g) || !g.HoldsCluster() })
+	if len(servers) == 0 || p.Quorum.Lost {
+		return block.Reason{}
+	}
+	names := strings.Join(namesOf(servers), ", ")
+	if v := p.Cluster.MayJoin(); v.Blocks() {
+		return v.After("it is unknown whether the cluster works without " + names + ": ")
+	}
+	until := fmt.Sprintf(" until %s is back", h.Name)
+	switch t := p.Quorum.Without(servers); {
+	case t.Voters == 1 && t.Up == 0:
+		return block.Refused(names + " is the only server of the cluster: Kubernetes does not answer" + until)
+	case !t.Holds():
+		return block.Refused(fmt.Sprintf("without %s the cluster has no quorum (%s): Kubernetes does not answer%s", names, t.Afterwards(), until))
+	case t.Spare() == 0:
+		p.noteHost(h.Name, block.Warning(fmt.Sprintf("no other server may fail%s (%s)", until, t.Afterwards())))
+	}
+	return block.Reason{}
+}
+
+func namesOf(guests []*assess.Guest) (names []string) {
+	for _, g := range guests {
+		names = append(names, g.Name)
+	}
+	return names
+}
+
+// warnOfOtherVMs names the running VMs on a host that are not in the Spec.
+func warnOfOtherVMs(p *planner, h *inventory.Host) {
+	var names []string
+	for _, vm := range h.Obs.GetVms() {
+		isGuest := slices.ContainsFunc(p.guests, func(g *assess.Guest) bool { return g.VM == vm })
+		if !isGuest && vm.GetPower() == homelabv1.Power_POWER_RUNNING {
+			names = append(names, fmt.Sprintf("VM %d%s", vm.GetVmid(), assess.InBrackets(vm.GetName())))
+		}
+	}
+	if len(names) > 0 {
+		slices.Sort(names)
+		p.noteHost(h.Name, block.Warning("these are not in the Spec, and keep running until the host shuts down: "+block.Few(names, 6)))
+	}
+}

@@ -1,0 +1,105 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// fetchImages brings images to hosts without creating anything from them. With Newest their sources are read again;
+// existing guests keep the images that they have.
+func fetchImages(p *planner, op assess.Operation) {
+	names, cannot := op.Images, homelabv1.NoteKind_NOTE_KIND_REFUSED
+	if len(names) == 0 {
+		// If no image was named, one that cannot be fetched is only a remark.
+		names, cannot = p.Spec.ImageNames(), homelabv1.NoteKind_NOTE_KIND_INFO
+	}
+	for _, name := range names {
+		image := p.Spec.Images[name]
+		switch {
+		case image == nil:
+			p.noteFleet(block.Refused(fmt.Sprintf("there is no image %s in the Spec (there are %s)", name, assess.List(p.Spec.ImageNames()))))
+			continue
+		case op.Newest && (image.SHA256 != "" || image.SHA512 != ""):
+			p.noteFleet(block.Reason{Kind: cannot, Text: fmt.Sprintf("image %s has its checksum in the Spec (%s): write the new one there, then hlctl images fetch %s", name, p.At("images."+name), name)})
+			continue
+		}
+		hosts := hostsFor(p, name, op.Host)
+		switch h := p.Fleet.Hosts[op.Host]; {
+		case len(hosts) > 0:
+		case h != nil && !h.Want.Enabled:
+			p.noteHost(h.Name, block.Refused(fmt.Sprintf("host %s is disabled, so image %s is not fetched to it\n  %s", h.Name, name, p.Correct("hosts."+h.Name+".enabled"))))
+		default:
+			p.noteHost(op.Host, block.Reason{Kind: cannot, Text: fmt.Sprintf("no guest on an enabled host uses image %s; name a host: hlctl images fetch %s --host HOST", name, name)})
+		}
+		for _, h := range hosts {
+			fetchTo(p, h, &assess.ImageChoice{Entry: image, Image: p.Images.Current(image)}, op.Newest)
+		}
+	}
+}
+
+// hostsFor returns the hosts that an image is fetched to: the host named in only, or else all with a guest of that image.
+func hostsFor(p *planner, image, only string) []*inventory.Host {
+	var hosts []*inventory.Host
+	for _, h := range p.Fleet.Order {
+		wanted := slices.ContainsFunc(p.guests, func(g *assess.Guest) bool {
+			return g.Want.Host == h.Name && (g.Want.Image == image || g.Want.CDROM == image)
+		})
+		if h.Want.Enabled && (only == h.Name || only == "" && wanted) {
+			hosts = append(hosts, h)
+		}
+	}
+	return hosts
+}
+
+func fetchTo(p *planner, h *inventory.Host, c *assess.ImageChoice, newest bool) {
+	storage := assess.ImageStorage(h.Want, c.Entry)
+	s := h.Storages[storage]
+	v := h.Blocked
+	kind := assess.StorageKindOf(c.Entry)
+	key := "hosts." + h.Name + ".storage." + kind
+	switch {
+	case h.Obs == nil:
+		v = block.Skipped(h.Silence(p.Now))
+	case v.Blocks():
+	case p.Work.Transfers[c.FetchID(h.Name)]:
+		v = block.Busy("step " + c.FetchID(h.Name) + " is still running")
+	case storage == "":
+		v = block.Refused(fmt.Sprintf("%s has no storage for image %s\n  %s", h.Name, c.Entry.Name, p.Correct(key)))
+	case s == nil && fact.IsYes(h.Obs.GetStoragesKnown()):
+		v = block.Refused(fmt.Sprintf("storage %s does not exist on %s; it has %s\n  %s", storage, h.Name, assess.StorageList(h.Obs.GetStorages()), p.Correct(key)))
+	case fact.IsNo(s.GetActive()):
+		v = block.Refused(fmt.Sprintf("storage %s of %s is not active%s\n  %s", storage, h.Name, block.Because(s.GetActive()), assess.ActivateAdvice(p.State, h, key)))
+	case !fact.IsYes(s.GetActive()):
+		v = block.Skipped(fmt.Sprintf("it is unknown whether storage %s of %s is active%s", storage, h.Name, block.Because(s.GetActive())))
+	case !newest && assess.HasImage(h, c):
+		v = block.Unchanged("has image " + c.Entry.Name + " already")
+	default:
+		var f block.Reasons
+		assess.CheckContent(p.State, h, s, kind, key, &f)
+		if newest {
+			assess.CheckSource(p.State, h, &assess.ImageChoice{Entry: c.Entry}, &f) // copies on other hosts do not count
+		} else {
+			assess.CheckSource(p.State, h, c, &f)
+		}
+		v = f.Reason()
+	}
+	if v.Blocks() {
+		p.noteHost(h.Name, v)
+		return
+	}
+	reason := requested
+	if newest {
+		reason = "its source is read again"
+		if c.SHA256 != "" {
+			reason += fmt.Sprintf("; now it is sha256 %s…", assess.Short(c.SHA256))
+		}
+		c = &assess.ImageChoice{Entry: c.Entry}
+	}
+	p.add(Decision{Kind: Fetch, Cause: Requested, Reason: reason, Details: Details{Host: h, Image: &ImageWork{ImageChoice: c, Newest: newest}}})
+}

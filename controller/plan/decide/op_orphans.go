@@ -1,0 +1,33 @@
+package decide
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// clearOrphans rolls back interrupted creations and destructions, also of guests that left the Spec. Their intents
+// prove that what they left is ours.
+func clearOrphans(p *planner, _ assess.Operation) {
+	for _, name := range slices.Sorted(maps.Keys(p.Work.Intents)) {
+		for _, open := range p.Work.Intents[name] {
+			vmid := open.Intent.GetIdentity().GetVmid()
+			v := mayRollBack(p, &open)
+			switch there := open.Host.VMs[vmid]; {
+			case !fact.IsNo(open.Intent.GetWorker()), !fact.IsYes(open.Host.Obs.GetVmsKnown()):
+				v = block.Skipped(fmt.Sprintf("a task may still be running on VM %d", vmid))
+			case there != nil && !there.GetHalfBuilt():
+				v = block.Info(fmt.Sprintf("VM %d exists and is complete, so its volumes are not orphans", vmid))
+			}
+			if v.Blocks() {
+				p.noteOn(name, open.Host.Name, v)
+			} else {
+				p.add(Decision{Kind: RollBack, Cause: Requested, Details: Details{Intent: &open}})
+			}
+		}
+	}
+}

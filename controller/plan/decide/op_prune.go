@@ -1,0 +1,189 @@
+package decide
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/mark"
+)
+
+// pruneImages removes the image files that no guest uses and the Spec does not name, and their templates if those have
+// no clones.
+func pruneImages(p *planner, _ assess.Operation) {
+	needed := neededImagesOf(p)
+	for _, h := range p.Fleet.Order {
+		switch {
+		case !h.Want.Enabled:
+		case h.Obs == nil:
+			p.noteHost(h.Name, block.Skipped(h.Silence(p.Now)))
+		case h.Blocked.Blocks():
+			p.noteHost(h.Name, h.Blocked)
+		case !fact.IsYes(h.Obs.GetVmsKnown()):
+			p.noteHost(h.Name, block.Skipped("the VMs on "+h.Name+" could not be listed"+block.Because(h.Obs.GetVmsKnown())))
+		default:
+			pruneFiles(p, h, needed)
+			pruneTemplates(p, h, needed)
+		}
+	}
+}
+
+func prune(p *planner, h *inventory.Host, what Pruning, reason string) {
+	p.add(Decision{Kind: Prune, Cause: Requested, Reason: reason, Details: Details{Host: h, Pruning: &what}})
+}
+
+// pruneFiles removes a host's unneeded image files and incomplete downloads. An incomplete download beside a complete
+// file is removed with that file.
+func pruneFiles(p *planner, h *inventory.Host, needed *neededImages) {
+	type file struct{ name, sha256, storage string }
+	seen := map[file]bool{}
+	for _, c := range h.Obs.GetImages() {
+		image, here := file{name: c.GetName(), sha256: c.GetSha256()}, file{c.GetName(), c.GetSha256(), c.GetStorage()}
+		if seen[here] || needed.has(c.GetSha256(), c.GetName()) {
+			continue
+		}
+		prune(p, h, Pruning{Name: c.GetName(), SHA256: c.GetSha256(), Storage: c.GetStorage(), Type: c.GetType(), SecondCopy: seen[image]},
+			fmt.Sprintf("%s on %s: no guest uses it, and it is not in the Spec", human.Size(c.GetBytes()), c.GetStorage()))
+		seen[image], seen[here] = true, true
+	}
+	for _, part := range h.Obs.GetImageParts() {
+		here := file{part.GetName(), part.GetSha256(), part.GetStorage()}
+		complete := slices.ContainsFunc(h.Obs.GetImages(), func(c *homelabv1.ImageCopy) bool {
+			return c.GetSha256() == part.GetSha256() && c.GetStorage() == part.GetStorage()
+		})
+		if part.GetActive() || part.GetSha256() == "" || complete || seen[here] || needed.has(part.GetSha256(), part.GetName()) {
+			continue
+		}
+		seen[here] = true
+		prune(p, h, Pruning{Name: part.GetName(), SHA256: part.GetSha256(), Storage: part.GetStorage(), Type: part.GetType(), Partial: true},
+			fmt.Sprintf("an incomplete download on %s, %s: no guest uses it, and it is not in the Spec", part.GetStorage(), human.Size(part.GetDoneBytes())))
+	}
+}
+
+func pruneTemplates(p *planner, h *inventory.Host, needed *neededImages) {
+	for _, name := range slices.Sorted(maps.Keys(p.Fleet.Ours)) {
+		digits, ok := mark.TemplateOf(name)
+		if !ok || needed.has(digits, "") {
+			continue
+		}
+		for _, place := range p.Fleet.Ours[name] {
+			switch vm, why := place.VM, whyKeepTemplate(p, place.VM); {
+			case place.Host != h.Name:
+			case why != "":
+				p.noteHost(h.Name, block.Info(fmt.Sprintf("template %d%s is kept: %s", vm.GetVmid(), assess.InBrackets(vm.GetName()), why)))
+			default:
+				prune(p, h, Pruning{Name: strings.TrimPrefix(vm.GetName(), "hl-template-"), SHA256: digits, Template: &place},
+					fmt.Sprintf("template %d: it has no clones, no guest uses its image, and the image is not in the Spec", vm.GetVmid()))
+			}
+		}
+	}
+}
+
+// whyKeepTemplate says why a template of ours is not removed now, or returns "". The agent looks for clones again
+// before it removes one.
+func whyKeepTemplate(p *planner, vm *homelabv1.VirtualMachine) string {
+	switch {
+	case len(vm.GetLinkedClones()) > 0:
+		return "VMs are linked clones of it: " + strings.Join(vm.GetLinkedClones(), ", ")
+	case !fact.IsYes(vm.GetReadable()):
+		return "its configuration cannot be read" + block.Because(vm.GetReadable())
+	case besideSystemDisk(vm) != "":
+		return "it also holds " + besideSystemDisk(vm)
+	case p.Spec.Protected(int(vm.GetVmid())):
+		return "it is in the Spec's protect list (" + p.At("protect") + ")"
+	case vm.GetProtection() || vm.GetHaManaged():
+		return "it is protected, or managed by Proxmox HA"
+	case vm.GetLock() != "":
+		return "it is locked (" + vm.GetLock() + ")"
+	case len(vm.GetTasks()) > 0:
+		return "a task is running on it: " + vm.GetTasks()[0]
+	}
+	for name, open := range p.Work.Intents {
+		if _, ok := mark.TemplateOf(name); ok && slices.ContainsFunc(open, func(i assess.Intent) bool {
+			return i.Intent.GetIdentity().GetUuid() == vm.GetUuid() && !i.Intent.GetDestroying()
+		}) {
+			return "its creation was interrupted"
+		}
+	}
+	return ""
+}
+
+// neededImages are the images that must stay.
+type neededImages struct {
+	digits map[string]bool // the first twelve digits of their digests, which is all that a template's mark has
+	names  map[string]bool // names whose digest is unknown, so that all their images stay
+}
+
+func (n *neededImages) has(sha256, name string) bool {
+	return n.digits[assess.Short(sha256)] || n.names[name]
+}
+
+func (n *neededImages) add(sha256 string) {
+	if sha256 != "" {
+		n.digits[assess.Short(sha256)] = true
+	}
+}
+
+// neededImagesOf collects the images that the Spec names, that guests were created from, and that are being fetched.
+func neededImagesOf(p *planner) *neededImages {
+	n := &neededImages{digits: map[string]bool{}, names: map[string]bool{}}
+	for _, name := range p.Spec.ImageNames() {
+		current := p.Images.Current(p.Spec.Images[name])
+		if n.add(current.SHA256); current.SHA256 == "" {
+			n.names[name] = true
+		}
+	}
+	for _, r := range p.Want.Guests {
+		if !onlyRecorded(p, r) {
+			n.add(r.ImageSHA256)
+			n.add(r.CDROMSHA256)
+		}
+	}
+	for _, g := range p.guests {
+		if there := len(p.Fleet.Ours[g.Name]) > 0 || g.Record.UUID != ""; !there {
+			continue
+		}
+		if g.Record.ImageSHA256 == "" && g.Record.Generation > 0 {
+			n.names[g.Want.Image] = true
+		}
+		if g.Record.CDROMSHA256 == "" && g.Want.CDROM != "" {
+			n.names[g.Want.CDROM] = true
+		}
+	}
+	for _, h := range p.Fleet.Order {
+		for _, part := range h.Obs.GetImageParts() {
+			switch {
+			case !part.GetActive(): // an interrupted transfer keeps nothing
+			case part.GetSha256() == "":
+				n.names[part.GetName()] = true
+			default:
+				n.add(part.GetSha256())
+			}
+		}
+		for _, s := range h.Obs.GetSteps() {
+			if s.GetGuest() != "" {
+				continue
+			}
+			if parts := strings.Split(s.GetStep(), "/"); len(parts) == 3 {
+				name, _, _ := strings.Cut(parts[2], "@")
+				n.names[name] = true
+			}
+		}
+	}
+	return n
+}
+
+// onlyRecorded reports whether a guest has left the Spec and is known to have no VM on any host.
+func onlyRecorded(p *planner, r records.Guest) bool {
+	h := p.Fleet.Hosts[r.Host]
+	return p.Spec.Guests[r.Name] == nil && h != nil && p.Fleet.Shows(h) && len(p.Fleet.Unseen) == 0 && len(p.Fleet.Ours[r.Name]) == 0 &&
+		!slices.ContainsFunc(h.Obs.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetUuid() == r.UUID })
+}

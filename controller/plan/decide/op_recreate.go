@@ -1,0 +1,27 @@
+package decide
+
+import (
+	"cmp"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// recreateGuest recreates a guest, whatever its health. With the policy report, its name must be confirmed.
+func recreateGuest(p *planner, g *assess.Guest) block.Reason {
+	if p.Spec.Guests[g.Name] == nil {
+		return block.Refused("it is not in the Spec, so it cannot be created again; to delete it: hlctl guests delete " + g.Name)
+	}
+	soaking := stillSoaking(p, nil)
+	l, v := mayDestroy(p, g, forRecreation, true)
+	if v = cmp.Or(v, mayHoldOnlyCopy(p, g), mayWatch(soaking)); v.Blocks() {
+		return v
+	}
+	if g.Policy() == spec.PolicyReport {
+		p.confirm(g.Name)
+	}
+	d := recreate(p, g, l, soaking, Requested, requested)
+	d.Verifies = needsVerify(p, d.Outcome())
+	return block.Reason{}
+}

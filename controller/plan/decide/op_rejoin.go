@@ -1,0 +1,34 @@
+package decide
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+)
+
+// rejoinGuest takes a guest out of the cluster, reinstalls its k3s, and joins it as a new member.
+func rejoinGuest(p *planner, g *assess.Guest) block.Reason {
+	if g.Want.K3s == nil || p.Spec.K3s == nil {
+		return block.Refused("the Spec does not have it in the cluster")
+	}
+	l, f := checkRemoval(p, g)
+	switch {
+	case g.Situation != assess.Booted:
+		f.Refuse("it cannot be reached%s; to recreate it: hlctl guests recreate %s", block.Because(g.Look.GetBooted()), g.Name)
+	case !g.Want.IsMember():
+		f.Refuse("the Spec says state: stopped, so it is not in the cluster")
+	}
+	f.Add(g.Host.ClockOff())
+	f.Add(mayJoin(p, g))
+	if v := f.Reason(); v.Blocks() {
+		return v
+	}
+	checkReinstall(p, g)
+	p.add(Decision{Guest: g, Kind: Remove, Cause: Requested, Disrupts: RestartsK3s,
+		Comeback: Comeback{Rejoin: "again, as a new member"}, Details: Details{Departure: departure(p, g, l, requested)}})
+	return block.Reason{}
+}
+
+// checkReinstall checks that the Spec's k3s can be installed in a guest, before its present k3s is removed.
+func checkReinstall(p *planner, g *assess.Guest) {
+	p.add(Decision{Guest: g, Kind: Check, Cause: Requested, Reason: "that k3s " + p.Spec.K3s.Version + " can be installed again"})
+}

@@ -1,0 +1,84 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+)
+
+// removeGuest takes a guest out of the cluster, and keeps its VM.
+func removeGuest(p *planner, g *assess.Guest) block.Reason {
+	switch {
+	case g.Want.K3s == nil || p.Spec.K3s == nil:
+		return block.Refused("the Spec does not have it in the cluster")
+	case g.Host.Obs == nil:
+		return removeUnreachable(p, g, g.Host.Silence(p.Now))
+	case g.Situation == assess.Absent:
+		return removeUnreachable(p, g, "it has no VM")
+	}
+	l, f := checkRemoval(p, g)
+	if g.Situation != assess.Booted && g.Situation != assess.Stopped {
+		f.Refuse("it is unknown whether its k3s is stopped%s, and a running server would join again\nstop it first: hlctl guests stop %s", block.Because(g.Look.GetBooted()), g.Name)
+	}
+	if l.Votes() {
+		f.Add(tokenSpread(p, g))
+	}
+	if v := f.Reason(); v.Blocks() {
+		return v
+	}
+	warnOfRemoval(p, g, l)
+	if g.Situation == assess.Stopped {
+		p.note(g, block.Warning("it is stopped and still has its k3s, which would try to join when it starts; hlctl guests recreate "+g.Name+" recreates it"))
+		if !l.Any() {
+			return block.Reason{}
+		}
+	}
+	p.add(Decision{Guest: g, Kind: Remove, Cause: Requested, Disrupts: RestartsK3s, Details: Details{Departure: departure(p, g, l, requested)}})
+	return block.Reason{}
+}
+
+// checkRemoval gathers the reasons against taking a reachable guest out of the cluster.
+func checkRemoval(p *planner, g *assess.Guest) (cluster.Leaving, block.Reasons) {
+	var f block.Reasons
+	l, v := mayLeave(p, g)
+	f.Add(v)
+	if l.Member != nil {
+		f.Add(p.Cluster.OtherLearner(g.Member()))
+	}
+	if !v.Blocks() && l.Any() {
+		_, none := healthyServer(p, g)
+		f.Add(none)
+	}
+	return l, f
+}
+
+func warnOfRemoval(p *planner, g *assess.Guest, l cluster.Leaving) {
+	warnOfTolerance(p, g, l)
+	if g.Want.IsMember() && p.Spec.Guests[g.Name] != nil {
+		p.note(g, block.Warning(fmt.Sprintf("the next apply joins it again, because it is still in the Spec; remove guests.%s.k3s, or set state: stopped", g.Name)))
+	}
+}
+
+// removeUnreachable removes a member whose host is silent or whose VM is gone. Its Node and etcd member must be silent too.
+func removeUnreachable(p *planner, g *assess.Guest, why string) block.Reason {
+	l, v := mayLeave(p, g)
+	switch {
+	case v.Blocks() || !l.Any():
+		return v
+	case !l.Dead():
+		return block.Refused(why + "; it is not removed from the cluster, because its Node or etcd member is still healthy there\nif it has only just stopped, run this again in a minute")
+	}
+	server, v := healthyServer(p, g)
+	if v = cmp.Or(v, p.Cluster.OtherLearner(g.Member())); v.Blocks() {
+		return v
+	}
+	warnOfRemoval(p, g, l)
+	if g.Host.Obs == nil {
+		p.note(g, block.Warning(why+"; its k3s may still run, and may try to join again as a new member when its host is back"))
+	}
+	p.add(Decision{Guest: assess.AsRecorded(g), Kind: Remove, Cause: Requested, Details: Details{Departure: &Departure{Leaving: l, Via: server, Reason: requested}}})
+	return block.Reason{}
+}

@@ -1,0 +1,73 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// restore gives up the cluster as it is. The next plan creates it again from the data of an etcd snapshot.
+func restore(p *planner, op assess.Operation) {
+	snap := op.Snapshot
+	outside := func(g *assess.Guest) bool { return g.Want.IsMember() && !g.Record.Joined }
+	if p.Want.Cluster.GetRestoring() == snap.GetName() && slices.ContainsFunc(p.guests, outside) {
+		p.noteFleet(block.Info("the restore of " + snap.GetName() + " was interrupted, and continues"))
+		return
+	}
+	if v := mayRestore(p, snap); v.Blocks() {
+		p.noteFleet(v)
+		return
+	}
+	if p.Cluster.Answers() && !snapshot(p, "of the cluster as it is now, so that you can undo the restore") {
+		return
+	}
+	at := snap.GetAt().AsTime()
+	p.noteFleet(block.Warning(fmt.Sprintf("the cluster goes back to etcd snapshot %s of %s, %s ago: changes in Kubernetes since then are lost; the VMs and the volumes of pods stay as they are",
+		snap.GetName(), at.In(p.Now.Location()).Format("2006-01-02 15:04"), human.Span(p.Now.Sub(at)))))
+	if had := snap.GetK3SVersion(); had != "" && had != p.Spec.K3s.Version {
+		p.noteFleet(block.Info(fmt.Sprintf("the snapshot is of k3s %s, and the cluster will run %s, as the Spec says, which can read its data; to run %[1]s instead, first write that into k3s.version (%[3]s)",
+			had, p.Spec.K3s.Version, p.At("k3s.version"))))
+	}
+	giveUpCluster(p)
+}
+
+// mayRestore returns why the cluster must not go back to a snapshot.
+func mayRestore(p *planner, snap *homelabv1.Snapshot) block.Reason {
+	if p.Spec.K3s == nil {
+		return block.Refused("the Spec has no cluster (no key k3s)")
+	}
+	had, err := k3s.ParseVersion(snap.GetK3SVersion())
+	want, err2 := k3s.ParseVersion(p.Spec.K3s.Version)
+	if err == nil && err2 == nil && (had.Major != want.Major || want.Minor < had.Minor || want.Minor > had.Minor+1 || had.HasEtcd36() && !want.HasEtcd36()) {
+		return block.Refused(fmt.Sprintf("the snapshot is of k3s %s, and %s cannot read its data: first write k3s.version: %[1]s (%[3]s)", had, want, p.At("k3s.version")))
+	}
+	if v := fitsSnapshot(p, snap); v.Blocks() {
+		return v
+	}
+	return mayGiveUp(p, "hlctl k3s restore "+snap.GetName())
+}
+
+// fitsSnapshot refuses settings that no cluster can change and that differ from the snapshot's. The servers show what
+// those were, unless the snapshot is older than their cluster.
+func fitsSnapshot(p *planner, snap *homelabv1.Snapshot) (v block.Reason) {
+	if created, err := time.Parse(time.RFC3339, p.Want.Cluster.GetCreated()); err == nil && snap.GetAt().AsTime().Before(created) {
+		return v
+	}
+	for _, s := range p.servers {
+		differ, known := p.Drift(s).Critical(s.Want.K3s)
+		switch i := slices.IndexFunc(differ, func(d k3s.Setting) bool { return k3s.WhyFixed(d.Key) != "" }); {
+		case !known:
+		case i < 0:
+			return block.Reason{}
+		default:
+			v = refuseSetting(p, s, differ[i])
+		}
+	}
+	return v
+}

@@ -1,0 +1,27 @@
+package decide
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+)
+
+// startGuest starts or resumes a guest.
+func startGuest(p *planner, g *assess.Guest) block.Reason {
+	switch v := mayUseDisks(g); {
+	case v.Blocks() && g.Situation != assess.Booted:
+		return v
+	case g.Situation == assess.Paused:
+		wake(p, g, Resume, Requested, requested)
+	case g.Situation != assess.Stopped:
+	case g.Lacks.Blocks():
+		return g.Lacks
+	case removedFromCluster(p, g) != "":
+		return block.Refused(removedFromCluster(p, g))
+	case attachHeld(p, g):
+		if g.Want.Standby() {
+			p.note(g, block.Warning("the Spec says state: stopped; it is started, and does not join the cluster"))
+		}
+		wake(p, g, Start, Requested, requested)
+	}
+	return block.Reason{}
+}

@@ -1,0 +1,38 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+)
+
+// stopGuest stops a guest. It only warns of what that means for the cluster.
+func stopGuest(p *planner, g *assess.Guest) block.Reason {
+	if g.Situation == assess.Stopped {
+		return block.Reason{}
+	}
+	warnOfStoppedVoter(p, g)
+	if !g.Want.Standby() && p.Spec.Guests[g.Name] != nil {
+		p.note(g, block.Warning(fmt.Sprintf("the next apply starts it again, because the Spec says state: running; to keep it off, set guests.%s.state: stopped", g.Name)))
+	}
+	p.add(Decision{Guest: g, Kind: Stop, Cause: Requested, Disrupts: StopsVM, Reason: requested})
+	return block.Reason{}
+}
+
+func warnOfStoppedVoter(p *planner, g *assess.Guest) {
+	switch l, v := mayLeave(p, g); {
+	case !p.InCluster(g):
+	case v.Blocks():
+		p.note(g, block.Warning("it is a voter of the cluster's etcd: "+v.Text))
+	case l.Votes():
+		alsoStopped := slices.DeleteFunc(slices.Clone(p.servers), func(s *assess.Guest) bool { return s.Name == g.Name || !p.Want.Operation.Names(s.Name) })
+		t := p.Quorum.Without(alsoStopped).Down(l.Member)
+		text := "it still counts as a voter when it is off (" + t.Afterwards() + ")"
+		if !t.Holds() {
+			text += ": the cluster loses its quorum and stops"
+		}
+		p.note(g, block.Warning(text+"\nto remove it from the cluster first: hlctl k3s remove "+g.Name))
+	}
+}

@@ -1,0 +1,107 @@
+package decide
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/change"
+)
+
+// undoRecreation gives a guest the system disk that it had before it was recreated or deleted. The present disk is
+// kept instead, so an undo can be undone. A member leaves the cluster and joins again, because the cluster knows the
+// present disk's etcd member and node password.
+func undoRecreation(p *planner, g *assess.Guest) block.Reason {
+	swap := &DiskSwap{Back: p.DiskForUndo(g)}
+	if v := mayUndo(p, g, swap.Back); v.Blocks() {
+		return v
+	}
+	l, v := mayUndoMember(p, g, swap.Back)
+	if v.Blocks() {
+		return v
+	}
+	if p.MissingSystemDisk(g) == nil {
+		why := whyImmovable(g)
+		if why == "" {
+			swap.Away, why = chooseKeeper(p, g)
+		}
+		if why != "" {
+			return block.Refused("its present system disk cannot be kept: " + why)
+		}
+	}
+	if g.Want.IsMember() && p.InCluster(g) && g.Situation == assess.Booted {
+		checkReinstall(p, g)
+	}
+	d := p.add(Decision{Guest: g, Kind: Undo, Cause: Requested, Disrupts: StopsVM, Reason: "its system disk is exchanged", Details: Details{
+		Swap: swap, Departure: departure(p, g, l, "with its old disk it joins as a new member"),
+	}})
+	if g.Want.Standby() {
+		return block.Reason{}
+	}
+	d.Starts, d.Boots = true, canAwaitBoot(p, g)
+	switch {
+	case !p.InCluster(g):
+	case g.Want.IsServer():
+		d.Rejoin, swap.Cleans = "as server, until it is a voter", swap.Back.Member
+	default:
+		d.Rejoin = "as agent, with the k3s on its old disk"
+	}
+	return block.Reason{}
+}
+
+// putBackAdvice says how a guest that is not in the Spec gets its old system disk back.
+func putBackAdvice(guest string) string {
+	return fmt.Sprintf("it is not in the Spec: put guests.%s back, then hlctl apply, then hlctl guests undo %[1]s", guest)
+}
+
+// mayUndo returns why a guest cannot get its earlier system disk back.
+func mayUndo(p *planner, g *assess.Guest, back *assess.KeptDisk) block.Reason {
+	switch {
+	case back == nil:
+		return block.Refused("there is no old system disk of it; to see all old disks: hlctl status")
+	case p.Spec.Guests[g.Name] == nil:
+		return block.Refused(putBackAdvice(g.Name))
+	case g.VM == nil:
+		return block.Refused("it has no VM; create it with hlctl apply, then hlctl guests undo " + g.Name)
+	case back.Host != g.Host.Name:
+		return block.Refused(fmt.Sprintf("its old system disk is on %s, and it is on %s", back.Host, g.Host.Name))
+	}
+	if v := mayChange(p, g); v.Blocks() {
+		return v
+	}
+	return mayUseDisks(g)
+}
+
+// mayUndoMember returns why the guest may not leave the cluster and join again with its old disk.
+func mayUndoMember(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.Leaving, block.Reason) {
+	if !p.InCluster(g) {
+		if back.Member {
+			return cluster.Leaving{}, block.Refused("k3s on its old system disk would join a cluster, but the Spec has it in none\n" + readAdvice(back))
+		}
+		return cluster.Leaving{}, block.Reason{}
+	}
+	l, v := mayLeave(p, g)
+	if l.Member != nil && p.Cluster.Voters == 1 {
+		return l, block.Refused("it is the only server, and its old system disk lacks everything that the cluster has stored since\n" +
+			"with three servers it can join again with its old disk: add two, then hlctl apply\n" + readAdvice(back))
+	}
+	var f block.Reasons
+	f.Add(v)
+	if l.Any() {
+		_, v := healthyServer(p, g)
+		f.Add(v)
+	}
+	if g.Want.IsServer() {
+		f.Add(p.Cluster.OtherLearner(g.Member()))
+		f.Add(g.Host.ClockOff())
+	}
+	f.Add(mayJoin(p, g))
+	return l, f.Reason()
+}
+
+// readAdvice says how to get at the files on a disk that its guest does not get back.
+func readAdvice(k *assess.KeptDisk) string {
+	return fmt.Sprintf("the disk is in VM %d on %s; to read its files, give it to another VM: qm disk move %[1]d %[3]s --target-vmid VMID --target-disk scsi9",
+		k.VM.GetVmid(), k.Host, change.SystemSlot)
+}

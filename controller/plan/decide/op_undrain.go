@@ -1,0 +1,62 @@
+package decide
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// undrainHost starts the guests that ran on a host before it was drained, and brings back those that were migrated.
+func undrainHost(p *planner, op assess.Operation) {
+	h := p.Fleet.Hosts[op.Host]
+	drain, drained := p.Want.Drained[h.Name]
+	switch {
+	case !drained:
+		p.noteHost(h.Name, block.Unchanged("it is not drained"))
+		return
+	case h.Obs == nil:
+		p.noteHost(h.Name, block.Skipped(h.Silence(p.Now)+"\nwhen it answers, start its guests with: hlctl apply"))
+		return
+	}
+	needs := needs{}
+	var returning []*assess.Guest
+	for _, g := range p.guests {
+		switch {
+		case g.Target == h:
+			needs[g.Name] = move(p, g)
+		case g.Host == h && slices.Contains(drain.Guests, g.Name) && bringBack(p, g):
+			returning = append(returning, g)
+		}
+	}
+	migrateGuests(p, needs)
+	for _, g := range returning { // after all starts, because together they may make a quorum
+		awaitReady(p, g)
+	}
+	uncordonNodes(p)
+	if p.idle() {
+		p.noteHost(h.Name, block.Unchanged("all its guests run"))
+	}
+}
+
+// bringBack starts a guest that ran before its host was drained. It reports whether the guest is on its way back.
+func bringBack(p *planner, g *assess.Guest) bool {
+	switch {
+	case g.Want.Standby():
+		p.block(g, Start, block.Info("the Spec says state: stopped, so it is not started\nto start it: hlctl guests start "+g.Name))
+	case g.Blocked.Blocks():
+		p.block(g, Start, g.Blocked)
+	case g.Situation == assess.Booting:
+		awaitBoot(p, g)
+		return true
+	case g.Situation == assess.Booted: // an interrupted run has started it
+		return g.Want.IsMember() && !fact.IsYes(p.Node(g).GetReady())
+	case g.Situation != assess.Stopped:
+	case removedFromCluster(p, g) != "":
+		p.block(g, Start, block.Refused(removedFromCluster(p, g)))
+	default:
+		startIfPossible(p, g, HostDrained, "it ran before "+g.Host.Name+" was drained")
+	}
+	return p.started(g)
+}

@@ -1,0 +1,25 @@
+package decide
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+)
+
+// upgrade gives the members the Spec's k3s, and changes no VM.
+func upgrade(p *planner, op assess.Operation) {
+	if p.Spec.K3s == nil {
+		p.noteFleet(block.Refused("the Spec has no cluster (k3s)"))
+		return
+	}
+	if op.Pinned != "" && op.Pinned != op.Version {
+		p.noteFleet(block.Warning(fmt.Sprintf("the Spec still says %s: write k3s.version: %s there (%s), so that the next apply agrees", op.Pinned, op.Version, p.At("k3s.version"))))
+	}
+	restartGuests(p, nil)
+	for _, g := range p.guests {
+		if !p.acts(g) && !p.leftAlone(g) && g.Want.IsMember() {
+			p.block(g, Nothing, block.Unchanged("runs k3s "+p.Node(g).GetVersion()))
+		}
+	}
+}

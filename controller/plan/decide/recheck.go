@@ -1,0 +1,165 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/loss"
+)
+
+// A plan is as old as the steps that ran before. So the controller observes again just before it sends a step that
+// takes something away, and repeats the checks that allowed the step.
+
+// Recheck returns why a step must not be carried out now.
+func Recheck(st *assess.State, s *homelabv1.Step) block.Reason {
+	p := newPlanner(st)
+	g := p.Guest(s.GetGuest())
+	if g == nil {
+		return block.Refused("guest " + s.GetGuest() + " no longer exists")
+	}
+	if p.policy.omits(SpecChanged) {
+		g = assess.MovingTo(g, nil)
+	}
+	return recheck(p, g, s)
+}
+
+func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
+	op := assess.OperationKind("")
+	if p.Want.Operation != nil {
+		op = p.Want.Operation.Kind
+	}
+	check := action.Of(s.GetAction()).Check
+	switch {
+	case check == action.MayLeave && (g.VM == nil || g.Situation != assess.Stopped || op == assess.OpRemove || op == assess.OpRejoin):
+		return recheckLeave(p, g, s)
+	case check == action.MayDestroy && g.VM == nil && g.Situation == assess.Absent:
+		return block.Reason{} // the VM is gone already
+	case g.VM == nil && g.Blocked.Blocks():
+		return g.Blocked
+	case g.VM == nil:
+		return block.Refused("its VM no longer exists")
+	case s.GetUuid() != "" && g.VM.GetUuid() != s.GetUuid(), g.Owner.Generation != s.GetGeneration():
+		return block.Refused("its VM is not the one in the plan")
+	}
+	switch op {
+	case assess.OpDestroy:
+		_, v := mayDestroy(p, g, withCluster, true)
+		return v
+	case assess.OpForgetCluster, assess.OpRestore:
+		switch {
+		case op == assess.OpForgetCluster && p.Cluster.Answers():
+			return block.Refused("a server of the old cluster answers again: hlctl k3s status")
+		case !givenUp(p, g):
+			return mayChange(p, g)
+		}
+		_, v := mayDestroy(p, g, withCluster, true)
+		return v
+	case assess.OpStop:
+		return mayChange(p, g)
+	case assess.OpDrain:
+		if target := p.Fleet.Hosts[s.GetTarget()]; target != nil {
+			return mayMove(p, assess.MovingTo(g, target), true)
+		}
+		return mayChange(p, g) // the agent asks etcd about the quorum
+	case assess.OpRestart:
+		if v := mayChange(p, g); v.Blocks() {
+			return v
+		}
+		return mayInterrupt(p, g)
+	case assess.OpRemove, assess.OpRejoin, assess.OpUndo:
+		v := mayChange(p, g)
+		if !v.Blocks() && p.InCluster(g) && !action.Of(s.GetAction()).NeedsHolder { // disks move only after it has left
+			_, v = mayLeave(p, g)
+		}
+		return v
+	}
+	switch {
+	case check == action.MayChange, action.LiveOnly(s.GetChanges()):
+		return mayChange(p, g)
+	case check == action.MayMigrate && g.Target != nil:
+		return mayMove(p, g, true) // a migration destroys nothing
+	case s.GetRestarts() && action.Of(s.GetAction()).NeedsHolder: // its VM is stopped
+		return mayChange(p, g)
+	case s.GetRestarts():
+		return mayRestart(p, g)
+	}
+	what := forRecreation
+	if op == assess.OpDelete {
+		what = forDeletion
+	}
+	_, v := mayDestroy(p, g, what, p.Want.Destroy[g.Name] || op == assess.OpRecreate || op == assess.OpDelete)
+	asked := op != "" && (op != assess.OpRecreateOutdated || p.Images.Outdated(g))
+	if !v.Blocks() && !asked && check == action.MayStop && !stillNeedsRecreation(p, g) && (g.Situation != assess.Stopped || !g.Record.Recreating) {
+		v = block.Skipped("it is healthy again: " + g.Condition.Text(p.Now))
+	}
+	return v
+}
+
+// stillNeedsRecreation reports whether the reason for a planned recreation still holds.
+func stillNeedsRecreation(p *planner, g *assess.Guest) bool {
+	return chooseRepair(p, g).kind == Recreate || g.Target != nil && !p.Fleet.SamePVE(g.Host, g.Target)
+}
+
+// recheckLeave returns why a guest must not leave the cluster now. The guest has no VM, or its VM or k3s is stopped.
+func recheckLeave(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
+	l, v := mayLeave(p, g)
+	switch {
+	case v.Blocks():
+		return v
+	case !l.Any():
+		return block.Reason{}
+	case s.GetMemberId() != "" && l.Member != nil && l.Member.GetId() != s.GetMemberId():
+		return block.Refused("its etcd member is not the one in the plan")
+	case p.Want.Operation.Is(assess.OpRemove, assess.OpRejoin):
+		return p.Cluster.OtherLearner(g.Member()) // its k3s was stopped for that
+	}
+	// The Node and member belong to an earlier VM, or the VM was stopped and runs again.
+	if state, why := p.Membership(g); g.VM != nil && state != cluster.Stale {
+		return block.Skipped("its VM runs, so its Node and etcd member may belong to it" + block.Because(&homelabv1.Fact{Reason: why}))
+	}
+	if !l.Dead() {
+		return block.Skipped("its Node or etcd member is still running: an old VM or another machine may have its name")
+	}
+	return p.Cluster.OtherLearner(g.Member())
+}
+
+// RecheckInit says why no cluster may be created now, or returns "". created are the guests whose VMs this run has
+// created. They cannot have k3s, so they need not have booted.
+func RecheckInit(st *assess.State, created map[string]bool) string {
+	switch {
+	case st.Spec.K3s == nil:
+		return "the Spec has no k3s section"
+	case st.Spec.K3s.Existing != nil:
+		return "there already is a cluster: the Spec names an existing server"
+	case st.ClusterExists && len(st.Cluster.Found) > 0:
+		return "there already is a cluster: k3s was seen on " + strings.Join(st.Cluster.Found, ", ")
+	case st.ClusterExists:
+		return "there already is a cluster: created before, with the first server " + st.Want.Cluster.GetFirstGuest()
+	}
+	_, v := mayInit(newPlanner(st), created)
+	return v.Text
+}
+
+// RecheckLoss says what the guest's VM now holds beyond the list in its destroy step, or returns "". moved are the
+// slots of the disks that go to the holder.
+func RecheckLoss(st *assess.State, destroy *homelabv1.Step, moved []string) string {
+	p := newPlanner(st)
+	g := p.Guest(destroy.GetGuest())
+	if g == nil || g.VM == nil {
+		return ""
+	}
+	l := loss.Of(g.VM, append(slices.Clone(moved), destroy.GetKept().GetSlot())...)
+	if destroy.GetKept() == nil && !st.Want.Operation.Deletes() && !st.Want.Destroy[g.Name] {
+		l.Claims, _ = claimsOnDisk(p, g)
+	}
+	if more := loss.Beyond(destroy.GetLoss(), l); more != "" {
+		return fmt.Sprintf("VM %d now holds what the plan did not name: %s", g.VMID, more)
+	}
+	return ""
+}

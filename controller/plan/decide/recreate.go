@@ -1,0 +1,160 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// recreateGuests recreates the guests that need it, as far as that is safe.
+func recreateGuests(p *planner, needs needs) {
+	soaking := stillSoaking(p, needs)
+	for _, g := range p.guests {
+		if !needs[g.Name].recreate {
+			continue
+		}
+		named := p.Want.Destroy[g.Name]
+		l, v := mayDestroy(p, g, forRecreation, named)
+		if v.Blocks() && startInstead(p, g, v) {
+			continue
+		}
+		v = cmp.Or(v, mayWatch(soaking))
+		if !named {
+			v = cmp.Or(v, backOff(p, g))
+		}
+		switch {
+		case !v.Blocks():
+			cause, reason := recreateReason(p, g)
+			recreate(p, g, l, soaking, cause, reason)
+		case g.Condition.Reason == "" && g.Target != nil:
+			needs[g.Name] = stay(p, g, v)
+		default:
+			refuseRecreation(p, g, v)
+		}
+	}
+}
+
+// recreateReason returns the cause and reason of a recreation, with the command that keeps the disk instead.
+func recreateReason(p *planner, g *assess.Guest) (Cause, string) {
+	switch {
+	case p.MissingSystemDisk(g) != nil:
+		return Interrupted, "its recreation was interrupted, and continues"
+	case g.Target != nil && g.Condition.Health != assess.Unwell:
+		return SpecChanged, fmt.Sprintf("the Spec has it on %s, which is not in the same Proxmox cluster as %s: it is recreated there", g.Target.Name, g.Host.Name)
+	case g.Off():
+		return Unhealthy, g.Condition.Text(p.Now) + "; to keep its disk and only start it: hlctl guests start " + g.Name
+	}
+	return Unhealthy, g.Condition.Text(p.Now)
+}
+
+// recreate adds the recreation of a guest that mayDestroy has allowed. soaking is the result of stillSoaking.
+func recreate(p *planner, g *assess.Guest, l cluster.Leaving, soaking *assess.Guest, cause Cause, reason string) *Decision {
+	awaitSoak(p, soaking, Recreate)
+	next, same := p.Recreated(g), "VMID, MACs and uuid"
+	if g.Target != nil {
+		same = "VMID and MACs"
+	}
+	memory := p.capacity.CheckRecreation(p.AtTarget(g), new(block.Reasons))
+	c, needs := provideImages(p, p.AtTarget(g), "again, with the same "+same+": "+describeVM(next, memory))
+	c.Slots = next.Disks().Returning()
+	noteNewDisks(p, next)
+
+	d := Decision{Guest: g, Kind: Recreate, Cause: cause, Disrupts: StopsVM, Reason: reason, Becomes: next}
+	d.Needs, d.Creation = needs, c
+	d.Destruction = destruction(p, g, forRecreation)
+	d.Departure = departure(p, g, l, "its "+l.What()+" must be gone before a new one joins")
+	if len(c.Slots) > 0 || len(next.Disks().Outgoing()) == 0 { // otherwise the holder gets disks, and stays
+		d.Return = diskReturn(p, next, c.Slots)
+	}
+	if !next.Want.Standby() {
+		d.Starts, d.Boots = true, canAwaitBoot(p, next)
+	}
+	if next.Want.IsMember() && p.ClusterExists {
+		d.Rejoin = "as agent"
+		if next.Want.IsServer() {
+			d.Rejoin = "as server, until it is a voter"
+		}
+	}
+	if l.Votes() && !next.Want.IsServer() {
+		p.demoted = g.Name
+	}
+	return p.add(d)
+}
+
+// refuseRecreation says why an unhealthy guest is not recreated, and what a person can do instead.
+func refuseRecreation(p *planner, g *assess.Guest, v block.Reason) {
+	v = v.After(g.Condition.Text(p.Now) + "\n")
+	if g.Situation == assess.Stopped && (v.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED || len(p.Fleet.Unseen) > 0) && !mayChange(p, g).Blocks() && !mayUseDisks(g).Blocks() {
+		v.Text += "\nto start it as it is: hlctl guests start " + g.Name
+	}
+	if until := electionEnds(p, g, v); !until.IsZero() {
+		v = waitUntil(p, block.Waiting(fmt.Sprintf("%s\nit may have been the etcd leader: the others get %s to elect a new one", v.Text, electionTime)), until)
+	}
+	p.block(g, Recreate, v)
+}
+
+// startInstead starts or resumes a guest whose recreation is refused, because that loses nothing. It does not while a
+// host is silent, or while the cluster does not answer for an unknown reason. It reports whether it handled the guest.
+func startInstead(p *planner, g *assess.Guest, v block.Reason) bool {
+	c := p.Cluster
+	silent := g.Want.IsMember() && p.Spec.K3s != nil && (!fact.IsYes(c.API) || !fact.IsYes(c.Etcd) || c.Split != "")
+	switch {
+	case !g.Off(), v.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED, len(p.Fleet.Unseen) > 0, silent, p.Want.Destroy[g.Name]:
+		return false
+	case mayChange(p, g).Blocks(), mayUseDisks(g).Blocks(), g.Want.IsServer() && g.Host.ClockOff().Blocks():
+		return false
+	case assess.Parked(g) != "", removedFromCluster(p, g) != "":
+		return false
+	}
+	why, _, _ := strings.Cut(v.Text, "\n")
+	if r := nextAttempt(p, g, why, "it cannot be recreated now: "+why); r.blocked.Blocks() {
+		p.block(g, Nothing, r.blocked)
+	} else if attachHeld(p, g) {
+		repairInPlace(p, g, r)
+	}
+	return true
+}
+
+// electionTime is how long a cluster may be silent after it lost its leader. k3s makes etcd wait 5 s before an
+// election, and an election may need a second round.
+const electionTime = 20 * time.Second
+
+// electionEnds returns until when the cluster may be electing a new leader after the loss of this server. It returns
+// zero if that cannot be the cause of v.
+func electionEnds(p *planner, g *assess.Guest, v block.Reason) time.Time {
+	c := g.Condition
+	if v.Kind != homelabv1.NoteKind_NOTE_KIND_SKIPPED || !g.Want.IsServer() || p.Cluster.Split != "" ||
+		c.Since.IsZero() || fact.IsYes(p.Cluster.API) && fact.IsYes(p.Cluster.Etcd) {
+		return time.Time{}
+	}
+	if until := c.Since.Add(electionTime); until.After(p.Now) {
+		return until
+	}
+	return time.Time{}
+}
+
+// firstBackOff is the wait after the first recreation that did not help. It doubles with each further one.
+const firstBackOff = 5 * time.Minute
+
+// backOff returns why a guest is not recreated yet, or no longer.
+func backOff(p *planner, g *assess.Guest) block.Reason {
+	if why := assess.Parked(g); why != "" {
+		return block.Refused(why)
+	}
+	n := assess.FailedRecreations(g)
+	if n == 0 {
+		return block.Reason{}
+	}
+	until := g.Record.Began.Add(firstBackOff << (n - 1))
+	if !until.After(p.Now) {
+		return block.Reason{}
+	}
+	return block.Skipped(fmt.Sprintf("it was recreated at %s and did not become healthy; the next attempt is at %s", g.Record.Began.Format("15:04:05"), until.Format("15:04:05")))
+}

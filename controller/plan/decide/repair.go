@@ -1,0 +1,252 @@
+package decide
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// A guest that a person stopped, that went down with its host, or that never was healthy is started. Otherwise its
+// policy (onUnhealthy) decides. A guest outside the cluster, and a member with volumes of pods, keeps its disk: it
+// is started or resumed, then reset, and recreated only by name. If only k3s is unhealthy, k3s is restarted first,
+// then the VM is reset, and last it is recreated.
+
+// repair is the answer to an unhealthy guest.
+type repair struct {
+	kind    Kind         // Start, Resume, Reset, RestartK3s, Recreate or Nothing
+	instead string       // why the guest is not recreated, if that needs saying
+	blocked block.Reason // why nothing is done, or not yet
+}
+
+// repairActions are the actions under which the controller records attempts.
+var repairActions = map[Kind]homelabv1.Action{
+	RestartK3s: homelabv1.Action_ACTION_RESTART, Start: homelabv1.Action_ACTION_START, Resume: homelabv1.Action_ACTION_RESUME, Reset: homelabv1.Action_ACTION_RESET,
+}
+
+// chooseRepair chooses what to do about an unhealthy guest. It never starts a server that was removed from the cluster.
+func chooseRepair(p *planner, g *assess.Guest) repair {
+	r := repairByPolicy(p, g)
+	if r.kind != Start {
+		return r
+	}
+	switch why := removedFromCluster(p, g); {
+	case why == "":
+		return r
+	case g.Record.Recreating:
+		return repair{kind: Recreate} // finish what has begun
+	default:
+		return repair{blocked: block.Refused(why)}
+	}
+}
+
+func repairByPolicy(p *planner, g *assess.Guest) repair {
+	c, named := g.Condition, p.Want.Destroy[g.Name]
+	// An adopted VM may have been stopped for a reason before its adoption.
+	neverHealthy := !g.WasHealthy() && (!g.Adopted() || g.Policy() != spec.PolicyReport)
+	switch {
+	case g.Situation == assess.Stopped && (g.Host.JustBooted() || g.Record.Resting || neverHealthy || p.OffSinceBoot(g)):
+		return repair{kind: Start}
+	case c.Health != assess.Unwell || g.Situation == assess.Booted && !repairable(c.Signal):
+		return repair{} // joinMembers reports problems of membership
+	case c.Signal == "" || g.Situation == assess.Booting && g.Want.IsMember() && p.Spec.K3s != nil && !p.ClusterExists:
+		return repair{} // its boot is awaited
+	}
+	if v := mayRepair(p, g); v.Blocks() {
+		return repair{blocked: v}
+	}
+	if g.Off() && g.Want.IsMember() && (g.Record.Joined || g.WasHealthy()) && p.Quorum.Lost {
+		return nextAttempt(p, g, "its cluster needs it", "its cluster needs it: "+p.Quorum.Text(nil))
+	}
+	// The Spec's parser allows the policy recreate outside the cluster only in a guest's own entry.
+	keeps := whyKeepDisk(p, g)
+	switch {
+	case named, g.Policy() == spec.PolicyRecreate && !c.OfK3s() && !g.ShutDown() && (keeps == "" || !g.Want.IsMember()):
+		return repair{kind: Recreate}
+	case keeps == "":
+		return nextAttempt(p, g, "", "")
+	}
+	return nextAttempt(p, g, keeps, fmt.Sprintf("it keeps its disk, since %s; to recreate it instead: hlctl guests recreate %s", keeps, g.Name))
+}
+
+// mayRepair returns why an unhealthy guest is not repaired, or not yet.
+func mayRepair(p *planner, g *assess.Guest) block.Reason {
+	c := g.Condition
+	text := c.Text(p.Now)
+	switch {
+	case !repairable(c.Signal):
+		return block.Refused(text + "\n" + advice(p, g))
+	case k3sStarting(p, g):
+		return block.Waiting("has just booted, and its k3s is still starting")
+	case g.Policy() == spec.PolicyReport && !p.Want.Destroy[g.Name]:
+		return block.Refused(fmt.Sprintf("%s; its policy is report, so you decide\nto see why: hlctl why %s; then hlctl guests start %[2]s, or hlctl guests recreate %[2]s", text, g.Name))
+	case c.Due:
+		return block.Reason{}
+	case c.OfK3s() && !g.K3sDeadAndUntried():
+		return block.Skipped(fmt.Sprintf("%s; it may still start by itself until %s (timeouts.join); after that: hlctl apply", text, c.DueAt.Format("15:04:05")))
+	case c.DueAt.IsZero():
+		return block.Skipped(fmt.Sprintf("%s, so it is not restarted\ncheck its address, its firewall and the bridge of %s: hlctl why %s", text, g.Host.Name, g.Name))
+	}
+	return block.Waiting(fmt.Sprintf("%s; nothing is done before this has lasted for %s (timeouts.unwellAfter)", text, g.Want.Timeouts.UnwellAfter))
+}
+
+// nextAttempt returns the mildest repair that has not been tried since the guest was last healthy. If keeps gives a
+// reason to keep the system disk, a person must decide about a recreation.
+func nextAttempt(p *planner, g *assess.Guest, keeps, instead string) repair {
+	c := g.Condition
+	off := g.Situation == assess.Stopped || c.Signal == assess.SignalPaused || c.Signal == assess.SignalIOError
+	qemuSilent := g.VM.GetPower() == homelabv1.Power_POWER_UNSPECIFIED && fact.IsYes(g.VM.GetProcess()) // a reset needs QEMU
+	switch {
+	case c.OfK3s() && attempts(g, RestartK3s) == 0:
+		return repair{kind: RestartK3s, instead: instead}
+	case off && attempts(g, Start)+attempts(g, Resume) == 0, g.Situation == assess.Stopped && keeps != "":
+		kind := Resume
+		if g.Situation == assess.Stopped {
+			kind = Start
+		}
+		if n := attempts(g, kind); n >= assess.MaxAttempts {
+			return repair{blocked: block.Refused(fmt.Sprintf("%s; it was started %d times and never became healthy\nto see why: hlctl why %s; then hlctl guests start %[3]s", c.Text(p.Now), n, g.Name))}
+		}
+		return repair{kind: kind, instead: instead}
+	case c.Signal != assess.SignalStopped && attempts(g, Reset) == 0 && !qemuSilent:
+		return repair{kind: Reset, instead: instead}
+	case keeps == "":
+		return repair{kind: Recreate}
+	}
+	next := fmt.Sprintf("to stop and start it: hlctl guests restart %s; to recreate it, without its system disk: hlctl guests recreate %[1]s", g.Name)
+	return repair{blocked: block.Refused(fmt.Sprintf("%s\nstarting and resetting it did not help, and it is not recreated automatically: %s\n%s", c.Text(p.Now), keeps, next))}
+}
+
+// attempts counts the repairs of one kind since the guest was last healthy.
+func attempts(g *assess.Guest, kind Kind) int {
+	n := 0
+	for _, a := range g.Record.Attempts {
+		if a.Action == repairActions[kind] {
+			n++
+		}
+	}
+	return n
+}
+
+// repairable reports whether a signal may lead to a repair.
+func repairable(s assess.Signal) bool {
+	switch s {
+	case assess.SignalStopped, assess.SignalPaused, assess.SignalIOError, assess.SignalInternalError, assess.SignalPanicked, assess.SignalSilent, assess.SignalK3sDown, assess.SignalNotReady:
+		return true
+	}
+	return false
+}
+
+// advice says what a person can do about a signal that has no repair.
+func advice(p *planner, g *assess.Guest) string {
+	switch g.Condition.Signal {
+	case assess.SignalSSHRefused:
+		if g.Record.MovedFrom != "" {
+			return fmt.Sprintf("Proxmox moved it here from %s, and this host's agent has no access to it: start qemu-guest-agent in it, then hlctl apply", g.Record.MovedFrom)
+		}
+		return fmt.Sprintf("it is not recreated for that alone; to check SSH through its guest agent: hlctl exec %s -- systemctl status ssh", g.Name)
+	case assess.SignalWrongMachine:
+		return "no command is run there; find the machine with its address, then hlctl plan"
+	case assess.SignalCloudInit:
+		return fmt.Sprintf("it is not recreated for that alone; correct the cause, then: hlctl guests recreate %s", g.Name)
+	case assess.SignalWrongAddress:
+		return fmt.Sprintf("it is not recreated for that alone; check its bridge and guests.%s.networks (%s)", g.Name, p.At("guests."+g.Name))
+	}
+	return "to see why: hlctl why " + g.Name
+}
+
+// k3sStarting reports whether a member booted so recently that its k3s may still come up by itself.
+func k3sStarting(p *planner, g *assess.Guest) bool {
+	c, started := g.Condition, g.Host.Time(g.VM.GetProcessStarted())
+	return c.OfK3s() && !c.Due && !g.K3sDead() && started.After(g.Record.ReadyAt) && g.ReadyBy().After(p.Now)
+}
+
+// removedFromCluster says why a stopped server must not be started, or returns "". A server that was removed and
+// still has its data could join again by itself, or start a second cluster.
+func removedFromCluster(p *planner, g *assess.Guest) string {
+	c := p.Cluster
+	if g.Situation != assess.Stopped || !g.Want.IsServer() || !g.Want.IsMember() || p.Spec.K3s == nil || !p.ClusterExists || !g.WasHealthy() || g.Record.ReadyAt.IsZero() {
+		return ""
+	}
+	if g.FullyRecorded() && g.Record.NodeName != "" && g.Record.Role == "" && !g.Record.Joined {
+		return "" // it was created outside the cluster, and never joined
+	}
+	node, member := p.Cluster.Held(g.Member())
+	switch asked := fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Split == "" && c.Voters > 0; {
+	case asked && (node != nil || member != nil):
+		return ""
+	case !asked && (g.Record.Joined || !g.Record.Recreating || !g.FullyRecorded()): // without the cluster, only our own removal is known
+		return ""
+	}
+	why := fmt.Sprintf("it was removed from the cluster and still has its data, so it is not started: it might create a second cluster\nto recreate it: hlctl guests recreate %s", g.Name)
+	if p.DiskForUndo(g) != nil { // an undo may have been interrupted
+		why += "\nto give it its old system disk back: hlctl guests undo " + g.Name
+	}
+	return why
+}
+
+// whyKeepDisk says why the guest's system disk may hold the only copy of something, or returns "". Such a disk is
+// destroyed only if a person names the guest.
+func whyKeepDisk(p *planner, g *assess.Guest) string {
+	inSpec := p.Spec.Guests[g.Name]
+	switch {
+	case !g.Want.IsMember() || p.Spec.K3s == nil:
+		return "it is not a cluster member"
+	case inSpec != nil && inSpec.K3s == nil: // it is still a member
+		return "the Spec does not have it in the cluster"
+	case !p.ClusterExists && len(p.Fleet.Unseen) > 0:
+		return "" // a silent host may have a cluster, and blocks the recreation anyway
+	case !p.ClusterExists:
+		return "there is no cluster yet that it could join again"
+	case g.NeverJoined():
+		return ""
+	}
+	switch claims, known := p.LocalClaims(g); {
+	case !known:
+		return "it is unknown whether pods have volumes on it"
+	case len(claims) > 0:
+		return "pods have volumes on it (" + block.Few(claims, 3) + ")"
+	}
+	return ""
+}
+
+// repairInPlace starts, resumes or resets a guest, or restarts its k3s.
+func repairInPlace(p *planner, g *assess.Guest, r repair) {
+	reason := repairReason(p, g, r)
+	if r.kind == Start {
+		startIfPossible(p, g, Unhealthy, reason)
+		return
+	}
+	var f block.Reasons
+	f.Add(mayChange(p, g))
+	f.Add(mayUseDisks(g))
+	if r.kind == RestartK3s && !g.K3sDead() {
+		f.Add(mayInterrupt(p, g))
+	}
+	if v := f.Reason(); v.Blocks() {
+		p.block(g, r.kind, v)
+		return
+	}
+	d := wake(p, g, r.kind, Unhealthy, reason)
+	if g.Want.IsServer() && fact.IsYes(p.EtcdMember(g).GetHealthy()) { // its vote still counts, so the repair takes it away
+		d.Disrupts, d.Rejoin = RestartsK3s, rejoinReason(p, g)
+	}
+}
+
+func repairReason(p *planner, g *assess.Guest, r repair) string {
+	text := g.Condition.Text(p.Now)
+	switch {
+	case r.instead != "":
+		return text + "; " + r.instead
+	case g.Situation == assess.Stopped && p.OffSinceBoot(g):
+		return "off since " + g.Host.Name + " booted"
+	case g.Situation == assess.Stopped && g.Host.JustBooted():
+		return "it is stopped, its host booted a short while ago"
+	case g.Situation == assess.Stopped && !g.ShutDown():
+		return "it is stopped"
+	}
+	return text
+}

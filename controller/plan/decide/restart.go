@@ -1,0 +1,96 @@
+package decide
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/action"
+)
+
+// restartGuests restarts the guests whose VM or k3s has new settings. Before an upgrade of k3s, every member that
+// is to get it is checked.
+func restartGuests(p *planner, needs needs) {
+	warnOfVIP(p)
+	updates := map[string]k3sUpdate{}
+	for _, g := range p.guests {
+		if n := needs[g.Name]; !n.recreate && !n.migrate {
+			updates[g.Name] = updateK3s(p, g, needs)
+		}
+	}
+	soaking := finishRestarts(p, needs, updates)
+	upgrades := false
+	for _, g := range p.guests {
+		n, u := needs[g.Name], updates[g.Name]
+		if n.restart.reason == "" && u.reason == "" || p.started(g) || n.recreate || n.migrate {
+			continue
+		}
+		if v := mayRestart(p, g); v.Blocks() {
+			p.block(g, Restart, v.After("its restart is left for later ("+joinNonEmpty(n.restart.reason, u.reason)+"): "))
+			continue
+		}
+		for _, earlier := range soaking {
+			awaitSoak(p, earlier, Restart)
+		}
+		soaking, upgrades = nil, upgrades || action.Upgrades(u.changes)
+		restart(p, Decision{Guest: g, Kind: Restart, Cause: SpecChanged}, n.restart, u)
+	}
+	for _, g := range p.guests {
+		if upgrades && action.Upgrades(updates[g.Name].changes) {
+			p.add(Decision{Guest: g, Kind: Check, Cause: SpecChanged, Reason: "that k3s " + p.Spec.K3s.Version + " is available, and fits on its disk"})
+		}
+	}
+}
+
+// restart completes and adds a decision that restarts a guest's VM, its k3s, or both. A member's pods move away first.
+func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
+	g := d.Guest
+	r := &Restarting{VM: vm.reason, K3s: k3s.reason, NewAddress: vm.reason != "" && hasOtherAddress(p, g), DrainVia: drainVia(p, g)}
+	d.Restarting, d.Changes, d.Disrupts = r, k3s.changes, RestartsK3s
+	if k3s.reason != "" {
+		d.Deletes = manifestDeletes(p, g)
+	}
+	if action.Upgrades(k3s.changes) && g.Want.IsServer() {
+		r.SnapshotVia, _ = healthyServer(p, nil)
+	}
+	if vm.reason != "" {
+		d.Disrupts, d.Offline = StopsVM, offlineChanges(p, g, vm.offline)
+		d.Starts, d.Boots = true, canAwaitBoot(p, g)
+	}
+	added := p.add(d)
+	if d.Starts {
+		added.Rejoin = rejoinReason(p, d.Outcome())
+	}
+	switch {
+	case r.DrainVia == nil:
+	case p.Node(g).GetCordoned() && !p.OwnCordon(g):
+		p.note(d.Outcome(), block.Info("its Node stays cordoned, because homelab did not cordon it"))
+	default:
+		r.Uncordons = true
+	}
+}
+
+// hasOtherAddress reports whether the Spec gives the guest's first interface another address than it has.
+func hasOtherAddress(p *planner, g *assess.Guest) bool {
+	want := p.Spec.Guests[g.Name]
+	return want != nil && want.NICs[0].Address != g.Want.NICs[0].Address
+}
+
+// finishRestarts continues a run that was interrupted between two guests. It uncordons the members that are back
+// from their restart, and returns the guests whose soak is not over.
+func finishRestarts(p *planner, needs needs, updates map[string]k3sUpdate) (soaking []*assess.Guest) {
+	for _, g := range p.guests {
+		fresh := g.Record.BackAt.Add(g.Want.Timeouts.Soak).After(p.Now)
+		if !fresh && !p.OwnCordon(g) {
+			continue
+		}
+		n := needs[g.Name]
+		_, drained := p.Want.Drained[g.Want.Host]
+		interrupted := n.restart.reason != "" || updates[g.Name].reason != "" || n.follow != "" || n.recreate || g.Target != nil || p.started(g)
+		if interrupted || drained || p.leftAlone(g) || g.Condition.Health != assess.Healthy || mayChange(p, g).Blocks() {
+			continue
+		}
+		if uncordon(p, g, FinishRestart) || fresh {
+			soaking = append(soaking, g)
+		}
+	}
+	return soaking
+}

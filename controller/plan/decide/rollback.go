@@ -1,0 +1,68 @@
+package decide
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/mark"
+)
+
+// rollBack removes the half-built VM of a guest, if it has one. It returns why that is blocked.
+func rollBack(p *planner, g *assess.Guest) block.Reason {
+	if g.Situation != assess.HalfBuilt {
+		return block.Reason{}
+	}
+	v := mayRollBack(p, g.Abandoned)
+	if v.Blocks() {
+		p.block(g, RollBack, v)
+	} else {
+		p.add(Decision{Guest: g, Kind: RollBack, Cause: Interrupted, Details: Details{Intent: g.Abandoned}})
+	}
+	return v
+}
+
+// mayRollBack returns why an interrupted creation or destruction must not be rolled back now.
+func mayRollBack(p *planner, open *assess.Intent) block.Reason {
+	h, vmid := open.Host, open.Intent.GetIdentity().GetVmid()
+	switch vm := h.VMs[vmid]; {
+	case p.Spec.Protected(int(vmid)):
+		return block.Refused(fmt.Sprintf("VM %d is in the Spec's protect list (%s)", vmid, p.At("protect")))
+	case h.Blocked.Blocks():
+		return h.Blocked
+	case vm.GetHaManaged() || vm.GetProtection():
+		return block.Refused(fmt.Sprintf("VM %d is half-created, and Proxmox HA or its protection flag prevents its removal", vmid))
+	case len(vm.GetTasks()) > 0:
+		return block.Busy(fmt.Sprintf("VM %d has a task running: %s", vmid, vm.GetTasks()[0]))
+	}
+	return block.Reason{}
+}
+
+// rollBackTemplates removes every half-built template. A plan for single guests removes only those that it needs.
+func rollBackTemplates(p *planner) {
+	for _, name := range slices.Sorted(maps.Keys(p.Work.Intents)) {
+		if _, ok := mark.TemplateOf(name); !ok {
+			continue
+		}
+		for i := range p.Work.Intents[name] {
+			rollBackTemplate(p, &p.Work.Intents[name][i], Expired)
+		}
+	}
+}
+
+// rollBackTemplate removes a half-built template, once. It returns nil if the template must stay.
+func rollBackTemplate(p *planner, open *assess.Intent, cause Cause) *Decision {
+	id := open.Intent.GetIdentity()
+	key := "rollback " + open.Host.Name + " " + id.GetGuest()
+	switch there := open.Host.VMs[id.GetVmid()]; {
+	case p.shared[key] != nil:
+	case there != nil && !there.GetHalfBuilt():
+	case !p.Images.CanRollBack(open):
+		p.noteHost(open.Host.Name, block.Busy(fmt.Sprintf("a task may still be running on template %d", id.GetVmid())))
+	case !p.policy.omits(cause):
+		p.shared[key] = p.add(Decision{Kind: RollBack, Cause: cause, Details: Details{Intent: open}})
+	}
+	return p.shared[key]
+}

@@ -1,0 +1,210 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/change"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// restartNeed is the restart that a running guest needs for its settings.
+type restartNeed struct {
+	reason  string              // empty if it needs none
+	offline []*homelabv1.Change // the changes to make while it is stopped
+}
+
+// changeSettings gives a guest the Spec's settings, and returns the restart that they need. It precedes a start, so
+// that the guest starts with them. A server that the quorum needs is started at once instead.
+func changeSettings(p *planner, g *assess.Guest) restartNeed {
+	if p.policy.omits(SpecChanged) {
+		return restartNeed{}
+	}
+	now, offline, restarts := sortChanges(p, g)
+	pending := pendingRestart(p, g)
+	if len(now)+len(offline) == 0 || p.Quorum.Lost && g.HoldsCluster() {
+		return restartNeed{reason: pending}
+	}
+	if v := mayChange(p, g); v.Blocks() {
+		p.note(g, v.After(ChangeTexts(append(now, offline...))+" is left for later: "))
+		return restartNeed{reason: pending}
+	}
+	d := Decision{Guest: g, Kind: Change, Cause: SpecChanged, Details: Details{Changes: now}}
+	if !g.Running() {
+		d.Offline = offlineChanges(p, g, offline)
+		p.add(d)
+		return restartNeed{}
+	}
+	if len(now) > 0 {
+		p.add(d)
+	}
+	return restartNeed{reason: joinNonEmpty(append(restarts, pending)...), offline: offline}
+}
+
+func joinNonEmpty(texts ...string) string {
+	return strings.Join(slices.DeleteFunc(texts, func(s string) bool { return s == "" }), ", ")
+}
+
+// sortChanges sorts the guest's differences into those to make now and those to make while it is stopped, and notes
+// why the others stay. restarts describes the changes that take effect only at the next start.
+func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change, restarts []string) {
+	var atRecreation []*homelabv1.Change
+	for _, c := range append(p.Drift(g).Hardware(), p.Drift(g).Inside()...) {
+		text := action.ChangeText(c)
+		if change.InGuest(c.GetSetting()) && c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RECREATE && !reachable(p, g) {
+			p.note(g, block.Info(text+" is left for later: it has not booted"))
+			continue
+		}
+		if assess.DiskIn(g.Disks().InHolder(), c.GetSetting()) && c.GetFrom() == "" {
+			if !g.Running() {
+				continue // attachHeld attaches it
+			}
+			c.Cost = homelabv1.ChangeCost_CHANGE_COST_RESTART
+		}
+		if v := mayHave(p, g, c); v.Blocks() {
+			v.Text = text + ": " + strings.TrimPrefix(v.Text, c.GetSetting()+": ")
+			p.note(g, v)
+			continue
+		}
+		switch c.GetCost() {
+		case homelabv1.ChangeCost_CHANGE_COST_RECREATE:
+			if c.GetSetting() == "k3s.role" && c.GetTo() == "" {
+				p.note(g, block.Info("the Spec no longer has it in the cluster\nto take it out: hlctl k3s remove "+g.Name))
+			} else {
+				atRecreation = append(atRecreation, c)
+			}
+			continue
+		case homelabv1.ChangeCost_CHANGE_COST_REFUSED:
+			p.note(g, block.Refused(text+" is not possible: "+change.WhyNot(c)))
+			continue
+		case homelabv1.ChangeCost_CHANGE_COST_RESTART:
+			if staysUp(p, g, text+" needs a restart") {
+				continue
+			}
+			restarts = append(restarts, text)
+			if needsStop(g, c) {
+				offline = append(offline, c)
+				continue
+			}
+		default:
+		}
+		if change.Key(c.GetSetting()) == "dataDisks" && c.GetFrom() == "" && slices.Contains(g.Disks().Wanted(), c.GetSetting()) {
+			noteDetached(p, g, c.GetSetting())
+		}
+		now = append(now, c)
+	}
+	if len(atRecreation) > 0 {
+		p.note(g, block.Info(change.WhenRecreated(atRecreation, g.Name)))
+	}
+	return now, offline, restarts
+}
+
+// pendingRestart returns the reason to restart a guest for settings of the Spec that already wait in Proxmox, or "".
+func pendingRestart(p *planner, g *assess.Guest) string {
+	const waits = " in Proxmox waits for its next start"
+	ofSpec, others := p.Drift(g).Pending()
+	if others != "" {
+		p.note(g, block.Info(others+waits+"; to restart it: hlctl guests restart "+g.Name))
+	}
+	if ofSpec == "" || staysUp(p, g, ofSpec+waits) {
+		return ""
+	}
+	return ofSpec + waits
+}
+
+// staysUp reports whether a running guest is not restarted for a setting, and notes why.
+func staysUp(p *planner, g *assess.Guest, reason string) bool {
+	v := p.policy.postpones(Decision{Guest: g, Kind: Restart, Cause: SpecChanged, Disrupts: StopsVM, Reason: reason})
+	if !v.Blocks() && g.Running() && g.Want.Standby() {
+		v = block.Info(reason + ", and the Spec says state: stopped; to stop it: hlctl guests stop " + g.Name)
+	}
+	if v.Blocks() {
+		p.note(g, v)
+	}
+	return v.Blocks()
+}
+
+// ChangeTexts describes changes in one line.
+func ChangeTexts(changes []*homelabv1.Change) string {
+	texts := make([]string, len(changes))
+	for i, c := range changes {
+		texts[i] = action.ChangeText(c)
+	}
+	return strings.Join(texts, ", ")
+}
+
+// mayHave returns what the host lacks for a change. Without it, the guest would not start again.
+func mayHave(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reason {
+	var all block.Reasons
+	slot, _, _ := strings.Cut(c.GetSetting(), ".")
+	switch v := g.Disks().ForeignAt(slot); {
+	case v != nil && slot == change.SystemSlot:
+		return block.Refused(foreignText(v) + ", so it is not changed")
+	case v != nil:
+		return block.Refused(fmt.Sprintf("%s, so it is not changed\nchoose another slot in guests.%s.dataDisks (%s)", foreignText(v), g.Name, p.At("guests."+g.Name+".dataDisks")))
+	case change.Releases(c):
+		return mayRelease(p, g, slot)
+	}
+	if c.GetTo() == "" || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
+		return block.Reason{}
+	}
+	switch change.Key(c.GetSetting()) {
+	case "networks":
+		if change.IsAddress(c.GetSetting()) {
+			return addressTaken(p, g, c.GetTo())
+		}
+		assess.CheckBridges(p.State, g, &all)
+	case "memory":
+		if g.Want.Memory.Bytes > g.VM.GetMemoryBytes() {
+			p.capacity.CheckMoreMemory(g, &all)
+		}
+	case "pci", "usb", "hookscript":
+		assess.CheckDevices(p.State, g, &all)
+	case "dataDisks":
+		p.capacity.CheckDataDisks(g, &all)
+		all.Add(heldElsewhere(g, []string{slot}))
+		if assess.DiskIn(g.Disks().InHolder(), slot) {
+			all.Add(mayUseHolder(p, g))
+		} else if v := detachedDisk(g, c); v != nil {
+			all.Refuse("disk %s was detached from VM %d and is still there, so it gets no empty one\nto attach the old one, on %s: qm set %d --%s %s\nfor a new one, first give the old one to another VM: qm disk move %d %s --target-vmid VMID",
+				v.GetVolid(), g.VMID, g.Host.Name, g.VMID, c.GetSetting(), v.GetVolid(), g.VMID, v.GetSlot())
+		}
+	}
+	return all.Reason()
+}
+
+// addressTaken returns why a guest cannot get an address yet: another running guest has it.
+func addressTaken(p *planner, g *assess.Guest, address string) block.Reason {
+	address, _, _ = strings.Cut(address, "/")
+	for _, other := range p.guests {
+		if other.Name != g.Name && other.VM != nil && other.Running() && slices.Contains(other.Addresses(), address) {
+			return block.Skipped(fmt.Sprintf("%s still has that address; once it has another one: hlctl apply", other.Name))
+		}
+	}
+	if name := p.DroppedAt(address); name != "" {
+		return block.Refused(fmt.Sprintf("%s has that address, and is no longer in the Spec\nto delete it: hlctl guests delete %[1]s", name))
+	}
+	return block.Reason{}
+}
+
+// detachedDisk returns an unused disk of the VM on the storage of a new data disk, or nil. People who write a disk
+// into the Spec again want its data back.
+func detachedDisk(g *assess.Guest, c *homelabv1.Change) *homelabv1.Volume {
+	i := slices.IndexFunc(g.Want.DataDisks, func(d spec.DataDisk) bool { return d.Slot == c.GetSetting() })
+	if i < 0 || c.GetFrom() != "" {
+		return nil
+	}
+	storage, _ := g.Host.Want.Storage(g.Want.DataDisks[i].Storage)
+	for _, v := range g.VM.GetVolumes() {
+		if pveparse.Unused(v.GetSlot()) && strings.HasPrefix(v.GetVolid(), storage+":") {
+			return v
+		}
+	}
+	return nil
+}

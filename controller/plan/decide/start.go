@@ -1,0 +1,95 @@
+package decide
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// startIfPossible starts a stopped VM, or says why not.
+func startIfPossible(p *planner, g *assess.Guest, cause Cause, reason string) {
+	var f block.Reasons
+	f.Add(mayStart(p, g))
+	f.Add(mayUseDisks(g))
+	f.Add(g.Lacks)
+	if v := f.Reason(); v.Blocks() {
+		p.block(g, Start, v.After("it is not started: "))
+		return
+	}
+	wake(p, g, Start, cause, reason)
+}
+
+// wake adds a decision of the kind Start, Resume, Reset or RestartK3s.
+func wake(p *planner, g *assess.Guest, kind Kind, cause Cause, reason string) *Decision {
+	return p.add(Decision{Guest: g, Kind: kind, Cause: cause, Reason: reason, Comeback: Comeback{Starts: true, Boots: kind != RestartK3s && canAwaitBoot(p, g)}})
+}
+
+// canAwaitBoot reports whether the agent can tell when the guest has booted, and notes it if not. It cannot for an
+// adopted guest whose machine-id and SSH host keys were never read.
+func canAwaitBoot(p *planner, g *assess.Guest) bool {
+	if !g.Adopted() || g.Want.IsMember() || g.Record.UUID != g.VM.GetUuid() || g.Record.MachineID != "" || len(g.Record.HostKeys) > 0 {
+		return true
+	}
+	p.block(g, Boot, block.Info(fmt.Sprintf(
+		"homelab cannot run commands in it, so it only starts and stops it\nto change that, install and start qemu-guest-agent in it, then: hlctl guests adopt %s", g.Name)))
+	return false
+}
+
+// awaitBoot waits for a running VM that has not booted yet. A slow boot never leads to a reset or a destruction.
+func awaitBoot(p *planner, g *assess.Guest) {
+	if v := mayStart(p, g); v.Blocks() {
+		p.block(g, Boot, v)
+		return
+	}
+	if !canAwaitBoot(p, g) {
+		return
+	}
+	reason := "it is starting" + block.Because(g.Look.GetBooted())
+	switch {
+	case fact.IsYes(g.Look.GetBooted()):
+		reason = "it has booted; its host key and addresses are read now"
+	case g.Host.JustBooted():
+		reason = "its host has just booted" + block.Because(g.Look.GetBooted())
+	}
+	p.add(Decision{Guest: g, Kind: Boot, Cause: Unhealthy, Reason: reason, Comeback: Comeback{Boots: true}})
+}
+
+// startDroppedVoters starts servers that left the Spec and went down with their hosts, as far as the quorum needs them.
+func startDroppedVoters(p *planner) {
+	if !p.Quorum.Lost || p.policy.only != "" {
+		return
+	}
+	for _, g := range p.Quorum.Dropped() {
+		if !p.Quorum.Running(p.revives).Holds() && g.Situation == assess.Stopped && p.OffSinceBoot(g) {
+			startIfPossible(p, g, Unhealthy, "off since "+g.Host.Name+" booted; it is no longer in the Spec, but the cluster has no quorum without it")
+		}
+	}
+}
+
+// readyAgain is the reason of a join step for a guest that is a member already.
+const readyAgain = "wait until its Node is Ready again"
+
+// rejoinReason returns readyAgain if the plan should wait for a member that it starts, and otherwise "". Without a
+// quorum the Node cannot become Ready, so it notes which servers are missing instead.
+func rejoinReason(p *planner, g *assess.Guest) string {
+	if !g.Want.IsMember() || !p.ClusterExists || !g.Record.Joined {
+		return ""
+	}
+	missing := p.Quorum.Missing(p.revives)
+	if missing == "" {
+		return readyAgain
+	}
+	if p.Quorum.Apart == "" { // otherwise the guest is started to get its old address back
+		p.note(g, block.Warning(missing))
+	}
+	return ""
+}
+
+// awaitReady waits for the Node of a member that is starting.
+func awaitReady(p *planner, g *assess.Guest) {
+	if reason := rejoinReason(p, g); reason != "" {
+		p.add(Decision{Guest: g, Kind: AwaitReady, Cause: Unhealthy, Reason: reason})
+	}
+}

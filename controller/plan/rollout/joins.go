@@ -1,0 +1,57 @@
+package rollout
+
+import "github.com/homeiac/homelab/controller/plan/decide"
+
+// joins chains the joins of servers, because etcd accepts one new member at a time. Agents join side by side, once the
+// cluster exists and the last update of its k3s has ended.
+type joins struct {
+	servers, agents point // what the next server, and every agent, waits for
+	begun           bool  // the interruptions are over
+	count           int
+}
+
+// point is a milestone of a task, or of none.
+type point struct {
+	task  *Task
+	until Milestone
+}
+
+func (j *joins) enter(q *queue, t *Task) {
+	if !j.begun && phaseOf(t.Decision) > migration {
+		j.begun = true
+		if back := q.turns.serversBack(q); back != nil {
+			j.servers = point{back, Done}
+		} else if j.agents.task != nil {
+			j.servers = j.agents
+		}
+	}
+	switch {
+	case t.Kind == decide.Recreate:
+		t.Rank, j.servers = -1, point{}
+		if t.Rejoin != "" {
+			j.servers = point{t, Done}
+		}
+	case t.Restarting != nil && t.Restarting.K3s != "":
+		j.agents = point{t, Updated}
+	case t.Kind == decide.Init, t.Kind == decide.Restore:
+		j.servers, j.agents = point{t, Done}, point{t, Done}
+	case t.Kind == decide.Join:
+		j.place(q, t)
+	}
+}
+
+func (j *joins) place(q *queue, t *Task) {
+	j.count++
+	t.Rank = j.count
+	var before point
+	switch {
+	case !t.Guest.Want.IsServer():
+		before, t.Rank = j.agents, t.Rank+len(q.st.Guests)
+	case !t.Joining.Votes: // a voter adds no learner, so it waits for nobody
+		before, j.servers = j.servers, point{t, Done}
+	}
+	t.await(before.task, before.until)
+	if before.task != nil && !t.Joining.Returns {
+		t.Behind = before.task.Guest.Name
+	}
+}

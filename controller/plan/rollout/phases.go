@@ -1,0 +1,86 @@
+package rollout
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/decide"
+)
+
+// phase is the place of a decision in the order of a plan. A phase is no barrier: a guest does not wait for the
+// earlier phases of other guests. But every rule of this package looks back only at earlier decisions.
+type phase int
+
+// The phases, in order.
+const (
+	prepare phase = iota // images, new VMs, settings, starts and repairs in place
+	soakBeforeRecreation
+	recreation
+	liveUpdate
+	check
+	soakBeforeRestart
+	restartForAddress // servers with a new address come first, so that agents learn it at their own restart
+	restart
+	restartAgent // agents whose k3s changes come last, because no agent may be newer than a server
+	followServer
+	migration // after all repairs, so that a failed move holds up none
+	drain
+	snapshot
+	removal
+	firstServer
+	joinAgent
+	joinLearner // etcd allows one learner at a time, so an unfinished join comes first
+	joinServer
+	label
+	uncordon
+	finish
+)
+
+// phases has the phase of each kind that does not belong to prepare.
+var phases = map[decide.Kind]phase{
+	decide.Recreate: recreation,
+	decide.Update:   liveUpdate, decide.FinishRestart: liveUpdate,
+	decide.Check:    check,
+	decide.Restart:  restart,
+	decide.Migrate:  migration,
+	decide.Drain:    drain,
+	decide.Snapshot: snapshot,
+	decide.Remove:   removal, decide.Undo: removal, decide.Wipe: removal, decide.Delete: removal, decide.Clean: removal,
+	decide.Init: firstServer, decide.Restore: firstServer,
+	decide.AwaitReady: joinAgent, decide.Join: joinAgent,
+	decide.Label:    label,
+	decide.Uncordon: uncordon,
+	decide.Verify:   finish, decide.FreeData: finish,
+}
+
+func phaseOf(d *decide.Decision) phase {
+	switch k := d.Kind; {
+	case k == decide.Soak && d.Guards == decide.Recreate:
+		return soakBeforeRecreation
+	case k == decide.Soak:
+		return soakBeforeRestart
+	case k == decide.Restart && d.Guest.Want.IsServer() && d.Restarting.NewAddress:
+		return restartForAddress
+	case k == decide.Restart && d.Guest.Want.IsAgent() && len(d.Changes) > 0:
+		return restartAgent
+	case k == decide.Follow && d.Guest.Want.IsAgent():
+		return followServer
+	case k == decide.Stop && d.Cause == decide.HostDrained:
+		return removal
+	case k == decide.Join && d.Joining.Learner:
+		return joinLearner
+	case k == decide.Join && d.Guest.Want.IsServer():
+		return joinServer
+	}
+	return phases[d.Kind]
+}
+
+// byPhase returns the decisions that are not blocked, sorted by phase and otherwise in their order.
+func byPhase(decisions []*decide.Decision) []*decide.Decision {
+	var sorted [finish + 1][]*decide.Decision
+	for _, d := range decisions {
+		if !d.Blocked.Blocks() {
+			sorted[phaseOf(d)] = append(sorted[phaseOf(d)], d)
+		}
+	}
+	return slices.Concat(sorted[:]...)
+}

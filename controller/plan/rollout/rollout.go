@@ -1,0 +1,115 @@
+// Package rollout is the third stage of the planner, and the only code that orders guests against each other.
+//
+// The decisions of one guest are carried out one after the other. Those of different guests run side by side,
+// except for these rules:
+//
+//   - Interruptions take turns, so that two servers are never away at once (turns.go).
+//   - Servers join one at a time, after every interrupted server is back (joins.go).
+//   - Checks and the snapshot precede the decisions that they protect (safeguards.go).
+//   - The guests of a drained host stop and start in Proxmox's start order (startorder.go).
+//   - A decision that acts through a server waits for that server, and a new VM waits for its image.
+package rollout
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/decide"
+)
+
+// Task is a decision with its place in the plan.
+type Task struct {
+	*decide.Decision
+	After []Wait
+	// Behind names the guest that a new member joins after. It is empty for all other tasks.
+	Behind string
+	// SnapshotFirst is true for the restart that begins an upgrade of k3s.
+	SnapshotFirst bool
+	// Urgent and Rank sort steps that do not wait for each other. An urgent start brings the quorum back.
+	Urgent bool
+	Rank   int
+}
+
+// Wait is a point in another decision that a task waits for.
+type Wait struct {
+	On    *decide.Decision
+	Until Milestone
+}
+
+// Milestone is a point in a decision.
+type Milestone int
+
+// The milestones.
+const (
+	Done Milestone = iota
+	Booted
+	Updated // k3s runs with its new settings
+)
+
+// Order returns the decisions that are not blocked, as tasks. The tasks of one guest are in the order in which they run.
+func Order(st *assess.State, decisions []*decide.Decision) []*Task {
+	q := &queue{st: st, last: map[string]*Task{}, booted: map[string]*Task{}, woken: map[string]bool{}}
+	for _, d := range byPhase(decisions) {
+		t := &Task{Decision: d}
+		q.turns.enter(q, t)
+		q.joins.enter(q, t)
+		q.safeguards.enter(t)
+		q.awaitPrerequisites(t)
+		q.push(t)
+	}
+	stopInOrder(q)
+	startInOrder(q)
+	return q.tasks
+}
+
+// queue holds the tasks so far, and the state of each ordering rule.
+type queue struct {
+	st           *assess.State
+	tasks        []*Task
+	last, booted map[string]*Task // by guest: its latest task, and its latest one that awaits a boot
+	woken        map[string]bool  // the guests that a task starts
+	turns        turns
+	joins        joins
+	safeguards   safeguards
+}
+
+func (q *queue) push(t *Task) {
+	q.tasks = append(q.tasks, t)
+	g := t.Outcome()
+	if g == nil {
+		return
+	}
+	q.last[g.Name], q.woken[g.Name] = t, q.woken[g.Name] || t.Starts
+	if t.Boots {
+		q.booted[g.Name] = t
+	}
+	t.Urgent = q.st.Quorum.Lost && q.st.Spec.Guests[g.Name] != nil && g.HoldsCluster()
+}
+
+// await makes a task wait for a milestone of another task, which may be nil.
+func (t *Task) await(other *Task, until Milestone) {
+	if other != nil {
+		t.After = append(t.After, Wait{other.Decision, until})
+	}
+}
+
+// awaitPrerequisites makes a task wait for the images and the guests that its decision names.
+func (q *queue) awaitPrerequisites(t *Task) {
+	for _, d := range t.Needs {
+		t.After = append(t.After, Wait{On: d})
+	}
+	for _, g := range t.Relies {
+		if t.Kind == decide.Follow {
+			t.await(q.last[g.Name], Done)
+		} else {
+			t.await(q.booted[g.Name], Booted)
+		}
+	}
+	switch t.Kind {
+	case decide.Label:
+		t.await(q.last[t.Via.Name], Done)
+	case decide.Uncordon, decide.FinishRestart:
+		if q.woken[t.Via.Name] {
+			t.await(q.last[t.Via.Name], Done)
+		}
+	default:
+	}
+}

@@ -1,0 +1,52 @@
+package rollout
+
+import "github.com/homeiac/homelab/controller/plan/decide"
+
+// turns lets guests be interrupted one at a time. Each interruption waits until the guest of the previous one is
+// back. After a recreation or a restart, that guest must also stay healthy for its soak time.
+type turns struct {
+	last    *Task   // the latest interruption
+	server  bool    // some interruption so far takes a server away
+	soaking []*Task // the soaks of guests that an earlier run interrupted
+}
+
+// takesTurn reports whether a decision is an interruption. Agents follow a new address together, and what a person
+// stops or removes is not expected back.
+func takesTurn(d *decide.Decision) bool {
+	switch d.Kind {
+	case decide.Follow:
+		return d.Guest.Want.IsServer()
+	case decide.Recreate, decide.Restart, decide.Migrate, decide.Resume, decide.Reset, decide.RestartK3s:
+		return d.Disrupts != decide.NoDisruption
+	default:
+		return false
+	}
+}
+
+func (tu *turns) enter(q *queue, t *Task) {
+	if t.Kind == decide.Soak {
+		tu.soaking = append(tu.soaking, t)
+	}
+	if !takesTurn(t.Decision) {
+		return
+	}
+	if last := tu.last; last != nil {
+		g := last.Outcome()
+		if (last.Kind == decide.Recreate || last.Restarting != nil) && !g.Want.Standby() {
+			q.push(&Task{Decision: &decide.Decision{Guest: g, Kind: decide.Soak, Details: decide.Details{Guards: t.Kind}}})
+		}
+		t.await(q.last[g.Name], Done)
+	}
+	for _, soak := range tu.soaking {
+		t.await(soak, Done)
+	}
+	*tu = turns{last: t, server: tu.server || t.Outcome().Want.IsServer()}
+}
+
+// serversBack returns the task after which no server is away, or nil if the plan interrupts none.
+func (tu *turns) serversBack(q *queue) *Task {
+	if !tu.server {
+		return nil
+	}
+	return q.last[tu.last.Guest.Name]
+}

@@ -1,0 +1,78 @@
+package steps
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/rollout"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+)
+
+// builder holds the steps of a plan while the recipes run.
+type builder struct {
+	entries []entry
+	last    map[string]string // by guest: the id of its latest step
+	ids     map[string]bool
+}
+
+// chain holds the steps of one task.
+type chain struct {
+	*rollout.Task
+	builder *builder
+	guest   *assess.Guest // the task's guest, as the steps so far leave it
+	steps   []*homelabv1.Step
+}
+
+// add adds a step as it is. If its id is taken, as by a second soak of one guest, the id gets a suffix.
+func (c *chain) add(s *homelabv1.Step) *homelabv1.Step {
+	b := c.builder
+	for b.ids[s.GetId()] {
+		s.Id += "/again"
+	}
+	b.ids[s.GetId()] = true
+	b.entries, c.steps = append(b.entries, entry{s, c.Task}), append(c.steps, s)
+	return s
+}
+
+// next adds a step that waits for the guest's previous step.
+func (c *chain) next(s *homelabv1.Step) *homelabv1.Step {
+	if last := c.builder.last[s.GetGuest()]; last != "" {
+		s.After = []string{last}
+	}
+	c.builder.last[s.GetGuest()] = c.add(s).GetId()
+	return s
+}
+
+// draft returns a step for the guest that the host runs. It is not added yet.
+func (c *chain) draft(h *inventory.Host, do homelabv1.Action, reason string) *homelabv1.Step {
+	g := c.guest
+	return &homelabv1.Step{
+		Id: action.Verb(do) + "/" + h.Name + "/" + g.Name, Action: do, Guest: g.Name, Host: h.Name,
+		Reason: reason, Vmid: g.VMID, Uuid: g.UUID, Generation: g.Generation,
+	}
+}
+
+// step adds a step that the guest's own host runs.
+func (c *chain) step(do homelabv1.Action, reason string) *homelabv1.Step {
+	return c.next(c.draft(c.guest.Host, do, reason))
+}
+
+// through adds a step for the guest that a server carries out.
+func (c *chain) through(server *assess.Guest, do homelabv1.Action, reason string) *homelabv1.Step {
+	s := c.next(c.draft(server.Host, do, reason))
+	s.Through = server.Name
+	return s
+}
+
+// milestones are the actions that reach a milestone before the end of a chain.
+var milestones = map[rollout.Milestone]homelabv1.Action{rollout.Booted: homelabv1.Action_ACTION_BOOT, rollout.Updated: homelabv1.Action_ACTION_UPDATE}
+
+// reached returns the id of the step that reaches a milestone.
+func (c *chain) reached(m rollout.Milestone) string {
+	for _, s := range c.steps {
+		if s.GetAction() == milestones[m] {
+			return s.GetId()
+		}
+	}
+	return c.steps[len(c.steps)-1].GetId()
+}

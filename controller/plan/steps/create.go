@@ -1,0 +1,37 @@
+package steps
+
+import homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+
+// create creates the VM, gives it its data disks back, and brings it up.
+func create(c *chain) {
+	n := c.Creation
+	s := c.step(homelabv1.Action_ACTION_CREATE, n.Reason)
+	s.Image, s.ImageSha256, s.Clone, s.Slots = c.guest.Want.Image, n.ImageSHA256, n.Clone, n.Slots
+	s.TemplateVmid, s.TemplateUuid = n.TemplateVMID, n.TemplateUUID
+	returnDisks(c)
+	start(c, "after that")
+	comeBack(c)
+}
+
+func recreate(c *chain) {
+	destroy(c)
+	c.guest = c.Becomes
+	create(c)
+}
+
+// rollBack removes what an interrupted creation or destruction left.
+func rollBack(c *chain) {
+	h, id := c.Intent.Host, c.Intent.Intent.GetIdentity()
+	s := c.add(&homelabv1.Step{
+		Id: "rollback/" + h.Name + "/" + id.GetGuest(), Action: homelabv1.Action_ACTION_ROLLBACK, Guest: id.GetGuest(), Host: h.Name,
+		Reason: c.Intent.Reason(), Vmid: id.GetVmid(), Uuid: id.GetUuid(), Generation: id.GetGeneration(), Destroys: true,
+	})
+	c.builder.last[id.GetGuest()] = s.GetId()
+}
+
+// rename writes the new name into the VM of the old guest.
+func rename(c *chain) {
+	s := c.draft(c.guest.Host, homelabv1.Action_ACTION_ADOPT, c.Reason)
+	s.Id, s.Guest, s.Was = "adopt/"+s.GetHost()+"/"+c.NewName, c.NewName, c.guest.Name
+	c.add(s)
+}

@@ -1,0 +1,64 @@
+package steps
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/decide"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/loss"
+)
+
+// destroy saves the VM's configuration, takes the guest out of the cluster, moves its data disks to the holder, and
+// destroys the VM.
+func destroy(c *chain) {
+	g, d := c.guest, c.Destruction
+	snapshotBeforeLeaving(c)
+	save := c.step(homelabv1.Action_ACTION_SAVE, "its configuration is kept on "+g.Host.Name)
+	save.Kept, save.Loss = d.Kept, d.Loss
+	leave(c, func() {
+		if c.Departure.First {
+			halt(c, "")
+		}
+		c.step(homelabv1.Action_ACTION_STOP, c.Reason)
+	})
+	if slots := g.Disks().Outgoing(); len(slots) > 0 {
+		moveDisks(c, homelabv1.Action_ACTION_DETACH, d.Holder, slots, fmt.Sprintf("its data disks (%s) are kept in VM %d", strings.Join(slots, ", "), d.Holder.VMID))
+	}
+	s := c.step(homelabv1.Action_ACTION_DESTROY, destroyReason(c))
+	s.Destroys, s.Loss, s.Slots = true, d.Loss, g.Disks().Data()
+	s.Kept, s.HolderVmid, s.HolderUuid = d.Kept, d.Kept.GetVmid(), d.KeeperUUID
+}
+
+func destroyReason(c *chain) string {
+	g, d := c.guest, c.Destruction
+	reason := fmt.Sprintf("destroys VM %d and its system disk", g.VMID)
+	if d.Kept != nil {
+		reason = fmt.Sprintf("destroys VM %d; its system disk is kept in %s", g.VMID, assess.KeptText(d.Kept))
+	}
+	if data := g.Disks().HeldAfterwards(); len(data) > 0 {
+		reason += fmt.Sprintf("; its data disks (%s) are kept in holder VM %d", strings.Join(data, ", "), d.Holder.VMID)
+	}
+	if c.Kind == decide.Delete && d.Kept == nil {
+		reason += ", for good"
+	}
+	return reason
+}
+
+// freeKept destroys the VM that keeps an old system disk. It waits for no step of the guest.
+func freeKept(c *chain) {
+	k := c.Kept
+	vm := k.VM
+	c.add(&homelabv1.Step{
+		Id: fmt.Sprintf("free/%s/%s/%d", k.Host, k.Kept.Guest, vm.GetVmid()), Action: homelabv1.Action_ACTION_FREE, Guest: k.Kept.Guest, Host: k.Host, Reason: c.Reason,
+		Vmid: vm.GetVmid(), Uuid: vm.GetUuid(), Generation: k.Owner.Generation, HolderVmid: vm.GetVmid(), HolderUuid: vm.GetUuid(), Kept: k.Describe(), Destroys: true, Loss: loss.Of(vm),
+	})
+}
+
+// freeData destroys a holder VM with the guest's data disks.
+func freeData(c *chain) {
+	holder := c.Freeing.Holder
+	s := c.next(c.draft(c.Host, homelabv1.Action_ACTION_FREE, fmt.Sprintf("its data disks are destroyed with VM %d, for good", holder.VMID)))
+	s.HolderVmid, s.HolderUuid, s.Destroys, s.Loss = holder.VMID, holder.UUID, true, c.Freeing.Loss
+}

@@ -1,0 +1,53 @@
+package steps
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/change"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// moveDisks adds a step that detaches disks into another VM, or attaches them from it.
+func moveDisks(c *chain, do homelabv1.Action, other records.Holder, slots []string, reason string) *homelabv1.Step {
+	s := c.step(do, reason)
+	s.HolderVmid, s.HolderUuid, s.Slots = other.VMID, other.UUID, slots
+	return s
+}
+
+// returnDisks brings data disks back from the holder, if the decision has any. The agent removes an empty holder.
+func returnDisks(c *chain) {
+	r := c.Return
+	if r == nil {
+		return
+	}
+	reason := fmt.Sprintf("its data disks (%s) come back from VM %d", strings.Join(r.Slots, ", "), r.Holder.VMID)
+	if len(r.Slots) == 0 {
+		reason = fmt.Sprintf("VM %d, which kept its data disks, is empty", r.Holder.VMID)
+	}
+	moveDisks(c, homelabv1.Action_ACTION_ATTACH, r.Holder, r.Slots, reason)
+}
+
+// undo takes the guest out of the cluster, swaps its system disk for the kept one, and brings it back.
+func undo(c *chain) {
+	away, back := c.Swap.Away, c.Swap.Back
+	snapshotBeforeLeaving(c)
+	leave(c, func() {
+		if c.guest.Situation != assess.Stopped {
+			c.step(homelabv1.Action_ACTION_STOP, c.Reason)
+		}
+	})
+	if away != nil {
+		moveDisks(c, homelabv1.Action_ACTION_DETACH, records.Holder{VMID: away.GetVmid()}, []string{change.SystemSlot},
+			"its present system disk is kept in "+assess.KeptText(away)).Kept = away
+	}
+	moveDisks(c, homelabv1.Action_ACTION_ATTACH, records.Holder{VMID: back.VM.GetVmid(), UUID: back.VM.GetUuid()}, []string{change.SystemSlot},
+		fmt.Sprintf("its system disk of generation %d comes back from VM %d", back.Owner.Generation, back.VM.GetVmid())).Kept = back.Describe()
+	start(c, "after that")
+	if c.Swap.Cleans {
+		cleanOldDisk(c)
+	}
+	comeBack(c)
+}

@@ -1,0 +1,48 @@
+package steps
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/loss"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+func fetch(c *chain) {
+	i := c.Image
+	s := c.add(&homelabv1.Step{
+		Id: i.FetchID(c.Host.Name), Action: homelabv1.Action_ACTION_FETCH, Host: c.Host.Name, Reason: c.Reason,
+		Image: i.Entry.Name, ImageSha256: i.SHA256, ImageType: homelabv1.ImageType_IMAGE_TYPE_DISK, Missing: i.Missing, Newest: i.Newest,
+	})
+	if i.Entry.Type == spec.ImageISO {
+		s.ImageType = homelabv1.ImageType_IMAGE_TYPE_ISO
+	}
+}
+
+func template(c *chain) {
+	i := c.Image
+	c.add(&homelabv1.Step{
+		Id: i.TemplateID(c.Host.Name), Action: homelabv1.Action_ACTION_TEMPLATE, Host: c.Host.Name, Reason: c.Reason,
+		Image: i.Entry.Name, ImageSha256: i.SHA256, Vmid: i.VMID, Uuid: i.UUID,
+	})
+}
+
+// prune removes an image file, an incomplete download or a template.
+func prune(c *chain) {
+	p := c.Pruning
+	s := &homelabv1.Step{
+		Id: fmt.Sprintf("prune/%s/%s@%s", c.Host.Name, p.Name, assess.Short(p.SHA256)), Action: homelabv1.Action_ACTION_PRUNE, Host: c.Host.Name, Reason: c.Reason,
+		Image: p.Name, ImageSha256: p.SHA256, Storage: p.Storage, ImageType: p.Type, Destroys: true,
+	}
+	switch t := p.Template; {
+	case t != nil:
+		s.Id = fmt.Sprintf("prune/%s/%s/%d", c.Host.Name, t.Guest, t.VM.GetVmid())
+		s.Vmid, s.Uuid, s.Generation, s.Loss = t.VM.GetVmid(), t.VM.GetUuid(), t.Owner.Generation, loss.Of(t.VM)
+	case p.Partial:
+		s.Id += "@" + p.Storage + ".part"
+	case p.SecondCopy:
+		s.Id += "@" + p.Storage
+	}
+	c.add(s)
+}

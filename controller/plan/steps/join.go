@@ -1,0 +1,27 @@
+package steps
+
+import (
+	"github.com/homeiac/homelab/controller/plan/decide"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// join joins a guest, after it has removed what an earlier VM of the guest left in the cluster.
+func join(c *chain) {
+	if c.Departure != nil {
+		leave(c, func() {})
+	}
+	reason := c.Reason
+	if c.Behind != "" {
+		reason += ", after " + c.Behind
+	}
+	c.step(homelabv1.Action_ACTION_JOIN, reason+c.Joining.Detail)
+}
+
+// cleanOldDisk removes the k3s of an old system disk before its server joins, so that etcd never starts with old data.
+func cleanOldDisk(c *chain) {
+	c.step(homelabv1.Action_ACTION_CLEAN, "k3s on its old disk has old data of the cluster; volumes of pods stay")
+}
+
+func label(c *chain) {
+	c.through(c.Via, homelabv1.Action_ACTION_LABEL, decide.ChangeTexts(c.Changes)).Changes = c.Changes
+}

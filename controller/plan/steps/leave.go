@@ -1,0 +1,83 @@
+package steps
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// leave takes a member out of the cluster: it drains the Node, calls stop, and removes the Node and the etcd member.
+// If the cluster has nothing of the guest, it only calls stop.
+func leave(c *chain, stop func()) {
+	d := c.Departure
+	if d.Drains {
+		drain(c, d.Via).IgnoresBudgets = d.IgnoresBudgets
+	}
+	stop()
+	if d.Via == nil {
+		return
+	}
+	reason := d.Reason
+	if d.Arithmetic != "" {
+		reason += " (" + d.Arithmetic + ")"
+	}
+	s := c.through(d.Via, homelabv1.Action_ACTION_LEAVE, reason)
+	s.MemberId, s.Quorum = d.Member.GetId(), d.Arithmetic
+}
+
+// snapshotBeforeLeaving takes an etcd snapshot if a server leaves.
+func snapshotBeforeLeaving(c *chain) {
+	if c.Departure.Via != nil && c.guest.Want.IsServer() {
+		snapshot(c, c.Departure.Via)
+	}
+}
+
+func snapshot(c *chain, server *assess.Guest) {
+	c.through(server, homelabv1.Action_ACTION_SNAPSHOT, "of etcd, taken from "+server.Name)
+}
+
+// snapshotCluster takes an etcd snapshot that belongs to no guest.
+func snapshotCluster(c *chain) {
+	host := c.Via.Host.Name
+	c.add(&homelabv1.Step{Id: "snapshot/" + host + "/" + c.Via.Name, Action: homelabv1.Action_ACTION_SNAPSHOT, Host: host, Through: c.Via.Name, Reason: c.Reason})
+}
+
+func drain(c *chain, server *assess.Guest) *homelabv1.Step {
+	return c.through(server, homelabv1.Action_ACTION_DRAIN, "its pods move to other nodes first")
+}
+
+// halt stops k3s in a member that leaves. One of two servers leaves etcd just before.
+func halt(c *chain, reason string) {
+	d := c.Departure
+	if d.First {
+		reason = "its etcd member is removed first, because the other server alone has no quorum for that (" + d.Arithmetic + ")"
+	}
+	c.step(homelabv1.Action_ACTION_HALT, reason).LeavesFirst = d.First
+}
+
+// remove takes a guest out of the cluster and keeps its VM. If the guest has booted, its k3s is uninstalled.
+func remove(c *chain) {
+	booted := c.guest.Situation == assess.Booted
+	snapshotBeforeLeaving(c)
+	leave(c, func() {
+		if booted {
+			halt(c, "its k3s must be stopped before it leaves, or it joins again")
+		}
+	})
+	if booted {
+		c.step(homelabv1.Action_ACTION_CLEAN, "k3s is uninstalled in the guest; the volumes of pods stay")
+	}
+	comeBack(c)
+}
+
+// wipe removes the k3s of a cluster that is given up. A stopped guest is started for that.
+func wipe(c *chain) {
+	returnDisks(c)
+	start(c, "it has data of the old cluster")
+	c.step(homelabv1.Action_ACTION_HALT, "its k3s belongs to the old cluster")
+	reason := "it belongs to the old cluster; volumes of pods stay"
+	if c.guest.Want.IsServer() {
+		reason += ", and the cluster's data are moved to " + k3s.OldServerDir
+	}
+	c.step(homelabv1.Action_ACTION_CLEAN, reason).KeepsData = true
+}

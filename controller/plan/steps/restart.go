@@ -1,0 +1,55 @@
+package steps
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/decide"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// restart drains a member, updates its k3s, restarts its VM, and lets pods onto it again. Each part is optional.
+// A guest that moves is migrated between its stop and its start.
+func restart(c *chain) {
+	r := c.Restarting
+	if c.SnapshotFirst {
+		snapshot(c, r.SnapshotVia)
+	}
+	if r.DrainVia != nil {
+		drainForRestart(c, r.DrainVia)
+	}
+	if r.K3s != "" {
+		s := c.step(homelabv1.Action_ACTION_UPDATE, r.K3s)
+		s.Changes, s.Deletes, s.Restarts = c.Changes, c.Deletes, true
+	}
+	if r.VM != "" {
+		c.step(homelabv1.Action_ACTION_STOP, r.VM).Restarts = true
+		changeOffline(c)
+		if c.Kind == decide.Migrate {
+			moveVM(c, "Proxmox moves it to "+c.guest.Target.Name+" while it is stopped")
+			start(c, "on "+c.guest.Host.Name)
+			giveAccess(c)
+		} else {
+			start(c, "with its new settings")
+		}
+		comeBack(c)
+	}
+	if r.Uncordons {
+		uncordon(c, r.DrainVia)
+	}
+}
+
+// update changes settings of k3s that need no restart.
+func update(c *chain) {
+	s := c.step(homelabv1.Action_ACTION_UPDATE, c.Reason)
+	s.Changes, s.Deletes = c.Changes, c.Deletes
+}
+
+// drainForRestart drains the Node of a guest that keeps everything, so pods that stay do not stop the plan.
+func drainForRestart(c *chain, server *assess.Guest) {
+	s := drain(c, server)
+	s.Restarts = true
+	s.Reason += "; " + decide.DrainLimitText(c.guest)
+}
+
+func uncordon(c *chain, server *assess.Guest) {
+	c.through(server, homelabv1.Action_ACTION_UNCORDON, "so that it takes pods again")
+}

@@ -1,0 +1,37 @@
+package steps
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/decide"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// changeSettings changes the settings of a VM that runs on, or that is stopped anyway.
+func changeSettings(c *chain) {
+	if len(c.Changes) > 0 {
+		c.step(homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(c.Changes)).Changes = c.Changes
+	}
+	if c.Offline != nil {
+		changeOffline(c)
+	}
+}
+
+// changeOffline makes the changes that need a stopped VM.
+func changeOffline(c *chain) {
+	o := c.Offline
+	if slots := decide.SettingsOf(o.Released); len(slots) > 0 {
+		s := moveDisks(c, homelabv1.Action_ACTION_DETACH, o.Holder, slots, fmt.Sprintf("%s to holder VM %d, until the Spec has it again", strings.Join(slots, ", "), o.Holder.VMID))
+		s.Changes, s.Restarts = o.Released, true
+	}
+	if slots := decide.SettingsOf(o.Returned); len(slots) > 0 {
+		s := moveDisks(c, homelabv1.Action_ACTION_ATTACH, o.Holder, slots, fmt.Sprintf("%s comes back from holder VM %d, with its data", strings.Join(slots, ", "), o.Holder.VMID))
+		s.Changes, s.Restarts = o.Returned, true
+	}
+	if len(o.Others) > 0 {
+		s := c.draft(c.guest.Host, homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(o.Others))
+		s.Id, s.Changes = s.GetId()+"/stopped", o.Others // the guest may also have a change step before its stop
+		c.next(s)
+	}
+}

@@ -1,0 +1,81 @@
+package steps
+
+import (
+	"cmp"
+	"container/heap"
+	"slices"
+	"sort"
+
+	"github.com/homeiac/homelab/controller/plan/rollout"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+)
+
+// entry is a step with the task that it belongs to.
+type entry struct {
+	step *homelabv1.Step
+	task *rollout.Task
+}
+
+// compare orders steps that do not wait for each other: starts that bring the quorum back come first, then the
+// action decides, then the place in the chain of joins, then the id.
+func compare(a, b entry) int {
+	if order := cmp.Or(cmp.Compare(a.urgency(), b.urgency()), action.Order(a.step.GetAction(), b.step.GetAction())); order != 0 {
+		return order
+	}
+	if a.step.GetAction() == homelabv1.Action_ACTION_JOIN && a.task.Rank != b.task.Rank {
+		return cmp.Compare(a.task.Rank, b.task.Rank)
+	}
+	return cmp.Compare(a.step.GetId(), b.step.GetId())
+}
+
+func (e entry) urgency() int {
+	if e.task.Urgent && action.Of(e.step.GetAction()).Starts {
+		return 0
+	}
+	return 1
+}
+
+// inRunOrder sorts the steps topologically. Of the steps that are ready, it takes the first by compare.
+func inRunOrder(entries []entry) []*homelabv1.Step {
+	slices.SortFunc(entries, compare)
+	index := make(map[string]int, len(entries))
+	for i, e := range entries {
+		index[e.step.GetId()] = i
+	}
+	waitsFor, dependents := make([]int, len(entries)), make([][]int, len(entries))
+	ready := &indexHeap{}
+	for i, e := range entries {
+		for _, id := range e.step.GetAfter() {
+			waitsFor[i]++
+			dependents[index[id]] = append(dependents[index[id]], i)
+		}
+		if waitsFor[i] == 0 {
+			ready.Push(i) // ascending, so already a heap
+		}
+	}
+	sorted := make([]*homelabv1.Step, 0, len(entries))
+	for ready.Len() > 0 {
+		i := heap.Pop(ready).(int)
+		sorted = append(sorted, entries[i].step)
+		for _, d := range dependents[i] {
+			if waitsFor[d]--; waitsFor[d] == 0 {
+				heap.Push(ready, d)
+			}
+		}
+	}
+	return sorted
+}
+
+// indexHeap is a min-heap of indexes.
+type indexHeap struct{ sort.IntSlice }
+
+// Push implements heap.Interface.
+func (h *indexHeap) Push(x any) { h.IntSlice = append(h.IntSlice, x.(int)) }
+
+// Pop implements heap.Interface.
+func (h *indexHeap) Pop() any {
+	last := h.IntSlice[h.Len()-1]
+	h.IntSlice = h.IntSlice[:h.Len()-1]
+	return last
+}

@@ -1,0 +1,53 @@
+package steps
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/decide"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// wake returns the recipe that starts, resumes or resets a guest or restarts its k3s, and waits until it is back.
+func wake(do homelabv1.Action) func(*chain) {
+	return func(c *chain) {
+		c.step(do, c.Reason)
+		boot(c)
+		comeBack(c)
+	}
+}
+
+// start starts the guest and waits for its boot, as far as the decision says so.
+func start(c *chain, reason string) {
+	if c.Starts {
+		c.step(homelabv1.Action_ACTION_START, reason)
+	}
+	boot(c)
+}
+
+func boot(c *chain) {
+	if c.Boots {
+		c.step(homelabv1.Action_ACTION_BOOT, "until it answers and cloud-init has finished")
+	}
+}
+
+// comeBack joins and verifies a guest that has booted, as far as the decision says so.
+func comeBack(c *chain) {
+	if c.Rejoin != "" {
+		c.step(homelabv1.Action_ACTION_JOIN, c.Rejoin)
+	}
+	if c.Verifies {
+		verify(c)
+	}
+}
+
+func verify(c *chain) { c.step(homelabv1.Action_ACTION_VERIFY, "the verify commands of the Spec") }
+
+func soak(c *chain) {
+	next := cmp.Or(map[decide.Kind]string{decide.Recreate: "recreated", decide.Migrate: "moved"}[c.Guards], "interrupted")
+	reason := fmt.Sprintf("it must stay healthy for %s before the next guest is %s", c.guest.Want.Timeouts.Soak, next)
+	if c.builder.last[c.guest.Name] == "" {
+		reason = "an earlier run has only just started it, so " + reason
+	}
+	c.step(homelabv1.Action_ACTION_SOAK, reason)
+}

@@ -1,0 +1,85 @@
+// Package steps is the last stage of the planner, and the only code that builds a Step. A recipe turns each task
+// into a chain of steps for one guest. Recipes check nothing and choose nothing: the decision has all values.
+package steps
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/decide"
+	"github.com/homeiac/homelab/controller/plan/rollout"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// recipes has the recipe of each kind of decision.
+var recipes = map[decide.Kind]func(*chain){
+	decide.RollBack: rollBack,
+	decide.Create:   create,
+	decide.Recreate: recreate,
+	decide.Delete:   destroy,
+	decide.Undo:     undo,
+	decide.Rename:   rename,
+	decide.Change:   changeSettings,
+	decide.Attach:   returnDisks,
+	decide.Restart:  restart,
+	decide.Migrate:  migrate,
+
+	decide.Start:      wake(homelabv1.Action_ACTION_START),
+	decide.Resume:     wake(homelabv1.Action_ACTION_RESUME),
+	decide.Reset:      wake(homelabv1.Action_ACTION_RESET),
+	decide.RestartK3s: wake(homelabv1.Action_ACTION_RESTART),
+
+	decide.Join:          join,
+	decide.Remove:        remove,
+	decide.Clean:         cleanOldDisk,
+	decide.Wipe:          wipe,
+	decide.Update:        update,
+	decide.Label:         label,
+	decide.Drain:         func(c *chain) { drainForRestart(c, c.Via) },
+	decide.Uncordon:      func(c *chain) { uncordon(c, c.Via) },
+	decide.FinishRestart: func(c *chain) { uncordon(c, c.Via) },
+	decide.Snapshot:      snapshotCluster,
+	decide.Soak:          soak,
+	decide.Verify:        verify,
+
+	decide.Fetch:    fetch,
+	decide.Template: template,
+	decide.Prune:    prune,
+	decide.FreeKept: freeKept,
+	decide.FreeData: freeData,
+
+	decide.Forget:     oneStep(homelabv1.Action_ACTION_DESTROY),
+	decide.Adopt:      oneStep(homelabv1.Action_ACTION_ADOPT),
+	decide.Boot:       oneStep(homelabv1.Action_ACTION_BOOT),
+	decide.Stop:       oneStep(homelabv1.Action_ACTION_STOP),
+	decide.Check:      oneStep(homelabv1.Action_ACTION_CHECK),
+	decide.Init:       oneStep(homelabv1.Action_ACTION_INIT),
+	decide.Restore:    oneStep(homelabv1.Action_ACTION_RESTORE),
+	decide.AwaitReady: oneStep(homelabv1.Action_ACTION_JOIN),
+	decide.Follow:     oneStep(homelabv1.Action_ACTION_JOIN),
+}
+
+func oneStep(do homelabv1.Action) func(*chain) {
+	return func(c *chain) { c.step(do, c.Reason) }
+}
+
+// Build returns the steps of the tasks, in an order in which they can run one after the other.
+func Build(tasks []*rollout.Task) []*homelabv1.Step {
+	b := &builder{last: map[string]string{}, ids: map[string]bool{}}
+	chains := make(map[*decide.Decision]*chain, len(tasks))
+	for _, t := range tasks {
+		chains[t.Decision] = &chain{Task: t, builder: b, guest: t.Guest}
+		recipes[t.Kind](chains[t.Decision])
+	}
+	for _, t := range tasks {
+		if len(t.After) == 0 {
+			continue
+		}
+		first := chains[t.Decision].steps[0]
+		for _, w := range t.After {
+			first.After = append(first.After, chains[w.On].reached(w.Until))
+		}
+		slices.Sort(first.After)
+		first.After = slices.Compact(first.After)
+	}
+	return inRunOrder(b.entries)
+}
