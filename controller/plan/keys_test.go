@@ -129,7 +129,7 @@ func TestThePlanTellsOfEveryChangedKey(t *testing.T) {
 		if over != "" {
 			s.want.Spec = changed(t, archive.Files[0].Data, over)
 		}
-		return render(plan.Make(s.want, s.seen, s.now))
+		return prose(plan.Make(s.want, s.seen, s.now))
 	}
 	same := make("")
 	if strings.Count(same, "healthy") != 2 || strings.Count(same, "\n") != 4 {

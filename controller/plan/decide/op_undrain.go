@@ -48,7 +48,9 @@ func bringBack(p *planner, g *assess.Guest) bool {
 	case g.Blocked.Blocks():
 		p.block(g, Start, g.Blocked)
 	case g.Situation == assess.Booting:
-		awaitBoot(p, g)
+		if d := awaitBoot(p, g); d != nil {
+			d.Starts = true // its host has started it, so it counts for the quorum even before it answers
+		}
 		return true
 	case g.Situation == assess.Booted: // an interrupted run has started it
 		return g.Want.IsMember() && !fact.IsYes(p.Node(g).GetReady())

@@ -22,6 +22,5 @@ func rename(p *planner, g *assess.Guest) {
 		return
 	}
 	p.skip(g)
-	p.add(Decision{Guest: old, Kind: Rename, Cause: SpecChanged, Details: Details{NewName: g.Name},
-		Reason: "it was " + old.Name + " until now; if it has other changes, a second plan follows"})
+	p.add(Decision{Guest: old, Kind: Rename, Cause: SpecChanged, Reason: "it was " + old.Name + " until now", Details: Details{NewName: g.Name}})
 }

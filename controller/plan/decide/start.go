@@ -38,13 +38,14 @@ func canAwaitBoot(p *planner, g *assess.Guest) bool {
 }
 
 // awaitBoot waits for a running VM that has not booted yet. A slow boot never leads to a reset or a destruction.
-func awaitBoot(p *planner, g *assess.Guest) {
+// It returns nil if it cannot wait.
+func awaitBoot(p *planner, g *assess.Guest) *Decision {
 	if v := mayStart(p, g); v.Blocks() {
 		p.block(g, Boot, v)
-		return
+		return nil
 	}
 	if !canAwaitBoot(p, g) {
-		return
+		return nil
 	}
 	reason := "it is starting" + block.Because(g.Look.GetBooted())
 	switch {
@@ -53,7 +54,7 @@ func awaitBoot(p *planner, g *assess.Guest) {
 	case g.Host.JustBooted():
 		reason = "its host has just booted" + block.Because(g.Look.GetBooted())
 	}
-	p.add(Decision{Guest: g, Kind: Boot, Cause: Unhealthy, Reason: reason, Comeback: Comeback{Boots: true}})
+	return p.add(Decision{Guest: g, Kind: Boot, Cause: Unhealthy, Reason: reason, Comeback: Comeback{Boots: true}})
 }
 
 // startDroppedVoters starts servers that left the Spec and went down with their hosts, as far as the quorum needs them.

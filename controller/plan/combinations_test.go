@@ -1,0 +1,146 @@
+package plan_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/tools/txtar"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/plantest"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// Each test here combines two features that are simple by themselves.
+
+// golden returns the input of a golden plan.
+func golden(t *testing.T, name string) *story {
+	t.Helper()
+	archive, err := txtar.ParseFile("testdata/" + name + ".txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return tell(t, archive)
+}
+
+func (s *story) plan() *homelabv1.Plan { return plan.Make(s.want, s.seen, s.now) }
+
+// healthyFleet returns twoServers after its first apply.
+func healthyFleet() *plantest.World {
+	w := twoServers()
+	w.Apply(w.Plan(), well)
+	w.Watch(time.Hour)
+	return w
+}
+
+// expect checks the ids of the steps that begin with a prefix, and that the plan's wording contains a text.
+func expect(t *testing.T, p *homelabv1.Plan, prefix string, ids []string, text string) {
+	t.Helper()
+	got := slices.DeleteFunc(stepIDs(p), func(id string) bool { return !strings.HasPrefix(id, prefix) })
+	if !slices.Equal(got, ids) || !strings.Contains(prose(p), text) {
+		t.Errorf("want the steps %q and the text %q:\n%s", ids, text, render(p))
+	}
+}
+
+func TestAGuestThatSoaksBeforeAndAfterItsRecreationGetsTwoSteps(t *testing.T) {
+	w := twoServers()
+	for _, name := range []string{"k3s-2", "k3s-3"} {
+		g := w.Spec.Guests[name]
+		g.K3s.Role, g.Timeouts.Soak = spec.RoleAgent, time.Minute
+	}
+	w.Apply(w.Plan(), well)
+	w.Ask(assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-2"})
+	w.Spec.Images["noble"].SHA256 = "bb"
+	p := w.PlanWith(func(want *assess.Want) { want.Operation = &assess.Operation{Kind: assess.OpRecreateOutdated} })
+	expect(t, p, "s", []string{
+		"soak/pve2/k3s-2", "save/pve2/k3s-2", "stop/pve2/k3s-2", "start/pve2/k3s-2",
+		"soak/pve2/k3s-2/again", "save/pve3/k3s-3", "stop/pve3/k3s-3", "start/pve3/k3s-3",
+	}, "")
+}
+
+func TestHealDoesNotFinishAFirstApply(t *testing.T) {
+	w := twoServers()
+	w.Apply(w.Plan(), func(s *homelabv1.Step) plantest.Outcome {
+		if s.GetId() == "start/pve1/k3s-1" {
+			return plantest.Killed
+		}
+		return plantest.Well
+	})
+	w.Run(w.Hosts["pve3"].VMs[203])
+	w.Watch(time.Hour)
+	expect(t, w.PlanWith(healing), "", nil, "there is no cluster yet; to create it: hlctl apply")
+}
+
+func TestNoRestartPostponesAMoveByRecreation(t *testing.T) {
+	w := healthyFleet()
+	for _, h := range w.Hosts {
+		h.PVE = ""
+	}
+	w.Spec.Guests["k3s-3"].Host = "pve1"
+	expect(t, w.Plan(), "destroy", []string{"destroy/pve3/k3s-3"}, "")
+	expect(t, w.PlanWith(func(want *assess.Want) { want.NoRestart = true }), "", nil, "it would be recreated there, which --no-restart leaves for later")
+}
+
+func TestNoRestartPostponesANewAddressForAReadyNode(t *testing.T) {
+	s := golden(t, "lease")
+	s.want.NoRestart = true
+	s.seen.Hosts["pve2"].Looked["k3s-6"].Addresses = []string{"192.0.2.56"}
+	for _, h := range s.seen.Hosts { // with all voters healthy, nothing else holds k3s-6 back
+		for _, look := range h.Looked {
+			for _, e := range look.GetK3S().GetEtcd().GetMembers() {
+				e.Healthy = plantest.Yes()
+			}
+		}
+	}
+	expect(t, s.plan(), "join/pve2", []string{"join/pve2/k3s-2", "join/pve2/k3s-5"}, "k3s would restart, and --no-restart leaves that for later")
+}
+
+func TestAnUpgradeIsCheckedAlsoAfterAnotherUpdate(t *testing.T) {
+	s := golden(t, "k3s-upgrade-cut-off-in-a-soak")
+	r := s.want.Guests["k3s-1"] // it has the new version already
+	r.Updating = true
+	s.want.Guests["k3s-1"] = r
+	expect(t, s.plan(), "check", []string{"check/pve1/agent"}, "the interrupted update of k3s")
+}
+
+func TestNoClusterIsCreatedOnADrainedHost(t *testing.T) {
+	w := twoServers()
+	p := w.PlanWith(func(want *assess.Want) { want.Drained = map[string]records.Drain{"pve1": {At: w.Now}} })
+	expect(t, p, "init", []string{"init/pve2/k3s-2"}, "")
+	expect(t, p, "join", []string{"join/pve3/k3s-3"}, "")
+}
+
+func TestOneNewServerGivesEveryNodeItsRole(t *testing.T) {
+	w := twoServers()
+	w.Spec.Guests["k3s-2"].K3s.Role = spec.RoleAgent
+	for _, g := range w.Spec.Guests {
+		g.K3s.Labels = map[string]string{"node-role.kubernetes.io/worker": "true"}
+	}
+	expect(t, w.Plan(), "label", []string{"label/pve1/k3s-1", "label/pve1/k3s-2", "label/pve1/k3s-3"}, "")
+}
+
+func TestARestartDoesNotStopAGuestThatItCannotStart(t *testing.T) {
+	s := golden(t, "op-undo-cut-off-and-apply")
+	guest := s.want.Spec.GuestNames()[0]
+	for _, vm := range s.seen.Hosts[s.want.Spec.Guests[guest].Host].Observation.GetVms() {
+		if vm.GetName() == guest {
+			vm.Power = homelabv1.Power_POWER_RUNNING // somebody started it without its system disk
+		}
+	}
+	s.want.Operation = &assess.Operation{Kind: assess.OpRestart, Guest: guest}
+	expect(t, s.plan(), "", nil, "to bring the disk back: hlctl guests undo "+guest)
+}
+
+func TestAServerThatLeftTheSpecCountsForTheQuorumWhenItIsStarted(t *testing.T) {
+	w := healthyFleet()
+	w.Hosts["pve2"].VMs[202].ShutDown()
+	w.Dropped["k3s-2"] = w.Spec.Guests["k3s-2"]
+	delete(w.Spec.Guests, "k3s-2")
+	p := w.PlanWith(func(want *assess.Want) { want.Operation = &assess.Operation{Kind: assess.OpStart, Guest: "k3s-2"} })
+	expect(t, p, "", []string{"start/pve2/k3s-2", "boot/pve2/k3s-2", "join/pve2/k3s-2"}, "")
+}
