@@ -133,7 +133,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	renewal := &rpc.Renewal{Credentials: creds, Renew: trust.renew, Wake: trust.roots, Log: a.log}
 	g.Go(func() error { return renewal.Run(base) })
 	g.Go(func() error {
-		if answers(ctx, proc) {
+		if awaitDriver(ctx, proc) {
 			supervisor.Ready(fmt.Sprintf("host %s of fleet %s, serving on %s", a.cfg.Name, id.Fleet, address))
 			a.log.Info("ready", "name", a.cfg.Name)
 		}

@@ -18,7 +18,7 @@ func wasMember(t *testing.T, w *world) (*k3sGuest, *agentv1.RunRequest) {
 	t.Helper()
 	g := newK3sGuest(t, w)
 	comesUp(g)
-	g.files[ownPath] = w.want().GetIdentity().GetMark() + " server member\n"
+	g.files[markerPath] = w.want().GetIdentity().GetMark() + " server member\n"
 	return g, w.joinRequest(joinStep)
 }
 
@@ -78,13 +78,13 @@ func TestAMemberUsesTheAddressThatItHas(t *testing.T) {
 		"it has another one":           {"127.0.0.5", " server member", false, []string{"address"}},
 		"and no other server answers":  {"127.0.0.5", " server member", true, []string{"address"}},
 		"it has the same":              {"127.0.0.1", " server member", false, nil},
-		"one that joined by hand, too": {"127.0.0.5", "", false, []string{"address", "write " + ownPath}},
+		"one that joined by hand, too": {"127.0.0.5", "", false, []string{"address", "write " + markerPath}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
 			g, req := wasMember(t, w)
-			if g.files[ownPath] = w.want().GetIdentity().GetMark() + tc.mark + "\n"; tc.mark == "" {
-				g.files[ownPath] = ""
+			if g.files[markerPath] = w.want().GetIdentity().GetMark() + tc.mark + "\n"; tc.mark == "" {
+				g.files[markerPath] = ""
 			}
 			g.files[k3s.ConfigPath] = "node-ip: " + tc.has
 			req.K3S.CaHash = k3s.CAHash([]byte(caText))

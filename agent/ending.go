@@ -20,10 +20,10 @@ type observer interface {
 	Observe(ctx context.Context, fresh bool) (*driverv1.ObserveResponse, error)
 }
 
-// answers waits for the driver's first observation, and reports whether it came before ctx ended.
+// awaitDriver waits for the driver's first observation, and reports whether it came before ctx ended.
 // Its content does not matter: without pve-cluster the driver sees nothing, and the controller must
 // learn that too.
-func answers(ctx context.Context, d observer) bool {
+func awaitDriver(ctx context.Context, d observer) bool {
 	for d.WaitUp(ctx) == nil {
 		if _, err := d.Observe(ctx, false); err == nil {
 			return true
@@ -48,8 +48,8 @@ func (f *runningSteps) unlessEnding(ctx context.Context) (context.Context, func(
 	return ctx, cancel
 }
 
-// ends reports whether the agent is shutting down.
-func (f *runningSteps) ends() bool {
+// shuttingDown reports whether the agent is shutting down.
+func (f *runningSteps) shuttingDown() bool {
 	select {
 	case <-f.ending:
 		return true

@@ -189,12 +189,12 @@ func (d *deafDriver) Observe(context.Context, bool) (*driverv1.ObserveResponse, 
 func TestAnAgentIsReadyWhenItsDriverAnsweredOnceWhateverItSaid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &deafDriver{}
-		if !answers(t.Context(), d) || d.asked != 3 {
+		if !awaitDriver(t.Context(), d) || d.asked != 3 {
 			t.Errorf("asked %d times", d.asked)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if answers(ctx, &deafDriver{}) {
+		if awaitDriver(ctx, &deafDriver{}) {
 			t.Error("an agent that ended is ready")
 		}
 	})

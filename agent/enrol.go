@@ -51,7 +51,7 @@ func prime(d config.Daemon, told *trustv1.Trust) error {
 	if err != nil {
 		return err
 	}
-	return t.take(told)
+	return t.apply(told)
 }
 
 // localAddress returns the local IP address on the route to address. It sends no packet.

@@ -50,7 +50,7 @@ func TestAServerThatIsInstalledAgainKeepsItsCriticalSettings(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
 	g.data, g.version, g.unit = true, release, "failed"
-	g.files[ownPath] = w.want().GetIdentity().GetMark() + " server member\n"
+	g.files[markerPath] = w.want().GetIdentity().GetMark() + " server member\n"
 	g.files[k3s.ConfigPath] = "cluster-domain: home.arpa\n"
 	req := w.joinRequest(joinStep)
 	req.K3S.ConfigYaml = "secrets-encryption: true\n"

@@ -29,9 +29,9 @@ const (
 	initStep = homelabv1.Action_ACTION_INIT
 	release  = "v1.35.0+k3s1"
 	// Where a guest keeps the mark under which it joined, and an agent its cluster's CA.
-	ownPath = "/var/lib/hl/joined-as"
-	agentCA = "/var/lib/rancher/k3s/agent/server-ca.crt"
-	caText  = "-----BEGIN CERTIFICATE-----\nCA\n-----END CERTIFICATE-----\n"
+	markerPath = "/var/lib/hl/joined-as"
+	agentCA    = "/var/lib/rancher/k3s/agent/server-ca.crt"
+	caText     = "-----BEGIN CERTIFICATE-----\nCA\n-----END CERTIFICATE-----\n"
 )
 
 // k3sGuest is a guest in which k3s can be installed, as its files and units tell.
@@ -81,8 +81,8 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 		file := renamed.FindStringSubmatch(script)[1]
 		g.files[file] = string(data)
 		g.scripts = append(g.scripts, "write "+file)
-	case script == "cat "+ownPath+" 2>/dev/null || :":
-		_, _ = io.WriteString(c.Stdout, g.files[ownPath])
+	case script == "cat "+markerPath+" 2>/dev/null || :":
+		_, _ = io.WriteString(c.Stdout, g.files[markerPath])
 	case script == k3s.FilesScript(nil), script == k3s.FilesScript([]string{manifestPath}):
 	case script == k3s.ManifestsScript:
 		fmt.Fprintf(c.Stdout, "\n@@hl file %s\n%s", manifestPath, g.files[manifestPath])
@@ -119,7 +119,7 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 		s.Add("install", output, exit)
 		s.Add("unit", g.unit, "0")
 		_, _ = c.Stdout.Write(s.Bytes())
-	case script == k3s.LifeScript(k3s.Server), script == k3s.LifeScript(k3s.Agent):
+	case script == k3s.ProcessScript(k3s.Server), script == k3s.ProcessScript(k3s.Agent):
 		g.life(c.Stdout)
 	case script == k3s.JournalScript(k3s.Server):
 		_, _ = io.WriteString(c.Stdout, g.journal)
@@ -232,7 +232,7 @@ func TestInitWritesEverythingBeforeTheScriptAndIsDoneOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{
-		"write " + ownPath, "write " + k3s.BinaryPath, "write " + k3s.ConfigPath, "write " + k3s.TokenPath, "write " + k3s.ScriptPath, "install", "write " + ownPath,
+		"write " + markerPath, "write " + k3s.BinaryPath, "write " + k3s.ConfigPath, "write " + k3s.TokenPath, "write " + k3s.ScriptPath, "install", "write " + markerPath,
 	}
 	if !slices.Equal(g.scripts, want) {
 		t.Errorf("scripts %v", g.scripts)
@@ -385,7 +385,7 @@ func TestAFailedJoinStopsItsUnitAndSaysWhy(t *testing.T) {
 func TestAJoinWhoseLearnerWasTakenBackStartsClean(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
-	g.files[ownPath] = w.want().GetIdentity().GetMark() + " server\n"
+	g.files[markerPath] = w.want().GetIdentity().GetMark() + " server\n"
 	g.unit, g.version, g.data = "inactive", release, true
 	g.install = func(g *k3sGuest) (string, string) {
 		if g.data {
@@ -443,7 +443,7 @@ func TestWhatWasAMemberIsNeverCleanedAway(t *testing.T) {
 			w := newWorld(t)
 			g := newBareGuest(t, w)
 			g.data, g.version, g.unit = true, release, "failed"
-			g.files[ownPath] = tc.word + "\n"
+			g.files[markerPath] = tc.word + "\n"
 			g.install = func(g *k3sGuest) (string, string) {
 				g.unit = "activating"
 				return tc.says, "1"
@@ -452,7 +452,7 @@ func TestWhatWasAMemberIsNeverCleanedAway(t *testing.T) {
 			if err == nil || slices.Contains(g.scripts, "clean") || !g.data {
 				t.Errorf("got %v, scripts %v", err, g.scripts)
 			}
-			if got := strings.TrimSpace(g.files[ownPath]); got != tc.word {
+			if got := strings.TrimSpace(g.files[markerPath]); got != tc.word {
 				t.Errorf("the word is %q", got)
 			}
 		})
@@ -465,7 +465,7 @@ func TestAnAgentOnAnOldDiskGetsTheVersionOfItsCluster(t *testing.T) {
 	g := newBareGuest(t, w)
 	comesUp(g)
 	g.agent, g.data, g.version, g.nodeVers = true, false, "v1.34.0+k3s1", "v1.34.0+k3s1"
-	g.files[ownPath] = "the mark of an earlier VM agent member\n"
+	g.files[markerPath] = "the mark of an earlier VM agent member\n"
 	req := w.joinRequest(joinStep)
 	req.K3S.Role, req.K3S.CaHash = homelabv1.Role_ROLE_AGENT, k3s.CAHash([]byte(caText))
 	if _, err := w.do(req); err != nil || !slices.Contains(g.scripts, "install") || slices.Contains(g.scripts, "clean") || g.nodeVers != release {

@@ -19,7 +19,7 @@ func allow() rpc.Allow {
 // or reveals a secret. The permanent record is the controller's audit log.
 func journal(log *slog.Logger) *rpc.Auditor {
 	return &rpc.Auditor{Begin: func(ctx context.Context, call rpc.Call) (func(rpc.Outcome), error) {
-		facts := append([]any{"who", call.Caller.String(), "method", strings.ToLower(path.Base(call.Method))}, askedFor(call.Request)...)
+		facts := append([]any{"who", call.Caller.String(), "method", strings.ToLower(path.Base(call.Method))}, auditFields(call.Request)...)
 		log.InfoContext(ctx, "audit", append(facts, "result", "running")...)
 		return func(o rpc.Outcome) {
 			level, text := slog.LevelInfo, ""
@@ -31,9 +31,9 @@ func journal(log *slog.Logger) *rpc.Auditor {
 	}}
 }
 
-// askedFor returns the fields of a request that are safe to log. They never include a script,
+// auditFields returns the fields of a request that are safe to log. They never include a script,
 // arguments, input or a secret.
-func askedFor(request any) []any {
+func auditFields(request any) []any {
 	switch req := request.(type) {
 	case *agentv1.RunRequest:
 		return []any{"step", req.GetStep().GetId(), "guest", req.GetStep().GetGuest(), "run", req.GetFence().GetRun(), "epoch", req.GetFence().GetEpoch()}

@@ -61,7 +61,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 // outlived the step.
 func (s *Service) worker(i *homelabv1.Intent, seen *driverv1.ObserveResponse) *homelabv1.Fact {
 	vmid := i.GetIdentity().GetVmid()
-	if step, yes := s.running.works(vmid); yes {
+	if step, yes := s.running.stepOnVM(vmid); yes {
 		return fact.Yes("step " + step)
 	}
 	if !fact.IsYes(seen.GetVmsKnown()) {

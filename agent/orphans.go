@@ -28,14 +28,14 @@ func (s *Service) Orphans(ctx context.Context, _ *agentv1.OrphansRequest) (*agen
 	r := &agentv1.OrphansResponse{Known: found.GetKnown()}
 	for _, o := range found.GetOrphans() {
 		o.Host = s.name
-		o.Ours, o.Guest = s.whose(o, intents, seen)
+		o.Ours, o.Guest = s.orphanOwner(o, intents, seen)
 		r.Orphans = append(r.Orphans, o)
 	}
 	return r, nil
 }
 
-// whose reports whether an orphaned volume is provably ours, and returns its guest if so.
-func (s *Service) whose(o *homelabv1.Orphan, intents []*homelabv1.Intent, seen *driverv1.ObserveResponse) (ours *homelabv1.Fact, guest string) {
+// orphanOwner reports whether an orphaned volume is provably ours, and returns its guest if so.
+func (s *Service) orphanOwner(o *homelabv1.Orphan, intents []*homelabv1.Intent, seen *driverv1.ObserveResponse) (ours *homelabv1.Fact, guest string) {
 	i := slices.IndexFunc(intents, func(i *homelabv1.Intent) bool {
 		return o.GetVmid() != 0 && i.GetIdentity().GetVmid() == o.GetVmid() && i.GetIdentity().GetFleet() == s.fleet
 	})

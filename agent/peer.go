@@ -45,7 +45,7 @@ func (p *peerService) Pull(req *agentv1.PullRequest, stream grpc.ServerStreaming
 	}
 	defer file.Close()
 	if err := file.Ready(ctx); err != nil {
-		if s.running.ends() {
+		if s.running.shuttingDown() {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "%w", errEnding) // the caller continues with another host
 		}
 		return err
@@ -60,7 +60,7 @@ func (p *peerService) Pull(req *agentv1.PullRequest, stream grpc.ServerStreaming
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
-		if s.running.ends() {
+		if s.running.shuttingDown() {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "%w", errEnding) // the caller continues with another host
 		}
 		if err != nil {

@@ -240,8 +240,8 @@ func (g *unitsGuest) answer(c sshtest.Command) int {
 		_, _ = io.WriteString(c.Stdout, g.volumes)
 		g.mu.Unlock()
 		return 0
-	case strings.HasPrefix(script, "rm -f "+ownPath):
-		delete(g.files, ownPath)
+	case strings.HasPrefix(script, "rm -f "+markerPath):
+		delete(g.files, markerPath)
 		g.mu.Unlock()
 		return 0
 	case script == k3s.ProbeScript:
@@ -305,12 +305,12 @@ func TestCleanRemovesAllOfK3sButNoneThatRuns(t *testing.T) {
 		t.Errorf("without k3s: %v", s.result)
 	}
 	g.unit, g.version, g.data, g.pass, g.uninstall, g.enabled = "active", release, true, true, true, true
-	g.files[ownPath] = "x"
+	g.files[markerPath] = "x"
 	if s, err := w.do(w.request(clean)); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "k3s is active or enabled") || len(s.calls()) != 0 || !g.data {
 		t.Errorf("one that runs: %v", err)
 	}
 	g.unit, g.enabled = "inactive", false
-	if s := w.must(clean); !s.result.GetChanged() || g.data || g.pass || g.files[ownPath] != "" {
+	if s := w.must(clean); !s.result.GetChanged() || g.data || g.pass || g.files[markerPath] != "" {
 		t.Errorf("%v, %+v", s.result, g)
 	}
 	g.pass = true // cut off before
@@ -338,10 +338,10 @@ func TestLeftoversOfAnOlderK3sAreRemovedBeforeAJoin(t *testing.T) {
 		"a unit that starts":  func(on bool) { g.unit = map[bool]string{true: "activating", false: "failed"}[on] },
 		"no uninstall script": func(on bool) { g.uninstall = !on },
 		"a member that was ours": func(on bool) {
-			g.files[ownPath] = map[bool]string{true: w.want().GetIdentity().GetMark() + " agent member", false: ""}[on]
+			g.files[markerPath] = map[bool]string{true: w.want().GetIdentity().GetMark() + " agent member", false: ""}[on]
 		},
 		"a member of ours, stopped": func(on bool) {
-			g.files[ownPath] = map[bool]string{true: w.want().GetIdentity().GetMark() + " agent", false: ""}[on]
+			g.files[markerPath] = map[bool]string{true: w.want().GetIdentity().GetMark() + " agent", false: ""}[on]
 		},
 	} {
 		turn(true)

@@ -34,7 +34,7 @@ const (
 func (t *trust) begin(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*askTimeout)
 	defer cancel()
-	if err := retryWithoutRoute(ctx, t.settle); err != nil {
+	if err := retryWithoutRoute(ctx, t.refresh); err != nil {
 		// keepAsking retries while the agent serves.
 		t.log.Warn("no controller sent the list of trusted roots, so the old list is still used", "ends", t.creds.NotAfter(), "error", err)
 	}
@@ -65,10 +65,10 @@ func noRoute(err error) bool {
 	return false
 }
 
-// settle fetches the current trust. If the agent's certificate has expired, or either side rejects
+// refresh fetches the current trust. If the agent's certificate has expired, or either side rejects
 // the other, there may be a new root. settle then renews the certificate, which also fetches the
 // root.
-func (t *trust) settle(ctx context.Context) error {
+func (t *trust) refresh(ctx context.Context) error {
 	if !t.creds.Now().After(t.creds.NotAfter()) {
 		err := t.ask(ctx)
 		if !errors.Is(err, errdefs.ErrDenied) && !errors.Is(err, errdefs.ErrRefused) {
@@ -89,7 +89,7 @@ func (t *trust) keepAsking(ctx context.Context) error {
 			return nil
 		}
 		bounded, cancel := context.WithTimeout(ctx, settleTimeout)
-		if err := t.settle(bounded); err != nil && ctx.Err() == nil {
+		if err := t.refresh(bounded); err != nil && ctx.Err() == nil {
 			t.log.Debug("no controller sent the list of trusted roots", "error", err)
 		}
 		cancel()
@@ -99,7 +99,7 @@ func (t *trust) keepAsking(ctx context.Context) error {
 func (t *trust) hasTrust() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.told
+	return t.received
 }
 
 // renew asks each controller in turn for a new certificate. It also applies the trust in the
@@ -146,5 +146,5 @@ func (t *trust) renewAt(ctx context.Context, c knownController) error {
 	if changed {
 		t.log.Info("the bundle of roots changed", "number", pki.BundleNumber(resp.GetTrust().GetRoots()))
 	}
-	return t.take(resp.GetTrust())
+	return t.apply(resp.GetTrust())
 }

@@ -99,7 +99,7 @@ func TestAHostThatWasOffWhileTheRootChangedIsToldByARenewal(t *testing.T) {
 	}
 	// From now on the main port is enough.
 	before := pki.Serial(creds.Leaf())
-	if err := tr.settle(t.Context()); err != nil || pki.Serial(creds.Leaf()) != before {
+	if err := tr.refresh(t.Context()); err != nil || pki.Serial(creds.Leaf()) != before {
 		t.Errorf("asked again: %v", err)
 	}
 }
@@ -110,7 +110,7 @@ func TestAnAgentThatIsToldOfAnotherRootRenewsAtOnce(t *testing.T) {
 	creds := r.of(r.old, pki.RoleAgent, "pve1", p.ca.Cert())
 	tr, _ := p.trusting(creds)
 	both := pki.EncodeBundle(1, []*x509.Certificate{p.ca.Certificate(), r.next.Certificate()})
-	if err := tr.take(&trustv1.Trust{Roots: both}); err != nil {
+	if err := tr.apply(&trustv1.Trust{Roots: both}); err != nil {
 		t.Fatal(err)
 	}
 	select {
@@ -122,7 +122,7 @@ func TestAnAgentThatIsToldOfAnotherRootRenewsAtOnce(t *testing.T) {
 		t.Error("it has nothing to renew")
 	}
 	// Without a certificate below it the new root alone is not taken: nobody would know us.
-	if err := tr.take(&trustv1.Trust{Roots: r.bundle}); errdefs.KindOf(err) != errdefs.ErrRefused {
+	if err := tr.apply(&trustv1.Trust{Roots: r.bundle}); errdefs.KindOf(err) != errdefs.ErrRefused {
 		t.Errorf("%v", err)
 	}
 }

@@ -143,8 +143,8 @@ func (f *runningSteps) list() []*homelabv1.StepInFlight {
 	return out
 }
 
-// works returns the id of a running step that works on the VM, if there is one.
-func (f *runningSteps) works(vmid int32) (step string, yes bool) {
+// stepOnVM returns the id of a running step that works on the VM, if there is one.
+func (f *runningSteps) stepOnVM(vmid int32) (step string, yes bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, r := range f.byKey {
@@ -174,7 +174,7 @@ func (r *runningStep) execute(life context.Context, host string, log *slog.Logge
 		if c := e.GetCall(); c != nil {
 			log.Info("call", "program", c.GetProgram(), "args", c.GetArgs(), "exit", c.GetExit(),
 				"took", c.GetTook().AsDuration(), "mutating", c.GetMutating(), "error", c.GetError())
-			r.span.Past(strings.Join(append([]string{c.GetProgram()}, c.GetArgs()[:min(1, len(c.GetArgs()))]...), " "), c.GetTook().AsDuration(), c.GetError(),
+			r.span.RecordChild(strings.Join(append([]string{c.GetProgram()}, c.GetArgs()[:min(1, len(c.GetArgs()))]...), " "), c.GetTook().AsDuration(), c.GetError(),
 				"guest", r.step.GetGuest(), "args", strings.Join(c.GetArgs(), " "))
 			if called != nil {
 				called(c)

@@ -30,8 +30,8 @@ func TestAnAgentDoesNothingForStrangersAndLivesOn(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.TurnedAway(t)
-	s.Unharmed(t)
+	s.CheckRejectsUnauthorized(t)
+	s.CheckRejectsMalformed(t)
 	if len(w.hyp.calls) != 0 {
 		t.Errorf("qm was called: %v", w.hyp.calls)
 	}

@@ -41,8 +41,8 @@ type trust struct {
 	mu sync.Mutex
 	// ring replaces the gossip keys. It is nil until the gossip is set up.
 	ring func([][]byte) error
-	// told is true once a controller has sent the trust since startup.
-	told bool
+	// received is true once a controller has sent the trust since startup.
+	received bool
 }
 
 // openTrust loads the stored trust. It must run before the agent serves or makes calls.
@@ -61,15 +61,15 @@ func (s *Service) SetTrust(_ context.Context, req *agentv1.SetTrustRequest) (*ag
 	if err := checkFields(req); err != nil {
 		return nil, err
 	}
-	if err := s.trust.take(req.GetTrust()); err != nil {
+	if err := s.trust.apply(req.GetTrust()); err != nil {
 		return nil, err
 	}
 	return &agentv1.SetTrustResponse{Revocations: s.trust.creds.Revocations().PEM()}, nil
 }
 
-// take stores and applies the trust from a controller. It ignores a revocation list older than the
+// apply stores and applies the trust from a controller. It ignores a revocation list older than the
 // agent's; the controller gets the newer list in the response.
-func (t *trust) take(told *trustv1.Trust) error {
+func (t *trust) apply(told *trustv1.Trust) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c := told.GetController(); c.GetName() != "" && c.GetAddress() != "" {
@@ -100,7 +100,7 @@ func (t *trust) take(told *trustv1.Trust) error {
 			t.log.Info("list of revoked certificates", "number", t.creds.Revocations().Number())
 		}
 	}
-	t.told = true
+	t.received = true
 	if len(told.GetGossipKeys()) == 0 {
 		return nil
 	}
@@ -163,7 +163,7 @@ func (t *trust) ask(ctx context.Context) error {
 	for range controllers {
 		a := <-answers
 		if a.err == nil {
-			a.err = t.take(a.trust)
+			a.err = t.apply(a.trust)
 		}
 		if a.err == nil {
 			return nil

@@ -34,7 +34,7 @@ func TestAControllerDoesNothingForStrangers(t *testing.T) {
 		t.Fatal(o.err)
 	}
 	steps, calls := len(f.steps), f.calls
-	c.itself(f).TurnedAway(t)
+	c.itself(f).CheckRejectsUnauthorized(t)
 	if len(f.steps) != steps || f.calls != calls {
 		t.Errorf("something was done: %v", f.steps[steps:])
 	}
@@ -68,7 +68,7 @@ func TestTheEnrolmentsPortHasNothingElseAndRenewsForNobodyWhoMayNot(t *testing.T
 	c := f.up()
 	at := c.itself(f)
 	at.Address, at.Services = c.token(t, "pve9").GetEnrol(), []string{trustv1.EnrolService_ServiceDesc.ServiceName}
-	at.Elsewhere(t)
+	at.CheckServesNoOtherMethods(t)
 	at.NotRenewed(t, trustv1.EnrolService_Renew_FullMethodName)
 	issued, err := c.Store.Certificates.All(t.Context())
 	if err != nil {
@@ -84,7 +84,7 @@ func TestTheEnrolmentsPortHasNothingElseAndRenewsForNobodyWhoMayNot(t *testing.T
 func TestAControllerLivesOnAfterWhatCannotBeRead(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.up()
-	c.itself(f).Unharmed(t)
+	c.itself(f).CheckRejectsMalformed(t)
 	if _, err := c.client.Version(t.Context(), &controllerv1.VersionRequest{}); err != nil {
 		t.Error(err)
 	}

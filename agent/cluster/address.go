@@ -12,16 +12,16 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// follow updates a member's k3s with the current token, the guest's current addresses, and the
+// updateAddresses updates a member's k3s with the current token, the guest's current addresses, and the
 // current address of the server it joined through. k3s does not start with an address that the
 // guest no longer has. A server then waits until etcd knows its new address (movePeer), even after
 // an interrupted attempt.
-func (j *joining) follow(ctx context.Context, p k3s.Probe) error {
+func (j *joining) updateAddresses(ctx context.Context, p k3s.Probe) error {
 	if err := j.startWithToken(ctx, p); err != nil {
 		return err
 	}
 	used, server := k3s.Uses(p.Config.Value)
-	own, lost := j.presentOf(used, p)
+	own, lost := j.currentAddresses(used, p)
 	if j.role == k3s.Server && len(own) > 0 {
 		j.peer = own[0]
 	}
@@ -47,9 +47,9 @@ func (j *joining) follow(ctx context.Context, p k3s.Probe) error {
 	return j.run(ctx, "config", k3s.AddressScript(j.role, own, through, j.moved))
 }
 
-// presentOf returns the addresses in used, with each address that the guest no longer has replaced
+// currentAddresses returns the addresses in used, with each address that the guest no longer has replaced
 // by its successor. lost is the address that was replaced.
-func (j *joining) presentOf(used []string, p k3s.Probe) (own []netip.Addr, lost string) {
+func (j *joining) currentAddresses(used []string, p k3s.Probe) (own []netip.Addr, lost string) {
 	for _, text := range used {
 		a, err := netip.ParseAddr(text)
 		if err != nil {
@@ -73,7 +73,7 @@ func (j *joining) newServer(ctx context.Context, used string) (netip.Addr, error
 	if j.role != k3s.Agent || used == "" || len(servers) == 0 || j.k3s.GetServerUrl() == "" || slices.Contains(slices.Concat(servers, j.k3s.GetTlsSans()), used) {
 		return netip.Addr{}, nil
 	}
-	return j.through(ctx)
+	return j.joinAddress(ctx)
 }
 
 // movePeer sets this server's peer address in etcd; a zero address does nothing. etcd keeps the old

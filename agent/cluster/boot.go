@@ -92,7 +92,7 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	if err != nil {
 		return "", err
 	}
-	t.Patience = slowCheckLimit // a booting guest is slow, and this step waits for it anyway
+	t.HandshakeTimeout = slowCheckLimit // a booting guest is slow, and this step waits for it anyway
 	if b.sh != nil {
 		if sh, err := guest.Open(ctx, t, nil, nil, guest.Who{}); err == nil {
 			b.drop()

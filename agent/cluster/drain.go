@@ -77,7 +77,7 @@ func (s *Steps) drainNode(ctx context.Context, req *agentv1.RunRequest, e step.E
 func keptPods(ctx context.Context, sh *guest.Shell, node string) string {
 	onNode, _ := sh.Run(ctx, k3s.PodsScript(node), nil)
 	budgets, _ := sh.Run(ctx, k3s.BudgetsScript, nil)
-	pods, by := k3s.KeptPods(onNode.Stdout, budgets.Stdout)
+	pods, by := k3s.BlockedPods(onNode.Stdout, budgets.Stdout)
 	if len(by) == 0 {
 		return ""
 	}

@@ -187,11 +187,11 @@ func (j *joining) wipe(ctx context.Context, l leftover) error {
 		}
 	}
 	// Remove our marker file too, or the next join would treat any k3s it finds as ours.
-	res, err := j.sh.Run(ctx, "rm -f "+ownPath+" "+k3s.ScriptPath, nil)
+	res, err := j.sh.Run(ctx, "rm -f "+markerPath+" "+k3s.ScriptPath, nil)
 	if err != nil {
 		return err
 	}
-	if err := res.Check("remove " + ownPath); err != nil {
+	if err := res.Check("remove " + markerPath); err != nil {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 	}
 	left, err := j.leftovers(ctx)

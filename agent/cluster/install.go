@@ -136,9 +136,9 @@ func (j *joining) extraFiles(ctx context.Context) error {
 	return err
 }
 
-// writeMark writes the marker file at ownPath, with more appended.
+// writeMark writes the marker file at markerPath, with more appended.
 func (j *joining) writeMark(ctx context.Context, more string) error {
-	return j.write(ctx, "config", ownPath, 0o600, strings.NewReader(j.own()+more+"\n"))
+	return j.write(ctx, "config", markerPath, 0o600, strings.NewReader(j.markerText()+more+"\n"))
 }
 
 // write puts content into a file of the guest, through standard input.

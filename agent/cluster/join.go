@@ -38,9 +38,9 @@ type joining struct {
 	// the guest was once a full member. Its data may then be the cluster's only copy, so it is
 	// never cleaned.
 	began, learner, joined bool
-	// returns is true for a former member that got no token, because all other servers may still be
+	// returning is true for a former member that got no token, because all other servers may still be
 	// starting. Nothing is then installed, cleaned or restarted.
-	returns bool
+	returning bool
 	// updating is true while a member gets a new version or new settings. installed is true if the
 	// wanted version is already installed.
 	updating, installed bool
@@ -85,10 +85,10 @@ func (j *joining) enter(ctx context.Context) (_ *agentv1.StepResult, err error) 
 	if err != nil {
 		return nil, err
 	}
-	in := j.returns
-	if v := guest.Judge(j.want, p); j.returns {
+	in := j.returning
+	if v := guest.Judge(j.want, p); j.returning {
 		if v.Booted {
-			err = j.follow(ctx, p)
+			err = j.updateAddresses(ctx, p)
 		}
 		if err == nil {
 			err = j.awaitReturn(ctx)
@@ -124,7 +124,7 @@ func (j *joining) enter(ctx context.Context) (_ *agentv1.StepResult, err error) 
 			return nil, err
 		}
 	}
-	if !j.joined && !j.returns {
+	if !j.joined && !j.returning {
 		if err := j.writeMark(ctx, asMember); err != nil {
 			return nil, err
 		}
@@ -176,7 +176,7 @@ func (s *Steps) newJoining(req *agentv1.RunRequest, e step.Emit, init bool) (*jo
 		}
 		return j, nil
 	}
-	if j.returns = j.token.IsZero() && j.k3s.GetServerUrl() == ""; j.returns {
+	if j.returning = j.token.IsZero() && j.k3s.GetServerUrl() == ""; j.returning {
 		return j, nil
 	}
 	t, err := k3s.ParseToken(j.token)
@@ -205,9 +205,9 @@ func (j *joining) probe(ctx context.Context) (k3s.Probe, error) {
 	return p, nil
 }
 
-// ownPath is the marker file that a join writes in the guest when it begins. It distinguishes our
+// markerPath is the marker file that a join writes in the guest when it begins. It distinguishes our
 // k3s installation from somebody else's.
-const ownPath = "/var/lib/hl/joined-as"
+const markerPath = "/var/lib/hl/joined-as"
 
 // isMember reports whether the guest is already a member. It refuses a guest with a k3s
 // installation that is not ours.
@@ -225,14 +225,14 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 		}
 	}
 	present := p.ServerData.Value || p.AgentData.Value || unitExists(p.ServerUnit.Value) || unitExists(p.AgentUnit.Value)
-	res, err := j.sh.Run(ctx, "cat "+ownPath+" 2>/dev/null || :", nil)
+	res, err := j.sh.Run(ctx, "cat "+markerPath+" 2>/dev/null || :", nil)
 	if err != nil {
 		return false, err
 	}
 	word := strings.TrimSpace(string(res.Stdout))
-	j.learner = word == j.own()+asLearner
-	j.joined = word == j.own()+asMember
-	j.began = j.learner || j.joined || word == j.own()
+	j.learner = word == j.markerText()+asLearner
+	j.joined = word == j.markerText()+asMember
+	j.began = j.learner || j.joined || word == j.markerText()
 	other := p.AgentUnit.Value
 	if j.role == k3s.Agent {
 		other = p.ServerUnit.Value
@@ -254,7 +254,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 		was = j.began && word == "" // the guest joined before we adopted it
 	}
 	if was && !j.init {
-		if err := j.follow(ctx, p); err != nil {
+		if err := j.updateAddresses(ctx, p); err != nil {
 			return false, err
 		}
 	}
@@ -365,9 +365,9 @@ const (
 	asMember  = " member"
 )
 
-// own returns the content of the marker file at ownPath. It differs for each generation of the
+// markerText returns the content of the marker file at markerPath. It differs for each generation of the
 // guest.
-func (j *joining) own() string { return j.want.GetIdentity().GetMark() + " " + string(j.role) }
+func (j *joining) markerText() string { return j.want.GetIdentity().GetMark() + " " + string(j.role) }
 
 func orNone(s string) string {
 	if s == "" {
@@ -439,9 +439,9 @@ func (j *joining) checkCluster(ctx context.Context) error {
 	return nil
 }
 
-// through returns the address that the guest joins through: the virtual IP if it answers, otherwise
+// joinAddress returns the address that the guest joins through: the virtual IP if it answers, otherwise
 // a server's address.
-func (j *joining) through(ctx context.Context) (netip.Addr, error) {
+func (j *joining) joinAddress(ctx context.Context) (netip.Addr, error) {
 	u, err := url.Parse(j.k3s.GetServerUrl())
 	if err != nil {
 		return netip.Addr{}, errdefs.Errorf(errdefs.ErrInvalid, "server %q: %w", j.k3s.GetServerUrl(), err)
@@ -495,7 +495,7 @@ func (j *joining) config(ctx context.Context, p k3s.Probe) ([]byte, error) {
 	}
 	if !j.init {
 		var err error
-		if c.Join, err = j.through(ctx); err != nil {
+		if c.Join, err = j.joinAddress(ctx); err != nil {
 			return nil, err
 		}
 	}

@@ -90,14 +90,14 @@ func peersAt(m *homelabv1.EtcdMember, addresses []string) bool {
 
 // membership holds a guest's etcd member and the cluster's voter counts.
 type membership struct {
-	goes            *homelabv1.EtcdMember // nil if the guest is not a member
+	leaving         *homelabv1.EtcdMember // nil if the guest is not a member
 	voters, healthy int                   // both include the guest's member
 }
 
-// count finds the guest's etcd member and counts the voters. The member's id, peer address and name
+// findMembership finds the guest's etcd member and counts the voters. The member's id, peer address and name
 // must all match the guest. If a member looks like the guest's but is not in the plan, count
 // returns ErrRefused, so that the controller plans again.
-func count(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membership, err error) {
+func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membership, err error) {
 	if !fact.IsYes(v.GetKnown()) {
 		return b, errdefs.Errorf(errdefs.ErrUnavailable, "the members of etcd are unknown, so none is removed: %s", v.GetKnown().GetReason())
 	}
@@ -105,7 +105,7 @@ func count(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membership, err e
 		name, at := k3s.EtcdMemberOf(m.GetName(), ref.GetNode()), peersAt(m, ref.GetAddresses())
 		switch {
 		case ref.GetEtcdId() != "" && m.GetId() == strings.ToLower(ref.GetEtcdId()):
-			b.goes = m
+			b.leaving = m
 			if !at || m.GetName() != "" && !name || ref.GetEtcdName() != "" && m.GetName() != ref.GetEtcdName() {
 				return b, errdefs.Errorf(errdefs.ErrRefused, "etcd member %s is %s at %s, not that of Node %s at %s, so it is not removed; see hlctl k3s members",
 					m.GetId(), orUnnamed(m), strings.Join(m.GetPeerUrls(), ", "), ref.GetNode(), strings.Join(ref.GetAddresses(), ", "))
@@ -126,16 +126,16 @@ func count(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membership, err e
 
 // mayStop decides whether a server may be stopped to remove it from the cluster. It does no I/O.
 func mayStop(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) *homelabv1.Fact {
-	b, err := count(v, ref)
+	b, err := findMembership(v, ref)
 	switch {
 	case errors.Is(err, errdefs.ErrUnavailable):
 		return fact.Unknown(err.Error())
 	case err != nil:
 		return fact.No(err.Error())
-	case b.goes == nil || b.goes.GetLearner():
+	case b.leaving == nil || b.leaving.GetLearner():
 		return fact.Yes("it has no vote")
 	}
-	ok, why := k3s.CanStop(b.voters, b.healthy, fact.IsYes(b.goes.GetHealthy()))
+	ok, why := k3s.CanStop(b.voters, b.healthy, fact.IsYes(b.leaving.GetHealthy()))
 	if !ok {
 		return fact.No(why)
 	}
@@ -156,11 +156,11 @@ func (s *Steps) MayStop(ctx context.Context, through *homelabv1.GuestWant, membe
 // judgeLeave returns the member to remove from etcd (nil if there is none), or an error if the
 // cluster cannot spare it. reason shows the quorum calculation. It does no I/O.
 func judgeLeave(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (goes *homelabv1.EtcdMember, reason string, err error) {
-	b, err := count(v, ref)
+	b, err := findMembership(v, ref)
 	if err != nil {
 		return nil, "", err
 	}
-	goes, voters, healthy := b.goes, b.voters, b.healthy
+	goes, voters, healthy := b.leaving, b.voters, b.healthy
 	switch {
 	case goes != nil && goes.GetId() == v.GetSelfId():
 		return nil, "", errdefs.Errorf(errdefs.ErrRefused, "etcd member %s is the server that runs this step, which cannot remove itself", goes.GetId())

@@ -89,7 +89,7 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 		seen.Ssh = fact.Unknown(err.Error())
 		return unseen(seen, req, err.Error())
 	}
-	t.Patience = known.limit()
+	t.HandshakeTimeout = known.limit()
 	connect, connected := context.WithTimeout(ctx, known.limit())
 	sh, err := l.logins.open(connect, want.GetIdentity(), t)
 	connected()
@@ -286,7 +286,7 @@ func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
 		AgentData:    readingFact(p.AgentData),
 		ConfigYaml:   p.Config.Value,
 		TokenId:      p.TokenID,
-		Provided:     provided(p.Needs, l.GetAt().AsTime()),
+		Provided:     needsFact(p.Needs, l.GetAt().AsTime()),
 	}
 	if !p.Version.Known {
 		l.K3S.Looked = fact.Unknown(p.Version.Reason)

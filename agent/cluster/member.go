@@ -48,11 +48,11 @@ func (j *joining) node(ctx context.Context, wait bool) (missing string, err erro
 	}
 	// Read the start time after the Node, so that a restart in between makes the Node's status
 	// count as stale.
-	res, err := j.sh.Run(ctx, k3s.LifeScript(j.role), nil)
+	res, err := j.sh.Run(ctx, k3s.ProcessScript(j.role), nil)
 	if err != nil {
 		return "", err
 	}
-	life, unknown := k3s.ParseLife(res.Stdout)
+	life, unknown := k3s.ParseProcess(res.Stdout)
 	if life.Started.After(j.started) {
 		j.started, j.starts = life.Started, j.starts+1
 	}
@@ -85,7 +85,7 @@ func (j *joining) node(ctx context.Context, wait bool) (missing string, err erro
 
 // reported reports whether the Node's status comes from the k3s process that runs now. It reads the
 // Node's lease only if the status is inconclusive.
-func (j *joining) reported(ctx context.Context, n k3s.Node, life k3s.Life) bool {
+func (j *joining) reported(ctx context.Context, n k3s.Node, life k3s.Process) bool {
 	if !life.Reported(n) && life.Active {
 		began := time.Now()
 		res, _ := j.sh.Run(ctx, k3s.LeaseScript(j.role, n.Name), nil)
@@ -121,7 +121,7 @@ var errKeepsEnding = errors.New("k3s ends again and again")
 // awaitMember waits until the guest is a healthy member. It fails early if k3s keeps crashing,
 // except for a returning member, which may only be missing the other servers.
 func (j *joining) awaitMember(ctx context.Context, limit time.Duration) error {
-	again, patient := false, j.joined || j.returns && !j.updating
+	again, patient := false, j.joined || j.returning && !j.updating
 	j.started, j.starts = time.Time{}, 0
 	return j.e.Wait(ctx, step.Waiting{
 		Phase: j.phase, Limit: limit,

@@ -31,9 +31,9 @@ const (
 	logLines = 5
 )
 
-// provided reports whether the guest meets k3s's needs: disk space, a correct clock and valid
+// needsFact reports whether the guest meets k3s's needs: disk space, a correct clock and valid
 // certificates.
-func provided(n k3s.Needs, now time.Time) *homelabv1.Fact {
+func needsFact(n k3s.Needs, now time.Time) *homelabv1.Fact {
 	off := n.Time.Sub(now)
 	no := func(cause homelabv1.Cause, format string, args ...any) *homelabv1.Fact {
 		f := fact.No(fmt.Sprintf(format, args...))
@@ -99,7 +99,7 @@ func (s *Steps) restart(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 		return nil, err
 	}
 	done := "k3s starts again"
-	if now := s.Now(); provided(p.Needs, now).GetCause() == homelabv1.Cause_CAUSE_CLOCK_WRONG {
+	if now := s.Now(); needsFact(p.Needs, now).GetCause() == homelabv1.Cause_CAUSE_CLOCK_WRONG {
 		if err := change(ctx, sh, e, k3s.SetClockScript(now), "set clock", "set-clock"); err != nil {
 			return nil, err
 		}

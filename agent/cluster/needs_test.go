@@ -27,7 +27,7 @@ func TestWhatK3sLacksIsToldAsWhatItIs(t *testing.T) {
 	} {
 		n := well
 		c.change(&n)
-		if f := provided(n, now); f.GetTruth() != c.truth || f.GetCause() != c.cause || f.GetReason() != c.text {
+		if f := needsFact(n, now); f.GetTruth() != c.truth || f.GetCause() != c.cause || f.GetReason() != c.text {
 			t.Errorf("%+v: %v, want %v %v %q", n, f, c.truth, c.cause, c.text)
 		}
 	}

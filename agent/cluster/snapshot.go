@@ -67,7 +67,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 			return 0, errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not take a snapshot: %w", err)
 		}
 		defer from.Close()
-		return 0, s.Snapshots.keep(snap, from, token, int(req.GetKeepSnapshots()))
+		return 0, s.Snapshots.store(snap, from, token, int(req.GetKeepSnapshots()))
 	})
 	if err != nil {
 		return nil, err

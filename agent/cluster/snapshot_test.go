@@ -33,7 +33,7 @@ func TestOnlyWholeSnapshotsAreKeptAndTheNewest(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	keep := func(name, content string) error {
 		at = at.Add(time.Minute)
-		return k.keep(&homelabv1.Snapshot{Name: name, At: timestamppb.New(at)}, strings.NewReader(content), k3s.NewSecret("hunter2"), 0)
+		return k.store(&homelabv1.Snapshot{Name: name, At: timestamppb.New(at)}, strings.NewReader(content), k3s.NewSecret("hunter2"), 0)
 	}
 	for name, content := range map[string]string{
 		"empty": "", "only a sum": whole("a")[page:], "cut off": whole("a")[:page], "cut off later": whole("a")[:page+31], "too long": whole("a") + "y",
@@ -85,7 +85,7 @@ func TestASnapshotIsCopiedWholeAndWithItsToken(t *testing.T) {
 	from, to := &Snapshots{Dir: t.TempDir(), Host: "pve1"}, &Snapshots{Dir: t.TempDir(), Host: "pve2"}
 	snap := &homelabv1.Snapshot{Name: "a", At: timestamppb.Now()}
 	data := rotatedTo(t, "hunter2")
-	if err := from.keep(snap, strings.NewReader(data), token, 0); err != nil {
+	if err := from.store(snap, strings.NewReader(data), token, 0); err != nil {
 		t.Fatal(err)
 	}
 	pulls := 0
@@ -123,7 +123,7 @@ func TestNamedSnapshotsAndTheLastGoodOneStay(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	keep := func(name string, named bool) {
 		at = at.Add(time.Minute)
-		if err := k.keep(&homelabv1.Snapshot{Name: name, Named: named, At: timestamppb.New(at)}, strings.NewReader(whole(name)), k3s.NewSecret("x"), 1); err != nil {
+		if err := k.store(&homelabv1.Snapshot{Name: name, Named: named, At: timestamppb.New(at)}, strings.NewReader(whole(name)), k3s.NewSecret("x"), 1); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -141,7 +141,7 @@ func TestNamedSnapshotsAndTheLastGoodOneStay(t *testing.T) {
 		t.Errorf("one is no more than one: %v", err)
 	}
 	at = at.Add(-time.Hour)
-	err := k.keep(&homelabv1.Snapshot{Name: "older", At: timestamppb.New(at)}, strings.NewReader(whole("o")), k3s.NewSecret("x"), 1)
+	err := k.store(&homelabv1.Snapshot{Name: "older", At: timestamppb.New(at)}, strings.NewReader(whole("o")), k3s.NewSecret("x"), 1)
 	if err == nil || k.find("older") == nil {
 		t.Errorf("the only good one was removed for one that cannot be read: %v", err)
 	}

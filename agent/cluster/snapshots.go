@@ -38,9 +38,9 @@ type Snapshots struct {
 	mu   sync.Mutex
 }
 
-// keep stores a snapshot, reads it back, and fills in snap's path, size and digest. It discards a
+// store stores a snapshot, reads it back, and fills in snap's path, size and digest. It discards a
 // file that is incomplete or has the wrong digest. Then it prunes older snapshots.
-func (k *Snapshots) keep(snap *homelabv1.Snapshot, from io.Reader, token k3s.Secret, most int) error {
+func (k *Snapshots) store(snap *homelabv1.Snapshot, from io.Reader, token k3s.Secret, most int) error {
 	if name := snap.GetName(); !filepath.IsLocal(name) || strings.ContainsRune(name, filepath.Separator) || strings.HasPrefix(name, ".") {
 		return errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid name for a snapshot", name)
 	}
@@ -141,7 +141,7 @@ func (k *Snapshots) copyFrom(ctx context.Context, peer *agentv1.ImagePeer, snap 
 	if t, err := k3s.ParseToken(token); err != nil || t.CAHash == "" {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "it has no server token, so it cannot be restored")
 	}
-	return k.keep(snap, from, token, most)
+	return k.store(snap, from, token, most)
 }
 
 // Open returns the file and token of the snapshot with the given SHA-256, to send to another host.
@@ -248,17 +248,17 @@ func (k *Snapshots) tidy() {
 	}
 }
 
-// trailed hashes a stream that ends with the SHA-256 of its preceding bytes, as an etcd snapshot
+// trailerHasher hashes a stream that ends with the SHA-256 of its preceding bytes, as an etcd snapshot
 // does. It buffers only the end of the stream.
-type trailed struct {
+type trailerHasher struct {
 	n    int64
 	body hash.Hash // hash of everything before end
 	end  []byte    // the last bytes, which may be the checksum
 }
 
-func newTrailed() *trailed { return &trailed{body: sha256.New()} }
+func newTrailed() *trailerHasher { return &trailerHasher{body: sha256.New()} }
 
-func (t *trailed) Write(p []byte) (int, error) {
+func (t *trailerHasher) Write(p []byte) (int, error) {
 	t.n += int64(len(p))
 	t.end = append(t.end, p...)
 	if over := len(t.end) - sha256.Size; over > 0 {
@@ -271,7 +271,7 @@ func (t *trailed) Write(p []byte) (int, error) {
 // page is the unit in which etcd's database grows. The checksum follows a whole number of pages.
 const page = 512
 
-func (t *trailed) check() error {
+func (t *trailerHasher) check() error {
 	if len(t.end) != sha256.Size || (t.n-sha256.Size)%page != 0 || t.n == sha256.Size {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the snapshot is incomplete: %d bytes", t.n)
 	}
@@ -282,7 +282,7 @@ func (t *trailed) check() error {
 }
 
 // whole returns the SHA-256 of the entire stream, including its checksum. It must be the last call.
-func (t *trailed) whole() []byte {
+func (t *trailerHasher) whole() []byte {
 	_, _ = t.body.Write(t.end)
 	return t.body.Sum(nil)
 }

@@ -27,7 +27,7 @@ func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 			_ = j.sh.Close()
 		}
 	}()
-	if err := j.stay(ctx, need); err != nil {
+	if err := j.awaitSoak(ctx, need); err != nil {
 		return nil, err
 	}
 	if need == 0 {
@@ -36,8 +36,8 @@ func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	return step.Done(false, "stayed healthy for %s", need), nil
 }
 
-// stay waits until the guest has been continuously healthy for need.
-func (j *joining) stay(ctx context.Context, need time.Duration) error {
+// awaitSoak waits until the guest has been continuously healthy for need.
+func (j *joining) awaitSoak(ctx context.Context, need time.Duration) error {
 	var healthySince, unhealthySince time.Time
 	j.started, j.starts = time.Time{}, 0
 	return j.e.Wait(ctx, step.Waiting{Phase: "soaking", Limit: need + action.Slack/2, Check: func(ctx context.Context) (bool, string, error) {

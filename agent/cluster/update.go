@@ -75,17 +75,17 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		return nil, err
 	}
 	if !u.begun {
-		if err := u.run(ctx, "keep", k3s.KeepScript(u.role)); err != nil {
+		if err := u.run(ctx, "keep", k3s.SaveRollbackScript(u.role)); err != nil {
 			return nil, err
 		}
 	}
 	if err = u.install(ctx, script); err == nil {
-		err = u.stay(ctx, req.GetSoak().AsDuration())
+		err = u.awaitSoak(ctx, req.GetSoak().AsDuration())
 	}
 	if err != nil {
 		return nil, u.revert(ctx, err)
 	}
-	if err := j.run(ctx, "forget", k3s.ForgetScript); err != nil {
+	if err := j.run(ctx, "forget", k3s.DropRollbackScript); err != nil {
 		return nil, err
 	}
 	r := step.Done(true, "runs k3s %s: Ready", j.k3s.GetVersion())
@@ -155,7 +155,7 @@ func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error 
 		return k3s.IsFile(c.GetSetting()) || c.GetSetting() == k3s.TokenSetting
 	})
 	u.config, u.differs = config, files || u.has != u.k3s.GetVersion() || !bytes.Equal(same, config)
-	res, err := u.sh.Run(ctx, k3s.IsKeptScript, nil)
+	res, err := u.sh.Run(ctx, k3s.HasRollbackScript, nil)
 	u.begun = res.Exit == 0
 	return err
 }

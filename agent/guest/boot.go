@@ -27,7 +27,7 @@ type Verdict struct {
 // is recorded only for guests that have booted once or were adopted.
 func Finished(want *homelabv1.GuestWant, p k3s.Probe) bool {
 	ci, id := p.CloudInit, want.GetIdentity()
-	return ci.Known && (ci.Value.Done() || ci.Value.Before) ||
+	return ci.Known && (ci.Value.Done() || ci.Value.DoneInEarlierBoot) ||
 		want.GetMachineId() != "" && p.MachineID.Known && p.MachineID.Value == want.GetMachineId() ||
 		id != nil && id.GetGeneration() == 0
 }
@@ -179,10 +179,10 @@ func Addresses(want *homelabv1.GuestWant, all []k3s.Address) []string {
 	return out
 }
 
-// WhereToLook returns the addresses to try for a guest, without prefix length. These are its static
-// addresses. If it has none, or they are changing, WhereToLook adds its last known addresses, and
+// CandidateAddresses returns the addresses to try for a guest, without prefix length. These are its static
+// addresses. If it has none, or they are changing, CandidateAddresses adds its last known addresses, and
 // those in told (from its guest agent) that are in its networks' subnets.
-func WhereToLook(want *homelabv1.GuestWant, told []string) []string {
+func CandidateAddresses(want *homelabv1.GuestWant, told []string) []string {
 	var out []string
 	add := func(a string) {
 		if a != "" && !slices.Contains(out, a) {

@@ -54,7 +54,7 @@ func TestJudge(t *testing.T) {
 		{"cloud-init not to be asked", static(), func(p *k3s.Probe) { p.CloudInit = k3s.Reading[k3s.CloudInit]{Reason: "no such command"} },
 			guest.Verdict{Waiting: "the state of cloud-init is unknown: no such command"}},
 		{"cloud-init ended at an earlier boot", static(), func(p *k3s.Probe) {
-			p.CloudInit = reading(k3s.CloudInit{Status: "running", Before: true})
+			p.CloudInit = reading(k3s.CloudInit{Status: "running", DoneInEarlierBoot: true})
 		}, guest.Verdict{Booted: true}},
 		{"no cloud-init in the image", static(), func(p *k3s.Probe) { p.CloudInit = reading(k3s.CloudInit{Status: "absent"}) },
 			guest.Verdict{Wrong: "its image has no cloud-init, so the guest got no hostname and no keys; use a cloud image"}},
@@ -88,12 +88,12 @@ func TestWhereToLook(t *testing.T) {
 	told := []string{"10.42.0.1", "fe80::1", "192.168.4.9"}
 	want := wanting(&homelabv1.Nic{Address: "192.168.4.212/24", Subnet: "192.168.4.0/24"})
 	want.KnownAddresses = []string{"192.168.4.3"}
-	if got := guest.WhereToLook(want, told); !slices.Equal(got, []string{"192.168.4.212"}) {
+	if got := guest.CandidateAddresses(want, told); !slices.Equal(got, []string{"192.168.4.212"}) {
 		t.Errorf("static: %v", got)
 	}
 	want = wanting(&homelabv1.Nic{Subnet: "192.168.4.0/24"})
 	want.KnownAddresses = []string{"192.168.4.3"}
-	if got := guest.WhereToLook(want, told); !slices.Equal(got, []string{"192.168.4.3", "192.168.4.9"}) {
+	if got := guest.CandidateAddresses(want, told); !slices.Equal(got, []string{"192.168.4.3", "192.168.4.9"}) {
 		t.Errorf("DHCP: %v", got)
 	}
 }

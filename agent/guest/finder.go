@@ -27,7 +27,7 @@ type Finder struct {
 // addresses from its guest agent.
 func (f *Finder) Target(want *homelabv1.GuestWant, told []string) (Target, error) {
 	t := Target{
-		User: want.GetUser(), Addresses: WhereToLook(want, told), Port: f.SSHPort,
+		User: want.GetUser(), Addresses: CandidateAddresses(want, told), Port: f.SSHPort,
 		HostKeys: want.GetHostKeys(), Key: f.Keys.Agent(),
 	}
 	if len(t.HostKeys) == 0 {

@@ -89,8 +89,8 @@ type Target struct {
 	HostKeys []string
 	// Key is this agent's login key.
 	Key ssh.Signer
-	// Patience is the handshake timeout. The default is 5 s, which a loaded guest may exceed.
-	Patience time.Duration
+	// HandshakeTimeout is the handshake timeout. The default is 5 s, which a loaded guest may exceed.
+	HandshakeTimeout time.Duration
 	// Dial opens the TCP connection. If it is nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -181,7 +181,7 @@ func dialOne(ctx context.Context, t Target, keys []ssh.PublicKey, address string
 			return nil
 		},
 	}
-	patience := cmp.Or(t.Patience, handshakeTimeout)
+	patience := cmp.Or(t.HandshakeTimeout, handshakeTimeout)
 	shake, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	stop := context.AfterFunc(shake, func() { _ = raw.Close() })

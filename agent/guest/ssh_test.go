@@ -200,7 +200,7 @@ func TestACommandThatAHungGuestDoesNotBeginEndsWithItsContext(t *testing.T) {
 	}
 	defer sh.Close()
 	s.Lock()
-	s.Deaf = true
+	s.Hung = true
 	s.Unlock()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()

@@ -108,11 +108,11 @@ func (f firewall) open(p Port) (open homelabv1.Truth, byHost bool) {
 			continue
 		}
 		switch accept := r.Action == "ACCEPT"; {
-		case accept && !r.More && (r.Source == "" || f.covers(r.Source)):
+		case accept && !r.HasOtherConditions && (r.Source == "" || f.covers(r.Source)):
 			return homelabv1.Truth_TRUTH_YES, false
 		case accept:
 			closed = homelabv1.Truth_TRUTH_UNKNOWN
-		case !r.More && r.Source == "" && r.Interface == "":
+		case !r.HasOtherConditions && r.Source == "" && r.Interface == "":
 			return closed, i < own
 		}
 	}

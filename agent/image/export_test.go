@@ -21,7 +21,7 @@ func (s *Store) Hurry(stall, patience time.Duration) *Store {
 
 // Dry lets a Store wait less for who has no more than is there.
 func (s *Store) Dry(dry, lull time.Duration) *Store {
-	s.dry, s.lull = dry, lull
+	s.stalledPartTimeout, s.lull = dry, lull
 	return s
 }
 

@@ -59,13 +59,13 @@ func (j Job) readsSource() bool {
 // fetch holds the state of one Fetch call.
 type fetch struct {
 	Job
-	s     *Store
-	p     *part
-	proof homelabv1.Verification
-	url   string // where the file came from, for its record
-	alone bool   // do not mix data from several sources, because one of them sent wrong data
-	out   map[string]bool
-	why   reasons
+	s            *Store
+	p            *part
+	proof        homelabv1.Verification
+	url          string // where the file came from, for its record
+	singleSender bool   // do not mix data from several sources, because one of them sent wrong data
+	excluded     map[string]bool
+	why          reasons
 }
 
 // Fetch ensures that the file is in the folder, and returns it. changed reports whether anything
@@ -94,7 +94,7 @@ func (s *Store) Fetch(ctx context.Context, job Job) (img Image, changed bool, fr
 	}
 	p, err := s.openPart(ctx, src, want, job.To)
 	for other := (errElsewhere{}); errors.As(err, &other); p, err = s.openPart(ctx, src, want, job.To) {
-		if err := s.elsewhere(ctx, job, other.path); err != nil {
+		if err := s.awaitOtherHost(ctx, job, other.path); err != nil {
 			return Image{}, false, "", err
 		}
 	}
@@ -105,7 +105,7 @@ func (s *Store) Fetch(ctx context.Context, job Job) (img Image, changed bool, fr
 		s.closePart(p, false, false) // another host on the same storage has fetched it
 		return img, false, "", nil
 	}
-	f := &fetch{Job: job, s: s, p: p, proof: proof, out: make(map[string]bool)}
+	f := &fetch{Job: job, s: s, p: p, proof: proof, excluded: make(map[string]bool)}
 	if f.Progress == nil {
 		f.Progress = func(Progress) {}
 	}

@@ -100,9 +100,9 @@ func (s *Store) get(ctx context.Context, address string, offset int64, etag stri
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "address %s: only file:, http: and https: are known", Masked(address))
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	w := &watched{ctx: ctx, cancel: cancel, limit: s.stall}
-	var conn *line
-	trace := &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { conn, _ = i.Conn.(*line) }}
+	w := &stallGuard{ctx: ctx, cancel: cancel, limit: s.stall}
+	var conn *countingConn
+	trace := &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { conn, _ = i.Conn.(*countingConn) }}
 	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, address, nil)
 	if err != nil {
 		cancel(nil)
@@ -221,9 +221,9 @@ func plain(err error) error {
 	return err
 }
 
-// watched is a body that cancels a stalled transfer. Only the time spent inside Read counts, so the
+// stallGuard is a body that cancels a stalled transfer. Only the time spent inside Read counts, so the
 // caller may be slow.
-type watched struct {
+type stallGuard struct {
 	body   io.ReadCloser
 	ctx    context.Context // the request's context, which holds the cause of a cancellation
 	cancel context.CancelCauseFunc
@@ -231,12 +231,12 @@ type watched struct {
 	limit  time.Duration
 }
 
-func (w *watched) start() {
+func (w *stallGuard) start() {
 	stalled := errdefs.Errorf(errdefs.ErrUnavailable, "it sent nothing for %s", w.limit)
 	w.timer = time.AfterFunc(w.limit, func() { w.cancel(stalled) })
 }
 
-func (w *watched) Read(p []byte) (int, error) {
+func (w *stallGuard) Read(p []byte) (int, error) {
 	w.timer.Reset(w.limit)
 	n, err := w.body.Read(p)
 	w.timer.Stop()
@@ -251,16 +251,16 @@ func (w *watched) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (w *watched) Close() error {
+func (w *stallGuard) Close() error {
 	w.timer.Stop()
 	err := w.body.Close()
 	w.cancel(nil)
 	return err
 }
 
-// line is a connection for one response that counts the bytes received. net/http hides any data
+// countingConn is a connection for one response that counts the bytes received. net/http hides any data
 // that a server sends past its Content-Length.
-type line struct {
+type countingConn struct {
 	net.Conn
 	mu     sync.Mutex
 	begin  []byte // the response header so far; nil once it is complete
@@ -270,15 +270,17 @@ type line struct {
 	once   sync.Once
 }
 
-func newLine(c net.Conn) *line { return &line{Conn: c, begin: []byte{}, closed: make(chan struct{})} }
+func newLine(c net.Conn) *countingConn {
+	return &countingConn{Conn: c, begin: []byte{}, closed: make(chan struct{})}
+}
 
-func (l *line) Read(p []byte) (int, error) {
+func (l *countingConn) Read(p []byte) (int, error) {
 	n, err := l.Conn.Read(p)
 	l.count(p[:n])
 	return n, err
 }
 
-func (l *line) count(p []byte) {
+func (l *countingConn) count(p []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.got += int64(len(p))
@@ -305,7 +307,7 @@ func (l *line) count(p []byte) {
 const lastLook = 200 * time.Millisecond
 
 // Close checks for extra data, and then closes the connection.
-func (l *line) Close() error {
+func (l *countingConn) Close() error {
 	l.once.Do(func() {
 		defer close(l.closed)
 		if l.Conn.SetReadDeadline(time.Now().Add(lastLook)) == nil {
@@ -318,7 +320,7 @@ func (l *line) Close() error {
 }
 
 // wentOn reports whether the server sent more than the header and a body of the given length.
-func (l *line) wentOn(body int64) bool {
+func (l *countingConn) wentOn(body int64) bool {
 	select {
 	case <-l.closed: // net/http closes it after the last byte of the body
 	case <-time.After(5 * lastLook):

@@ -75,9 +75,9 @@ type Store struct {
 	// patience is how long to retry peers that have no data yet. lull is how long to retry peers
 	// that sent some data and then ran out. retry is the pause between attempts.
 	patience, lull, retry time.Duration
-	// dry is how long a part that has stopped growing is still served. Without this limit, two
+	// stalledPartTimeout is how long a part that has stopped growing is still served. Without this limit, two
 	// hosts could wait for each other.
-	dry                time.Duration
+	stalledPartTimeout time.Duration
 	sending, receiving *rate.Limiter
 
 	born time.Time // older files were written by an earlier process
@@ -85,7 +85,7 @@ type Store struct {
 
 	mu       sync.Mutex
 	parts    map[string]*part // by path
-	unpacked map[string]*copyOf
+	unpacked map[string]*unpackedCopy
 	using    map[string]int // number of pulls and unpackings that read each complete file, by path
 	pulls    int
 }
@@ -96,9 +96,9 @@ func New(files Roots) *Store {
 	_, _ = rand.Read(tag) // crypto/rand.Read never fails
 	return &Store{
 		files: files, client: newClient(), born: time.Now(), tag: hex.EncodeToString(tag), stall: time.Minute, every: time.Second, patience: 5 * time.Second, lull: 2 * time.Second, retry: 300 * time.Millisecond,
-		dry:     5 * time.Second,
-		sending: newLimiter(), receiving: newLimiter(),
-		parts: make(map[string]*part), unpacked: make(map[string]*copyOf), using: make(map[string]int),
+		stalledPartTimeout: 5 * time.Second,
+		sending:            newLimiter(), receiving: newLimiter(),
+		parts: make(map[string]*part), unpacked: make(map[string]*unpackedCopy), using: make(map[string]int),
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// copyOf is a reference-counted unpacked copy of an image.
-type copyOf struct {
+// unpackedCopy is a reference-counted unpacked copy of an image.
+type unpackedCopy struct {
 	users int
 	ready chan struct{} // closed when unpacking has finished or failed
 	f     *os.File      // holds the file lock while the copy is in use; may be nil
@@ -57,7 +57,7 @@ func (s *Store) unpackTo(ctx context.Context, img Image, local string, room int6
 		s.mu.Lock()
 		c := s.unpacked[local]
 		if c == nil {
-			c = &copyOf{ready: make(chan struct{})}
+			c = &unpackedCopy{ready: make(chan struct{})}
 			s.unpacked[local] = c
 			c.users++
 			s.mu.Unlock()
@@ -107,7 +107,7 @@ func (s *Store) leave(local string) {
 	}
 }
 
-func (s *Store) unpack(ctx context.Context, img Image, local string, room int64, c *copyOf) (err error) {
+func (s *Store) unpack(ctx context.Context, img Image, local string, room int64, c *unpackedCopy) (err error) {
 	if room < 0 {
 		if room, err = freeIn(img.in); err != nil {
 			return err

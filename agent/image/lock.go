@@ -60,9 +60,9 @@ type errElsewhere struct{ path string }
 
 func (e errElsewhere) Error() string { return "another host fetches to " + e.path }
 
-// elsewhere waits while another host writes a part, and reports its progress. It fails if the part
+// awaitOtherHost waits while another host writes a part, and reports its progress. It fails if the part
 // stops growing.
-func (s *Store) elsewhere(ctx context.Context, job Job, path string) error {
+func (s *Store) awaitOtherHost(ctx context.Context, job Job, path string) error {
 	size, last, wait := int64(-1), time.Now(), s.retry
 	if !job.WAN {
 		wait *= 8 // let a host that may use the source take over first; others would only hold the part and wait

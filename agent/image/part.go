@@ -67,7 +67,7 @@ type part struct {
 	mu          sync.Mutex
 	moved       chan struct{} // closed and replaced with each change
 	done, total int64
-	began       int // number of restarts
+	restarts    int // number of restarts
 	over, whole bool
 }
 
@@ -212,7 +212,7 @@ func (p *part) restart() error {
 	p.origin, p.etag, p.from, p.pieces = "", "", nil, 0
 	p.mu.Lock()
 	if p.done > 0 {
-		p.began++
+		p.restarts++
 	}
 	p.done = 0
 	p.wake()
@@ -247,8 +247,8 @@ func (p *part) setTotal(n int64) {
 	p.total = n
 }
 
-// gave records a sender of the part's data.
-func (p *part) gave(who string) {
+// addSender records a sender of the part's data.
+func (p *part) addSender(who string) {
 	if !slices.Contains(p.from, who) {
 		p.from = append(p.from, who)
 	}
@@ -266,8 +266,8 @@ func (p *part) digests() Digests {
 // resumable reports whether a later fetch can resume from the part's data.
 func (p *part) resumable() bool { return p.done > 0 && (p.want.Known() || p.etag != "") }
 
-// note syncs the data and then writes the sidecar, in the background and at most once per p.every.
-func (p *part) note() {
+// checkpoint syncs the data and then writes the sidecar, in the background and at most once per p.every.
+func (p *part) checkpoint() {
 	if !p.resumable() || time.Since(p.saved) < p.every {
 		return
 	}

@@ -48,16 +48,16 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 	for {
 		progress := false
 		for i, peer := range f.Peers {
-			if f.out[peer.Name()] {
+			if f.excluded[peer.Name()] {
 				continue
 			}
-			together := !f.alone
+			together := !f.singleSender
 			img, gave, ok, err := f.fromPeer(ctx, peer)
 			if ok || err != nil {
 				return img, ok, err
 			}
 			progress = progress || gave
-			if together && f.alone {
+			if together && f.singleSender {
 				break // start again at the first peer, to find the bad one
 			}
 			if i == 0 && f.mayBegin(peer, began) {
@@ -73,7 +73,7 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 			last, patience = time.Now(), min(patience, f.s.lull)
 			continue
 		}
-		left := slices.ContainsFunc(f.Peers, func(p Peer) bool { return !f.out[p.Name()] })
+		left := slices.ContainsFunc(f.Peers, func(p Peer) bool { return !f.excluded[p.Name()] })
 		if !left || time.Since(last) >= patience {
 			return Image{}, false, nil
 		}
@@ -94,7 +94,7 @@ func (f *fetch) mayBegin(peer Peer, began time.Time) bool {
 
 // fromPeer fetches what one peer delivers, and verifies the file once it is complete.
 func (f *fetch) fromPeer(ctx context.Context, peer Peer) (img Image, gave, ok bool, err error) {
-	if f.alone {
+	if f.singleSender {
 		if err := f.p.restart(); err != nil {
 			return Image{}, false, false, err
 		}
@@ -114,11 +114,11 @@ func (f *fetch) fromPeer(ctx context.Context, peer Peer) (img Image, gave, ok bo
 		f.why.add(peer.Name(), err)
 		if errors.Is(err, errdefs.ErrRefused) {
 			// The data did not start like an image, or was too long.
-			f.out[peer.Name()] = true
+			f.excluded[peer.Name()] = true
 			return Image{}, false, false, f.p.restart()
 		}
 		// When senders are not mixed, the next peer cannot use this data, so it is no progress.
-		return Image{}, gave && !f.alone, false, nil
+		return Image{}, gave && !f.singleSender, false, nil
 	}
 	f.url = f.Source.GetUrl()
 	img, differs, err := f.judge()
@@ -139,7 +139,7 @@ func (f *fetch) pull(ctx context.Context, peer Peer) (whole bool, err error) {
 		return false, nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	w := &watched{ctx: ctx, cancel: cancel, limit: f.s.stall}
+	w := &stallGuard{ctx: ctx, cancel: cancel, limit: f.s.stall}
 	w.start()
 	got, err := peer.Pull(ctx, f.p.want, done)
 	w.timer.Stop()
@@ -173,14 +173,14 @@ func (f *fetch) blame(last string, whole bool, got Digests) error {
 		kind, sum, should = "SHA-512", got.SHA512, f.p.want.SHA512
 	}
 	if len(from) > 1 {
-		f.alone = true
+		f.singleSender = true
 		err := errdefs.Errorf(errdefs.ErrUnavailable, "the data from several hosts is not the image: %s %s, should be %s", kind, sum, should)
 		f.why.add("together", err)
 		f.wrong("", fmt.Sprintf("%s together sent bytes that are not the image's: %s %s, should be %s; it is taken from one at a time now", list(from), kind, sum, should))
 		return nil
 	}
 	text := fmt.Sprintf("%s sent bytes that are not the image's: %s %s, should be %s", last, kind, sum, should)
-	f.out[last] = true
+	f.excluded[last] = true
 	f.why.add(last, errdefs.Errorf(errdefs.ErrRefused, "it sent bytes that are not the image's: %s %s, should be %s", kind, sum, should))
 	if whole {
 		f.wrong(last, text)

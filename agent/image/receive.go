@@ -103,14 +103,14 @@ func (f *fetch) receive(ctx context.Context, body io.ReadCloser, limit int64, wh
 		if b == nil {
 			break
 		}
-		f.p.gave(who)
+		f.p.addSender(who)
 		f.p.hash(b)
 		r.turn(func() { r.hashed += int64(len(b)) })
 		if f.s.Received != nil {
 			f.s.Received(len(b), who == itsSource)
 		}
 		done := f.p.add(len(b))
-		f.p.note()
+		f.p.checkpoint()
 		_, total := f.p.size()
 		f.Progress(Progress{Done: done, Total: total, From: who})
 	}

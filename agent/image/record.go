@@ -156,7 +156,7 @@ func List(folders []Folder) []*homelabv1.ImageCopy {
 // Find hashes a file again if it was modified since it was last hashed.
 func Find(src *homelabv1.ImageSource, in Folder) (Image, bool) {
 	for _, r := range records(in) {
-		if r.answers(src, in) && r.intact(in) {
+		if r.matches(src, in) && r.intact(in) {
 			return r.image(in), true
 		}
 	}
@@ -180,7 +180,7 @@ func isISO(src *homelabv1.ImageSource) bool {
 	return src.GetType() == homelabv1.ImageType_IMAGE_TYPE_ISO
 }
 
-func (r Record) answers(src *homelabv1.ImageSource, in Folder) bool {
+func (r Record) matches(src *homelabv1.ImageSource, in Folder) bool {
 	switch {
 	case (r.Type == typeISO) != isISO(src):
 		return false

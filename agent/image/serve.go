@@ -65,7 +65,7 @@ func (s *Store) pass(want Digests, offset int64, folders []Folder) (*Passing, er
 		if !p.over {
 			f, err := os.Open(p.path)
 			if err == nil {
-				out.f, out.p, out.began, out.Bytes = f, p, p.began, p.total
+				out.f, out.p, out.began, out.Bytes = f, p, p.restarts, p.total
 				return out, nil
 			}
 		}
@@ -107,7 +107,7 @@ func (t *Passing) Ready(ctx context.Context) error {
 	if t.p == nil || t.Bytes > 0 {
 		return nil
 	}
-	if _, err := t.p.after(ctx, t.at, t.began, t.s.dry); err != nil {
+	if _, err := t.p.after(ctx, t.at, t.began, t.s.stalledPartTimeout); err != nil {
 		return err
 	}
 	_, t.Bytes = t.p.size()
@@ -119,7 +119,7 @@ func (t *Passing) Ready(ctx context.Context) error {
 func (t *Passing) Next(ctx context.Context, buf []byte) (int, error) {
 	n := int64(len(buf))
 	if t.p != nil {
-		ready, err := t.p.after(ctx, t.at, t.began, t.s.dry)
+		ready, err := t.p.after(ctx, t.at, t.began, t.s.stalledPartTimeout)
 		if err != nil {
 			return 0, err
 		}
@@ -132,7 +132,7 @@ func (t *Passing) Next(ctx context.Context, buf []byte) (int, error) {
 	}
 	k, err := t.f.ReadAt(buf[:n], t.at)
 	if int64(k) < n && t.p != nil {
-		if _, err := t.p.after(ctx, t.at, t.began, t.s.dry); err != nil {
+		if _, err := t.p.after(ctx, t.at, t.began, t.s.stalledPartTimeout); err != nil {
 			return 0, err // the part was discarded between the wait and the read
 		}
 	}
@@ -169,7 +169,7 @@ func (p *part) after(ctx context.Context, at int64, began int, dry time.Duration
 	defer limit.Stop()
 	for {
 		p.mu.Lock()
-		done, total, over, whole, now, moved := p.done, p.total, p.over, p.whole, p.began, p.moved
+		done, total, over, whole, now, moved := p.done, p.total, p.over, p.whole, p.restarts, p.moved
 		p.mu.Unlock()
 		switch {
 		case now != began:

@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// fruitless is the maximum number of consecutive attempts without progress for one source.
-const fruitless = 5
+// maxAttemptsWithoutProgress is the maximum number of consecutive attempts without progress for one source.
+const maxAttemptsWithoutProgress = 5
 
 // itsSource is the sender name for data that does not come from a peer.
 const itsSource = "its source"
@@ -67,13 +67,13 @@ func (e *wrongDigest) Unwrap() error { return errdefs.ErrRefused }
 // fromSource downloads the file from one URL. It resumes after a broken connection for as long as
 // the attempts make progress.
 func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
-	if f.alone {
+	if f.singleSender {
 		if err := f.p.restart(); err != nil {
 			return Image{}, err
 		}
 	}
 	furthest, again, once := int64(0), 0, false
-	if f.mayGoOn(address) {
+	if f.mayResume(address) {
 		furthest, _ = f.p.size()
 	}
 	for {
@@ -103,7 +103,7 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 		if done, _ := f.p.size(); done > furthest {
 			furthest, again = done, 0
 		}
-		if again++; again >= fruitless {
+		if again++; again >= maxAttemptsWithoutProgress {
 			return Image{}, f.short(err)
 		}
 		if !sleep.For(ctx, f.s.retry) {
@@ -129,9 +129,9 @@ func (f *fetch) short(err error) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "%s came: %w", ofTotal(done, total), err)
 }
 
-// mayGoOn reports whether a download from address may resume the part. That needs a checksum to
+// mayResume reports whether a download from address may resume the part. That needs a checksum to
 // verify the result, or an ETag from the same URL.
-func (f *fetch) mayGoOn(address string) bool {
+func (f *fetch) mayResume(address string) bool {
 	done, _ := f.p.size()
 	return done > 0 && (f.p.want.Known() || f.p.etag != "" && f.p.origin == hashText(address))
 }
@@ -139,7 +139,7 @@ func (f *fetch) mayGoOn(address string) bool {
 // attempt makes one request, and appends the response to the part.
 func (f *fetch) attempt(ctx context.Context, address string) error {
 	done, total := f.p.size()
-	if !f.mayGoOn(address) {
+	if !f.mayResume(address) {
 		if err := f.p.restart(); err != nil {
 			return err
 		}

@@ -92,7 +92,7 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 // keepSystemDisk moves the system disk to a holder VM before the guest's VM is destroyed.
 func (s *destruction) keepSystemDisk(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
 	kept := req.GetStep().GetKept()
-	_, err := (&holders{s.unfinished}).detach(ctx, &agentv1.RunRequest{
+	_, err := (&holders{s.intentKeeper}).detach(ctx, &agentv1.RunRequest{
 		Step: req.GetStep(), Want: req.GetWant(), Holder: req.GetHolder(),
 		DataDisks: []*homelabv1.Disk{{Slot: kept.GetSlot(), Storage: kept.GetStorage(), SizeBytes: kept.GetSizeBytes()}},
 	}, e)

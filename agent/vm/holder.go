@@ -94,9 +94,9 @@ func (p pair) toMove(disks []*homelabv1.Disk, from, to *homelabv1.VirtualMachine
 	return rest, nil
 }
 
-// stillAndStored checks that disks can be moved: both VMs must be stopped, and the disks' storages
+// checkMovable checks that disks can be moved: both VMs must be stopped, and the disks' storages
 // active.
-func (p pair) stillAndStored(o *homelabv1.Observation, from *homelabv1.VirtualMachine, disks []*homelabv1.Disk) error {
+func (p pair) checkMovable(o *homelabv1.Observation, from *homelabv1.VirtualMachine, disks []*homelabv1.Disk) error {
 	for _, vm := range []*homelabv1.VirtualMachine{p.vm, p.holder} {
 		if vm != nil && vm.GetPower() != homelabv1.Power_POWER_STOPPED {
 			return errdefs.Errorf(errdefs.ErrRefused, "VM %d is %s; its disks are moved when it is stopped", vm.GetVmid(), guest.PowerText(vm))
@@ -132,7 +132,7 @@ func (s *holders) detach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		if err := host.Ready(o); err != nil {
 			return nil, err
 		}
-		if err := p.stillAndStored(o, p.vm, disks); err != nil {
+		if err := p.checkMovable(o, p.vm, disks); err != nil {
 			return nil, err
 		}
 		if err := s.makeHolder(ctx, req, p, seen, e); err != nil {
@@ -272,7 +272,7 @@ func (s *holders) attach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		return nil, err
 	}
 	if req.GetStep().GetKept() != nil {
-		if err := s.writeDataOfDisk(ctx, req.GetWant(), req.GetHolder(), e); err != nil {
+		if err := s.writeKeptDiskMetaData(ctx, req.GetWant(), req.GetHolder(), e); err != nil {
 			return nil, err
 		}
 	}
@@ -281,7 +281,7 @@ func (s *holders) attach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		if err := host.Ready(o); err != nil {
 			return nil, err
 		}
-		if err := p.stillAndStored(o, p.holder, disks); err != nil {
+		if err := p.checkMovable(o, p.holder, disks); err != nil {
 			return nil, err
 		}
 		if err := s.move(ctx, req.GetHolder(), req.GetWant().GetIdentity(), disks, req.GetStep().GetKept() != nil, e); err != nil {

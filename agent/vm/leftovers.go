@@ -21,7 +21,7 @@ import (
 
 // beginDestroy writes the intent for a destroy. It records the VMID's volumes that are outside the
 // VM's configuration, including those from an earlier attempt, as not ours.
-func (s *unfinished) beginDestroy(ctx context.Context, id *homelabv1.Identity, stepID string, open *homelabv1.Intent) (*homelabv1.Intent, error) {
+func (s *intentKeeper) beginDestroy(ctx context.Context, id *homelabv1.Identity, stepID string, open *homelabv1.Intent) (*homelabv1.Intent, error) {
 	now, storages, err := s.inspectOwn(ctx, id)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func (s *unfinished) beginDestroy(ctx context.Context, id *homelabv1.Identity, s
 
 // closeIntentIfIntact closes the intent of a refused destroy if the VM is still intact. A refusal
 // means that nothing was changed.
-func (s *unfinished) closeIntentIfIntact(ctx context.Context, id *homelabv1.Identity) error {
+func (s *intentKeeper) closeIntentIfIntact(ctx context.Context, id *homelabv1.Identity) error {
 	vm, _, err := s.guests.At(ctx, id.GetVmid())
 	if err != nil || vm == nil || guest.CheckIdentity(vm, id) != nil {
 		return nil //nolint:nilerr // not known: the intent stays, and nothing follows from it while the VM is whole
@@ -50,7 +50,7 @@ func (s *unfinished) closeIntentIfIntact(ctx context.Context, id *homelabv1.Iden
 
 // closeIntentIfRunning closes the intent of an abandoned destroy once the VM runs again. Otherwise,
 // volumes found at its VMID much later would count as its leftovers.
-func (s *unfinished) closeIntentIfRunning(id *homelabv1.Identity) error {
+func (s *intentKeeper) closeIntentIfRunning(id *homelabv1.Identity) error {
 	if i := s.intents.Of(id.GetVmid()); i.GetDestroying() && step.SameVM(i.GetIdentity(), id) {
 		return s.intents.Close(id.GetVmid())
 	}
@@ -65,7 +65,7 @@ func isRemnant(vm *homelabv1.VirtualMachine) bool {
 
 // leftoverVolumes returns the volumes that a destroyed VM left behind, except those in the intent's
 // VolumesBefore.
-func (s *unfinished) leftoverVolumes(ctx context.Context, intent *homelabv1.Intent) (left []string, err error) {
+func (s *intentKeeper) leftoverVolumes(ctx context.Context, intent *homelabv1.Intent) (left []string, err error) {
 	vmid := intent.GetIdentity().GetVmid()
 	now, err := s.inspect(ctx, vmid, intent.GetStorages())
 	switch {
@@ -83,7 +83,7 @@ func (s *unfinished) leftoverVolumes(ctx context.Context, intent *homelabv1.Inte
 }
 
 // checkGone returns an error unless the VM and its volumes are gone.
-func (s *unfinished) checkGone(ctx context.Context, intent *homelabv1.Intent) error {
+func (s *intentKeeper) checkGone(ctx context.Context, intent *homelabv1.Intent) error {
 	left, err := s.leftoverVolumes(ctx, intent)
 	if err != nil || len(left) == 0 {
 		return err
@@ -95,7 +95,7 @@ func (s *unfinished) checkGone(ctx context.Context, intent *homelabv1.Intent) er
 // finishDestroy completes an interrupted destroy by freeing the VM's remaining volumes by name. It
 // never destroys an intact VM; the controller must decide that again. It removes nothing if another
 // VM now has the VMID.
-func (s *unfinished) finishDestroy(ctx context.Context, intent *homelabv1.Intent, e step.Emit) (*agentv1.StepResult, error) {
+func (s *intentKeeper) finishDestroy(ctx context.Context, intent *homelabv1.Intent, e step.Emit) (*agentv1.StepResult, error) {
 	id := intent.GetIdentity()
 	vm, seen, err := s.guests.At(ctx, id.GetVmid())
 	switch {
@@ -144,7 +144,7 @@ func (s *unfinished) finishDestroy(ctx context.Context, intent *homelabv1.Intent
 
 // removeVM destroys one of our VMs that is not a guest: a template or a holder VM. what names it in
 // messages. As for a guest, removeVM writes an intent first.
-func (s *unfinished) removeVM(ctx context.Context, stepID, what string, destroy *driverv1.DestroyRequest, e step.Emit) (*agentv1.StepResult, error) {
+func (s *intentKeeper) removeVM(ctx context.Context, stepID, what string, destroy *driverv1.DestroyRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := destroy.GetIdentity()
 	open := s.intents.Of(id.GetVmid())
 	if open != nil && (!step.SameVM(open.GetIdentity(), id) || open.GetStep() == rollingBack && !open.GetDestroying()) {

@@ -63,7 +63,7 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 		if err := s.changeInside(ctx, req.GetWant(), map[string]bool{addressesInside: true}, nil, e); err != nil {
 			return nil, err
 		}
-		later = append(later, addressed(addresses, req.GetWant().GetHardware())...)
+		later = append(later, addressSettings(addresses, req.GetWant().GetHardware())...)
 	}
 	for _, part := range []struct {
 		settings []string
@@ -95,9 +95,9 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 // addressesInside names the change inside the guest that a new address requires.
 const addressesInside = "addresses"
 
-// addressed returns the VM settings to update for address changes. The gateway is part of an
+// addressSettings returns the VM settings to update for address changes. The gateway is part of an
 // interface's netN.ip setting.
-func addressed(changes []*homelabv1.Change, h *homelabv1.Hardware) []string {
+func addressSettings(changes []*homelabv1.Change, h *homelabv1.Hardware) []string {
 	var settings []string
 	for _, c := range changes {
 		if c.GetSetting() != "gateway" {

@@ -19,7 +19,7 @@ import (
 // beginCreate writes the intent for a create, before any part of the VM exists. It keeps an open
 // intent for the same VM, because only that intent knows which volumes existed before the first
 // attempt. storages will hold the VM's volumes. template is the VM to clone, or nil.
-func (s *unfinished) beginCreate(ctx context.Context, id *homelabv1.Identity, stepID string, storages []string, template *homelabv1.Identity) (*homelabv1.Intent, error) {
+func (s *intentKeeper) beginCreate(ctx context.Context, id *homelabv1.Identity, stepID string, storages []string, template *homelabv1.Identity) (*homelabv1.Intent, error) {
 	if open := s.intents.Of(id.GetVmid()); open != nil {
 		switch {
 		case open.GetDestroying():
@@ -39,7 +39,7 @@ func (s *unfinished) beginCreate(ctx context.Context, id *homelabv1.Identity, st
 
 // extend adds storages to an intent and writes it. It records the VMID's existing volumes on those
 // storages as not ours.
-func (s *unfinished) extend(ctx context.Context, intent *homelabv1.Intent, storages []string) (*homelabv1.Intent, error) {
+func (s *intentKeeper) extend(ctx context.Context, intent *homelabv1.Intent, storages []string) (*homelabv1.Intent, error) {
 	more := slices.DeleteFunc(slices.Clone(storages), func(name string) bool { return slices.Contains(intent.GetStorages(), name) })
 	begun := s.intents.Of(intent.GetIdentity().GetVmid()) != nil
 	if !begun || len(intent.GetStorages()) > 0 && len(more) > 0 {
@@ -57,7 +57,7 @@ func (s *unfinished) extend(ctx context.Context, intent *homelabv1.Intent, stora
 
 // cancelCreate removes the snippet and the intent of a refused create. It keeps both if the VMID
 // has a VM or a new volume.
-func (s *unfinished) cancelCreate(ctx context.Context, intent *homelabv1.Intent, snip snippet, e step.Emit) error {
+func (s *intentKeeper) cancelCreate(ctx context.Context, intent *homelabv1.Intent, snip snippet, e step.Emit) error {
 	vmid := intent.GetIdentity().GetVmid()
 	now, err := s.driver.Inspect(ctx, vmid)
 	if err != nil || narrow(now, intent.GetStorages()) != nil || now.GetVm().GetPower() != homelabv1.Power_POWER_ABSENT {
@@ -79,7 +79,7 @@ func (s *unfinished) cancelCreate(ctx context.Context, intent *homelabv1.Intent,
 // createFailed records why a create failed. If the create left a half-built VM with no running
 // task, the returned error has no kind, to prevent a retry. A retry would only find that VM and
 // hide the real cause.
-func (s *unfinished) createFailed(ctx context.Context, id *homelabv1.Identity, failed error) error {
+func (s *intentKeeper) createFailed(ctx context.Context, id *homelabv1.Identity, failed error) error {
 	if err := s.intents.Failed(id.GetVmid(), failed); err != nil {
 		return errors.Join(failed, err)
 	}
@@ -98,7 +98,7 @@ func (s *unfinished) createFailed(ctx context.Context, id *homelabv1.Identity, f
 
 // withLastFailure adds the cause of the last failed create to the error that refuses a half-built
 // VM.
-func (s *unfinished) withLastFailure(id *homelabv1.Identity, refused error) error {
+func (s *intentKeeper) withLastFailure(id *homelabv1.Identity, refused error) error {
 	if i := s.intents.Of(id.GetVmid()); i.GetFailure() != "" && step.SameVM(i.GetIdentity(), id) {
 		return fmt.Errorf("%w; the last attempt failed: %s", refused, i.GetFailure())
 	}
@@ -110,7 +110,7 @@ const rollingBack = "rollback"
 
 // rollback removes a half-built VM. Only an open intent for that VM proves that it is ours; without
 // an intent, rollback changes nothing.
-func (s *unfinished) rollback(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+func (s *intentKeeper) rollback(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	intent := s.intents.Of(id.GetVmid())
 	switch {
@@ -167,7 +167,7 @@ func (s *unfinished) rollback(ctx context.Context, req *agentv1.RunRequest, e st
 // removedByHand reports whether the half-built VM disappeared without our rollback. A user then
 // removed it, and may have reused the VMID. New volumes may therefore not be ours, so they are
 // kept, and left lists them.
-func (s *unfinished) removedByHand(ctx context.Context, intent *homelabv1.Intent) (left string, gone bool, err error) {
+func (s *intentKeeper) removedByHand(ctx context.Context, intent *homelabv1.Intent) (left string, gone bool, err error) {
 	if intent.GetStep() == rollingBack {
 		return "", false, nil
 	}
@@ -187,7 +187,7 @@ func (s *unfinished) removedByHand(ctx context.Context, intent *homelabv1.Intent
 }
 
 // closeIntentOf closes the intent of a VM that turned out to be complete.
-func (s *unfinished) closeIntentOf(id *homelabv1.Identity) error {
+func (s *intentKeeper) closeIntentOf(id *homelabv1.Identity) error {
 	if i := s.intents.Of(id.GetVmid()); i != nil && step.SameVM(i.GetIdentity(), id) {
 		return s.intents.Close(id.GetVmid())
 	}

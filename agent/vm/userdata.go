@@ -102,7 +102,7 @@ func (s *site) snippetInUse(ctx context.Context, o *homelabv1.Observation, want 
 func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.HostKey, vmThere bool, e step.Emit) (_ snippet, err error) {
 	var custom *cloudinit.Config
 	if want.GetCloudInit() != "" {
-		if custom, err = cloudinit.Received(want.GetCloudInit(), want.GetUser()); err != nil {
+		if custom, err = cloudinit.ParseFromController(want.GetCloudInit(), want.GetUser()); err != nil {
 			return snippet{}, errdefs.Errorf(errdefs.ErrInvalid, "%w", err)
 		}
 	}
@@ -135,10 +135,10 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 	return snip, err
 }
 
-// writeDataOfDisk writes the meta-data for a kept system disk that a VM gets back. It restores the
+// writeKeptDiskMetaData writes the meta-data for a kept system disk that a VM gets back. It restores the
 // disk's instance-id, so that cloud-init does not run again. If the disk belonged to a cluster
 // member, it also keeps k3s from starting. It skips a VM without our meta-data.
-func (s *site) writeDataOfDisk(ctx context.Context, want *homelabv1.GuestWant, keeper *homelabv1.Identity, e step.Emit) error {
+func (s *site) writeKeptDiskMetaData(ctx context.Context, want *homelabv1.GuestWant, keeper *homelabv1.Identity, e step.Emit) error {
 	o := s.observe()
 	if _, err := host.UsableStorage(o, want.GetSnippetsStorage(), "snippets"); err != nil {
 		return err

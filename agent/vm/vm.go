@@ -30,7 +30,7 @@ type Config struct {
 
 // Handlers returns the handler for each action on VMs and images.
 func Handlers(c Config) map[homelabv1.Action]step.Handler {
-	open := &unfinished{site{c.Fleet, c.Driver, c.Host, c.Guests, c.Intents, c.Now}}
+	open := &intentKeeper{site{c.Fleet, c.Driver, c.Host, c.Guests, c.Intents, c.Now}}
 	destruction := &destruction{open, c.Images, c.Saved}
 	holders, templates, power := &holders{open}, &templates{open, c.Images}, &power{open}
 	return map[homelabv1.Action]step.Handler{
@@ -63,25 +63,25 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 // interrupted work on a VM.
 type (
 	creation struct {
-		*unfinished
+		*intentKeeper
 		images *Images
 	}
 	destruction struct {
-		*unfinished
+		*intentKeeper
 		images *Images
 		saved  string
 	}
 	templates struct {
-		*unfinished
+		*intentKeeper
 		images *Images
 	}
-	holders   struct{ *unfinished }
-	power     struct{ *unfinished }
-	settings  struct{ *unfinished }
-	adoption  struct{ *unfinished }
-	migration struct{ *unfinished }
+	holders   struct{ *intentKeeper }
+	power     struct{ *intentKeeper }
+	settings  struct{ *intentKeeper }
+	adoption  struct{ *intentKeeper }
+	migration struct{ *intentKeeper }
 )
 
-// unfinished writes the intents for creates and destroys, and finishes or undoes those that were
+// intentKeeper writes the intents for creates and destroys, and finishes or undoes those that were
 // interrupted.
-type unfinished struct{ site }
+type intentKeeper struct{ site }

@@ -30,7 +30,7 @@ type preflight struct {
 // identities on every attempt.
 func (p *preflight) check(ctx context.Context, s *homelabv1.Step) (fleet.State, error) {
 	retry, info := p.passed.get(s.GetId()), action.Of(s.GetAction())
-	if retry && !info.StopsK3s || info.Check == action.NoCheck || p.run.fleet.Now().Sub(p.observed) < info.FreshFor {
+	if retry && !info.StopsK3s || info.Check == action.NoCheck || p.run.fleet.Now().Sub(p.observed) < info.MaxObservationAge {
 		return p.run.state, nil
 	}
 	w, err := p.run.observe(ctx)

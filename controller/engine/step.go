@@ -73,7 +73,7 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 // run.
 func (r *run) reportAbandoned(s *homelabv1.Step, took *durationpb.Duration) {
 	i := action.Of(s.GetAction())
-	left := fmt.Sprintf("%s continues %s by itself", s.GetGuest(), cmp.Or(i.GoesOn, i.Phase))
+	left := fmt.Sprintf("%s continues %s by itself", s.GetGuest(), cmp.Or(i.ContinuingPhase, i.Phase))
 	r.count(func(sum *homelabv1.Summary) {
 		sum.Skipped++
 		r.abandoned = append(r.abandoned, left)

@@ -72,7 +72,7 @@ type Portal struct {
 	now   func() time.Time
 	log   *slog.Logger
 	table store.SessionTable
-	calls *rpc.Inside
+	calls *rpc.InProcessServer
 
 	mu   sync.Mutex
 	open map[string]*site // by the id of the session
@@ -98,7 +98,7 @@ func (p *Portal) Serve(ctx context.Context, calls rpc.ServerConfig, register fun
 	if p.cfg.Address == "" {
 		return nil
 	}
-	p.calls = rpc.NewInside(calls, register)
+	p.calls = rpc.NewInProcessServer(calls, register)
 	defer p.calls.Close()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return p.closeEnded(ctx) })

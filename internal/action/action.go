@@ -65,12 +65,12 @@ const (
 // Info describes one action. It is a row of the table.
 type Info struct {
 	Subject Subject
-	// Sentence is the format that describes a step to the user; %s is the guest or image. OfOldDisk
+	// Sentence is the format that describes a step to the user; %s is the guest or image. OldDiskSentence
 	// replaces it for a step on a kept system disk.
-	Sentence, OfOldDisk string
+	Sentence, OldDiskSentence string
 	// Phase is the status shown while the step runs. ShortPhase replaces a long Phase in narrow
-	// columns. GoesOn names the activity that the guest continues after the run stops waiting.
-	Phase, ShortPhase, GoesOn string
+	// columns. ContinuingPhase names the activity that the guest continues after the run stops waiting.
+	Phase, ShortPhase, ContinuingPhase string
 	// PlanName is the action's name in a plan, if it differs from Verb. Done is the text for a
 	// finished step.
 	PlanName, Done string
@@ -85,8 +85,8 @@ type Info struct {
 	// remove something.
 	Check      Check
 	Disruptive bool
-	// FreshFor is the maximum age of the observation that Check uses.
-	FreshFor time.Duration
+	// MaxObservationAge is the maximum age of the observation that Check uses.
+	MaxObservationAge time.Duration
 	// AlwaysDestroys marks an action as destructive even when Step.destroys is not set.
 	AlwaysDestroys bool
 	// StopsVM and StopsK3s mark actions that stop the VM or k3s. Starts marks actions that leave
@@ -133,7 +133,7 @@ var table = []struct {
 		Mark: "~", Minor: true, Sentence: "change settings of %s", Phase: "changing", Done: "changed",
 		// A 10 s old observation is accepted, so that changing many guests does not observe all
 		// hosts once per guest.
-		Check: MayChange, FreshFor: 10 * time.Second, Limit: lockLimit,
+		Check: MayChange, MaxObservationAge: 10 * time.Second, Limit: lockLimit,
 	}},
 	{homelabv1.Action_ACTION_SNAPSHOT, Info{
 		Subject: Etcd, Mark: "+", Minor: true, Sentence: "take an etcd snapshot before %s changes,", Phase: "taking a snapshot", ShortPhase: "snapshot",
@@ -173,7 +173,7 @@ var table = []struct {
 		Limit: 10 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_DETACH, Info{
-		Mark: "~", Sentence: "move the data disks of %s to its holder", OfOldDisk: "put the system disk of %s away",
+		Mark: "~", Sentence: "move the data disks of %s to its holder", OldDiskSentence: "put the system disk of %s away",
 		Phase: "moving disks", ShortPhase: "detaching", Done: "disks detached", Sum: "to lose data disks to a holder",
 		Check: MayTakeAway, Disruptive: true, NeedsHolder: true, Limit: lockLimit,
 	}},
@@ -189,7 +189,7 @@ var table = []struct {
 		Limit: time.Hour, // the image is copied onto a slow disk
 	}},
 	{homelabv1.Action_ACTION_ATTACH, Info{
-		Mark: "~", Sentence: "move the data disks of %s back", OfOldDisk: "bring back the old system disk of %s",
+		Mark: "~", Sentence: "move the data disks of %s back", OldDiskSentence: "bring back the old system disk of %s",
 		Phase: "moving disks", ShortPhase: "attaching", Done: "disks attached", Sum: "to get data disks back", NeedsHolder: true, Limit: lockLimit,
 	}},
 	{homelabv1.Action_ACTION_RESUME, Info{Mark: "~", Sentence: "resume %s", Phase: "resuming", Done: "resumed", Starts: true, Limit: Slack}},
@@ -224,13 +224,13 @@ var table = []struct {
 		Subject: Cluster, Mark: "~", Minor: true, Sentence: "set labels of %s", Phase: "labelling", Done: "labels set", Sum: "to change labels", Limit: Slack,
 	}},
 	{homelabv1.Action_ACTION_SOAK, Info{
-		Mark: "~", Minor: true, Sentence: "wait until %s stays healthy", Phase: "soaking", GoesOn: "running", Done: "stayed healthy", Sum: "to stay healthy",
+		Mark: "~", Minor: true, Sentence: "wait until %s stays healthy", Phase: "soaking", ContinuingPhase: "running", Done: "stayed healthy", Sum: "to stay healthy",
 		OnlyWaits: true, Limit: Slack,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return req.GetSoak().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_VERIFY, Info{Mark: "~", Minor: true, Sentence: "verify %s", Phase: "verifying", Done: "verified", Limit: 10 * time.Minute}},
 	{homelabv1.Action_ACTION_FREE, Info{
-		Subject: OldDisk, Mark: "!", Minor: true, Sentence: "destroy the data disks of %s", OfOldDisk: "free the old system disk of %s",
+		Subject: OldDisk, Mark: "!", Minor: true, Sentence: "destroy the data disks of %s", OldDiskSentence: "free the old system disk of %s",
 		Phase: "freeing", Done: "disks freed", Sum: "to lose kept disks", AlwaysDestroys: true, NeedsHolder: true, Limit: lockLimit,
 	}},
 	{homelabv1.Action_ACTION_PRUNE, Info{
@@ -299,8 +299,8 @@ func Describe(s *homelabv1.Step) string {
 		what = "image " + s.GetImage()
 	case i.Subject == Etcd && (what == "" || what == s.GetThrough()):
 		return fmt.Sprintf("take an etcd snapshot through %s on %s", s.GetThrough(), s.GetHost())
-	case s.GetKept() != nil && i.OfOldDisk != "":
-		format = i.OfOldDisk
+	case s.GetKept() != nil && i.OldDiskSentence != "":
+		format = i.OldDiskSentence
 	}
 	text := fmt.Sprintf(format, what)
 	if s.GetThrough() != "" {

@@ -91,10 +91,10 @@ func Read(n *yaml.Node, checkSchema func(*yaml.Node) []Fault) (*Config, []Fault)
 // otherFormats matches the start of user-data that is not a cloud-config.
 var otherFormats = regexp.MustCompile(`^(#!|#include|#cloud-config-|#cloud-boothook|#part-handler|#upstart-job|## template:|(?i:Content-Type:|MIME-Version:))`)
 
-// Received parses a configuration that a controller sent, and refuses settings that could lock the
+// ParseFromController parses a configuration that a controller sent, and refuses settings that could lock the
 // agent out of the guest. It skips the schema check: the controller has done that, possibly with a
 // newer schema.
-func Received(text, login string) (*Config, error) {
+func ParseFromController(text, login string) (*Config, error) {
 	c, found := ReadText(text, func(*yaml.Node) []Fault { return nil })
 	if len(found) == 0 {
 		found = c.CheckLogin(login)

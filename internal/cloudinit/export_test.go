@@ -3,7 +3,7 @@ package cloudinit
 // For the tests that need package schema, which imports this one.
 const (
 	WhyNoHostname = hostname
-	WhyNotAgain   = again
+	WhyNotAgain   = reformatWarning
 )
 
 var Encode = encode

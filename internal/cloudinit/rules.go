@@ -118,11 +118,11 @@ func checkRules(root *yaml.Node) Faults {
 			}
 		case "disk_setup":
 			for disk, how := range yamlnode.Pairs(v) {
-				f.erases(how, yamlnode.Join(name, disk.Value))
+				f.checkReformat(how, yamlnode.Join(name, disk.Value))
 			}
 		case "fs_setup":
 			for i, fs := range yamlnode.Items(v) {
-				f.erases(fs, yamlnode.Index(name, i))
+				f.checkReformat(fs, yamlnode.Index(name, i))
 			}
 		}
 	}
@@ -141,32 +141,32 @@ func (f *Faults) userList(v *yaml.Node) {
 	}
 }
 
-const again = "cloud-init runs again when the guest is recreated, and would erase the disk: "
+const reformatWarning = "cloud-init runs again when the guest is recreated, and would erase the disk: "
 
-// erases refuses settings that make cloud-init format a disk that holds data. By default cloud-init
+// checkReformat refuses settings that make cloud-init format a disk that holds data. By default cloud-init
 // skips a disk with a file system or partitions (cc_disk_setup.py). It formats a numbered partition
 // whose label or type differs from the configuration, and it always formats with partition: none.
-func (f *Faults) erases(n *yaml.Node, at string) {
+func (f *Faults) checkReformat(n *yaml.Node, at string) {
 	for key, v := range yamlnode.Pairs(n) {
 		where := yamlnode.Join(at, key.Value)
 		switch key.Value {
 		case "overwrite":
 			if yamlnode.Value(v) != false {
-				f.Add(key, where, again+"write overwrite: false")
+				f.Add(key, where, reformatWarning+"write overwrite: false")
 			}
 		case "replace_fs":
-			f.Add(key, where, again+"leave it out")
+			f.Add(key, where, reformatWarning+"leave it out")
 		case "layout":
 			if v.Value == "remove" {
-				f.Add(key, where, again+"leave it out")
+				f.Add(key, where, reformatWarning+"leave it out")
 			}
 		case "partition":
 			if v.Value != "auto" && v.Value != "any" {
-				f.Add(key, where, again+"write partition: auto, which takes the whole disk or its first partition without a file system")
+				f.Add(key, where, reformatWarning+"write partition: auto, which takes the whole disk or its first partition without a file system")
 			}
 		case "device":
 			if numbered.MatchString(v.Value) {
-				f.Add(key, where, again+"name the disk without a partition, and write partition: auto")
+				f.Add(key, where, reformatWarning+"name the disk without a partition, and write partition: auto")
 			}
 		}
 	}
@@ -176,9 +176,9 @@ func (f *Faults) erases(n *yaml.Node, at string) {
 // off.
 var numbered = regexp.MustCompile(`\.\d+$`)
 
-// fixed lists the login user's settings that the agent depends on, each with its only allowed
+// fixedLoginSettings lists the login user's settings that the agent depends on, each with its only allowed
 // value. "" means that the setting must be absent.
-var fixed = map[string]string{
+var fixedLoginSettings = map[string]string{
 	"sudo": LoginSudo, "shell": LoginShell,
 	"doas": "", "expiredate": "", "homedir": "", "inactive": "", "no_create_home": "", "snapuser": "", "ssh_redirect_user": "", "system": "",
 }
@@ -192,7 +192,7 @@ func (c *Config) CheckLogin(login string) []Fault {
 			continue
 		}
 		for key, v := range yamlnode.Pairs(user) {
-			if may, is := fixed[underscored(key.Value)]; is && (may == "" || v.Value != may) {
+			if may, is := fixedLoginSettings[underscored(key.Value)]; is && (may == "" || v.Value != may) {
 				f.Add(key, yamlnode.Join(yamlnode.Index("users", i), key.Value), "the agent logs in as %s, and needs this as it is: leave it out", login)
 			}
 		}
@@ -242,7 +242,7 @@ func (c *Config) Merge(own *yaml.Node, login string) {
 			add(own, key.Value, yamlnode.Items(v)...)
 		case "runcmd":
 			own := yamlnode.Get(own, key.Value)
-			own.Content = around(own.Content, yamlnode.Items(v))
+			own.Content = wrapUserCommands(own.Content, yamlnode.Items(v))
 		case "fqdn":
 			// Otherwise some distributions use the FQDN as the hostname.
 			set(own, key.Value, v)
@@ -264,11 +264,11 @@ func mergeLogin(user *yaml.Node, key string, v *yaml.Node) {
 	}
 }
 
-// around inserts the user's commands after homelab's first command. cloud-init joins all commands
+// wrapUserCommands inserts the user's commands after homelab's first command. cloud-init joins all commands
 // into one script. The user's commands run in a subshell, so they can exit or change directory and
 // our last command, which may reboot the guest, still runs. The script exits with their status, so
 // that cloud-init reports their failure.
-func around(own, theirs []*yaml.Node) []*yaml.Node {
+func wrapUserCommands(own, theirs []*yaml.Node) []*yaml.Node {
 	line := func(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s} }
 	return slices.Concat(own[:1], []*yaml.Node{line("( :")}, theirs, []*yaml.Node{line(")"), line("failed=$?")}, own[1:], []*yaml.Node{line("exit $failed")})
 }

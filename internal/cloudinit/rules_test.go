@@ -7,10 +7,10 @@ import (
 )
 
 func TestAnAgentTakesWhatANewerSchemaHas(t *testing.T) {
-	if c, err := Received("a_new_key: true\n", "ubuntu"); err != nil || c.Text() != "a_new_key: true\n" {
+	if c, err := ParseFromController("a_new_key: true\n", "ubuntu"); err != nil || c.Text() != "a_new_key: true\n" {
 		t.Errorf("%v %v", c, err)
 	}
-	if c, err := Received("ssh_keys: {}\n", "ubuntu"); err == nil || c != nil || err.Error() != "cloudInit: ssh_keys: "+hostKeys {
+	if c, err := ParseFromController("ssh_keys: {}\n", "ubuntu"); err == nil || c != nil || err.Error() != "cloudInit: ssh_keys: "+hostKeys {
 		t.Errorf("%v %v", c, err)
 	}
 }

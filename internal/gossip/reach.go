@@ -22,13 +22,13 @@ const (
 	Silent State = "silent"
 )
 
-// knockTimeout limits CheckReachable. A host on the same network answers in well under a
+// reachTimeout limits CheckReachable. A host on the same network answers in well under a
 // millisecond, and the kernel repeats a connection request after one second.
-const knockTimeout = 1500 * time.Millisecond
+const reachTimeout = 1500 * time.Millisecond
 
 // CheckReachable opens and closes a TCP connection to a gRPC address. Pass its error to StateOf.
 func CheckReachable(ctx context.Context, address string) error {
-	ctx, cancel := context.WithTimeout(ctx, knockTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {

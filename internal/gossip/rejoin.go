@@ -29,9 +29,9 @@ type rejoin struct {
 
 // attempt is the retry state of one address. Only run uses it.
 type attempt struct {
-	next  time.Time
-	pause time.Duration
-	going bool
+	next       time.Time
+	pause      time.Duration
+	inProgress bool
 }
 
 func (r *rejoin) run(ctx context.Context) error {
@@ -94,13 +94,13 @@ func due(targets []netip.AddrPort, attempts map[netip.AddrPort]*attempt, now tim
 			a = &attempt{pause: rejoinTick}
 			attempts[t] = a
 		}
-		if !a.going && !now.Before(a.next) {
-			a.going = true
+		if !a.inProgress && !now.Before(a.next) {
+			a.inProgress = true
 			ask = append(ask, t)
 		}
 	}
 	for t, a := range attempts {
-		if !wanted[t] && !a.going {
+		if !wanted[t] && !a.inProgress {
 			delete(attempts, t)
 		}
 	}
@@ -108,7 +108,7 @@ func due(targets []netip.AddrPort, attempts map[netip.AddrPort]*attempt, now tim
 }
 
 func (a *attempt) ended(now time.Time) {
-	a.going = false
+	a.inProgress = false
 	a.next = now.Add(a.pause)
 	a.pause = min(2*a.pause, rejoinMax)
 }

@@ -74,7 +74,7 @@ func (t *transport) receive() {
 		at := time.Now()
 		switch {
 		case err != nil:
-			if !t.failed("packet", err) {
+			if !t.pauseAfterError("packet", err) {
 				return
 			}
 			continue
@@ -96,7 +96,7 @@ func (t *transport) accept() {
 	for {
 		conn, err := t.tcp.AcceptTCP()
 		if err != nil {
-			if !t.failed("stream", err) {
+			if !t.pauseAfterError("stream", err) {
 				return
 			}
 			continue
@@ -110,8 +110,8 @@ func (t *transport) accept() {
 	}
 }
 
-// failed logs a listener error and pauses. It reports whether the caller should continue.
-func (t *transport) failed(what string, err error) bool {
+// pauseAfterError logs a listener error and pauses. It reports whether the caller should continue.
+func (t *transport) pauseAfterError(what string, err error) bool {
 	if errors.Is(err, net.ErrClosed) {
 		return false
 	}

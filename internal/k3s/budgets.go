@@ -6,11 +6,11 @@ import (
 )
 
 // BudgetsScript lists the PodDisruptionBudgets.
-const BudgetsScript = kubectl + "timeout -k 1 10 k3s kubectl get poddisruptionbudgets -A -o json\n"
+const BudgetsScript = scriptEnv + "timeout -k 1 10 k3s kubectl get poddisruptionbudgets -A -o json\n"
 
 // PodsScript lists the pods on a Node.
 func PodsScript(node string) string {
-	return kubectl + "timeout -k 1 10 k3s kubectl get pods -A -o json --field-selector=spec.nodeName=" + quote(node) + "\n"
+	return scriptEnv + "timeout -k 1 10 k3s kubectl get pods -A -o json --field-selector=spec.nodeName=" + quote(node) + "\n"
 }
 
 // pod holds the parts of a Pod that we need.
@@ -41,8 +41,8 @@ type budget struct {
 	Status struct{ DisruptionsAllowed int }
 }
 
-// keeps reports whether the budget selects the pod and allows no disruptions.
-func (b budget) keeps(p pod) bool {
+// blocksEviction reports whether the budget selects the pod and allows no disruptions.
+func (b budget) blocksEviction(p pod) bool {
 	if b.Spec.Selector == nil || b.Metadata.Namespace != p.Metadata.Namespace || b.Status.DisruptionsAllowed > 0 {
 		return false
 	}
@@ -64,11 +64,11 @@ func (r requirement) holdsFor(labels map[string]string) bool {
 	return has == (r.Operator == "Exists")
 }
 
-// KeptPods returns the pods on a Node whose eviction a PodDisruptionBudget blocks, and those
+// BlockedPods returns the pods on a Node whose eviction a PodDisruptionBudget blocks, and those
 // budgets, each as NAMESPACE/NAME. It parses the output of PodsScript and BudgetsScript. kubectl
 // drain never names the budget, and does not even name the pod while the API server tells it to
 // retry.
-func KeptPods(podList, budgetList []byte) (pods, by []string) {
+func BlockedPods(podList, budgetList []byte) (pods, by []string) {
 	var onNode struct{ Items []pod }
 	var budgets struct{ Items []budget }
 	if json.Unmarshal(podList, &onNode) != nil || json.Unmarshal(budgetList, &budgets) != nil {
@@ -76,7 +76,7 @@ func KeptPods(podList, budgetList []byte) (pods, by []string) {
 	}
 	for _, p := range onNode.Items {
 		for _, b := range budgets.Items {
-			if p.awaitsEviction() && b.keeps(p) {
+			if p.awaitsEviction() && b.blocksEviction(p) {
 				pods, by = append(pods, p.Metadata.Namespace+"/"+p.Metadata.Name), append(by, b.Metadata.Namespace+"/"+b.Metadata.Name)
 			}
 		}

@@ -21,7 +21,7 @@ func TestOnlyTheBudgetsOfTheNodesPodsAreNamed(t *testing.T) {
 		{"metadata":{"namespace":"home","name":"wiki"},"spec":{"selector":{"matchLabels":{"app":"wiki"}}},"status":{"disruptionsAllowed":1}},
 		{"metadata":{"namespace":"home","name":"no-selector"}},
 		{"metadata":{"namespace":"all","name":"everything"},"spec":{"selector":{}}}]}`
-	kept, by := KeptPods([]byte(pods), []byte(budgets))
+	kept, by := BlockedPods([]byte(pods), []byte(budgets))
 	if diff := cmp.Diff([][]string{{"home/photos-0", "longhorn/im-2"}, {"home/photos", "longhorn/im-2"}}, [][]string{kept, by}); diff != "" {
 		t.Error(diff)
 	}

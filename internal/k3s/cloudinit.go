@@ -42,9 +42,9 @@ type CloudInit struct {
 	// Errors may be non-empty even if Status is done. cloud-init continued after those errors, and
 	// calls that state degraded.
 	Errors []string
-	// Before is true if cloud-init finished in an earlier boot of this instance, and this boot's
+	// DoneInEarlierBoot is true if cloud-init finished in an earlier boot of this instance, and this boot's
 	// final stage has not started. That stage waits for all boot services, including k3s.
-	Before bool
+	DoneInEarlierBoot bool
 }
 
 // Done reports whether cloud-init has succeeded or is disabled. Degraded counts as success.
@@ -80,7 +80,7 @@ func readCloudInit(sections map[string]Section) Reading[CloudInit] {
 		case isNot(cloudInitProgram) && isNot(cloudInitConfig):
 			return known(CloudInit{Status: "absent"})
 		}
-		return known(CloudInit{Status: "not started", Before: is(cloudInitOnce)})
+		return known(CloudInit{Status: "not started", DoneInEarlierBoot: is(cloudInitOnce)})
 	}
 	var status struct {
 		V1 struct {
@@ -108,7 +108,7 @@ func readCloudInit(sections map[string]Section) Reading[CloudInit] {
 	case !ended || result.Reason != "" || result.Exit == 124 || result.Exit == 137:
 		return unknown[CloudInit]("cloud-init-result: " + cmp.Or(result.Reason, "no answer in time"))
 	case result.Exit != 0:
-		c.Before = is(cloudInitOnce) && v1.Final.Start == nil
+		c.DoneInEarlierBoot = is(cloudInitOnce) && v1.Final.Start == nil
 	case failed:
 		c.Status = "error"
 	default:

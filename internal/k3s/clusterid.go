@@ -7,7 +7,7 @@ import (
 )
 
 // ClusterScript prints the kube-system namespace as JSON on a server; see ParseClusterID.
-const ClusterScript = kubectl + "timeout -k 1 8 k3s kubectl get namespace kube-system -o json --request-timeout=6s\n"
+const ClusterScript = scriptEnv + "timeout -k 1 8 k3s kubectl get namespace kube-system -o json --request-timeout=6s\n"
 
 // ClusterID identifies a cluster, even after its CA was rotated. It comes from the namespace
 // kube-system, which is created once and never deleted.

@@ -89,7 +89,7 @@ const header = "# Written by hl-agent from the Spec; changed here, it is written
 // differ. Otherwise it picks the first address.
 func NodeIPs(config map[string]any, has []netip.Addr) ([]netip.Addr, error) {
 	has = slices.DeleteFunc(slices.Clone(has), func(a netip.Addr) bool { return a.IsLinkLocalUnicast() })
-	cidrs := Texts(config["cluster-cidr"])
+	cidrs := SettingValues(config["cluster-cidr"])
 	if len(cidrs) == 0 || len(has) == 0 {
 		return has[:min(len(has), 1)], nil
 	}
@@ -110,8 +110,8 @@ func NodeIPs(config map[string]any, has []netip.Addr) ([]netip.Addr, error) {
 	return all, nil
 }
 
-// Texts returns the values of a setting that is a list or a comma-separated string.
-func Texts(value any) []string {
+// SettingValues returns the values of a setting that is a list or a comma-separated string.
+func SettingValues(value any) []string {
 	switch v := value.(type) {
 	case string:
 		return strings.Split(v, ",")
@@ -233,8 +233,8 @@ func Shared(key string) bool {
 // WhyFixed returns the reason why a setting cannot change in an existing cluster, or "" if it can.
 func WhyFixed(key string) string { return shared[strings.TrimRight(key, "+")] }
 
-// OfOneNode reports whether a setting's value must be unique to one Node.
-func OfOneNode(key string) bool {
+// IsPerNode reports whether a setting's value must be unique to one Node.
+func IsPerNode(key string) bool {
 	switch strings.TrimRight(key, "+") {
 	case "advertise-address", "node-external-ip", "node-internal-dns", "node-external-dns":
 		return true

@@ -12,7 +12,7 @@ const FieldManager = "homelab"
 
 // CordonScript cordons a Node. An existing cordon keeps its field manager.
 func CordonScript(node string) string {
-	return kubectl + "timeout -k 1 10 k3s kubectl patch node " + quote(node) + " --type=merge --field-manager=" + FieldManager +
+	return scriptEnv + "timeout -k 1 10 k3s kubectl patch node " + quote(node) + " --type=merge --field-manager=" + FieldManager +
 		` -p '{"spec":{"unschedulable":true}}'` + "\n"
 }
 
@@ -39,14 +39,14 @@ func (m managedFields) cordonedBy() (manager string) {
 
 // UncordonScript uncordons a Node.
 func UncordonScript(node string) string {
-	return kubectl + "timeout -k 1 10 k3s kubectl uncordon " + quote(node) + "\n"
+	return scriptEnv + "timeout -k 1 10 k3s kubectl uncordon " + quote(node) + "\n"
 }
 
 // DrainScript evicts as many pods from a Node as it can before the deadline. The deadline is needed
 // because a dead kubelet never reports that its pods have terminated.
 func DrainScript(node string, deadline time.Duration) string {
 	seconds := max(1, int(deadline/time.Second))
-	return kubectl + fmt.Sprintf("timeout -k 1 %d k3s kubectl drain %s --ignore-daemonsets --delete-emptydir-data --force --timeout=%ds\n",
+	return scriptEnv + fmt.Sprintf("timeout -k 1 %d k3s kubectl drain %s --ignore-daemonsets --delete-emptydir-data --force --timeout=%ds\n",
 		seconds+5, quote(node), seconds)
 }
 

@@ -118,7 +118,7 @@ func protectsKernel(config map[string]any) bool {
 	if fmt.Sprint(config["protect-kernel-defaults"]) == "true" {
 		return true
 	}
-	return slices.Contains(Texts(config["kubelet-arg"]), "protect-kernel-defaults=true")
+	return slices.Contains(SettingValues(config["kubelet-arg"]), "protect-kernel-defaults=true")
 }
 
 // filesList is a file in each member that lists the files that homelab wrote there.

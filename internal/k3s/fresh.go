@@ -13,8 +13,8 @@ import (
 // process that runs in the guest now. A kubelet timestamps its reports with its guest's clock, so
 // only times from that clock are compared.
 
-// Life describes the current k3s process in a guest. Its times come from the guest's clock.
-type Life struct {
+// Process describes the current k3s process in a guest. Its times come from the guest's clock.
+type Process struct {
 	Active       bool
 	Started      time.Time // zero if k3s has not run since boot
 	ActiveAt     time.Time // when k3s reported ready to systemd; the kubelet starts about then
@@ -23,29 +23,29 @@ type Life struct {
 	LeaseRenewed time.Time // last renewal of the Node's lease; zero if not read
 }
 
-// LifeScript prints the Life of the role's unit, without the lease; see ParseLife.
-func LifeScript(r Role) string {
+// ProcessScript prints the Process of the role's unit, without the lease; see ParseProcess.
+func ProcessScript(r Role) string {
 	return prologue + "export TZ=UTC\n" +
 		"section life 5 systemctl show -p ActiveState -p ExecMainStartTimestamp -p ActiveEnterTimestamp " + r.Unit() + "\n" +
 		"section boot-id 2 cat /proc/sys/kernel/random/boot_id\nsection time 2 date +%s\nexit 0\n"
 }
 
-// ParseLife reads the output of LifeScript.
-func ParseLife(out []byte) (Life, error) {
+// ParseProcess reads the output of ProcessScript.
+func ParseProcess(out []byte) (Process, error) {
 	sections := ParseSections(out)
 	var texts []string
 	for _, name := range []string{"life", "boot-id", "time"} {
 		text, reason := read(sections, name, 0)
 		if reason != "" {
-			return Life{}, errors.New(reason)
+			return Process{}, errors.New(reason)
 		}
 		texts = append(texts, text)
 	}
 	seconds, err := strconv.ParseInt(texts[2], 10, 64)
 	if err != nil {
-		return Life{}, errors.New("unexpected output of date" + lastLine(texts[2]))
+		return Process{}, errors.New("unexpected output of date" + lastLine(texts[2]))
 	}
-	l := Life{BootID: texts[1], Now: time.Unix(seconds, 0)}
+	l := Process{BootID: texts[1], Now: time.Unix(seconds, 0)}
 	for line := range strings.SplitSeq(texts[0], "\n") {
 		key, value, _ := strings.Cut(line, "=")
 		at, _ := time.Parse("Mon 2006-01-02 15:04:05 UTC", value) // empty if it never happened
@@ -59,7 +59,7 @@ func ParseLife(out []byte) (Life, error) {
 		}
 	}
 	if l.Active && (l.Started.IsZero() || l.ActiveAt.IsZero()) {
-		return Life{}, errors.New("unexpected output of systemctl" + lastLine(texts[0]))
+		return Process{}, errors.New("unexpected output of systemctl" + lastLine(texts[0]))
 	}
 	return l, nil
 }
@@ -69,7 +69,7 @@ const KubeletConfig = "/var/lib/rancher/k3s/agent/kubelet.kubeconfig"
 
 // LeaseScript prints the lease of a member's own Node; see ParseLease.
 func LeaseScript(r Role, node string) string {
-	script := kubectl + "timeout -k 1 5 k3s kubectl get --raw " + quote("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/"+node) + " --request-timeout=4s"
+	script := scriptEnv + "timeout -k 1 5 k3s kubectl get --raw " + quote("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/"+node) + " --request-timeout=4s"
 	if r == Agent {
 		script += " --kubeconfig=" + KubeletConfig
 	}
@@ -91,7 +91,7 @@ const statusPeriod = 10 * time.Second
 // Reported reports whether a Node's status reflects this process: its kubelet either wrote the
 // status, or has run long enough to correct it. Some kubelets do not rewrite a status that has not
 // changed since before they started, so only their lease shows that they run.
-func (l Life) Reported(n Node) bool {
+func (l Process) Reported(n Node) bool {
 	if !l.Active || n.BootID != l.BootID {
 		return false
 	}

@@ -13,20 +13,20 @@ import (
 func TestOnlyWhatThePresentKubeletReportedCounts(t *testing.T) {
 	at := func(second int) time.Time { return time.Unix(1_000_000+int64(second), 0) }
 	for name, tc := range map[string]struct {
-		change func(*Life, *Node)
+		change func(*Process, *Node)
 		want   bool
 	}{
-		"reported since the start":        {func(*Life, *Node) {}, true},
-		"reported before the start":       {func(_ *Life, n *Node) { n.Heartbeat = at(-5) }, false},
-		"in the second of the start":      {func(_ *Life, n *Node) { n.Heartbeat = at(0) }, false},
-		"k3s has ended since":             {func(l *Life, _ *Node) { l.Active = false }, false},
-		"reported in an earlier boot":     {func(_ *Life, n *Node) { n.BootID = "earlier" }, false},
-		"by a clock that was ahead":       {func(_ *Life, n *Node) { n.Heartbeat = at(600) }, false},
-		"unchanged, with a young lease":   {func(l *Life, n *Node) { n.Heartbeat, l.LeaseRenewed = at(-5), at(21) }, false},
-		"unchanged, with a settled lease": {func(l *Life, n *Node) { n.Heartbeat, l.LeaseRenewed = at(-5), at(31) }, true},
-		"the clock was set back since":    {func(l *Life, _ *Node) { l.Now, l.LeaseRenewed = at(-3600), at(-3605) }, true},
+		"reported since the start":        {func(*Process, *Node) {}, true},
+		"reported before the start":       {func(_ *Process, n *Node) { n.Heartbeat = at(-5) }, false},
+		"in the second of the start":      {func(_ *Process, n *Node) { n.Heartbeat = at(0) }, false},
+		"k3s has ended since":             {func(l *Process, _ *Node) { l.Active = false }, false},
+		"reported in an earlier boot":     {func(_ *Process, n *Node) { n.BootID = "earlier" }, false},
+		"by a clock that was ahead":       {func(_ *Process, n *Node) { n.Heartbeat = at(600) }, false},
+		"unchanged, with a young lease":   {func(l *Process, n *Node) { n.Heartbeat, l.LeaseRenewed = at(-5), at(21) }, false},
+		"unchanged, with a settled lease": {func(l *Process, n *Node) { n.Heartbeat, l.LeaseRenewed = at(-5), at(31) }, true},
+		"the clock was set back since":    {func(l *Process, _ *Node) { l.Now, l.LeaseRenewed = at(-3600), at(-3605) }, true},
 	} {
-		l, n := Life{Active: true, Started: at(0), ActiveAt: at(20), Now: at(40), BootID: "b"}, Node{Heartbeat: at(22), BootID: "b"}
+		l, n := Process{Active: true, Started: at(0), ActiveAt: at(20), Now: at(40), BootID: "b"}, Node{Heartbeat: at(22), BootID: "b"}
 		if tc.change(&l, &n); l.Reported(n) != tc.want {
 			t.Errorf("%s: %t expected", name, tc.want)
 		}
@@ -38,7 +38,7 @@ func TestLifeIsReadFromSystemd(t *testing.T) {
 		"systemctl": {out: "ActiveState=active\nActiveEnterTimestamp=Fri 2026-12-18 02:03:49 UTC\nExecMainStartTimestamp=Fri 2026-12-18 02:03:20 UTC\n"},
 		"cat":       {out: "6c761f87-c2b2-47c8-93ba-3c32fc1ef565\n"}, "date": {out: "1797559500\n"},
 	}}
-	l, err := ParseLife(g.run(t, LifeScript(Server)))
+	l, err := ParseProcess(g.run(t, ProcessScript(Server)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -73,7 +73,7 @@ func (placed Manifests) Against(wanted Manifests) Losses {
 }
 
 // ourManifests is a script prefix that sets $files to the paths of the manifests that we wrote.
-const ourManifests = kubectl + "files=$(grep '^" + ManifestsDir + "' " + filesList + " 2>/dev/null)\n"
+const ourManifests = scriptEnv + "files=$(grep '^" + ManifestsDir + "' " + filesList + " 2>/dev/null)\n"
 
 // manifestMark precedes each manifest's path in the output of ManifestsScript. No YAML line starts
 // this way.
@@ -124,8 +124,8 @@ func (p Placed) Manifests() Manifests {
 // ProtectScript sets PruneLabel on objects, and UnprotectScript removes it. Both read the output of
 // Placed.Names from standard input. Both fail if an object does not exist; see OnlyMissing.
 const (
-	ProtectScript   = kubectl + "timeout -k 1 100 k3s kubectl label -f - --overwrite " + PruneLabel + "=false\n"
-	UnprotectScript = kubectl + "timeout -k 1 100 k3s kubectl label -f - " + PruneLabel + "-\n"
+	ProtectScript   = scriptEnv + "timeout -k 1 100 k3s kubectl label -f - --overwrite " + PruneLabel + "=false\n"
+	UnprotectScript = scriptEnv + "timeout -k 1 100 k3s kubectl label -f - " + PruneLabel + "-\n"
 )
 
 // Names returns kubectl input that selects the objects in ids, with one JSON document per object.

@@ -11,12 +11,12 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// kubectl is the prefix of scripts that run k3s kubectl. It sets PATH, because sudo's PATH often
+// scriptEnv is the prefix of scripts that run k3s kubectl. It sets PATH, because sudo's PATH often
 // lacks the folder of k3s.
-const kubectl = "export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin\n"
+const scriptEnv = "export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin\n"
 
 // NodesScript lists all Nodes on a server; see ParseNodes.
-const NodesScript = kubectl + "timeout -k 1 8 k3s kubectl get nodes -o json --show-managed-fields --request-timeout=6s\n"
+const NodesScript = scriptEnv + "timeout -k 1 8 k3s kubectl get nodes -o json --show-managed-fields --request-timeout=6s\n"
 
 // OwnNodesScript lists the Nodes that a member can see. A server sees all Nodes; an agent's kubelet
 // certificate allows only its own. With wait, the script first waits up to 5 s for the guest's Node
@@ -35,7 +35,7 @@ func OwnNodesScript(r Role, name string, wait bool) string {
 }
 
 // VersionScript prints the version of the k3s binary; see ParseVersionOutput.
-const VersionScript = kubectl + "timeout -k 1 3 k3s --version\n"
+const VersionScript = scriptEnv + "timeout -k 1 3 k3s --version\n"
 
 // NodePasswordSecret returns the name of the Secret in kube-system that holds the password of a
 // Node. A Node needs that password to register again.
@@ -43,12 +43,12 @@ func NodePasswordSecret(node string) string { return node + ".node-password.k3s"
 
 // SecretScript prints the name of the Node's password Secret, or nothing when there is none.
 func SecretScript(node string) string {
-	return kubectl + "timeout -k 1 8 k3s kubectl -n kube-system get secret " + quote(NodePasswordSecret(node)) + " -o name --ignore-not-found --request-timeout=6s\n"
+	return scriptEnv + "timeout -k 1 8 k3s kubectl -n kube-system get secret " + quote(NodePasswordSecret(node)) + " -o name --ignore-not-found --request-timeout=6s\n"
 }
 
 // DeleteSecretScript deletes a Node's password Secret. It succeeds if the Secret is already gone.
 func DeleteSecretScript(node string) string {
-	return kubectl + "timeout -k 1 12 k3s kubectl -n kube-system delete secret " + quote(NodePasswordSecret(node)) + " --ignore-not-found --timeout=10s\n"
+	return scriptEnv + "timeout -k 1 12 k3s kubectl -n kube-system delete secret " + quote(NodePasswordSecret(node)) + " --ignore-not-found --timeout=10s\n"
 }
 
 // EtcdMemberOf reports whether an etcd member belongs to a Node. k3s names the member after the
@@ -60,7 +60,7 @@ func EtcdMemberOf(member, node string) bool {
 
 // GracefulStopScript stops k3s before its guest shuts down, because a clean stop disturbs the other
 // members less. It leaves the units enabled.
-var GracefulStopScript = kubectl + gracefulStopSh
+var GracefulStopScript = scriptEnv + gracefulStopSh
 
 //go:embed scripts/graceful-stop.sh
 var gracefulStopSh string
@@ -137,7 +137,7 @@ func ParseWiped(out []byte) Stopped {
 const StorageDir = "/var/lib/rancher/k3s/storage"
 
 // LocalVolumesScript lists the volumes in StorageDir.
-const LocalVolumesScript = kubectl + "if [ -d " + StorageDir + " ]; then ls -A " + StorageDir + "; fi\n"
+const LocalVolumesScript = scriptEnv + "if [ -d " + StorageDir + " ]; then ls -A " + StorageDir + "; fi\n"
 
 // secretWords are substrings of the config.yaml keys whose values are secrets, or URLs that contain
 // a secret.

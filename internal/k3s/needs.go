@@ -61,12 +61,12 @@ func readNeeds(sections map[string]Section) Needs {
 }
 
 // RestartScript enables and restarts the guest's k3s unit. It does not wait until k3s is ready.
-var RestartScript = kubectl + restartSh
+var RestartScript = scriptEnv + restartSh
 
 //go:embed scripts/restart.sh
 var restartSh string
 
 // SetClockScript sets the clock of the guest.
 func SetClockScript(now time.Time) string {
-	return kubectl + fmt.Sprintf("date -u -s @%d\n", now.Unix())
+	return scriptEnv + fmt.Sprintf("date -u -s @%d\n", now.Unix())
 }

@@ -26,7 +26,7 @@ type Node struct {
 	Ready       Truth
 	ReadyReason string    // reason and message of the Ready condition, or why Ready is Unknown
 	Silent      bool      // the kubelet has not reported within the grace period
-	Heartbeat   time.Time // time of the last status update, by the guest's clock; see Life.Reported
+	Heartbeat   time.Time // time of the last status update, by the guest's clock; see Process.Reported
 	BootID      string
 	MachineID   string
 	Version     string // kubelet version, such as v1.35.0+k3s1

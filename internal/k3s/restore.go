@@ -24,7 +24,7 @@ func IsRestoredScript(id string) string {
 // a second reset before its next start, so an attempt that was interrupted after the reset counts
 // as done. The script disables etcd-s3, or k3s would look for the file in the bucket.
 func RestoreScript(id string) string {
-	return kubectl + sh.WithArgs(restoreSh, id, SnapshotPath, TokenPath, restoredPath)
+	return scriptEnv + sh.WithArgs(restoreSh, id, SnapshotPath, TokenPath, restoredPath)
 }
 
 //go:embed scripts/restore.sh
@@ -33,7 +33,7 @@ var restoreSh string
 // ForgetPasswordsScript deletes the password Secrets of all Nodes except node. Their guests may be
 // recreated with new passwords, which the cluster would otherwise refuse.
 func ForgetPasswordsScript(node string) string {
-	return kubectl + sh.WithArgs(forgetPasswordsSh, NodePasswordSecret(node))
+	return scriptEnv + sh.WithArgs(forgetPasswordsSh, NodePasswordSecret(node))
 }
 
 //go:embed scripts/forget-passwords.sh

@@ -17,7 +17,7 @@ const mark = "@@hl "
 // prologue is the prefix of our scripts. It sets the C locale and PATH, because sudo's PATH often
 // lacks /usr/local/bin. It defines the shell function section, which runs a command with a time
 // limit in seconds, marks the start and end of its output, and leaves its exit code in $code.
-var prologue = kubectl + sectionSh
+var prologue = scriptEnv + sectionSh
 
 //go:embed scripts/section.sh
 var sectionSh string

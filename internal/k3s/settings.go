@@ -137,7 +137,7 @@ func DifferLists(have, want, had []string) []Setting {
 // LabelScript sets and removes labels or taints of a Node through its server. verb is label or taint.
 func LabelScript(verb, node string, changes []Setting) string {
 	var b strings.Builder
-	b.WriteString(kubectl + "timeout -k 1 20 k3s kubectl " + verb + " node " + quote(node) + " --overwrite")
+	b.WriteString(scriptEnv + "timeout -k 1 20 k3s kubectl " + verb + " node " + quote(node) + " --overwrite")
 	for _, c := range changes {
 		word := c.To
 		if word == "" {

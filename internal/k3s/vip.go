@@ -33,12 +33,12 @@ func VIPIn(manifest string) netip.Addr {
 }
 
 // EndVIPScript kills kube-vip on a server whose k3s is stopped.
-const EndVIPScript = kubectl + "pkill -x kube-vip || :\n"
+const EndVIPScript = scriptEnv + "pkill -x kube-vip || :\n"
 
 // DropAddressScript removes an address from its interface. It succeeds if the address is already
 // gone.
 func DropAddressScript(a Address) string {
-	return kubectl + fmt.Sprintf("ip addr del %s dev %s || ! ip -o addr | grep -qF ' %[1]s '\n", a.Prefix, quote(a.Interface))
+	return scriptEnv + fmt.Sprintf("ip addr del %s dev %s || ! ip -o addr | grep -qF ' %[1]s '\n", a.Prefix, quote(a.Interface))
 }
 
 const vipText = `apiVersion: v1

@@ -41,8 +41,8 @@ const (
 	scrapeTimeout = 15 * time.Second
 	// idleTimeout exceeds the usual scrape interval, so that the connection stays open.
 	idleTimeout = 2 * time.Minute
-	// atOnce limits concurrent scrapes. Further scrapes get 503.
-	atOnce = 4
+	// maxConcurrentScrapes limits concurrent scrapes. Further scrapes get 503.
+	maxConcurrentScrapes = 4
 )
 
 // Server serves metrics to Prometheus. The methods of a nil Server do nothing.
@@ -57,7 +57,7 @@ func Listen(ctx context.Context, cfg config.Metrics, creds *rpc.Credentials, log
 	if cfg.Listen == "" {
 		return nil, nil
 	}
-	door := &door{cfg: cfg, creds: creds, log: log}
+	door := &authenticator{cfg: cfg, creds: creds, log: log}
 	if cfg.TokenFile != "" {
 		if _, err := readToken(cfg.TokenFile); err != nil {
 			return nil, err
@@ -73,7 +73,7 @@ func Listen(ctx context.Context, cfg config.Metrics, creds *rpc.Credentials, log
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", door.guard(promhttp.HandlerFor(registry, promhttp.HandlerOpts{
-		MaxRequestsInFlight: atOnce, Timeout: scrapeTimeout, ErrorHandling: promhttp.ContinueOnError, ErrorLog: errorLog{log},
+		MaxRequestsInFlight: maxConcurrentScrapes, Timeout: scrapeTimeout, ErrorHandling: promhttp.ContinueOnError, ErrorLog: errorLog{log},
 	})))
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", cfg.Listen)
 	if err != nil {
@@ -106,15 +106,15 @@ func (s *Server) Run(ctx context.Context) error {
 	return nil
 }
 
-// door authenticates scrapes.
-type door struct {
+// authenticator authenticates scrapes.
+type authenticator struct {
 	cfg     config.Metrics
 	creds   *rpc.Credentials
 	log     *slog.Logger
 	refused ratelog.Limiter
 }
 
-func (d *door) guard(next http.Handler) http.Handler {
+func (d *authenticator) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := d.check(r); err != nil {
 			from, _, _ := net.SplitHostPort(r.RemoteAddr)
@@ -128,7 +128,7 @@ func (d *door) guard(next http.Handler) http.Handler {
 	})
 }
 
-func (d *door) check(r *http.Request) error {
+func (d *authenticator) check(r *http.Request) error {
 	reason := errors.New("no token was given")
 	if d.cfg.ClientCertificates {
 		id, err := d.creds.CallerOf(r.TLS)

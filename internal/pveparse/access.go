@@ -34,7 +34,7 @@ func Access(text []byte, vmid int32) (pool string, permissions []Permission) {
 		case len(f) > 3 && f[0] == "pool" && slices.Contains(list(f[3]), id):
 			pool = f[1]
 		case len(f) > 4 && f[0] == "acl" && strings.Trim(f[2], "/") == "vms/"+id:
-			p := Permission{Propagate: truth(f[1]), Roles: list(f[4])}
+			p := Permission{Propagate: parseBool(f[1]), Roles: list(f[4])}
 			for _, who := range list(f[3]) {
 				if group, ok := strings.CutPrefix(who, "@"); ok {
 					p.Groups = append(p.Groups, group)

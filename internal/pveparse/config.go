@@ -28,8 +28,8 @@ type Config struct {
 	Snapshots []Section
 	// Digest is the file's SHA-1 in hex, the value for qm's --digest.
 	Digest string
-	// odd is true if the file has content that the other fields do not represent.
-	odd bool
+	// hasUnparsed is true if the file has content that the other fields do not represent.
+	hasUnparsed bool
 }
 
 // Section is one section of a VM's configuration file.
@@ -87,11 +87,11 @@ func VM(text []byte) *Config {
 		if m := settingLine.FindStringSubmatch(line); m != nil {
 			section.Keys[m[1]] = m[2]
 		} else if strings.TrimSpace(line) != "" {
-			c.odd = true
+			c.hasUnparsed = true
 		}
 	}
 	close()
-	c.odd = c.odd || len(cloudinit.Keys) > 0
+	c.hasUnparsed = c.hasUnparsed || len(cloudinit.Keys) > 0
 	return c
 }
 
@@ -123,7 +123,7 @@ func Options(value, def string) map[string]string {
 // reserves the VMID until the task ends. An empty file counts too, because unlocking leaves one
 // behind. A damaged file does not count as empty.
 func (c *Config) HalfBuilt() bool {
-	if c.odd || len(c.Snapshots) > 0 || len(c.Pending.Keys) > 0 || c.Main.Description != "" {
+	if c.hasUnparsed || len(c.Snapshots) > 0 || len(c.Pending.Keys) > 0 || c.Main.Description != "" {
 		return false
 	}
 	lock := c.Main.Keys["lock"]
@@ -137,7 +137,7 @@ const cloneBegun = "qmclone temporary file"
 // CloneBegun reports whether the file holds only the placeholder that qm clone writes first, with
 // or without its lock.
 func (c *Config) CloneBegun() bool {
-	if c.odd || len(c.Snapshots) > 0 || len(c.Pending.Keys) > 0 || strings.TrimSpace(c.Main.Description) != cloneBegun {
+	if c.hasUnparsed || len(c.Snapshots) > 0 || len(c.Pending.Keys) > 0 || strings.TrimSpace(c.Main.Description) != cloneBegun {
 		return false
 	}
 	return len(c.Main.Keys) == 0 || len(c.Main.Keys) == 1 && c.Lock() == "clone"
@@ -178,16 +178,16 @@ func (c *Config) Name() string { return c.Main.Keys["name"] }
 func (c *Config) Lock() string { return c.Main.Keys["lock"] }
 
 // Template reports whether the VM is a template.
-func (c *Config) Template() bool { return truth(c.Main.Keys["template"]) }
+func (c *Config) Template() bool { return parseBool(c.Main.Keys["template"]) }
 
 // Protection reports whether the protection flag is set, so that Proxmox refuses to destroy the VM.
-func (c *Config) Protection() bool { return truth(c.Main.Keys["protection"]) }
+func (c *Config) Protection() bool { return parseBool(c.Main.Keys["protection"]) }
 
 // OnBoot reports whether the VM starts when its host boots.
-func (c *Config) OnBoot() bool { return truth(c.Main.Keys["onboot"]) }
+func (c *Config) OnBoot() bool { return parseBool(c.Main.Keys["onboot"]) }
 
 // Agent reports whether the QEMU guest agent is enabled.
-func (c *Config) Agent() bool { return truth(Options(c.Main.Keys["agent"], "enabled")["enabled"]) }
+func (c *Config) Agent() bool { return parseBool(Options(c.Main.Keys["agent"], "enabled")["enabled"]) }
 
 // MemoryBytes returns the configured memory, or Proxmox's default of 512 MiB.
 func (c *Config) MemoryBytes() int64 {
@@ -349,7 +349,7 @@ func (c *Config) NICs() []NIC {
 			case k == "tag":
 				n.VLAN = int(number(v, 0))
 			case k == "firewall":
-				n.Firewall = truth(v)
+				n.Firewall = parseBool(v)
 			case k == "model":
 				n.Model = v
 			case k == "macaddr":
@@ -364,8 +364,8 @@ func (c *Config) NICs() []NIC {
 	return nics
 }
 
-// truth parses a Proxmox boolean.
-func truth(s string) bool {
+// parseBool parses a Proxmox boolean.
+func parseBool(s string) bool {
 	switch strings.ToLower(s) {
 	case "1", "on", "yes", "true":
 		return true

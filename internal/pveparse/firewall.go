@@ -22,8 +22,8 @@ type FirewallRule struct {
 	Action                                     string // ACCEPT, DROP, REJECT, or the name of a security group
 	Macro                                      string
 	Interface, Proto, DestPort, Source, Target string
-	// More is true if the rule has conditions that the other fields do not represent.
-	More bool
+	// HasOtherConditions is true if the rule has conditions that the other fields do not represent.
+	HasOtherConditions bool
 }
 
 var (
@@ -94,7 +94,7 @@ func readFirewallRule(words []string) (r FirewallRule, ok bool) {
 			r.Target = value
 		case "log":
 		default:
-			r.More = true
+			r.HasOtherConditions = true
 		}
 	}
 	return r, true

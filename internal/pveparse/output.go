@@ -22,8 +22,8 @@ func Progress(line string) (done, whole string, percent float64, ok bool) {
 	return m[1], m[2], p, true
 }
 
-// chatter matches output lines that do not explain a failure.
-var chatter = []*regexp.Regexp{
+// noiseLines matches output lines that do not explain a failure.
+var noiseLines = []*regexp.Regexp{
 	progressLine,
 	regexp.MustCompile(`^Formatting '`),
 	regexp.MustCompile(`^update VM \d+:`),
@@ -47,7 +47,7 @@ func Reason(stdout, stderr string) string {
 			line = strings.TrimRight(line, " \t\r\n")
 			trimmed := strings.TrimSpace(line)
 			if trimmed == "" || slices.Contains(lines, trimmed) ||
-				slices.ContainsFunc(chatter, func(r *regexp.Regexp) bool { return r.MatchString(line) || r.MatchString(trimmed) }) {
+				slices.ContainsFunc(noiseLines, func(r *regexp.Regexp) bool { return r.MatchString(line) || r.MatchString(trimmed) }) {
 				continue
 			}
 			lines = append(lines, trimmed)

@@ -166,7 +166,7 @@ func TestVolumesTellTheirOwner(t *testing.T) {
 		"local:201/vm-201-disk-0.raw": true, "local:9/base-9-disk-0.raw/201/vm-201-disk-0.qcow2": true, "local-lvm:vm-201-cloudinit": true,
 		"local:201/vm-300-disk-0.raw": false, "local:201/old.raw": false, "local-lvm:vm-201-data": false, "none": false,
 	} {
-		if got := pveparse.Given(volid); got != want {
+		if got := pveparse.HasGeneratedName(volid); got != want {
 			t.Errorf("%s: a name that Proxmox gives: %v", volid, got)
 		}
 	}

@@ -124,16 +124,16 @@ func (s *StorageConfig) set(key, value string) {
 	case "nodes":
 		s.Nodes = list(value)
 	case "disable":
-		s.Disabled = value == "" || truth(value)
+		s.Disabled = value == "" || parseBool(value)
 	case "shared":
-		s.Shared = s.Shared || value == "" || truth(value)
+		s.Shared = s.Shared || value == "" || parseBool(value)
 	case "sparse":
-		s.Thin = value == "" || truth(value)
+		s.Thin = value == "" || parseBool(value)
 	case "preallocation":
 		s.Thin = value != "falloc" && value != "full"
 	case "is_mountpoint":
 		switch {
-		case truth(value):
+		case parseBool(value):
 			s.MountPoint = "yes"
 		case strings.HasPrefix(value, "/"):
 			s.MountPoint = value

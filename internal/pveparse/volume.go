@@ -45,9 +45,9 @@ func Owner(volid string) int32 {
 	return vmid(m)
 }
 
-// Given reports whether a disk image has a name that Proxmox generates, with its owner's VMID. An
+// HasGeneratedName reports whether a disk image has a name that Proxmox generates, with its owner's VMID. An
 // image with any other name was put there by hand.
-func Given(volid string) bool {
+func HasGeneratedName(volid string) bool {
 	owner := Owner(volid)
 	return owner != 0 && vmid(givenName.FindStringSubmatch(path.Base(strings.TrimPrefix(volid, Storage(volid)+":")))) == owner
 }

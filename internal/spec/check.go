@@ -362,12 +362,12 @@ func (p *parser) checkCluster() {
 		}
 		return
 	}
-	p.checkOfOneNode(len(members))
+	p.checkPerNodeSettings(len(members))
 	p.checkVIP()
 	if p.spec.K3s.Existing != nil {
 		return // an existing cluster may have servers outside the Spec
 	}
-	if len(servers) == 0 && len(agents) > 0 && !p.anyServer() && !p.anyUnclear() {
+	if len(servers) == 0 && len(agents) > 0 && !p.anyServer() && !p.anyInvalidRole() {
 		p.fault(p.at(agents[0], "k3s"), join(agents[0].path, "k3s"), "no running guest has role: server, so the agents have no cluster to join")
 	}
 	if n := len(servers); n > 0 && n%2 == 0 {
@@ -383,9 +383,9 @@ func (p *parser) anyServer() bool {
 	return slices.ContainsFunc(p.guests, func(e guestEntry) bool { return e.guest.IsServer() && !e.guest.Standby() })
 }
 
-// anyUnclear reports whether any member has a missing or invalid role, which has been reported
+// anyInvalidRole reports whether any member has a missing or invalid role, which has been reported
 // already.
-func (p *parser) anyUnclear() bool {
+func (p *parser) anyInvalidRole() bool {
 	return slices.ContainsFunc(p.guests, func(e guestEntry) bool { return e.guest.K3s != nil && e.guest.K3s.Role == "" })
 }
 

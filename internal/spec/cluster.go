@@ -48,7 +48,7 @@ func (p *parser) k3s(key, n *yaml.Node) {
 		if n := s.value("images"); n != nil {
 			p.k3sImages(n, s.at("images"), c)
 		}
-		s.end()
+		s.reportUnknownKeys()
 	}
 	if n := m.value("config"); n != nil {
 		p.k3sConfig(n, m.at("config"), c.Config, false)
@@ -57,13 +57,13 @@ func (p *parser) k3s(key, n *yaml.Node) {
 		if n := m.value(key); n != nil {
 			role := p.mapping(n, m.at(key))
 			*into = p.nodeSettings(role, false)
-			role.end()
+			role.reportUnknownKeys()
 		}
 	}
 	if n := m.value("snapshots"); n != nil {
 		p.snapshots(n, m.at("snapshots"), &c.Snapshots)
 	}
-	m.end()
+	m.reportUnknownKeys()
 }
 
 // minSnapshots is the shortest interval between etcd snapshots, because each snapshot is a separate
@@ -74,7 +74,7 @@ func (p *parser) snapshots(n *yaml.Node, path string, s *Snapshots) {
 	m := p.mapping(n, path)
 	if n := m.value("every"); n != nil {
 		if text, ok := p.scalar(n, m.at("every")); ok {
-			every, err := parseKeep(text)
+			every, err := parseDaysOrDuration(text)
 			switch {
 			case err != nil:
 				p.fault(n, m.at("every"), "%s is not a time (try 12h or 1d, or 0 for no snapshots)", show(text))
@@ -84,10 +84,10 @@ func (p *parser) snapshots(n *yaml.Node, path string, s *Snapshots) {
 			s.Every = every
 		}
 	}
-	if keep, ok := m.whole("keep"); ok {
+	if keep, ok := m.integer("keep"); ok {
 		s.Keep = keep
 	}
-	m.end()
+	m.reportUnknownKeys()
 }
 
 // inheritRoles gives each member the settings of its role. The member's own settings take
@@ -106,20 +106,20 @@ func (p *parser) inheritRoles() {
 			role = p.spec.K3s.Agents
 		}
 		m.Labels, m.Config = over(role.Labels, m.Labels), over(role.Config, m.Config)
-		all := slices.Concat(role.Taints, m.Taints, k3s.Texts(p.spec.K3s.ConfigOf(m)["node-taint"]))
+		all := slices.Concat(role.Taints, m.Taints, k3s.SettingValues(p.spec.K3s.ConfigOf(m)["node-taint"]))
 		m.Taints = slices.Compact(slices.Sorted(slices.Values(all)))
 	}
 }
 
-// checkOfOneNode refuses per-Node settings in a config section that applies to several members.
-func (p *parser) checkOfOneNode(members int) {
+// checkPerNodeSettings refuses per-Node settings in a config section that applies to several members.
+func (p *parser) checkPerNodeSettings(members int) {
 	k := p.spec.K3s
 	if members < 2 {
 		return
 	}
 	for path, config := range map[string]map[string]any{"k3s.config": k.Config, "k3s.servers.config": k.Servers.Config, "k3s.agents.config": k.Agents.Config} {
 		for key := range config {
-			if n := p.nodes[join(path, key)]; n != nil && k3s.OfOneNode(key) {
+			if n := p.nodes[join(path, key)]; n != nil && k3s.IsPerNode(key) {
 				p.fault(n, join(path, key), "belongs to one Node: guests.NAME.k3s.config")
 			}
 		}
@@ -182,7 +182,7 @@ func (p *parser) existing(n *yaml.Node, path string) *Existing {
 	} else if !m.has("hostKey") {
 		m.missing(n, "hostKey", ": it proves that the right server answers (to print it, from a machine that you trust: ssh-keyscan ADDRESS)")
 	}
-	m.end()
+	m.reportUnknownKeys()
 	return x
 }
 

@@ -99,7 +99,7 @@ func (p *parser) dataDisks(m *mapping, g *Guest) {
 				d.missing(item, need, "")
 			}
 		}
-		d.end()
+		d.reportUnknownKeys()
 		g.DataDisks = append(g.DataDisks, disk)
 	}
 }
@@ -124,7 +124,7 @@ func (p *parser) member(n *yaml.Node, path string) *Member {
 		}
 	}
 	member.NodeSettings = p.nodeSettings(m, true)
-	m.end()
+	m.reportUnknownKeys()
 	return member
 }
 

@@ -93,10 +93,10 @@ func orKeys(f Form) Form { f.Types = append(f.Types, "object"); return f }
 // orList extends a form to accept a list.
 func orList(f Form) Form { f.Types = append(f.Types, "array"); return f }
 
-func (f Form) list() Form                { f.Each = "[]"; return f }
-func (f Form) byName() Form              { f.Each = ".*"; return f }
-func (f Form) required() Form            { f.Required = true; return f }
-func (f Form) unless(stated string) Form { f.Default = stated; return f }
+func (f Form) list() Form                     { f.Each = "[]"; return f }
+func (f Form) byName() Form                   { f.Each = ".*"; return f }
+func (f Form) required() Form                 { f.Required = true; return f }
+func (f Form) withDefault(stated string) Form { f.Default = stated; return f }
 
 // String describes the accepted values for the docs.
 func (f Form) String() string {

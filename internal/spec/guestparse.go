@@ -53,10 +53,10 @@ func (p *parser) defaults(top *mapping) guestEntry {
 		}
 	}
 	p.shared(m, &base)
-	m.end()
+	m.reportUnknownKeys()
 	for _, key := range m.order {
 		p.nodes[m.at(key)] = m.by[key].value
-		base.have[m.meant(key)] = true // report a misspelt key once, not as missing in every guest
+		base.have[m.intendedKey(key)] = true // report a misspelt key once, not as missing in every guest
 	}
 	return base
 }
@@ -82,7 +82,7 @@ func (p *parser) guest(e entry, path string, base guestEntry) {
 	if v, ok := m.text("was"); ok {
 		g.Was = v
 	}
-	if v, ok := m.whole("vmid"); ok {
+	if v, ok := m.integer("vmid"); ok {
 		g.VMID = v
 	}
 	p.shared(m, &one)
@@ -93,7 +93,7 @@ func (p *parser) guest(e entry, path string, base guestEntry) {
 	if n := m.value("k3s"); n != nil {
 		g.K3s = p.member(n, m.at("k3s"))
 	}
-	m.end()
+	m.reportUnknownKeys()
 	if g.K3s == nil && !g.Own["onUnhealthy"] && g.OnUnhealthy == PolicyRecreate {
 		g.OnUnhealthy = PolicyRestart // outside the cluster, its data has no other copy
 	}
@@ -150,7 +150,7 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 	if n := m.value("networks"); n != nil {
 		p.nics(n, m.at("networks"), g, m.path == "defaults")
 	}
-	if v, ok := m.whole("cpus"); ok {
+	if v, ok := m.integer("cpus"); ok {
 		g.CPUs = v
 	}
 	if n := m.value("memory"); n != nil {
@@ -202,7 +202,7 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 	}
 	if n := m.value("keep"); n != nil {
 		if s, ok := p.scalar(n, m.at("keep")); ok {
-			v, err := parseKeep(s)
+			v, err := parseDaysOrDuration(s)
 			if err != nil {
 				p.fault(n, m.at("keep"), "%s", err)
 			}
@@ -217,7 +217,7 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 		t.wait("unwellAfter", &g.Timeouts.UnwellAfter, false)
 		t.wait("soak", &g.Timeouts.Soak, true)
 		t.wait("drain", &g.Timeouts.Drain, false)
-		t.end()
+		t.reportUnknownKeys()
 	}
 }
 
@@ -236,7 +236,7 @@ func (p *parser) systemDisk(m *mapping, g *Guest) {
 		d.missing(d.node, "size", "")
 	}
 	g.DiskOptions = p.options(d, ownDisk, true)
-	d.end()
+	d.reportUnknownKeys()
 }
 
 // over merges two maps. Entries of top override those of base.
@@ -256,14 +256,14 @@ func (p *parser) startup(m *mapping, g *Guest) {
 	}
 	s := p.mapping(n, m.at("startup"))
 	read := func(key string, into **int) {
-		if v, ok := s.whole(key); ok {
+		if v, ok := s.integer(key); ok {
 			*into = &v
 		}
 	}
 	read("order", &g.Startup.Order)
 	read("up", &g.Startup.Up)
 	read("down", &g.Startup.Down)
-	s.end()
+	s.reportUnknownKeys()
 }
 
 func (p *parser) tags(m *mapping) []string {
@@ -321,7 +321,7 @@ func (p *parser) nics(n *yaml.Node, path string, g *Guest, defaults bool) {
 				p.fault(m.by[key].key, m.at(key), "belongs under a guest, not under defaults")
 			}
 		}
-		m.end()
+		m.reportUnknownKeys()
 		g.NICs = append(g.NICs, nic)
 	}
 }

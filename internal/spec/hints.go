@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// otherWords maps keys of Proxmox and other tools to the Spec's equivalent. A hint applies only in
+// foreignKeyHints maps keys of Proxmox and other tools to the Spec's equivalent. A hint applies only in
 // a mapping where key is valid, so that a guest's memory hint does not appear under a host.
-var otherWords = []struct {
+var foreignKeyHints = []struct {
 	words *regexp.Regexp
 	key   string // must be valid in the same mapping
 	write string
@@ -52,7 +52,7 @@ func words(pattern string) *regexp.Regexp {
 // otherWord returns the Spec's equivalent of another tool's key, or "" if none is known.
 func otherWord(key string, known []string) string {
 	key = strings.TrimSpace(key)
-	for _, w := range otherWords {
+	for _, w := range foreignKeyHints {
 		if w.words.MatchString(key) && slices.Contains(known, w.key) {
 			return strings.Replace(w.write, "{KEY: ...}", "{"+key+": ...}", 1)
 		}

@@ -56,13 +56,13 @@ func (p *parser) image(e entry, path string) {
 			p.warn(n, m.at("checksums"), "checksums over http prove nothing, because others can change both files: use https")
 		}
 	}
-	p.oneProof(m, e)
-	m.end()
+	p.checkOneChecksum(m, e)
+	m.reportUnknownKeys()
 }
 
-// oneProof allows at most one checksum source per image, because two could disagree. It warns if
+// checkOneChecksum allows at most one checksum source per image, because two could disagree. It warns if
 // there is none.
-func (p *parser) oneProof(m *mapping, e entry) {
+func (p *parser) checkOneChecksum(m *mapping, e entry) {
 	proofs := []string{"sha256", "sha512", "checksums"}
 	var first string
 	for _, key := range m.order {

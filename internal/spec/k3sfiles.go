@@ -92,7 +92,7 @@ func (p *parser) endpoint(n *yaml.Node, at string, c *K3s) {
 				p.fault(m.by["interface"].value, m.at("interface"), "%s is not a valid interface name", show(s))
 			}
 		}
-		m.end()
+		m.reportUnknownKeys()
 		return
 	}
 	if s, ok := p.scalar(n, at); ok {
@@ -149,7 +149,7 @@ func (p *parser) registries(n *yaml.Node, at string, c *K3s) {
 	if configs := m.value("configs"); configs != nil {
 		p.noSecrets(configs, m.at("configs"))
 	}
-	m.end()
+	m.reportUnknownKeys()
 	text, err := yaml.Marshal(n)
 	if err != nil {
 		p.fault(n, at, "cannot be written as YAML")

@@ -132,20 +132,20 @@ func (in *inliner) manifests(root *yaml.Node) {
 		e := &manifestEntry{node: item, at: Fault{File: in.name, Line: item.Line, Column: item.Column, Path: index("k3s.manifests", i)}}
 		switch err := in.readEntry(e); {
 		case errors.Is(err, fs.ErrNotExist):
-			in.missing = append(in.missing, e.says("%s does not exist", item.Value))
+			in.missing = append(in.missing, e.newFault("%s does not exist", item.Value))
 		case err != nil:
-			in.faults = append(in.faults, e.says("%s", err))
+			in.faults = append(in.faults, e.newFault("%s", err))
 		default:
 			all = append(all, e)
 		}
 		if len(e.leftOut) > 0 {
-			in.warnings = append(in.warnings, e.says("not deployed, because they are hidden or no manifests: %s", strings.Join(e.leftOut, ", ")))
+			in.warnings = append(in.warnings, e.newFault("not deployed, because they are hidden or no manifests: %s", strings.Join(e.leftOut, ", ")))
 		}
 	}
 	in.nameManifests(all)
 }
 
-func (e *manifestEntry) says(format string, args ...any) Fault {
+func (e *manifestEntry) newFault(format string, args ...any) Fault {
 	f := e.at
 	f.Message = fmt.Sprintf(format, args...)
 	return f
@@ -172,9 +172,9 @@ func (in *inliner) nameManifests(all []*manifestEntry) {
 			}
 			switch {
 			case !manifestPattern.MatchString(name):
-				in.faults = append(in.faults, e.says("%s: its name and its folders need between 1 and 102 letters and digits", f.path))
+				in.faults = append(in.faults, e.newFault("%s: its name and its folders need between 1 and 102 letters and digits", f.path))
 			case taken[name] != "":
-				in.faults = append(in.faults, e.says("%s and %s would both be the manifest %s: rename one of them", taken[name], f.path, name))
+				in.faults = append(in.faults, e.newFault("%s and %s would both be the manifest %s: rename one of them", taken[name], f.path, name))
 			default:
 				taken[name], texts = f.path, append(texts, name+": "+strconv.QuoteToGraphic(f.text))
 			}

@@ -71,7 +71,7 @@ func (p *parser) options(m *mapping, owned []ownOption, part bool) Options {
 	all := Options{}
 	for _, name := range list.order {
 		e, at := list.by[name], list.at(name)
-		if instead := belongs(name, owned); instead != "" {
+		if instead := managedOptionHint(name, owned); instead != "" {
 			p.fault(e.key, at, "is managed by homelab: %s", instead)
 			continue
 		}
@@ -93,7 +93,7 @@ func (p *parser) options(m *mapping, owned []ownOption, part bool) Options {
 	return all
 }
 
-func belongs(name string, owned []ownOption) (instead string) {
+func managedOptionHint(name string, owned []ownOption) (instead string) {
 	for _, o := range owned {
 		if o.name.MatchString(name) {
 			return o.instead

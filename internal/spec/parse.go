@@ -98,7 +98,7 @@ func (p *parser) top(root *yaml.Node) {
 			m.known = append(m.known, key)
 		}
 	}
-	m.end()
+	m.reportUnknownKeys()
 }
 
 // each calls read for every named item of a section, such as hosts or guests.
@@ -230,16 +230,16 @@ func (p *parser) network(e entry, path string) {
 			}
 		}
 	}
-	if v, ok := m.whole("vlan"); ok {
+	if v, ok := m.integer("vlan"); ok {
 		net.VLAN = v
 	}
-	if v, ok := m.whole("mtu"); ok {
+	if v, ok := m.integer("mtu"); ok {
 		net.MTU = v
 		if net.Subnet.IsValid() && net.Subnet.Addr().Is6() && v < 1280 {
 			p.fault(m.by["mtu"].value, m.at("mtu"), "%d is less than IPv6 needs (1280)", v)
 		}
 	}
-	m.end()
+	m.reportUnknownKeys()
 }
 
 var (
@@ -291,15 +291,15 @@ func (p *parser) host(e entry, path string) {
 	if n := m.value("reserve"); n != nil {
 		r := p.mapping(n, m.at("reserve"))
 		h.Reserve.Memory, _ = r.size("memory", 0)
-		h.Reserve.CPUs, _ = r.whole("cpus")
-		r.end()
+		h.Reserve.CPUs, _ = r.integer("cpus")
+		r.reportUnknownKeys()
 	}
 	if n := m.value("limits"); n != nil {
 		l := p.mapping(n, m.at("limits"))
-		h.Limits.CPUs, _ = l.whole("cpus")
+		h.Limits.CPUs, _ = l.integer("cpus")
 		h.Limits.Images, _ = l.rate("images")
-		h.Limits.New, _ = l.whole("newGuests")
-		l.end()
+		h.Limits.New, _ = l.integer("newGuests")
+		l.reportUnknownKeys()
 	}
-	m.end()
+	m.reportUnknownKeys()
 }

@@ -36,16 +36,16 @@ func (r *reader) allFaults() Faults {
 }
 
 func (r *reader) fault(n *yaml.Node, path, format string, args ...any) {
-	r.faults = append(r.faults, r.said(n, path, format, args...))
+	r.faults = append(r.faults, r.newFault(n, path, format, args...))
 }
 
 func (r *reader) warn(n *yaml.Node, path, format string, args ...any) {
-	r.warnings = append(r.warnings, r.said(n, path, format, args...))
+	r.warnings = append(r.warnings, r.newFault(n, path, format, args...))
 }
 
-// said builds a Fault. It masks URL passwords in the path and in every argument, because the user
+// newFault builds a Fault. It masks URL passwords in the path and in every argument, because the user
 // may have written a URL anywhere.
-func (r *reader) said(n *yaml.Node, path, format string, args ...any) Fault {
+func (r *reader) newFault(n *yaml.Node, path, format string, args ...any) Fault {
 	for i, arg := range args {
 		switch arg := arg.(type) {
 		case string:
@@ -156,12 +156,12 @@ func (m *mapping) missing(keyNode *yaml.Node, key, why string) {
 	if m.node.Kind != yaml.MappingNode {
 		return // already reported as not a mapping
 	}
-	m.r.absent[m.at(key)] = m.r.said(keyNode, m.path, "has no %s%s", key, cmp.Or(why, exampleAt(m.at(key))))
+	m.r.absent[m.at(key)] = m.r.newFault(keyNode, m.path, "has no %s%s", key, cmp.Or(why, exampleAt(m.at(key))))
 }
 
-// meant returns the key that an unknown key was probably meant to be. It returns "" if there is
+// intendedKey returns the key that an unknown key was probably meant to be. It returns "" if there is
 // none, or if key is known.
-func (m *mapping) meant(key string) string {
+func (m *mapping) intendedKey(key string) string {
 	if slices.Contains(m.known, key) {
 		return ""
 	}
@@ -169,13 +169,13 @@ func (m *mapping) meant(key string) string {
 	return cmp.Or(other, nearest(key, m.known))
 }
 
-// end reports every key that was never looked up as unknown.
-func (m *mapping) end() {
+// reportUnknownKeys reports every key that was never looked up as unknown.
+func (m *mapping) reportUnknownKeys() {
 	for _, key := range m.order {
 		if slices.Contains(m.known, key) {
 			continue
 		}
-		m.r.misspelt = append(m.r.misspelt, m.at(m.meant(key)))
+		m.r.misspelt = append(m.r.misspelt, m.at(m.intendedKey(key)))
 		meant := hint(key, m.known)
 		if word := otherWord(key, m.known); word != "" {
 			meant = "; write " + word
@@ -251,8 +251,8 @@ func (m *mapping) boolean(key string) (value, ok bool) {
 	return false, false
 }
 
-// whole reads an integer, and checks it against the key's range.
-func (m *mapping) whole(key string) (int, bool) {
+// integer reads an integer, and checks it against the key's range.
+func (m *mapping) integer(key string) (int, bool) {
 	n := m.value(key)
 	if n == nil {
 		return 0, false

@@ -174,8 +174,8 @@ const (
 	mostDays = 365
 )
 
-// parseKeep parses 7d, 12h or 0. It adds the unit d, which time.ParseDuration lacks.
-func parseKeep(s string) (time.Duration, error) {
+// parseDaysOrDuration parses 7d, 12h or 0. It adds the unit d, which time.ParseDuration lacks.
+func parseDaysOrDuration(s string) (time.Duration, error) {
 	var d time.Duration
 	days, inDays := strings.CutSuffix(s, "d")
 	n, err := strconv.Atoi(days)

@@ -121,9 +121,9 @@ func (s Span) Child(name string, pairs ...string) Span {
 	return begin(s.In(context.Background()), name, time.Now(), pairs...)
 }
 
-// Past records a child span that has just ended and lasted for took. text is its error message, or
+// RecordChild records a child span that has just ended and lasted for took. text is its error message, or
 // "" for success.
-func (s Span) Past(name string, took time.Duration, text string, pairs ...string) {
+func (s Span) RecordChild(name string, took time.Duration, text string, pairs ...string) {
 	if s.context.IsValid() {
 		begin(s.In(context.Background()), name, time.Now().Add(-took), pairs...).finish(text)
 	}

@@ -47,7 +47,7 @@ func TestATraceGoesThroughTwoProcesses(t *testing.T) {
 	sent, _ := metadata.FromOutgoingContext(outgoing(command.In(t.Context())))
 	arrived := incoming(metadata.NewIncomingContext(context.Background(), sent))
 	step := From(arrived).Child("step create", "guest", "k3s-1", "host", "")
-	step.Past("qm create", time.Second, "exit 255: no space\nthe log of a guest")
+	step.RecordChild("qm create", time.Second, "exit 255: no space\nthe log of a guest")
 	step.End(nil)
 	command.End(errors.New("partial"))
 	stop()
@@ -68,7 +68,7 @@ func TestWithoutTheVariablesNothingIsRecordedOrCarried(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "")
 	Start(t.Context(), "test", quiet)()
 	s := Root("hlctl apply")
-	s.Child("x").Past("y", time.Second, "")
+	s.Child("x").RecordChild("y", time.Second, "")
 	s.End(nil)
 	if ctx := s.In(t.Context()); ctx != t.Context() || len(DialOptions())+len(ServerOptions()) != 0 {
 		t.Error("calls carry something")

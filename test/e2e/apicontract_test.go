@@ -203,12 +203,12 @@ func readClusterID(r result) string {
 }
 
 func readKeptPods(r result) string {
-	pods, _ := k3s.KeptPods([]byte(r.stdout), []byte(`{"items":[{"metadata":{"namespace":"db"},"spec":{"selector":{"matchLabels":{"app":"web"}}}}]}`))
+	pods, _ := k3s.BlockedPods([]byte(r.stdout), []byte(`{"items":[{"metadata":{"namespace":"db"},"spec":{"selector":{"matchLabels":{"app":"web"}}}}]}`))
 	return fmt.Sprint(pods)
 }
 
 func readBudgets(r result) string {
-	_, by := k3s.KeptPods([]byte(`{"items":[{"metadata":{"namespace":"db","labels":{"app":"web"}}}]}`), []byte(r.stdout))
+	_, by := k3s.BlockedPods([]byte(`{"items":[{"metadata":{"namespace":"db","labels":{"app":"web"}}}]}`), []byte(r.stdout))
 	return fmt.Sprint(by)
 }
 

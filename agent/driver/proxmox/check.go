@@ -18,7 +18,7 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 		return err
 	}
 	s := &session{d: d, id: req.GetIdentity(), report: func(*homelabv1.Event) {}}
-	c, err := s.mine()
+	c, err := s.ownConfig()
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 			return errdefs.Errorf(errdefs.ErrRefused, "disk %s of VM %d cannot be kept in another VM: %s", slot, s.id.GetVmid(), why)
 		}
 	}
-	return s.active(ctx, c)
+	return s.checkStoragesActive(ctx, c)
 }
 
 // unmovable returns why a disk cannot be reassigned to another VM, or "" if it can. It checks the

@@ -35,7 +35,7 @@ func (d *Driver) clone(ctx context.Context, req *driverv1.CreateRequest, report 
 						return true, nil
 					}
 				}
-				return s.there()
+				return s.existsAsOurs()
 			}
 			how := fmt.Sprintf("as a full clone of template %d", s.from.GetVmid())
 			if req.GetLinked() {
@@ -81,7 +81,7 @@ func (s *session) configure(ctx context.Context, req *driverv1.CreateRequest, be
 		case ours(s.id, c) == nil:
 			return args.Call{}, true, nil
 		case !begun || !halfCloned(s.id, c) || c.Lock() != "" || c.CloneBegun():
-			_, err := s.mine()
+			_, err := s.ownConfig()
 			return args.Call{}, true, err
 		}
 		drive, ok := c.Drive(slot)

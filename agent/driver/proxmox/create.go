@@ -20,7 +20,7 @@ import (
 // Create implements driver.Driver. It runs pvesm status and qm create, and resizes the system disk
 // if the image is smaller.
 func (d *Driver) Create(ctx context.Context, req *driverv1.CreateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	kept, err := d.surroundingsOf(req.GetIdentity())
+	kept, err := d.savedAccessSettings(req.GetIdentity())
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (d *Driver) Create(ctx context.Context, req *driverv1.CreateRequest, report
 
 // create creates the VM unless it exists.
 func (s *session) create(ctx context.Context, req *driverv1.CreateRequest, call args.Call) error {
-	return s.make(ctx, call, "from "+req.GetImagePath(), s.there, func() error { return s.d.preflight(ctx, req, s.report) })
+	return s.make(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, func() error { return s.d.preflight(ctx, req, s.report) })
 }
 
 // make runs the call that creates the VM, unless isThere finds the VM. It runs check once before
@@ -85,10 +85,10 @@ func (s *session) make(ctx context.Context, call args.Call, how string, isThere 
 	return err
 }
 
-// there reports whether the VM exists and is ours. It returns ErrRefused if another guest or a
+// existsAsOurs reports whether the VM exists and is ours. It returns ErrRefused if another guest or a
 // half-built VM has the VMID.
-func (s *session) there() (bool, error) {
-	_, err := s.mine()
+func (s *session) existsAsOurs() (bool, error) {
+	_, err := s.ownConfig()
 	if err == nil {
 		return true, nil
 	}
@@ -108,7 +108,7 @@ func (s *session) there() (bool, error) {
 // finish verifies that the new VM has everything that was requested, grows its system disk, and
 // restores the previous VM's surroundings.
 func (s *session) finish(ctx context.Context, req *driverv1.CreateRequest) (*homelabv1.VirtualMachine, error) {
-	c, err := s.mine()
+	c, err := s.ownConfig()
 	if errors.Is(err, errdefs.ErrNotFound) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm create reported success, but VM %d does not exist", s.id.GetVmid())
 	}
@@ -194,7 +194,7 @@ func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
 
 // disk reads a disk from the VM's current configuration.
 func (s *session) disk(slot string) (pveparse.Drive, error) {
-	c, err := s.mine()
+	c, err := s.ownConfig()
 	if err != nil {
 		return pveparse.Drive{}, err
 	}

@@ -32,7 +32,7 @@ func (d *Driver) Destroy(ctx context.Context, req *driverv1.DestroyRequest, repo
 				err = s.destroy(ctx, req)
 			}
 			if err == nil && req.GetPurge() {
-				err = d.forgetSurroundings(s.id.GetVmid())
+				err = d.deleteAccessSettings(s.id.GetVmid())
 			}
 			if err != nil {
 				return nil, err
@@ -62,8 +62,8 @@ func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) err
 				own = append(own, v)
 			}
 		}
-		if !req.GetPurge() && !req.GetTemplate() && !holds(s.id, c) {
-			if err := s.keepSurroundings(c); err != nil {
+		if !req.GetPurge() && !req.GetTemplate() && !isHolder(s.id, c) {
+			if err := s.saveAccessSettings(c); err != nil {
 				return args.Call{}, true, err
 			}
 		}
@@ -97,7 +97,7 @@ func (s *session) claim(ctx context.Context, req *driverv1.DestroyRequest) (*pve
 			if c == nil || err != nil {
 				return args.Call{}, true, err
 			}
-			if err := s.active(ctx, c); err != nil {
+			if err := s.checkStoragesActive(ctx, c); err != nil {
 				return args.Call{}, true, err
 			}
 			return args.Describe(vmid, c.Main.Description, c.Digest), false, nil
@@ -117,7 +117,7 @@ func (s *session) claim(ctx context.Context, req *driverv1.DestroyRequest) (*pve
 // It returns nil when the VM no longer exists.
 func (s *session) destroyable(req *driverv1.DestroyRequest) (*pveparse.Config, error) {
 	vmid := s.id.GetVmid()
-	c, err := s.mine()
+	c, err := s.ownConfig()
 	if errors.Is(err, errdefs.ErrNotFound) {
 		return nil, nil
 	}
@@ -165,10 +165,10 @@ func (s *session) expendable(c *pveparse.Config, req *driverv1.DestroyRequest) e
 			return refuse("%s", why)
 		}
 	}
-	if kept := keeps(vmid, c, req); kept != "" {
+	if kept := volumeToKeep(vmid, c, req); kept != "" {
 		return refuse("it still holds %s, which must be kept", kept)
 	}
-	if holds(s.id, c) && len(c.Volumes()) > 0 && !(req.GetNamed() && req.GetPurge()) {
+	if isHolder(s.id, c) && len(c.Volumes()) > 0 && !(req.GetNamed() && req.GetPurge()) {
 		return refuse("it is a holder VM and still holds %s", strings.Join(c.Volumes(), ", "))
 	}
 	if more := loss.Beyond(req.GetLoss(), loss.Of(&homelabv1.VirtualMachine{Vmid: vmid, Volumes: dataVolumes(c), Snapshots: c.SnapshotNames()})); more != "" {
@@ -201,9 +201,9 @@ func (s *session) expendable(c *pveparse.Config, req *driverv1.DestroyRequest) e
 	return nil
 }
 
-// keeps returns a volume that the request wants to keep but that the configuration still
+// volumeToKeep returns a volume that the request wants to keep but that the configuration still
 // references, or "" if there is none.
-func keeps(vmid int32, c *pveparse.Config, req *driverv1.DestroyRequest) string {
+func volumeToKeep(vmid int32, c *pveparse.Config, req *driverv1.DestroyRequest) string {
 	for _, v := range c.Volumes() {
 		if slices.Contains(req.GetKeep(), v) {
 			return v
@@ -219,8 +219,8 @@ func keeps(vmid int32, c *pveparse.Config, req *driverv1.DestroyRequest) string 
 	return ""
 }
 
-// holds reports whether the identity or the mark identifies the VM as a holder VM.
-func holds(id *homelabv1.Identity, c *pveparse.Config) bool {
+// isHolder reports whether the identity or the mark identifies the VM as a holder VM.
+func isHolder(id *homelabv1.Identity, c *pveparse.Config) bool {
 	m, err := mark.Parse(c.Mark())
 	return strings.HasPrefix(id.GetGuest(), holderPrefix) || err == nil && strings.HasPrefix(m.Guest, holderPrefix)
 }

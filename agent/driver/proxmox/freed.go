@@ -11,9 +11,9 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// active refuses a VM that has a volume on an inactive storage, because qm destroy would leave the
+// checkStoragesActive refuses a VM that has a volume on an inactive storage, because qm destroy would leave the
 // volume behind and report success.
-func (s *session) active(ctx context.Context, c *pveparse.Config) error {
+func (s *session) checkStoragesActive(ctx context.Context, c *pveparse.Config) error {
 	var used []string
 	for _, v := range c.Volumes() {
 		if pveparse.Owner(v) != 0 {
@@ -46,7 +46,7 @@ func (s *session) active(ctx context.Context, c *pveparse.Config) error {
 
 // freed verifies that a destroyed VM's own volumes are gone, and frees any that remain by name.
 func (s *session) freed(ctx context.Context, own, warnings []string) error {
-	left, err := s.still(ctx, own)
+	left, err := s.remainingVolumes(ctx, own)
 	if err != nil || len(left) == 0 {
 		return err
 	}
@@ -55,15 +55,15 @@ func (s *session) freed(ctx context.Context, own, warnings []string) error {
 			warnings = append(warnings, err.Error())
 		}
 	}
-	if left, err = s.still(ctx, left); err != nil || len(left) == 0 {
+	if left, err = s.remainingVolumes(ctx, left); err != nil || len(left) == 0 {
 		return err
 	}
 	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is destroyed, but its volumes %s are still there: %s (pvesm free %s)",
 		s.id.GetVmid(), strings.Join(left, ", "), strings.Join(warnings, "; "), left[0])
 }
 
-// still returns the subset of volumes that still exist.
-func (s *session) still(ctx context.Context, volumes []string) ([]string, error) {
+// remainingVolumes returns the subset of volumes that still exist.
+func (s *session) remainingVolumes(ctx context.Context, volumes []string) ([]string, error) {
 	if len(volumes) == 0 {
 		return nil, nil
 	}

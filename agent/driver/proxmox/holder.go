@@ -26,10 +26,10 @@ func (d *Driver) CreateHolder(ctx context.Context, req *driverv1.CreateHolderReq
 	return d.change(ctx, "creating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
 			vmid := s.id.GetVmid()
-			if err := s.make(ctx, call, "to hold disks", s.there, s.d.writable); err != nil {
+			if err := s.make(ctx, call, "to hold disks", s.existsAsOurs, s.d.writable); err != nil {
 				return nil, err
 			}
-			if _, err := s.mine(); errors.Is(err, errdefs.ErrNotFound) {
+			if _, err := s.ownConfig(); errors.Is(err, errdefs.ErrNotFound) {
 				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm create reported success, but there is no VM %d", vmid)
 			} else if err != nil {
 				return nil, err
@@ -59,7 +59,7 @@ func (d *Driver) MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, re
 	if from.GetVmid() == to.GetVmid() || !args.Slot(slot) && !args.UnusedSlot(slot) {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "disk %q of VM %d cannot be moved to VM %d", slot, from.GetVmid(), to.GetVmid())
 	}
-	return d.alone(ctx, []int32{from.GetVmid(), to.GetVmid()}, req.GetDeadline().AsDuration(),
+	return d.withVMLocks(ctx, []int32{from.GetVmid(), to.GetVmid()}, req.GetDeadline().AsDuration(),
 		func(ctx context.Context) (*homelabv1.VirtualMachine, error) {
 			m := &move{
 				from: &session{d: d, id: from, phase: "moving", report: report},
@@ -90,7 +90,7 @@ type move struct {
 func (m *move) do(ctx context.Context) error {
 	ran := false
 	out, err := m.from.attempt(ctx, func() (args.Call, bool, error) {
-		if err := m.to.idle(ctx); err != nil {
+		if err := m.to.awaitIdle(ctx); err != nil {
 			return args.Call{}, true, err
 		}
 		source, target, done, err := m.ready()
@@ -112,7 +112,7 @@ func (m *move) do(ctx context.Context) error {
 // the boot order when the disk moves away, and does not add it back.
 func (s *session) bootFrom(ctx context.Context, slot string) error {
 	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
-		c, err := s.mine()
+		c, err := s.ownConfig()
 		if err != nil {
 			return args.Call{}, true, err
 		}
@@ -139,12 +139,12 @@ func placeFor(slot string, target *pveparse.Config) string {
 // ready reads both VMs and checks that the disk may be moved. done is true if it was already moved.
 func (m *move) ready() (source, target *pveparse.Config, done bool, err error) {
 	from, to := m.from.id.GetVmid(), m.to.id.GetVmid()
-	if target, err = m.to.mine(); err != nil {
+	if target, err = m.to.ownConfig(); err != nil {
 		return nil, nil, false, err
 	}
 	m.toSlot = placeFor(m.slot, target)
 	there, taken := target.Drive(m.toSlot)
-	source, err = m.from.mine()
+	source, err = m.from.ownConfig()
 	gone := errors.Is(err, errdefs.ErrNotFound)
 	if err != nil && !gone {
 		return nil, nil, false, err
@@ -195,11 +195,11 @@ func (m *move) ready() (source, target *pveparse.Config, done bool, err error) {
 // the other, on the same storage and with the same size.
 func (m *move) arrived(out programs.Output, failed error) error {
 	from, to := m.from.id.GetVmid(), m.to.id.GetVmid()
-	source, err := m.from.mine()
+	source, err := m.from.ownConfig()
 	if err != nil {
 		return err
 	}
-	target, err := m.to.mine()
+	target, err := m.to.ownConfig()
 	if err != nil {
 		return err
 	}

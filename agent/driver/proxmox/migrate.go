@@ -34,7 +34,7 @@ func (s *session) migrate(ctx context.Context, to *homelabv1.Destination) error 
 		return err
 	}
 	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
-		c, err := s.mine()
+		c, err := s.ownConfig()
 		if errors.Is(err, errdefs.ErrNotFound) {
 			return args.Call{}, true, nil
 		}

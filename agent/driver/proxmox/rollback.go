@@ -21,7 +21,7 @@ import (
 // rollback can be repeated, and continues where it stopped.
 func (s *session) rollback(ctx context.Context, req *driverv1.DestroyRequest) error {
 	vmid := s.id.GetVmid()
-	if err := s.idle(ctx); err != nil {
+	if err := s.awaitIdle(ctx); err != nil {
 		return err
 	}
 	// Remove nothing unless the VM and all its volumes can be read.
@@ -79,7 +79,7 @@ func (s *session) remains(req *driverv1.DestroyRequest) (*pveparse.Config, error
 		return nil, err
 	case c.HalfBuilt():
 		return c, nil
-	case s.from != nil && halfCloned(s.id, c), req.GetTemplate() && torn(s.id, c):
+	case s.from != nil && halfCloned(s.id, c), req.GetTemplate() && isHalfTemplate(s.id, c):
 		return c, s.removable(c, req)
 	}
 	if err := ours(s.id, c); err != nil {
@@ -88,9 +88,9 @@ func (s *session) remains(req *driverv1.DestroyRequest) (*pveparse.Config, error
 	return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is whole and not half-built, so it is not rolled back; creating it again finishes it", vmid)
 }
 
-// torn reports whether a VM was left by a killed qm template: it is marked as a template, but its
+// isHalfTemplate reports whether a VM was left by a killed qm template: it is marked as a template, but its
 // configuration has no base volume yet.
-func torn(id *homelabv1.Identity, c *pveparse.Config) bool {
+func isHalfTemplate(id *homelabv1.Identity, c *pveparse.Config) bool {
 	return ours(id, c) == nil && c.Template() && !slices.ContainsFunc(c.Volumes(), isBase)
 }
 
@@ -151,7 +151,7 @@ func (s *session) freeNew(ctx context.Context, req *driverv1.DestroyRequest) err
 	for _, v := range listed {
 		// Free only volumes with a name that Proxmox generates. A file that a user put into the
 		// folder does not come from a create.
-		if !pveparse.Given(v.Volid) || slices.Contains(req.GetVolumesBefore(), v.Volid) ||
+		if !pveparse.HasGeneratedName(v.Volid) || slices.Contains(req.GetVolumesBefore(), v.Volid) ||
 			slices.Contains(req.GetKeep(), v.Volid) || named.Has(v.Volid) {
 			continue
 		}
@@ -169,7 +169,7 @@ func (s *session) freeNew(ctx context.Context, req *driverv1.DestroyRequest) err
 			return err
 		}
 	}
-	left, err := s.still(ctx, free)
+	left, err := s.remainingVolumes(ctx, free)
 	if err != nil || len(left) == 0 {
 		return err
 	}

@@ -36,14 +36,14 @@ func (d *Driver) change(ctx context.Context, phase string, id *homelabv1.Identit
 	if err := checkIdentity(id); err != nil {
 		return nil, err
 	}
-	return d.alone(ctx, []int32{id.GetVmid()}, deadline, func(ctx context.Context) (*homelabv1.VirtualMachine, error) {
+	return d.withVMLocks(ctx, []int32{id.GetVmid()}, deadline, func(ctx context.Context) (*homelabv1.VirtualMachine, error) {
 		return call(ctx, &session{d: d, id: id, phase: phase, report: report})
 	})
 }
 
-// alone runs a call while no other call works on its VMIDs. It locks them in ascending order:
+// withVMLocks runs a call while no other call works on its VMIDs. It locks them in ascending order:
 // otherwise two calls for the same two VMs could wait for each other forever.
-func (d *Driver) alone(ctx context.Context, vmids []int32, deadline time.Duration,
+func (d *Driver) withVMLocks(ctx context.Context, vmids []int32, deadline time.Duration,
 	call func(context.Context) (*homelabv1.VirtualMachine, error),
 ) (*homelabv1.VirtualMachine, error) {
 	if deadline <= 0 {
@@ -82,10 +82,10 @@ func checkIdentity(id *homelabv1.Identity) error {
 	return nil
 }
 
-// idle waits until no program works on the VM and its configuration is unlocked, and reports what
+// awaitIdle waits until no program works on the VM and its configuration is unlocked, and reports what
 // it waits for. It ignores the lock of an interrupted create or clone, which is never released. At
 // the deadline it returns ErrBusy.
-func (s *session) idle(ctx context.Context) error {
+func (s *session) awaitIdle(ctx context.Context) error {
 	vmid := s.id.GetVmid()
 	var told time.Time
 	var toldWhy string
@@ -145,7 +145,7 @@ func remaining(ctx context.Context) time.Duration {
 // error, or sets done because nothing is left to do.
 func (s *session) attempt(ctx context.Context, next func() (call args.Call, done bool, err error)) (programs.Output, error) {
 	for {
-		if err := s.idle(ctx); err != nil {
+		if err := s.awaitIdle(ctx); err != nil {
 			return programs.Output{}, err
 		}
 		call, done, err := next()
@@ -173,7 +173,7 @@ func busyText(out programs.Output, err error) bool {
 // attemptOnce is like attempt but tries only once, for callers that must read the VM again before
 // they retry.
 func (s *session) attemptOnce(ctx context.Context, next func() (args.Call, bool, error)) error {
-	if err := s.idle(ctx); err != nil {
+	if err := s.awaitIdle(ctx); err != nil {
 		return err
 	}
 	call, done, err := next()
@@ -212,9 +212,9 @@ func orNone(s string) string {
 	return s
 }
 
-// mine reads the VM's current configuration, and returns an error unless the VM is complete and
+// ownConfig reads the VM's current configuration, and returns an error unless the VM is complete and
 // ours.
-func (s *session) mine() (*pveparse.Config, error) {
+func (s *session) ownConfig() (*pveparse.Config, error) {
 	c, err := s.d.host.Config(s.id.GetVmid())
 	if err != nil {
 		return nil, err
@@ -227,15 +227,15 @@ func (s *session) mine() (*pveparse.Config, error) {
 
 // changeable is like mine, but also refuses an HA-managed VM, a protected VM and a template.
 func (s *session) changeable() (*pveparse.Config, error) {
-	c, err := s.mine()
+	c, err := s.ownConfig()
 	if err != nil {
 		return nil, err
 	}
-	return c, s.unheld(c)
+	return c, s.checkUnprotected(c)
 }
 
-// unheld refuses a VM that Proxmox HA manages, a VM whose protection is on, and a template.
-func (s *session) unheld(c *pveparse.Config) error {
+// checkUnprotected refuses a VM that Proxmox HA manages, a VM whose protection is on, and a template.
+func (s *session) checkUnprotected(c *pveparse.Config) error {
 	vmid := s.id.GetVmid()
 	ha, err := s.d.host.HAManaged()
 	switch {

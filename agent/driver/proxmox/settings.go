@@ -38,7 +38,7 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 	if err != nil {
 		return err
 	}
-	c, err := s.mine()
+	c, err := s.ownConfig()
 	if err != nil {
 		return err
 	}

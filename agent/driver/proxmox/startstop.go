@@ -44,7 +44,7 @@ func (s *session) start(ctx context.Context, resume bool) error {
 	var ran args.Call
 	var paused string
 	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
-		if _, err := s.mine(); err != nil {
+		if _, err := s.ownConfig(); err != nil {
 			return args.Call{}, true, err
 		}
 		now := s.d.qemu.State(ctx, vmid)
@@ -163,7 +163,7 @@ func (s *session) stop(ctx context.Context, force bool) error {
 	vmid := s.id.GetVmid()
 	ran := false
 	next := func() (args.Call, bool, error) {
-		if _, err := s.mine(); err != nil {
+		if _, err := s.ownConfig(); err != nil {
 			if errors.Is(err, errdefs.ErrNotFound) {
 				err = nil // a missing VM counts as stopped
 			}

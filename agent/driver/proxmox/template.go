@@ -25,7 +25,7 @@ func (d *Driver) CreateTemplate(ctx context.Context, req *driverv1.CreateTemplat
 	}
 	return d.change(ctx, "creating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
-			err := s.make(ctx, call, "from "+req.GetImagePath(), s.there, func() error { return d.templatePreflight(ctx, req, report) })
+			err := s.make(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, func() error { return d.templatePreflight(ctx, req, report) })
 			if err != nil {
 				return nil, err
 			}
@@ -48,18 +48,18 @@ func (s *session) convert(ctx context.Context) error {
 			s.report(programs.Progress(s.phase, fmt.Sprintf("making a template of VM %d", vmid), remaining(ctx)))
 			return args.Template(vmid), false, nil
 		}
-		return args.TemplateDisk(vmid, args.SystemSlot), based(c), nil
+		return args.TemplateDisk(vmid, args.SystemSlot), hasBaseDisk(c), nil
 	})
 	if ctx.Err() != nil && failed != nil {
 		return failed
 	}
-	c, err := s.mine()
+	c, err := s.ownConfig()
 	switch {
 	case errors.Is(err, errdefs.ErrNotFound):
 		return errdefs.Errorf(errdefs.ErrUnavailable, "qm create reported success, but there is no VM %d", vmid)
 	case err != nil:
 		return err
-	case c.Template() && based(c):
+	case c.Template() && hasBaseDisk(c):
 		return nil
 	case failed != nil:
 		return failed
@@ -70,7 +70,7 @@ func (s *session) convert(ctx context.Context) error {
 // convertible reads the VM's configuration, and refuses a VM that runs or has no system disk.
 func (s *session) convertible() (*pveparse.Config, error) {
 	vmid := s.id.GetVmid()
-	c, err := s.mine()
+	c, err := s.ownConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -86,10 +86,10 @@ func (s *session) convertible() (*pveparse.Config, error) {
 	return c, nil
 }
 
-// based reports whether a template's system disk is a base volume, which clones need. An
+// hasBaseDisk reports whether a template's system disk is a base volume, which clones need. An
 // interrupted conversion marks the VM as a template, but may not have renamed the volume or
 // recorded its new name.
-func based(c *pveparse.Config) bool {
+func hasBaseDisk(c *pveparse.Config) bool {
 	drive, ok := c.Drive(args.SystemSlot)
 	return ok && isBase(drive.Volid)
 }

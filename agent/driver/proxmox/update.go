@@ -35,7 +35,7 @@ func (d *Driver) Update(ctx context.Context, req *driverv1.UpdateRequest, report
 				if cannot := unchangeable(s.id.GetVmid(), c, hw); cannot != "" {
 					return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "VM %d is left as it is: %s", s.id.GetVmid(), cannot)
 				}
-				cpus, memory := more(c, hw)
+				cpus, memory := increases(c, hw)
 				return args.Set(s.id.GetVmid(), cpus, memory, c.Digest), cpus == args.CPUs{} && memory == 0, nil
 			})
 			if err != nil {
@@ -46,20 +46,20 @@ func (d *Driver) Update(ctx context.Context, req *driverv1.UpdateRequest, report
 					return nil, err
 				}
 			}
-			c, err := s.mine()
+			c, err := s.ownConfig()
 			if err != nil {
 				return nil, err
 			}
-			if cpus, memory := more(c, hw); cpus != (args.CPUs{}) || memory != 0 {
+			if cpus, memory := increases(c, hw); cpus != (args.CPUs{}) || memory != 0 {
 				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d has %d cores and %s after the change", s.id.GetVmid(), c.CPUs(), human.Size(c.MemoryBytes()))
 			}
 			return d.look(ctx, s.id.GetVmid())
 		})
 }
 
-// more returns the CPU and memory values that must be raised, taking pending changes into account.
+// increases returns the CPU and memory values that must be raised, taking pending changes into account.
 // Zero means no change.
-func more(c *pveparse.Config, hw *homelabv1.Hardware) (cpus args.CPUs, memory int64) {
+func increases(c *pveparse.Config, hw *homelabv1.Hardware) (cpus args.CPUs, memory int64) {
 	next := c.AtNextStart()
 	if want := hw.GetCpus(); want > next.CPUs() {
 		// cores is a per-socket value. Use one socket if the CPUs do not divide evenly.

@@ -78,7 +78,7 @@ func (r *report) add(e *jsonschema.ValidationError) {
 		return
 	}
 	if len(e.Causes) == 0 {
-		r.say(e)
+		r.addLeaf(e)
 	}
 	for _, cause := range e.Causes {
 		r.add(cause)
@@ -125,7 +125,7 @@ func depth(e *jsonschema.ValidationError) int {
 	return deepest
 }
 
-func (r *report) say(e *jsonschema.ValidationError) {
+func (r *report) addLeaf(e *jsonschema.ValidationError) {
 	node, path, _ := r.find(e.InstanceLocation)
 	switch k := e.ErrorKind.(type) {
 	case *kind.Type:

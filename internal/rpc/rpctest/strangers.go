@@ -111,10 +111,10 @@ func send(t *testing.T, conn *grpc.ClientConn, method string, message []byte) *s
 	}
 }
 
-// TurnedAway calls every method as each kind of unauthorized caller: without a certificate; with an
+// CheckRejectsUnauthorized calls every method as each kind of unauthorized caller: without a certificate; with an
 // expired, revoked or forged certificate; with one from another CA or fleet; and with every role
 // that is not allowed. The server must reject each call before it reads a message.
-func (s Server) TurnedAway(t *testing.T) {
+func (s Server) CheckRejectsUnauthorized(t *testing.T) {
 	t.Helper()
 	ours := x509.NewCertPool()
 	ours.AddCert(s.CA.Leaf)
@@ -183,9 +183,9 @@ func (s Server) TurnedAway(t *testing.T) {
 	}
 }
 
-// Elsewhere calls every method in rpc.Rules at this address, with each role that may call it. The
+// CheckServesNoOtherMethods calls every method in rpc.Rules at this address, with each role that may call it. The
 // server must implement none of them.
-func (s Server) Elsewhere(t *testing.T) {
+func (s Server) CheckServesNoOtherMethods(t *testing.T) {
 	t.Helper()
 	ours := x509.NewCertPool()
 	ours.AddCert(s.CA.Leaf)
@@ -242,9 +242,9 @@ func (s Server) NotRenewed(t *testing.T, method string) {
 	}
 }
 
-// Unharmed sends malformed and oversized messages to every method, as an authorized caller. The
+// CheckRejectsMalformed sends malformed and oversized messages to every method, as an authorized caller. The
 // server must refuse each message and keep running.
-func (s Server) Unharmed(t *testing.T) {
+func (s Server) CheckRejectsMalformed(t *testing.T) {
 	t.Helper()
 	ours := x509.NewCertPool()
 	ours.AddCert(s.CA.Leaf)

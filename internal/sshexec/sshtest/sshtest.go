@@ -41,8 +41,8 @@ type Server struct {
 	Forward map[string]string
 	// Mute makes the server accept connections and never send anything.
 	Mute bool
-	// Deaf makes the server stop answering on open connections, like a hung machine.
-	Deaf bool
+	// Hung makes the server stop answering on open connections, like a hung machine.
+	Hung bool
 	// Logins records the user name of each login attempt.
 	Logins []string
 
@@ -209,7 +209,7 @@ func (s *Server) Serve(c net.Conn) {
 func (s *Server) deaf() bool {
 	s.Lock()
 	defer s.Unlock()
-	return s.Deaf
+	return s.Hung
 }
 
 func (s *Server) session(nc ssh.NewChannel) {

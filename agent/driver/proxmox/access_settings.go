@@ -23,10 +23,10 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// surroundings are the settings that Proxmox stores outside a VM's configuration and deletes with
+// accessSettings are the settings that Proxmox stores outside a VM's configuration and deletes with
 // the VM: its pool, permissions and firewall rules. The driver saves them to a file before a
 // destroy, restores them after the guest's next create, and only then deletes the file.
-type surroundings struct {
+type accessSettings struct {
 	Fleet       string                `json:"fleet"`
 	Guest       string                `json:"guest"`
 	Pool        string                `json:"pool,omitempty"`
@@ -37,7 +37,7 @@ type surroundings struct {
 	Filtered []string `json:"filtered,omitempty"`
 }
 
-func (d *Driver) surroundingsPath(vmid int32) string {
+func (d *Driver) accessSettingsPath(vmid int32) string {
 	return filepath.Join(d.state, "surroundings", fmt.Sprintf("%d.json", vmid))
 }
 
@@ -45,10 +45,10 @@ func (d *Driver) firewallPath(vmid int32) string {
 	return d.host.PVE("firewall", fmt.Sprintf("%d.fw", vmid))
 }
 
-// keepSurroundings saves the VM's pool, permissions and firewall rules to a file.
-func (s *session) keepSurroundings(c *pveparse.Config) error {
+// saveAccessSettings saves the VM's pool, permissions and firewall rules to a file.
+func (s *session) saveAccessSettings(c *pveparse.Config) error {
 	vmid := s.id.GetVmid()
-	keep := surroundings{Fleet: s.id.GetFleet(), Guest: s.id.GetGuest()}
+	keep := accessSettings{Fleet: s.id.GetFleet(), Guest: s.id.GetGuest()}
 	users, err := os.ReadFile(s.d.host.PVE("user.cfg"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "read /etc/pve/user.cfg: %w", err)
@@ -65,13 +65,13 @@ func (s *session) keepSurroundings(c *pveparse.Config) error {
 		}
 	}
 	if keep.Pool == "" && len(keep.Permissions) == 0 && keep.Rules == "" && len(keep.Filtered) == 0 {
-		return s.d.forgetSurroundings(vmid)
+		return s.d.deleteAccessSettings(vmid)
 	}
 	data, err := json.MarshalIndent(keep, "", "  ")
 	if err != nil {
 		return err
 	}
-	path := s.d.surroundingsPath(vmid)
+	path := s.d.accessSettingsPath(vmid)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
@@ -81,35 +81,35 @@ func (s *session) keepSurroundings(c *pveparse.Config) error {
 	return nil
 }
 
-func (d *Driver) forgetSurroundings(vmid int32) error {
-	if there, err := files.Exists(d.surroundingsPath(vmid)); !there {
+func (d *Driver) deleteAccessSettings(vmid int32) error {
+	if there, err := files.Exists(d.accessSettingsPath(vmid)); !there {
 		return err
 	}
-	return durable.Remove(d.surroundingsPath(vmid))
+	return durable.Remove(d.accessSettingsPath(vmid))
 }
 
-// surroundingsOf returns the saved surroundings for a guest's next VM, or nil if there are none. It
+// savedAccessSettings returns the saved surroundings for a guest's next VM, or nil if there are none. It
 // deletes a file that belongs to an earlier guest with the same VMID.
-func (d *Driver) surroundingsOf(id *homelabv1.Identity) (*surroundings, error) {
-	data, err := os.ReadFile(d.surroundingsPath(id.GetVmid()))
+func (d *Driver) savedAccessSettings(id *homelabv1.Identity) (*accessSettings, error) {
+	data, err := os.ReadFile(d.accessSettingsPath(id.GetVmid()))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	kept := new(surroundings)
+	kept := new(accessSettings)
 	if err := json.Unmarshal(data, kept); err != nil {
-		return nil, fmt.Errorf("%s: %w", d.surroundingsPath(id.GetVmid()), err)
+		return nil, fmt.Errorf("%s: %w", d.accessSettingsPath(id.GetVmid()), err)
 	}
 	if kept.Fleet != id.GetFleet() || kept.Guest != id.GetGuest() {
-		return nil, d.forgetSurroundings(id.GetVmid())
+		return nil, d.deleteAccessSettings(id.GetVmid())
 	}
 	return kept, nil
 }
 
 // filtered returns req with the firewall enabled on the interfaces that had it before.
-func (k *surroundings) filtered(req *driverv1.CreateRequest) *driverv1.CreateRequest {
+func (k *accessSettings) filtered(req *driverv1.CreateRequest) *driverv1.CreateRequest {
 	if k == nil || len(k.Filtered) == 0 {
 		return req
 	}
@@ -123,7 +123,7 @@ func (k *surroundings) filtered(req *driverv1.CreateRequest) *driverv1.CreateReq
 // restore applies the previous VM's surroundings to the new VM. If a part cannot be restored (the
 // pool may be gone), the create still succeeds, and a note gives the command to run.
 func (s *session) restore(ctx context.Context) error {
-	kept, err := s.d.surroundingsOf(s.id)
+	kept, err := s.d.savedAccessSettings(s.id)
 	if kept == nil || err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (s *session) restore(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.d.forgetSurroundings(vmid)
+	return s.d.deleteAccessSettings(vmid)
 }
 
 // writeRules writes a VM's firewall file unless it exists. It renames a temporary file, because

@@ -15,10 +15,10 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 )
 
-// Inside is an in-process gRPC server for users who have no certificate and were authenticated
+// InProcessServer is an in-process gRPC server for users who have no certificate and were authenticated
 // another way. The role table, the audit log and the limits for viewers apply as for remote
 // callers.
-type Inside struct {
+type InProcessServer struct {
 	grpc     *grpc.Server
 	listener *bufconn.Listener
 }
@@ -53,10 +53,10 @@ func (insideCreds) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInf
 	return conn, insideInfo{id}, id.Check()
 }
 
-// NewInside registers the services and serves them until Close. It ignores cfg.Address and
+// NewInProcessServer registers the services and serves them until Close. It ignores cfg.Address and
 // cfg.Grace.
-func NewInside(cfg ServerConfig, register ...func(grpc.ServiceRegistrar)) *Inside {
-	s := &Inside{grpc: newServer(cfg, insideCreds{insecure.NewCredentials()}), listener: bufconn.Listen(bufferBytes)}
+func NewInProcessServer(cfg ServerConfig, register ...func(grpc.ServiceRegistrar)) *InProcessServer {
+	s := &InProcessServer{grpc: newServer(cfg, insideCreds{insecure.NewCredentials()}), listener: bufconn.Listen(bufferBytes)}
 	for _, r := range register {
 		r(s.grpc)
 	}
@@ -65,7 +65,7 @@ func NewInside(cfg ServerConfig, register ...func(grpc.ServiceRegistrar)) *Insid
 }
 
 // Client returns a connection that makes calls as id. Closing it cancels its calls.
-func (s *Inside) Client(id pki.Identity) (*grpc.ClientConn, error) {
+func (s *InProcessServer) Client(id pki.Identity) (*grpc.ClientConn, error) {
 	text := id.Fleet + "/" + id.Role + "/" + id.Name
 	if len(text) > 255 {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the name is too long: %.80s", id.Name)
@@ -88,4 +88,4 @@ func (s *Inside) Client(id pki.Identity) (*grpc.ClientConn, error) {
 }
 
 // Close stops the server and cancels all calls.
-func (s *Inside) Close() { s.grpc.Stop() }
+func (s *InProcessServer) Close() { s.grpc.Stop() }

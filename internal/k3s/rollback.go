@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// Before an update, KeepScript copies each file that the update can change, for a rollback.
+// Before an update, SaveRollbackScript copies each file that the update can change, for a rollback.
 // Manifests are not copied: they cannot keep k3s from starting, and rolling one back would delete
 // objects.
 
@@ -20,13 +20,13 @@ const (
 
 // Scripts for the rollback copies.
 const (
-	// IsKeptScript succeeds if rollback copies exist, which means that an update was interrupted.
-	IsKeptScript = "test -d " + keptDir
+	// HasRollbackScript succeeds if rollback copies exist, which means that an update was interrupted.
+	HasRollbackScript = "test -d " + keptDir
 	// KeptVersionScript prints the version of the kept binary; see ParseVersionOutput.
-	KeptVersionScript = kubectl + "timeout -k 1 10 " + keptDir + "/k3s --version\n"
-	// ForgetScript removes the rollback copies. It renames the folder first, so that a half-removed
+	KeptVersionScript = scriptEnv + "timeout -k 1 10 " + keptDir + "/k3s --version\n"
+	// DropRollbackScript removes the rollback copies. It renames the folder first, so that a half-removed
 	// set is never used.
-	ForgetScript = "[ ! -d " + keptDir + " ] || mv -T " + keptDir + " " + keptDir + ".new || exit 1\nrm -rf " + keptDir + ".new " + keptImages + "\n"
+	DropRollbackScript = "[ ! -d " + keptDir + " ] || mv -T " + keptDir + " " + keptDir + ".new || exit 1\nrm -rf " + keptDir + ".new " + keptImages + "\n"
 )
 
 // keptFile is a file's path and the name of its copy. For a file that did not exist, the marker
@@ -51,9 +51,9 @@ func keptArgs(files []keptFile) (args []string) {
 	return args
 }
 
-// KeepScript makes the rollback copies on a member. It renames the folder into place last, so that
+// SaveRollbackScript makes the rollback copies on a member. It renames the folder into place last, so that
 // a partial set is never used.
-func KeepScript(r Role) string {
+func SaveRollbackScript(r Role) string {
 	files := append(keptSettings(r), keptBinary, keptFile{"files", filesList})
 	return sh.WithArgs(keepSh, keptArgs(files)...)
 }
@@ -61,14 +61,14 @@ func KeepScript(r Role) string {
 //go:embed scripts/keep.sh
 var keepSh string
 
-// RevertScript restores the files that KeepScript copied, removes the copies, and restarts k3s. It
+// RevertScript restores the files that SaveRollbackScript copied, removes the copies, and restarts k3s. It
 // restores the binary and the images only if release is true.
 func RevertScript(r Role, release bool) string {
 	files := keptSettings(r)
 	if release {
 		files = append(files, keptBinary)
 	}
-	return sh.WithArgs(revertSh, append([]string{strconv.FormatBool(release)}, keptArgs(files)...)...) + ForgetScript +
+	return sh.WithArgs(revertSh, append([]string{strconv.FormatBool(release)}, keptArgs(files)...)...) + DropRollbackScript +
 		fmt.Sprintf("systemctl daemon-reload\nsystemctl enable %s\ntimeout -k 1 90 systemctl restart %[1]s\n", r.Unit())
 }
 

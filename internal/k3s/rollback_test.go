@@ -67,7 +67,7 @@ func TestEveryFileOfAnUpdateComesBack(t *testing.T) {
 	for _, release := range []bool{true, false} {
 		f := folder{t, t.TempDir()}
 		f.put(before)
-		f.run(KeepScript(Server))
+		f.run(SaveRollbackScript(Server))
 		f.put(update)
 		f.run(RevertScript(Server, release))
 		want := maps.Clone(before)
