@@ -144,3 +144,16 @@ func TestAServerThatLeftTheSpecCountsForTheQuorumWhenItIsStarted(t *testing.T) {
 	p := w.PlanWith(func(want *assess.Want) { want.Operation = &assess.Operation{Kind: assess.OpStart, Guest: "k3s-2"} })
 	expect(t, p, "", []string{"start/pve2/k3s-2", "boot/pve2/k3s-2", "join/pve2/k3s-2"}, "")
 }
+
+func TestNothingGoesThroughAServerThatHasBecomeAnAgent(t *testing.T) {
+	w := twoServers()
+	w.Spec.Guests["k3s-3"].K3s.Role = spec.RoleServer
+	agent := *w.Spec.Guests["k3s-3"]
+	agent.Name, agent.VMID, agent.K3s = "k3s-4", 204, &spec.Member{Role: spec.RoleAgent}
+	w.Spec.Guests[agent.Name] = &agent
+	w.Apply(w.Plan(), well)
+	w.Watch(time.Hour)
+	w.Spec.Guests["k3s-1"].K3s.Role, w.Spec.Images["noble"].SHA256 = spec.RoleAgent, "bb"
+	p := w.PlanWith(func(want *assess.Want) { want.Operation = &assess.Operation{Kind: assess.OpRecreateOutdated} })
+	expect(t, p, "leave", []string{"leave/pve2/k3s-1", "leave/pve2/k3s-4"}, "")
+}

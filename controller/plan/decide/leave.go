@@ -47,8 +47,8 @@ func healthyServer(p *planner, g *assess.Guest) (*assess.Guest, block.Reason) {
 	}
 	var f block.Reasons
 	for _, s := range p.servers {
-		if g != nil && s.Name == g.Name || s.VM == nil || s.Host.Obs == nil {
-			continue
+		if g != nil && s.Name == g.Name || s.VM == nil || s.Host.Obs == nil || !s.Want.IsServer() {
+			continue // the last case is a server that this plan recreates as an agent
 		}
 		switch {
 		case s.Host == s.Target: // this plan moves it
