@@ -18,9 +18,10 @@ them to the k3s cluster. If nothing differs, it changes nothing. Ctrl-C lets run
 steps finish and starts nothing new. To continue, run the same command again.
 
 What happens to an unhealthy guest depends on its policy (onUnhealthy): it is recreated
-with the same VMID, MAC and uuid, restarted, or only reported. A guest that is not in
-the cluster, or on which pods store data, keeps its disk unless you say otherwise. Some
-problems must last for a while first. apply waits for that, and says so.
+with the same VMID, MAC and uuid; restarted, and recreated if that does not help; or
+only reported. A guest that is not in the cluster, or on which pods store data, keeps
+its disk unless you say otherwise. Some problems must last for a while first. apply
+waits for that, and says so.
 
 Changed settings are applied at once if the running VM allows it. Otherwise the guest
 restarts, one guest after another. --no-restart leaves those changes for later.
