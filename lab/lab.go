@@ -1,7 +1,6 @@
-// Package lab makes a datacenter on one machine, for tests and demos: hosts
-// with simulated Proxmox programs, real agents and controllers, guests that are
-// processes. It starts, breaks and ends them; what they do is theirs. It never
-// touches anything outside its folder and listens on 127.x addresses only.
+// Package lab builds a datacenter on one machine, for tests and demos: hosts with simulated Proxmox programs,
+// real agents and controllers, and guests that are processes. It only starts and stops them, and injects
+// faults. It touches nothing outside its folder, and listens only on 127.x addresses.
 package lab
 
 import (

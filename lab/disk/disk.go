@@ -1,7 +1,6 @@
-// Package disk holds what the simulated Proxmox programs and the simulated
-// guests must agree on about a volume: how a lab image is recognised, how a
-// cloud-init volume is written, and where a guest's files lie. It knows neither
-// Proxmox nor guests.
+// Package disk defines the volume formats that the simulated Proxmox programs and guests share: how a lab
+// image is recognised, how a cloud-init volume is written, and where a guest's files are. It depends on
+// neither Proxmox nor guests.
 package disk
 
 import (

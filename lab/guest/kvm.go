@@ -1,10 +1,8 @@
 // Package guest is the lab's kvm: the process of a running virtual machine.
 //
-// KVM is the machine around the guest: pid file, monitor socket, the channel of
-// the guest agent. The guest OS runs in a child process, so that pausing it is
-// SIGSTOP, a reset and a lost power are SIGKILL, and none of that needs to be
-// simulated; the machine's own death takes the child along. A machine whose
-// boot disk does not carry the lab's guest OS has no child: it only runs.
+// KVM provides the pid file, the monitor socket and the guest agent's channel. The guest OS runs in a child
+// process, so a pause is SIGSTOP, and a reset or power loss is SIGKILL. The child dies with the kvm process. A
+// VM whose boot disk lacks the lab's guest OS runs without a child.
 package guest
 
 import (

@@ -1,5 +1,5 @@
-// Command hl-lab is a datacenter on one machine, for tests and demos. Called
-// under the name of one of Proxmox's programs it is that program, simulated.
+// Command hl-lab simulates a datacenter on one machine, for tests and demos. When it is invoked under the name
+// of a Proxmox program, it simulates that program.
 package main
 
 import (

@@ -1,7 +1,6 @@
-// Package wan is the web server that images come from in tests: it counts what it
-// sends and can lie, break off and stand still as real ones do. It serves one
-// content under every path; several of them under one address are a ServeMux's to
-// tell apart.
+// Package wan is the web server that serves images in tests. It counts what it sends, and can give wrong
+// answers, drop a connection or stall. It serves the same content under every path; use a ServeMux to serve
+// several files at one address.
 package wan
 
 import (

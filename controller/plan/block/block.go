@@ -1,8 +1,8 @@
 // Package block holds the reasons for which the planner leaves something alone.
 //
-// A Reason has a kind, since people react to it differently: a refusal stays until somebody
-// changes something, while what is unknown or busy may be over at the next look. Reasons gathers
-// all that speaks against one thing, so that a person can correct everything at once.
+// A Reason has a kind, because users react to each kind differently: a refusal stays until a user changes
+// something, while an unknown or busy state may end by the next observation. Reasons collects all reasons
+// against one action, so that a user can correct them together.
 package block
 
 import (
@@ -23,10 +23,10 @@ type Reason struct {
 	Cause homelabv1.Cause
 }
 
-// Blocks says whether there is a reason.
+// Blocks reports whether r is set.
 func (r Reason) Blocks() bool { return r.Kind != homelabv1.NoteKind_NOTE_KIND_UNSPECIFIED }
 
-// After puts a text before the reason. The zero Reason stays zero.
+// After returns the reason with text as its prefix. The zero Reason stays zero.
 func (r Reason) After(text string) Reason {
 	if r.Blocks() {
 		r.Text = text + r.Text
@@ -34,17 +34,17 @@ func (r Reason) After(text string) Reason {
 	return r
 }
 
-// Refused is a reason that stays until a person changes something.
+// Refused returns a reason that stays until a user changes something.
 func Refused(text string) Reason {
 	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Text: text}
 }
 
-// Skipped is a reason for as long as something cannot be seen.
+// Skipped returns a reason that lasts while information is missing.
 func Skipped(text string) Reason {
 	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_SKIPPED, Text: text}
 }
 
-// Busy is a reason for as long as something else is at work.
+// Busy returns a reason that lasts while other work is in progress.
 func Busy(text string) Reason {
 	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_BUSY, Text: text}
 }
@@ -69,10 +69,10 @@ func Warning(text string) Reason {
 	return Reason{Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Text: text}
 }
 
-// Reasons are all reasons against one thing.
+// Reasons collects the reasons against one action.
 type Reasons []Reason
 
-// Add adds a reason, if there is one.
+// Add appends r unless it is the zero Reason.
 func (all *Reasons) Add(r Reason) {
 	if r.Blocks() {
 		*all = append(*all, r)
@@ -84,13 +84,13 @@ func (all *Reasons) Refuse(format string, args ...any) {
 	all.Add(Refused(fmt.Sprintf(format, args...)))
 }
 
-// Unknown adds something that cannot be seen.
+// Unknown adds a Skipped reason, for missing information.
 func (all *Reasons) Unknown(format string, args ...any) {
 	all.Add(Skipped(fmt.Sprintf(format, args...)))
 }
 
-// Reason joins the refusals into one reason; without any, what is busy; without that, what is
-// not known.
+// Reason joins all reasons of the most severe kind: refused, then busy, then skipped. If there are only other
+// kinds, it returns the first reason.
 func (all *Reasons) Reason() Reason {
 	for _, kind := range []homelabv1.NoteKind{
 		homelabv1.NoteKind_NOTE_KIND_REFUSED, homelabv1.NoteKind_NOTE_KIND_BUSY, homelabv1.NoteKind_NOTE_KIND_SKIPPED,

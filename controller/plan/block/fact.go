@@ -6,7 +6,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Because is a fact's reason as the end of a sentence; empty when the fact has none.
+// Because returns ": " and the fact's reason, or "" if the fact has no reason.
 func Because(f *homelabv1.Fact) string {
 	if r := f.GetReason(); r != "" {
 		return ": " + r
@@ -14,8 +14,8 @@ func Because(f *homelabv1.Fact) string {
 	return ""
 }
 
-// CauseOf is the cause of a fact. Agents older than the field Fact.cause give it only in the
-// words of the reason, so it is read from those.
+// CauseOf returns the cause of a fact. Older agents do not set Fact.cause, so CauseOf then derives it from the
+// text of the reason.
 func CauseOf(f *homelabv1.Fact) homelabv1.Cause {
 	if c := f.GetCause(); c != homelabv1.Cause_CAUSE_UNSPECIFIED {
 		return c

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-// Since is " since 13:58 (4 min)"; empty for the zero time.
+// Since returns a text such as " since 13:58 (4 min)", or "" for the zero time.
 func Since(t, now time.Time) string {
 	if t.IsZero() {
 		return ""

@@ -10,30 +10,30 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// A guest takes another address, or another gateway, at its next start. Until it was seen to have it,
-// Inside holds both, and between them how far it is.
+// A new address or gateway takes effect at the guest's next start. Until the guest is seen to have it, the
+// recorded setting holds the old value, one of these state characters, and the new value.
 const (
-	sent    = '?' // Proxmox may have the new one
-	waiting = '>' // Proxmox has it, for the next start
-	refused = '!' // the guest was started and did not take it
+	sent    = '?' // Proxmox may have received the new value
+	waiting = '>' // Proxmox has the new value for the next start
+	refused = '!' // the guest started, but did not take the new value
 )
 
 // Gateway is the setting for the default route of a guest with a static address.
 const Gateway = "gateway"
 
-// dhcp is what Inside says of an interface without a static address.
+// dhcp is the value in Inside for an interface without a static address.
 const dhcp = "DHCP"
 
-// AddressOf is the setting for the address of a guest's interface, counted from 0.
+// AddressOf returns the name of the address setting of an interface, counted from 0.
 func AddressOf(nic int) string { return fmt.Sprintf("net%d.ip", nic) }
 
-// IsAddress tells whether a setting is an address or the gateway.
+// IsAddress reports whether a setting is an address or the gateway.
 func IsAddress(setting string) bool { return setting == Gateway || strings.HasSuffix(setting, ".ip") }
 
-// address is one setting of Inside, taken apart.
+// address is a parsed address or gateway setting.
 type address struct {
 	has, next string
-	how       byte // 0: nothing else is on its way
+	how       byte // sent, waiting or refused; 0 if no change is pending
 }
 
 func addressIn(text string) address {
@@ -47,7 +47,7 @@ func (a address) changes() bool { return a.how == sent || a.how == waiting }
 
 func (a address) String() string { return a.has + string(a.how) + a.next }
 
-// Arrived is what is remembered of an address or gateway when Proxmox has the new one.
+// Arrived returns the value to record once Proxmox has the new address or gateway.
 func Arrived(got string) string {
 	a := addressIn(got)
 	if a.how != 0 {
@@ -57,7 +57,7 @@ func Arrived(got string) string {
 	return got
 }
 
-// Waiting are the addresses and the gateway of the Spec that a guest takes at its next start, in words.
+// Waiting names the Spec's addresses and gateway that take effect at the guest's next start.
 func Waiting(want, got map[string]string) (names []string) {
 	for _, setting := range slices.Sorted(maps.Keys(got)) {
 		if a := addressIn(got[setting]); IsAddress(setting) && a.how == waiting && a.next == want[setting] {
@@ -71,9 +71,9 @@ func Waiting(want, got map[string]string) (names []string) {
 	return names
 }
 
-// AddressBefore is the static address that an interface has, zero for DHCP. got is what the guest
-// got (Inside). Where that is not known, the address is the one at which the guest was last seen,
-// if the Spec wants another.
+// AddressBefore returns an interface's current static address, or zero for DHCP. got holds the recorded
+// settings (Inside). Without a record it returns want, unless the first interface was last seen at another
+// address of that subnet: then it returns that address.
 func AddressBefore(got map[string]string, seen []string, nic int, want netip.Prefix) netip.Prefix {
 	if text, known := got[AddressOf(nic)]; known {
 		had, _ := netip.ParsePrefix(addressIn(text).has) // fails for DHCP
@@ -90,8 +90,8 @@ func AddressBefore(got map[string]string, seen []string, nic int, want netip.Pre
 	return want
 }
 
-// NextAddress is what an interface gets at the guest's next start, or has got since, as Nic says
-// it; empty when its address stays. want is what the Spec says.
+// NextAddress returns the address that an interface gets at the guest's next start, or may already have, in
+// the format of Nic. It returns "" if the address stays. want is the Spec's address.
 func NextAddress(got map[string]string, nic int, want netip.Prefix) string {
 	text, known := got[AddressOf(nic)]
 	a := addressIn(text)
@@ -109,9 +109,9 @@ func NextAddress(got map[string]string, nic int, want netip.Prefix) string {
 	return a.next
 }
 
-// Seen settles which address a guest has that was to get another one. addresses are those that it
-// was seen with, without prefix length; restarted tells that it was started since Proxmox has the
-// new one. It returns nil when nothing new is known.
+// Seen resolves pending address changes and returns the updated settings, or nil if nothing changed. addresses
+// are the guest's observed addresses, without prefix length. restarted is true if the guest was started after
+// Proxmox received the new value.
 func Seen(got map[string]string, addresses []string, restarted bool) map[string]string {
 	var settled map[string]string
 	for setting, text := range got {
@@ -120,7 +120,7 @@ func Seen(got map[string]string, addresses []string, restarted bool) map[string]
 			continue
 		}
 		started := restarted && a.how == waiting
-		taken := started // of the gateway nothing else tells
+		taken := started // a start is the only evidence for a gateway
 		if setting != Gateway {
 			at := func(text string) bool {
 				address, _, _ := strings.Cut(text, "/")

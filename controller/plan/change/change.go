@@ -1,9 +1,8 @@
 // Package change compares the settings that a VM has with those that the Spec wants, and says
 // what each difference costs. It is pure.
 //
-// What the Spec does not name is anybody's: a second interface, a tag, the CPU type. Target
-// keeps it. So a setting is taken away only if it came from the Spec, as the three-way merge
-// of kubectl apply does it.
+// Settings that the Spec does not name belong to the user: a second interface, a tag, the CPU type. Target
+// keeps them. A setting is removed only if it came from the Spec, as in the three-way merge of kubectl apply.
 package change
 
 import (
@@ -17,15 +16,15 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Diff lists the differences between what a VM is to have after its next start (Target) and
-// what it has, in the order of the Spec's reference. An unset have has none.
+// Diff lists the differences between a VM's target (see Target) and its current hardware, in the order of the
+// Spec's reference. It returns nil if have is nil.
 func Diff(target, have *homelabv1.Hardware) []*homelabv1.Change {
 	if have == nil {
 		return nil
 	}
 	var l list
 	l.differ("cpus", "cpus", fmt.Sprint(have.GetCpus()), fmt.Sprint(target.GetCpus()))
-	if target.GetMemoryBytes() != 0 { // a share that was not resolved yet
+	if target.GetMemoryBytes() != 0 { // 0 is an unresolved percentage
 		l.differ("memory", "memory", human.Size(have.GetMemoryBytes()), human.Size(target.GetMemoryBytes()))
 	}
 	l.nics(target.GetNics(), have.GetNics())
@@ -46,13 +45,13 @@ func Diff(target, have *homelabv1.Hardware) []*homelabv1.Change {
 
 type list []*homelabv1.Change
 
-// costs by the class that the Spec's reference gives.
+// costs maps the change classes of the Spec's reference to costs.
 var costs = map[spec.Class]homelabv1.ChangeCost{
 	spec.Live: homelabv1.ChangeCost_CHANGE_COST_LIVE, spec.Restart: homelabv1.ChangeCost_CHANGE_COST_RESTART,
 	spec.Recreate: homelabv1.ChangeCost_CHANGE_COST_RECREATE, spec.Fixed: homelabv1.ChangeCost_CHANGE_COST_REFUSED,
 }
 
-// differ adds a difference. key is that of the Spec, whose class is the cost.
+// differ adds a change if the values differ. The class of the Spec key determines the cost.
 func (l *list) differ(setting, key, from, to string) {
 	if from != to {
 		l.add(setting, from, to, costs[spec.GuestKey(key).Change])
@@ -63,7 +62,7 @@ func (l *list) add(setting, from, to string, cost homelabv1.ChangeCost) {
 	*l = append(*l, &homelabv1.Change{Setting: setting, From: from, To: to, Cost: cost})
 }
 
-// nics compares interfaces one by one. Their addresses are cloud-init's, and not compared.
+// nics compares interfaces by position. It ignores addresses, which cloud-init sets.
 func (l *list) nics(target, have []*homelabv1.Nic) {
 	for i := range max(len(target), len(have)) {
 		setting := fmt.Sprintf("net%d", i)
@@ -83,13 +82,13 @@ func (l *list) nics(target, have []*homelabv1.Nic) {
 	}
 }
 
-// Replugs says whether Proxmox would unplug an interface for a change, as for another MTU or number of queues
-// (vmconfig_update_net). The guest's routes through it, and flannel, would stay broken.
+// Replugs reports whether Proxmox would unplug an interface for a change, such as a new MTU or number of
+// queues (vmconfig_update_net). The guest's routes through the interface, and flannel, would stay broken.
 func Replugs(c *homelabv1.Change) bool {
 	return Key(c.GetSetting()) == "networks" && !IsAddress(c.GetSetting()) && c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART
 }
 
-// Releases says whether a change takes a data disk away from its guest.
+// Releases reports whether a change removes a data disk from its guest.
 func Releases(c *homelabv1.Change) bool {
 	return Key(c.GetSetting()) == "dataDisks" && !strings.Contains(c.GetSetting(), ".") && c.GetTo() == ""
 }
@@ -166,8 +165,8 @@ func (l *list) options(key, prefix string, target, have map[string]string, live 
 	}
 }
 
-// same compares values of qm: the order of their parts does not matter, on and off are 1
-// and 0, and a volume to be allocated (local-lvm:1) is there once any is.
+// same compares two qm values. The order of properties does not matter, on and off equal 1 and 0, and a
+// request to allocate a volume (local-lvm:1) matches any existing volume.
 func same(want, have string) bool {
 	if want == have {
 		return true
@@ -186,7 +185,7 @@ func allocates(value string) bool {
 	return ok && storage != "" && size != "" && strings.Trim(size, "0123456789") == ""
 }
 
-// parts are the properties of a value; the first may have no name.
+// parts splits a qm value into its properties. The first may have no name.
 func parts(value string) map[string]string {
 	all := map[string]string{}
 	for _, part := range strings.Split(value, ",") {
@@ -233,7 +232,7 @@ func startup(s *homelabv1.Startup) string {
 	return strings.Join(all, ", ")
 }
 
-// devices are compared without the order of their settings.
+// devices normalizes a device list for comparison: it sorts each device's settings and adds the PCI domain.
 func devices(list []string) string {
 	var all []string
 	for _, d := range list {

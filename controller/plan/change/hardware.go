@@ -6,11 +6,11 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// SystemSlot is where the system disk of a VM of ours is.
+// SystemSlot is the slot of a guest's system disk.
 const SystemSlot = "scsi0"
 
-// Hardware is a guest's VM as the Spec wants it on a host. macs and memory are the remembered
-// hardware addresses and bytes, for what the Spec does not state.
+// Hardware returns the VM that the Spec wants for a guest on a host. macs and memory are the recorded MAC
+// addresses and bytes. They apply where the Spec gives no fixed value.
 func Hardware(sp *spec.Spec, host *spec.Host, g *spec.Guest, macs []string, memory int64) (*homelabv1.Hardware, error) {
 	disks, ok := host.Storage("disks")
 	if !ok {
@@ -71,8 +71,8 @@ func number(n *int) int32 {
 	return int32(*n) //nolint:gosec // checked by the Spec
 }
 
-// Memory is a guest's memory in bytes; 0 while a share of the host's is not resolved. What was
-// resolved once stays while the Spec gives a share: it never drifts with the host.
+// Memory returns a guest's memory in bytes, or 0 for a percentage that is not resolved yet. A resolved
+// percentage keeps its recorded size, so it never drifts with the host's memory.
 func Memory(g *spec.Guest, remembered int64) int64 {
 	if g.Memory.Percent > 0 {
 		return remembered

@@ -18,8 +18,8 @@ const (
 	Search  = "search"
 )
 
-// Inside is what the Spec wants inside a guest, by setting. No VM setting shows it, so it is
-// remembered what a guest got. What can hold a secret is a digest.
+// Inside returns the Spec's in-guest settings, by name. The VM's configuration does not show them, so the
+// guest's record stores what was applied. A value that may hold a secret is replaced by its digest.
 func Inside(sp *spec.Spec, g *spec.Guest) map[string]string {
 	all := map[string]string{SSHKeys: strings.Join(g.SSHKeys, "\n"), "image": g.Image, "user": g.User, "cdrom": g.CDROM, "k3s.name": g.NodeName()}
 	if g.CloudInit != "" {
@@ -44,7 +44,7 @@ func Inside(sp *spec.Spec, g *spec.Guest) map[string]string {
 	return all
 }
 
-// Resolvers are the DNS servers of a guest's networks.
+// Resolvers returns the DNS servers of a guest's networks.
 func Resolvers(sp *spec.Spec, g *spec.Guest) []string {
 	var all []string
 	for _, n := range g.NICs {
@@ -59,7 +59,6 @@ func Resolvers(sp *spec.Spec, g *spec.Guest) []string {
 	return all
 }
 
-// searchDomains are the search domains of a guest's networks.
 func searchDomains(sp *spec.Spec, g *spec.Guest) []string {
 	var all []string
 	for _, n := range g.NICs {
@@ -70,8 +69,8 @@ func searchDomains(sp *spec.Spec, g *spec.Guest) []string {
 	return all
 }
 
-// DiffInside lists the differences between what the Spec wants inside a guest (Inside) and what
-// the guest got. Where that is not known it has none.
+// DiffInside lists the differences between the wanted in-guest settings (Inside) and the recorded ones. It
+// returns nil if nothing is recorded.
 func DiffInside(want, got map[string]string) []*homelabv1.Change {
 	if got == nil {
 		return nil
@@ -83,7 +82,7 @@ func DiffInside(want, got map[string]string) []*homelabv1.Change {
 		from, to := got[setting], want[setting]
 		switch {
 		case from == to, strings.HasSuffix(setting, ".ip") && to == "": // its interface was removed
-		case setting == "k3s.labels": // its Node shows them
+		case setting == "k3s.labels": // compared with the Node instead
 		case setting == SSHKeys:
 			l.keys(lines(from), lines(to))
 		case setting == Gateway, IsAddress(setting) && from != "":
@@ -97,9 +96,9 @@ func DiffInside(want, got map[string]string) []*homelabv1.Change {
 	return l
 }
 
-// Sent is what is remembered of a setting inside a guest until it is heard how its change ended.
-// The setting is then changed again, whatever the Spec wants by then. What may have arrived has a
-// question mark before it.
+// Sent returns the value to record for an in-guest setting while the result of its change is unknown. A
+// question mark precedes each value that may have arrived. Such a setting is applied again, whatever the Spec
+// wants by then.
 func Sent(setting, from, to string) string {
 	if IsAddress(setting) {
 		return address{addressIn(from).has, to, sent}.String()
@@ -134,8 +133,7 @@ func lines(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == '\n' })
 }
 
-// InGuest tells whether a setting is changed inside the guest. An address is changed in Proxmox
-// too.
+// InGuest reports whether a setting is changed inside the guest. An address is changed in Proxmox too.
 func InGuest(setting string) bool {
 	return setting == SSHKeys || setting == DNS || setting == Search || IsAddress(setting)
 }

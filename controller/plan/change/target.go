@@ -9,14 +9,14 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// productOptions are settings of qm that every new VM of ours gets. Without an entry in the
-// Spec they are what an option falls back to.
+// productOptions are the qm settings that every new guest gets. An option that is removed from the Spec falls
+// back to its value here.
 var productOptions = map[string]string{"cpu": "host", "ostype": "l26"}
 
-// Target is what a VM is to have: what the Spec wants, and whatever somebody set in Proxmox
-// beside it. have is the VM as it is, applied what the Spec wanted when the VM was created
-// or last changed. What applied has and want has no longer is taken away; all else that only
-// have has stays. Without applied nothing is taken away.
+// Target returns the hardware that a VM should have: the Spec's settings (want), plus manual settings from
+// Proxmox. have is the current VM, and applied is the Spec's hardware when the VM was created or last changed.
+// Target removes settings that are in applied but no longer in want, and keeps all others. If applied is nil,
+// it removes nothing.
 func Target(want, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	t := proto.Clone(want).(*homelabv1.Hardware)
 	if have == nil {
@@ -69,7 +69,7 @@ func Target(want, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	return t
 }
 
-// merge is want, and what have has beside it that does not come from applied.
+// merge returns want, plus the entries of have whose keys are not in applied.
 func merge(want, have, applied map[string]string) map[string]string {
 	all := map[string]string{}
 	for name, value := range have {

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Key is the key of a guest that a setting belongs to: networks for net0.
+// Key returns the Spec key that a setting belongs to, such as "networks" for "net0".
 func Key(setting string) string {
 	name, _, _ := strings.Cut(setting, ".")
 	switch bare := strings.TrimRight(name, "0123456789"); {
@@ -25,7 +25,7 @@ func Key(setting string) string {
 	return name
 }
 
-// WhenRecreated tells of changes that only a recreation of the guest brings about, with the command.
+// WhenRecreated describes changes that need a recreation of the guest, and gives the command.
 func WhenRecreated(all []*homelabv1.Change, guest string) string {
 	var texts []string
 	for _, c := range all {
@@ -53,7 +53,7 @@ func recreateText(c *homelabv1.Change) string {
 	return fmt.Sprintf("its address on %s is %s, but the Spec says %s", nic, from, to)
 }
 
-// WhyNot is why a change is refused, and the way out.
+// WhyNot explains why a change is refused, and what to do instead.
 func WhyNot(c *homelabv1.Change) string {
 	if strings.HasSuffix(c.GetSetting(), ".storage") {
 		return "a data disk stays on its storage\nmove it in Proxmox, then change the Spec"
@@ -61,8 +61,7 @@ func WhyNot(c *homelabv1.Change) string {
 	return "a disk cannot shrink\nwrite its size into the Spec: " + strings.ReplaceAll(c.GetFrom(), " ", "")
 }
 
-// OfSpec is the setting that one of Proxmox's keys belongs to, when the Spec decides about it;
-// empty for what it does not name.
+// OfSpec maps a Proxmox configuration key to its setting. It returns "" if the Spec does not manage the key.
 func OfSpec(key string, g *spec.Guest) string {
 	number, _ := strconv.Atoi(strings.TrimLeft(key, "abcdefghijklmnopqrstuvwxyz"))
 	switch bare := strings.TrimRight(key, "0123456789"); {

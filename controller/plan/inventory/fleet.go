@@ -16,24 +16,24 @@ type Input struct {
 	Spec   *spec.Spec
 	Hosts  map[string]Observed
 	Paused string // why all changes are paused; empty when they are not
-	// LastVMIDs are the VMIDs that each host held when it answered last.
+	// LastVMIDs are the VMIDs on each host when it last answered.
 	LastVMIDs map[string][]int32
-	// VerifyMark says whether a VM is the guest that its mark names. Nil: no VM is ours.
+	// VerifyMark checks whether a VM is the guest that its mark names. If it is nil, no VM is ours.
 	VerifyMark func(vm *homelabv1.VirtualMachine, guest string) Ownership
 	Now        time.Time
 }
 
-// Fleet is what all hosts hold.
+// Fleet indexes the VMs and VMIDs of all hosts.
 type Fleet struct {
 	Hosts map[string]*Host
 	Order []*Host // by name
-	// Ours are the VMs whose mark verifies, by guest. Of the Spec's guests, Copies are the VMs with
-	// their mark that does not verify, and Named those with their name that are another VM.
+	// Ours lists the VMs whose mark verifies, by guest. For each guest of the Spec, Copies lists the VMs that
+	// carry its mark but fail verification, and Named lists other VMs that have its name.
 	Ours, Copies, Named map[string][]Place
 	Used                map[int32][]Place  // by VMID: VMs and containers
 	Leftover            map[int32][]string // by VMID: hosts with volumes that no configuration names
-	Last                map[int32]string   // by VMID: the host that does not answer and held it last
-	Unseen              []string           // why a VM may exist that was not seen (rule 3)
+	Last                map[int32]string   // by VMID: its last known host, if that host is not observed now
+	Unseen              []string           // reasons why the list of VMs may be incomplete
 
 	in  Input
 	pve map[string]*pveCluster
@@ -61,11 +61,11 @@ func New(in Input) *Fleet {
 	return f
 }
 
-// Ownership is whether a VM is ours.
+// Ownership is the result of verifying a VM's mark.
 type Ownership struct {
 	Ours       bool
 	Generation int32  // from the mark, when ours
-	Why        string // why it is not ours: it has no mark
+	Why        string // why it is not ours, such as "it has no mark"
 }
 
 // Place is one VM or container on a host.
@@ -74,10 +74,10 @@ type Place struct {
 	VM    *homelabv1.VirtualMachine
 	Kind  string // qemu or lxc
 	Owner Ownership
-	Guest string // the guest that it is, when ours
+	Guest string // the guest's name, if the VM is ours
 }
 
-// WhyNot is why the VM is not the guest in question.
+// WhyNot explains why the VM is not the expected guest.
 func (p Place) WhyNot() string {
 	if p.Guest != "" {
 		return "it is guest " + p.Guest
@@ -85,14 +85,12 @@ func (p Place) WhyNot() string {
 	return p.Owner.Why
 }
 
-// Shows says whether every VM of a host can be seen, on the host itself or through its PVE
-// cluster.
+// Shows reports whether all VMs of a host are visible, on the host itself or through its PVE cluster.
 func (f *Fleet) Shows(h *Host) bool {
 	return h.Obs != nil && fact.IsYes(h.Obs.GetVmsKnown()) || f.throughPVE(h)
 }
 
-// indexVMs indexes the VMs that the hosts themselves show, and what was last seen on hosts that
-// do not answer.
+// indexVMs indexes the VMs that each host reports, and the last known VMIDs of hosts that do not answer.
 func (f *Fleet) indexVMs() {
 	for _, h := range f.Order {
 		if h.Obs == nil {

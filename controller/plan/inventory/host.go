@@ -1,8 +1,8 @@
 // Package inventory indexes what the hosts were seen to hold: VMs, VMIDs, storages, bridges.
 //
-// A VM that nobody showed may exist all the same, and a second guest or a reused VMID would destroy
-// data. So the inventory also tells where nobody could look. What a host itself does not show may be
-// known through its PVE cluster.
+// A VM that no host reported may still exist, and a duplicate guest or a reused VMID would destroy data. So
+// the inventory also lists the hosts that could not be inspected. The VMs of such a host may still be known
+// through its PVE cluster.
 package inventory
 
 import (
@@ -19,19 +19,18 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Limits of rules 6 and 10.
+// Limits for a host's root file system, clock and boot.
 const (
 	maxRootPercent = 95.0
 	maxClockOffset = time.Second
-	// BootGrace is how long the guests of a host that booted may still be booting.
+	// BootGrace is how long after a host's boot its guests may still be booting.
 	BootGrace = 10 * time.Minute
 )
 
-// Observed is one host as it was last seen. Only an online or degraded host holds now what its
-// observation says.
+// Observed is a host's last known state. Its Observation is current only if the host is online or degraded.
 type Observed struct {
 	State       homelabv1.HostState
-	Since       time.Time // since when it is in a state other than online; zero when not known
+	Since       time.Time // when it stopped being online; zero if unknown
 	Reason      string
 	Observation *homelabv1.Observation
 	ClockOffset time.Duration                   // how far its clock is ahead of ours
@@ -44,8 +43,8 @@ type Host struct {
 	Want     *spec.Host
 	Seen     Observed
 	Obs      *homelabv1.Observation // nil unless the host answers now
-	Blocked  block.Reason           // why no step may run on it (rule 10, and pauses)
-	Drained  bool                   // whether a person works on it, so that its guests stay off
+	Blocked  block.Reason           // why no step may run on it: a fault or a pause
+	Drained  bool                   // in maintenance, so its guests stay off
 	Bridges  map[string]*homelabv1.Bridge
 	Storages map[string]*homelabv1.Storage
 	VMs      map[int32]*homelabv1.VirtualMachine
@@ -75,7 +74,7 @@ func newHost(want *spec.Host, seen Observed, paused string) *Host {
 	return h
 }
 
-// block is why no step may run on a host that answers.
+// block returns the reason why no step may run on a host that answers, if there is one.
 func (h *Host) block(paused string) block.Reason {
 	o := h.Obs
 	switch {
@@ -103,7 +102,7 @@ func (h *Host) block(paused string) block.Reason {
 	return block.Reason{}
 }
 
-// ClockOff is why a host must not do etcd work: its clock is wrong.
+// ClockOff returns a refusal if the host's clock is too far off for etcd work.
 func (h *Host) ClockOff() block.Reason {
 	if off := h.Seen.ClockOffset.Abs(); off > maxClockOffset {
 		return block.Refused(fmt.Sprintf("the clock of %s is off by %.1f s, more than %.0f s is too much for etcd", h.Name, off.Seconds(), maxClockOffset.Seconds()))
@@ -140,14 +139,13 @@ func (h *Host) Silence(now time.Time) string {
 	return text
 }
 
-// JustBooted says that the host booted so recently that its guests may still be booting (rule
-// 6).
+// JustBooted reports whether the host booted so recently that its guests may still be booting.
 func (h *Host) JustBooted() bool {
 	up := time.Duration(h.Obs.GetUptimeSeconds()) * time.Second
 	return up > 0 && up < BootGrace
 }
 
-// BootedAfter says whether the host was seen to have booted after a time of our clock.
+// BootedAfter reports whether the host is known to have booted after t, by the controller's clock.
 func (h *Host) BootedAfter(t, now time.Time) bool {
 	if at := h.Time(h.Obs.GetAt()); !at.IsZero() {
 		now = at
@@ -156,8 +154,8 @@ func (h *Host) BootedAfter(t, now time.Time) bool {
 	return up > 0 && now.Add(-up).After(t)
 }
 
-// Look is what was seen inside a guest on this host; nil when nothing was, or when it was
-// another VM.
+// Look returns the observation from inside a guest on this host. It returns nil if there is none, or if the
+// observation belongs to another VM.
 func (h *Host) Look(guest string, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
 	l := h.Seen.Looked[guest]
 	if l == nil {
@@ -173,8 +171,8 @@ func (h *Host) Look(guest string, vm *homelabv1.VirtualMachine) *homelabv1.Guest
 	return l
 }
 
-// Reads says whether the host's agent may read a file. An agent that is too old to tell may read
-// all.
+// Reads reports whether the host's agent may read a file. An older agent reports no file roots and may read
+// every file.
 func (h *Host) Reads(file string) bool {
 	roots := h.Obs.GetFileRoots()
 	return len(roots) == 0 || slices.ContainsFunc(roots, func(root string) bool {
@@ -183,7 +181,7 @@ func (h *Host) Reads(file string) bool {
 	})
 }
 
-// Hosts are the Spec's hosts with what was seen of them, by name.
+// Hosts returns the Spec's hosts with their observations, sorted by name.
 func Hosts(sp *spec.Spec, seen map[string]Observed, paused string) []*Host {
 	var all []*Host
 	for _, name := range sp.HostNames() {

@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// pveCluster is a PVE cluster as our hosts see it through /etc/pve. A host without a cluster has
-// one of its own.
+// pveCluster is a PVE cluster as our hosts see it through /etc/pve. A standalone host counts as a cluster of
+// one.
 type pveCluster struct {
 	seenNodes map[string]*Host // nodes that are hosts of ours, and answer with their VMs
 	nodes     map[string]bool  // all nodes that a quorate member names
@@ -26,14 +26,14 @@ func pveKey(h *Host) string {
 	return "host/" + h.Name
 }
 
-// lacksCorosync says whether a node of a PVE cluster was seen while its corosync did not run, as for some
-// seconds of each boot. It names no cluster then, and still lists the VMs of all nodes.
+// lacksCorosync reports whether a PVE cluster node was observed while corosync was down, as it is for some
+// seconds of each boot. The node then names no cluster, but still lists the VMs of all nodes.
 func lacksCorosync(o *homelabv1.Observation) bool {
 	return o.GetPveClusterName() == "" && fact.IsYes(o.GetPveCluster()) && fact.IsNo(o.GetQuorate())
 }
 
-// clusterOf is the key of a host's PVE cluster. A node without corosync is in the cluster that names it, or
-// else in one with all other such nodes.
+// clusterOf returns the key of a host's PVE cluster. A node without corosync belongs to the cluster that lists
+// it. All such nodes that no cluster lists share one key.
 func (f *Fleet) clusterOf(h *Host) string {
 	if !lacksCorosync(h.Obs) {
 		return pveKey(h)
@@ -46,7 +46,7 @@ func (f *Fleet) clusterOf(h *Host) string {
 	return "without corosync"
 }
 
-// SamePVE says whether two hosts were seen in the same PVE cluster.
+// SamePVE reports whether two hosts were seen in the same PVE cluster.
 func (f *Fleet) SamePVE(a, b *Host) bool {
 	return a.Obs != nil && b.Obs != nil && a.Obs.GetPveClusterName() != "" && pveKey(a) == pveKey(b)
 }
@@ -69,8 +69,8 @@ func (f *Fleet) indexPVE() {
 		if lacksCorosync(h.Obs) && strings.HasPrefix(key, "cluster/") {
 			continue // the other nodes' list is newer
 		}
-		// Without quorum what is there may be old: it still tells what may be
-		// in use, but no longer that nothing else is.
+		// Without quorum the list may be stale. Its VMIDs still count as used, but it no longer proves that other
+		// VMIDs are free.
 		if fact.IsYes(h.Obs.GetPveCluster()) && fact.IsYes(h.Obs.GetQuorate()) && fact.IsYes(h.Obs.GetClusterVmidsKnown()) {
 			for _, n := range h.Obs.GetPveNodes() {
 				c.nodes[n.GetName()] = true
@@ -112,14 +112,14 @@ func (f *Fleet) indexEntry(c *pveCluster, node string, e *homelabv1.ClusterVmid)
 	f.indexVM(host, &homelabv1.VirtualMachine{Vmid: e.GetVmid(), Name: e.GetName(), Mark: e.GetMark(), Uuid: e.GetUuid()})
 }
 
-// readable says whether the VM's configuration could be read through /etc/pve:
-// every VM that Proxmox makes has a uuid.
+// readable reports whether the VM's configuration could be read through /etc/pve. Every VM that Proxmox
+// creates has a uuid.
 func readable(e *homelabv1.ClusterVmid) bool {
 	return e.GetType() != "qemu" || e.GetName() != "" || e.GetUuid() != "" || e.GetMark() != ""
 }
 
-// nodeName is Proxmox's name of a host. If it was never seen, the host's own name is used, which
-// is nearly always the same.
+// nodeName returns a host's Proxmox node name. For a host that was never seen it returns the name in the Spec,
+// which is nearly always the same.
 func nodeName(h *Host) string {
 	if n := h.Seen.Observation.GetNodeName(); n != "" {
 		return n
@@ -127,8 +127,8 @@ func nodeName(h *Host) string {
 	return h.Name
 }
 
-// findUnseen gathers why VMs may exist that were not seen. Then nothing is created (rule 3),
-// since the guest or its VMID could be among them.
+// findUnseen collects the reasons why the list of VMs may be incomplete. Any such reason blocks creation,
+// because an unseen VM could be the guest or have its VMID.
 func (f *Fleet) findUnseen() {
 	for _, h := range f.Order {
 		if !h.Want.Enabled {
@@ -140,7 +140,7 @@ func (f *Fleet) findUnseen() {
 	}
 }
 
-// unseenOn is why a host may hold VMs that were not seen; empty when all were.
+// unseenOn returns why a host may have unseen VMs, or "" if all were seen.
 func (f *Fleet) unseenOn(h *Host) string {
 	if h.Obs != nil && fact.IsYes(h.Obs.GetVmsKnown()) {
 		for _, vmid := range slices.Sorted(maps.Keys(h.VMs)) {
@@ -162,8 +162,7 @@ func (f *Fleet) unseenOn(h *Host) string {
 	return h.Name + ": " + h.Silence(f.in.Now)
 }
 
-// throughPVE says whether a member of the host's PVE cluster that has quorum shows every VM on
-// the host.
+// throughPVE reports whether a quorate member of the host's PVE cluster shows every VM on the host.
 func (f *Fleet) throughPVE(h *Host) bool {
 	node := nodeName(h)
 	for _, key := range slices.Sorted(maps.Keys(f.pve)) {

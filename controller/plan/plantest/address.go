@@ -14,7 +14,7 @@ func (vm *VM) takeNetwork() {
 	maps.DeleteFunc(vm.Network, func(setting, _ string) bool { return !change.IsAddress(setting) })
 }
 
-// Address is the address that a guest has, by its VMID with DHCP.
+// Address returns the guest's current address. A DHCP address is derived from the VMID.
 func (vm *VM) Address() string {
 	address, _, _ := strings.Cut(vm.Network[change.AddressOf(0)], "/")
 	if address == "DHCP" {
@@ -35,8 +35,8 @@ func (w *World) settle(vm *VM, restarted bool) {
 	w.Memory[vm.Guest] = r
 }
 
-// follow has k3s of a member use its guest's present address. Other servers learn that while etcd has a
-// quorum.
+// follow switches a member's k3s to its guest's current address, and reports success. With several voters, a
+// server needs a quorum to tell the others.
 func (w *World) follow(m *Member) bool {
 	if m.Address == m.VM.Address() {
 		return true

@@ -13,26 +13,25 @@ import (
 
 const minute = time.Minute
 
-// Outcome is how a step goes.
+// Outcome is how a simulated step ends.
 type Outcome int
 
 // The outcomes.
 const (
-	Well    Outcome = iota // it does what it should
-	Fails                  // it changes nothing
-	Killed                 // its agent dies in the middle of it
-	Unheard                // it is done, and nobody hears of it
+	Well    Outcome = iota // the step succeeds
+	Fails                  // the step fails and changes nothing
+	Killed                 // the agent dies during the step
+	Unheard                // the step succeeds, but its result is lost
 	outcomes
 )
 
-// Outcomes is how many there are, for drawing one.
+// Outcomes is the number of outcomes, for picking one at random.
 const Outcomes = int(outcomes)
 
 var errStep = errors.New("step did not end well")
 
-// Apply carries a plan out as a controller would: whoever depends on what
-// failed is not begun. how says how each step goes. It tells whether all ended
-// well.
+// Apply runs a plan as a controller would, and skips steps that depend on a failed step. how chooses each
+// step's outcome. Apply reports whether all steps succeeded.
 func (w *World) Apply(p *homelabv1.Plan, how func(*homelabv1.Step) Outcome) bool {
 	w.started = map[string]bool{}
 	failed := map[string]bool{}
@@ -49,7 +48,7 @@ func (w *World) Apply(p *homelabv1.Plan, how func(*homelabv1.Step) Outcome) bool
 	return well && len(failed) == 0
 }
 
-// Carry does one step. An error is what the controller would be told.
+// Carry runs one step, and returns the error that the controller would see.
 func (w *World) Carry(s *homelabv1.Step, how Outcome) error {
 	h := w.Hosts[s.GetHost()]
 	switch {
@@ -179,7 +178,7 @@ func (w *World) create(h *Host, s *homelabv1.Step, how Outcome) error {
 	return nil
 }
 
-// mayMake holds rule 3 against what truly is.
+// mayMake records a violation if a step creates a duplicate guest, or uses a protected or occupied VMID.
 func (w *World) mayMake(on *Host, s *homelabv1.Step) {
 	if w.Spec.Protected(int(s.GetVmid())) {
 		w.violate("step %s makes the protected VMID %d", s.GetId(), s.GetVmid())
@@ -210,7 +209,7 @@ var onStandby = []homelabv1.Action{
 	homelabv1.Action_ACTION_ATTACH, homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_ADOPT, homelabv1.Action_ACTION_BOOT,
 }
 
-// change is a step on a VM that is there.
+// change runs a step on an existing VM.
 func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 	vm := h.VMs[s.GetVmid()]
 	switch {
@@ -334,7 +333,7 @@ func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	}
 	m := w.Members[w.nodeName(vm.Guest)]
 	votes := m != nil && m.VM == vm && !m.Learner && vm.Data // so etcd gets no new member
-	back := votes && !m.NoNode                               // it is a whole member already
+	back := votes && !m.NoNode                               // it has fully joined already
 	if h.Clock.Abs() > time.Second && g.IsServer() && !votes {
 		w.violate("step %s with a clock that is off by %s", s.GetId(), h.Clock)
 	}
@@ -348,14 +347,14 @@ func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 		if w.Cluster == nil {
 			w.Cluster = &homelabv1.ClusterRecord{FirstGuest: vm.Guest}
 		}
-	} else if back { // its k3s is enabled and is waited for; it is ready with a quorum only
+	} else if back { // the step only waits for k3s, which needs a quorum to get ready
 		vm.Active = true
 		followed := w.follow(m)
 		if _, _, ok := w.Quorum(); !ok || !followed {
 			return errStep
 		}
 	} else if _, _, ok := w.Quorum(); !ok && w.Memory[vm.Guest].Joined {
-		return errStep // no server can give a token, so a member of before is only waited for
+		return errStep // no server can issue a token, so the step only waits for this member
 	} else if err := w.mayJoin(s, m, vm); err != nil {
 		return err
 	}
@@ -367,7 +366,7 @@ func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 		if s.GetAction() == homelabv1.Action_ACTION_JOIN && m.Server && !w.Memory[vm.Guest].Joined {
 			m.Learner, m.NoNode = true, true
 		}
-		vm.Active = back || w.number%2 == 0 // a whole member is only waited for
+		vm.Active = back || w.number%2 == 0 // the step does not touch a full member
 		return errStep
 	}
 	vm.Active, m.Learner, m.NoNode = true, false, false
@@ -380,7 +379,7 @@ func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	return nil
 }
 
-// mayJoin holds the joining half of rule 4 against what truly is.
+// mayJoin records a violation for a join without a cluster or quorum, or beside a stale member or a learner.
 func (w *World) mayJoin(s *homelabv1.Step, m *Member, vm *VM) error {
 	voters, healthy, ok := w.Quorum()
 	if len(w.Members) == 0 {

@@ -9,9 +9,8 @@ import (
 // clusterSize is how many hosts of a large fleet share a PVE cluster.
 const clusterSize = 20
 
-// NewFleet is a large fleet for benchmarks: hosts in PVE clusters of 20, guests
-// spread over them, three of them servers and the rest agents. done of them (at
-// most guests) run and are members already; the rest is still to be made.
+// NewFleet returns a large fleet for benchmarks, with hosts in PVE clusters of 20. Three guests are servers
+// and the rest are agents. The first done guests already run and have joined; the others do not exist yet.
 func NewFleet(hosts, guests, done int) *World {
 	s := &spec.Spec{
 		Name: Fleet, Networks: map[string]*spec.Network{"lan": {Name: "lan"}},

@@ -61,7 +61,7 @@ func (w *World) template(h *Host, s *homelabv1.Step, how Outcome) error {
 		h.VMs[vm.VMID] = &VM{VMID: vm.VMID, Half: true, Lock: "create", Power: homelabv1.Power_POWER_STOPPED}
 		h.Intents = append(h.Intents, intent)
 		return nil
-	case how == Killed: // it is whole, and no template yet
+	case how == Killed: // the VM is complete, but not converted to a template
 		h.VMs[vm.VMID] = vm
 		h.Intents = append(h.Intents, intent)
 		return nil

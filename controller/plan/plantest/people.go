@@ -31,21 +31,21 @@ func (w *World) PowerOn(name string) {
 	}
 }
 
-// boots has a VM run that ran before: what is enabled in it starts with it.
+// boots starts a VM that ran before, with its enabled services.
 func (w *World) boots(vm *VM) {
 	vm.Power, vm.Started, vm.QEMU = homelabv1.Power_POWER_RUNNING, w.Now, ""
 	vm.Booted, vm.Active = vm.MachineID != "", vm.Data
 }
 
-// ShutDown is what a person does on Proxmox's web page, or in the VM.
+// ShutDown simulates a user's shutdown, from the Proxmox UI or inside the VM.
 func (vm *VM) ShutDown() {
 	vm.Power, vm.QEMU, vm.Booted, vm.Active = homelabv1.Power_POWER_STOPPED, "", false, false
 }
 
-// Pause is what a person does on Proxmox's web page.
+// Pause simulates a user's pause in the Proxmox UI.
 func (vm *VM) Pause() { vm.Power, vm.QEMU, vm.Active = homelabv1.Power_POWER_PAUSED, "paused", false }
 
-// Ask plans and carries out an operation that a person confirmed, all of it well.
+// Ask plans a confirmed operation, and runs each step with the outcome Well.
 func (w *World) Ask(op assess.Operation) (*homelabv1.Plan, bool) {
 	want, seen := w.Want(), w.Seen()
 	w.History = assess.Of(want, seen, w.Now).Track()
@@ -64,8 +64,8 @@ func refuses(n *homelabv1.Note) bool {
 	return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_SKIPPED
 }
 
-// mayLose is why the system disk of a VM must not be destroyed unless a person named
-// its guest: nobody has a copy of what is on it. Empty when it may.
+// mayLose returns why a VM's system disk must not be destroyed, or "" if it may be. A disk with the only copy
+// of its data may be destroyed only if the user named its guest.
 func (w *World) mayLose(vm *VM) string {
 	g := w.Spec.Guests[vm.Guest]
 	switch {
@@ -81,7 +81,6 @@ func (w *World) mayLose(vm *VM) string {
 	return ""
 }
 
-// uptime is since when a host runs.
 func (h *Host) uptime(now time.Time) time.Duration {
 	if h.Since.IsZero() {
 		return h.Uptime

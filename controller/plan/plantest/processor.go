@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// ProcessorTime is what this process has used so far. The machine may be busy with other things.
+// ProcessorTime returns the CPU time of this process. Unlike wall time, it excludes waiting on a busy machine.
 func ProcessorTime(t *testing.T) time.Duration {
 	t.Helper()
 	var u syscall.Rusage

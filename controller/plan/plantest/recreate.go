@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// addData makes the data disks of a new VM, but for those that are said to come
-// from elsewhere. A second one for a slot would hide the first.
+// addData creates the data disks of a new VM, except for the slots in but, whose disks are attached later. A
+// second disk for a slot would hide the first.
 func (w *World) addData(vm *VM, g *spec.Guest, but []string) {
 	for _, d := range w.hardware(g, g.Host, records.Guest{}).GetDataDisks() {
 		if !slices.Contains(but, d.GetSlot()) {
@@ -53,8 +53,7 @@ func (w *World) holds(volume string) bool {
 	return false
 }
 
-// missingData is a data disk of the Spec that the guest's VM does not have although its
-// holder on that host does; empty when it has all.
+// missingData returns the slot of a Spec data disk that is on the holder instead of the guest's VM, or "".
 func (w *World) missingData(vm *VM) string {
 	for _, holder := range w.HostOf(vm).VMs {
 		for _, d := range w.guest(vm.Guest).DataDisks {
@@ -85,7 +84,7 @@ func (vm *VM) addUnused(volume string) {
 	vm.Unused[fmt.Sprint("unused", n)] = volume
 }
 
-// checkListed holds the list of a step against the volumes that go with a VM.
+// checkListed checks that a step lists exactly the volumes that are destroyed with the VM.
 func (w *World) checkListed(s *homelabv1.Step, vm *VM) {
 	for _, v := range show(vm).GetVolumes() {
 		listed := slices.ContainsFunc(s.GetLoss().GetVolumes(), func(l *homelabv1.Volume) bool { return l.GetVolid() == v.GetVolid() })
@@ -95,7 +94,7 @@ func (w *World) checkListed(s *homelabv1.Step, vm *VM) {
 	}
 }
 
-// lostData is a data volume that nothing holds any more; empty for none.
+// lostData names a data volume that no VM holds any more, or returns "".
 func (w *World) lostData() string {
 	for _, guest := range slices.Sorted(maps.Keys(w.Data)) {
 		for slot, volume := range w.Data[guest] {
@@ -113,7 +112,7 @@ func (w *World) destroying(h *Host, vmid int32) bool {
 	})
 }
 
-// halt stops a VM, or k3s in it, and sees that it does not cost the quorum.
+// halt stops a VM, or only its k3s, and records a violation if that loses the quorum.
 func (w *World) halt(s *homelabv1.Step, vm *VM, power bool) {
 	_, _, before := w.Quorum()
 	if s.GetLeavesFirst() {
@@ -123,13 +122,13 @@ func (w *World) halt(s *homelabv1.Step, vm *VM, power bool) {
 	if power {
 		vm.Power, vm.Booted, vm.QEMU = homelabv1.Power_POWER_STOPPED, false, ""
 	}
-	// The only server can be restarted, or never changed.
+	// A single server may restart; otherwise it could never be changed.
 	if voters, healthy, after := w.Quorum(); before && !after && !(s.GetRestarts() && voters == 1) {
 		w.violate("step %s costs the quorum: %d voters, %d healthy", s.GetId(), voters, healthy)
 	}
 }
 
-// throughServer is a step that a healthy server carries out for another guest.
+// throughServer runs a step that a healthy server performs for another guest.
 func (w *World) throughServer(h *Host, s *homelabv1.Step, how Outcome) error {
 	server := w.Members[w.nodeName(s.GetThrough())]
 	switch {
@@ -177,7 +176,7 @@ func (w *World) throughServer(h *Host, s *homelabv1.Step, how Outcome) error {
 	return nil
 }
 
-// cordon is what a drain, and what follows a restart, does to a Node.
+// cordon cordons a Node for a drain, and uncordons it after a restart.
 func (w *World) cordon(s *homelabv1.Step, m *Member, how Outcome) {
 	if s.GetAction() == homelabv1.Action_ACTION_SNAPSHOT || m == nil {
 		return
@@ -246,7 +245,7 @@ func (w *World) destroy(h *Host, s *homelabv1.Step, how Outcome) error {
 		return errStep
 	}
 	delete(h.VMs, vm.VMID)
-	if how == Killed { // and what is left of it is not freed yet
+	if how == Killed { // its volumes are not freed yet
 		h.Leftovers = append(h.Leftovers, vm.VMID)
 		h.Intents = append(h.Intents, intent)
 	}
@@ -254,7 +253,7 @@ func (w *World) destroy(h *Host, s *homelabv1.Step, how Outcome) error {
 	return nil
 }
 
-// keep moves a VM's system disk to a VM that keeps it.
+// keep moves a VM's system disk to a new keeper VM.
 func (w *World) keep(h *Host, s *homelabv1.Step, vm *VM) {
 	name, uuid := mark.Kept{Guest: vm.Guest, Until: s.GetKept().GetUntil().AsTime(), UUID: vm.UUID}.Name(), w.UUID()
 	w.mayMake(h, &homelabv1.Step{Id: s.GetId(), Guest: name, Vmid: s.GetHolderVmid()})
@@ -296,7 +295,7 @@ func (w *World) checkData(s *homelabv1.Step) {
 	}
 }
 
-// detach moves data disks to the holder, made first when it is not there.
+// detach moves data disks to the holder, which it creates if needed.
 func (w *World) detach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	r := w.Memory[vm.Guest]
 	if r.Holder.UUID == "" || r.Holder.VMID != s.GetHolderVmid() {
@@ -336,7 +335,7 @@ func (w *World) detach(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	return nil
 }
 
-// move moves disks; one that is killed has moved only the first.
+// move moves disks between VMs. A killed step moves only the first.
 func (w *World) move(from, to *VM, slots []string, how Outcome) {
 	for _, slot := range slots {
 		if volume, ok := from.Unused[slot]; ok {

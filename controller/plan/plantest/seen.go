@@ -12,7 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Seen is the world as agents and gossip would show it now.
+// Seen returns the world as agents and gossip would report it now.
 func (w *World) Seen() assess.Seen {
 	seen := assess.Seen{Hosts: map[string]inventory.Observed{}}
 	_, _, quorum := w.Quorum()
@@ -143,7 +143,7 @@ func show(vm *VM) *homelabv1.VirtualMachine {
 	return v
 }
 
-// look is a look into a running guest of ours.
+// look returns the observation from inside a running guest.
 func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 	l := &homelabv1.GuestLook{Identity: &homelabv1.Identity{Fleet: Fleet, Guest: vm.Guest, Vmid: vm.VMID, Uuid: vm.UUID}}
 	if vm.Mute || !vm.Booted {
@@ -154,7 +154,7 @@ func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 	}
 	l.Ssh, l.Booted, l.MachineId, l.GuestAgent = Yes(), Yes(), vm.MachineID, Yes()
 	l.Addresses = []string{vm.Address()}
-	active := vm.Active && quorum // its unit gets ready with a quorum only
+	active := vm.Active && quorum // the systemd unit becomes active only with a quorum
 	k := &homelabv1.K3SLook{
 		Looked: Yes(), ServerActive: fact(active && !vm.Agent, "activating"), AgentActive: fact(active && vm.Agent, "activating"),
 		ServerData: fact(vm.Data && !vm.Agent, ""), AgentData: fact(vm.Data && vm.Agent, ""),

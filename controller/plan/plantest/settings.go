@@ -15,8 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// hardware is what the controller asks of an agent for a guest's VM. A share of the host's memory
-// is 1 GiB.
+// hardware returns the VM that the controller requests for a guest. An unresolved memory percentage is 1 GiB.
 func (w *World) hardware(g *spec.Guest, host string, r records.Guest) *homelabv1.Hardware {
 	hw, err := change.Hardware(w.Spec, w.Spec.Hosts[host], g, r.MACs, r.MemoryBytes)
 	if err != nil {
@@ -29,7 +28,7 @@ func (w *World) hardware(g *spec.Guest, host string, r records.Guest) *homelabv1
 	return proto.Clone(hw).(*homelabv1.Hardware) // it shares lists with the Spec
 }
 
-// draw gives a guest's interfaces their hardware addresses.
+// draw assigns MAC addresses to a guest's interfaces.
 func (w *World) draw(r *records.Guest, g *spec.Guest) {
 	macs := make([]string, len(g.NICs))
 	for i, n := range g.NICs {
@@ -55,7 +54,7 @@ func dataDisks(hw *homelabv1.Hardware) []records.Disk {
 	return disks
 }
 
-// settings gives a VM the settings that a step names. One that is killed gives it only the first.
+// settings applies a step's changes to a VM. A killed step applies only the first.
 func (w *World) settings(h *Host, s *homelabv1.Step, vm *VM, r *records.Guest, how Outcome) {
 	wanted := w.Spec.Guests[vm.Guest]
 	if wanted == nil {
@@ -101,7 +100,7 @@ func (w *World) settings(h *Host, s *homelabv1.Step, vm *VM, r *records.Guest, h
 	}
 }
 
-// proxmoxKeys are those of settings that wait for the next start.
+// proxmoxKeys maps settings to the keys under which Proxmox lists them as pending.
 var proxmoxKeys = map[string]string{"cpus": "cores", "pci": "hostpci0"}
 
 // set changes one setting of a VM.

@@ -1,10 +1,9 @@
-// Package plantest is a model of a fleet for tests and benchmarks of the
-// planner: hosts, VMs and a k3s cluster as plain data, that can be observed and
-// that steps can be carried out in, also badly. It knows how things are; what
-// was seen of them is what Seen says.
+// Package plantest models a fleet for the planner's tests and benchmarks: hosts, VMs and a k3s cluster as
+// plain data. Tests run steps in the model, and can make them fail. World holds the true state, and Seen
+// returns what the planner can observe of it.
 //
-// It shares no rule with the planner. What it carries out it checks by itself,
-// and what must never happen it keeps in Violations.
+// The model checks each step by its own safety rules, not by the planner's, and records every breach in
+// Violations.
 package plantest
 
 import (
@@ -37,15 +36,14 @@ type World struct {
 	Last    map[string][]int32
 	Paused  string
 	History map[string]assess.History
-	// Data are the data volumes that were ever made, by guest and slot: none of
-	// them may be lost.
+	// Data lists every data volume ever created, by guest and slot. None may be lost.
 	Data map[string]map[string]string
 
 	Violations []string
 
 	key    mark.Key
 	number int      // for uuids and ids
-	named  []string // guests that a person named for the operation that goes on
+	named  []string // guests that the user named in the current operation
 
 	started map[string]bool // guests that the present run has started
 }
@@ -60,7 +58,7 @@ type Host struct {
 	RootPercent     float64
 	Clock           time.Duration
 	Uptime          time.Duration
-	Since           time.Time // when it booted; zero: Uptime ago, at any time
+	Since           time.Time // boot time; if zero, the uptime is always Uptime
 	MemoryBytes     int64
 	CPUs            int32
 	Processor       string
@@ -80,9 +78,9 @@ type VM struct {
 	VMID             int32
 	Name, UUID, Mark string
 	Guest            string // the guest that it truly is; empty for someone else's
-	Ours             bool   // of a template: that it truly is ours
+	Ours             bool   // true for a template that we created
 	Template         bool
-	Base             int32 // the template that its disk stands on; 0 for none
+	Base             int32 // the template of a linked clone; 0 for none
 	Generation       int32
 	Power            homelabv1.Power
 	QEMU             string            // what QEMU says when it is paused
@@ -92,16 +90,16 @@ type VM struct {
 	Lock             string
 	HA, Protection   bool
 	Half             bool
-	Mute             bool // nothing in it answers
+	Mute             bool // the guest does not answer
 	Booted           bool
 	MachineID        string
 	Data, Active     bool // k3s
 	Agent            bool
 	Memory           int64
 	OnBoot           bool
-	Claims           []string // of pods whose volumes exist on it only
-	// Hardware is what it has after its next start; nil of someone else's. Pending are Proxmox's
-	// keys that wait for that start.
+	Claims           []string // claims whose volumes exist only on this VM
+	// Hardware is the configuration after the next start; nil for a foreign VM. Pending lists the Proxmox keys
+	// that wait for that start.
 	Hardware *homelabv1.Hardware
 	Pending  []string
 	// Inside is what the guest itself has, as change.Inside names it.
@@ -114,7 +112,7 @@ type VM struct {
 	Plugged []string
 }
 
-// Member is what the cluster holds of one of its members.
+// Member is a k3s node and, for a server, its etcd member.
 type Member struct {
 	Node    string
 	VM      *VM
@@ -128,10 +126,10 @@ type Member struct {
 	// Labels and Taints are those of its Node, Config what is in its config.yaml.
 	Labels, Taints []string
 	Config         map[string]string
-	Address        string // its own one there
+	Address        string // the node-ip in its config.yaml
 }
 
-// New is a world in which nothing was made yet.
+// New returns a world with the Spec's hosts and no VMs.
 func New(s *spec.Spec) *World {
 	key, err := mark.NewKey(bytes.Repeat([]byte{42}, mark.KeySize))
 	if err != nil {
@@ -154,15 +152,15 @@ func New(s *spec.Spec) *World {
 	return w
 }
 
-// Yes is a Fact that was seen to be so.
+// Yes returns a true Fact.
 func Yes() *homelabv1.Fact { return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES} }
 
-// No is a Fact that was seen not to be so.
+// No returns a false Fact.
 func No(why string) *homelabv1.Fact {
 	return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO, Reason: why}
 }
 
-// Unknown is a Fact that could not be seen.
+// Unknown returns a Fact that could not be observed.
 func Unknown(why string) *homelabv1.Fact {
 	return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: why}
 }
@@ -182,7 +180,7 @@ func (w *World) guest(name string) *spec.Guest {
 	return w.Dropped[name]
 }
 
-// UUID gives a new uuid, the same ones in the same order each time.
+// UUID returns the next uuid of a deterministic sequence.
 func (w *World) UUID() string {
 	w.number++
 	return fmt.Sprintf("00000000-0000-4000-8000-%012d", w.number)
@@ -201,8 +199,7 @@ func (w *World) Want() assess.Want {
 	}
 }
 
-// Plan is what the planner makes of the world as it is seen now, what is seen
-// taken into the histories first.
+// Plan adds the current observation to the health histories, and then plans.
 func (w *World) Plan() *homelabv1.Plan { return w.PlanWith(func(*assess.Want) {}) }
 
 // PlanWith is Plan for another request, such as that of heal.
@@ -214,13 +211,13 @@ func (w *World) PlanWith(ask func(*assess.Want)) *homelabv1.Plan {
 	return plan.Make(want, seen, w.Now)
 }
 
-// Votes says whether a guest is a voter whose k3s works.
+// Votes reports whether a guest is a voter whose k3s works.
 func (w *World) Votes(guest string) bool {
 	m := w.Members[w.nodeName(guest)]
 	return m != nil && m.Server && !m.Learner && w.up(m.VM)
 }
 
-// Watch lets time pass while somebody looks all the while and nothing changes.
+// Watch advances the clock by d, as if the controller had observed the unchanged world throughout.
 func (w *World) Watch(d time.Duration) {
 	if d == 0 {
 		return
@@ -256,7 +253,7 @@ func (w *World) Make(guest string, vmid int32) *VM {
 	return vm
 }
 
-// newVM is the VM of a guest as it is created, but for its data disks.
+// newVM returns a guest's new VM, without its data disks.
 func (w *World) newVM(g *spec.Guest, r records.Guest) *VM {
 	hw := w.hardware(g, g.Host, r)
 	hw.DataDisks = nil
@@ -268,7 +265,7 @@ func (w *World) newVM(g *spec.Guest, r records.Guest) *VM {
 	return vm
 }
 
-// Run makes a VM of ours run, booted, and learned of.
+// Run starts and boots a guest's VM, and updates its record.
 func (w *World) Run(vm *VM) {
 	vm.Power, vm.Booted, vm.MachineID, vm.Started = homelabv1.Power_POWER_RUNNING, true, "m-"+vm.UUID, w.Now
 	r := w.Memory[vm.Guest]
@@ -303,7 +300,7 @@ func (w *World) member(vm *VM) *Member {
 	return m
 }
 
-// HostOf is where a VM is; nil when it is gone.
+// HostOf returns a VM's host, or nil if the VM is gone.
 func (w *World) HostOf(vm *VM) *Host {
 	for _, h := range w.Hosts {
 		if h.VMs[vm.VMID] == vm {
@@ -313,8 +310,7 @@ func (w *World) HostOf(vm *VM) *Host {
 	return nil
 }
 
-// up says whether what is in a VM works: k3s needs no more here. It does not start with an address that its
-// guest no longer has.
+// up reports whether k3s works in a VM. k3s does not start with an address that its guest no longer has.
 func (w *World) up(vm *VM) bool {
 	h := w.HostOf(vm)
 	if m := w.Members[w.nodeName(vm.Guest)]; m != nil && m.VM == vm && m.Address != vm.Address() {
@@ -323,8 +319,7 @@ func (w *World) up(vm *VM) bool {
 	return h != nil && !h.Off && vm.Power == homelabv1.Power_POWER_RUNNING && vm.Booted && !vm.Mute && vm.Active
 }
 
-// Quorum is the etcd of the cluster: its voters, the healthy ones of them, and
-// whether they are enough.
+// Quorum counts etcd's voters and healthy voters, and reports whether they have a quorum.
 func (w *World) Quorum() (voters, healthy int, ok bool) {
 	for _, m := range w.Members {
 		if !m.Server || m.Learner {

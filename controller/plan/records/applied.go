@@ -9,8 +9,9 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// LastApplied is what the Spec wanted of the VM before, with all data disks that it got, also from its
-// holder. Of a VM from before that was recorded only those are known, so nothing else is taken away from it.
+// LastApplied returns the hardware that was last applied from the Spec, plus every data disk that the VM got,
+// including disks from its holder. An old record without Applied yields only the data disks, so no other
+// setting is removed from that VM.
 func (r Guest) LastApplied() *homelabv1.Hardware {
 	var more []*homelabv1.Disk
 	for _, d := range r.DataDisks {
@@ -26,9 +27,9 @@ func (r Guest) LastApplied() *homelabv1.Hardware {
 	return all
 }
 
-// Changed records a step that made the changes in done. want is what the Spec wants, and had is what
-// the VM had before the step. Earlier settings of the Spec stay in the record while a change is left
-// for later: they would otherwise count as somebody else's, and never be taken away.
+// Changed records a step that made the changes in done. want is the Spec's hardware, and had is the VM's
+// hardware before the step. While a change is postponed, the record keeps the Spec's earlier settings.
+// Otherwise they would count as manual settings and never be removed.
 func (r *Guest) Changed(want, had *homelabv1.Hardware, done []*homelabv1.Change) {
 	made := func(setting string) bool {
 		return slices.ContainsFunc(done, func(c *homelabv1.Change) bool { return c.GetSetting() == setting })
@@ -64,8 +65,7 @@ func (r *Guest) hold(d Disk) {
 	r.DataDisks = append(r.DataDisks, d)
 }
 
-// Release records that the data disks at the slots are no longer the guest's: they left the Spec, and
-// its holder has them.
+// Release records that the data disks at the slots were removed from the Spec and moved to the holder.
 func (r *Guest) Release(slots []string) {
 	r.DataDisks = slices.DeleteFunc(slices.Clone(r.DataDisks), func(d Disk) bool { return slices.Contains(slots, d.Slot) })
 	if r.Applied != nil {

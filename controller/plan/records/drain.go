@@ -2,14 +2,13 @@ package records
 
 import "time"
 
-// Drain is what is remembered of a host that a person drained, until the host is back. The store
-// keeps it as JSON.
+// Drain records that a user drained a host. The store keeps it as JSON until the host is back.
 type Drain struct {
-	// At is when it was last asked for, and By who asked.
+	// At is the time of the latest request, and By is its user.
 	At time.Time `json:"at"`
 	By string    `json:"by"`
 	// Guests are those that ran on the host.
 	Guests []string `json:"guests,omitempty"`
-	// Ended says that a person ended it, so the host need not boot first.
+	// Ended is true if a user ended the drain, so the host need not reboot first.
 	Ended bool `json:"ended,omitempty"`
 }

@@ -1,5 +1,5 @@
-// Package records holds what is remembered of guests and images from run to run. The store keeps it as
-// JSON, so its fields keep their names and meanings.
+// Package records defines the state of guests, images and drains that persists between runs. The store keeps
+// it as JSON, so field names and meanings must not change.
 package records
 
 import (
@@ -12,21 +12,19 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Guest is the record of one guest. The store keeps it as JSON. It is written before the
-// guest is created, so that every attempt makes the same VM. All of it may be missing: then the
-// planner does less, never more.
+// Guest is the record of one guest. The store keeps it as JSON. It is written before the guest is created, so
+// that every attempt creates the same VM. Any field may be missing: the planner then does less, never more.
 type Guest struct {
 	// Name is the guest's name in the Spec.
 	Name string `json:"name"`
-	// Host is where it is. MovedFrom is where it was before Proxmox moved it there, until the
-	// agent of its new host is seen to have access to it.
+	// Host is the VM's current host. MovedFrom is its host before a migration, and stays set until the new host's
+	// agent is seen to have access to the guest.
 	Host      string `json:"host"`
 	MovedFrom string `json:"movedFrom,omitempty"`
-	// VMID is its VMID there.
-	VMID int32 `json:"vmid"`
+	VMID      int32  `json:"vmid"`
 	// UUID is its smbios1 uuid, lower case.
 	UUID string `json:"uuid"`
-	// Generation counts its makings, from 1; 0 is a VM that was adopted.
+	// Generation counts how often the VM was created, from 1. An adopted VM has 0.
 	Generation int32 `json:"generation"`
 	// MACs are its hardware addresses in order, upper case.
 	MACs []string `json:"macs,omitempty"`
@@ -36,74 +34,71 @@ type Guest struct {
 	MachineID string `json:"machineID,omitempty"`
 	// Addresses are where it was last seen, without prefix length.
 	Addresses []string `json:"addresses,omitempty"`
-	// Image is the name of the image it was made from, ImageSHA256 its digest in hex;
-	// empty when not known.
+	// Image is the name of the VM's source image, and ImageSHA256 is the image's digest in hex. They are empty if
+	// unknown.
 	Image       string `json:"image,omitempty"`
 	ImageSHA256 string `json:"imageSHA256,omitempty"`
-	// CDROM and CDROMSHA256 are those of the ISO file in its drive.
+	// CDROM and CDROMSHA256 are the name and digest of the ISO image in its drive.
 	CDROM       string `json:"cdrom,omitempty"`
 	CDROMSHA256 string `json:"cdromSHA256,omitempty"`
 	// MemoryBytes is its memory as resolved at creation, in bytes.
 	MemoryBytes int64 `json:"memoryBytes,omitempty"`
-	// Joined says that it was seen as a member of the cluster once.
+	// Joined is true once the guest was seen as a member of the cluster.
 	Joined bool `json:"joined,omitempty"`
-	// Made says that this was written before the guest was created, and that what was learned
-	// since is in here. Only then does an empty MachineID prove that it never booted, and a
-	// false Joined that no join of it ended. Of a guest that was recovered from its mark
-	// nothing is proved.
+	// Made is true if the record was written before the VM was created and kept current since. Only then does an
+	// empty MachineID prove that the guest never booted, and a false Joined that no join finished. A record that
+	// was recovered from the VM's mark proves neither.
 	Made bool `json:"made,omitempty"`
-	// Unverified says that the Spec's verify commands were not yet seen to succeed.
+	// Unverified is true until the Spec's verify commands are seen to succeed.
 	Unverified bool `json:"unverified,omitempty"`
 
-	// NodeName, Role and User are those that it was made with: of a guest that the
-	// Spec dropped nothing else tells.
+	// NodeName, Role and User are the values at creation. They are the only source for a guest that was removed
+	// from the Spec.
 	NodeName string    `json:"nodeName,omitempty"`
 	Role     spec.Role `json:"role,omitempty"`
 	User     string    `json:"user,omitempty"`
-	// Applied is what the Spec wanted of its VM when that was created or last changed. Found is
-	// what the VM had before it was recreated, so that what people set in Proxmox is kept. Both
-	// are nil when not known.
+	// Applied is the Spec's hardware when the VM was created or last changed. Found is the VM's hardware before it
+	// was recreated, so that manual settings from Proxmox survive. Both are nil if unknown.
 	Applied *homelabv1.Hardware `json:"applied,omitempty"`
 	Found   *homelabv1.Hardware `json:"found,omitempty"`
-	// Inside is what the Spec wanted inside the guest when it was created, and what it got since
-	// (change.Inside); nil when not known.
+	// Inside holds the in-guest settings (change.Inside) applied at creation or later; nil if unknown.
 	Inside map[string]string `json:"inside,omitempty"`
 	// DataDisks are the disks of the Spec that its VM got, until they are released.
 	DataDisks []Disk `json:"dataDisks,omitempty"`
-	// Holder is the VM that its data disks were to be moved to, remembered before
-	// they were; zero when they were seen back.
+	// Holder is the VM that receives the data disks. It is recorded before the move, and cleared when the disks
+	// are seen back on the guest's VM.
 	Holder Holder `json:"holder,omitzero"`
-	// Keeper is the VM that its system disk was last to be moved to, remembered before it was.
+	// Keeper is the VM that was last chosen to keep the system disk. It is recorded before the move.
 	Keeper Keeper `json:"keeper,omitzero"`
-	// Disk says of which earlier VM of it the system disk is, after an undo; zero for its own.
+	// Disk names the earlier VM whose system disk an undo restored. It is zero if the VM has its own disk.
 	Disk DiskOf `json:"disk,omitzero"`
-	// Began is when the making of this generation was begun, ReadyAt when it was
-	// first well; zero when not known, or not yet.
+	// Began is when the creation of this generation started, and ReadyAt is when it was first healthy. Each is
+	// zero if it is unknown or has not happened yet.
 	Began   time.Time `json:"began,omitzero"`
 	ReadyAt time.Time `json:"readyAt,omitzero"`
-	// Failures counts the generations in a row before this one that never were well.
+	// Failures counts the consecutive generations before this one that never became healthy.
 	Failures int `json:"failures,omitempty"`
-	// Attempts are what was tried since it was last seen well, oldest first.
+	// Attempts are the repairs tried since the guest was last seen healthy, oldest first.
 	Attempts []Attempt `json:"attempts,omitempty"`
-	// Resting says that it was last stopped on purpose, by us or as a standby, and
-	// was not seen to run since.
+	// Resting is true if the guest was stopped on purpose, by us or as a standby, and was not seen running since.
 	Resting bool `json:"resting,omitempty"`
-	// Restarting says that the run that stopped it was to start it again. It counts only with Resting.
+	// Restarting is true if the stop was part of a restart. It is valid only with Resting.
 	Restarting bool `json:"restarting,omitempty"`
-	// Recreating says that its recreation was begun and it was not well since.
+	// Recreating is true from the start of a recreation until the guest is healthy.
 	Recreating bool `json:"recreating,omitempty"`
-	// K3s are the settings of k3s that it got from the Spec, K3sFiles digests of those in files of their own. NodeLabels and NodeTaints are those that its
-	// Node got. Updating says that its k3s was being changed, and that this was not seen to end.
+	// K3s holds the k3s settings applied from the Spec, and K3sFiles the digests of settings that have their own
+	// files. NodeLabels and NodeTaints were applied to the Node. Updating is true from the start of a k3s change
+	// until the change is seen to finish.
 	K3s        map[string]string `json:"k3s,omitempty"`
 	K3sFiles   map[string]string `json:"k3sFiles,omitempty"`
 	NodeLabels []string          `json:"nodeLabels,omitempty"`
 	NodeTaints []string          `json:"nodeTaints,omitempty"`
 	Updating   bool              `json:"updating,omitempty"`
-	// Cordoned says that a drain cordoned its Node. CordonManaged says that the Node itself can tell whether
-	// a cordon is still that one; it cannot after the drain of an older agent.
+	// Cordoned is true if a drain cordoned the Node. CordonManaged is true if the Node itself shows whether its
+	// cordon still comes from that drain. After a drain by an older agent it does not.
 	Cordoned      bool `json:"cordoned,omitempty"`
 	CordonManaged bool `json:"cordonManaged,omitempty"`
-	// BackAt is when it came back from a restart or an update; zero after its soak.
+	// BackAt is when the guest came back from a restart or an update. It is cleared after the soak.
 	BackAt time.Time `json:"backAt,omitzero"`
 	// SavedConfig is the VM's configuration as it was before its last destruction,
 	// SavedAt when it was read. Volumes are the volume ids that it had then.
@@ -112,8 +107,8 @@ type Guest struct {
 	Volumes     []string  `json:"volumes,omitempty"`
 }
 
-// AsCreated is a guest of the Spec as its VM is: what only a recreation changes stays as it was
-// created. So the guest is reached, and known to the cluster, until it is recreated.
+// AsCreated returns g with the recorded values of all settings that only a recreation changes. Until the guest
+// is recreated, it is reached and known to the cluster by those values.
 func (r Guest) AsCreated(g *spec.Guest) *spec.Guest {
 	if g == nil || r.UUID == "" {
 		return g
@@ -130,7 +125,7 @@ func (r Guest) AsCreated(g *spec.Guest) *spec.Guest {
 		}
 		c.NICs[i].Address = change.AddressBefore(r.Inside, r.Addresses, i, g.NICs[i].Address)
 	}
-	if r.Generation > 0 && (g.K3s != nil || r.Joined && r.Role != "") { // a member stays one without its key k3s
+	if r.Generation > 0 && (g.K3s != nil || r.Joined && r.Role != "") { // removing the key k3s does not end a membership
 		m := spec.Member{}
 		if g.K3s != nil {
 			m = *g.K3s
@@ -144,8 +139,8 @@ func (r Guest) AsCreated(g *spec.Guest) *spec.Guest {
 	return &c
 }
 
-// Unused tells whether an interface was added after the guest's creation: the guest does not
-// use it before it is recreated.
+// Unused reports whether an interface was added after the guest's creation. The guest does not use such an
+// interface until it is recreated.
 func (r Guest) Unused(nic int) bool {
 	return r.Inside[change.AddressOf(0)] != "" && r.Inside[change.AddressOf(nic)] == ""
 }
@@ -158,13 +153,13 @@ type Disk struct {
 	Size    int64  `json:"size"`
 }
 
-// Holder is a VM without a guest that keeps data disks of one for a while. Its mark is that of
-// HolderName.
+// Holder is a placeholder VM that temporarily owns a guest's data disks. Its mark carries the name from
+// assess.HolderName.
 type Holder struct {
 	VMID int32 `json:"vmid"`
 	// UUID is its smbios1 uuid, lower case.
 	UUID string `json:"uuid"`
-	// Generation is its guest's when the holder was made: its mark names that one.
+	// Generation is the guest's generation when the holder was created. The holder's mark contains it.
 	Generation int32 `json:"generation"`
 }
 
@@ -173,7 +168,7 @@ type Keeper struct {
 	VMID int32 `json:"vmid"`
 	// UUID is its smbios1 uuid, lower case.
 	UUID string `json:"uuid"`
-	// Name stands in its mark: see mark.Kept. Generation is that of the disk.
+	// Name is the name in the keeper's mark (see mark.Kept). Generation is the disk's generation.
 	Name       string `json:"name"`
 	Generation int32  `json:"generation"`
 }
@@ -184,8 +179,8 @@ type DiskOf struct {
 	Generation int32  `json:"generation"`
 }
 
-// SystemDiskOf is the VM that the guest's system disk was made for: its own of that uuid and
-// generation, or after an undo an earlier one.
+// SystemDiskOf returns the VM that the guest's system disk was created for: the VM with the given uuid and
+// generation or, after an undo, an earlier VM.
 func (r Guest) SystemDiskOf(uuid string, generation int32) DiskOf {
 	if r.Disk.UUID != "" && r.UUID == uuid && r.Generation == generation {
 		return r.Disk
@@ -193,7 +188,7 @@ func (r Guest) SystemDiskOf(uuid string, generation int32) DiskOf {
 	return DiskOf{UUID: uuid, Generation: generation}
 }
 
-// Attempt is one try to get a guest well without recreating it.
+// Attempt is one try to repair a guest without recreating it.
 type Attempt struct {
 	Action homelabv1.Action `json:"action"`
 	At     time.Time        `json:"at"`

@@ -10,17 +10,16 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Image is what an image's name stands for since it was first fetched.
+// Image pins an image's name to the content that was first fetched for it.
 type Image struct {
-	// Name is the image's name in the Spec, and Source stands for its entry there
-	// then (SourceOf).
+	// Name is the image's name in the Spec. Source is the hash of its entry at that time (SourceOf).
 	Name   string `json:"name"`
 	Source string `json:"source"`
 	// SHA256 and SHA512 are its digests in hex; SHA512 may be empty.
 	SHA256 string `json:"sha256"`
 	SHA512 string `json:"sha512,omitempty"`
-	// Bytes is its size as published, VirtualBytes that of the disk in it, and
-	// UnpackedBytes that of what is in a compressed file; 0 is not known.
+	// Bytes is the published file's size, VirtualBytes the size of the disk in it, and UnpackedBytes the size
+	// after decompression. 0 means unknown.
 	Bytes         int64 `json:"bytes,omitempty"`
 	VirtualBytes  int64 `json:"virtualBytes,omitempty"`
 	UnpackedBytes int64 `json:"unpackedBytes,omitempty"`
@@ -29,22 +28,22 @@ type Image struct {
 	At           time.Time              `json:"at"`
 }
 
-// SourceOf stands for where an image comes from and what it is known by, without
-// user and password: an image of another source is another one, whatever its name.
+// SourceOf hashes an image's type, URLs and digests, without user and password. An image with another source
+// is a different image, even under the same name.
 func SourceOf(i *spec.Image) string {
 	sum := sha256.Sum256([]byte(strings.Join([]string{string(i.Type), withoutUser(i.URL), withoutUser(i.Checksums), i.SHA256, i.SHA512}, "\n")))
 	return hex.EncodeToString(sum[:16])
 }
 
-// Address is an image's address as records and people are shown it: without user,
-// password and query, which may hold a signature.
+// Address returns an image's URL for records and messages. It omits user, password, fragment and the query,
+// which may hold a signature.
 func Address(url string) string {
 	url, _, _ = strings.Cut(url, "#")
 	url, _, _ = strings.Cut(url, "?")
 	return withoutUser(url)
 }
 
-// withoutUser is an address without user and password.
+// withoutUser removes user and password from a URL.
 func withoutUser(url string) string {
 	scheme, rest, ok := strings.Cut(url, "://")
 	if !ok {

@@ -1,7 +1,6 @@
-// Package cloudinit reads what cloud-init reads: #cloud-config user-data and
-// network configuration, as Proxmox makes it or a snippet holds it. It is pure;
-// carrying it out is the guest OS's (lab/guest/system). A key that the lab does
-// not simulate is an error, never silently ignored.
+// Package cloudinit parses #cloud-config user-data and network configuration, from Proxmox or from a snippet.
+// It has no side effects; lab/guest/system applies the result. A key that the lab does not simulate is an
+// error.
 package cloudinit
 
 import (

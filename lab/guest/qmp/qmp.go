@@ -1,6 +1,6 @@
-// Package qmp is the monitor socket of a simulated kvm: QEMU's greeting and
-// capabilities, one client at a time (others connect and wait unheard, as in
-// life), and the few commands that Proxmox and administrators send.
+// Package qmp is the monitor socket of a simulated kvm: QEMU's greeting and capabilities, and the few commands
+// that Proxmox and administrators send. Like QEMU, it serves one client at a time, while others connect and
+// wait.
 package qmp
 
 import (

@@ -1,18 +1,16 @@
-// Package shell runs POSIX shell scripts and simulated programs inside a guest's
-// file tree. Nothing of the real machine takes part: no program is executed, no
-// real file or variable is seen. A program is a file of the tree whose first
-// line says what it is:
+// Package shell runs POSIX shell scripts and simulated programs inside a guest's file tree. It never uses a
+// program, file or variable of the real machine. A program is a file in the tree whose first line gives its
+// type:
 //
 //	#!hl-lab-tool NAME     one of the tools known here or added with Add
 //	#!hl-lab-WORD ...      a program added with AddProgram
 //	#!/bin/sh              a script
 //
-// so what "command -v" finds, what a symbolic link means and what removing a
-// file does are as in life. Everything else is 127 or 126.
+// So "command -v", symbolic links and removing a file behave as on a real system. Any other command exits with
+// 127 or 126.
 //
-// The interpreter is mvdan.cc/sh; the places where it would look at the real
-// machine by itself (sourcing, command -v, pwd -P, ~user, process
-// substitution) are closed in runner.go.
+// The interpreter is mvdan.cc/sh. runner.go intercepts the features through which it would access the real
+// machine: sourcing, command -v, pwd -P, ~user and process substitution.
 package shell
 
 import (

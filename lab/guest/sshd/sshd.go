@@ -1,6 +1,5 @@
-// Package sshd is the guest's SSH server: the real protocol, public keys only,
-// commands run by the caller's function. What a guest has no use for in the lab
-// (X11, agents, sftp, remote forwarding) is refused.
+// Package sshd is the guest's SSH server. It speaks the real protocol, accepts only public keys, and passes
+// commands to the caller's function. It refuses X11, agent forwarding, sftp and remote forwarding.
 package sshd
 
 import (

@@ -1,5 +1,5 @@
-// Package fail has the errors that end a simulated program: each has the text that
-// Proxmox prints and the exit code that was recorded.
+// Package fail defines the errors that end a simulated program. Each has Proxmox's message and the exit code
+// recorded from a real host.
 package fail
 
 import (

@@ -1,8 +1,7 @@
-// Package cluster tells the state of the k3s cluster, and whether a guest may join or leave it.
+// Package cluster determines the state of the k3s cluster, and whether a guest may join or leave it.
 //
-// No single server is trusted with the whole truth: one may answer late, or be cut off from the
-// others. So the answers of all servers are merged, and the worst one counts. Without an answer
-// nobody joins and nobody leaves.
+// A single server may answer late, or be cut off from the others. So the answers of all servers are merged
+// (see Of). Without any answer, no guest joins or leaves.
 package cluster
 
 import (
@@ -25,30 +24,31 @@ type State struct {
 	Etcd    *homelabv1.Fact
 	Nodes   []*homelabv1.Node
 	Members []*homelabv1.EtcdMember
-	Voters  int // members that are no learners
+	Voters  int // members that are not learners
 	Healthy int // voters seen to be healthy
-	// Had is the number of voters that a server without quorum knows of; 0 for none.
+	// Had is the number of voters that a server without quorum reports; 0 if no server does.
 	Had int
-	// Lost says why the cluster can never answer again, and what to type. It is set from outside.
+	// Lost says why the cluster can never answer again, and what to type. The caller sets it.
 	Lost string
-	// Split is set when the servers belong to different clusters, and says so.
+	// Split is a message that is set if the servers belong to different clusters.
 	Split string
-	// Found are the guests on which k3s data or an answering server was seen: then there is a cluster.
+	// Found lists the guests that have k3s data or a running k3s. Any entry means that a cluster exists.
 	Found []string
-	// TokenID identifies the server token; empty when not known. Rotated says that a server starts with another.
+	// TokenID identifies the server token; empty if unknown. Rotated is true if a server is configured with
+	// another token.
 	TokenID string
 	Rotated bool
 
 	nodes map[string]*homelabv1.Node
-	// claims are the claims whose volumes exist on one Node only, by Node. volumes says that a
-	// server listed them.
+	// claims lists, by Node, the claims whose volumes exist only there. volumes is true if a server listed the
+	// volumes.
 	claims  map[string][]string
 	volumes bool
 }
 
-// Of merges the looks into guests, by guest, and that into an existing server, which may be nil. A
-// Node is Ready only when no server says otherwise. An etcd member is healthy when any server
-// reached it, and a learner when any server says so.
+// Of merges the observations of all guests, and that of an existing server, which may be nil. A Node is Ready
+// only if no server says otherwise. An etcd member is healthy if any server reached it, and a learner if any
+// server says so.
 func Of(looks map[string][]*homelabv1.GuestLook, existing *homelabv1.K3SLook) *State {
 	c := &State{
 		nodes: map[string]*homelabv1.Node{}, claims: map[string][]string{},
@@ -114,9 +114,8 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 	}
 }
 
-// guess takes the members of an existing cluster from its Nodes, as long as no server of ours has
-// joined it whose etcd answers. k3s writes the member's name into the Node, and the member of a
-// server that is Ready is healthy.
+// guess derives the etcd members of an existing cluster from its Nodes, until one of our servers has joined
+// and its etcd answers. k3s writes the member's name into the Node. A Ready Node counts as a healthy member.
 func (c *State) guess(nodes []*homelabv1.Node, members map[string]*homelabv1.EtcdMember) {
 	for _, n := range nodes {
 		if n.GetServer() && n.GetEtcdName() != "" {
@@ -126,7 +125,7 @@ func (c *State) guess(nodes []*homelabv1.Node, members map[string]*homelabv1.Etc
 	c.Etcd = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES, Reason: "from the Nodes of the existing server"}
 }
 
-// keepBest keeps the best answer to whether a list was readable.
+// keepBest merges a server's answer to whether a list was readable: yes beats no, and no beats unknown.
 func keepBest(have **homelabv1.Fact, f *homelabv1.Fact, who string) {
 	switch {
 	case fact.IsYes(*have):
@@ -175,10 +174,10 @@ func (c *State) finish(members map[string]*homelabv1.EtcdMember, ids map[string]
 	}
 }
 
-// Node is the Node of that name, nil when there is none.
+// Node returns the Node of that name, or nil.
 func (c *State) Node(name string) *homelabv1.Node { return c.nodes[name] }
 
-// Servers are the Nodes of servers, without old records.
+// Servers returns the Nodes of servers, except those that etcd no longer has (see oldRecord).
 func (c *State) Servers() []*homelabv1.Node {
 	var all []*homelabv1.Node
 	for _, n := range c.Nodes {
@@ -189,14 +188,14 @@ func (c *State) Servers() []*homelabv1.Node {
 	return all
 }
 
-// oldRecord says whether a Node is that of a server which etcd no longer has, as in a restored snapshot.
-// Such a Node keeps its version, and is Ready for a minute.
+// oldRecord reports whether a Node belongs to a server that is no longer an etcd member, as after a snapshot
+// restore. Such a Node keeps its version, and stays Ready for a minute.
 func (c *State) oldRecord(n *homelabv1.Node) bool {
 	return n.GetEtcdName() != "" && fact.IsYes(c.Etcd) && c.Member(n.GetName(), nil) == nil
 }
 
-// Member is the etcd member of the Node of that name; nil when there is none. A member that never
-// started has no name yet. It is recognized by its peer address, which must be one of addresses.
+// Member returns the etcd member of the named Node, or nil. A member that never started has no name yet, and
+// matches if its peer address is in addresses.
 func (c *State) Member(node string, addresses []string) *homelabv1.EtcdMember {
 	var found *homelabv1.EtcdMember
 	for _, e := range c.Members {
@@ -207,7 +206,7 @@ func (c *State) Member(node string, addresses []string) *homelabv1.EtcdMember {
 	return found
 }
 
-// Held are the Node and the etcd member that the cluster has of a guest.
+// Held returns a guest's Node and etcd member. Either may be nil.
 func (c *State) Held(g Guest) (*homelabv1.Node, *homelabv1.EtcdMember) {
 	node := c.Node(g.Node)
 	if !g.Server {
@@ -216,7 +215,7 @@ func (c *State) Held(g Guest) (*homelabv1.Node, *homelabv1.EtcdMember) {
 	return node, c.Member(g.Node, g.Addresses)
 }
 
-// HasQuorum says whether the cluster answers and enough of its voters are healthy.
+// HasQuorum reports whether the cluster answers and enough of its voters are healthy.
 func (c *State) HasQuorum() bool {
 	return fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Tally().Holds()
 }
@@ -224,7 +223,7 @@ func (c *State) HasQuorum() bool {
 // Answers reports whether any server of the cluster answers.
 func (c *State) Answers() bool { return fact.IsYes(c.API) || fact.IsYes(c.Etcd) }
 
-// Counts is "3 voters, 2 healthy".
+// Counts returns a text such as "3 voters, 2 healthy".
 func (c *State) Counts() string {
 	voters := "voters"
 	if c.Voters == 1 {
@@ -233,13 +232,13 @@ func (c *State) Counts() string {
 	return fmt.Sprintf("%d %s, %d healthy", c.Voters, voters, c.Healthy)
 }
 
-// Arithmetic is "3 voters, 2 healthy, 2 needed".
+// Arithmetic returns a text such as "3 voters, 2 healthy, 2 needed".
 func (c *State) Arithmetic() string {
 	return fmt.Sprintf("%s, %d needed", c.Counts(), c.Tally().Needed())
 }
 
-// LocalClaims are the claims (namespace/name) whose volumes exist on one Node only. Known is false
-// when no server listed the volumes.
+// LocalClaims returns the claims (namespace/name) whose volumes exist only on the Node. known is false if no
+// server listed the volumes.
 func (c *State) LocalClaims(node string) (claims []string, known bool) {
 	return c.claims[node], fact.IsYes(c.API) && c.volumes
 }
@@ -257,7 +256,7 @@ func (c *State) addClaims(view *homelabv1.NodesView) {
 	}
 }
 
-// MemberName is an etcd member's name; its id while it has none.
+// MemberName returns an etcd member's name, or its id if it has no name yet.
 func MemberName(e *homelabv1.EtcdMember) string {
 	if e.GetName() != "" {
 		return e.GetName()

@@ -10,23 +10,23 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// Guest is what decides a guest's membership beside the cluster's answers.
+// Guest holds the facts about a guest that, with the cluster's answers, determine its membership.
 type Guest struct {
 	Node      string // the name of its Node
 	Server    bool
-	Addresses []string // at which it is known, without prefix length
-	// HoldsK3s says that its VM may be the one that the cluster knows by this name. A VM that does
-	// not exist yet, or was seen to hold no k3s data, cannot be.
+	Addresses []string // its known addresses, without prefix length
+	// HoldsK3s is true if the VM may be the machine that the cluster knows by this name. It is false if the VM
+	// does not exist yet, or was seen without k3s data.
 	HoldsK3s bool
-	// MachineID is that of its VM as it was seen; empty when not known.
+	// MachineID is the VM's observed machine-id; empty if unknown.
 	MachineID string
-	// Down says that its k3s was seen not to run. Then the status of its Node is an old one.
+	// Down is true if k3s was seen not to run. The Node's status is then stale.
 	Down bool
-	// Joining says that it is known that no join of this VM has ended.
+	// Joining is true if this VM is known never to have finished a join.
 	Joining bool
 }
 
-// Owns says whether an etcd member is the guest's.
+// Owns reports whether an etcd member belongs to the guest.
 func (g Guest) Owns(e *homelabv1.EtcdMember) bool {
 	if e.GetName() == "" {
 		return g.HasPeer(e)
@@ -34,7 +34,7 @@ func (g Guest) Owns(e *homelabv1.EtcdMember) bool {
 	return k3s.EtcdMemberOf(e.GetName(), g.Node)
 }
 
-// HasPeer says whether the other members reach this one at an address of the guest.
+// HasPeer reports whether a peer URL of the member has one of the guest's addresses.
 func (g Guest) HasPeer(e *homelabv1.EtcdMember) bool {
 	return slices.ContainsFunc(e.GetPeerUrls(), func(url string) bool {
 		return slices.ContainsFunc(g.Addresses, func(a string) bool {
@@ -43,7 +43,7 @@ func (g Guest) HasPeer(e *homelabv1.EtcdMember) bool {
 	})
 }
 
-// Membership is what a guest is to the cluster.
+// Membership is a guest's status in the cluster.
 type Membership string
 
 // The memberships.
@@ -51,11 +51,12 @@ const (
 	Unknown   Membership = "unknown"   // the cluster does not answer
 	Healthy   Membership = "healthy"   // Ready, a healthy voter if a server
 	None      Membership = "none"      // seen not to be a member, or its join did not end
-	Unhealthy Membership = "unhealthy" // a member, and not as it should be
+	Unhealthy Membership = "unhealthy" // a member with a fault
 	Stale     Membership = "stale"     // the cluster still has the Node or etcd member of an earlier VM of it
 )
 
-// Membership tells what the guest is to the cluster, and why. An API that does not answer never makes it None.
+// Membership returns the guest's membership and the reason. If the API does not answer, the result is Unknown,
+// never None.
 func (c *State) Membership(g Guest) (Membership, string) {
 	if c.Lost != "" {
 		return Unknown, "its cluster is lost; see: hlctl k3s status"
@@ -98,7 +99,7 @@ func (c *State) Membership(g Guest) (Membership, string) {
 	return health(g, node, etcd)
 }
 
-// health tells whether a member is healthy: its Node, and its etcd member if it is a server.
+// health judges a member by its Node and, for a server, by its etcd member.
 func health(g Guest, node *homelabv1.Node, etcd *homelabv1.EtcdMember) (Membership, string) {
 	name := node.GetName()
 	switch {

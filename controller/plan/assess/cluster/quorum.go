@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// MayJoin is why no server or agent may join now (rule 4), with the arithmetic.
+// MayJoin returns the reason why no server or agent may join now, or the zero Reason.
 func (c *State) MayJoin() block.Reason {
 	switch {
 	case c.Split != "":
@@ -28,8 +28,8 @@ func (c *State) MayJoin() block.Reason {
 	return block.Reason{}
 }
 
-// OtherLearner is why no server may join or leave beside this one: etcd takes one learner at a time,
-// and there is one of another server.
+// OtherLearner returns a reason if another server is a learner. etcd allows one learner at a time, so g may
+// then neither join nor leave.
 func (c *State) OtherLearner(g Guest) block.Reason {
 	for _, e := range c.Members {
 		if e.GetLearner() && !g.Owns(e) {
@@ -39,34 +39,34 @@ func (c *State) OtherLearner(g Guest) block.Reason {
 	return block.Reason{}
 }
 
-// Leaving is what a guest takes with it when it leaves the cluster, and what the cluster keeps.
+// Leaving describes a guest's removal from the cluster: its Node and etcd member, and the remaining voters.
 type Leaving struct {
 	Node   *homelabv1.Node       // nil for none
 	Member *homelabv1.EtcdMember // nil for none
 	// Left counts the voters afterwards. Arithmetic describes that, if the guest is a voter.
 	Left       Tally
 	Arithmetic string
-	// First says that the guest is one of two healthy servers. Stopped, it would take the quorum along
-	// that has to let it go, so its member is removed before its k3s stops.
+	// First is true if the guest is one of two healthy servers. Stopping it would lose the quorum that its removal
+	// needs, so its member is removed before its k3s stops.
 	First bool
-	// old says that no kubelet runs for the Node, whatever its status is.
+	// old is true if no kubelet runs for the Node, whatever its status is.
 	old bool
 }
 
-// Any says whether the cluster has anything of the guest.
+// Any reports whether the guest has a Node or an etcd member.
 func (l Leaving) Any() bool { return l.Node != nil || l.Member != nil }
 
-// Votes says whether the guest is a voter.
+// Votes reports whether the guest is a voter.
 func (l Leaving) Votes() bool { return l.Member != nil && !l.Member.GetLearner() }
 
-// Dead says whether neither the guest's Node nor its etcd member answers. What is not known counts
-// as an answer.
+// Dead reports whether both the guest's Node and its etcd member are down or absent. An unknown state counts
+// as alive, unless the kubelet is known to be silent.
 func (l Leaving) Dead() bool {
 	silent := l.Node == nil || l.old || fact.IsNo(l.Node.GetReady()) || block.CauseOf(l.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
 	return silent && (l.Member == nil || fact.IsNo(l.Member.GetHealthy()))
 }
 
-// What names what the cluster has of the guest.
+// What names the objects to remove, for messages.
 func (l Leaving) What() string {
 	var words []string
 	if l.Member != nil {
@@ -84,8 +84,8 @@ func (l Leaving) What() string {
 	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
 }
 
-// MayLeave judges whether a guest may leave (rule 4). Its VM is stopped first, and until it has left
-// it still counts as a voter. ofGuest says whether an etcd member has the name of any guest.
+// MayLeave checks whether a guest may leave the cluster. Its VM stops first, and counts as a voter until it
+// has left. ofGuest reports whether an etcd member has the name of any guest.
 func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Leaving, block.Reason) {
 	switch {
 	case c.Split != "":
@@ -131,9 +131,9 @@ func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Lea
 		c.Counts(), stopped.Up, stopped.Voters, stopped.Needed()))
 }
 
-// ambiguous is why it cannot be told which etcd member a server is: two voters have its name, or the
-// member at its address has a name that belongs to no guest. Whoever counts a wrong one, or none,
-// loses a vote without noticing.
+// ambiguous returns why a server's etcd member cannot be identified, or "": two voters have its name, or the
+// member at its address has a name that belongs to no guest. Counting the wrong member, or none, would lose a
+// vote unnoticed.
 func (c *State) ambiguous(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) string {
 	if !g.Server {
 		return ""
