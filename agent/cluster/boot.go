@@ -193,10 +193,10 @@ func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, erro
 		res, err := b.sh.Run(ctx, k3s.SystemScript, nil)
 		if err != nil {
 			b.drop()
-			return false, "waiting until it answers again", nil //nolint:nilerr // said in the text
+			return false, "waiting until it answers again", nil //nolint:nilerr // the returned text reports the wait
 		}
 		if p, err = k3s.ParseProbe(res.Stdout); err != nil {
-			return false, "waiting for the guest's shell: " + err.Error(), nil //nolint:nilerr // said in the text
+			return false, "waiting for the guest's shell: " + err.Error(), nil //nolint:nilerr // the returned text reports the wait
 		}
 		v := guest.Judge(b.want, p)
 		switch {

@@ -71,7 +71,7 @@ func (j *joining) node(ctx context.Context, wait bool) (missing string, err erro
 	case n.Ready != k3s.True:
 		return "its Node is not Ready: " + n.ReadyReason, nil
 	case unknown != nil:
-		return "it is unknown since when its k3s runs: " + unknown.Error(), nil //nolint:nilerr // said in the text
+		return "it is unknown since when its k3s runs: " + unknown.Error(), nil //nolint:nilerr // the returned text reports the wait
 	case !j.reported(ctx, n, life):
 		return "its Node has an old status: the kubelet has not reported since k3s started", nil
 	case j.k3s.GetVersion() == "" || n.Version == j.k3s.GetVersion():

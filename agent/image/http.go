@@ -115,7 +115,7 @@ func (s *Store) get(ctx context.Context, address string, offset int64, etag stri
 		}
 	}
 	w.start()
-	resp, err := s.client.Do(req) //nolint:bodyclose // w closes it
+	resp, err := s.client.Do(req) //nolint:bodyclose // w closes the body
 	w.timer.Stop()
 	if err != nil {
 		if c := context.Cause(ctx); c != nil {

@@ -90,7 +90,7 @@ func (s *site) snippetInUse(ctx context.Context, o *homelabv1.Observation, want 
 	}
 	st, err := host.UsableStorage(o, named[1], "snippets")
 	if err != nil {
-		return nil, nil //nolint:nilerr // nothing of ours can be there
+		return nil, nil //nolint:nilerr // the storage cannot hold a snippet of ours
 	}
 	snip := s.snippetOn(st, named[2])
 	return &snip, nil
@@ -149,7 +149,7 @@ func (s *site) writeKeptDiskMetaData(ctx context.Context, want *homelabv1.GuestW
 	}
 	meta, text := snip.meta(), metaData(want)
 	if old, err := os.ReadFile(meta.local); err != nil || string(old) == text {
-		return nil //nolint:nilerr // there is none
+		return nil //nolint:nilerr // there is no meta-data file to update
 	}
 	if kept, _ := mark.KeptOf(keeper.GetGuest()); kept.Member {
 		if err := holdK3s(*snip, keeper.GetUuid(), e); err != nil {
@@ -206,7 +206,7 @@ func (s snippet) remove(e step.Emit) error {
 func (s *site) removeUserData(want *homelabv1.GuestWant, e step.Emit) error {
 	st, err := host.UsableStorage(s.observe(), want.GetSnippetsStorage(), "")
 	if err != nil || st.GetPath() == "" {
-		return nil //nolint:nilerr // nothing can be looked for there
+		return nil //nolint:nilerr // the storage cannot be searched for snippets
 	}
 	snip, err := s.snippetOf(want.GetIdentity(), st)
 	if err != nil {

@@ -128,7 +128,7 @@ func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []pveparse
 		return nil, err
 	}
 	if other := ours(id, c); other != nil {
-		return []string{other.Error()}, nil //nolint:nilerr // it is one of the faults
+		return []string{other.Error()}, nil //nolint:nilerr // the error is returned as a fault
 	}
 	drive, ok := c.Drive(system.GetSlot())
 	switch {
