@@ -31,7 +31,7 @@ func (t ClusterTable) Put(ctx context.Context, lock *Lock, record *homelabv1.Clu
 // Forget replaces the record with next, or removes it if next is nil. It also records that the guests are no longer
 // members.
 func (t ClusterTable) Forget(ctx context.Context, lock *Lock, guests []string, next *homelabv1.ClusterRecord) error {
-	known, err := GuestTable{t.db}.All(ctx)
+	known, err := GuestTable(t).All(ctx)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (t ClusterTable) Forget(ctx context.Context, lock *Lock, guests []string, n
 		if !known[name].Joined {
 			continue
 		}
-		if _, err := (GuestTable{t.db}).Change(ctx, lock, name, func(g *records.Guest) error {
+		if _, err := GuestTable(t).Change(ctx, lock, name, func(g *records.Guest) error {
 			g.Joined = false
 			return nil
 		}); err != nil {

@@ -82,7 +82,7 @@ func (t EventTable) MutatingCalls(ctx context.Context, first, last int64) ([]Mut
 // Follow calls each for every event of a run, in order. With follow, it continues until the run ends. It returns
 // the run's latest record.
 func (t EventTable) Follow(ctx context.Context, run int64, follow bool, each func(*homelabv1.Event) error) (*controllerv1.RunRecord, error) {
-	record, err := RunTable{t.db}.Get(ctx, run)
+	record, err := RunTable(t).Get(ctx, run)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (t EventTable) Follow(ctx context.Context, run int64, follow bool, each fun
 	defer cancel()
 	// One watch covers the events and the record, so that the end of the run arrives after its last event.
 	watch := t.db.client.Watch(clientv3.WithRequireLeader(ctx), t.db.prefix, clientv3.WithPrefix(), clientv3.WithRev(rev+1), clientv3.WithFilterDelete())
-	if record, err = (RunTable{t.db}).Get(ctx, run); err != nil { // the run may have ended before the watch began
+	if record, err = RunTable(t).Get(ctx, run); err != nil { // the run may have ended before the watch began
 		return nil, err
 	}
 	for {

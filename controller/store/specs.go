@@ -57,7 +57,7 @@ func (t SpecTable) Switch(ctx context.Context, lock *Lock, spec Spec, from, to s
 	if err != nil {
 		return err
 	}
-	cluster, err := ClusterTable{t.db}.Get(ctx)
+	cluster, err := ClusterTable(t).Get(ctx)
 	if err != nil {
 		return err
 	}
