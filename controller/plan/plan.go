@@ -28,9 +28,13 @@ import (
 func Make(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
 	state := assess.Of(want, seen, now)
 	decided := decide.All(state)
-	p := &homelabv1.Plan{
-		Steps: steps.Build(rollout.Order(state, decided.Decisions)), Notes: sortNotes(decided.Notes),
-		Drain: decided.Drain, ForgetsCluster: decided.ForgetsCluster, ByName: decided.ByName,
+	all, ok := steps.Build(rollout.Order(state, decided.Decisions))
+	p := &homelabv1.Plan{Steps: all, Notes: sortNotes(decided.Notes), Drain: decided.Drain, ForgetsCluster: decided.ForgetsCluster, ByName: decided.ByName}
+	if !ok { // the steps that could run are only part of what was decided
+		p = &homelabv1.Plan{Notes: []*homelabv1.Note{{
+			Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER,
+			Text: "nothing is changed, because steps of this plan would wait for each other; that is a bug in homelab\napply fewer changes at a time, and report it with the output of: hlctl status -o json",
+		}}}
 	}
 	if want.SpecDigest == "" {
 		want.SpecDigest = SpecDigest(want.Spec)

@@ -28,13 +28,13 @@ func CheckBridges(st *State, g *Guest, f *block.Reasons) {
 		key := "hosts." + h.Name + ".bridges." + nic.Network
 		name, ok := h.Want.Bridge(nic.Network)
 		if !ok {
-			f.Refuse("network %q is mapped to no bridge of %s\n%s", nic.Network, h.Name, st.Correct(key))
+			f.Refuse("network %q is mapped to no bridge of %s\n%s", nic.Network, h.Name, st.CorrectAdvice(key))
 			continue
 		}
 		b := h.Bridges[name]
 		if b == nil {
 			f.Refuse("bridge %s does not exist\n  network %q of host %s is mapped to %s; the host has %s\n  %s",
-				name, nic.Network, h.Name, name, bridgeList(h.Obs.GetBridges()), st.Correct(key))
+				name, nic.Network, h.Name, name, bridgeList(h.Obs.GetBridges()), st.CorrectAdvice(key))
 			continue
 		}
 		checkBridge(st, h, b, nic.Network, f)
@@ -44,7 +44,7 @@ func CheckBridges(st *State, g *Guest, f *block.Reasons) {
 func checkBridge(st *State, h *inventory.Host, b *homelabv1.Bridge, network string, f *block.Reasons) {
 	n := st.Spec.Networks[network]
 	mapped := fmt.Sprintf("network %q of host %s is mapped to %s; the host has %s\n  %s", network, h.Name, b.GetName(),
-		bridgeList(h.Obs.GetBridges()), st.Correct("hosts."+h.Name+".bridges."+network))
+		bridgeList(h.Obs.GetBridges()), st.CorrectAdvice("hosts."+h.Name+".bridges."+network))
 	judge := func(seen *homelabv1.Fact, what, not string) {
 		switch {
 		case fact.IsNo(seen):

@@ -15,19 +15,19 @@ func CheckDevices(st *State, g *Guest, f *block.Reasons) {
 	h := g.Host
 	key := "guests." + g.Name
 	if limit := h.Want.Limits.CPUs; limit > 0 && g.Want.CPUs > limit {
-		f.Refuse("%d CPUs needed, %s allows a guest %d (hosts.%s.limits.cpus)\n  %s", g.Want.CPUs, h.Name, limit, h.Name, st.Correct(key+".cpus"))
+		f.Refuse("%d CPUs needed, %s allows a guest %d (hosts.%s.limits.cpus)\n  %s", g.Want.CPUs, h.Name, limit, h.Name, st.CorrectAdvice(key+".cpus"))
 	}
 	switch there := int(h.Obs.GetCpus()) - h.Want.Reserve.CPUs; {
 	case h.Obs.GetCpus() == 0:
 		f.Unknown("the number of CPUs of %s is unknown", h.Name)
 	case g.Want.CPUs > there:
-		f.Refuse("%d CPUs needed, %s has %d and keeps %d for itself\n  %s", g.Want.CPUs, h.Name, h.Obs.GetCpus(), h.Want.Reserve.CPUs, st.Correct(key+".cpus"))
+		f.Refuse("%d CPUs needed, %s has %d and keeps %d for itself\n  %s", g.Want.CPUs, h.Name, h.Obs.GetCpus(), h.Want.Reserve.CPUs, st.CorrectAdvice(key+".cpus"))
 	}
 	for _, d := range g.Want.PCI {
 		if a := deviceAddress(d); a != "" && !slices.ContainsFunc(h.Obs.GetPciDevices(), func(there string) bool {
 			return there == a || strings.HasPrefix(there, a+".")
 		}) {
-			f.Refuse("PCI device %s does not exist on %s\n  %s", a, h.Name, st.Correct(key+".pci"))
+			f.Refuse("PCI device %s does not exist on %s\n  %s", a, h.Name, st.CorrectAdvice(key+".pci"))
 		}
 	}
 	for _, d := range g.Want.USB {
@@ -36,7 +36,7 @@ func CheckDevices(st *State, g *Guest, f *block.Reasons) {
 			a = "" // a port, which may be empty now
 		}
 		if a != "" && !slices.Contains(h.Obs.GetUsbDevices(), a) {
-			f.Refuse("USB device %s does not exist on %s\n  %s", a, h.Name, st.Correct(key+".usb"))
+			f.Refuse("USB device %s does not exist on %s\n  %s", a, h.Name, st.CorrectAdvice(key+".usb"))
 		}
 	}
 	for _, cd := range []bool{false, true} {
@@ -77,7 +77,7 @@ func checkHookScript(st *State, g *Guest, f *block.Reasons) {
 	switch {
 	case g.Want.HookScript == "":
 	case s == nil && fact.IsYes(h.Obs.GetStoragesKnown()):
-		f.Refuse("hook script %s: there is no storage %s on %s\n  %s", name, storage, h.Name, st.Correct("guests."+g.Name+".hookscript"))
+		f.Refuse("hook script %s: there is no storage %s on %s\n  %s", name, storage, h.Name, st.CorrectAdvice("guests."+g.Name+".hookscript"))
 	case fact.IsYes(s.GetHookScriptsKnown()) && !slices.Contains(s.GetHookScripts(), name):
 		file := path.Join(cmp.Or(s.GetFolders()["snippets"], path.Join(s.GetPath(), "snippets")), name)
 		f.Refuse("hook script %s is not in storage %s of %s, or is not executable\n  copy it to %s on %s, and run there: chmod +x %s\n  or correct guests.%s.hookscript in %s, then hlctl plan",

@@ -68,7 +68,7 @@ func (dr Drift) NewAddress() bool {
 
 // Pending lists the settings that wait in Proxmox for the VM's next start: those from the Spec, and others.
 func (dr Drift) Pending() (ofSpec, others string) {
-	if !dr.g.Running() || dr.st.Spec.Guests[dr.g.Name] == nil {
+	if !dr.g.NotStopped() || dr.st.Spec.Guests[dr.g.Name] == nil {
 		return "", ""
 	}
 	var names, rest []string

@@ -104,8 +104,8 @@ func (g *Guest) Policy() spec.Policy {
 	return g.Want.OnUnhealthy
 }
 
-// Running reports whether the VM is not known to be stopped.
-func (g *Guest) Running() bool { return g.VM.GetPower() != homelabv1.Power_POWER_STOPPED }
+// NotStopped is false only for a VM that is known to be stopped. A paused VM is not stopped.
+func (g *Guest) NotStopped() bool { return g.VM.GetPower() != homelabv1.Power_POWER_STOPPED }
 
 // Off reports whether the VM is stopped or paused.
 func (g *Guest) Off() bool { return g.Situation == Stopped || g.Situation == Paused }

@@ -72,7 +72,7 @@ func checkMemoryFits(st *State, g *Guest, c *claim, memory int64, f *block.Reaso
 	}
 	if there := freeMemory(h, c); memory > there {
 		f.Refuse("memory: %s needed, %s has %s free (of %s%s)\n  %s", human.Size(memory), h.Name, human.Less(there, memory), human.Size(h.Obs.GetMemoryBytes()),
-			usedFor("reserve", h.Want.Reserve.Memory)+usedFor("other guests", others)+usedFor("guests of this plan", planned), st.Correct("guests."+g.Name+".memory"))
+			usedFor("reserve", h.Want.Reserve.Memory)+usedFor("other guests", others)+usedFor("guests of this plan", planned), st.CorrectAdvice("guests."+g.Name+".memory"))
 	}
 }
 

@@ -18,8 +18,8 @@ type Quorum struct {
 	// Voters are the guests that hold the cluster's data. That includes guests that the Spec dropped or
 	// wants stopped, unless they have left the cluster.
 	Voters []*Guest
-	// Lost is true if the cluster is silent because too few voters run. If enough run, the cause is unknown.
-	Lost bool
+	// TooFewRun is true if the cluster is silent because too few voters run. If enough run, the cause is unknown.
+	TooFewRun bool
 	// Apart explains that the voters cannot find each other after changes of address. It is empty if they can.
 	Apart string
 
@@ -83,7 +83,7 @@ func (q *Quorum) Text(starts Starts) string {
 	}
 }
 
-func (q *Quorum) isLost() bool {
+func (q *Quorum) tooFewRun() bool {
 	st := q.st
 	if !st.ClusterExists || st.Cluster.Split != "" || st.Cluster.HasQuorum() || len(q.Voters) == 0 {
 		return false
@@ -140,7 +140,7 @@ func (q *Quorum) Missing(starts Starts) string {
 	if text := q.Apart; text != "" {
 		return text
 	}
-	if !q.Lost || q.Running(starts).Holds() {
+	if !q.TooFewRun || q.Running(starts).Holds() {
 		return ""
 	}
 	var absent, off []string

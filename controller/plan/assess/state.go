@@ -28,7 +28,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// State is the assessment of a fleet. Nothing changes it after Of returns.
+// State is the assessment of a fleet. Nothing changes its results after Of returns. It caches parsed files, so
+// goroutines must not share it.
 type State struct {
 	Want    Want
 	Spec    *spec.Spec
@@ -91,7 +92,7 @@ func Of(want Want, seen Seen, now time.Time) *State {
 		g.setIdentity()
 		g.Condition = conditionOf(st, g)
 	}
-	st.Quorum.Lost, st.Quorum.Apart = st.Quorum.isLost(), st.Quorum.whyApart()
+	st.Quorum.TooFewRun, st.Quorum.Apart = st.Quorum.tooFewRun(), st.Quorum.whyApart()
 	st.Failures, st.UnhealthyMembers = countFailures(st), unhealthyMembers(st)
 	return st
 }
@@ -126,8 +127,8 @@ func (st *State) At(path string) string {
 	return file
 }
 
-// Correct returns the last line of a refusal that an edit of the Spec resolves.
-func (st *State) Correct(path string) string {
+// CorrectAdvice returns the last line of a refusal that an edit of the Spec resolves.
+func (st *State) CorrectAdvice(path string) string {
 	return fmt.Sprintf("nothing was changed; correct %s in %s, then hlctl plan", path, st.At(path))
 }
 

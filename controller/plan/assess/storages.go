@@ -44,13 +44,13 @@ func (cp *Capacity) checkStorages(g *Guest, c *claim, need map[string]int64, f *
 		key := "hosts." + h.Name + ".storage." + kind
 		name, ok := h.Want.Storage(kind)
 		if !ok {
-			f.Refuse("%s has no storage for %s\n  %s", h.Name, kind, cp.st.Correct(key))
+			f.Refuse("%s has no storage for %s\n  %s", h.Name, kind, cp.st.CorrectAdvice(key))
 			continue
 		}
 		s := h.Storages[name]
 		switch {
 		case s == nil:
-			f.Refuse("storage %s (%s) does not exist on %s; it has %s\n  %s", name, kind, h.Name, StorageList(h.Obs.GetStorages()), cp.st.Correct(key))
+			f.Refuse("storage %s (%s) does not exist on %s; it has %s\n  %s", name, kind, h.Name, StorageList(h.Obs.GetStorages()), cp.st.CorrectAdvice(key))
 		case fact.IsNo(s.GetActive()):
 			f.Refuse("storage %s (%s) of %s is not active%s\n  %s", name, kind, h.Name, block.Because(s.GetActive()), ActivateAdvice(cp.st, h, key))
 		case !fact.IsYes(s.GetActive()):
@@ -69,7 +69,7 @@ func (cp *Capacity) checkStorages(g *Guest, c *claim, need map[string]int64, f *
 		if !fact.IsYes(s.GetSpaceKnown()) {
 			f.Unknown("the free space of storage %s of %s is unknown%s", name, h.Name, block.Because(s.GetSpaceKnown()))
 		} else if there := s.GetFreeBytes() - c.storage[name]; need[name] > there {
-			way := cp.st.Correct("guests." + g.Name + ".disk")
+			way := cp.st.CorrectAdvice("guests." + g.Name + ".disk")
 			if s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN { // a smaller disk needs no less
 				way = "nothing was changed; make room there, then hlctl plan"
 			}
@@ -85,13 +85,13 @@ func CheckContent(st *State, h *inventory.Host, s *homelabv1.Storage, kind, key 
 	switch kind {
 	case KindImages: // image files go into a plain folder, which needs no content type
 		if s.GetPath() == "" {
-			f.Refuse("storage %s (images) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), st.Correct(key))
+			f.Refuse("storage %s (images) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), st.CorrectAdvice(key))
 		}
 		return
 	case KindSnippets, KindISO:
 		content = kind
 		if kind == KindISO && s.GetPath() == "" {
-			f.Refuse("storage %s (iso) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), st.Correct(key))
+			f.Refuse("storage %s (iso) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), st.CorrectAdvice(key))
 			return
 		}
 	}
@@ -104,7 +104,7 @@ func CheckContent(st *State, h *inventory.Host, s *homelabv1.Storage, kind, key 
 // checkImageFits refuses an image that is larger than the guest's disk.
 func checkImageFits(st *State, g *Guest, f *block.Reasons) {
 	if i := st.Images.For(g, false); i != nil && i.VirtualBytes > g.Want.Disk {
-		f.Refuse("image %s has a disk of %s, but the guest's disk has only %s\n  %s", i.Entry.Name, human.Size(i.VirtualBytes), human.Size(g.Want.Disk), st.Correct("guests."+g.Name+".disk"))
+		f.Refuse("image %s has a disk of %s, but the guest's disk has only %s\n  %s", i.Entry.Name, human.Size(i.VirtualBytes), human.Size(g.Want.Disk), st.CorrectAdvice("guests."+g.Name+".disk"))
 	}
 }
 

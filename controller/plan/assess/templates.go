@@ -129,7 +129,7 @@ func (cp *Capacity) reserveTemplates() {
 func (cp *Capacity) checkClone(g *Guest, f *block.Reasons) {
 	disks, _ := g.Host.Want.Storage(KindDisks)
 	if g.Want.Clone == spec.CloneLinked && g.Host.Storages[disks] != nil && !canLink(g) {
-		f.Refuse("storage %s of %s (%s) cannot hold linked clones\n  %s", disks, g.Host.Name, g.Host.Storages[disks].GetType(), cp.st.Correct("guests."+g.Name+".clone"))
+		f.Refuse("storage %s of %s (%s) cannot hold linked clones\n  %s", disks, g.Host.Name, g.Host.Storages[disks].GetType(), cp.st.CorrectAdvice("guests."+g.Name+".clone"))
 	}
 	if g.Want.Clone != spec.CloneLinked && (g.Want.Clone != spec.CloneFull || WithoutTemplates(g) != "") {
 		return

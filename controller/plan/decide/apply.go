@@ -125,7 +125,7 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 // waitUntil gives a waiting reason its end, so that a run can wait for it. A run waits before its first step, so
 // there is no end while servers must be started for the quorum.
 func waitUntil(p *planner, v block.Reason, until time.Time) block.Reason {
-	if v.Kind == homelabv1.NoteKind_NOTE_KIND_WAITING && !p.Quorum.Lost {
+	if v.Kind == homelabv1.NoteKind_NOTE_KIND_WAITING && !p.Quorum.TooFewRun {
 		v.Until = until
 	}
 	return v

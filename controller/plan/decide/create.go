@@ -34,7 +34,7 @@ func create(p *planner, g *assess.Guest) {
 	noteNewDisks(p, g)
 	d := p.add(Decision{Guest: g, Kind: Create, Cause: cause, Details: Details{Needs: needs, Creation: c, Return: diskReturn(p, g, c.Slots)}})
 	if !g.Want.Standby() {
-		d.Starts, d.Boots = g.VM.GetPower() != homelabv1.Power_POWER_RUNNING, canAwaitBoot(p, g)
+		d.Starts, d.Boots = g.VM.GetPower() != homelabv1.Power_POWER_RUNNING, decideBoot(p, g)
 	}
 }
 

@@ -2,12 +2,13 @@
 // each guest. Package rollout orders the decisions, and package steps turns them into steps.
 //
 // A rule is a function that adds decisions to a ledger. A later rule may read earlier decisions: a member joins
-// only if the plan starts it, for example. Every decision passes the policy (policy.go) as it is added, so no rule
-// builds on a decision that heal or --no-restart holds back.
+// only if the plan starts it, for example. Every decision passes the policy (policy.go) as it is added, so later
+// rules never see a decision that heal or --no-restart holds back. A rule that prepares a decision with others asks
+// the policy first.
 //
 // apply.go lists the rules of an apply by priority. Each operation has a file op_NAME.go. The functions whose
-// names begin with "may" return the reason against something, or the zero Reason. recheck.go calls them again
-// just before a step is sent.
+// names begin with "may" or "refuse" return the reason against something, or the zero Reason. recheck.go
+// calls them again just before a step is sent.
 package decide
 
 import (

@@ -93,7 +93,7 @@ const (
 	SpecChanged                     // the guest works, but differs from the Spec
 	AddressChanged                  // the guest works, but its k3s uses an old address
 	HostDrained                     // its host is drained, or is back from a drain
-	Expired                         // the time for which a disk was kept is over
+	Cleanup                         // a kept disk or a half-built template is no longer needed
 )
 
 // Disruption says what a decision takes away while it is carried out.

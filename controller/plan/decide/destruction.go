@@ -38,19 +38,9 @@ func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.
 	var l cluster.Leaving
 	if what != withCluster && p.InCluster(g) {
 		next := cmp.Or(p.Spec.Guests[g.Name], g.Want)
-		var v block.Reason
-		l, v = mayLeave(p, g)
-		f.Add(v)
-		// While etcd has another learner, no voter may leave and no server may join.
-		if joins := what == forRecreation && next.IsServer() && next.IsMember(); joins || l.Votes() {
-			f.Add(p.Cluster.OtherLearner(g.Member()))
-		}
+		l = checkDeparture(p, g, what == forRecreation && next.IsServer() && next.IsMember(), &f)
 		if what == forDeletion && l.Votes() {
-			f.Add(tokenSpread(p, g))
-		}
-		if l.Any() {
-			_, v := healthyServer(p, g)
-			f.Add(v)
+			f.Add(refuseOldToken(p, g))
 		}
 	}
 	if what == forRecreation {
@@ -127,9 +117,9 @@ func checkNewVM(p *planner, old *assess.Guest, f *block.Reasons) {
 	p.capacity.CheckRecreation(g, f)
 }
 
-// mayHoldOnlyCopy returns why a VM that a person wants destroyed may hold the only copy of the cluster's data: it is
+// refuseOnlyCopy returns why a VM that a person wants destroyed may hold the only copy of the cluster's data: it is
 // a server and no cluster is known, or its role is unknown because the cluster does not answer.
-func mayHoldOnlyCopy(p *planner, g *assess.Guest) block.Reason {
+func refuseOnlyCopy(p *planner, g *assess.Guest) block.Reason {
 	if p.Spec.K3s == nil || g.VM == nil || g.NeverBooted() || g.Record.Recreating {
 		return block.Reason{}
 	}

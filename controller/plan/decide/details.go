@@ -13,12 +13,12 @@ type Details struct {
 	Host  *inventory.Host // the host, if it is not the guest's
 	Via   *assess.Guest   // the server through which the cluster is changed
 	Needs []*Decision     // the fetches, templates and rollbacks that must have ended
-	// Relies are the guests that must have booted (Init, Restore) or have their new address (Follow).
-	Relies  []*assess.Guest
-	Guards  Kind // the kind of decision that a Soak precedes
-	NewName string
-	Changes []*homelabv1.Change
-	Deletes []string // the Kubernetes objects that leave the server's manifests
+	// AwaitGuests are the guests that must have booted (Init, Restore) or have their new address (Follow).
+	AwaitGuests []*assess.Guest
+	Precedes    Kind // the kind of decision that a Soak precedes
+	NewName     string
+	Changes     []*homelabv1.Change
+	Deletes     []string // the Kubernetes objects that leave the server's manifests
 
 	Intent      *assess.Intent
 	Creation    *Creation

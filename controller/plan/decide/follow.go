@@ -50,7 +50,7 @@ func follow(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
 		p.noteFleet(block.Refused(p.Quorum.Apart))
 		f.Add(block.Skipped("it waits for the quorum of its cluster"))
 	}
-	d := Decision{Guest: g, Kind: Follow, Cause: Unhealthy, Disrupts: RestartsK3s, Reason: why, Details: Details{Relies: servers}}
+	d := Decision{Guest: g, Kind: Follow, Cause: Unhealthy, Disrupts: RestartsK3s, Reason: why, Details: Details{AwaitGuests: servers}}
 	if fact.IsYes(p.Node(g).GetReady()) {
 		d.Cause = AddressChanged
 	}

@@ -90,7 +90,7 @@ func mayStartOver(p *planner) block.Reason {
 		f.Add(cmp.Or(first.Reason(), block.Refused("the Spec has no server on an enabled host")))
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Fleet.Ours)) {
-		if why := droppedMayHoldData(p, name); why != "" && !p.Want.Guests[name].Made {
+		if why := whyDroppedHoldsData(p, name); why != "" && !p.Want.Guests[name].Made {
 			f.Refuse("%s", why)
 		}
 	}
@@ -141,7 +141,7 @@ func wipe(p *planner, g *assess.Guest) block.Reason {
 			p.block(g, Attach, v)
 			return block.Reason{}
 		}
-		d.Starts, d.Boots = true, canAwaitBoot(p, g)
+		d.Starts, d.Boots = true, decideBoot(p, g)
 	case g.Situation != assess.Booted:
 		return block.Skipped("it cannot be checked")
 	}

@@ -36,7 +36,7 @@ func heldDisks(p *planner, g *assess.Guest) (*DiskReturn, block.Reason) {
 		return nil, v
 	}
 	// A running guest gets a disk that has returned to the Spec at a restart (changeSettings).
-	lacks := slices.ContainsFunc(disks.Waiting(), func(slot string) bool { return !g.Running() || slices.Contains(disks.Expected(), slot) })
+	lacks := slices.ContainsFunc(disks.Waiting(), func(slot string) bool { return !g.NotStopped() || slices.Contains(disks.Expected(), slot) })
 	if !lacks && !disks.HolderEmpty() && len(g.Holders) < 2 {
 		return nil, block.Reason{}
 	}

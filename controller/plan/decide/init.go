@@ -39,7 +39,7 @@ func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, block.Reas
 			firstReason = cmp.Or(firstReason, "first server "+g.Name+": "+v.Text)
 			continue
 		}
-		d := Decision{Guest: g, Kind: Init, Cause: Missing, Reason: "first server: creates the cluster", Details: Details{Relies: unchecked}}
+		d := Decision{Guest: g, Kind: Init, Cause: Missing, Reason: "first server: creates the cluster", Details: Details{AwaitGuests: unchecked}}
 		switch {
 		case from != nil:
 			d.Kind, d.Reason = Restore, "first server: gets the data of etcd snapshot "+from.GetName()
@@ -78,14 +78,14 @@ func mayInit(p *planner, created map[string]bool) (unchecked []*assess.Guest, v 
 		if !g.Want.IsServer() || g.Host == nil || !g.Host.Want.Enabled || created[g.Name] || p.Want.Cluster.GetFirstGuest() == g.Name {
 			continue
 		}
-		if later, why := mayHoldData(p, g); why != "" {
+		if later, why := whyHoldsData(p, g); why != "" {
 			f.Unknown("%s", why)
 		} else if later {
 			unchecked = append(unchecked, g)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Fleet.Ours)) {
-		if why := droppedMayHoldData(p, name); why != "" {
+		if why := whyDroppedHoldsData(p, name); why != "" {
 			f.Unknown("%s", why)
 		}
 	}
@@ -94,9 +94,9 @@ func mayInit(p *planner, created map[string]bool) (unchecked []*assess.Guest, v 
 	return unchecked, v
 }
 
-// droppedMayHoldData says why a guest that left the Spec may hold the cluster's data, or returns "". Only a complete
+// whyDroppedHoldsData says why a guest that left the Spec may hold the cluster's data, or returns "". Only a complete
 // record proves that it never joined.
-func droppedMayHoldData(p *planner, name string) string {
+func whyDroppedHoldsData(p *planner, name string) string {
 	if assess.NoGuest(name) || p.Spec.Guests[name] != nil || p.Want.OfOthers[name] {
 		return ""
 	}
@@ -110,9 +110,9 @@ func droppedMayHoldData(p *planner, name string) string {
 	return ""
 }
 
-// mayHoldData says why a server may hold a cluster's data, or returns "". afterBoot is true if it can be checked only
+// whyHoldsData says why a server may hold a cluster's data, or returns "". afterBoot is true if it can be checked only
 // after its first boot.
-func mayHoldData(p *planner, g *assess.Guest) (afterBoot bool, why string) {
+func whyHoldsData(p *planner, g *assess.Guest) (afterBoot bool, why string) {
 	k := g.Look.GetK3S()
 	switch {
 	case g.Host.Obs == nil || !fact.IsYes(g.Host.Obs.GetVmsKnown()):

@@ -49,23 +49,16 @@ func joinAll(p *planner, guests []*assess.Guest) {
 		if p.ClusterExists && awaitQuorum(p, g) {
 			continue
 		}
-		if stale, ok := needsJoin(p, g); ok {
+		if stale, ok := decideJoin(p, g); ok {
 			joins = append(joins, join(p, g, stale))
 		}
 	}
-	// etcd allows one learner at a time. While it has one of another machine, no server joins.
-	stranger := slices.IndexFunc(p.Cluster.Members, func(e *homelabv1.EtcdMember) bool {
-		owner := slices.IndexFunc(joins, func(d Decision) bool { return d.Guest.Want.IsServer() && d.Guest.Member().Owns(e) })
-		if e.GetLearner() && owner >= 0 {
-			joins[owner].Joining.Learner = p.ClusterExists
-		}
-		return p.ClusterExists && e.GetLearner() && owner < 0
-	})
+	stranger := strangeLearner(p, joins)
 	for _, d := range joins {
 		g := d.Guest
-		if stranger >= 0 && g.Want.IsServer() {
+		if stranger != nil && g.Want.IsServer() {
 			p.block(g, Join, block.Skipped(fmt.Sprintf("does not join: another server is joining (learner %s is still in etcd), and only one can at a time; run it again in 5 minutes",
-				cluster.MemberName(p.Cluster.Members[stranger]))))
+				cluster.MemberName(stranger))))
 			continue
 		}
 		if hasOldClusterData(g) && (!hasVote(p, g) || d.Departure != nil) {
@@ -75,11 +68,23 @@ func joinAll(p *planner, guests []*assess.Guest) {
 	}
 }
 
+// strangeLearner returns a learner in etcd that belongs to none of the joining servers, or nil. etcd allows only one
+// learner, so no server can join beside it.
+func strangeLearner(p *planner, joins []Decision) *homelabv1.EtcdMember {
+	for _, e := range p.Cluster.Members {
+		if p.ClusterExists && e.GetLearner() && !slices.ContainsFunc(joins, func(d Decision) bool { return d.Guest.Want.IsServer() && d.Guest.Member().Owns(e) }) {
+			return e
+		}
+	}
+	return nil
+}
+
 // join returns the decision to join a guest. stale is what an earlier VM of it left in the cluster, or nil.
 func join(p *planner, g *assess.Guest, stale *cluster.Leaving) Decision {
 	d := Decision{Guest: g, Kind: Join, Cause: Missing, Reason: "as agent", Details: Details{Joining: &Joining{}}}
 	if g.Want.IsServer() {
 		d.Reason, d.Joining.Votes = "as server", g.Record.Joined && hasVote(p, g) && stale == nil
+		d.Joining.Learner = slices.ContainsFunc(p.Cluster.Members, func(e *homelabv1.EtcdMember) bool { return e.GetLearner() && g.Member().Owns(e) })
 	}
 	if stale != nil {
 		via, _ := healthyServer(p, g)
@@ -119,7 +124,7 @@ func awaitQuorum(p *planner, g *assess.Guest) bool {
 	case !g.Record.Joined, p.leftAlone(g) && !p.acts(g), !p.started(g) && !g.Responds(), mayStart(p, g).Blocks():
 		return false
 	case g.Want.IsServer() && g.Host.ClockOff().Blocks():
-		return false // needsJoin reports it
+		return false // decideJoin reports it
 	case p.Quorum.Returning(p.revives):
 		p.add(Decision{Guest: g, Kind: AwaitReady, Cause: Unhealthy, Reason: readyAgain})
 		return true
@@ -132,9 +137,9 @@ func awaitQuorum(p *planner, g *assess.Guest) bool {
 	return missing != ""
 }
 
-// needsJoin reports whether a guest is to join now, and says why not if it should. stale is what an earlier VM of it
+// decideJoin reports whether a guest is to join now, and says why not if it should. stale is what an earlier VM of it
 // left in the cluster, or nil.
-func needsJoin(p *planner, g *assess.Guest) (stale *cluster.Leaving, ok bool) {
+func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Leaving, ok bool) {
 	refuse := func(v block.Reason) (*cluster.Leaving, bool) {
 		p.block(g, Join, v)
 		return nil, false
@@ -158,20 +163,20 @@ func needsJoin(p *planner, g *assess.Guest) (stale *cluster.Leaving, ok bool) {
 			return refuse(v.After("does not join: "))
 		}
 		stale = &l
-	case repaired && (state == cluster.Unhealthy || state == cluster.Unknown && g.Record.Joined && clusterAnswers(p, g)):
+	case repaired && (state == cluster.Unhealthy || state == cluster.Unknown && g.Record.Joined && membershipKnown(p, g)):
 		// The repair brings it back.
-	case state == cluster.Unknown && g.ReadyBy().After(p.Now) && clusterAnswers(p, g):
+	case state == cluster.Unknown && g.ReadyBy().After(p.Now) && membershipKnown(p, g):
 		return refuse(waitUntil(p, block.Waiting(why), g.ReadyBy()))
 	case g.Situation == assess.Stopped:
 	case state == cluster.Unhealthy && g.Condition.Health != assess.OnItsWay && !g.Host.JustBooted(),
-		state == cluster.Unknown && !(g.Host.JustBooted() && g.Record.Joined && clusterAnswers(p, g)):
+		state == cluster.Unknown && !(g.Host.JustBooted() && g.Record.Joined && membershipKnown(p, g)):
 		return refuse(block.Skipped(why))
 	}
 	v := cmp.Or(mayInstall(p, g), p.Cluster.MayJoin())
 	switch {
 	case v.Blocks():
 	case g.Record.Joined && stale == nil: // it only comes back, with its own settings
-		v = sameVersion(p, g)
+		v = refuseOtherVersion(p, g)
 	default:
 		v = mayJoin(p, g)
 	}
@@ -181,8 +186,8 @@ func needsJoin(p *planner, g *assess.Guest) (stale *cluster.Leaving, ok bool) {
 	return stale, true
 }
 
-// clusterAnswers reports whether the cluster can be asked about a member.
-func clusterAnswers(p *planner, g *assess.Guest) bool {
+// membershipKnown reports whether the cluster can be asked about a member.
+func membershipKnown(p *planner, g *assess.Guest) bool {
 	return fact.IsYes(p.Cluster.API) && p.Cluster.Split == "" && (!g.Want.IsServer() || fact.IsYes(p.Cluster.Etcd))
 }
 

@@ -16,14 +16,14 @@ import (
 // asks this first.
 func mayJoin(p *planner, g *assess.Guest) block.Reason {
 	var f block.Reasons
-	f.Add(sameVersion(p, g))
-	f.Add(sameSettings(p, g))
-	f.Add(tokenSpread(p, g))
+	f.Add(refuseOtherVersion(p, g))
+	f.Add(refuseOtherSettings(p, g))
+	f.Add(refuseOldToken(p, g))
 	return f.Reason()
 }
 
-// sameVersion refuses a join while another server runs another version of k3s, unless this plan updates that server.
-func sameVersion(p *planner, g *assess.Guest) block.Reason {
+// refuseOtherVersion refuses a join while another server runs another version of k3s, unless this plan updates that server.
+func refuseOtherVersion(p *planner, g *assess.Guest) block.Reason {
 	for _, n := range p.Cluster.Servers() {
 		if n.GetVersion() == "" || n.GetVersion() == p.Spec.K3s.Version {
 			continue
@@ -37,9 +37,9 @@ func sameVersion(p *planner, g *assess.Guest) block.Reason {
 	return block.Reason{}
 }
 
-// sameSettings refuses critical settings that no other server has, or will have after this plan. For an agent only
+// refuseOtherSettings refuses critical settings that no other server has, or will have after this plan. For an agent only
 // cluster-cidr counts, which decides the addresses of its Node.
-func sameSettings(p *planner, g *assess.Guest) block.Reason {
+func refuseOtherSettings(p *planner, g *assess.Guest) block.Reason {
 	next := p.Spec.Guests[g.Name]
 	if next == nil || !next.IsMember() {
 		return block.Reason{}
@@ -80,9 +80,9 @@ func refuseSetting(p *planner, s *assess.Guest, d k3s.Setting) block.Reason {
 	return block.Refused(fmt.Sprintf("k3s refuses a server whose settings differ from the others', and %s still lacks: %s\nfirst change the servers: hlctl apply; or %s", s.Name, text, correct))
 }
 
-// tokenSpread refuses to let a guest leave or join after k3s token rotate, until another server has the new token.
+// refuseOldToken refuses to let a guest leave or join after k3s token rotate, until another server has the new token.
 // Before that no server accepts the token, and the guest may have its only copy.
-func tokenSpread(p *planner, g *assess.Guest) block.Reason {
+func refuseOldToken(p *planner, g *assess.Guest) block.Reason {
 	var old []string
 	for _, s := range p.servers {
 		switch {

@@ -80,7 +80,7 @@ func chooseKeeper(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk, why st
 
 // freeKeptDisks destroys the kept system disks whose time is over.
 func freeKeptDisks(p *planner) {
-	if p.policy.omits(Expired) {
+	if p.policy.omits(Cleanup) {
 		return
 	}
 	for _, k := range p.Kept {
@@ -97,6 +97,6 @@ func freeKeptDisks(p *planner) {
 				k.Kept.Guest, vm.GetVmid(), more)))
 			continue
 		}
-		p.add(Decision{Kind: FreeKept, Cause: Expired, Reason: "its old system disk was kept in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})
+		p.add(Decision{Kind: FreeKept, Cause: Cleanup, Reason: "its old system disk was kept in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})
 	}
 }

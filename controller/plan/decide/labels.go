@@ -19,7 +19,7 @@ func labelNodes(p *planner) {
 		if p.has(g, Recreate) {
 			cause = Missing
 		}
-		// A guest that only may not move still gets its labels where it is.
+		// A guest whose move is refused still gets its labels.
 		leftAlone := p.leftAlone(g) && !p.acts(g) && p.blockedAt(g, Migrate).Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED
 		if p.Spec.K3s == nil || !p.Spec.Guests[g.Name].IsMember() || leftAlone || p.policy.omits(cause) {
 			continue

@@ -24,6 +24,21 @@ func mayLeave(p *planner, g *assess.Guest) (cluster.Leaving, block.Reason) {
 	return l, v
 }
 
+// checkDeparture adds the reasons against taking a member out of the cluster, and returns what the cluster loses.
+// asServer is true if the guest joins again as a server.
+func checkDeparture(p *planner, g *assess.Guest, asServer bool, f *block.Reasons) cluster.Leaving {
+	l, v := mayLeave(p, g)
+	f.Add(v)
+	if asServer || l.Member != nil { // while etcd has another learner, no server may leave or join
+		f.Add(p.Cluster.OtherLearner(g.Member()))
+	}
+	if l.Any() && !v.Blocks() {
+		_, none := healthyServer(p, g)
+		f.Add(none)
+	}
+	return l
+}
+
 // departure describes how a member leaves the cluster. Its pods move away first. If some stay, nothing more happens,
 // unless a person named the guest with --ignore-budgets.
 func departure(p *planner, g *assess.Guest, l cluster.Leaving, reason string) *Departure {
@@ -42,6 +57,11 @@ func departure(p *planner, g *assess.Guest, l cluster.Leaving, reason string) *D
 // healthyServer returns a server other than g through which the cluster can be changed: a voter with a Ready Node that
 // answers over SSH, on a host that may do etcd work. Otherwise it returns nil and the reason. g may be nil.
 func healthyServer(p *planner, g *assess.Guest) (*assess.Guest, block.Reason) {
+	return serverFor(p, g, "no other server can remove it from the cluster")
+}
+
+// serverFor is healthyServer, with the beginning of the reason as an argument.
+func serverFor(p *planner, g *assess.Guest, none string) (*assess.Guest, block.Reason) {
 	if p.Cluster.Lost != "" {
 		return nil, block.Skipped(p.Cluster.Lost)
 	}
@@ -73,7 +93,7 @@ func healthyServer(p *planner, g *assess.Guest) (*assess.Guest, block.Reason) {
 	if v.Text != "" {
 		v.Text = ": " + strings.ReplaceAll(v.Text, "\n", "; ")
 	}
-	return nil, block.Skipped("no other server can remove it from the cluster" + v.Text)
+	return nil, block.Skipped(none + v.Text)
 }
 
 // mayRemoveStale returns why the Node and etcd member of an earlier VM must not be removed. They block the join of the

@@ -84,7 +84,7 @@ func (l *ledger) skip(g *assess.Guest) {
 func (l *ledger) confirm(name string) { l.result.ByName = append(l.result.ByName, name) }
 
 // noteOn adds a note about a guest, a host, or both.
-func (l *ledger) noteOn(guest, host string, v block.Reason) *homelabv1.Note {
+func (l *ledger) noteOn(guest, host string, v block.Reason) {
 	n := &homelabv1.Note{Kind: v.Kind, Guest: guest, Host: host, Text: v.Text, Cause: v.Cause}
 	switch h := l.hosts[host]; {
 	case v.Kind == homelabv1.NoteKind_NOTE_KIND_SKIPPED && h != nil && h.Obs == nil:
@@ -98,7 +98,6 @@ func (l *ledger) noteOn(guest, host string, v block.Reason) *homelabv1.Note {
 	if l.policy.shows(guest) {
 		l.result.Notes = append(l.result.Notes, n)
 	}
-	return n
 }
 
 func (l *ledger) note(g *assess.Guest, v block.Reason) { l.noteOn(g.Name, g.Host.Name, v) }

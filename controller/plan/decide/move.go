@@ -95,14 +95,14 @@ func migrateGuests(p *planner, needs needs) {
 // migrate has Proxmox move the VM to its Target. A running VM stops for that if its CPU type or its settings require it.
 func migrate(p *planner, g *assess.Guest, cause Cause, why string, settings restartNeed) {
 	d := Decision{Guest: g, Kind: Migrate, Cause: cause, Disrupts: MovesVM, Reason: why, Becomes: assess.Migrated(g)}
-	if g.Running() && (otherCPU(g) != "" || len(settings.offline) > 0) {
+	if g.NotStopped() && (otherCPU(g) != "" || len(settings.offline) > 0) {
 		settings.reason = why + "; " + cmp.Or(otherCPU(g), settings.reason)
 		restart(p, d, settings, k3sUpdate{})
 		return
 	}
 	added := p.add(d)
 	if g.Situation != assess.Stopped {
-		added.Starts, added.Boots = true, canAwaitBoot(p, g)
+		added.Starts, added.Boots = true, decideBoot(p, g)
 		added.Rejoin = rejoinReason(p, d.Becomes)
 	}
 }
@@ -113,7 +113,7 @@ func otherCPU(g *assess.Guest) string {
 	cpu := pveparse.Options(g.VM.GetHardware().GetOptions()["cpu"], "cputype")["cputype"]
 	from, to := g.Host.Obs.GetProcessor(), g.Target.Obs.GetProcessor()
 	switch {
-	case !g.Running(), cpu != "host" && cpu != "max" && !g.Pending("cpu"):
+	case !g.NotStopped(), cpu != "host" && cpu != "max" && !g.Pending("cpu"):
 	case from == nil || to == nil:
 		return fmt.Sprintf("it uses its host's CPU type, and it is unknown whether %s has the same", g.Target.Name)
 	case from.GetFeatures() != to.GetFeatures():

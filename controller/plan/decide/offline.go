@@ -16,7 +16,7 @@ import (
 
 // needsStop reports whether a change must be made while the VM is stopped.
 func needsStop(g *assess.Guest, c *homelabv1.Change) bool {
-	return change.Releases(c) || assess.DiskIn(g.Disks().InHolder(), c.GetSetting()) || change.Replugs(c) && g.Running()
+	return change.Releases(c) || assess.DiskIn(g.Disks().InHolder(), c.GetSetting()) || change.Replugs(c) && g.NotStopped()
 }
 
 // mayRelease returns why a data disk that left the Spec cannot go to the guest's holder.
@@ -28,7 +28,7 @@ func mayRelease(p *planner, g *assess.Guest, slot string) block.Reason {
 		return block.Refused("Proxmox moves no disk to a holder VM while the VM has snapshots (" + strings.Join(g.VM.GetSnapshots(), ", ") + ")" + stays)
 	case !g.Disks().CanReassign(storage):
 		return block.Refused("storage " + storage + " cannot give a disk to a holder VM; move the disk to another storage in Proxmox" + stays)
-	case g.Running() && g.Pending(slot):
+	case g.NotStopped() && g.Pending(slot):
 		return block.Skipped(fmt.Sprintf("a change of it waits for the next start: hlctl guests restart %s; then hlctl apply", g.Name))
 	}
 	if v := mayUseHolder(p, g); v.Blocks() || p.capacity.VMIDs.ReserveHolder(g) {

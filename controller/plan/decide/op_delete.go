@@ -18,7 +18,7 @@ func deleteGuest(p *planner, g *assess.Guest) block.Reason {
 		return forgetGuest(p, g)
 	}
 	l, v := mayDestroy(p, g, forDeletion, true)
-	if v = cmp.Or(v, mayHoldOnlyCopy(p, g)); v.Blocks() {
+	if v = cmp.Or(v, refuseOnlyCopy(p, g)); v.Blocks() {
 		return v
 	}
 	warnOfTolerance(p, g, l)

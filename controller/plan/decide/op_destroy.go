@@ -21,7 +21,7 @@ func destroyAll(p *planner, op assess.Operation) {
 		p.noteFleet(block.Refused(why))
 		return
 	}
-	if v := keepsUnknownDisks(p, op); v.Blocks() {
+	if v := refuseUnknownDisks(p, op); v.Blocks() {
 		p.noteFleet(v)
 		return
 	}
@@ -47,7 +47,7 @@ func sharesCluster(p *planner) string {
 		return "the cluster was created elsewhere (k3s.existing) and would lose its quorum: delete its members one by one: hlctl guests delete NAME"
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Fleet.Ours)) {
-		if droppedMayHoldData(p, name) != "" {
+		if whyDroppedHoldsData(p, name) != "" {
 			return fmt.Sprintf("%s is no longer in the Spec, but may still be in its cluster; first delete it: hlctl guests delete %[1]s", name)
 		}
 	}
@@ -64,9 +64,9 @@ func sharesCluster(p *planner) string {
 	return ""
 }
 
-// keepsUnknownDisks refuses to destroy anything while a guest has a disk that cannot go to its holder. hlctl destroy
+// refuseUnknownDisks refuses to destroy anything while a guest has a disk that cannot go to its holder. hlctl destroy
 // promises to keep data disks.
-func keepsUnknownDisks(p *planner, op assess.Operation) block.Reason {
+func refuseUnknownDisks(p *planner, op assess.Operation) block.Reason {
 	var f block.Reasons
 	for _, g := range p.guests {
 		if op.DataDisks || g.VM == nil || g.Blocked.Blocks() || staysAdopted(p, g) || givenUp(p, g) {

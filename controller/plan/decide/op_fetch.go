@@ -33,7 +33,7 @@ func fetchImages(p *planner, op assess.Operation) {
 		switch h := p.Fleet.Hosts[op.Host]; {
 		case len(hosts) > 0:
 		case h != nil && !h.Want.Enabled:
-			p.noteHost(h.Name, block.Refused(fmt.Sprintf("host %s is disabled, so image %s is not fetched to it\n  %s", h.Name, name, p.Correct("hosts."+h.Name+".enabled"))))
+			p.noteHost(h.Name, block.Refused(fmt.Sprintf("host %s is disabled, so image %s is not fetched to it\n  %s", h.Name, name, p.CorrectAdvice("hosts."+h.Name+".enabled"))))
 		default:
 			p.noteHost(op.Host, block.Reason{Kind: cannot, Text: fmt.Sprintf("no guest on an enabled host uses image %s; name a host: hlctl images fetch %s --host HOST", name, name)})
 		}
@@ -70,9 +70,9 @@ func fetchTo(p *planner, h *inventory.Host, c *assess.ImageChoice, newest bool) 
 	case p.Work.Transfers[c.FetchID(h.Name)]:
 		v = block.Busy("step " + c.FetchID(h.Name) + " is still running")
 	case storage == "":
-		v = block.Refused(fmt.Sprintf("%s has no storage for image %s\n  %s", h.Name, c.Entry.Name, p.Correct(key)))
+		v = block.Refused(fmt.Sprintf("%s has no storage for image %s\n  %s", h.Name, c.Entry.Name, p.CorrectAdvice(key)))
 	case s == nil && fact.IsYes(h.Obs.GetStoragesKnown()):
-		v = block.Refused(fmt.Sprintf("storage %s does not exist on %s; it has %s\n  %s", storage, h.Name, assess.StorageList(h.Obs.GetStorages()), p.Correct(key)))
+		v = block.Refused(fmt.Sprintf("storage %s does not exist on %s; it has %s\n  %s", storage, h.Name, assess.StorageList(h.Obs.GetStorages()), p.CorrectAdvice(key)))
 	case fact.IsNo(s.GetActive()):
 		v = block.Refused(fmt.Sprintf("storage %s of %s is not active%s\n  %s", storage, h.Name, block.Because(s.GetActive()), assess.ActivateAdvice(p.State, h, key)))
 	case !fact.IsYes(s.GetActive()):

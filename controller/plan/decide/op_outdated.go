@@ -31,7 +31,7 @@ func recreateOutdated(p *planner, op assess.Operation) {
 			continue
 		}
 		l, v := mayRenew(p, g)
-		if v = cmp.Or(v, mayWatch(soaking)); v.Blocks() {
+		if v = cmp.Or(v, mayObserveSoak(soaking)); v.Blocks() {
 			p.block(g, Recreate, v.After("its image is outdated, but it is not recreated: "))
 			continue
 		}
@@ -91,7 +91,7 @@ func mayRenew(p *planner, g *assess.Guest) (cluster.Leaving, block.Reason) {
 	keeps, kind := whyKeepDisk(p, g), homelabv1.NoteKind_NOTE_KIND_REFUSED
 	switch {
 	case named:
-		if v := mayHoldOnlyCopy(p, g); v.Blocks() {
+		if v := refuseOnlyCopy(p, g); v.Blocks() {
 			return cluster.Leaving{}, v
 		}
 	case g.Want.Standby():

@@ -15,7 +15,7 @@ func recreateGuest(p *planner, g *assess.Guest) block.Reason {
 	}
 	soaking := stillSoaking(p, nil)
 	l, v := mayDestroy(p, g, forRecreation, true)
-	if v = cmp.Or(v, mayHoldOnlyCopy(p, g), mayWatch(soaking)); v.Blocks() {
+	if v = cmp.Or(v, refuseOnlyCopy(p, g), mayObserveSoak(soaking)); v.Blocks() {
 		return v
 	}
 	if g.Policy() == spec.PolicyReport {

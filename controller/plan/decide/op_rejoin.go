@@ -10,7 +10,8 @@ func rejoinGuest(p *planner, g *assess.Guest) block.Reason {
 	if g.Want.K3s == nil || p.Spec.K3s == nil {
 		return block.Refused("the Spec does not have it in the cluster")
 	}
-	l, f := checkRemoval(p, g)
+	var f block.Reasons
+	l := checkDeparture(p, g, g.Want.IsServer(), &f)
 	switch {
 	case g.Situation != assess.Booted:
 		f.Refuse("it cannot be reached%s; to recreate it: hlctl guests recreate %s", block.Because(g.Look.GetBooted()), g.Name)

@@ -19,12 +19,13 @@ func removeGuest(p *planner, g *assess.Guest) block.Reason {
 	case g.Situation == assess.Absent:
 		return removeUnreachable(p, g, "it has no VM")
 	}
-	l, f := checkRemoval(p, g)
+	var f block.Reasons
+	l := checkDeparture(p, g, false, &f)
 	if g.Situation != assess.Booted && g.Situation != assess.Stopped {
 		f.Refuse("it is unknown whether its k3s is stopped%s, and a running server would join again\nstop it first: hlctl guests stop %s", block.Because(g.Look.GetBooted()), g.Name)
 	}
 	if l.Votes() {
-		f.Add(tokenSpread(p, g))
+		f.Add(refuseOldToken(p, g))
 	}
 	if v := f.Reason(); v.Blocks() {
 		return v
@@ -38,21 +39,6 @@ func removeGuest(p *planner, g *assess.Guest) block.Reason {
 	}
 	p.add(Decision{Guest: g, Kind: Remove, Cause: Requested, Disrupts: RestartsK3s, Details: Details{Departure: departure(p, g, l, requested)}})
 	return block.Reason{}
-}
-
-// checkRemoval gathers the reasons against taking a reachable guest out of the cluster.
-func checkRemoval(p *planner, g *assess.Guest) (cluster.Leaving, block.Reasons) {
-	var f block.Reasons
-	l, v := mayLeave(p, g)
-	f.Add(v)
-	if l.Member != nil {
-		f.Add(p.Cluster.OtherLearner(g.Member()))
-	}
-	if !v.Blocks() && l.Any() {
-		_, none := healthyServer(p, g)
-		f.Add(none)
-	}
-	return l, f
 }
 
 func warnOfRemoval(p *planner, g *assess.Guest, l cluster.Leaving) {

@@ -47,15 +47,15 @@ func mayRestore(p *planner, snap *homelabv1.Snapshot) block.Reason {
 	if err == nil && err2 == nil && (had.Major != want.Major || want.Minor < had.Minor || want.Minor > had.Minor+1 || had.HasEtcd36() && !want.HasEtcd36()) {
 		return block.Refused(fmt.Sprintf("the snapshot is of k3s %s, and %s cannot read its data: first write k3s.version: %[1]s (%[3]s)", had, want, p.At("k3s.version")))
 	}
-	if v := fitsSnapshot(p, snap); v.Blocks() {
+	if v := refuseUnlikeSnapshot(p, snap); v.Blocks() {
 		return v
 	}
 	return mayGiveUp(p, "hlctl k3s restore "+snap.GetName())
 }
 
-// fitsSnapshot refuses settings that no cluster can change and that differ from the snapshot's. The servers show what
+// refuseUnlikeSnapshot refuses settings that no cluster can change and that differ from the snapshot's. The servers show what
 // those were, unless the snapshot is older than their cluster.
-func fitsSnapshot(p *planner, snap *homelabv1.Snapshot) (v block.Reason) {
+func refuseUnlikeSnapshot(p *planner, snap *homelabv1.Snapshot) (v block.Reason) {
 	if created, err := time.Parse(time.RFC3339, p.Want.Cluster.GetCreated()); err == nil && snap.GetAt().AsTime().Before(created) {
 		return v
 	}

@@ -2,7 +2,6 @@ package decide
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 )
@@ -13,9 +12,8 @@ func snapshotCluster(p *planner, _ assess.Operation) { snapshot(p, "") }
 // snapshot takes an etcd snapshot through the first healthy server, and reports whether there is one. An empty reason
 // names the server.
 func snapshot(p *planner, reason string) bool {
-	server, v := healthyServer(p, nil)
+	server, v := serverFor(p, nil, "no server can take a snapshot")
 	if v.Blocks() {
-		v.Text = strings.Replace(v.Text, "no other server can remove it from the cluster", "no server can take a snapshot", 1)
 		p.noteFleet(v)
 		return false
 	}

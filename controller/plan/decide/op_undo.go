@@ -39,7 +39,7 @@ func undoRecreation(p *planner, g *assess.Guest) block.Reason {
 	if g.Want.Standby() {
 		return block.Reason{}
 	}
-	d.Starts, d.Boots = true, canAwaitBoot(p, g)
+	d.Starts, d.Boots = true, decideBoot(p, g)
 	switch {
 	case !p.InCluster(g):
 	case g.Want.IsServer():
@@ -81,19 +81,13 @@ func mayUndoMember(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.
 		}
 		return cluster.Leaving{}, block.Reason{}
 	}
-	l, v := mayLeave(p, g)
+	var f block.Reasons
+	l := checkDeparture(p, g, g.Want.IsServer(), &f)
 	if l.Member != nil && p.Cluster.Voters == 1 {
 		return l, block.Refused("it is the only server, and its old system disk lacks everything that the cluster has stored since\n" +
 			"with three servers it can join again with its old disk: add two, then hlctl apply\n" + readAdvice(back))
 	}
-	var f block.Reasons
-	f.Add(v)
-	if l.Any() {
-		_, v := healthyServer(p, g)
-		f.Add(v)
-	}
 	if g.Want.IsServer() {
-		f.Add(p.Cluster.OtherLearner(g.Member()))
 		f.Add(g.Host.ClockOff())
 	}
 	f.Add(mayJoin(p, g))

@@ -20,7 +20,7 @@ func policyOf(want assess.Want) policy { return policy{heal: want.HealOnly, noRe
 
 // omits reports whether decisions with that cause are dropped without a note.
 func (pol policy) omits(c Cause) bool {
-	return pol.heal && c == SpecChanged || (pol.heal || pol.only != "") && c == Expired
+	return pol.heal && c == SpecChanged || (pol.heal || pol.only != "") && c == Cleanup
 }
 
 // postpones returns why a decision is left for a later apply. A repair is never postponed: its guest is down already.
@@ -29,7 +29,7 @@ func (pol policy) postpones(d Decision) block.Reason {
 	case !pol.noRestart || d.Cause != SpecChanged && d.Cause != AddressChanged:
 	case d.Disrupts == RestartsK3s:
 		return block.Info("k3s would restart, and --no-restart leaves that for later")
-	case d.Disrupts == StopsVM && d.Guest.Running():
+	case d.Disrupts == StopsVM && d.Guest.NotStopped():
 		return block.Info(d.Reason + ", which --no-restart leaves for later")
 	}
 	return block.Reason{}

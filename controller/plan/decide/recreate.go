@@ -25,7 +25,7 @@ func recreateGuests(p *planner, needs needs) {
 		if v.Blocks() && startInstead(p, g, v) {
 			continue
 		}
-		v = cmp.Or(v, mayWatch(soaking))
+		v = cmp.Or(v, mayObserveSoak(soaking))
 		if !named {
 			v = cmp.Or(v, backOff(p, g))
 		}
@@ -74,7 +74,7 @@ func recreate(p *planner, g *assess.Guest, l cluster.Leaving, soaking *assess.Gu
 		d.Return = diskReturn(p, next, c.Slots)
 	}
 	if !next.Want.Standby() {
-		d.Starts, d.Boots = true, canAwaitBoot(p, next)
+		d.Starts, d.Boots = true, decideBoot(p, next)
 	}
 	if next.Want.IsMember() && p.ClusterExists {
 		d.Rejoin = "as agent"

@@ -58,7 +58,7 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 	if v := mayRepair(p, g); v.Blocks() {
 		return repair{blocked: v}
 	}
-	if g.Off() && g.Want.IsMember() && (g.Record.Joined || g.WasHealthy()) && p.Quorum.Lost {
+	if g.Off() && g.Want.IsMember() && (g.Record.Joined || g.WasHealthy()) && p.Quorum.TooFewRun {
 		return nextAttempt(p, g, "its cluster needs it", "its cluster needs it: "+p.Quorum.Text(nil))
 	}
 	// The Spec's parser allows the policy recreate outside the cluster only in a guest's own entry.
@@ -232,7 +232,10 @@ func repairInPlace(p *planner, g *assess.Guest, r repair) {
 	}
 	d := wake(p, g, r.kind, Unhealthy, reason)
 	if g.Want.IsServer() && fact.IsYes(p.EtcdMember(g).GetHealthy()) { // its vote still counts, so the repair takes it away
-		d.Disrupts, d.Rejoin = RestartsK3s, rejoinReason(p, g)
+		d.Disrupts, d.Rejoin = StopsVM, rejoinReason(p, g)
+		if r.kind == RestartK3s {
+			d.Disrupts = RestartsK3s
+		}
 	}
 }
 

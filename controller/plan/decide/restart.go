@@ -53,7 +53,7 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	}
 	if vm.reason != "" {
 		d.Disrupts, d.Offline = StopsVM, offlineChanges(p, g, vm.offline)
-		d.Starts, d.Boots = true, canAwaitBoot(p, g)
+		d.Starts, d.Boots = true, decideBoot(p, g)
 	}
 	added := p.add(d)
 	if d.Starts {

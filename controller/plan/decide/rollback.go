@@ -47,7 +47,7 @@ func rollBackTemplates(p *planner) {
 			continue
 		}
 		for i := range p.Work.Intents[name] {
-			rollBackTemplate(p, &p.Work.Intents[name][i], Expired)
+			rollBackTemplate(p, &p.Work.Intents[name][i], Cleanup)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 	}
 	now, offline, restarts := sortChanges(p, g)
 	pending := pendingRestart(p, g)
-	if len(now)+len(offline) == 0 || p.Quorum.Lost && g.HoldsCluster() {
+	if len(now)+len(offline) == 0 || p.Quorum.TooFewRun && g.HoldsCluster() {
 		return restartNeed{reason: pending}
 	}
 	if v := mayChange(p, g); v.Blocks() {
@@ -36,7 +36,7 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 		return restartNeed{reason: pending}
 	}
 	d := Decision{Guest: g, Kind: Change, Cause: SpecChanged, Details: Details{Changes: now}}
-	if !g.Running() {
+	if !g.NotStopped() {
 		d.Offline = offlineChanges(p, g, offline)
 		p.add(d)
 		return restartNeed{}
@@ -62,12 +62,12 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 			continue
 		}
 		if assess.DiskIn(g.Disks().InHolder(), c.GetSetting()) && c.GetFrom() == "" {
-			if !g.Running() {
+			if !g.NotStopped() {
 				continue // attachHeld attaches it
 			}
 			c.Cost = homelabv1.ChangeCost_CHANGE_COST_RESTART
 		}
-		if v := mayHave(p, g, c); v.Blocks() {
+		if v := mayApplyChange(p, g, c); v.Blocks() {
 			v.Text = text + ": " + strings.TrimPrefix(v.Text, c.GetSetting()+": ")
 			p.note(g, v)
 			continue
@@ -84,7 +84,7 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 			p.note(g, block.Refused(text+" is not possible: "+change.WhyNot(c)))
 			continue
 		case homelabv1.ChangeCost_CHANGE_COST_RESTART:
-			if staysUp(p, g, text+" needs a restart") {
+			if postponeRestart(p, g, text+" needs a restart") {
 				continue
 			}
 			restarts = append(restarts, text)
@@ -112,16 +112,16 @@ func pendingRestart(p *planner, g *assess.Guest) string {
 	if others != "" {
 		p.note(g, block.Info(others+waits+"; to restart it: hlctl guests restart "+g.Name))
 	}
-	if ofSpec == "" || staysUp(p, g, ofSpec+waits) {
+	if ofSpec == "" || postponeRestart(p, g, ofSpec+waits) {
 		return ""
 	}
 	return ofSpec + waits
 }
 
-// staysUp reports whether a running guest is not restarted for a setting, and notes why.
-func staysUp(p *planner, g *assess.Guest, reason string) bool {
+// postponeRestart notes it if a running guest is not restarted for a setting, and reports whether that is so.
+func postponeRestart(p *planner, g *assess.Guest, reason string) bool {
 	v := p.policy.postpones(Decision{Guest: g, Kind: Restart, Cause: SpecChanged, Disrupts: StopsVM, Reason: reason})
-	if !v.Blocks() && g.Running() && g.Want.Standby() {
+	if !v.Blocks() && g.NotStopped() && g.Want.Standby() {
 		v = block.Info(reason + ", and the Spec says state: stopped; to stop it: hlctl guests stop " + g.Name)
 	}
 	if v.Blocks() {
@@ -139,8 +139,8 @@ func ChangeTexts(changes []*homelabv1.Change) string {
 	return strings.Join(texts, ", ")
 }
 
-// mayHave returns what the host lacks for a change. Without it, the guest would not start again.
-func mayHave(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reason {
+// mayApplyChange returns what the host lacks for a change. Without it, the guest would not start again.
+func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reason {
 	var all block.Reasons
 	slot, _, _ := strings.Cut(c.GetSetting(), ".")
 	switch v := g.Disks().ForeignAt(slot); {
@@ -183,7 +183,7 @@ func mayHave(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reason {
 func addressTaken(p *planner, g *assess.Guest, address string) block.Reason {
 	address, _, _ = strings.Cut(address, "/")
 	for _, other := range p.guests {
-		if other.Name != g.Name && other.VM != nil && other.Running() && slices.Contains(other.Addresses(), address) {
+		if other.Name != g.Name && other.VM != nil && other.NotStopped() && slices.Contains(other.Addresses(), address) {
 			return block.Skipped(fmt.Sprintf("%s still has that address; once it has another one: hlctl apply", other.Name))
 		}
 	}

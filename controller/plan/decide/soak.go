@@ -20,8 +20,8 @@ func stillSoaking(p *planner, needs needs) *assess.Guest {
 	return nil
 }
 
-// mayWatch returns why the soak of a guest cannot be observed. Then no other guest is recreated. g may be nil.
-func mayWatch(g *assess.Guest) block.Reason {
+// mayObserveSoak returns why the soak of a guest cannot be observed. Then no other guest is recreated. g may be nil.
+func mayObserveSoak(g *assess.Guest) block.Reason {
 	switch {
 	case g == nil:
 		return block.Reason{}
@@ -32,8 +32,8 @@ func mayWatch(g *assess.Guest) block.Reason {
 }
 
 // awaitSoak makes the decisions of a kind wait for the soak of a guest. g may be nil.
-func awaitSoak(p *planner, g *assess.Guest, guards Kind) {
+func awaitSoak(p *planner, g *assess.Guest, precedes Kind) {
 	if g != nil && !p.has(g, Soak) {
-		p.add(Decision{Guest: g, Kind: Soak, Cause: Interrupted, Details: Details{Guards: guards}})
+		p.add(Decision{Guest: g, Kind: Soak, Cause: Interrupted, Details: Details{Precedes: precedes}})
 	}
 }

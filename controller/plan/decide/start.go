@@ -23,12 +23,12 @@ func startIfPossible(p *planner, g *assess.Guest, cause Cause, reason string) {
 
 // wake adds a decision of the kind Start, Resume, Reset or RestartK3s.
 func wake(p *planner, g *assess.Guest, kind Kind, cause Cause, reason string) *Decision {
-	return p.add(Decision{Guest: g, Kind: kind, Cause: cause, Reason: reason, Comeback: Comeback{Starts: true, Boots: kind != RestartK3s && canAwaitBoot(p, g)}})
+	return p.add(Decision{Guest: g, Kind: kind, Cause: cause, Reason: reason, Comeback: Comeback{Starts: true, Boots: kind != RestartK3s && decideBoot(p, g)}})
 }
 
-// canAwaitBoot reports whether the agent can tell when the guest has booted, and notes it if not. It cannot for an
-// adopted guest whose machine-id and SSH host keys were never read.
-func canAwaitBoot(p *planner, g *assess.Guest) bool {
+// decideBoot reports whether the plan waits for the guest's boot. The agent cannot see the boot of an adopted guest
+// whose machine-id and SSH host keys were never read, so for such a guest it records a blocked Boot.
+func decideBoot(p *planner, g *assess.Guest) bool {
 	if !g.Adopted() || g.Want.IsMember() || g.Record.UUID != g.VM.GetUuid() || g.Record.MachineID != "" || len(g.Record.HostKeys) > 0 {
 		return true
 	}
@@ -44,7 +44,7 @@ func awaitBoot(p *planner, g *assess.Guest) *Decision {
 		p.block(g, Boot, v)
 		return nil
 	}
-	if !canAwaitBoot(p, g) {
+	if !decideBoot(p, g) {
 		return nil
 	}
 	reason := "it is starting" + block.Because(g.Look.GetBooted())
@@ -59,7 +59,7 @@ func awaitBoot(p *planner, g *assess.Guest) *Decision {
 
 // startDroppedVoters starts servers that left the Spec and went down with their hosts, as far as the quorum needs them.
 func startDroppedVoters(p *planner) {
-	if !p.Quorum.Lost || p.policy.only != "" {
+	if !p.Quorum.TooFewRun || p.policy.only != "" {
 		return
 	}
 	for _, g := range p.Quorum.Dropped() {

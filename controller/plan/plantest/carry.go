@@ -56,7 +56,7 @@ func (w *World) Carry(s *homelabv1.Step, how Outcome) error {
 		w.violate("step %s on a host that does not answer", s.GetId())
 		return errStep
 	case h.PVEGone || h.Lost || h.NoCorosync || h.Paused || h.RootPercent > 95:
-		w.violate("step %s on a host on which nothing may be done (rule 10)", s.GetId())
+		w.violate("step %s on a host on which nothing may be done", s.GetId())
 		return errStep
 	}
 	var err error

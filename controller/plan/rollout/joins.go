@@ -5,9 +5,9 @@ import "github.com/homeiac/homelab/controller/plan/decide"
 // joins chains the joins of servers, because etcd accepts one new member at a time. Agents join side by side, once the
 // cluster exists and the last update of its k3s has ended.
 type joins struct {
-	servers, agents point // what the next server, and every agent, waits for
-	begun           bool  // the interruptions are over
-	count           int
+	servers, agents   point // what the next server, and every agent, waits for
+	interruptionsOver bool
+	count             int
 }
 
 // point is a milestone of a task, or of none.
@@ -16,9 +16,11 @@ type point struct {
 	until Milestone
 }
 
+// enter places a join, or notes a task that later joins depend on. The first server waits until all interrupted servers
+// are back; without such, for the last update of k3s; without that, for the join of the last recreated member.
 func (j *joins) enter(q *queue, t *Task) {
-	if !j.begun && phaseOf(t.Decision) > migration {
-		j.begun = true
+	if !j.interruptionsOver && phaseOf(t.Decision) > migration {
+		j.interruptionsOver = true
 		if back := q.turns.serversBack(q); back != nil {
 			j.servers = point{back, Done}
 		} else if j.agents.task != nil {

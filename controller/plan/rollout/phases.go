@@ -54,7 +54,7 @@ var phases = map[decide.Kind]phase{
 
 func phaseOf(d *decide.Decision) phase {
 	switch k := d.Kind; {
-	case k == decide.Soak && d.Guards == decide.Recreate:
+	case k == decide.Soak && d.Precedes == decide.Recreate:
 		return soakBeforeRecreation
 	case k == decide.Soak:
 		return soakBeforeRestart

@@ -81,7 +81,7 @@ func (q *queue) push(t *Task) {
 	if t.Boots {
 		q.booted[g.Name] = t
 	}
-	t.Urgent = q.st.Quorum.Lost && q.st.Spec.Guests[g.Name] != nil && g.HoldsCluster()
+	t.Urgent = q.st.Quorum.TooFewRun && q.st.Spec.Guests[g.Name] != nil && g.HoldsCluster()
 }
 
 // await makes a task wait for a milestone of another task, which may be nil.
@@ -96,7 +96,7 @@ func (q *queue) awaitPrerequisites(t *Task) {
 	for _, d := range t.Needs {
 		t.After = append(t.After, Wait{On: d})
 	}
-	for _, g := range t.Relies {
+	for _, g := range t.AwaitGuests {
 		if t.Kind == decide.Follow {
 			t.await(q.last[g.Name], Done)
 		} else {

@@ -37,7 +37,7 @@ func stopInOrder(q *queue) {
 // startInOrder starts the guests of a host that is back from a drain in its start order: each waits until the earlier
 // ones have booted. A cluster without quorum needs all its servers at once, so then nobody waits.
 func startInOrder(q *queue) {
-	if q.st.Quorum.Lost {
+	if q.st.Quorum.TooFewRun {
 		return
 	}
 	var starts []*Task

@@ -33,7 +33,7 @@ func (tu *turns) enter(q *queue, t *Task) {
 	if last := tu.last; last != nil {
 		g := last.Outcome()
 		if (last.Kind == decide.Recreate || last.Restarting != nil) && !g.Want.Standby() {
-			q.push(&Task{Decision: &decide.Decision{Guest: g, Kind: decide.Soak, Details: decide.Details{Guards: t.Kind}}})
+			q.push(&Task{Decision: &decide.Decision{Guest: g, Kind: decide.Soak, Details: decide.Details{Precedes: t.Kind}}})
 		}
 		t.await(q.last[g.Name], Done)
 	}

@@ -44,7 +44,7 @@ func comeBack(c *chain) {
 func verify(c *chain) { c.step(homelabv1.Action_ACTION_VERIFY, "the verify commands of the Spec") }
 
 func soak(c *chain) {
-	next := cmp.Or(map[decide.Kind]string{decide.Recreate: "recreated", decide.Migrate: "moved"}[c.Guards], "interrupted")
+	next := cmp.Or(map[decide.Kind]string{decide.Recreate: "recreated", decide.Migrate: "moved"}[c.Precedes], "interrupted")
 	reason := fmt.Sprintf("it must stay healthy for %s before the next guest is %s", c.guest.Want.Timeouts.Soak, next)
 	if c.builder.last[c.guest.Name] == "" {
 		reason = "an earlier run has only just started it, so " + reason

@@ -1,5 +1,6 @@
 // Package steps is the last stage of the planner, and the only code that builds a Step. A recipe turns each task
-// into a chain of steps for one guest. Recipes check nothing and choose nothing: the decision has all values.
+// into a chain of steps for one guest. A recipe refuses nothing. It only leaves out steps that the guest's state makes
+// unnecessary, such as the stop of a stopped VM.
 package steps
 
 import (
@@ -62,8 +63,9 @@ func oneStep(do homelabv1.Action) func(*chain) {
 	return func(c *chain) { c.step(do, c.Reason) }
 }
 
-// Build returns the steps of the tasks, in an order in which they can run one after the other.
-func Build(tasks []*rollout.Task) []*homelabv1.Step {
+// Build returns the steps of the tasks, in an order in which they can run one after the other. ok is false if
+// the tasks wait for each other in a circle.
+func Build(tasks []*rollout.Task) (steps []*homelabv1.Step, ok bool) {
 	b := &builder{last: map[string]string{}, ids: map[string]bool{}}
 	chains := make(map[*decide.Decision]*chain, len(tasks))
 	for _, t := range tasks {
@@ -81,5 +83,6 @@ func Build(tasks []*rollout.Task) []*homelabv1.Step {
 		slices.Sort(first.After)
 		first.After = slices.Compact(first.After)
 	}
-	return inRunOrder(b.entries)
+	steps = inRunOrder(b.entries)
+	return steps, len(steps) == len(b.entries)
 }
