@@ -487,8 +487,8 @@ func (r *removal) reportLast() {
 	}
 }
 
-// dropAddress removes the controller from hlctl's configuration, so that no command waits for it. If that fails,
-// report tells the user to do it.
+// dropAddress removes the controller from hlctl's configuration, so that no command waits for that controller.
+// On failure, the final report asks the user to remove the address by hand.
 func (r *removal) dropAddress() {
 	c, err := r.env.LoadContext()
 	if err != nil || r.address == "" {

@@ -16,7 +16,7 @@ func (im *Import) Text() (string, error) {
 	return guests + rest, err
 }
 
-// parts returns the entries for the file's existing key guests, and the sections for the end of the file.
+// parts returns the YAML to add to the Spec: entries for its existing "guests:" key, and new top-level sections.
 func (im *Import) parts() (guests, rest string, err error) {
 	for _, g := range im.Guests {
 		im.adds.Content[keyIndex(im.adds, "guests")+1].Content[keyIndex(get(im.adds, "guests"), g.Name)].HeadComment = strings.Join(g.Notes, "\n")

@@ -390,7 +390,7 @@ func (g *Progress) Effects() string {
 			word = changing.Did // a label or a manifest
 		}
 		if d == deletion && EffectOf(g.Steps) != deletion {
-			word = "destroyed" // the guest was to be recreated
+			word = "destroyed" // a recreation was planned, but only the old VM is gone
 		}
 		break
 	}

@@ -74,9 +74,12 @@ func (c *creationLimiter) release(s *homelabv1.Step, succeeded bool) []*homelabv
 	return next
 }
 
-// creationLimits say how many new guests of a host are created at once, and how many are created or boot at once.
-// No guest starts while creations wait, because its boot would slow them down.
-type creationLimits struct{ created, busy int }
+// creationLimits are one host's limits on new guests. A new guest does not start while creations wait, because its
+// boot would slow them down.
+type creationLimits struct {
+	created int // the most guests that are being created at once
+	busy    int // the most guests that are being created or booting, counted together
+}
 
 // creationLimitsOf returns the limits of a host. A creation copies a disk, while a boot mostly waits. docs/speed.md
 // has the measurement.

@@ -31,8 +31,8 @@ func imagesOf(st *State) *Images {
 	return im
 }
 
-// Present returns the image that a name in the Spec currently stands for. Its SHA256 is empty until the
-// first fetch.
+// Present returns the current version of an image in the Spec. Its SHA256 is empty until the first fetch,
+// unless the Spec sets it.
 func (w Want) Present(i *spec.Image) records.Image {
 	known, ok := w.Images[i.Name]
 	switch {

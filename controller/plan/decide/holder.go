@@ -55,8 +55,8 @@ func diskReturn(p *planner, g *assess.Guest, slots []string) *DiskReturn {
 	return &DiskReturn{Holder: p.capacity.VMIDs.Holder(g), Slots: slots}
 }
 
-// heldElsewhere returns why the guest gets no empty disk in one of the slots: a holder on another host, or with the
-// guest's earlier name, may have the old disk.
+// heldElsewhere returns a reason not to create an empty disk in one of the slots: the old disk may still be in a
+// holder VM that is on another host or has the guest's former name.
 func heldElsewhere(g *assess.Guest, slots []string) block.Reason {
 	for _, slot := range slots {
 		if g.Disks().Has(slot) || assess.DiskIn(g.Disks().InHolder(), slot) {

@@ -28,7 +28,8 @@ func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, block.Reas
 		if begun != "" && begun != g.Name || !g.Want.IsServer() {
 			continue
 		}
-		if !covers(p, g) && !g.WasHealthy() { // an apply would prepare it, and create the cluster there
+		// The policy leaves this new server out. A full apply would create the cluster on it, so do not pick another.
+		if !covers(p, g) && !g.WasHealthy() {
 			return nil, block.Skipped("there is no cluster yet; to create it: hlctl apply")
 		}
 		v := mayInstall(p, g)

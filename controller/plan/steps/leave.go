@@ -46,7 +46,8 @@ func drain(c *chain, server *assess.Guest) *homelabv1.Step {
 	return c.through(server, homelabv1.Action_ACTION_DRAIN, "its pods move to other nodes first")
 }
 
-// halt stops k3s in a member that leaves. One of two servers leaves etcd just before.
+// halt stops k3s in a member that leaves. If the cluster has only two servers, the member leaves etcd first,
+// because the other server alone would have no quorum to remove it.
 func halt(c *chain, reason string) {
 	d := c.Departure
 	if d.First {
