@@ -115,7 +115,7 @@ race_tests = GORACE=atexit_sleep_ms=0 bin/gotestsum --format pkgname --format-hi
 
 # These packages take longest, and mostly wait. They start first, so that none of them runs alone at the end.
 slowest := ./controller ./lab/pve ./agent/driver/proxmox ./agent ./test ./agent/image
-# These packages start no goroutine, and are ten times as fast without the race detector.
+# These packages start no goroutine, and are several times as fast without the race detector.
 sequential := ./controller/plan/... ./internal/spec ./internal/cloudinit/... ./internal/pveparse
 
 # go build names what it compiles, where go test would be silent for minutes.
