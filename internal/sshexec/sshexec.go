@@ -69,7 +69,12 @@ func Run(ctx context.Context, client *ssh.Client, c Command, say ErrorTexts) (ex
 	defer stop()
 	go keepalive(client, done)
 
-	err = session.Run(c.Line)
+	if err = session.Start(c.Line); err == nil {
+		// Wait returns io.EOF if the command succeeded before all its input was sent. A lost connection gives another error.
+		if err = session.Wait(); err == io.EOF { //nolint:errorlint // a wrapped EOF is a failure of c.Stdin
+			err = nil
+		}
+	}
 	var status *ssh.ExitError
 	switch {
 	case err == nil:
