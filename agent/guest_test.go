@@ -134,7 +134,7 @@ func TestBootWaitsForWhatIsMissingAndLearns(t *testing.T) {
 
 // runsOut is a timeout that a test lets pass. On a busy machine, the work before the wait must still fit into it.
 // Such tests are parallel, so that they wait together.
-const runsOut = 5 * time.Second
+const runsOut = 8 * time.Second
 
 func TestBootFailsWithTheCause(t *testing.T) {
 	t.Parallel()
