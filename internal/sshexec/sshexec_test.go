@@ -192,10 +192,15 @@ func TestAClosedConnectionIsNoReason(t *testing.T) {
 
 func TestACommandMaySucceedWithoutReadingItsInput(t *testing.T) {
 	s := sshtest.Start(t)
-	s.Run = func(sshtest.Command) int { return 0 }
-	client, _ := connect(t, s)
-	input := bytes.NewReader(make([]byte, 8<<20)) // more than SSH buffers
-	if exit, err := Run(t.Context(), client, Command{Line: "true", Stdin: input}, say); exit != 0 || err != nil {
-		t.Errorf("exit %d, %v", exit, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s.Run = func(sshtest.Command) int {
+			synctest.Wait() // until the client is blocked in a write
+			return 0
+		}
+		client, _ := connect(t, s)
+		input := bytes.NewReader(make([]byte, 8<<20)) // more than SSH buffers
+		if exit, err := Run(t.Context(), client, Command{Line: "true", Stdin: input}, say); exit != 0 || err != nil {
+			t.Errorf("exit %d, %v", exit, err)
+		}
+	})
 }
