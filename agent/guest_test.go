@@ -150,8 +150,8 @@ func TestBootFailsWithTheCause(t *testing.T) {
 		{"stopped meanwhile", "VM 201 is stopped", errdefs.ErrUnavailable, func(w *world, _ *inside, _ *homelabv1.GuestWant) {
 			w.hyp.vms[201].Power = homelabv1.Power_POWER_STOPPED
 		}},
-		{"never reachable", "not reachable within 5s: waiting for SSH at 127.0.0.1; to see its console: qm terminal 201", "", func(w *world, _ *inside, _ *homelabv1.GuestWant) { w.svc.guests.SSHPort = 1 }},
-		{"never done", "not booted within 5s: cloud-init is running", "", func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.cloudInit = `{"status":"running"}` }},
+		{"never reachable", "not reachable within " + runsOut.String() + ": waiting for SSH at 127.0.0.1; to see its console: qm terminal 201", "", func(w *world, _ *inside, _ *homelabv1.GuestWant) { w.svc.guests.SSHPort = 1 }},
+		{"never done", "not booted within " + runsOut.String() + ": cloud-init is running", "", func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.cloudInit = `{"status":"running"}` }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
