@@ -582,6 +582,70 @@ func (x *EtcdView) GetTokenId() string {
 	return ""
 }
 
+// EtcdSpace is the size of the database of one etcd member.
+type EtcdSpace struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The size of its file in bytes. At quota_bytes, etcd raises the alarm NOSPACE and takes no more writes.
+	Bytes int64 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// How much of the file is in use, in bytes. A defragmentation frees the rest.
+	UsedBytes int64 `protobuf:"varint,2,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
+	// The limit in bytes.
+	QuotaBytes    int64 `protobuf:"varint,3,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EtcdSpace) Reset() {
+	*x = EtcdSpace{}
+	mi := &file_homelab_v1_cluster_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EtcdSpace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EtcdSpace) ProtoMessage() {}
+
+func (x *EtcdSpace) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_cluster_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EtcdSpace.ProtoReflect.Descriptor instead.
+func (*EtcdSpace) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *EtcdSpace) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *EtcdSpace) GetUsedBytes() int64 {
+	if x != nil {
+		return x.UsedBytes
+	}
+	return 0
+}
+
+func (x *EtcdSpace) GetQuotaBytes() int64 {
+	if x != nil {
+		return x.QuotaBytes
+	}
+	return 0
+}
+
 // MemberRef names the Node and the etcd member of a guest, so that they can be removed.
 type MemberRef struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -603,7 +667,7 @@ type MemberRef struct {
 
 func (x *MemberRef) Reset() {
 	*x = MemberRef{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[6]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +679,7 @@ func (x *MemberRef) String() string {
 func (*MemberRef) ProtoMessage() {}
 
 func (x *MemberRef) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[6]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +692,7 @@ func (x *MemberRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRef.ProtoReflect.Descriptor instead.
 func (*MemberRef) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MemberRef) GetNode() string {
@@ -702,7 +766,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[7]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -714,7 +778,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[7]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -727,7 +791,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Snapshot) GetName() string {
@@ -815,7 +879,7 @@ type Restoration struct {
 
 func (x *Restoration) Reset() {
 	*x = Restoration{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[8]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +891,7 @@ func (x *Restoration) String() string {
 func (*Restoration) ProtoMessage() {}
 
 func (x *Restoration) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[8]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +904,7 @@ func (x *Restoration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restoration.ProtoReflect.Descriptor instead.
 func (*Restoration) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Restoration) GetId() string {
@@ -887,7 +951,7 @@ type ClusterRecord struct {
 
 func (x *ClusterRecord) Reset() {
 	*x = ClusterRecord{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[9]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -899,7 +963,7 @@ func (x *ClusterRecord) String() string {
 func (*ClusterRecord) ProtoMessage() {}
 
 func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[9]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -912,7 +976,7 @@ func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRecord.ProtoReflect.Descriptor instead.
 func (*ClusterRecord) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClusterRecord) GetCaHash() string {
@@ -1006,7 +1070,7 @@ type K3SWant struct {
 
 func (x *K3SWant) Reset() {
 	*x = K3SWant{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[10]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1018,7 +1082,7 @@ func (x *K3SWant) String() string {
 func (*K3SWant) ProtoMessage() {}
 
 func (x *K3SWant) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[10]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1031,7 +1095,7 @@ func (x *K3SWant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use K3SWant.ProtoReflect.Descriptor instead.
 func (*K3SWant) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *K3SWant) GetRole() Role {
@@ -1161,7 +1225,7 @@ type K3SFile struct {
 
 func (x *K3SFile) Reset() {
 	*x = K3SFile{}
-	mi := &file_homelab_v1_cluster_proto_msgTypes[11]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1173,7 +1237,7 @@ func (x *K3SFile) String() string {
 func (*K3SFile) ProtoMessage() {}
 
 func (x *K3SFile) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_cluster_proto_msgTypes[11]
+	mi := &file_homelab_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1186,7 +1250,7 @@ func (x *K3SFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use K3SFile.ProtoReflect.Descriptor instead.
 func (*K3SFile) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_homelab_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *K3SFile) GetPath() string {
@@ -1257,7 +1321,13 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x122\n" +
 	"\x15voters_without_quorum\x18< \x01(\x05R\x13votersWithoutQuorum\x12\x19\n" +
-	"\btoken_id\x182 \x01(\tR\atokenId\"\xa6\x01\n" +
+	"\btoken_id\x182 \x01(\tR\atokenId\"a\n" +
+	"\tEtcdSpace\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x1d\n" +
+	"\n" +
+	"used_bytes\x18\x02 \x01(\x03R\tusedBytes\x12\x1f\n" +
+	"\vquota_bytes\x18\x03 \x01(\x03R\n" +
+	"quotaBytes\"\xa6\x01\n" +
 	"\tMemberRef\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x19\n" +
 	"\bnode_uid\x18\x02 \x01(\tR\anodeUid\x12\x17\n" +
@@ -1335,7 +1405,7 @@ func file_homelab_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_homelab_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_homelab_v1_cluster_proto_goTypes = []any{
 	(Role)(0),                     // 0: homelab.v1.Role
 	(*Node)(nil),                  // 1: homelab.v1.Node
@@ -1344,30 +1414,31 @@ var file_homelab_v1_cluster_proto_goTypes = []any{
 	(*NodesView)(nil),             // 4: homelab.v1.NodesView
 	(*EtcdMember)(nil),            // 5: homelab.v1.EtcdMember
 	(*EtcdView)(nil),              // 6: homelab.v1.EtcdView
-	(*MemberRef)(nil),             // 7: homelab.v1.MemberRef
-	(*Snapshot)(nil),              // 8: homelab.v1.Snapshot
-	(*Restoration)(nil),           // 9: homelab.v1.Restoration
-	(*ClusterRecord)(nil),         // 10: homelab.v1.ClusterRecord
-	(*K3SWant)(nil),               // 11: homelab.v1.K3sWant
-	(*K3SFile)(nil),               // 12: homelab.v1.K3sFile
-	(*Fact)(nil),                  // 13: homelab.v1.Fact
-	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
+	(*EtcdSpace)(nil),             // 7: homelab.v1.EtcdSpace
+	(*MemberRef)(nil),             // 8: homelab.v1.MemberRef
+	(*Snapshot)(nil),              // 9: homelab.v1.Snapshot
+	(*Restoration)(nil),           // 10: homelab.v1.Restoration
+	(*ClusterRecord)(nil),         // 11: homelab.v1.ClusterRecord
+	(*K3SWant)(nil),               // 12: homelab.v1.K3sWant
+	(*K3SFile)(nil),               // 13: homelab.v1.K3sFile
+	(*Fact)(nil),                  // 14: homelab.v1.Fact
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
 }
 var file_homelab_v1_cluster_proto_depIdxs = []int32{
-	13, // 0: homelab.v1.Node.ready:type_name -> homelab.v1.Fact
-	13, // 1: homelab.v1.ManifestsView.known:type_name -> homelab.v1.Fact
+	14, // 0: homelab.v1.Node.ready:type_name -> homelab.v1.Fact
+	14, // 1: homelab.v1.ManifestsView.known:type_name -> homelab.v1.Fact
 	2,  // 2: homelab.v1.ManifestsView.files:type_name -> homelab.v1.Manifest
-	13, // 3: homelab.v1.NodesView.known:type_name -> homelab.v1.Fact
+	14, // 3: homelab.v1.NodesView.known:type_name -> homelab.v1.Fact
 	1,  // 4: homelab.v1.NodesView.nodes:type_name -> homelab.v1.Node
-	13, // 5: homelab.v1.NodesView.volumes_known:type_name -> homelab.v1.Fact
-	13, // 6: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
-	13, // 7: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
+	14, // 5: homelab.v1.NodesView.volumes_known:type_name -> homelab.v1.Fact
+	14, // 6: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
+	14, // 7: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
 	5,  // 8: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
-	14, // 9: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
-	8,  // 10: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
-	9,  // 11: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
+	15, // 9: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
+	9,  // 10: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
+	10, // 11: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
 	0,  // 12: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
-	12, // 13: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
+	13, // 13: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
 	14, // [14:14] is the sub-list for method output_type
 	14, // [14:14] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
@@ -1387,7 +1458,7 @@ func file_homelab_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_cluster_proto_rawDesc), len(file_homelab_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1559,7 +1559,14 @@ type HostStatus struct {
 	// Since when the host is online; unset when it is not.
 	OnlineSince *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=online_since,json=onlineSince,proto3" json:"online_since,omitempty"`
 	// The drain that keeps its guests off; unset when it is not drained.
-	Drained       *HostDrain `protobuf:"bytes,10,opt,name=drained,proto3" json:"drained,omitempty"`
+	Drained *HostDrain `protobuf:"bytes,10,opt,name=drained,proto3" json:"drained,omitempty"`
+	// How fast the used space of its storages grows, in bytes a day, by storage. A storage that does not grow, or that
+	// was not watched for long enough, is left out.
+	StorageGrowth map[string]int64 `protobuf:"bytes,11,rep,name=storage_growth,json=storageGrowth,proto3" json:"storage_growth,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Whether Proxmox's web interface answers although the host is silent. A firewall then closes the agent's port.
+	WebAnswers bool `protobuf:"varint,12,opt,name=web_answers,json=webAnswers,proto3" json:"web_answers,omitempty"`
+	// Whether the certificate of its agent is revoked.
+	Removed       bool `protobuf:"varint,13,opt,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1662,6 +1669,27 @@ func (x *HostStatus) GetDrained() *HostDrain {
 		return x.Drained
 	}
 	return nil
+}
+
+func (x *HostStatus) GetStorageGrowth() map[string]int64 {
+	if x != nil {
+		return x.StorageGrowth
+	}
+	return nil
+}
+
+func (x *HostStatus) GetWebAnswers() bool {
+	if x != nil {
+		return x.WebAnswers
+	}
+	return false
+}
+
+func (x *HostStatus) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
 }
 
 // HostDrain says that a host is drained, so that a person can work on it.
@@ -1993,7 +2021,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x05Fence\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\x03R\x03run\"\x9e\x03\n" +
+	"\x03run\x18\x03 \x01(\x03R\x03run\"\xed\x04\n" +
 	"\n" +
 	"HostStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
@@ -2006,7 +2034,14 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x0fclock_offset_ms\x18\b \x01(\x03R\rclockOffsetMs\x12=\n" +
 	"\fonline_since\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\vonlineSince\x12/\n" +
 	"\adrained\x18\n" +
-	" \x01(\v2\x15.homelab.v1.HostDrainR\adrained\"\x8d\x01\n" +
+	" \x01(\v2\x15.homelab.v1.HostDrainR\adrained\x12P\n" +
+	"\x0estorage_growth\x18\v \x03(\v2).homelab.v1.HostStatus.StorageGrowthEntryR\rstorageGrowth\x12\x1f\n" +
+	"\vweb_answers\x18\f \x01(\bR\n" +
+	"webAnswers\x12\x18\n" +
+	"\aremoved\x18\r \x01(\bR\aremoved\x1a@\n" +
+	"\x12StorageGrowthEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x8d\x01\n" +
 	"\tHostDrain\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x0e\n" +
@@ -2048,7 +2083,7 @@ func file_homelab_v1_host_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_homelab_v1_host_proto_goTypes = []any{
 	(Provisioning)(0),             // 0: homelab.v1.Provisioning
 	(HostState)(0),                // 1: homelab.v1.HostState
@@ -2067,65 +2102,67 @@ var file_homelab_v1_host_proto_goTypes = []any{
 	(*HostDrain)(nil),             // 14: homelab.v1.HostDrain
 	(*Orphan)(nil),                // 15: homelab.v1.Orphan
 	nil,                           // 16: homelab.v1.Storage.FoldersEntry
-	(*Fact)(nil),                  // 17: homelab.v1.Fact
-	(*Identity)(nil),              // 18: homelab.v1.Identity
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
-	(Verification)(0),             // 20: homelab.v1.Verification
-	(ImageType)(0),                // 21: homelab.v1.ImageType
-	(*VirtualMachine)(nil),        // 22: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 23: homelab.v1.GuestLook
+	nil,                           // 17: homelab.v1.HostStatus.StorageGrowthEntry
+	(*Fact)(nil),                  // 18: homelab.v1.Fact
+	(*Identity)(nil),              // 19: homelab.v1.Identity
+	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
+	(Verification)(0),             // 21: homelab.v1.Verification
+	(ImageType)(0),                // 22: homelab.v1.ImageType
+	(*VirtualMachine)(nil),        // 23: homelab.v1.VirtualMachine
+	(*GuestLook)(nil),             // 24: homelab.v1.GuestLook
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
-	17, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
-	17, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
-	17, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
-	17, // 3: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
-	17, // 4: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
+	18, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
+	18, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
+	18, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
+	18, // 3: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
+	18, // 4: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
 	16, // 5: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
-	17, // 6: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
+	18, // 6: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
 	0,  // 7: homelab.v1.Storage.provisioning:type_name -> homelab.v1.Provisioning
-	18, // 8: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
-	17, // 9: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
-	19, // 10: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
-	18, // 11: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
-	19, // 12: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
-	20, // 13: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
-	21, // 14: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
-	21, // 15: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
-	19, // 16: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
-	17, // 17: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
-	17, // 18: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
+	19, // 8: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
+	18, // 9: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
+	20, // 10: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
+	19, // 11: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
+	20, // 12: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
+	21, // 13: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
+	22, // 14: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
+	22, // 15: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
+	20, // 16: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
+	18, // 17: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
+	18, // 18: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
 	5,  // 19: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
-	17, // 20: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
+	18, // 20: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
 	2,  // 21: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
-	17, // 22: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
+	18, // 22: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
 	3,  // 23: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
-	17, // 24: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
-	22, // 25: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
-	17, // 26: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
+	18, // 24: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
+	23, // 25: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
+	18, // 26: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
 	4,  // 27: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	17, // 28: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
+	18, // 28: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
 	6,  // 29: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
 	7,  // 30: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
 	8,  // 31: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
-	23, // 32: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
-	17, // 33: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
+	24, // 32: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
+	18, // 33: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
 	12, // 34: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
 	9,  // 35: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
-	17, // 36: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
+	18, // 36: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
 	10, // 37: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
 	1,  // 38: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	19, // 39: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	20, // 39: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
 	11, // 40: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	19, // 41: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	20, // 41: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
 	14, // 42: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	19, // 43: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	17, // 44: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	17, // 43: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
+	20, // 44: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	18, // 45: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	46, // [46:46] is the sub-list for method output_type
+	46, // [46:46] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }
@@ -2141,7 +2178,7 @@ func file_homelab_v1_host_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_host_proto_rawDesc), len(file_homelab_v1_host_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1017,8 +1017,20 @@ type GuestStatus struct {
 	HostKeys []string `protobuf:"bytes,23,rep,name=host_keys,json=hostKeys,proto3" json:"host_keys,omitempty"`
 	// It is stopped because somebody stopped it with hlctl, or because the Spec said so. False when it was not recorded.
 	StoppedOnPurpose bool `protobuf:"varint,24,opt,name=stopped_on_purpose,json=stoppedOnPurpose,proto3" json:"stopped_on_purpose,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Whether the current run works on it.
+	Busy bool `protobuf:"varint,25,opt,name=busy,proto3" json:"busy,omitempty"`
+	// Whether it has the cluster's data and counts in the quorum, as far as its record and its VM show.
+	Voter bool `protobuf:"varint,26,opt,name=voter,proto3" json:"voter,omitempty"`
+	// Whether a VM that is not ours has its name or VMID, or its own VM is on another host or exists twice.
+	Conflict bool `protobuf:"varint,27,opt,name=conflict,proto3" json:"conflict,omitempty"`
+	// Whether it had a VM that somebody deleted without homelab.
+	Vanished bool `protobuf:"varint,28,opt,name=vanished,proto3" json:"vanished,omitempty"`
+	// Whether homelab has cordoned its Node, so that an apply lifts the cordon.
+	OwnCordon bool `protobuf:"varint,29,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
+	// Why only one of its guest agent and SSH answers; empty when both do.
+	PartlySilent  string `protobuf:"bytes,30,opt,name=partly_silent,json=partlySilent,proto3" json:"partly_silent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GuestStatus) Reset() {
@@ -1219,6 +1231,48 @@ func (x *GuestStatus) GetStoppedOnPurpose() bool {
 	return false
 }
 
+func (x *GuestStatus) GetBusy() bool {
+	if x != nil {
+		return x.Busy
+	}
+	return false
+}
+
+func (x *GuestStatus) GetVoter() bool {
+	if x != nil {
+		return x.Voter
+	}
+	return false
+}
+
+func (x *GuestStatus) GetConflict() bool {
+	if x != nil {
+		return x.Conflict
+	}
+	return false
+}
+
+func (x *GuestStatus) GetVanished() bool {
+	if x != nil {
+		return x.Vanished
+	}
+	return false
+}
+
+func (x *GuestStatus) GetOwnCordon() bool {
+	if x != nil {
+		return x.OwnCordon
+	}
+	return false
+}
+
+func (x *GuestStatus) GetPartlySilent() string {
+	if x != nil {
+		return x.PartlySilent
+	}
+	return ""
+}
+
 // ClusterStatus is the status of the k3s cluster.
 type ClusterStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1247,9 +1301,24 @@ type ClusterStatus struct {
 	// The hosts that have it.
 	LastSnapshotOn []string `protobuf:"bytes,31,rep,name=last_snapshot_on,json=lastSnapshotOn,proto3" json:"last_snapshot_on,omitempty"`
 	// Why the cluster can never answer again, and what to type; empty when it can.
-	Lost          string `protobuf:"bytes,60,opt,name=lost,proto3" json:"lost,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Lost string `protobuf:"bytes,60,opt,name=lost,proto3" json:"lost,omitempty"`
+	// The size of etcd's database, of the member that is nearest to its quota; unset when not known.
+	EtcdSpace *v1.EtcdSpace `protobuf:"bytes,61,opt,name=etcd_space,json=etcdSpace,proto3" json:"etcd_space,omitempty"`
+	// The alarms that etcd has raised, sorted: CORRUPT, NOSPACE.
+	EtcdAlarms []string `protobuf:"bytes,62,rep,name=etcd_alarms,json=etcdAlarms,proto3" json:"etcd_alarms,omitempty"`
+	// The shared address (k3s.endpoint.vip); empty when the Spec has none.
+	Vip string `protobuf:"bytes,63,opt,name=vip,proto3" json:"vip,omitempty"`
+	// Whether the API answers at the shared address. Yes when any server reaches it there; unset when none tried.
+	VipAnswers *v1.Fact `protobuf:"bytes,64,opt,name=vip_answers,json=vipAnswers,proto3" json:"vip_answers,omitempty"`
+	// Whether the cluster was not created yet, or was destroyed.
+	Absent bool `protobuf:"varint,65,opt,name=absent,proto3" json:"absent,omitempty"`
+	// How many guests are voters (GuestStatus.voter), and how many of them a quorum needs. Unlike voters and quorum,
+	// these are also known while etcd does not answer.
+	VoterGuests int32 `protobuf:"varint,66,opt,name=voter_guests,json=voterGuests,proto3" json:"voter_guests,omitempty"`
+	// See voter_guests.
+	VoterGuestsNeeded int32 `protobuf:"varint,67,opt,name=voter_guests_needed,json=voterGuestsNeeded,proto3" json:"voter_guests_needed,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ClusterStatus) Reset() {
@@ -1373,6 +1442,55 @@ func (x *ClusterStatus) GetLost() string {
 	return ""
 }
 
+func (x *ClusterStatus) GetEtcdSpace() *v1.EtcdSpace {
+	if x != nil {
+		return x.EtcdSpace
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetEtcdAlarms() []string {
+	if x != nil {
+		return x.EtcdAlarms
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetVip() string {
+	if x != nil {
+		return x.Vip
+	}
+	return ""
+}
+
+func (x *ClusterStatus) GetVipAnswers() *v1.Fact {
+	if x != nil {
+		return x.VipAnswers
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetAbsent() bool {
+	if x != nil {
+		return x.Absent
+	}
+	return false
+}
+
+func (x *ClusterStatus) GetVoterGuests() int32 {
+	if x != nil {
+		return x.VoterGuests
+	}
+	return 0
+}
+
+func (x *ClusterStatus) GetVoterGuestsNeeded() int32 {
+	if x != nil {
+		return x.VoterGuestsNeeded
+	}
+	return 0
+}
+
 // ClusterFinding is one difference.
 type ClusterFinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1386,7 +1504,13 @@ type ClusterFinding struct {
 	// The description, with the command that helps where one is known.
 	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
 	// Whether it is an error and not only a warning.
-	Bad           bool `protobuf:"varint,5,opt,name=bad,proto3" json:"bad,omitempty"`
+	Bad bool `protobuf:"varint,5,opt,name=bad,proto3" json:"bad,omitempty"`
+	// The description without the command; empty from older controllers.
+	Fact string `protobuf:"bytes,6,opt,name=fact,proto3" json:"fact,omitempty"`
+	// What the command is for, such as "to remove it"; can be empty.
+	Purpose string `protobuf:"bytes,7,opt,name=purpose,proto3" json:"purpose,omitempty"`
+	// The command that helps; can be empty.
+	Command       string `protobuf:"bytes,8,opt,name=command,proto3" json:"command,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1454,6 +1578,27 @@ func (x *ClusterFinding) GetBad() bool {
 		return x.Bad
 	}
 	return false
+}
+
+func (x *ClusterFinding) GetFact() string {
+	if x != nil {
+		return x.Fact
+	}
+	return ""
+}
+
+func (x *ClusterFinding) GetPurpose() string {
+	if x != nil {
+		return x.Purpose
+	}
+	return ""
+}
+
+func (x *ClusterFinding) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
 }
 
 // MemberStatus is one etcd member and the guest that it belongs to.
@@ -1602,7 +1747,11 @@ type StatusResponse struct {
 	// Guests of ours that the Spec no longer names, by name. They are left alone.
 	Dropped []*GuestStatus `protobuf:"bytes,11,rep,name=dropped,proto3" json:"dropped,omitempty"`
 	// The name of the Spec that was applied last; empty before the first.
-	Spec          string `protobuf:"bytes,12,opt,name=spec,proto3" json:"spec,omitempty"`
+	Spec string `protobuf:"bytes,12,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The controller's version; empty from older controllers.
+	Version string `protobuf:"bytes,13,opt,name=version,proto3" json:"version,omitempty"`
+	// When this controller first saw each problem, by its id.
+	FirstSeen     map[string]*timestamppb.Timestamp `protobuf:"bytes,14,rep,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1719,6 +1868,20 @@ func (x *StatusResponse) GetSpec() string {
 		return x.Spec
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetFirstSeen() map[string]*timestamppb.Timestamp {
+	if x != nil {
+		return x.FirstSeen
+	}
+	return nil
 }
 
 // ImageStatus is one image file on one host, for people.
@@ -1896,7 +2059,9 @@ type RunRecord struct {
 	GoalId string `protobuf:"bytes,8,opt,name=goal_id,json=goalId,proto3" json:"goal_id,omitempty"`
 	// The run that continues after this one under the same confirmation; 0 for none. It starts a moment after this run
 	// has ended.
-	NextRun       int64 `protobuf:"varint,9,opt,name=next_run,json=nextRun,proto3" json:"next_run,omitempty"`
+	NextRun int64 `protobuf:"varint,9,opt,name=next_run,json=nextRun,proto3" json:"next_run,omitempty"`
+	// The guests that its plan has steps for, sorted. It is empty for runs of earlier versions.
+	Guests        []string `protobuf:"bytes,10,rep,name=guests,proto3" json:"guests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1992,6 +2157,13 @@ func (x *RunRecord) GetNextRun() int64 {
 		return x.NextRun
 	}
 	return 0
+}
+
+func (x *RunRecord) GetGuests() []string {
+	if x != nil {
+		return x.Guests
+	}
+	return nil
 }
 
 // ListRunsRequest asks for the latest runs.
@@ -5365,7 +5537,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\x8e\x06\n" +
+	"\x04part\"\xb4\a\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -5393,7 +5565,14 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\bhardware\x18\x15 \x01(\v2\x14.homelab.v1.HardwareR\bhardware\x12\x12\n" +
 	"\x04user\x18\x16 \x01(\tR\x04user\x12\x1b\n" +
 	"\thost_keys\x18\x17 \x03(\tR\bhostKeys\x12,\n" +
-	"\x12stopped_on_purpose\x18\x18 \x01(\bR\x10stoppedOnPurpose\"\x8e\x04\n" +
+	"\x12stopped_on_purpose\x18\x18 \x01(\bR\x10stoppedOnPurpose\x12\x12\n" +
+	"\x04busy\x18\x19 \x01(\bR\x04busy\x12\x14\n" +
+	"\x05voter\x18\x1a \x01(\bR\x05voter\x12\x1a\n" +
+	"\bconflict\x18\x1b \x01(\bR\bconflict\x12\x1a\n" +
+	"\bvanished\x18\x1c \x01(\bR\bvanished\x12\x1d\n" +
+	"\n" +
+	"own_cordon\x18\x1d \x01(\bR\townCordon\x12#\n" +
+	"\rpartly_silent\x18\x1e \x01(\tR\fpartlySilent\"\x95\x06\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -5408,20 +5587,33 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	" \x01(\x05R\amayFail\x12?\n" +
 	"\rlast_snapshot\x18\x1e \x01(\v2\x1a.google.protobuf.TimestampR\flastSnapshot\x12(\n" +
 	"\x10last_snapshot_on\x18\x1f \x03(\tR\x0elastSnapshotOn\x12\x12\n" +
-	"\x04lost\x18< \x01(\tR\x04lost\"t\n" +
+	"\x04lost\x18< \x01(\tR\x04lost\x124\n" +
+	"\n" +
+	"etcd_space\x18= \x01(\v2\x15.homelab.v1.EtcdSpaceR\tetcdSpace\x12\x1f\n" +
+	"\vetcd_alarms\x18> \x03(\tR\n" +
+	"etcdAlarms\x12\x10\n" +
+	"\x03vip\x18? \x01(\tR\x03vip\x121\n" +
+	"\vvip_answers\x18@ \x01(\v2\x10.homelab.v1.FactR\n" +
+	"vipAnswers\x12\x16\n" +
+	"\x06absent\x18A \x01(\bR\x06absent\x12!\n" +
+	"\fvoter_guests\x18B \x01(\x05R\vvoterGuests\x12.\n" +
+	"\x13voter_guests_needed\x18C \x01(\x05R\x11voterGuestsNeeded\"\xbc\x01\n" +
 	"\x0eClusterFinding\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x12\n" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x12\x10\n" +
-	"\x03bad\x18\x05 \x01(\bR\x03bad\"h\n" +
+	"\x03bad\x18\x05 \x01(\bR\x03bad\x12\x12\n" +
+	"\x04fact\x18\x06 \x01(\tR\x04fact\x12\x18\n" +
+	"\apurpose\x18\a \x01(\tR\apurpose\x12\x18\n" +
+	"\acommand\x18\b \x01(\tR\acommand\"h\n" +
 	"\fMemberStatus\x12.\n" +
 	"\x06member\x18\x01 \x01(\v2\x16.homelab.v1.EtcdMemberR\x06member\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\";\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05fresh\x18\x01 \x01(\bR\x05fresh\x12\x14\n" +
-	"\x05looks\x18\x02 \x01(\bR\x05looks\"\xa0\x04\n" +
+	"\x05looks\x18\x02 \x01(\bR\x05looks\"\xe9\x05\n" +
 	"\x0eStatusResponse\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
@@ -5435,7 +5627,13 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04kept\x18\n" +
 	" \x03(\v2\x14.homelab.v1.KeptDiskR\x04kept\x12<\n" +
 	"\adropped\x18\v \x03(\v2\".homelab.controller.v1.GuestStatusR\adropped\x12\x12\n" +
-	"\x04spec\x18\f \x01(\tR\x04spec\"\x8d\x03\n" +
+	"\x04spec\x18\f \x01(\tR\x04spec\x12\x18\n" +
+	"\aversion\x18\r \x01(\tR\aversion\x12S\n" +
+	"\n" +
+	"first_seen\x18\x0e \x03(\v24.homelab.controller.v1.StatusResponse.FirstSeenEntryR\tfirstSeen\x1aX\n" +
+	"\x0eFirstSeenEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"\x8d\x03\n" +
 	"\vImageStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
@@ -5451,7 +5649,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	" \x01(\x05R\btemplate\x12\x18\n" +
 	"\acurrent\x18\v \x01(\bR\acurrent\x12\x16\n" +
 	"\x06active\x18\f \x01(\bR\x06active\x12 \n" +
-	"\vcompression\x18\r \x01(\tR\vcompression\"\xa2\x02\n" +
+	"\vcompression\x18\r \x01(\tR\vcompression\"\xba\x02\n" +
 	"\tRunRecord\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\x03R\x03run\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x124\n" +
@@ -5461,7 +5659,9 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\asummary\x18\x06 \x01(\v2\x13.homelab.v1.SummaryR\asummary\x12\x12\n" +
 	"\x04what\x18\a \x01(\tR\x04what\x12\x17\n" +
 	"\agoal_id\x18\b \x01(\tR\x06goalId\x12\x19\n" +
-	"\bnext_run\x18\t \x01(\x03R\anextRun\"'\n" +
+	"\bnext_run\x18\t \x01(\x03R\anextRun\x12\x16\n" +
+	"\x06guests\x18\n" +
+	" \x03(\tR\x06guests\"'\n" +
 	"\x0fListRunsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\x05R\x05limit\"H\n" +
 	"\x10ListRunsResponse\x124\n" +
@@ -5741,7 +5941,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -5818,165 +6018,171 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*TestNotificationsRequest)(nil),  // 72: homelab.controller.v1.TestNotificationsRequest
 	(*TestNotificationsResponse)(nil), // 73: homelab.controller.v1.TestNotificationsResponse
 	(*NotificationResult)(nil),        // 74: homelab.controller.v1.NotificationResult
-	(*v1.Plan)(nil),                   // 75: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 76: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 77: homelab.v1.Event
-	(*v1.Summary)(nil),                // 78: homelab.v1.Summary
-	(v1.Power)(0),                     // 79: homelab.v1.Power
-	(v1.Role)(0),                      // 80: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 81: homelab.v1.GuestLook
-	(*timestamppb.Timestamp)(nil),     // 82: google.protobuf.Timestamp
-	(*v1.Hardware)(nil),               // 83: homelab.v1.Hardware
-	(*v1.Fact)(nil),                   // 84: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 85: homelab.v1.Node
-	(*v1.EtcdMember)(nil),             // 86: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 87: homelab.v1.KeptDisk
-	(v1.ImageType)(0),                 // 88: homelab.v1.ImageType
-	(v1.Verification)(0),              // 89: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 90: homelab.v1.Orphan
-	(*v1.Note)(nil),                   // 91: homelab.v1.Note
-	(*v1.Disk)(nil),                   // 92: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 93: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 94: google.protobuf.Duration
+	nil,                               // 75: homelab.controller.v1.StatusResponse.FirstSeenEntry
+	(*v1.Plan)(nil),                   // 76: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 77: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 78: homelab.v1.Event
+	(*v1.Summary)(nil),                // 79: homelab.v1.Summary
+	(v1.Power)(0),                     // 80: homelab.v1.Power
+	(v1.Role)(0),                      // 81: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 82: homelab.v1.GuestLook
+	(*timestamppb.Timestamp)(nil),     // 83: google.protobuf.Timestamp
+	(*v1.Hardware)(nil),               // 84: homelab.v1.Hardware
+	(*v1.Fact)(nil),                   // 85: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 86: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 87: homelab.v1.EtcdSpace
+	(*v1.EtcdMember)(nil),             // 88: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 89: homelab.v1.KeptDisk
+	(v1.ImageType)(0),                 // 90: homelab.v1.ImageType
+	(v1.Verification)(0),              // 91: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 92: homelab.v1.Orphan
+	(*v1.Note)(nil),                   // 93: homelab.v1.Note
+	(*v1.Disk)(nil),                   // 94: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 95: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 96: google.protobuf.Duration
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	3,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	75,  // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	76,  // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	76,  // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	77,  // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
 	10,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	3,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	77,  // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	75,  // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	78,  // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	75,  // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	79,  // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	78,  // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	76,  // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	79,  // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	76,  // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	80,  // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 11: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	80,  // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	81,  // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	82,  // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	82,  // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	83,  // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
-	84,  // 17: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	85,  // 18: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	84,  // 19: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	81,  // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	82,  // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	83,  // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	83,  // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	84,  // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	85,  // 17: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	86,  // 18: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	85,  // 19: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
 	13,  // 20: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
 	12,  // 21: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	82,  // 22: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	86,  // 23: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	76,  // 24: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	10,  // 25: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	11,  // 26: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	82,  // 27: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	16,  // 28: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	61,  // 29: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	87,  // 30: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	10,  // 31: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	88,  // 32: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	89,  // 33: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	82,  // 34: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	82,  // 35: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	78,  // 36: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	17,  // 37: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	77,  // 38: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	17,  // 39: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	82,  // 40: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	29,  // 41: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	10,  // 42: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	90,  // 43: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	91,  // 44: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	37,  // 45: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	92,  // 46: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	93,  // 47: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	91,  // 48: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	82,  // 49: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	42,  // 50: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	82,  // 51: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	82,  // 52: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	94,  // 53: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	47,  // 54: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	82,  // 55: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	82,  // 56: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	82,  // 57: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	47,  // 58: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	54,  // 59: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	82,  // 60: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	82,  // 61: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	82,  // 62: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	54,  // 63: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	61,  // 64: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	61,  // 65: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	82,  // 66: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	82,  // 67: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	82,  // 68: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	66,  // 69: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	66,  // 70: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	69,  // 71: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 72: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	82,  // 73: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	69,  // 74: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	74,  // 75: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	4,   // 76: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	6,   // 77: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	7,   // 78: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	14,  // 79: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	18,  // 80: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	20,  // 81: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	22,  // 82: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	24,  // 83: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	26,  // 84: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	28,  // 85: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	31,  // 86: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	33,  // 87: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	35,  // 88: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	38,  // 89: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	40,  // 90: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	43,  // 91: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	45,  // 92: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	48,  // 93: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	50,  // 94: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	52,  // 95: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	55,  // 96: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	57,  // 97: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	59,  // 98: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	62,  // 99: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	64,  // 100: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	67,  // 101: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	70,  // 102: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	72,  // 103: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	5,   // 104: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	9,   // 105: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	8,   // 106: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	15,  // 107: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	19,  // 108: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	21,  // 109: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	23,  // 110: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	25,  // 111: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	27,  // 112: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	30,  // 113: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	32,  // 114: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	34,  // 115: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	36,  // 116: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	39,  // 117: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	41,  // 118: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	44,  // 119: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	46,  // 120: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	49,  // 121: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	51,  // 122: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	53,  // 123: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	56,  // 124: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	58,  // 125: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	60,  // 126: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	63,  // 127: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	65,  // 128: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	68,  // 129: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	71,  // 130: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	73,  // 131: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	104, // [104:132] is the sub-list for method output_type
-	76,  // [76:104] is the sub-list for method input_type
-	76,  // [76:76] is the sub-list for extension type_name
-	76,  // [76:76] is the sub-list for extension extendee
-	0,   // [0:76] is the sub-list for field type_name
+	83,  // 22: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	87,  // 23: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	85,  // 24: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	88,  // 25: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	77,  // 26: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	10,  // 27: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	11,  // 28: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	83,  // 29: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	16,  // 30: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	61,  // 31: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	89,  // 32: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	10,  // 33: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	75,  // 34: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	90,  // 35: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	91,  // 36: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	83,  // 37: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	83,  // 38: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	79,  // 39: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	17,  // 40: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	78,  // 41: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	17,  // 42: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	83,  // 43: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	29,  // 44: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	10,  // 45: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	92,  // 46: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	93,  // 47: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	37,  // 48: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	94,  // 49: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	95,  // 50: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	93,  // 51: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	83,  // 52: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	42,  // 53: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	83,  // 54: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	83,  // 55: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	96,  // 56: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	47,  // 57: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	83,  // 58: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	83,  // 59: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	83,  // 60: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	47,  // 61: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	54,  // 62: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	83,  // 63: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	83,  // 64: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	83,  // 65: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	54,  // 66: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	61,  // 67: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	61,  // 68: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	83,  // 69: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	83,  // 70: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	83,  // 71: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	66,  // 72: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	66,  // 73: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	69,  // 74: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 75: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	83,  // 76: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	69,  // 77: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	74,  // 78: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	83,  // 79: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	4,   // 80: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	6,   // 81: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	7,   // 82: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	14,  // 83: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	18,  // 84: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	20,  // 85: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	22,  // 86: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	24,  // 87: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	26,  // 88: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	28,  // 89: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	31,  // 90: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	33,  // 91: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	35,  // 92: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	38,  // 93: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	40,  // 94: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	43,  // 95: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	45,  // 96: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	48,  // 97: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	50,  // 98: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	52,  // 99: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	55,  // 100: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	57,  // 101: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	59,  // 102: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	62,  // 103: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	64,  // 104: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	67,  // 105: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	70,  // 106: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	72,  // 107: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	5,   // 108: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	9,   // 109: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	8,   // 110: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	15,  // 111: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	19,  // 112: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	21,  // 113: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	23,  // 114: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	25,  // 115: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	27,  // 116: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	30,  // 117: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	32,  // 118: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	34,  // 119: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	36,  // 120: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	39,  // 121: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	41,  // 122: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	44,  // 123: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	46,  // 124: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	49,  // 125: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	51,  // 126: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	53,  // 127: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	56,  // 128: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	58,  // 129: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	60,  // 130: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	63,  // 131: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	65,  // 132: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	68,  // 133: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	71,  // 134: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	73,  // 135: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	108, // [108:136] is the sub-list for method output_type
+	80,  // [80:108] is the sub-list for method input_type
+	80,  // [80:80] is the sub-list for extension type_name
+	80,  // [80:80] is the sub-list for extension extendee
+	0,   // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -6005,7 +6211,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   72,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
