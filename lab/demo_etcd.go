@@ -3,12 +3,9 @@ package lab
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -37,18 +34,11 @@ func (d *demo) openCluster() (*cluster, error) {
 	if len(trees) == 0 {
 		return nil, errors.New("no guest has files")
 	}
-	dir := filepath.Join(trees[0], "var/lib/rancher/k3s/server/tls/etcd")
-	ca, err := os.ReadFile(filepath.Join(dir, "server-ca.crt"))
+	config, err := clientTLS(trees[0], "etcd/server-ca", "etcd/client")
 	if err != nil {
 		return nil, err
 	}
-	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "client.crt"), filepath.Join(dir, "client.key"))
-	if err != nil {
-		return nil, err
-	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(ca)
-	c := &cluster{tls: &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}, quiet: zap.NewNop()}
+	c := &cluster{tls: config, quiet: zap.NewNop()}
 	for i := range servers(d.Hosts) {
 		c.all = append(c.all, fmt.Sprintf("https://%s:%d", d.guestAddress(i+1), etcdPort))
 	}

@@ -215,17 +215,11 @@ func (d *demo) joinCluster(ctx context.Context) error {
 func (d *demo) trees() ([]string, error) {
 	var list []string
 	for _, host := range d.HostNames() {
-		for _, where := range []string{"var/lib/vz/images/*/*.fs", "dev/zvol/*/*/*.fs", "dev/*/*.fs"} {
-			found, err := filepath.Glob(filepath.Join(d.hostRoot(host), where))
-			if err != nil {
-				return nil, err
-			}
-			for _, f := range found {
-				if _, err := os.Stat(filepath.Join(f, "etc/hostname")); err == nil {
-					list = append(list, f)
-				}
-			}
+		found, err := d.treesOn(host, "*")
+		if err != nil {
+			return nil, err
 		}
+		list = append(list, found...)
 	}
 	return list, nil
 }

@@ -95,7 +95,7 @@ func (s *server) selectedNodes(r *http.Request, only string) ([]node, int64, err
 	out := []node{}
 	for _, n := range nodes {
 		if selected(n.Meta.Labels, r.URL.Query().Get("labelSelector")) && (only == "" || n.Meta.Name == only) {
-			out = append(out, withReady(n, leases[n.Meta.Name], time.Now(), s.grace()))
+			out = append(out, withReady(n, leases[n.Meta.Name], s.judgedAt(leases), s.grace()))
 		}
 	}
 	return out, rev, nil
@@ -133,7 +133,7 @@ func (s *server) oneNode(ctx context.Context, name string) (node, error) {
 	if err != nil {
 		return n, err
 	}
-	return withReady(n, leases[name], time.Now(), s.grace()), nil
+	return withReady(n, leases[name], s.judgedAt(leases), s.grace()), nil
 }
 
 func (s *server) getNode(w http.ResponseWriter, r *http.Request) {

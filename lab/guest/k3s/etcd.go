@@ -153,6 +153,9 @@ func (p *process) startEtcd(ctx context.Context, name, initial string) (*member,
 	// Long enough that a loaded test machine holds no elections.
 	cfg.ElectionMs = uint(max(p.o.Settings().ElectionMs, 500)) //nolint:gosec // a small setting
 	cfg.TickMs = cfg.ElectionMs / 10
+	if cfg.QuotaBackendBytes, err = p.quota(); err != nil {
+		return nil, err
+	}
 	cfg.UnsafeNoFsync = true
 	cfg.EnableGRPCGateway = false
 	cfg.LogLevel, cfg.LogOutputs = "error", []string{log}

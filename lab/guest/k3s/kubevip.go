@@ -18,7 +18,10 @@ import (
 const (
 	vipPod      = "kube-vip"
 	vipManifest = manifestsDir + "/hl-kube-vip.yaml"
-	vipLeaseKey = "/registry/leases/kube-system/plndr-cp-lock"
+	// VIPLeaseKey is the key in etcd of the lease whose holder has the shared address.
+	VIPLeaseKey = "/registry/leases/kube-system/plndr-cp-lock"
+	// SilentVIPFile makes a server keep the shared address and its lease, while nothing answers there. A boot removes it.
+	SilentVIPFile = "/run/vip-silent"
 )
 
 // kubeVIP is the pod that gives the shared address to the server that holds its lease. It outlives k3s.
@@ -69,7 +72,11 @@ func (s *server) shareAddress(ctx context.Context, api *http.Server) {
 		} else {
 			s.o.StopPod(vipPod, 15)
 		}
-		at.serveAt(ctx, s.o.SharedAddress().Addr())
+		if exists(s.v, SilentVIPFile) {
+			at.release()
+		} else {
+			at.serveAt(ctx, s.o.SharedAddress().Addr())
+		}
 	}
 }
 
@@ -89,7 +96,7 @@ func (k kubeVIP) run(ctx context.Context, p *process) {
 			if !k.local && client.Sync(call) == nil {
 				endpoints = client.Endpoints()
 			}
-			if leads, err = (&store{c: client}).holds(call, vipLeaseKey, p.name, lasts); err != nil {
+			if leads, err = (&store{c: client}).holds(call, VIPLeaseKey, p.name, lasts); err != nil {
 				client.Close()
 				client = nil
 			}

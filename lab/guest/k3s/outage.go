@@ -53,7 +53,7 @@ func (s *server) settledLeases(ctx context.Context) (map[string]*lease, error) {
 		for _, l := range leases {
 			expired = expired || !l.valid(now, s.grace())
 		}
-		if !expired || now.After(until) || !s.outage.recent(now, s.lateBeat()) {
+		if !expired || s.full() || now.After(until) || !s.outage.recent(now, s.lateBeat()) {
 			return leases, err
 		}
 		if !sleep.For(ctx, s.lateBeat()/20) {

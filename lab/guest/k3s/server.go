@@ -85,7 +85,7 @@ func (p *process) serve(ctx context.Context) error {
 		return err
 	}
 	defer s.client.Close()
-	if err := s.checkToken(ctx); err != nil {
+	if err := errors.Join(s.freeSpace(ctx), s.checkToken(ctx)); err != nil {
 		return err
 	}
 	run, cancel := context.WithCancel(ctx)
@@ -94,7 +94,7 @@ func (p *process) serve(ctx context.Context) error {
 	defer cancel()
 	wg.Go(func() { p.manageLearners(run, s.etcd.Etcd, s.client) })
 	wg.Go(func() { p.control(run, s.client) })
-	if err := errors.Join(s.kubeconfig(), s.store().found(ctx), s.saveBootstrap(ctx), s.afterReset(ctx)); err != nil {
+	if err := errors.Join(s.kubeconfig(), unlessFull(s.store().found(ctx)), unlessFull(s.saveBootstrap(ctx)), s.afterReset(ctx)); err != nil {
 		return err
 	}
 	s.setReady(true)
