@@ -26,6 +26,10 @@ func (c *Controller) clusterStatus(st *assess.State, w fleet.State) *controllerv
 		Voters: int32(cluster.Voters), HealthyVoters: int32(cluster.Healthy), Quorum: int32(cluster.Tally().Needed()), //nolint:gosec // counts of members
 	}
 	s.MayFail = int32(cluster.Tally().Spare()) //nolint:gosec // a count of members
+	s.EtcdSpace, s.EtcdAlarms = cluster.Space, cluster.Alarms
+	if sp.K3s.VIP.IsValid() {
+		s.Vip, s.VipAnswers, s.VipHolder = sp.K3s.VIP.String(), cluster.VIPAnswers, cluster.VIPHolder
+	}
 	for _, f := range st.Findings() {
 		s.Findings = append(s.Findings, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad})
 	}

@@ -182,6 +182,32 @@ type memberStatus struct {
 	healthy    *homelabv1.Fact
 	answers    bool // true even if the member knows no leader
 	leaderless bool
+	alarms     []string
+	space      *homelabv1.EtcdSpace // nil if the member has no leader; the quota is 0 if etcd does not tell it
+}
+
+// statusOf reads the status of a member that has a leader.
+func statusOf(st *clientv3.StatusResponse) memberStatus {
+	s := memberStatus{
+		healthy: fact.Yes(""), answers: true,
+		space: &homelabv1.EtcdSpace{Bytes: st.DbSize, UsedBytes: st.DbSizeInUse, QuotaBytes: st.DbSizeQuota},
+	}
+	if len(st.Errors) == 0 {
+		return s
+	}
+	// A full member is reported as unhealthy, so that no member leaves and an older controller repairs nothing.
+	s.healthy = fact.No(strings.Join(st.Errors, "; "))
+	s.healthy.Cause = homelabv1.Cause_CAUSE_ETCD_FULL
+	for _, text := range st.Errors {
+		alarm := k3s.AlarmIn(text)
+		if alarm != "" {
+			s.alarms = append(s.alarms, alarm)
+		}
+		if alarm != k3s.AlarmNoSpace {
+			s.healthy.Cause = homelabv1.Cause_CAUSE_OTHER
+		}
+	}
+	return s
 }
 
 // ask reads the status of one member at its client addresses.
@@ -203,10 +229,8 @@ func (m *etcdMember) ask(ctx context.Context, member *etcdserverpb.Member) membe
 			last = err
 		case st.Leader == 0:
 			return memberStatus{healthy: fact.No("it knows no leader"), answers: true, leaderless: true}
-		case len(st.Errors) > 0:
-			return memberStatus{healthy: fact.No(strings.Join(st.Errors, "; ")), answers: true}
 		default:
-			return memberStatus{healthy: fact.Yes(""), answers: true}
+			return statusOf(st)
 		}
 	}
 	return memberStatus{healthy: fact.No("it does not answer: " + dialCause(last).Error())}
@@ -286,7 +310,7 @@ func (m *etcdMember) view(ctx context.Context) *homelabv1.EtcdView {
 	}
 	maps.Copy(statuses, m.askAll(ctx, again))
 	v := &homelabv1.EtcdView{
-		Known:  fact.Yes(""),
+		Known: fact.Yes(""), Space: statuses[list.Header.GetMemberId()].space,
 		SelfId: fmt.Sprintf("%x", list.Header.GetMemberId()), ClusterId: fmt.Sprintf("%x", list.Header.GetClusterId()),
 	}
 	for _, member := range list.Members {
@@ -294,8 +318,24 @@ func (m *etcdMember) view(ctx context.Context) *homelabv1.EtcdView {
 			Id: fmt.Sprintf("%x", member.ID), Name: member.Name, PeerUrls: member.PeerURLs, Learner: member.IsLearner,
 			Healthy: statuses[member.ID].healthy,
 		})
+		v.Alarms = append(v.Alarms, statuses[member.ID].alarms...)
 	}
+	slices.Sort(v.GetAlarms())
+	v.Alarms = slices.Compact(v.GetAlarms())
 	return v
+}
+
+// fillQuota takes a member's quota from the config.yaml of its k3s, if etcd did not tell it, as before etcd 3.6. It
+// returns nil if neither is known.
+func fillQuota(space *homelabv1.EtcdSpace, config k3s.Reading[string]) *homelabv1.EtcdSpace {
+	if space == nil || space.GetQuotaBytes() != 0 {
+		return space
+	}
+	if !config.Known {
+		return nil
+	}
+	space.QuotaBytes = k3s.QuotaIn(config.Value)
+	return space
 }
 
 // learnersAt returns the learners with the given peer address, which a failed join of that guest

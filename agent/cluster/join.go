@@ -450,7 +450,7 @@ func (j *joining) joinAddress(ctx context.Context) (netip.Addr, error) {
 	if err != nil {
 		return netip.Addr{}, errdefs.Errorf(errdefs.ErrInvalid, "server %q: %w", j.k3s.GetServerUrl(), err)
 	}
-	if vip, err := netip.ParseAddr(j.k3s.GetVip()); err == nil && j.answersAt(ctx, vip) {
+	if vip, err := netip.ParseAddr(j.k3s.GetVip()); err == nil && reachAPI(ctx, j.sh, vip, j.k3s.GetCaHash(), vipLimit) == nil {
 		return vip, nil
 	}
 	return server, nil

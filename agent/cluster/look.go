@@ -108,6 +108,7 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 		inK3s, nodes, outside []byte
 		etcd                  *homelabv1.EtcdView
 		names                 []string
+		atVIP                 *homelabv1.Fact
 		manifests             *homelabv1.ManifestsView
 		placed                = known.manifests
 		k3sTook, systemTook   time.Duration
@@ -138,6 +139,7 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 			manifests, placed = manifestsView(ctx, sh, placed)
 		})
 		asked.Go(func() { names = servingNames(ctx, sh) })
+		asked.Go(func() { atVIP = vipFact(ctx, sh, req, known.need) })
 	}
 	outside = check(ctx, sh, system, limit)
 	systemTook = time.Since(began)
@@ -172,7 +174,8 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 	}
 	if req.GetCluster() {
 		seen.K3S.Nodes = withClaims(nodesView(p.Nodes), p.LocalClaims)
-		seen.K3S.Etcd = etcd
+		seen.K3S.Etcd, etcd.Space = etcd, fillQuota(etcd.GetSpace(), p.Config)
+		fillVIP(seen.GetK3S(), req.GetVip(), atVIP, p.Addresses)
 		seen.K3S.ServingNames, seen.K3S.Manifests = names, manifests
 	}
 	return seen

@@ -3,44 +3,98 @@ package cluster
 import (
 	"context"
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sshexec"
 )
 
 // vipLimit is the timeout for probing the virtual IP.
 const vipLimit = 2 * time.Second
 
-// answersAt reports whether the guest reaches this cluster's API at vip. It identifies the cluster
-// by its CA.
-func (j *joining) answersAt(ctx context.Context, vip netip.Addr) bool {
-	conn := j.sh.Conn()
-	if conn == nil || j.k3s.GetCaHash() == "" {
-		return false
+// vipConnectLimit is the least time that an inspection waits for a connection to the virtual IP. Nothing refuses a
+// connection to an address that no machine has, so each observation then takes this long.
+const vipConnectLimit = 500 * time.Millisecond
+
+// reachAPI returns an error unless the guest reaches its cluster's API at vip. It identifies the cluster by its CA.
+func reachAPI(ctx context.Context, sh *guest.Shell, vip netip.Addr, caHash string, connectLimit time.Duration) error {
+	conn := sh.Conn()
+	if conn == nil {
+		return fmt.Errorf("it can only be reached over SSH: %w", sh.SSHError())
 	}
-	ctx, cancel := context.WithTimeout(ctx, vipLimit)
+	ctx, cancel := context.WithTimeout(ctx, max(vipLimit, connectLimit))
 	defer cancel()
 	transport := &http.Transport{
-		DialContext:     conn.DialContext,
+		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, connectLimit)
+			defer cancel()
+			return conn.DialContext(ctx, network, address)
+		},
 		TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}, //nolint:gosec // its CA is compared
 	}
 	defer transport.CloseIdleConnections()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, k3s.ServerURL(vip)+"/cacerts", nil)
 	if err != nil {
-		return false
+		return err
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		return false
+		return err
 	}
 	defer resp.Body.Close()
-	ca, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	return err == nil && resp.StatusCode == http.StatusOK && k3s.CAHash(ca) == j.k3s.GetCaHash()
+	switch ca, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20)); {
+	case err != nil:
+		return err
+	case resp.StatusCode != http.StatusOK:
+		return fmt.Errorf("it answers with HTTP status %d", resp.StatusCode)
+	case k3s.CAHash(ca) != caHash:
+		return errors.New("another cluster answers there")
+	}
+	return nil
+}
+
+// vipFact returns whether a server reaches the API at the request's virtual IP, or nil if the request has none.
+// slowest is the duration of the guest's slowest recent check, so that a busy guest gets more time.
+func vipFact(ctx context.Context, sh *guest.Shell, req *agentv1.LookRequest, slowest time.Duration) *homelabv1.Fact {
+	vip, err := netip.ParseAddr(req.GetVip())
+	if err != nil || req.GetCaHash() == "" {
+		return nil
+	}
+	switch err := reachAPI(ctx, sh, vip, req.GetCaHash(), max(vipConnectLimit, slowest)); {
+	case err == nil:
+		return fact.Yes("")
+	case ctx.Err() != nil:
+		return fact.Unknown("its check was cut off")
+	case errors.Is(err, context.DeadlineExceeded):
+		return fact.No("no answer")
+	default:
+		return fact.No(sshexec.Cause(err).Error())
+	}
+}
+
+// fillVIP records whether a server holds the virtual IP, and whether it reaches the API there. The holder reaches its
+// own address even if no other machine does, so only its failure counts.
+func fillVIP(l *homelabv1.K3SLook, vip string, answers *homelabv1.Fact, has k3s.Reading[[]k3s.Address]) {
+	l.HoldsVip = slices.ContainsFunc(has.Value, func(a k3s.Address) bool { return a.Prefix.Addr().String() == vip })
+	switch l.VipAnswers = answers; {
+	case !fact.IsYes(answers):
+	case !has.Known:
+		l.VipAnswers = fact.Unknown(has.Reason)
+	case l.GetHoldsVip():
+		l.VipAnswers = fact.Unknown("it holds the address, and no other server tried it")
+	}
 }
 
 // releaseVIP removes the virtual IP from a server whose k3s is stopped. kube-vip still runs there,

@@ -143,7 +143,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	targets, there := slices.Clone(spare), byHost(w.Guests)
 	for _, name := range sp.HostNames() {
 		t := TargetOf(sp.Hosts[name])
-		t.inside, t.looks = true, f.lookRequests(sp, there[name])
+		t.inside, t.looks = true, f.lookRequests(sp, w.Cluster, there[name])
 		targets = append(targets, t)
 	}
 	w.Hosts = f.Observer.Observe(ctx, targets)
@@ -155,7 +155,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	var more []Target
 	for _, t := range targets {
 		if again[t.Name] {
-			t.looks = f.lookRequests(sp, there[t.Name])
+			t.looks = f.lookRequests(sp, w.Cluster, there[t.Name])
 			more = append(more, t)
 		}
 	}
@@ -184,7 +184,7 @@ func byHost(guests map[string]records.Guest) map[string][]records.Guest {
 }
 
 // lookRequests returns a request to look into each guest that has a VM and is in the Spec.
-func (f *Fleet) lookRequests(sp *spec.Spec, guests []records.Guest) []*agentv1.LookRequest {
+func (f *Fleet) lookRequests(sp *spec.Spec, cluster *homelabv1.ClusterRecord, guests []records.Guest) []*agentv1.LookRequest {
 	var looks []*agentv1.LookRequest
 	for _, rec := range guests {
 		name := rec.Name
@@ -196,7 +196,11 @@ func (f *Fleet) lookRequests(sp *spec.Spec, guests []records.Guest) []*agentv1.L
 			f.Log.Debug("guest not checked", "guest", name, "error", err)
 			continue
 		}
-		looks = append(looks, &agentv1.LookRequest{Want: want, Cluster: rec.AsCreated(sp.Guests[name]).IsServer()})
+		look := &agentv1.LookRequest{Want: want, Cluster: rec.AsCreated(sp.Guests[name]).IsServer()}
+		if look.GetCluster() && rec.Joined && sp.K3s != nil && sp.K3s.VIP.IsValid() {
+			look.Vip, look.CaHash = sp.K3s.VIP.String(), cluster.GetCaHash()
+		}
+		looks = append(looks, look)
 	}
 	return looks
 }

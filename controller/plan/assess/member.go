@@ -114,10 +114,11 @@ func (st *State) EtcdMember(g *Guest) *homelabv1.EtcdMember {
 	return st.Cluster.Member(g.Want.NodeName(), g.Addresses())
 }
 
-// HealthyVoter reports whether the guest is a healthy etcd voter with a Ready Node.
+// HealthyVoter reports whether the guest is a healthy etcd voter with a Ready Node. While etcd is full, the Node
+// does not count.
 func (st *State) HealthyVoter(g *Guest) bool {
 	e := st.EtcdMember(g)
-	return e != nil && !e.GetLearner() && fact.IsYes(e.GetHealthy()) && fact.IsYes(st.Node(g).GetReady())
+	return e != nil && !e.GetLearner() && fact.IsYes(e.GetHealthy()) && (st.Cluster.Full() || fact.IsYes(st.Node(g).GetReady()))
 }
 
 // IsGuest reports whether an etcd member has the name of a guest in the Spec.

@@ -134,10 +134,14 @@ func unexpectedAddress(st *State, g *Guest) string {
 	return fmt.Sprintf("its address is %s, but the Spec says %s", at[0], cmp.Or(want.NICs[0].Address, g.Want.NICs[0].Address).Addr())
 }
 
-// senseK3s returns the signals of a member's k3s. While the API does not answer, only a dead k3s counts.
+// senseK3s returns the signals of a member's k3s. While the API does not answer, only a dead k3s counts. While etcd
+// is full, nothing counts: Nodes cannot report, and k3s ends whenever it cannot renew a lease.
 func senseK3s(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 	if !g.Want.IsMember() || !g.Record.Joined {
 		return nil, nil
+	}
+	if st.Cluster.Full() {
+		return nil, []Signal{SignalK3sDown, SignalNotReady}
 	}
 	asked, active, provided := fact.IsYes(st.Cluster.API), g.K3sActive(), g.Look.GetK3S().GetProvided()
 	text := "k3s does not run" + block.Because(active)

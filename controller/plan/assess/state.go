@@ -12,6 +12,8 @@
 //   - k3s is stopped, keeps crashing, or has expired certificates: at once
 //   - SSH is refused, another machine answers, cloud-init failed, wrong address: only reported
 //
+// The signals of k3s do not count while etcd is full.
+//
 // A guest counts as booting while its host has been up for less than ten minutes, is shutting
 // down, or runs a task on the VM.
 package assess

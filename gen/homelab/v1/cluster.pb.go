@@ -505,7 +505,12 @@ type EtcdView struct {
 	VotersWithoutQuorum int32 `protobuf:"varint,60,opt,name=voters_without_quorum,json=votersWithoutQuorum,proto3" json:"voters_without_quorum,omitempty"`
 	// Identifies the server token with which the cluster's keys are encrypted: the first 6 hex digits of the SHA-256 of
 	// its password. Empty when not known.
-	TokenId       string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	TokenId string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	// The database of the member that answered; unset when not known, or from an older agent. Its quota is negative when
+	// it has no limit.
+	Space *EtcdSpace `protobuf:"bytes,61,opt,name=space,proto3" json:"space,omitempty"`
+	// The alarms that any member reported, sorted: CORRUPT, NOSPACE.
+	Alarms        []string `protobuf:"bytes,62,rep,name=alarms,proto3" json:"alarms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -580,6 +585,20 @@ func (x *EtcdView) GetTokenId() string {
 		return x.TokenId
 	}
 	return ""
+}
+
+func (x *EtcdView) GetSpace() *EtcdSpace {
+	if x != nil {
+		return x.Space
+	}
+	return nil
+}
+
+func (x *EtcdView) GetAlarms() []string {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
 }
 
 // EtcdSpace is the size of the database of one etcd member.
@@ -1313,7 +1332,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
 	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\x12\x18\n" +
 	"\alearner\x18\x04 \x01(\bR\alearner\x12*\n" +
-	"\ahealthy\x18\x05 \x01(\v2\x10.homelab.v1.FactR\ahealthy\"\xeb\x01\n" +
+	"\ahealthy\x18\x05 \x01(\v2\x10.homelab.v1.FactR\ahealthy\"\xb0\x02\n" +
 	"\bEtcdView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x120\n" +
 	"\amembers\x18\x02 \x03(\v2\x16.homelab.v1.EtcdMemberR\amembers\x12\x17\n" +
@@ -1321,7 +1340,9 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x122\n" +
 	"\x15voters_without_quorum\x18< \x01(\x05R\x13votersWithoutQuorum\x12\x19\n" +
-	"\btoken_id\x182 \x01(\tR\atokenId\"a\n" +
+	"\btoken_id\x182 \x01(\tR\atokenId\x12+\n" +
+	"\x05space\x18= \x01(\v2\x15.homelab.v1.EtcdSpaceR\x05space\x12\x16\n" +
+	"\x06alarms\x18> \x03(\tR\x06alarms\"a\n" +
 	"\tEtcdSpace\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x1d\n" +
 	"\n" +
@@ -1434,16 +1455,17 @@ var file_homelab_v1_cluster_proto_depIdxs = []int32{
 	14, // 6: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
 	14, // 7: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
 	5,  // 8: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
-	15, // 9: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
-	9,  // 10: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
-	10, // 11: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
-	0,  // 12: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
-	13, // 13: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	7,  // 9: homelab.v1.EtcdView.space:type_name -> homelab.v1.EtcdSpace
+	15, // 10: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
+	9,  // 11: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
+	10, // 12: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
+	0,  // 13: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
+	13, // 14: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_cluster_proto_init() }

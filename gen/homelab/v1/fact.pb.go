@@ -108,6 +108,8 @@ const (
 	Cause_CAUSE_CERTIFICATES_EXPIRED Cause = 10
 	// The clock of the guest is wrong.
 	Cause_CAUSE_CLOCK_WRONG Cause = 11
+	// The only fault of an etcd member is the cluster's alarm NOSPACE. The member answers and votes.
+	Cause_CAUSE_ETCD_FULL Cause = 40
 )
 
 // Enum value maps for Cause.
@@ -125,6 +127,7 @@ var (
 		9:  "CAUSE_DISK_FULL",
 		10: "CAUSE_CERTIFICATES_EXPIRED",
 		11: "CAUSE_CLOCK_WRONG",
+		40: "CAUSE_ETCD_FULL",
 	}
 	Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":          0,
@@ -139,6 +142,7 @@ var (
 		"CAUSE_DISK_FULL":            9,
 		"CAUSE_CERTIFICATES_EXPIRED": 10,
 		"CAUSE_CLOCK_WRONG":          11,
+		"CAUSE_ETCD_FULL":            40,
 	}
 )
 
@@ -247,7 +251,7 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x11TRUTH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tTRUTH_YES\x10\x01\x12\f\n" +
 	"\bTRUTH_NO\x10\x02\x12\x11\n" +
-	"\rTRUTH_UNKNOWN\x10\x03*\xa8\x02\n" +
+	"\rTRUTH_UNKNOWN\x10\x03*\xbd\x02\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCAUSE_OTHER\x10\x01\x12\x1b\n" +
@@ -261,7 +265,8 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x0fCAUSE_DISK_FULL\x10\t\x12\x1e\n" +
 	"\x1aCAUSE_CERTIFICATES_EXPIRED\x10\n" +
 	"\x12\x15\n" +
-	"\x11CAUSE_CLOCK_WRONG\x10\vB5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x11CAUSE_CLOCK_WRONG\x10\v\x12\x13\n" +
+	"\x0fCAUSE_ETCD_FULL\x10(B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_fact_proto_rawDescOnce sync.Once

@@ -2085,7 +2085,12 @@ type K3SLook struct {
 	// The manifests on this server; unset when it was not asked, or when the agent is older than this field.
 	Manifests *ManifestsView `protobuf:"bytes,80,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	// Identifies the token with which k3s starts here, as EtcdView.token_id does; empty when not known.
-	TokenId       string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	TokenId string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	// Whether this server reaches the cluster's API at the shared address; unset when it was not asked. It is never yes
+	// on the server that holds the address, because that connection does not cross the network.
+	VipAnswers *Fact `protobuf:"bytes,81,opt,name=vip_answers,json=vipAnswers,proto3" json:"vip_answers,omitempty"`
+	// Whether this server has the shared address on an interface.
+	HoldsVip      bool `protobuf:"varint,82,opt,name=holds_vip,json=holdsVip,proto3" json:"holds_vip,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2209,6 +2214,20 @@ func (x *K3SLook) GetTokenId() string {
 		return x.TokenId
 	}
 	return ""
+}
+
+func (x *K3SLook) GetVipAnswers() *Fact {
+	if x != nil {
+		return x.VipAnswers
+	}
+	return nil
+}
+
+func (x *K3SLook) GetHoldsVip() bool {
+	if x != nil {
+		return x.HoldsVip
+	}
+	return false
 }
 
 var File_homelab_v1_guest_proto protoreflect.FileDescriptor
@@ -2406,7 +2425,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x03k3s\x18\n" +
 	" \x01(\v2\x13.homelab.v1.K3sLookR\x03k3s\x12\x17\n" +
 	"\assh_why\x18\v \x01(\tR\x06sshWhy\x12A\n" +
-	"\x0fextra_boot_time\x18\f \x01(\v2\x19.google.protobuf.DurationR\rextraBootTime\"\xbc\x04\n" +
+	"\x0fextra_boot_time\x18\f \x01(\v2\x19.google.protobuf.DurationR\rextraBootTime\"\x8c\x05\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -2424,7 +2443,10 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"configYaml\x12,\n" +
 	"\bprovided\x18\v \x01(\v2\x10.homelab.v1.FactR\bprovided\x127\n" +
 	"\tmanifests\x18P \x01(\v2\x19.homelab.v1.ManifestsViewR\tmanifests\x12\x19\n" +
-	"\btoken_id\x182 \x01(\tR\atokenId*M\n" +
+	"\btoken_id\x182 \x01(\tR\atokenId\x121\n" +
+	"\vvip_answers\x18Q \x01(\v2\x10.homelab.v1.FactR\n" +
+	"vipAnswers\x12\x1b\n" +
+	"\tholds_vip\x18R \x01(\bR\bholdsVip*M\n" +
 	"\bFirmware\x12\x18\n" +
 	"\x14FIRMWARE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FIRMWARE_SEABIOS\x10\x01\x12\x11\n" +
@@ -2545,11 +2567,12 @@ var file_homelab_v1_guest_proto_depIdxs = []int32{
 	27, // 46: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
 	25, // 47: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
 	28, // 48: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	25, // 49: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	50, // [50:50] is the sub-list for method output_type
+	50, // [50:50] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }

@@ -38,6 +38,13 @@ type State struct {
 	// another token.
 	TokenID string
 	Rotated bool
+	// Space is the database that is nearest to its quota; nil if unknown. Alarms are etcd's alarms, sorted.
+	Space  *homelabv1.EtcdSpace
+	Alarms []string
+	// VIPAnswers is yes when a server reached the API at the shared address, and nil if none tried. VIPHolder is a
+	// guest that has that address.
+	VIPAnswers *homelabv1.Fact
+	VIPHolder  string
 
 	nodes map[string]*homelabv1.Node
 	// claims lists, by Node, the claims whose volumes exist only there. volumes is true if a server listed the
@@ -88,19 +95,24 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 			}
 		}
 	}
+	keepBest(&c.VIPAnswers, k.GetVipAnswers(), who)
+	if k.GetHoldsVip() {
+		c.VIPHolder = who
+	}
 	keepBest(&c.Etcd, k.GetEtcd().GetKnown(), who)
 	if !fact.IsYes(k.GetEtcd().GetKnown()) {
 		c.Had = max(c.Had, int(k.GetEtcd().GetVotersWithoutQuorum()))
 		return
 	}
 	c.TokenID = cmp.Or(c.TokenID, k.GetEtcd().GetTokenId())
+	c.addSpace(k.GetEtcd())
 	if id := k.GetEtcd().GetClusterId(); id != "" {
 		ids[id] = true
 	}
 	for _, e := range k.GetEtcd().GetMembers() {
 		old := members[e.GetId()]
 		if old == nil {
-			old = &homelabv1.EtcdMember{Id: e.GetId(), Name: e.GetName(), PeerUrls: slices.Clone(e.GetPeerUrls()), Learner: e.GetLearner(), Healthy: e.GetHealthy()}
+			old = &homelabv1.EtcdMember{Id: e.GetId(), Name: e.GetName(), PeerUrls: slices.Clone(e.GetPeerUrls()), Learner: e.GetLearner(), Healthy: votes(e)}
 			members[e.GetId()] = old
 			continue
 		}
@@ -108,8 +120,8 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 		if old.GetName() == "" {
 			old.Name = e.GetName()
 		}
-		if worse(old.GetHealthy(), e.GetHealthy()) {
-			old.Healthy = e.GetHealthy()
+		if worse(old.GetHealthy(), votes(e)) {
+			old.Healthy = votes(e)
 		}
 	}
 }
@@ -125,7 +137,7 @@ func (c *State) guess(nodes []*homelabv1.Node, members map[string]*homelabv1.Etc
 	c.Etcd = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES, Reason: "from the Nodes of the existing server"}
 }
 
-// keepBest merges a server's answer to whether a list was readable: yes beats no, and no beats unknown.
+// keepBest merges a server's answer: yes beats no, and no beats unknown.
 func keepBest(have **homelabv1.Fact, f *homelabv1.Fact, who string) {
 	switch {
 	case fact.IsYes(*have):

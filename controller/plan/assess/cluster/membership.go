@@ -56,10 +56,13 @@ const (
 )
 
 // Membership returns the guest's membership and the reason. If the API does not answer, the result is Unknown,
-// never None.
+// never None. So it is while etcd is full, because no Node can then change.
 func (c *State) Membership(g Guest) (Membership, string) {
 	if c.Lost != "" {
 		return Unknown, "its cluster is lost; see: hlctl k3s status"
+	}
+	if _, etcd := c.Held(g); c.Full() && !fact.IsNo(etcd.GetHealthy()) {
+		return Unknown, "its Node cannot report while etcd is full"
 	}
 	if !fact.IsYes(c.API) {
 		return Unknown, "the k3s API does not answer" + block.Because(c.API)

@@ -16,6 +16,8 @@ func (c *State) MayJoin() block.Reason {
 		return block.Refused(c.Split + "; see: hlctl k3s status")
 	case c.Lost != "":
 		return block.Refused(c.Lost)
+	case c.Full():
+		return c.MayWrite()
 	case !fact.IsYes(c.API):
 		return block.Skipped("the k3s API does not answer" + block.Because(c.API))
 	case !fact.IsYes(c.Etcd):
@@ -104,6 +106,9 @@ func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Lea
 	l.old = c.oldRecord(l.Node) || !g.HoldsK3s && g.MachineID != "" && g.MachineID == l.Node.GetMachineId()
 	if why := c.ambiguous(g, ofGuest); why != "" {
 		return l, block.Refused(why + "\nsee: hlctl k3s members")
+	}
+	if v := c.MayWrite(); v.Blocks() && l.Any() {
+		return l, v
 	}
 	now := c.Tally()
 	noQuorum := block.Refused(fmt.Sprintf("no quorum: %s; without a quorum no member can be removed", c.Arithmetic()))

@@ -1308,8 +1308,11 @@ type ClusterStatus struct {
 	EtcdAlarms []string `protobuf:"bytes,62,rep,name=etcd_alarms,json=etcdAlarms,proto3" json:"etcd_alarms,omitempty"`
 	// The shared address (k3s.endpoint.vip); empty when the Spec has none.
 	Vip string `protobuf:"bytes,63,opt,name=vip,proto3" json:"vip,omitempty"`
-	// Whether the API answers at the shared address. Yes when any server reaches it there; unset when none tried.
+	// Whether the API answers at the shared address. Yes when a server other than its holder reaches it there, unknown
+	// when only its holder does, and unset when no server tried.
 	VipAnswers *v1.Fact `protobuf:"bytes,64,opt,name=vip_answers,json=vipAnswers,proto3" json:"vip_answers,omitempty"`
+	// The server guest that has the shared address on an interface; empty when none was seen to have it.
+	VipHolder string `protobuf:"bytes,80,opt,name=vip_holder,json=vipHolder,proto3" json:"vip_holder,omitempty"`
 	// Whether the cluster was not created yet, or was destroyed.
 	Absent bool `protobuf:"varint,65,opt,name=absent,proto3" json:"absent,omitempty"`
 	// How many guests are voters (GuestStatus.voter), and how many of them a quorum needs. Unlike voters and quorum,
@@ -1468,6 +1471,13 @@ func (x *ClusterStatus) GetVipAnswers() *v1.Fact {
 		return x.VipAnswers
 	}
 	return nil
+}
+
+func (x *ClusterStatus) GetVipHolder() string {
+	if x != nil {
+		return x.VipHolder
+	}
+	return ""
 }
 
 func (x *ClusterStatus) GetAbsent() bool {
@@ -5572,7 +5582,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\bvanished\x18\x1c \x01(\bR\bvanished\x12\x1d\n" +
 	"\n" +
 	"own_cordon\x18\x1d \x01(\bR\townCordon\x12#\n" +
-	"\rpartly_silent\x18\x1e \x01(\tR\fpartlySilent\"\x95\x06\n" +
+	"\rpartly_silent\x18\x1e \x01(\tR\fpartlySilent\"\xb4\x06\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -5594,7 +5604,9 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"etcdAlarms\x12\x10\n" +
 	"\x03vip\x18? \x01(\tR\x03vip\x121\n" +
 	"\vvip_answers\x18@ \x01(\v2\x10.homelab.v1.FactR\n" +
-	"vipAnswers\x12\x16\n" +
+	"vipAnswers\x12\x1d\n" +
+	"\n" +
+	"vip_holder\x18P \x01(\tR\tvipHolder\x12\x16\n" +
 	"\x06absent\x18A \x01(\bR\x06absent\x12!\n" +
 	"\fvoter_guests\x18B \x01(\x05R\vvoterGuests\x12.\n" +
 	"\x13voter_guests_needed\x18C \x01(\x05R\x11voterGuestsNeeded\"\xbc\x01\n" +

@@ -1,0 +1,40 @@
+package cluster
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// Full reports whether etcd has a quorum, but takes no writes because a database has reached its quota.
+func (c *State) Full() bool { return slices.Contains(c.Alarms, k3s.AlarmNoSpace) }
+
+// MayWrite returns why nothing in Kubernetes can be changed although etcd answers, or the zero Reason.
+func (c *State) MayWrite() block.Reason {
+	if c.Full() {
+		return block.Skipped("it waits until etcd takes writes again")
+	}
+	return block.Reason{}
+}
+
+// addSpace adds the alarms and the database that one server reports.
+func (c *State) addSpace(v *homelabv1.EtcdView) {
+	c.Alarms = append(c.Alarms, v.GetAlarms()...)
+	slices.Sort(c.Alarms)
+	c.Alarms = slices.Compact(c.Alarms)
+	share := func(s *homelabv1.EtcdSpace) float64 { return float64(s.GetBytes()) / float64(s.GetQuotaBytes()) }
+	if s := v.GetSpace(); s.GetQuotaBytes() > 0 && (c.Space == nil || share(s) > share(c.Space)) {
+		c.Space = s
+	}
+}
+
+// votes returns whether a member is healthy. A full database is a fault of the cluster, and not of its members.
+func votes(e *homelabv1.EtcdMember) *homelabv1.Fact {
+	if e.GetHealthy().GetCause() == homelabv1.Cause_CAUSE_ETCD_FULL {
+		return fact.Yes("")
+	}
+	return e.GetHealthy()
+}
