@@ -1566,7 +1566,9 @@ type HostStatus struct {
 	// Whether Proxmox's web interface answers although the host is silent. A firewall then closes the agent's port.
 	WebAnswers bool `protobuf:"varint,12,opt,name=web_answers,json=webAnswers,proto3" json:"web_answers,omitempty"`
 	// Whether the certificate of its agent is revoked.
-	Removed       bool `protobuf:"varint,13,opt,name=removed,proto3" json:"removed,omitempty"`
+	Removed bool `protobuf:"varint,13,opt,name=removed,proto3" json:"removed,omitempty"`
+	// Whether its agent was found, but the Spec does not name the host.
+	Spare         bool `protobuf:"varint,14,opt,name=spare,proto3" json:"spare,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1688,6 +1690,13 @@ func (x *HostStatus) GetWebAnswers() bool {
 func (x *HostStatus) GetRemoved() bool {
 	if x != nil {
 		return x.Removed
+	}
+	return false
+}
+
+func (x *HostStatus) GetSpare() bool {
+	if x != nil {
+		return x.Spare
 	}
 	return false
 }
@@ -2021,7 +2030,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x05Fence\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\x03R\x03run\"\xed\x04\n" +
+	"\x03run\x18\x03 \x01(\x03R\x03run\"\x83\x05\n" +
 	"\n" +
 	"HostStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
@@ -2038,7 +2047,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x0estorage_growth\x18\v \x03(\v2).homelab.v1.HostStatus.StorageGrowthEntryR\rstorageGrowth\x12\x1f\n" +
 	"\vweb_answers\x18\f \x01(\bR\n" +
 	"webAnswers\x12\x18\n" +
-	"\aremoved\x18\r \x01(\bR\aremoved\x1a@\n" +
+	"\aremoved\x18\r \x01(\bR\aremoved\x12\x14\n" +
+	"\x05spare\x18\x0e \x01(\bR\x05spare\x1a@\n" +
 	"\x12StorageGrowthEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x8d\x01\n" +

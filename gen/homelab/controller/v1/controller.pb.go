@@ -1023,8 +1023,8 @@ type GuestStatus struct {
 	Voter bool `protobuf:"varint,26,opt,name=voter,proto3" json:"voter,omitempty"`
 	// Whether a VM that is not ours has its name or VMID, or its own VM is on another host or exists twice.
 	Conflict bool `protobuf:"varint,27,opt,name=conflict,proto3" json:"conflict,omitempty"`
-	// Whether it had a VM that somebody deleted without homelab.
-	Vanished bool `protobuf:"varint,28,opt,name=vanished,proto3" json:"vanished,omitempty"`
+	// Whether it has no VM because somebody deleted it with hlctl.
+	Deleted bool `protobuf:"varint,28,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	// Whether homelab has cordoned its Node, so that an apply lifts the cordon.
 	OwnCordon bool `protobuf:"varint,29,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
 	// Why only one of its guest agent and SSH answers; empty when both do.
@@ -1252,9 +1252,9 @@ func (x *GuestStatus) GetConflict() bool {
 	return false
 }
 
-func (x *GuestStatus) GetVanished() bool {
+func (x *GuestStatus) GetDeleted() bool {
 	if x != nil {
-		return x.Vanished
+		return x.Deleted
 	}
 	return false
 }
@@ -1313,10 +1313,10 @@ type ClusterStatus struct {
 	VipAnswers *v1.Fact `protobuf:"bytes,64,opt,name=vip_answers,json=vipAnswers,proto3" json:"vip_answers,omitempty"`
 	// The server guest that has the shared address on an interface; empty when none was seen to have it.
 	VipHolder string `protobuf:"bytes,80,opt,name=vip_holder,json=vipHolder,proto3" json:"vip_holder,omitempty"`
-	// Whether the cluster was not created yet, or was destroyed.
-	Absent bool `protobuf:"varint,65,opt,name=absent,proto3" json:"absent,omitempty"`
+	// Says that the servers belong to different etcd clusters; empty when they do not.
+	Split string `protobuf:"bytes,65,opt,name=split,proto3" json:"split,omitempty"`
 	// How many guests are voters (GuestStatus.voter), and how many of them a quorum needs. Unlike voters and quorum,
-	// these are also known while etcd does not answer.
+	// these are also known while etcd does not answer. They are 0 for a cluster with servers that are no guests.
 	VoterGuests int32 `protobuf:"varint,66,opt,name=voter_guests,json=voterGuests,proto3" json:"voter_guests,omitempty"`
 	// See voter_guests.
 	VoterGuestsNeeded int32 `protobuf:"varint,67,opt,name=voter_guests_needed,json=voterGuestsNeeded,proto3" json:"voter_guests_needed,omitempty"`
@@ -1480,11 +1480,11 @@ func (x *ClusterStatus) GetVipHolder() string {
 	return ""
 }
 
-func (x *ClusterStatus) GetAbsent() bool {
+func (x *ClusterStatus) GetSplit() string {
 	if x != nil {
-		return x.Absent
+		return x.Split
 	}
-	return false
+	return ""
 }
 
 func (x *ClusterStatus) GetVoterGuests() int32 {
@@ -1514,13 +1514,7 @@ type ClusterFinding struct {
 	// The description, with the command that helps where one is known.
 	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
 	// Whether it is an error and not only a warning.
-	Bad bool `protobuf:"varint,5,opt,name=bad,proto3" json:"bad,omitempty"`
-	// The description without the command; empty from older controllers.
-	Fact string `protobuf:"bytes,6,opt,name=fact,proto3" json:"fact,omitempty"`
-	// What the command is for, such as "to remove it"; can be empty.
-	Purpose string `protobuf:"bytes,7,opt,name=purpose,proto3" json:"purpose,omitempty"`
-	// The command that helps; can be empty.
-	Command       string `protobuf:"bytes,8,opt,name=command,proto3" json:"command,omitempty"`
+	Bad           bool `protobuf:"varint,5,opt,name=bad,proto3" json:"bad,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1588,27 +1582,6 @@ func (x *ClusterFinding) GetBad() bool {
 		return x.Bad
 	}
 	return false
-}
-
-func (x *ClusterFinding) GetFact() string {
-	if x != nil {
-		return x.Fact
-	}
-	return ""
-}
-
-func (x *ClusterFinding) GetPurpose() string {
-	if x != nil {
-		return x.Purpose
-	}
-	return ""
-}
-
-func (x *ClusterFinding) GetCommand() string {
-	if x != nil {
-		return x.Command
-	}
-	return ""
 }
 
 // MemberStatus is one etcd member and the guest that it belongs to.
@@ -5547,7 +5520,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\xb4\a\n" +
+	"\x04part\"\xb2\a\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -5578,11 +5551,11 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x12stopped_on_purpose\x18\x18 \x01(\bR\x10stoppedOnPurpose\x12\x12\n" +
 	"\x04busy\x18\x19 \x01(\bR\x04busy\x12\x14\n" +
 	"\x05voter\x18\x1a \x01(\bR\x05voter\x12\x1a\n" +
-	"\bconflict\x18\x1b \x01(\bR\bconflict\x12\x1a\n" +
-	"\bvanished\x18\x1c \x01(\bR\bvanished\x12\x1d\n" +
+	"\bconflict\x18\x1b \x01(\bR\bconflict\x12\x18\n" +
+	"\adeleted\x18\x1c \x01(\bR\adeleted\x12\x1d\n" +
 	"\n" +
 	"own_cordon\x18\x1d \x01(\bR\townCordon\x12#\n" +
-	"\rpartly_silent\x18\x1e \x01(\tR\fpartlySilent\"\xb4\x06\n" +
+	"\rpartly_silent\x18\x1e \x01(\tR\fpartlySilent\"\xb2\x06\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -5606,19 +5579,16 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\vvip_answers\x18@ \x01(\v2\x10.homelab.v1.FactR\n" +
 	"vipAnswers\x12\x1d\n" +
 	"\n" +
-	"vip_holder\x18P \x01(\tR\tvipHolder\x12\x16\n" +
-	"\x06absent\x18A \x01(\bR\x06absent\x12!\n" +
+	"vip_holder\x18P \x01(\tR\tvipHolder\x12\x14\n" +
+	"\x05split\x18A \x01(\tR\x05split\x12!\n" +
 	"\fvoter_guests\x18B \x01(\x05R\vvoterGuests\x12.\n" +
-	"\x13voter_guests_needed\x18C \x01(\x05R\x11voterGuestsNeeded\"\xbc\x01\n" +
+	"\x13voter_guests_needed\x18C \x01(\x05R\x11voterGuestsNeeded\"t\n" +
 	"\x0eClusterFinding\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x12\n" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x12\x10\n" +
-	"\x03bad\x18\x05 \x01(\bR\x03bad\x12\x12\n" +
-	"\x04fact\x18\x06 \x01(\tR\x04fact\x12\x18\n" +
-	"\apurpose\x18\a \x01(\tR\apurpose\x12\x18\n" +
-	"\acommand\x18\b \x01(\tR\acommand\"h\n" +
+	"\x03bad\x18\x05 \x01(\bR\x03bad\"h\n" +
 	"\fMemberStatus\x12.\n" +
 	"\x06member\x18\x01 \x01(\v2\x16.homelab.v1.EtcdMemberR\x06member\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +

@@ -1,0 +1,87 @@
+package problem
+
+import (
+	"time"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+)
+
+// Unanswered returns the list of somebody who gets no status. reason says why, and since is the last answer.
+func Unanswered(reason string, since time.Time) List {
+	return List{{
+		Kind: ControllerSilent, Subject: Subject{Type: Controller}, Severity: Critical, Since: since,
+		Title: "The controller does not answer", Detail: evidence(reason),
+		Fix: onHost("its host", "to start it", "systemctl restart hl-controller"),
+	}}
+}
+
+// OfClient returns the problem of an hlctl that has another version than its controller, if it has.
+func OfClient(client, controller string) List {
+	if client == controller {
+		return nil
+	}
+	return List{{
+		Kind: VersionsDiffer, Subject: Subject{Type: Controller, Name: "hlctl"}, Severity: Warning,
+		Title: "This hlctl has version " + client, Detail: "the controller has " + controller,
+		Fix: hlctl("if this hlctl is the newer one", "hosts upgrade"),
+	}}
+}
+
+// judgeFleet adds the problems that belong to no host, guest or cluster.
+func (j *judge) judgeFleet() {
+	s, fleet := j.status, Subject{Type: Fleet}
+	switch {
+	case len(s.GetHosts()) == 0:
+		j.add(NoHosts, fleet, hlctl("to see how to add one", "help hosts add"), "No host has joined yet").Detail = "the controller finds no agent"
+	case s.GetFleet() == "":
+		j.add(NoSpec, fleet, hlctl("to apply one", "apply -f homelab.yaml"), "No Spec was applied yet")
+	}
+	if s.GetPaused() != "" {
+		p := j.add(Paused, fleet, act("to end that", Resume), "All changes are paused")
+		p.Detail = evidence(s.GetPaused())
+		p.intend()
+	}
+	j.versions()
+	for _, c := range s.GetEnding() {
+		j.certificate(c)
+	}
+}
+
+func (j *judge) versions() {
+	var others []string
+	for _, h := range j.status.GetHosts() {
+		if v := j.status.GetVersion(); v != "" && answers(h) && h.GetVersion() != "" && h.GetVersion() != v {
+			others = append(others, h.GetName()+" has "+h.GetVersion())
+		}
+	}
+	if len(others) == 0 {
+		return
+	}
+	p := j.add(VersionsDiffer, Subject{Type: Fleet}, hlctl("to upgrade them", "hosts upgrade"), "Not all agents have the controller's version %s", j.status.GetVersion())
+	p.Detail = enumerate(others)
+	j.blame(p, j.find("", Paused)) // an upgrade of the hosts pauses all changes
+}
+
+// certificate adds a certificate that should have been renewed by now.
+func (j *judge) certificate(c *controllerv1.CertificateStatus) {
+	holder, ends, verb := c.GetRole()+"@"+c.GetName(), timeOf(c.GetNotAfter()), "expires"
+	if !ends.After(j.now) {
+		verb = "expired"
+	}
+	p := j.add(CertificateExpires, Subject{Type: Certificate, Name: holder}, hlctl("to renew it", "trust renew"),
+		"The certificate of %s %s on %s", holder, verb, ends.In(j.now.Location()).Format(time.DateOnly))
+	if !ends.After(j.now) {
+		p.Severity, p.Since = Critical, ends
+	}
+	switch c.GetRole() {
+	case "root", "issuing":
+		p.Fix = hlctl("to replace the CA", "trust rotate-ca")
+	case "controller":
+		p.Fix = onHost("its host", "to see why it was not renewed", "journalctl -u hl-controller -n 50")
+	case "agent":
+		p.Fix = onHost(c.GetName(), "to see why it was not renewed", "journalctl -u hl-agent -n 50")
+		if !answers(j.hosts[c.GetName()]) {
+			p.Detail, p.Fix = "it is renewed when the host is back", hlctl("if the host is gone for good", "trust revoke", holder)
+		}
+	}
+}

@@ -1,0 +1,205 @@
+package problem
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+func guestSubject(g *controllerv1.GuestStatus) Subject {
+	return Subject{Type: Guest, Name: g.GetName(), Host: g.GetHost()}
+}
+
+// judgeGuests adds the problems of the Spec's guests, except those on disabled hosts.
+func (j *judge) judgeGuests() {
+	outdated := 0
+	for _, g := range j.status.GetGuests() {
+		if j.hosts[g.GetHost()].GetState() == homelabv1.HostState_HOST_STATE_DISABLED || g.GetHealth() == controllerv1.Health_HEALTH_STANDBY {
+			continue
+		}
+		if g.GetOutdated() {
+			outdated++
+		}
+		if g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {
+			j.risks(g)
+			continue
+		}
+		p := j.guestState(g)
+		j.ofGuest[g.GetName()] = p
+		j.blame(p, j.causeOnHost(g, p))
+	}
+	if outdated > 0 {
+		j.add(ImagesOutdated, Subject{Type: Fleet}, hlctl("to use the present one", "guests recreate --outdated"), "%s created from an older image", count(outdated, "guest"))
+	}
+}
+
+// guestState adds the problem of a guest that is not healthy.
+func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
+	name := g.GetName()
+	add := func(kind Kind, fix Fix, title string) *Problem {
+		p := j.add(kind, guestSubject(g), fix, title, name)
+		p.Since, p.Detail = timeOf(g.GetSince()), evidence(g.GetReason())
+		return p
+	}
+	unseen := !answers(j.hosts[g.GetHost()])
+	switch {
+	case g.GetBusy() && !unseen:
+		p := add(GuestBusy, hlctl("to watch", "runs follow"), "%s is being changed")
+		p.Detail = ""
+		p.intend()
+		return p
+	case g.GetHealth() == controllerv1.Health_HEALTH_BOOTING:
+		return add(GuestStarting, act("to wait for the boot", Apply), "%s is starting")
+	case g.GetConflict():
+		return add(GuestConflict, hlctl("to see your choices", "plan"), "%s conflicts with another VM")
+	case g.GetPower() == homelabv1.Power_POWER_ABSENT:
+		return absent(add(GuestAbsent, act("to create what is missing", Apply), "%s has no VM"), g)
+	case g.GetHealth() != controllerv1.Health_HEALTH_UNWELL:
+		return add(GuestUnknown, hlctl("to see the details", "guests"), "%s cannot be checked")
+	case g.GetParked() != "":
+		p := add(GuestParked, hlctl("to see why", "why", name), "%s is no longer repaired")
+		p.Detail, p.Else = evidence(strings.TrimPrefix(g.GetParked(), "parked: ")), act("to allow another attempt", Resume, name)
+		return p
+	}
+	s := symptomOf(g)
+	p := add(s.kind, s.fix, s.title)
+	p.Else = s.otherwise
+	for _, said := range s.said {
+		p.Detail = strings.TrimLeft(strings.TrimPrefix(p.Detail, said), ": ")
+	}
+	if g.GetStoppedOnPurpose() && s.kind == GuestStopped {
+		p.Title, p.Detail, p.Else = name+" is stopped on purpose", "", Fix{}
+		p.intend()
+	}
+	return p
+}
+
+// absent completes the problem of a guest without a VM.
+func absent(p *Problem, g *controllerv1.GuestStatus) *Problem {
+	switch {
+	case g.GetDeleted():
+		p.Detail = "deleted with hlctl, but still in the Spec"
+		p.intend()
+	case g.GetUuid() == "":
+		p.Detail, p.Severity = "not created yet", Warning
+	default:
+		p.Detail = "deleted in Proxmox, or a run did not finish"
+	}
+	return p
+}
+
+// symptom is what a signal means for people.
+type symptom struct {
+	kind           Kind
+	title          string   // with %s for the guest
+	said           []string // beginnings of the reason that the title says already
+	fix, otherwise Fix
+}
+
+// symptomOf translates the signal of an unhealthy guest. The first way out never destroys a disk that a start can save.
+func symptomOf(g *controllerv1.GuestStatus) symptom {
+	name := g.GetName()
+	repair, second := act("to repair it", Apply), Fix{}
+	switch g.GetPolicy() {
+	case "report":
+		repair, second = act("to restart it", Restart, name), act("to recreate it", Recreate, name)
+	case "recreate":
+		second = act("to replace it, as onUnhealthy says", Apply)
+	}
+	switch g.GetSignal() {
+	case "stopped":
+		return symptom{GuestStopped, "%s is stopped", []string{"stopped"}, act("to start it", Start, name), second}
+	case "paused", "io-error":
+		return symptom{GuestPaused, "%s is paused", []string{"paused by", "paused"}, act("to resume it", Start, name), second}
+	case "half-built":
+		return symptom{kind: GuestAbsent, title: "%s is not complete", fix: act("to finish it", Apply)}
+	case "ssh-refused":
+		return symptom{kind: SSHRefused, title: "%s refuses SSH", said: []string{"SSH refuses the connection"}, fix: sshFix(g)}
+	case "wrong-machine":
+		fix := onHost(g.GetHost(), "to see its MAC", strings.Join(append([]string{"ip neigh show"}, g.GetAddresses()[:min(1, len(g.GetAddresses()))]...), " "))
+		return symptom{kind: WrongMachine, title: "Another machine has the address of %s", said: []string{"another machine answers at its address"}, fix: fix}
+	case "wrong-address":
+		return symptom{kind: WrongAddress, title: "%s has a wrong address", fix: hlctl("to see what corrects it", "plan")}
+	case "cloud-init-failed":
+		return symptom{CloudInitFailed, "cloud-init failed in %s", []string{"cloud-init failed"}, hlctl("to see its log", "why", name), act("after you corrected the cause", Recreate, name)}
+	case "membership":
+		return symptom{kind: NotMember, title: "%s is no working member of the cluster", said: []string{"not a member of the cluster"}, fix: act("to repair it", Apply)}
+	}
+	if repair.Action == Apply {
+		second = Fix{}
+	}
+	if g.GetSignal() == "k3s-not-running" || g.GetSignal() == "node-not-ready" {
+		return symptom{K3sDown, "k3s does not work in %s", []string{"k3s does not run"}, repair, second}
+	}
+	return symptom{GuestHangs, "%s hangs", nil, repair, second}
+}
+
+// sshFix starts a guest's SSH server. If that runs and refuses our key, only an adoption adds the key.
+func sshFix(g *controllerv1.GuestStatus) Fix {
+	if g.GetLook().GetSshWhy() == "auth" {
+		return hlctl("to see what gives access", "plan")
+	}
+	return hlctl("to start it through the guest agent", "exec", g.GetName(), "-- systemctl restart ssh")
+}
+
+// causeOnHost returns the problem of a guest's host, storage or bridge that explains p, or nil.
+func (j *judge) causeOnHost(g *controllerv1.GuestStatus, p *Problem) *Problem {
+	if p.Severity == Info {
+		return nil
+	}
+	host, off := j.ofHost[g.GetHost()], p.Kind == GuestStopped || p.Kind == GuestAbsent
+	switch {
+	case host == nil:
+	case p.Kind == GuestUnknown && host.Kind != HostBack:
+		p.Detail = "" // it repeats the host's
+		return host
+	case off, host.Kind == HostBack && p.Kind == GuestStopped:
+		return host
+	}
+	var cause *Problem
+	if off || slices.Contains([]Kind{GuestPaused, GuestHangs, K3sDown}, p.Kind) {
+		for _, s := range storagesOf(g) {
+			cause = cmp.Or(cause, j.find(g.GetHost()+"/"+s, StorageInactive, StorageFull), j.find(s, StorageFull))
+		}
+	}
+	for _, b := range bridgesOf(g) {
+		cause = cmp.Or(cause, j.find(g.GetHost()+"/"+b, BridgeDown))
+	}
+	return cause
+}
+
+// risks adds what is wrong inside a guest that still counts as healthy.
+func (j *judge) risks(g *controllerv1.GuestStatus) {
+	if g.GetBusy() {
+		return
+	}
+	name, k := g.GetName(), g.GetLook().GetK3S()
+	restart := act("if no firewall is the cause", Restart, name)
+	switch api := k.GetNodes().GetKnown(); {
+	case g.GetPartlySilent() != "":
+		p := j.add(PartlySilent, guestSubject(g), restart, "%s answers only in part", name)
+		p.Detail = evidence(g.GetPartlySilent())
+		for _, b := range bridgesOf(g) {
+			j.blame(p, j.find(g.GetHost()+"/"+b, BridgeDown))
+		}
+	case g.GetVoter() && api != nil && !fact.IsYes(api):
+		j.add(PartlySilent, guestSubject(g), restart, "%s answers only in part", name).Detail = "its Kubernetes API does not answer, but that of another server does"
+	}
+	provided := k.GetProvided()
+	if provided.GetReason() == "" || !fact.IsYes(provided) && !fact.IsNo(provided) {
+		return
+	}
+	p := j.add(K3sAtRisk, guestSubject(g), act("to renew them", Restart, name), "k3s in %s may soon fail", name)
+	p.Detail = evidence(provided.GetReason())
+	switch provided.GetCause() {
+	case homelabv1.Cause_CAUSE_DISK_FULL:
+		p.Fix = hlctl("give it a larger disk, or remove images that no pod needs", "exec", name, "-- sudo k3s crictl rmi --prune")
+	case homelabv1.Cause_CAUSE_CLOCK_WRONG:
+		p.Fix = hlctl("to see whether it reaches a time server", "exec", name, "-- timedatectl")
+	default:
+	}
+}

@@ -1,0 +1,148 @@
+package problem
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// maxClockOffset is the offset above which the planner gives a host no step that involves etcd.
+const maxClockOffset = time.Second
+
+// answers reports whether a host's observation is current.
+func answers(h *homelabv1.HostStatus) bool {
+	return h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE || h.GetState() == homelabv1.HostState_HOST_STATE_DEGRADED
+}
+
+func hostSubject(h *homelabv1.HostStatus) Subject {
+	return Subject{Type: Host, Name: h.GetName(), Host: h.GetName()}
+}
+
+// judgeHosts adds the problems of the hosts, and of their bridges and storages.
+func (j *judge) judgeHosts() {
+	for _, h := range j.status.GetHosts() {
+		if p := j.hostState(h); p != nil {
+			j.ofHost[h.GetName()] = p
+		}
+	}
+	for _, h := range j.status.GetHosts() {
+		if !answers(h) {
+			continue
+		}
+		if p := j.find(h.GetName(), PVENoQuorum); p != nil {
+			j.blame(p, j.whyNoPVEQuorum(h))
+		}
+		j.hostSettings(h)
+		j.bridges(h)
+		j.storages(h)
+	}
+}
+
+// hostState adds the problem of a host that is drained, or not online. It returns nil for any other host.
+func (j *judge) hostState(h *homelabv1.HostStatus) *Problem {
+	name, drain := h.GetName(), h.GetDrained()
+	switch {
+	case h.GetState() == homelabv1.HostState_HOST_STATE_DISABLED:
+		return nil
+	case drain != nil && !drain.GetBack():
+		p := j.add(HostDrained, hostSubject(h), act("to start its guests", Undrain, name), "%s is drained", name)
+		p.Since = timeOf(drain.GetSince())
+		p.intend()
+		return p
+	case h.GetState() != homelabv1.HostState_HOST_STATE_ONLINE:
+		p := j.offline(h)
+		p.Since = timeOf(h.GetSince())
+		return p
+	case drain.GetBack():
+		p := j.add(HostBack, hostSubject(h), act("to start its guests", Apply), "%s has booted after it was drained", name)
+		if slices.ContainsFunc(j.guestsOn[name], (*controllerv1.GuestStatus).GetBusy) {
+			p.intend()
+		}
+		return p
+	}
+	return nil
+}
+
+// offline adds the problem of a host that is not online.
+func (j *judge) offline(h *homelabv1.HostStatus) *Problem {
+	name, obs := h.GetName(), h.GetObservation()
+	add := func(kind Kind, fix Fix, title, reason string) *Problem {
+		p := j.add(kind, hostSubject(h), fix, title, name)
+		p.Detail = evidence(reason)
+		return p
+	}
+	install := hlctl("to see how to add it", "help hosts add")
+	if at, err := netip.ParseAddrPort(h.GetAddress()); err == nil {
+		install = hlctl("to install its agent", "hosts add", "root@"+at.Addr().String())
+	}
+	switch state := h.GetState(); {
+	case h.GetRemoved():
+		return add(HostUnknown, install, "%s was removed from the fleet, but is still in the Spec", "")
+	case state == homelabv1.HostState_HOST_STATE_SILENT && h.GetWebAnswers():
+		return add(HostSilent, onHost(name, "to see the rule to add", "hl-agent ports"), "%s is silent", "its web interface answers, so a firewall may close the agent's port")
+	case state == homelabv1.HostState_HOST_STATE_SILENT:
+		return add(HostSilent, hlctl("switch it on, or check its network; to see whether it is back", "hosts"), "%s is silent", h.GetReason())
+	case state == homelabv1.HostState_HOST_STATE_AGENT_GONE:
+		return add(AgentGone, onHost(name, "to start it", "systemctl restart hl-agent"), "The agent of %s is gone", h.GetReason())
+	case !answers(h):
+		return add(HostUnknown, install, "%s was never seen", h.GetReason())
+	case !fact.IsYes(obs.GetPveCluster()):
+		return add(PVEClusterDown, onHost(name, "to start it", "systemctl restart pve-cluster"), "Proxmox does not work on %s", obs.GetPveCluster().GetReason())
+	case fact.IsYes(obs.GetQuorate()):
+		return add(DriverBroken, onHost(name, "to see why", "journalctl -u hl-agent -n 50"), "The agent of %s cannot manage VMs", cmp.Or(obs.GetDriver().GetReason(), h.GetReason()))
+	case obs.GetPveClusterName() == "": // without corosync, a node knows of no cluster
+		return add(PVENoQuorum, onHost(name, "to start it", "systemctl restart corosync"), "Proxmox has no quorum on %s", obs.GetQuorate().GetReason())
+	}
+	return add(PVENoQuorum, onHost(name, "switch on more hosts; to see which are missing", "pvecm status"), "Proxmox has no quorum on %s", "it starts no VM there")
+}
+
+// whyNoPVEQuorum returns the problem of a node that a host's Proxmox cluster misses, or nil.
+func (j *judge) whyNoPVEQuorum(h *homelabv1.HostStatus) *Problem {
+	for _, n := range h.GetObservation().GetPveNodes() {
+		for _, other := range j.status.GetHosts() {
+			p := j.ofHost[other.GetName()]
+			if !n.GetOnline() && p != nil && p.Kind == HostSilent && cmp.Or(other.GetObservation().GetNodeName(), other.GetName()) == n.GetName() {
+				return p
+			}
+		}
+	}
+	return nil
+}
+
+// hostSettings adds a wrong clock and a closed firewall.
+func (j *judge) hostSettings(h *homelabv1.HostStatus) {
+	name := h.GetName()
+	if off := (time.Duration(h.GetClockOffsetMs()) * time.Millisecond).Abs(); off > maxClockOffset {
+		p := j.add(ClockWrong, hostSubject(h), onHost(name, "to correct it", "systemctl restart chrony"), "The clock of %s is wrong", name)
+		p.Detail = fmt.Sprintf("it is off by %.1f s", off.Seconds())
+	}
+	if open := h.GetObservation().GetPortsOpen(); fact.IsNo(open) {
+		p := j.add(PortsClosed, hostSubject(h), onHost(name, "to see the rule to add", "hl-agent ports"), "The firewall of %s closes a port of homelab", name)
+		p.Detail = evidence(open.GetReason())
+	}
+}
+
+// bridges adds the bridges that are down although a guest uses them.
+func (j *judge) bridges(h *homelabv1.HostStatus) {
+	for _, b := range h.GetObservation().GetBridges() {
+		uses := func(g *controllerv1.GuestStatus) bool { return slices.Contains(bridgesOf(g), b.GetName()) }
+		if fact.IsNo(b.GetUp()) && slices.ContainsFunc(j.guestsOn[h.GetName()], uses) {
+			about := Subject{Type: Bridge, Name: h.GetName() + "/" + b.GetName(), Host: h.GetName()}
+			j.add(BridgeDown, about, onHost(h.GetName(), "to bring it up", "ifup "+b.GetName()), "Bridge %s on %s is down", b.GetName(), h.GetName())
+		}
+	}
+}
+
+func bridgesOf(g *controllerv1.GuestStatus) []string {
+	var names []string
+	for _, nic := range g.GetHardware().GetNics() {
+		names = append(names, nic.GetBridge())
+	}
+	return names
+}

@@ -1,0 +1,162 @@
+package problem
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Of returns the problems of a fleet. A nil status has none.
+func Of(status *controllerv1.StatusResponse, now time.Time) List {
+	if status == nil {
+		return nil
+	}
+	j := &judge{
+		status: status, now: now, byID: map[ID]*Problem{}, hosts: map[string]*homelabv1.HostStatus{},
+		guestsOn: map[string][]*controllerv1.GuestStatus{}, ofHost: map[string]*Problem{}, ofGuest: map[string]*Problem{},
+	}
+	for _, h := range status.GetHosts() {
+		j.hosts[h.GetName()] = h
+	}
+	for _, g := range j.allGuests() {
+		j.guestsOn[g.GetHost()] = append(j.guestsOn[g.GetHost()], g)
+	}
+	// Each part reads the problems of the parts above it, to find causes.
+	j.judgeHosts()
+	j.judgeGuests()
+	j.judgeCluster()
+	j.judgeFleet()
+	return j.sorted()
+}
+
+// judge collects the problems of one status.
+type judge struct {
+	status   *controllerv1.StatusResponse
+	now      time.Time
+	hosts    map[string]*homelabv1.HostStatus
+	guestsOn map[string][]*controllerv1.GuestStatus // by host, including the guests that left the Spec
+
+	all             []*Problem
+	byID            map[ID]*Problem
+	ofHost, ofGuest map[string]*Problem // the problem with the state of a host or guest, by name
+}
+
+// add adds a problem with the usual severity of its kind. Of two problems with one id, only the first is listed.
+func (j *judge) add(kind Kind, about Subject, fix Fix, title string, args ...any) *Problem {
+	p := &Problem{Kind: kind, Subject: about, Severity: kind.Info().Severity, Title: fmt.Sprintf(title, args...), Fix: fix}
+	if j.byID[p.ID()] == nil {
+		j.all, j.byID[p.ID()] = append(j.all, p), p
+	}
+	return p
+}
+
+// find returns the first problem of one of the kinds about a subject, or nil.
+func (j *judge) find(name string, kinds ...Kind) *Problem {
+	for _, k := range kinds {
+		if p := j.byID[Problem{Kind: k, Subject: Subject{Name: name}}.ID()]; p != nil {
+			return p
+		}
+	}
+	return nil
+}
+
+// root returns the problem at the top of p's causes.
+func (j *judge) root(p *Problem) *Problem {
+	for p.Cause != "" {
+		p = j.byID[p.Cause]
+	}
+	return p
+}
+
+// blame lists p below its cause, which may be nil. What follows from something intended is intended too.
+func (j *judge) blame(p, cause *Problem) {
+	if cause == nil || p.Cause != "" || j.root(cause) == p {
+		return
+	}
+	p.Cause = cause.ID()
+	if cause.Severity == Info {
+		p.Severity, p.Intended = Info, cause.Intended
+	}
+}
+
+// knownBefore reports whether the controller saw the problem earlier, and did not find it intended.
+func (j *judge) knownBefore(p *Problem) bool { return j.status.GetFirstSeen()[string(p.ID())] != nil }
+
+// allGuests returns the guests of the Spec, and those that left it.
+func (j *judge) allGuests() []*controllerv1.GuestStatus {
+	return slices.Concat(j.status.GetGuests(), j.status.GetDropped())
+}
+
+// sorted returns the most severe roots first, each followed by the problems below it.
+func (j *judge) sorted() List {
+	below, worst := map[ID][]*Problem{}, map[ID]Severity{}
+	for _, p := range j.all {
+		if p.Since.IsZero() {
+			p.Since = timeOf(j.status.GetFirstSeen()[string(p.ID())])
+		}
+		below[p.Cause] = append(below[p.Cause], p)
+		for at := p; at != nil; at = j.byID[at.Cause] {
+			worst[at.ID()] = max(worst[at.ID()], p.Severity)
+		}
+	}
+	rank := func(p *Problem) int {
+		if p.Severity == Critical && p.Subject.Type == Cluster {
+			return int(Critical) + 1
+		}
+		return int(worst[p.ID()])
+	}
+	list := make(List, 0, len(j.all))
+	var visit func(cause ID)
+	visit = func(cause ID) {
+		slices.SortStableFunc(below[cause], func(a, b *Problem) int { return rank(b) - rank(a) })
+		for _, p := range below[cause] {
+			list = append(list, *p)
+			visit(p.ID())
+		}
+	}
+	visit("")
+	return list
+}
+
+func timeOf(t *timestamppb.Timestamp) time.Time {
+	if t == nil {
+		return time.Time{}
+	}
+	return t.AsTime()
+}
+
+// advice matches the command with which many reasons end, for readers that have no Fix beside them.
+var advice = regexp.MustCompile(`; [^;]*: (hlctl|systemctl|kubectl|k3s kubectl) .*$| \((systemctl|pvecm) [^)]*\)$`)
+
+// evidence returns the first line of a reason, without its advice.
+func evidence(reason string) string {
+	line, _, _ := strings.Cut(reason, "\n")
+	return strings.TrimSuffix(advice.ReplaceAllString(line, ""), ".")
+}
+
+// enumerate joins names with commas and "and". It counts those after the first few.
+func enumerate(names []string) string {
+	const most = 4
+	switch n := len(names); {
+	case n > most+1:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), n-most)
+	case n > 1:
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+	return strings.Join(names, "")
+}
+
+// count returns a number with its noun: 1 guest, 2 guests.
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

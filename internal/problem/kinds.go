@@ -1,0 +1,194 @@
+package problem
+
+import (
+	"slices"
+	"time"
+)
+
+// Kind is the stable name of a type of problem. Scripts and alert rules rely on it.
+type Kind string
+
+// The kinds. Kinds explains each.
+const (
+	ControllerSilent   Kind = "controller-silent"
+	NoHosts            Kind = "no-hosts"
+	NoSpec             Kind = "no-spec"
+	Paused             Kind = "paused"
+	VersionsDiffer     Kind = "versions-differ"
+	CertificateExpires Kind = "certificate-expires"
+
+	HostSilent      Kind = "host-silent"
+	HostUnknown     Kind = "host-unknown"
+	AgentGone       Kind = "agent-gone"
+	PVEClusterDown  Kind = "pve-cluster-down"
+	PVENoQuorum     Kind = "pve-no-quorum"
+	DriverBroken    Kind = "driver-broken"
+	HostDrained     Kind = "host-drained"
+	HostBack        Kind = "host-back"
+	ClockWrong      Kind = "clock-wrong"
+	PortsClosed     Kind = "ports-closed"
+	BridgeDown      Kind = "bridge-down"
+	RootFull        Kind = "root-full"
+	StorageInactive Kind = "storage-inactive"
+	StorageFull     Kind = "storage-full"
+	StorageFilling  Kind = "storage-filling"
+
+	GuestStopped    Kind = "guest-stopped"
+	GuestPaused     Kind = "guest-paused"
+	GuestHangs      Kind = "guest-hangs"
+	GuestAbsent     Kind = "guest-absent"
+	GuestConflict   Kind = "guest-conflict"
+	GuestParked     Kind = "guest-parked"
+	GuestUnknown    Kind = "guest-unknown"
+	GuestStarting   Kind = "guest-starting"
+	GuestBusy       Kind = "guest-busy"
+	SSHRefused      Kind = "ssh-refused"
+	WrongMachine    Kind = "wrong-machine"
+	WrongAddress    Kind = "wrong-address"
+	CloudInitFailed Kind = "cloud-init-failed"
+	K3sDown         Kind = "k3s-down"
+	NotMember       Kind = "not-member"
+	PartlySilent    Kind = "guest-partly-silent"
+	K3sAtRisk       Kind = "k3s-at-risk"
+	ImagesOutdated  Kind = "images-outdated"
+
+	ClusterDown       Kind = "cluster-down"
+	ClusterLost       Kind = "cluster-lost"
+	ClusterSplit      Kind = "cluster-split"
+	ClusterSilent     Kind = "cluster-silent"
+	ClusterUnknown    Kind = "cluster-unknown"
+	QuorumAtRisk      Kind = "quorum-at-risk"
+	ServersOnOneHost  Kind = "servers-on-one-host"
+	EtcdFull          Kind = "etcd-full"
+	EtcdFilling       Kind = "etcd-filling"
+	EtcdCorrupt       Kind = "etcd-corrupt"
+	VIPSilent         Kind = "vip-silent"
+	NodeCordoned      Kind = "node-cordoned"
+	SnapshotOverdue   Kind = "snapshot-overdue"
+	RestoreUnfinished Kind = "restore-unfinished"
+	GhostNode         Kind = "ghost-node"
+	GhostMember       Kind = "ghost-member"
+	MemberDiffers     Kind = "member-differs"
+)
+
+// Check is the line of hlctl doctor that shows a kind.
+type Check string
+
+// The checks.
+const (
+	CheckController   Check = "controller"
+	CheckVersions     Check = "versions"
+	CheckHosts        Check = "hosts"
+	CheckClocks       Check = "clocks"
+	CheckStorages     Check = "storages"
+	CheckGuests       Check = "guests"
+	CheckCluster      Check = "cluster"
+	CheckCertificates Check = "certificates"
+	CheckFirewall     Check = "firewall"
+	CheckChanges      Check = "changes"
+)
+
+// Topic groups the kinds that are states of one incident: a silent host whose agent is then gone is no news. The
+// store keeps open incidents by topic.
+type Topic string
+
+// The topics that several kinds share. Every other kind is a topic of its own.
+const (
+	TopicHost        Topic = "host"
+	TopicStorage     Topic = "storage"
+	TopicGuest       Topic = "guest"
+	TopicQuorum      Topic = "quorum"
+	TopicEtcd        Topic = "etcd"
+	TopicCertificate Topic = "certificate"
+)
+
+// KindInfo describes a kind.
+type KindInfo struct {
+	Kind     Kind
+	Check    Check
+	Topic    Topic
+	Severity Severity // the usual one
+	// Delay is how long the problem must last before people are notified.
+	Delay time.Duration
+	// Meaning and WayOut are Markdown for docs/troubleshooting.md.
+	Meaning, WayOut string
+}
+
+const (
+	// shortly is longer than the restart of an agent, or the election of an etcd leader.
+	shortly = time.Minute
+	// later is longer than a backup, or a reboot by kured, usually takes.
+	later = 30 * time.Minute
+)
+
+// Kinds lists all kinds, in the order of the manual.
+var Kinds = []KindInfo{
+	{ControllerSilent, CheckController, "", Critical, 0, "No controller answers. The guests keep running. `hlctl` fails, and the dashboard shows old data in grey", "on its host: `systemctl restart hl-controller`"},
+	{NoHosts, CheckHosts, "", Warning, later, "The controller has found no agent", "`hlctl hosts add`"},
+	{NoSpec, CheckChanges, "", Info, 0, "No Spec was applied yet", "`hlctl apply -f homelab.yaml`"},
+	{Paused, CheckChanges, "", Info, 0, "Somebody ran `hlctl pause`, or hosts are being upgraded. Heal and snapshots wait too", "`hlctl resume`"},
+	{VersionsDiffer, CheckVersions, "", Warning, later, "An agent has another version than the controller. `doctor` also compares its own", "`hlctl hosts upgrade`"},
+	{CertificateExpires, CheckCertificates, TopicCertificate, Warning, 0, "A [certificate](certificates.md) should have been renewed by now. Critical once it has expired", "`hlctl trust renew`, `hlctl trust rotate-ca`, or the log of the program that did not renew it"},
+
+	{HostSilent, CheckHosts, TopicHost, Critical, shortly, "Nothing answers at the agent's address. The other hosts continue", "switch it on, or check its network. If only the agent's port is closed, on the host: `hl-agent ports`"},
+	{HostUnknown, CheckHosts, TopicHost, Warning, later, "The Spec names a host whose agent was never seen, or was removed", "`hlctl hosts add`, or remove it from the Spec"},
+	{AgentGone, CheckHosts, TopicHost, Critical, shortly, "The host answers, but its agent does not", "on the host: `systemctl restart hl-agent`"},
+	{PVEClusterDown, CheckHosts, TopicHost, Critical, shortly, "`/etc/pve` is not mounted", "on the host: `systemctl restart pve-cluster`"},
+	{PVENoQuorum, CheckHosts, TopicHost, Critical, shortly, "Too few hosts of the Proxmox cluster are on, or corosync does not run. Proxmox starts no VM", "switch on more hosts, or on the host: `systemctl restart corosync`"},
+	{DriverBroken, CheckHosts, TopicHost, Critical, shortly, "The agent cannot manage VMs", "on the host: `journalctl -u hl-agent -n 50`"},
+	{HostDrained, CheckHosts, TopicHost, Info, 0, "Somebody drained the host, so its guests stay off", "`hlctl hosts undrain HOST`"},
+	{HostBack, CheckHosts, TopicHost, Warning, later, "A drained host has booted, and its guests wait to be started", "`hlctl apply`"},
+	{ClockWrong, CheckClocks, "", Warning, later, "The host's clock is off by more than a second, so it gets no step that involves etcd", "on the host: `systemctl restart chrony`"},
+	{PortsClosed, CheckFirewall, "", Warning, later, "Proxmox's firewall closes a port of homelab", "on the host: `hl-agent ports` prints the rule to add"},
+	{BridgeDown, CheckHosts, "", Critical, shortly, "A bridge that a guest uses is down", "on the host: `ifup BRIDGE`"},
+	{RootFull, CheckStorages, "", Warning, 0, "The host's root file system is more than 95 % full, so no step runs there", "`hlctl images prune`, or free other space"},
+	{StorageInactive, CheckStorages, TopicStorage, Critical, shortly, "A storage with a disk of a guest is not active", "on the host: `pvesm status`"},
+	{StorageFull, CheckStorages, TopicStorage, Critical, 0, "A storage has less than 2 % and less than 20 GiB free. Only a warning if no guest has a disk there", "on the host: `pvesm list STORAGE`; `hlctl images prune`"},
+	{StorageFilling, CheckStorages, TopicStorage, Warning, later, "A storage or thin pool has less than 10 % free, or its growth fills it within 14 days", "as for `storage-full`"},
+
+	{GuestStopped, CheckGuests, TopicGuest, Critical, 0, "The VM crashed, or was stopped in Proxmox. Intended after `hlctl guests stop`", "`hlctl guests start NAME` keeps its disk; `hlctl apply` follows [its policy](guarantees.md#what-happens-to-an-unhealthy-guest)"},
+	{GuestPaused, CheckGuests, TopicGuest, Critical, 0, "The VM was suspended, or QEMU paused it after an I/O error", "`hlctl guests start NAME`"},
+	{GuestHangs, CheckGuests, TopicGuest, Critical, 0, "The VM runs, but does not answer, or does not finish its boot", "`hlctl apply`"},
+	{GuestAbsent, CheckGuests, TopicGuest, Critical, 0, "The guest has no complete VM. Only a warning if it never had one; intended after `hlctl destroy` or `guests delete`", "`hlctl apply`"},
+	{GuestConflict, CheckGuests, TopicGuest, Critical, 0, "Another VM has its name or VMID, or its own VM is elsewhere or exists twice", "`hlctl plan` names the choices"},
+	{GuestParked, CheckGuests, TopicGuest, Critical, 0, "Three recreations did not help, so there is no further one", "`hlctl why NAME`, correct the cause, `hlctl resume NAME`"},
+	{GuestUnknown, CheckGuests, TopicGuest, Warning, later, "The guest cannot be checked, usually because of the problem above it", "that of its cause, or `hlctl why NAME`"},
+	{GuestStarting, CheckGuests, TopicGuest, Info, 0, "The guest boots, or Proxmox runs a task on it", "wait, or `hlctl apply` waits for it"},
+	{GuestBusy, CheckGuests, TopicGuest, Info, 0, "A run works on the guest", "`hlctl runs follow`"},
+	{SSHRefused, CheckGuests, TopicGuest, Critical, 0, "The guest refuses SSH, so homelab cannot check it. It is not recreated for that", "`hlctl exec NAME -- systemctl restart ssh`, through its guest agent"},
+	{WrongMachine, CheckGuests, TopicGuest, Critical, 0, "Another machine answers at the guest's address. homelab runs nothing there", "on the host: `ip neigh show ADDRESS` names its MAC"},
+	{WrongAddress, CheckGuests, TopicGuest, Critical, 0, "The guest has no address, or another one than the Spec or the cluster expects", "`hlctl plan`"},
+	{CloudInitFailed, CheckGuests, TopicGuest, Critical, 0, "The first boot had an error", "`hlctl why NAME` shows its log; correct it, then `hlctl guests recreate NAME`"},
+	{K3sDown, CheckGuests, TopicGuest, Critical, 0, "k3s does not run in the guest, or its Node is not Ready", "`hlctl apply`"},
+	{NotMember, CheckGuests, TopicGuest, Critical, 0, "The guest has not joined the cluster, or its etcd member is unhealthy", "`hlctl apply`"},
+	{PartlySilent, CheckGuests, "", Warning, later, "The guest works, but its SSH, its guest agent or its Kubernetes API does not answer", "`hlctl guests restart NAME`, or check its firewall"},
+	{K3sAtRisk, CheckGuests, "", Warning, later, "k3s works, but its disk is nearly full, its clock is wrong, or its certificates expire soon", "the command in the message"},
+	{ImagesOutdated, CheckGuests, "", Info, 0, "Guests were created from an older file than their image names now", "`hlctl guests recreate --outdated`"},
+
+	{ClusterDown, CheckCluster, TopicQuorum, Critical, 0, "etcd has no quorum. Running pods continue, but nothing can change", "`hlctl guests start` with all stopped servers, or switch on their hosts"},
+	{ClusterLost, CheckCluster, TopicQuorum, Critical, 0, "Too few servers exist for the cluster to ever answer again", "[restore a snapshot](tasks.md), or `hlctl apply --new-cluster` for an empty cluster"},
+	{ClusterSplit, CheckCluster, TopicQuorum, Critical, 0, "The servers belong to different etcd clusters", "`hlctl k3s members`"},
+	{ClusterSilent, CheckCluster, TopicQuorum, Critical, shortly, "Enough servers run, but the API or etcd does not answer", "`hlctl k3s logs`"},
+	{ClusterUnknown, CheckCluster, TopicQuorum, Warning, later, "No server can be checked", "that of its cause"},
+	{QuorumAtRisk, CheckCluster, "", Warning, later, "Kubernetes stops if one more server fails. Only a remark with two servers", "that of its cause, or add a server"},
+	{ServersOnOneHost, CheckCluster, "", Warning, later, "The loss of one host would cost the quorum. Only a remark if there are too few hosts to avoid that", "change `host` of a server in the Spec, then `hlctl apply`"},
+	{EtcdFull, CheckCluster, TopicEtcd, Critical, 0, "etcd has reached its quota (alarm NOSPACE), and takes no writes", "`hlctl k3s defrag`"},
+	{EtcdFilling, CheckCluster, TopicEtcd, Warning, 0, "etcd's database has more than 80 % of its quota", "`hlctl k3s defrag`"},
+	{EtcdCorrupt, CheckCluster, TopicEtcd, Critical, 0, "etcd found that its members have different data (alarm CORRUPT)", "[restore a snapshot](tasks.md)"},
+	{VIPSilent, CheckCluster, "", Critical, shortly, "The servers answer, but not at the shared address (`k3s.endpoint.vip`)", "see whether kube-vip runs, with the command in the message"},
+	{NodeCordoned, CheckCluster, "", Warning, later, "A Node takes no new pods. A person, a tool such as kured, or an interrupted run cordoned it", "`kubectl uncordon NODE`; after an interrupted run: `hlctl apply`"},
+	{SnapshotOverdue, CheckCluster, "", Warning, 0, "The periodic etcd snapshot is late, or has failed", "`hlctl k3s snapshot`"},
+	{RestoreUnfinished, CheckCluster, "", Critical, shortly, "A restore was interrupted", "`hlctl k3s restore SNAPSHOT`"},
+	{GhostNode, CheckCluster, "", Warning, later, "A Node that is not Ready belongs to no guest", "if its machine is gone: `kubectl delete node NODE`"},
+	{GhostMember, CheckCluster, "", Warning, later, "An etcd member belongs to no guest, but counts in the quorum", "`hlctl k3s members`"},
+	{MemberDiffers, CheckCluster, "", Warning, later, "A member has another version, role, address, token or flag than the Spec", "`hlctl plan`"},
+}
+
+// Info returns the description of a kind.
+func (k Kind) Info() KindInfo {
+	info := Kinds[slices.IndexFunc(Kinds, func(i KindInfo) bool { return i.Kind == k })]
+	if info.Topic == "" {
+		info.Topic = Topic(k)
+	}
+	return info
+}

@@ -1,0 +1,166 @@
+package problem
+
+import (
+	"slices"
+)
+
+// List holds the most severe roots first, each followed by the problems below it.
+type List []Problem
+
+// Worst returns the highest severity in the list.
+func (l List) Worst() Severity {
+	worst := None
+	for _, p := range l {
+		worst = max(worst, p.Severity)
+	}
+	return worst
+}
+
+// Filter returns the problems for which keep is true.
+func (l List) Filter(keep func(Problem) bool) List {
+	return slices.DeleteFunc(slices.Clone(l), func(p Problem) bool { return !keep(p) })
+}
+
+// Index groups the problems by the host or guest that they belong to. Storages and bridges belong to their host. The
+// most severe problem comes first in each group.
+func (l List) Index() (hosts, guests map[string]List) {
+	hosts, guests = map[string]List{}, map[string]List{}
+	for _, p := range l.bySeverity() {
+		switch s := p.Subject; {
+		case s.Type == Guest:
+			guests[s.Name] = append(guests[s.Name], p)
+		case s.Host != "":
+			hosts[s.Host] = append(hosts[s.Host], p)
+		}
+	}
+	return hosts, guests
+}
+
+// OfCluster returns the problems of the cluster as a whole, the most severe first.
+func (l List) OfCluster() List {
+	return l.Filter(func(p Problem) bool { return p.Subject.Type == Cluster }).bySeverity()
+}
+
+func (l List) bySeverity() List {
+	return slices.SortedStableFunc(slices.Values(l), func(a, b Problem) int { return int(b.Severity - a.Severity) })
+}
+
+// Entry is a root with all problems below it, as people read it.
+type Entry struct {
+	Problem
+	// Below has no Fix that repeats one above it.
+	Below List
+	// Worst is the highest severity in the entry.
+	Worst Severity
+}
+
+// Entries returns the list for people. A problem whose cause is not in the list counts as a root. Guests that share
+// an uninformative problem share one line.
+func (l List) Entries() []Entry {
+	var entries []Entry
+	entryOf := map[ID]int{}
+	for _, p := range l {
+		i, below := entryOf[p.Cause]
+		if !below {
+			i, entries = len(entries), append(entries, Entry{Problem: p})
+		} else {
+			entries[i].Below = append(entries[i].Below, p)
+		}
+		entryOf[p.ID()], entries[i].Worst = i, max(entries[i].Worst, p.Severity)
+	}
+	for i := range entries {
+		e := &entries[i]
+		e.Below = merge(e.Below, func(p *Problem) *Problem { return p })
+		e.dropRepeatedFixes()
+	}
+	return merge(entries, func(e *Entry) *Problem {
+		if len(e.Below) > 0 {
+			return nil
+		}
+		return &e.Problem
+	})
+}
+
+func (e *Entry) dropRepeatedFixes() {
+	shown := []Fix{e.Fix, e.Else}
+	for i := range e.Below {
+		p := &e.Below[i]
+		repeats := slices.ContainsFunc(shown, func(f Fix) bool {
+			return f.Command == p.Fix.Command && f.Host == p.Fix.Host || f.Action == Start && p.Fix.Action == Start && slices.Contains(f.Names, p.Subject.Name)
+		})
+		if repeats || p.Kind == GuestUnknown || p.Kind == QuorumAtRisk || p.Kind == ClusterUnknown {
+			p.Fix, p.Else = Fix{}, Fix{}
+		}
+		shown = append(shown, p.Fix)
+	}
+}
+
+// plurals are the titles of the kinds whose problems are merged.
+var plurals = map[Kind]string{
+	GuestUnknown: " cannot be checked", GuestStarting: " are starting", GuestBusy: " are being changed", GuestAbsent: " have no VM",
+}
+
+// merge replaces the items whose problems differ only in their guest with one item. problemOf returns nil for an item
+// that must stay as it is. A merged problem has no subject name.
+func merge[T any](items []T, problemOf func(*T) *Problem) []T {
+	type group struct {
+		kind     Kind
+		severity Severity
+		fix      string
+	}
+	first, names := map[group]int{}, map[group][]string{}
+	var merged []T
+	for _, item := range items {
+		p := problemOf(&item)
+		if p == nil || plurals[p.Kind] == "" {
+			merged = append(merged, item)
+			continue
+		}
+		g := group{p.Kind, p.Severity, p.Fix.Command}
+		if names[g] = append(names[g], p.Subject.Name); len(names[g]) == 1 {
+			first[g], merged = len(merged), append(merged, item)
+			continue
+		}
+		all := problemOf(&merged[first[g]])
+		all.Title, all.Subject = enumerate(names[g])+plurals[p.Kind], Subject{Type: Guest}
+		if all.Detail != p.Detail {
+			all.Detail = ""
+		}
+	}
+	return merged
+}
+
+// Headline is the state of a fleet in a few words.
+type Headline struct {
+	Text     string
+	Severity Severity
+}
+
+// Headline sums the list up. It names the worst problem if there is only one, or if the whole fleet or cluster has it.
+func (l List) Headline() Headline {
+	worst := l.Worst()
+	if worst == None {
+		return Headline{"Everything is healthy", None}
+	}
+	entries := slices.DeleteFunc(l.Entries(), func(e Entry) bool { return worst > Info && e.Worst == Info })
+	first := entries[0]
+	switch whole := first.Subject.Type == Cluster || first.Subject.Type == Controller; {
+	case worst == Info:
+		return Headline{quietHeadline(entries), Info}
+	case len(entries) == 1, whole && first.Severity == Critical:
+		return Headline{first.Title, worst}
+	}
+	return Headline{count(len(entries), "problem"), worst}
+}
+
+// quietHeadline sums up entries of which none is a fault.
+func quietHeadline(entries []Entry) string {
+	for _, kind := range []Kind{NoSpec, GuestBusy, ClusterDown, GuestStarting, GuestAbsent} {
+		for _, e := range entries {
+			if e.Kind == kind {
+				return e.Title
+			}
+		}
+	}
+	return "Nothing is broken"
+}

@@ -1,0 +1,105 @@
+package problem
+
+import (
+	"fmt"
+	"slices"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+const (
+	// A storage is full with less free space than both of these. 2 % of a large pool is still a lot.
+	fullPercent, fullBytes = 2, 20 << 30
+	// A storage is filling with less free space than this, or with fewer days left.
+	fillingPercent, fillingDays = 10, 14
+	// maxRootPercent is the use of a host's root file system above which the planner gives it no step.
+	maxRootPercent = 95
+)
+
+var prune = hlctl("to remove images that no guest needs", "images prune")
+
+// storages adds the storages of a host that are inactive or short of space.
+func (j *judge) storages(h *homelabv1.HostStatus) {
+	var onRoot *Problem
+	for _, s := range h.GetObservation().GetStorages() {
+		switch {
+		case fact.IsNo(s.GetActive()) && j.holdsGuests(h.GetName(), s.GetName()):
+			about := Subject{Type: Storage, Name: h.GetName() + "/" + s.GetName(), Host: h.GetName()}
+			p := j.add(StorageInactive, about, onHost(h.GetName(), "to see why", "pvesm status --storage "+s.GetName()), "Storage %s on %s is not active", s.GetName(), h.GetName())
+			p.Detail = evidence(s.GetActive().GetReason())
+		case !fact.IsNo(s.GetActive()) && fact.IsYes(s.GetSpaceKnown()) && s.GetTotalBytes() > 0:
+			if p := j.space(h, s); s.GetPath() == "/var/lib/vz" {
+				onRoot = p
+			}
+		}
+	}
+	if used := h.GetObservation().GetRootUsedPercent(); used > maxRootPercent {
+		p := j.add(RootFull, hostSubject(h), prune, "The root file system of %s is %.0f %% full", h.GetName(), used)
+		p.Detail, p.Else = "no step runs there", onHost(h.GetName(), "to see what takes the space", "du -xh -d 2 -t 1G /")
+		j.blame(p, onRoot)
+	}
+}
+
+// space adds the problem of a storage that is short of space. It returns nil if there is enough.
+func (j *judge) space(h *homelabv1.HostStatus, s *homelabv1.Storage) *Problem {
+	host, free, total := h.GetName(), s.GetFreeBytes(), s.GetTotalBytes()
+	about, name := Subject{Type: Storage, Name: host + "/" + s.GetName(), Host: host}, s.GetName()+" on "+host
+	used := j.holdsGuests(host, s.GetName())
+	if s.GetShared() { // all hosts report it
+		about.Name, name = s.GetName(), s.GetName()
+		if p := j.find(about.Name, StorageFull, StorageFilling); p != nil {
+			return p
+		}
+		used = slices.ContainsFunc(j.status.GetHosts(), func(h *homelabv1.HostStatus) bool { return j.holdsGuests(h.GetName(), s.GetName()) })
+	}
+	look := onHost(host, "to see what takes the space", "pvesm list "+s.GetName())
+	days, grows := DaysLeft(h, s)
+	var p *Problem
+	switch {
+	case free*100 < total*fullPercent && free < fullBytes:
+		if p, grows = j.add(StorageFull, about, look, "Storage %s is full", name), false; !used {
+			p.Severity = Warning
+		}
+	case grows && days < 1:
+		p = j.add(StorageFilling, about, look, "Storage %s will be full within a day", name)
+	case grows && (days < fillingDays || free*100 < total*fillingPercent):
+		p = j.add(StorageFilling, about, look, "Storage %s will be full in about %s", name, count(int(days), "day"))
+	case free*100 < total*fillingPercent:
+		p = j.add(StorageFilling, about, look, "Storage %s is nearly full", name)
+	default:
+		return nil
+	}
+	p.Detail, p.Else = fmt.Sprintf("%s of %s is free", human.Size(free), human.Size(total)), prune
+	if grows {
+		p.Detail += ", and its use grows by " + human.Size(h.GetStorageGrowth()[s.GetName()]) + " a day"
+	}
+	if used && s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN {
+		p.Detail += "; its disks are thin, so their guests get I/O errors when no space is left"
+	}
+	return p
+}
+
+// DaysLeft returns in how many whole days a storage is full at its present growth. grows is false if it does not grow.
+func DaysLeft(h *homelabv1.HostStatus, s *homelabv1.Storage) (days int64, grows bool) {
+	perDay := h.GetStorageGrowth()[s.GetName()]
+	if perDay <= 0 {
+		return 0, false
+	}
+	return s.GetFreeBytes() / perDay, true
+}
+
+// holdsGuests reports whether a guest has a disk on a host's storage.
+func (j *judge) holdsGuests(host, storage string) bool {
+	return slices.ContainsFunc(j.guestsOn[host], func(g *controllerv1.GuestStatus) bool { return slices.Contains(storagesOf(g), storage) })
+}
+
+func storagesOf(g *controllerv1.GuestStatus) []string {
+	names := []string{g.GetHardware().GetSystemDisk().GetStorage()}
+	for _, d := range g.GetHardware().GetDataDisks() {
+		names = append(names, d.GetStorage())
+	}
+	return names
+}
