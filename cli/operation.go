@@ -231,6 +231,19 @@ also works if the VM or its host no longer exists.`,
 k3s. The VM stays. To replace the VM too: hlctl guests recreate GUEST`,
 			"  hlctl k3s rejoin k3s-3 --yes",
 		}),
+		operationCommand(env, controllerv1.OperationKind_OPERATION_KIND_DEFRAG, operationText{
+			"defrag", "Shrink the database of etcd, so that a full cluster takes writes again",
+			`defrag frees space in etcd, the database of Kubernetes. At its quota (2 GiB by default),
+etcd raises the alarm NOSPACE, and nothing in the cluster can change any more.
+
+It takes a snapshot, and drops the old versions of objects. Then it rewrites the database
+of one server after another, and ends the alarm. No object is deleted, and pods keep
+running. A server does not answer while its database is rewritten. With fewer than three
+servers, the API pauses for that time.
+
+If the objects themselves nearly fill the quota, it says how to raise it.`,
+			"  hlctl k3s defrag",
+		}, cobra.NoArgs),
 		snapshot, k3sRestoreCommand(env),
 	}
 }

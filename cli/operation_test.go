@@ -47,6 +47,7 @@ func TestOperationsAskForWhatTheyAreNamedAfter(t *testing.T) {
 		"k3s join k3s-2":                            op(controllerv1.OperationKind_OPERATION_KIND_JOIN, "k3s-2"),
 		"k3s remove k3s-2":                          op(controllerv1.OperationKind_OPERATION_KIND_REMOVE, "k3s-2"),
 		"k3s rejoin k3s-2":                          op(controllerv1.OperationKind_OPERATION_KIND_REJOIN, "k3s-2"),
+		"k3s defrag":                                op(controllerv1.OperationKind_OPERATION_KIND_DEFRAG, ""),
 		"k3s snapshot":                              op(controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, ""),
 		"orphans --delete":                          op(controllerv1.OperationKind_OPERATION_KIND_CLEAR_ORPHANS, ""),
 	} {

@@ -26,6 +26,7 @@ var operations = map[controllerv1.OperationKind]assess.OperationKind{
 	controllerv1.OperationKind_OPERATION_KIND_REJOIN:        assess.OpRejoin,
 	controllerv1.OperationKind_OPERATION_KIND_UNDO:          assess.OpUndo,
 	controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT:      assess.OpSnapshot,
+	controllerv1.OperationKind_OPERATION_KIND_DEFRAG:        assess.OpDefrag,
 	controllerv1.OperationKind_OPERATION_KIND_CLEAR_ORPHANS: assess.OpClearOrphans,
 	controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES:  assess.OpFetchImages,
 	controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES:  assess.OpPruneImages,
@@ -51,6 +52,7 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	}
 	ofFleet := []assess.OperationKind{
 		assess.OpSnapshot, assess.OpRestore, assess.OpClearOrphans, assess.OpFetchImages, assess.OpPruneImages, assess.OpRecreateOutdated, assess.OpUpgrade, assess.OpDestroy, assess.OpForgetCluster,
+		assess.OpDefrag,
 	}
 	host := kind == assess.OpDrain || kind == assess.OpUndrain
 	if host && op.GetHost() == "" {

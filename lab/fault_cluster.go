@@ -150,10 +150,6 @@ func fillEtcd(ctx context.Context, c *clientv3.Client, inUse bool) error {
 			return err
 		}
 		member = resp.Header.GetMemberId()
-		// etcd compares the quota with what it has committed, and a hash makes it commit.
-		if _, err := etcdserverpb.NewMaintenanceClient(c.ActiveConnection()).Hash(ctx, &etcdserverpb.HashRequest{}); err != nil {
-			return err
-		}
 	}
 	_, err := etcdserverpb.NewMaintenanceClient(c.ActiveConnection()).Alarm(ctx, &etcdserverpb.AlarmRequest{
 		Action: etcdserverpb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: etcdserverpb.AlarmType_NOSPACE,

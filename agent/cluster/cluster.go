@@ -46,6 +46,8 @@ func (s *Steps) Handlers() map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_UPDATE:   s.update,
 		homelabv1.Action_ACTION_LABEL:    s.label,
 		homelabv1.Action_ACTION_SNAPSHOT: s.snapshot,
+		homelabv1.Action_ACTION_DEFRAG:   s.defrag,
+		homelabv1.Action_ACTION_DISARM:   s.disarm,
 		homelabv1.Action_ACTION_DRAIN:    s.drain,
 		homelabv1.Action_ACTION_UNCORDON: s.uncordon,
 		homelabv1.Action_ACTION_HALT:     s.halt,

@@ -50,6 +50,9 @@ type joining struct {
 	moved bool
 	// peer is the address that etcd should have for this server. It is zero for a new member.
 	peer netip.Addr
+	// restartedAt is the guest's time of a restart of k3s while etcd is full. No Node can report then, so a new
+	// process whose etcd member votes counts as healthy.
+	restartedAt time.Time
 	// started is the latest k3s start time seen, and starts counts the starts.
 	started time.Time
 	starts  int

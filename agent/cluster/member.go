@@ -19,7 +19,12 @@ import (
 // member returns why the guest is not yet a healthy member, or "" if it is. ErrUnavailable means
 // that the check itself failed. If wait is true, a Node that is not Ready gets a few seconds.
 func (j *joining) member(ctx context.Context, wait bool) (missing string, err error) {
-	if missing, err := j.node(ctx, wait); err != nil || missing != "" || j.role != k3s.Server {
+	if j.restartedAt.IsZero() {
+		missing, err = j.node(ctx, wait)
+	} else {
+		missing, err = j.newProcess(ctx)
+	}
+	if err != nil || missing != "" || j.role != k3s.Server {
 		return missing, err
 	}
 	if j.sh.Conn() == nil {
@@ -53,9 +58,7 @@ func (j *joining) node(ctx context.Context, wait bool) (missing string, err erro
 		return "", err
 	}
 	life, unknown := k3s.ParseProcess(res.Stdout)
-	if life.Started.After(j.started) {
-		j.started, j.starts = life.Started, j.starts+1
-	}
+	j.countStart(life)
 	if listed.Exit != 0 {
 		return j.whySilent(ctx, guest.Tail(listed.Stderr, 1)), nil
 	}
@@ -81,6 +84,30 @@ func (j *joining) node(ctx context.Context, wait bool) (missing string, err erro
 	default:
 		return "", errdefs.Errorf(errdefs.ErrRefused, "it runs k3s %s and should run %s", n.Version, j.k3s.GetVersion())
 	}
+}
+
+func (j *joining) countStart(life k3s.Process) {
+	if life.Started.After(j.started) {
+		j.started, j.starts = life.Started, j.starts+1
+	}
+}
+
+// process reads the state of the guest's k3s process.
+func (j *joining) process(ctx context.Context) (k3s.Process, error) {
+	res, err := j.sh.Run(ctx, k3s.ProcessScript(j.role), nil)
+	if err != nil {
+		return k3s.Process{}, err
+	}
+	return k3s.ParseProcess(res.Stdout)
+}
+
+// newProcess returns "" once k3s has started after restartedAt.
+func (j *joining) newProcess(ctx context.Context) (missing string, err error) {
+	life, err := j.process(ctx)
+	if j.countStart(life); life.Started.Before(j.restartedAt) {
+		missing = "k3s has not started again yet"
+	}
+	return missing, err
 }
 
 // reported reports whether the Node's status comes from the k3s process that runs now. It reads the

@@ -67,6 +67,11 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if err := s.ready(); err != nil {
 		return nil, err
 	}
+	return u.replace(ctx, req, p)
+}
+
+// replace restarts k3s with its new version and settings, and goes back if the member fails.
+func (u *k3sUpdate) replace(ctx context.Context, req *agentv1.RunRequest, p k3s.Probe) (*agentv1.StepResult, error) {
 	script, err := u.script(ctx)
 	if err != nil {
 		return nil, err
@@ -79,16 +84,21 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 			return nil, err
 		}
 	}
-	if err = u.install(ctx, script); err == nil {
+	if req.GetStep().GetEtcdFull() {
+		err = u.restartFull(ctx)
+	} else if err = u.install(ctx, script); err == nil {
 		err = u.awaitSoak(ctx, req.GetSoak().AsDuration())
 	}
 	if err != nil {
 		return nil, u.revert(ctx, err)
 	}
-	if err := j.run(ctx, "forget", k3s.DropRollbackScript); err != nil {
+	if err := u.run(ctx, "forget", k3s.DropRollbackScript); err != nil {
 		return nil, err
 	}
-	r := step.Done(true, "runs k3s %s: Ready", j.k3s.GetVersion())
+	if req.GetStep().GetEtcdFull() {
+		return step.Done(true, "its etcd member runs with the new quota"), nil
+	}
+	r := step.Done(true, "runs k3s %s: Ready", u.k3s.GetVersion())
 	r.Learned.Soaked = req.GetSoak() != nil
 	return r, nil
 }
@@ -177,6 +187,23 @@ func (u *k3sUpdate) install(ctx context.Context, script []byte) error {
 		return err
 	}
 	if _, err := u.runInstall(ctx, true); err != nil {
+		return err
+	}
+	return u.awaitMember(ctx, max(time.Until(u.until), u.reserve()))
+}
+
+// restartFull restarts a server with its new config.yaml while etcd is full. It does not wait until k3s is ready: the
+// other servers raise the alarm again until the last of them has the new quota.
+func (u *k3sUpdate) restartFull(ctx context.Context) error {
+	life, err := u.process(ctx)
+	if err != nil {
+		return err
+	}
+	u.restartedAt = life.Now
+	if err := u.write(ctx, "config", k3s.ConfigPath, 0o600, bytes.NewReader(u.config)); err != nil {
+		return err
+	}
+	if err := u.run(ctx, "restart", k3s.RestartScript); err != nil {
 		return err
 	}
 	return u.awaitMember(ctx, max(time.Until(u.until), u.reserve()))

@@ -17,7 +17,7 @@ const (
 	CallImage   Program = "image"   // writes or removes an image file
 	CallSnippet Program = "snippet" // writes or removes a user-data snippet
 	CallGuest   Program = "guest"   // runs a script in a guest
-	CallEtcd    Program = "etcd"    // changes etcd's membership, or takes a snapshot
+	CallEtcd    Program = "etcd"    // changes etcd's membership or database, or takes a snapshot
 	CallNode    Program = "node"    // changes a Node through a server
 )
 
@@ -27,7 +27,7 @@ var mutatingCalls = map[Program][]string{
 	CallImage:   {"fetch", "remove"},
 	CallSnippet: {"write", "remove"},
 	CallGuest:   {"config", "token", "script", "binary", "images", "install", "stop", "clean", "authorize", "change", "grow", "protect", "unprotect"},
-	CallEtcd:    {"promote", "remove-learner", "remove-member", "update-member"}, // a snapshot does not change etcd
+	CallEtcd:    {"promote", "remove-learner", "remove-member", "update-member", "compact", "defrag", "disarm"}, // a snapshot does not change etcd
 	CallNode:    {"cordon", "drain", "delete", "delete-password"},
 }
 
@@ -60,6 +60,11 @@ func (e Emit) Progress(phase, text string) {
 // Warn sends the user a warning without failing the step.
 func (e Emit) Warn(text string) {
 	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Text: text})
+}
+
+// Inform sends the user a result that is shown at the end of the run.
+func (e Emit) Inform(text string) {
+	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info", Text: text})
 }
 
 // OnlyWaits reports that the step changes nothing from here on.

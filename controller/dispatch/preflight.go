@@ -79,10 +79,11 @@ const mayLeaveTimeout = 15 * time.Second
 // planner only derives that from probes of several guests; etcd has the last word.
 //
 // The check is skipped when a person stops the member by name (the plan showed the effect on the quorum), when the
-// cluster is destroyed or restored, and when the server leaves etcd first (that step makes the check).
+// cluster is destroyed or restored, when the server leaves etcd first (that step makes the check), and when etcd takes
+// no writes anyway.
 func (p *preflight) checkQuorum(ctx context.Context, s *homelabv1.Step, w fleet.State) error {
 	op := p.run.state.Request.Op
-	if op != nil && (op.Kind == assess.OpStop || op.Kind == assess.OpDestroy || op.Kind == assess.OpRestore || op.WithoutQuorum) || s.GetLeavesFirst() {
+	if op != nil && (op.Kind == assess.OpStop || op.Kind == assess.OpDestroy || op.Kind == assess.OpRestore || op.WithoutQuorum) || s.GetLeavesFirst() || s.GetEtcdFull() {
 		return nil
 	}
 	member := p.run.assess(w).MemberRef(s.GetGuest())

@@ -27,6 +27,8 @@ func newSnapshot(r *run, guest string) (snap *homelabv1.Snapshot, keep int32) {
 	case op == nil:
 	case op.Kind == assess.OpDestroy:
 		snap = &homelabv1.Snapshot{Before: "destroy"}
+	case op.Kind == assess.OpDefrag:
+		snap = &homelabv1.Snapshot{Before: "defrag"}
 	case op.Kind == assess.OpRestore:
 		snap = &homelabv1.Snapshot{Before: "restore"}
 		keep = math.MaxInt32 // the oldest snapshot may be the one to restore

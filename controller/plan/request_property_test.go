@@ -93,7 +93,7 @@ func drawEdits(t *rapid.T, want *assess.Want, now time.Time) {
 var operationKinds = []assess.OperationKind{
 	assess.OpRecreate, assess.OpDelete, assess.OpAdopt, assess.OpStart, assess.OpStop, assess.OpRestart, assess.OpJoin, assess.OpRemove, assess.OpRejoin,
 	assess.OpUndo, assess.OpSnapshot, assess.OpClearOrphans, assess.OpFetchImages, assess.OpPruneImages, assess.OpRestore, assess.OpRecreateOutdated,
-	assess.OpUpgrade, assess.OpDrain, assess.OpUndrain, assess.OpDestroy, assess.OpForgetCluster,
+	assess.OpUpgrade, assess.OpDrain, assess.OpUndrain, assess.OpDestroy, assess.OpForgetCluster, assess.OpDefrag,
 }
 
 // drawRequest draws an apply, a run of heal or an operation, with any flags.

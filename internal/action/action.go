@@ -144,6 +144,14 @@ var table = []struct {
 		Mark: "+", Minor: true, Sentence: "check that k3s can change in %s", Phase: "checking", Done: "checked", OnlyWaits: true,
 		Limit: 5 * time.Minute, // the whole binary is read
 	}},
+	{homelabv1.Action_ACTION_DEFRAG, Info{
+		Mark: "~", Sentence: "defragment etcd in %s", Phase: "defragmenting", ShortPhase: "defrag", Done: "defragmented", Sum: "to defragment",
+		Check: MayChange, Limit: 15 * time.Minute, // gigabytes at most, on a small VM's disk
+	}},
+	{homelabv1.Action_ACTION_DISARM, Info{
+		Mark: "~", Minor: true, Sentence: "check that etcd takes writes, through %s", Phase: "checking", PlanName: "check etcd", Done: "etcd takes writes",
+		Sum: "to check etcd", Limit: Slack,
+	}},
 	{homelabv1.Action_ACTION_SAVE, Info{
 		Mark: "+", Minor: true, Sentence: "save the configuration of %s", Phase: "saving", Done: "configuration saved",
 		Limit: time.Hour, // a compressed image is unpacked completely
@@ -246,6 +254,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_RESUME, homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_RESTART, homelabv1.Action_ACTION_ATTACH,
 	homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_INIT,
 	homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_HALT, homelabv1.Action_ACTION_BOOT,
+	homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM,
 	homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_DETACH,
 	homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_DRAIN,
 	homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,

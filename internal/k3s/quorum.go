@@ -50,6 +50,17 @@ func CanStop(voters, healthy int, runs bool) (ok bool, reason string) {
 		voters, plural(voters, "voter"), healthy, healthy-1, voters, Quorum(voters))
 }
 
+// CanPause reports whether a healthy voter may stop answering for a moment. reason gives the counts. A
+// pause of the whole quorum is accepted if all voters are healthy, because one or two cannot avoid it.
+// It is also accepted if etcd is full: it takes no writes anyway, so a dead voter could not be replaced first.
+func CanPause(voters, healthy int, full bool) (ok bool, reason string) {
+	spare := Tolerance(voters, healthy)
+	if spare > 0 || spare == 0 && (full || healthy == voters) {
+		return true, ""
+	}
+	return false, fmt.Sprintf("no server can pause: %d %s, %d healthy, %d needed", voters, plural(voters, "voter"), healthy, Quorum(voters))
+}
+
 func plural(n int, word string) string {
 	if n == 1 {
 		return word

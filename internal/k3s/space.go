@@ -6,6 +6,9 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
 )
 
 // The alarms of etcd. Under AlarmNoSpace the whole cluster takes no writes, and under AlarmCorrupt no reads either.
@@ -22,6 +25,14 @@ func AlarmIn(text string) string {
 		return m[1]
 	}
 	return ""
+}
+
+// MemberHealth returns whether an etcd member is healthy. A full database is a fault of the cluster, not of its members.
+func MemberHealth(e *homelabv1.EtcdMember) *homelabv1.Fact {
+	if e.GetHealthy().GetCause() == homelabv1.Cause_CAUSE_ETCD_FULL {
+		return fact.Yes("")
+	}
+	return e.GetHealthy()
 }
 
 // EtcdArg is the key of config.yaml that holds the flags of etcd.
@@ -56,7 +67,12 @@ func QuotaIn(config string) int64 {
 // NearQuota reports whether a database has reached four fifths of its quota.
 func NearQuota(bytes, quota int64) bool { return quota > 0 && bytes >= quota/5*4 }
 
+// Fuller reports whether database a has used more of its quota than b.
+func Fuller(a, b *homelabv1.EtcdSpace) bool {
+	return float64(a.GetBytes())/float64(a.GetQuotaBytes()) > float64(b.GetBytes())/float64(b.GetQuotaBytes())
+}
+
 // RaiseQuotaAdvice says how to double a quota.
 func RaiseQuotaAdvice(quota int64) string {
-	return "to raise the quota, add " + quotaFlag + strconv.FormatInt(2*quota, 10) + " to the list k3s.config." + EtcdArg + " in the Spec, then: hlctl apply"
+	return "to raise the quota, write " + quotaFlag + strconv.FormatInt(2*quota, 10) + " into k3s.config." + EtcdArg + " in the Spec, then: hlctl apply"
 }

@@ -26,6 +26,8 @@ const (
 	OpFetchImages  OperationKind = "fetch-images"
 	OpPruneImages  OperationKind = "prune-images"
 	OpRestore      OperationKind = "restore"
+	// OpDefrag shrinks etcd's databases, and ends the alarm NOSPACE.
+	OpDefrag OperationKind = "defrag"
 	// OpRecreateOutdated recreates all guests whose image is outdated, or only the named one.
 	OpRecreateOutdated OperationKind = "recreate-outdated"
 	// OpUpgrade changes k3s to the Spec's version, and no VM.

@@ -24,6 +24,7 @@ func apply(p *planner) {
 	}
 	recreateGuests(p, needs)
 	restartGuests(p, needs)
+	raiseQuota(p)
 	followServers(p, needs)
 	migrateGuests(p, needs)
 	startDroppedVoters(p)

@@ -33,6 +33,7 @@ type Result struct {
 // operations has the rule of each operation that is not about single guests.
 var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 	assess.OpSnapshot:         snapshotCluster,
+	assess.OpDefrag:           defragment,
 	assess.OpClearOrphans:     clearOrphans,
 	assess.OpFetchImages:      fetchImages,
 	assess.OpPruneImages:      pruneImages,
@@ -57,6 +58,7 @@ func All(st *assess.State) Result {
 		operateOnGuests(p, *op)
 	}
 	warnOfDeletes(p)
+	noteFullEtcd(p)
 	p.result.ByName = slices.Compact(slices.Sorted(slices.Values(p.result.ByName)))
 	return p.result
 }

@@ -66,6 +66,8 @@ const (
 	Drain
 	Uncordon
 	FinishRestart // uncordon a Node that an interrupted run drained
+	Defrag        // shrink the database of a server's etcd member
+	Disarm        // end etcd's alarm NOSPACE
 
 	// These protect a later decision, or check an earlier one.
 	Check

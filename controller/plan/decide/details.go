@@ -12,10 +12,11 @@ import (
 type Details struct {
 	Host  *inventory.Host // the host, if it is not the guest's
 	Via   *assess.Guest   // the server through which the cluster is changed
-	Needs []*Decision     // the fetches, templates and rollbacks that must have ended
+	Needs []*Decision     // the decisions that must have ended, such as fetches, templates and rollbacks
 	// AwaitGuests are the guests that must have booted (Init, Restore) or have their new address (Follow).
 	AwaitGuests []*assess.Guest
 	Precedes    Kind // the kind of decision that a Soak precedes
+	EtcdFull    bool // etcd takes no writes, so a Defrag or a Restart may pause the quorum, and waits for no Node
 	NewName     string
 	Changes     []*homelabv1.Change
 	Deletes     []string // the Kubernetes objects that leave the server's manifests

@@ -40,6 +40,7 @@ func followAddress(p *planner, g *assess.Guest) need {
 // follow makes a member's k3s use the present addresses, or says why not. servers get their new addresses first.
 func follow(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
 	var f block.Reasons
+	f.Add(p.Cluster.MayWrite())
 	f.Add(mayChange(p, g))
 	if g.Want.IsServer() {
 		f.Add(g.Host.ClockOff())

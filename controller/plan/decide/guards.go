@@ -96,6 +96,9 @@ func mayRestart(p *planner, g *assess.Guest) block.Reason {
 	if !reachable(p, g) {
 		return block.Skipped("it has not booted" + block.Because(g.Look.GetBooted()))
 	}
+	if v := p.Cluster.MayWrite(); v.Blocks() && p.InCluster(g) {
+		return v
+	}
 	if v := mayChange(p, g); v.Blocks() {
 		return v
 	}

@@ -27,6 +27,10 @@ func joinMembers(p *planner, needs needs) {
 		}
 		return
 	}
+	if p.Cluster.Full() {
+		awaitWrites(p, members)
+		return
+	}
 	if !p.ClusterExists {
 		if first, v := initCluster(p, members); first == nil {
 			for _, g := range members {

@@ -59,6 +59,8 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	switch {
 	case len(changes) == 0 && !g.Record.Updating:
 		return k3sUpdate{}
+	case p.Cluster.Full(): // see raiseQuota
+		return k3sUpdate{}
 	case p.VIPTaken != "": // every update writes the manifest of kube-vip
 		p.noteFleet(block.Refused("k3s is not changed until k3s.endpoint.vip is a free address"))
 		return k3sUpdate{}

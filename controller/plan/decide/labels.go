@@ -14,6 +14,9 @@ import (
 // labelNodes gives each Node the Spec's labels and taints, and leaves those of others. A kubelet may not set role
 // labels, so a member that joins in this plan gets them afterwards.
 func labelNodes(p *planner) {
+	if p.Cluster.Full() {
+		return
+	}
 	for _, g := range p.guests {
 		cause := SpecChanged
 		if p.has(g, Recreate) {

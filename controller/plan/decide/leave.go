@@ -57,10 +57,13 @@ func departure(p *planner, g *assess.Guest, l cluster.Leaving, reason string) *D
 // healthyServer returns a server other than g through which the cluster can be changed: a voter with a Ready Node that
 // answers over SSH, on a host that may do etcd work. Otherwise it returns nil and the reason. g may be nil.
 func healthyServer(p *planner, g *assess.Guest) (*assess.Guest, block.Reason) {
+	if v := p.Cluster.MayWrite(); v.Blocks() {
+		return nil, v
+	}
 	return serverFor(p, g, "no other server can remove it from the cluster")
 }
 
-// serverFor is healthyServer, with the beginning of the reason as an argument.
+// serverFor is healthyServer for work that writes nothing. none is the beginning of the reason.
 func serverFor(p *planner, g *assess.Guest, none string) (*assess.Guest, block.Reason) {
 	if p.Cluster.Lost != "" {
 		return nil, block.Skipped(p.Cluster.Lost)
@@ -70,30 +73,38 @@ func serverFor(p *planner, g *assess.Guest, none string) (*assess.Guest, block.R
 		if g != nil && s.Name == g.Name || s.VM == nil || s.Host.Obs == nil || !s.Want.IsServer() {
 			continue // the last case is a server that this plan recreates as an agent
 		}
-		switch {
-		case s.Host == s.Target: // this plan moves it
-			f.Add(block.Skipped(s.Name + " moves to " + s.Target.Name + " first; then run hlctl apply again"))
-		case p.Want.Operation.Maintains(s.Host.Name):
-			f.Add(block.Skipped(s.Name + " is on that host too"))
-		case s.Host.Blocked.Blocks():
-			f.Add(s.Host.Blocked)
-		case s.Host.ClockOff().Blocks():
-			f.Add(s.Host.ClockOff())
-		case !fact.IsYes(s.Look.GetSsh()) || !fact.IsYes(s.Look.GetBooted()):
-			f.Unknown("%s cannot be checked%s", s.Name, block.Because(s.Look.GetSsh()))
-		case !fact.IsYes(s.Look.GetK3S().GetEtcd().GetKnown()) || !fact.IsYes(s.Look.GetK3S().GetNodes().GetKnown()):
-			f.Unknown("k3s on %s does not answer%s", s.Name, block.Because(s.Look.GetK3S().GetNodes().GetKnown()))
-		case !p.HealthyVoter(s):
-			f.Unknown("%s is not a healthy voter", s.Name)
-		default:
-			return s, block.Reason{}
+		v := mayWorkThrough(p, s)
+		if !v.Blocks() {
+			return s, v
 		}
+		f.Add(v)
 	}
 	v := f.Reason()
 	if v.Text != "" {
 		v.Text = ": " + strings.ReplaceAll(v.Text, "\n", "; ")
 	}
 	return nil, block.Skipped(none + v.Text)
+}
+
+// mayWorkThrough returns why the cluster cannot be reached through a server. While etcd is full, its API need not answer.
+func mayWorkThrough(p *planner, s *assess.Guest) block.Reason {
+	switch k := s.Look.GetK3S(); {
+	case s.Host == s.Target: // this plan moves it
+		return block.Skipped(s.Name + " moves to " + s.Target.Name + " first; then run hlctl apply again")
+	case p.Want.Operation.Maintains(s.Host.Name):
+		return block.Skipped(s.Name + " is on that host too")
+	case s.Host.Blocked.Blocks():
+		return s.Host.Blocked
+	case s.Host.ClockOff().Blocks():
+		return s.Host.ClockOff()
+	case !fact.IsYes(s.Look.GetSsh()) || !fact.IsYes(s.Look.GetBooted()):
+		return block.Skipped(s.Name + " cannot be checked" + block.Because(s.Look.GetSsh()))
+	case !fact.IsYes(k.GetEtcd().GetKnown()) || !fact.IsYes(k.GetNodes().GetKnown()) && !p.Cluster.Full():
+		return block.Skipped("k3s on " + s.Name + " does not answer" + block.Because(k.GetNodes().GetKnown()))
+	case !p.HealthyVoter(s):
+		return block.Skipped(s.Name + " is not a healthy voter")
+	}
+	return block.Reason{}
 }
 
 // mayRemoveStale returns why the Node and etcd member of an earlier VM must not be removed. They block the join of the

@@ -32,7 +32,7 @@ func destroyAll(p *planner, op assess.Operation) {
 		}
 		forgets = forgets && (g.Want.K3s == nil || p.acts(g) || g.Situation == assess.Absent)
 	}
-	if server, _ := healthyServer(p, nil); server != nil && p.Spec.K3s != nil && !p.idle() {
+	if server, _ := serverFor(p, nil, ""); server != nil && p.Spec.K3s != nil && !p.idle() {
 		snapshot(p, "")
 	}
 	if p.result.ForgetsCluster = forgets; forgets || !p.idle() {

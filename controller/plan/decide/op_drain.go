@@ -123,6 +123,9 @@ func findOtherHosts(p *planner, guests []*assess.Guest) (stay, move []*assess.Gu
 
 // mayStopServers returns why the cluster cannot do without the servers that stop with a host.
 func mayStopServers(p *planner, h *inventory.Host, stop []*assess.Guest) block.Reason {
+	if p.Cluster.Full() && slices.ContainsFunc(stop, p.InCluster) {
+		return block.Refused("no pod can move to another host until etcd takes writes again")
+	}
 	servers := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return !p.InCluster(g) || !g.HoldsCluster() })
 	if len(servers) == 0 || p.Quorum.TooFewRun {
 		return block.Reason{}

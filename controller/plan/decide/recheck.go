@@ -80,7 +80,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 		return v
 	}
 	switch {
-	case check == action.MayChange, action.LiveOnly(s.GetChanges()):
+	case check == action.MayChange, action.LiveOnly(s.GetChanges()), s.GetEtcdFull():
 		return mayChange(p, g)
 	case check == action.MayMigrate && g.Target != nil:
 		return mayMove(p, g, true) // a migration destroys nothing

@@ -201,6 +201,8 @@ func whyKeepDisk(p *planner, g *assess.Guest) string {
 		return "" // a silent host may have a cluster, and blocks the recreation anyway
 	case !p.ClusterExists:
 		return "there is no cluster yet that it could join again"
+	case p.Cluster.Full():
+		return "it cannot join again while etcd is full"
 	case g.NeverJoined():
 		return ""
 	}

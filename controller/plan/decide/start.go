@@ -73,9 +73,9 @@ func startDroppedVoters(p *planner) {
 const readyAgain = "wait until its Node is Ready again"
 
 // rejoinReason returns readyAgain if the plan should wait for a member that it starts, and otherwise "". Without a
-// quorum the Node cannot become Ready, so it notes which servers are missing instead.
+// quorum the Node cannot become Ready, so it notes which servers are missing instead. It cannot while etcd is full either.
 func rejoinReason(p *planner, g *assess.Guest) string {
-	if !g.Want.IsMember() || !p.ClusterExists || !g.Record.Joined {
+	if !g.Want.IsMember() || !p.ClusterExists || !g.Record.Joined || p.Cluster.Full() {
 		return ""
 	}
 	missing := p.Quorum.Missing(p.revives)

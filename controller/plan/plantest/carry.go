@@ -265,7 +265,7 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 		r.MovedFrom = ""
 	case homelabv1.Action_ACTION_CHANGE:
 		w.settings(h, s, vm, &r, how)
-	case homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK:
+	case homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM:
 	case homelabv1.Action_ACTION_STOP:
 		w.halt(s, vm, true)
 		if s.GetRestarts() {

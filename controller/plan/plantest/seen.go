@@ -172,6 +172,7 @@ func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 		return l
 	}
 	k.Nodes, k.Etcd = &homelabv1.NodesView{Known: Yes(), VolumesKnown: Yes()}, &homelabv1.EtcdView{Known: Yes(), ClusterId: "c1"}
+	k.Etcd.Space = &homelabv1.EtcdSpace{Bytes: 1 << 20, UsedBytes: 1 << 20, QuotaBytes: 2 << 30}
 	for _, node := range slices.Sorted(maps.Keys(w.Members)) {
 		m := w.Members[node]
 		if !m.NoNode {

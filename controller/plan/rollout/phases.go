@@ -25,6 +25,7 @@ const (
 	migration // after all repairs, so that a failed move holds up none
 	drain
 	snapshot
+	defrag
 	removal
 	firstServer
 	joinAgent
@@ -44,7 +45,8 @@ var phases = map[decide.Kind]phase{
 	decide.Migrate:  migration,
 	decide.Drain:    drain,
 	decide.Snapshot: snapshot,
-	decide.Remove:   removal, decide.Undo: removal, decide.Wipe: removal, decide.Delete: removal, decide.Clean: removal,
+	decide.Defrag:   defrag, decide.Disarm: defrag,
+	decide.Remove: removal, decide.Undo: removal, decide.Wipe: removal, decide.Delete: removal, decide.Clean: removal,
 	decide.Init: firstServer, decide.Restore: firstServer,
 	decide.AwaitReady: joinAgent, decide.Join: joinAgent,
 	decide.Label:    label,

@@ -3,7 +3,7 @@ package rollout
 import "github.com/homeiac/homelab/controller/plan/decide"
 
 // turns lets guests be interrupted one at a time. Each interruption waits until the guest of the previous one is
-// back. After a recreation or a restart, that guest must also stay healthy for its soak time.
+// back. After a recreation or a restart, that guest must also stay healthy for its soak time, unless etcd is full.
 type turns struct {
 	last    *Task   // the latest interruption
 	server  bool    // some interruption so far takes a server away
@@ -32,7 +32,7 @@ func (tu *turns) enter(q *queue, t *Task) {
 	}
 	if last := tu.last; last != nil {
 		g := last.Outcome()
-		if (last.Kind == decide.Recreate || last.Restarting != nil) && !g.Want.Standby() {
+		if (last.Kind == decide.Recreate || last.Restarting != nil) && !g.Want.Standby() && !last.EtcdFull {
 			q.push(&Task{Decision: &decide.Decision{Guest: g, Kind: decide.Soak, Details: decide.Details{Precedes: t.Kind}}})
 		}
 		t.await(q.last[g.Name], Done)

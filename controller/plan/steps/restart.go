@@ -18,7 +18,7 @@ func restart(c *chain) {
 	}
 	if r.K3s != "" {
 		s := c.step(homelabv1.Action_ACTION_UPDATE, r.K3s)
-		s.Changes, s.Deletes, s.Restarts = c.Changes, c.Deletes, true
+		s.Changes, s.Deletes, s.Restarts, s.EtcdFull = c.Changes, c.Deletes, true, c.EtcdFull
 	}
 	if r.VM != "" {
 		c.step(homelabv1.Action_ACTION_STOP, r.VM).Restarts = true

@@ -39,6 +39,7 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Uncordon:      func(c *chain) { uncordon(c, c.Via) },
 	decide.FinishRestart: func(c *chain) { uncordon(c, c.Via) },
 	decide.Snapshot:      snapshotCluster,
+	decide.Defrag:        func(c *chain) { c.step(homelabv1.Action_ACTION_DEFRAG, c.Reason).EtcdFull = c.EtcdFull },
 	decide.Soak:          soak,
 	decide.Verify:        verify,
 
@@ -53,6 +54,7 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Boot:       oneStep(homelabv1.Action_ACTION_BOOT),
 	decide.Stop:       oneStep(homelabv1.Action_ACTION_STOP),
 	decide.Check:      oneStep(homelabv1.Action_ACTION_CHECK),
+	decide.Disarm:     oneStep(homelabv1.Action_ACTION_DISARM),
 	decide.Init:       oneStep(homelabv1.Action_ACTION_INIT),
 	decide.Restore:    oneStep(homelabv1.Action_ACTION_RESTORE),
 	decide.AwaitReady: oneStep(homelabv1.Action_ACTION_JOIN),

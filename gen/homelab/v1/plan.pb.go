@@ -99,6 +99,10 @@ const (
 	// Check, before any member gets another version of k3s, that the member's host has the files of that version, and its
 	// guest the space. It changes nothing.
 	Action_ACTION_CHECK Action = 60
+	// Drop etcd's history, and shrink the database of the guest's etcd member to what is in use.
+	Action_ACTION_DEFRAG Action = 90
+	// End etcd's alarm NOSPACE through the guest, if all members that answer have room.
+	Action_ACTION_DISARM Action = 91
 )
 
 // Enum value maps for Action.
@@ -138,6 +142,8 @@ var (
 		31: "ACTION_RESTORE",
 		32: "ACTION_RESTART",
 		60: "ACTION_CHECK",
+		90: "ACTION_DEFRAG",
+		91: "ACTION_DISARM",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -174,6 +180,8 @@ var (
 		"ACTION_RESTORE":     31,
 		"ACTION_RESTART":     32,
 		"ACTION_CHECK":       60,
+		"ACTION_DEFRAG":      90,
+		"ACTION_DISARM":      91,
 	}
 )
 
@@ -596,7 +604,9 @@ type Step struct {
 	// Whether a person asked to go on although pods stay on the Node; for drain.
 	IgnoresBudgets bool `protobuf:"varint,80,opt,name=ignores_budgets,json=ignoresBudgets,proto3" json:"ignores_budgets,omitempty"`
 	// The Kubernetes objects that are deleted because no manifest holds them any more, named as in Manifest; for update.
-	Deletes       []string `protobuf:"bytes,81,rep,name=deletes,proto3" json:"deletes,omitempty"`
+	Deletes []string `protobuf:"bytes,81,rep,name=deletes,proto3" json:"deletes,omitempty"`
+	// Whether etcd took no writes when the step was planned. The step may then pause the quorum, and waits for no Node.
+	EtcdFull      bool `protobuf:"varint,90,opt,name=etcd_full,json=etcdFull,proto3" json:"etcd_full,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -874,6 +884,13 @@ func (x *Step) GetDeletes() []string {
 		return x.Deletes
 	}
 	return nil
+}
+
+func (x *Step) GetEtcdFull() bool {
+	if x != nil {
+		return x.EtcdFull
+	}
+	return false
 }
 
 // Note says what the plan leaves unchanged, and why.
@@ -1221,7 +1238,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\astorage\x18\x05 \x01(\tR\astorage\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
-	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xa0\b\n" +
+	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xbd\b\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -1264,7 +1281,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\n" +
 	"keeps_data\x18G \x01(\bR\tkeepsData\x12'\n" +
 	"\x0fignores_budgets\x18P \x01(\bR\x0eignoresBudgets\x12\x18\n" +
-	"\adeletes\x18Q \x03(\tR\adeletes\"\xc9\x01\n" +
+	"\adeletes\x18Q \x03(\tR\adeletes\x12\x1b\n" +
+	"\tetcd_full\x18Z \x01(\bR\betcdFull\"\xc9\x01\n" +
 	"\x04Note\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.homelab.v1.NoteKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -1289,7 +1307,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"SpecChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\breplaces\x18\x02 \x01(\tR\breplaces\x12\x18\n" +
-	"\amissing\x18\x03 \x03(\tR\amissing*\x85\x05\n" +
+	"\amissing\x18\x03 \x03(\tR\amissing*\xab\x05\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -1325,7 +1343,9 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\fACTION_LABEL\x10\x1e\x12\x12\n" +
 	"\x0eACTION_RESTORE\x10\x1f\x12\x12\n" +
 	"\x0eACTION_RESTART\x10 \x12\x10\n" +
-	"\fACTION_CHECK\x10<*\xa0\x01\n" +
+	"\fACTION_CHECK\x10<\x12\x11\n" +
+	"\rACTION_DEFRAG\x10Z\x12\x11\n" +
+	"\rACTION_DISARM\x10[*\xa0\x01\n" +
 	"\n" +
 	"ChangeCost\x12\x1b\n" +
 	"\x17CHANGE_COST_UNSPECIFIED\x10\x00\x12\x14\n" +

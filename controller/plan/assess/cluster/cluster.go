@@ -112,7 +112,7 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 	for _, e := range k.GetEtcd().GetMembers() {
 		old := members[e.GetId()]
 		if old == nil {
-			old = &homelabv1.EtcdMember{Id: e.GetId(), Name: e.GetName(), PeerUrls: slices.Clone(e.GetPeerUrls()), Learner: e.GetLearner(), Healthy: votes(e)}
+			old = &homelabv1.EtcdMember{Id: e.GetId(), Name: e.GetName(), PeerUrls: slices.Clone(e.GetPeerUrls()), Learner: e.GetLearner(), Healthy: k3s.MemberHealth(e)}
 			members[e.GetId()] = old
 			continue
 		}
@@ -120,8 +120,8 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 		if old.GetName() == "" {
 			old.Name = e.GetName()
 		}
-		if worse(old.GetHealthy(), votes(e)) {
-			old.Healthy = votes(e)
+		if worse(old.GetHealthy(), k3s.MemberHealth(e)) {
+			old.Healthy = k3s.MemberHealth(e)
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
@@ -25,16 +24,7 @@ func (c *State) addSpace(v *homelabv1.EtcdView) {
 	c.Alarms = append(c.Alarms, v.GetAlarms()...)
 	slices.Sort(c.Alarms)
 	c.Alarms = slices.Compact(c.Alarms)
-	share := func(s *homelabv1.EtcdSpace) float64 { return float64(s.GetBytes()) / float64(s.GetQuotaBytes()) }
-	if s := v.GetSpace(); s.GetQuotaBytes() > 0 && (c.Space == nil || share(s) > share(c.Space)) {
+	if s := v.GetSpace(); s.GetQuotaBytes() > 0 && (c.Space == nil || k3s.Fuller(s, c.Space)) {
 		c.Space = s
 	}
-}
-
-// votes returns whether a member is healthy. A full database is a fault of the cluster, and not of its members.
-func votes(e *homelabv1.EtcdMember) *homelabv1.Fact {
-	if e.GetHealthy().GetCause() == homelabv1.Cause_CAUSE_ETCD_FULL {
-		return fact.Yes("")
-	}
-	return e.GetHealthy()
 }

@@ -76,6 +76,8 @@ const (
 	OperationKind_OPERATION_KIND_DESTROY OperationKind = 60
 	// Forget a cluster of which no server answers, and remove what is left of it from the guests.
 	OperationKind_OPERATION_KIND_FORGET_CLUSTER OperationKind = 61
+	// Shrink etcd's databases, and end the alarm NOSPACE.
+	OperationKind_OPERATION_KIND_DEFRAG OperationKind = 90
 )
 
 // Enum value maps for OperationKind.
@@ -103,6 +105,7 @@ var (
 		18: "OPERATION_KIND_UNDRAIN",
 		60: "OPERATION_KIND_DESTROY",
 		61: "OPERATION_KIND_FORGET_CLUSTER",
+		90: "OPERATION_KIND_DEFRAG",
 	}
 	OperationKind_value = map[string]int32{
 		"OPERATION_KIND_UNSPECIFIED":       0,
@@ -127,6 +130,7 @@ var (
 		"OPERATION_KIND_UNDRAIN":           18,
 		"OPERATION_KIND_DESTROY":           60,
 		"OPERATION_KIND_FORGET_CLUSTER":    61,
+		"OPERATION_KIND_DEFRAG":            90,
 	}
 )
 
@@ -5839,7 +5843,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2).homelab.controller.v1.NotificationResultR\aresults\"D\n" +
 	"\x12NotificationResult\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error*\x8c\x05\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error*\xa7\x05\n" +
 	"\rOperationKind\x12\x1e\n" +
 	"\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17OPERATION_KIND_RECREATE\x10\x01\x12\x19\n" +
@@ -5863,7 +5867,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x14OPERATION_KIND_DRAIN\x10\x11\x12\x1a\n" +
 	"\x16OPERATION_KIND_UNDRAIN\x10\x12\x12\x1a\n" +
 	"\x16OPERATION_KIND_DESTROY\x10<\x12!\n" +
-	"\x1dOPERATION_KIND_FORGET_CLUSTER\x10=*\x83\x01\n" +
+	"\x1dOPERATION_KIND_FORGET_CLUSTER\x10=\x12\x19\n" +
+	"\x15OPERATION_KIND_DEFRAG\x10Z*\x83\x01\n" +
 	"\x06Health\x12\x16\n" +
 	"\x12HEALTH_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eHEALTH_HEALTHY\x10\x01\x12\x12\n" +

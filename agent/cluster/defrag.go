@@ -1,0 +1,211 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// A restart of k3s does not free a full etcd. k3s defragments and disarms at its start, but only the API server
+// compacts, and it must write a key first.
+
+// defrag drops etcd's history, and shrinks the database of the guest's member to what is in use.
+func (s *Steps) defrag(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	sh, err := s.Guests.Open(ctx, req.GetWant())
+	if err != nil {
+		return nil, err
+	}
+	defer sh.Close()
+	m, err := openEtcd(ctx, sh)
+	if err != nil {
+		return nil, err
+	}
+	defer m.close()
+	if err := mayPause(m.view(ctx), req.GetStep().GetEtcdFull()); err != nil {
+		return nil, err
+	}
+	e.Progress("defragmenting", "dropping old versions")
+	if err := m.compact(ctx, e); err != nil {
+		return nil, err
+	}
+	before, err := m.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkRoomForCopy(ctx, sh, before.DbSizeInUse); err != nil {
+		return nil, err
+	}
+	e.Progress("defragmenting", "rewriting its database of "+human.Size(before.DbSize))
+	err = e.Call(step.CallEtcd, []string{"defrag"}, func() (int, error) {
+		_, err := m.client.Defragment(ctx, "https://"+localEtcd)
+		return 0, err
+	})
+	if err != nil {
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not defragment its database: %w", dialCause(err))
+	}
+	// A linearizable call returns only when the member has caught up, so that the next one may pause.
+	if _, err := m.members(ctx); err != nil {
+		return nil, err
+	}
+	after, err := m.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return step.Done(true, "etcd's database: %s -> %s", human.Size(before.DbSize), human.Size(after.DbSize)), nil
+}
+
+// mayPause returns an error unless the cluster can do without one healthy member for a moment. full is true if etcd
+// was full when the step was planned. It does no I/O.
+func mayPause(v *homelabv1.EtcdView, full bool) error {
+	if !fact.IsYes(v.GetKnown()) {
+		return errdefs.Errorf(errdefs.ErrUnavailable, "%s", v.GetKnown().GetReason())
+	}
+	var voters, healthy int
+	for _, member := range v.GetMembers() {
+		if !member.GetLearner() {
+			voters++
+			if fact.IsYes(k3s.MemberHealth(member)) {
+				healthy++
+			}
+		}
+	}
+	if ok, why := k3s.CanPause(voters, healthy, full); !ok {
+		return errdefs.Errorf(errdefs.ErrUnavailable, "%s; see: hlctl k3s members", why)
+	}
+	return nil
+}
+
+// compact drops all old versions of keys, and waits until this member has freed their pages. The API server's next
+// compaction finds its work done, and it lists again what it can no longer watch.
+func (m *etcdMember) compact(ctx context.Context, e step.Emit) error {
+	st, err := m.status(ctx)
+	if err != nil {
+		return err
+	}
+	return e.Call(step.CallEtcd, []string{"compact"}, func() (int, error) {
+		_, err := m.client.Compact(ctx, st.Header.GetRevision(), clientv3.WithCompactPhysical())
+		if err != nil && !errors.Is(err, rpctypes.ErrCompacted) {
+			return 0, errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not drop its history: %w", dialCause(err))
+		}
+		return 0, nil
+	})
+}
+
+// checkRoomForCopy returns an error if the guest's disk cannot hold the new database beside the old one.
+func checkRoomForCopy(ctx context.Context, sh *guest.Shell, bytes int64) error {
+	room, err := k3s.ParseRoom(check(ctx, sh, k3s.RoomScript(""), time.Minute))
+	switch {
+	case err != nil:
+		return errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
+	case room.Free < bytes:
+		return errdefs.Errorf(errdefs.ErrRefused, "the new database needs %s, and %s has %s free\ngive the guest a larger disk in the Spec, then: hlctl apply",
+			human.Size(bytes), room.At, human.Size(room.Free))
+	}
+	return nil
+}
+
+// disarm ends the alarm NOSPACE if every member that answers has room, and warns if little room is left.
+func (s *Steps) disarm(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	sh, err := s.Guests.Open(ctx, req.GetWant())
+	if err != nil {
+		return nil, err
+	}
+	defer sh.Close()
+	m, err := openEtcd(ctx, sh)
+	if err != nil {
+		return nil, err
+	}
+	defer m.close()
+	name, space, err := m.fullest(ctx, sh)
+	if err != nil {
+		return nil, err
+	}
+	if quota := space.GetQuotaBytes(); quota > 0 && space.GetBytes() >= quota {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "etcd is still full: %s", spaceAdvice(name, space))
+	}
+	changed, err := m.disarmNoSpace(ctx, e)
+	if err != nil {
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not end its alarm: %w", dialCause(err))
+	}
+	switch st, err := m.status(ctx); {
+	case err != nil:
+		return nil, err
+	case slices.Contains(statusOf(st).alarms, k3s.AlarmNoSpace):
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "etcd is full again: %s", spaceAdvice(name, space))
+	case k3s.NearQuota(space.GetBytes(), space.GetQuotaBytes()):
+		e.Warn("etcd is still nearly full: " + spaceAdvice(name, space))
+	default:
+		e.Inform("etcd takes writes, and its database has " + human.Size(space.GetBytes()))
+	}
+	return step.Done(changed, "etcd takes writes"), nil
+}
+
+// fullest returns the member that has the least room, of those that answer.
+func (m *etcdMember) fullest(ctx context.Context, sh *guest.Shell) (name string, least *homelabv1.EtcdSpace, err error) {
+	list, err := m.members(ctx)
+	if err != nil {
+		return "", nil, err
+	}
+	p, err := k3s.ParseProbe(check(ctx, sh, k3s.K3sScript, time.Minute))
+	if err != nil {
+		return "", nil, err
+	}
+	statuses := m.askAll(ctx, list.Members)
+	for _, member := range list.Members {
+		if space := fillQuota(statuses[member.ID].space, p.Config); space != nil && (least == nil || k3s.Fuller(space, least)) {
+			name, least = member.Name, space
+		}
+	}
+	if least == nil {
+		return "", nil, errdefs.Errorf(errdefs.ErrUnavailable, "no etcd member tells its size")
+	}
+	return name, least, nil
+}
+
+// spaceAdvice says why a member has little room after a defragmentation, and what to do.
+func spaceAdvice(member string, s *homelabv1.EtcdSpace) string {
+	if !k3s.NearQuota(s.GetUsedBytes(), s.GetQuotaBytes()) {
+		return fmt.Sprintf("member %s was not defragmented, and has %s of %s\nk3s does that when it starts: restart k3s on its machine",
+			member, human.Size(s.GetBytes()), human.Size(s.GetQuotaBytes()))
+	}
+	return fmt.Sprintf("%s are in use, and its quota is %s\n%s", human.Size(s.GetUsedBytes()), human.Size(s.GetQuotaBytes()), k3s.RaiseQuotaAdvice(s.GetQuotaBytes()))
+}
+
+// disarmNoSpace ends the alarm NOSPACE of every member, and reports whether there was one. It leaves CORRUPT raised.
+func (m *etcdMember) disarmNoSpace(ctx context.Context, e step.Emit) (changed bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*etcdLimit)
+	defer cancel()
+	list, err := m.client.AlarmList(ctx)
+	if err != nil {
+		return false, err
+	}
+	for _, alarm := range list.Alarms {
+		if alarm.GetAlarm() != etcdserverpb.AlarmType_NOSPACE {
+			continue
+		}
+		err := e.Call(step.CallEtcd, []string{"disarm", fmt.Sprintf("%x", alarm.GetMemberID())}, func() (int, error) {
+			_, err := m.client.AlarmDisarm(ctx, (*clientv3.AlarmMember)(alarm))
+			return 0, err
+		})
+		if err != nil {
+			return changed, err
+		}
+		changed = true
+	}
+	return changed, nil
+}

@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"testing"
+
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sshexec/sshtest"
+)
+
+func TestOnlyThisClusterAnswersAtTheSharedAddress(t *testing.T) {
+	api := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "our CA") }))
+	defer api.Close()
+	s, want, srv := newGuest(t, func(sshtest.Command) int { return 127 })
+	srv.Lock()
+	srv.Forward = map[string]string{"127.0.0.1": api.Listener.Addr().String()}
+	srv.Unlock()
+	sh, err := s.Guests.Open(t.Context(), want)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer sh.Close()
+	ask := func(vip, ca string) *homelabv1.Fact {
+		return vipFact(t.Context(), sh, &agentv1.LookRequest{Vip: vip, CaHash: k3s.CAHash([]byte(ca))}, slowCheckLimit)
+	}
+	if f := ask("127.0.0.1", "our CA"); !fact.IsYes(f) {
+		t.Errorf("our cluster: %v", f)
+	}
+	if f := ask("127.0.0.1", "another CA"); !fact.IsNo(f) {
+		t.Errorf("another cluster: %v", f)
+	}
+	if f := ask("", "our CA"); f != nil {
+		t.Errorf("without a shared address: %v", f)
+	}
+}
+
+func TestTheHolderOfTheSharedAddressOnlyProvesItsFailure(t *testing.T) {
+	has := k3s.Reading[[]k3s.Address]{Known: true, Value: []k3s.Address{{Prefix: netip.MustParsePrefix("192.0.2.50/32")}}}
+	for _, c := range []struct {
+		vip     string
+		answers *homelabv1.Fact
+		want    homelabv1.Truth
+		holds   bool
+	}{
+		{"192.0.2.50", fact.Yes(""), homelabv1.Truth_TRUTH_UNKNOWN, true},
+		{"192.0.2.50", fact.No("no answer"), homelabv1.Truth_TRUTH_NO, true},
+		{"192.0.2.51", fact.Yes(""), homelabv1.Truth_TRUTH_YES, false},
+	} {
+		var l homelabv1.K3SLook
+		if fillVIP(&l, c.vip, c.answers, has); l.GetVipAnswers().GetTruth() != c.want || l.GetHoldsVip() != c.holds {
+			t.Errorf("%s, %v: %v", c.vip, c.answers, &l)
+		}
+	}
+}

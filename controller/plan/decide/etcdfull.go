@@ -1,0 +1,117 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// While etcd is full, no Node can report, join, leave or be drained. VMs are still created and started. The only change
+// of k3s is a larger quota.
+
+// noteFullEtcd names the cause of all that waits for etcd, unless the plan ends it or gives the cluster up.
+func noteFullEtcd(p *planner) {
+	op := p.Want.Operation
+	if !p.Cluster.Full() || op.Is(assess.OpDefrag, assess.OpRestore, assess.OpDestroy) || slices.ContainsFunc(p.servers, p.updatesK3s) {
+		return
+	}
+	v := block.Warning("etcd is full (NOSPACE), so Kubernetes takes no changes\nto free space: hlctl k3s defrag")
+	if op == nil || op.Is(assess.OpUpgrade) {
+		v = block.Skipped(v.Text)
+	}
+	p.noteFleet(v)
+}
+
+// awaitWrites is joinMembers while etcd is full.
+func awaitWrites(p *planner, members []*assess.Guest) {
+	for _, g := range members {
+		switch {
+		case p.leftAlone(g):
+		case !g.Record.Joined:
+			p.block(g, Join, p.Cluster.MayWrite().After("does not join: "))
+		case p.acts(g):
+		case g.Condition.Health == assess.Unwell:
+			p.block(g, Join, block.Skipped(g.Condition.Text(p.Now)))
+		default:
+			p.block(g, Join, block.Unchanged("it runs"))
+		}
+	}
+}
+
+// raiseQuota restarts the servers of a full etcd with the Spec's larger quota. Each start of k3s disarms the alarm, and
+// after the last one no member raises it again.
+func raiseQuota(p *planner) {
+	if !p.Cluster.Full() || p.Spec.K3s == nil || p.policy.omits(SpecChanged) {
+		return
+	}
+	quota, space := k3s.Quota(p.Spec.K3s.Config), p.Cluster.Space
+	if space == nil || quota > 0 && quota <= max(space.GetQuotaBytes(), space.GetBytes()) {
+		return
+	}
+	var restarts []Decision
+	for _, s := range p.servers {
+		changes := p.Drift(s).K3s()
+		if len(changes) == 0 && !s.Record.Updating || !p.policy.shows(s.Name) || p.started(s) {
+			continue
+		}
+		if v := cmp.Or(refuseOlderAgent(s), refuseOtherChanges(changes)); v.Blocks() {
+			p.noteFleet(v.After("the quota of etcd is not raised: "))
+			return
+		}
+		if v := mayMaintainEtcd(p, s); v.Blocks() {
+			p.note(s, v.After("its quota is not raised: "))
+			continue
+		}
+		d := k3sRestart(s)
+		d.Changes, d.EtcdFull, d.Restarting = changes, true, &Restarting{K3s: cmp.Or(ChangeTexts(changes), "the interrupted update of k3s")}
+		restarts = append(restarts, d)
+	}
+	for _, d := range restarts {
+		p.add(d)
+	}
+	if slices.ContainsFunc(p.servers, p.updatesK3s) {
+		p.noteFleet(block.Info("etcd is full, and takes writes again when all servers have the new quota\nother changes of the cluster follow after that: hlctl apply"))
+		warnOfPause(p)
+	}
+}
+
+// refuseOtherChanges refuses changes of k3s besides etcd's flags, because no soak could show that they work.
+func refuseOtherChanges(changes []*homelabv1.Change) block.Reason {
+	others := slices.DeleteFunc(slices.Clone(changes), func(c *homelabv1.Change) bool { return c.GetSetting() == assess.ConfigPrefix+k3s.EtcdArg })
+	if len(others) == 0 {
+		return block.Reason{}
+	}
+	return block.Refused("nothing else of k3s can change with it\nundo this in the Spec for now, then hlctl apply: " + ChangeTexts(others))
+}
+
+// refuseOlderAgent refuses a server whose agent reaches etcd, but does not know its size.
+func refuseOlderAgent(s *assess.Guest) block.Reason {
+	if v := s.Look.GetK3S().GetEtcd(); fact.IsYes(v.GetKnown()) && v.GetSpace() == nil {
+		return block.Refused(fmt.Sprintf("the agent of %s does not report the size of etcd, so it is probably too old\nto upgrade it: hlctl hosts upgrade", s.Host.Name))
+	}
+	return block.Reason{}
+}
+
+// mayMaintainEtcd returns why the etcd member of a server cannot be defragmented or restarted.
+func mayMaintainEtcd(p *planner, s *assess.Guest) block.Reason {
+	switch {
+	case s.Blocked.Blocks():
+		return s.Blocked
+	case !s.Responds():
+		return block.Skipped("it does not run")
+	}
+	return cmp.Or(mayChange(p, s), mayWorkThrough(p, s))
+}
+
+// warnOfPause warns that the cluster has no quorum while one of its servers does not answer.
+func warnOfPause(p *planner) {
+	if p.Cluster.Tally().Spare() == 0 {
+		p.noteFleet(block.Warning("the API of Kubernetes pauses while a server is worked on (" + p.Cluster.Arithmetic() + "); pods keep running"))
+	}
+}

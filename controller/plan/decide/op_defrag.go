@@ -1,0 +1,72 @@
+package decide
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// defragment takes a snapshot, shrinks the database of one server after another, and ends the alarm NOSPACE.
+func defragment(p *planner, _ assess.Operation) {
+	if v := mayDefragment(p); v.Blocks() {
+		p.noteFleet(v)
+		return
+	}
+	var servers []*assess.Guest
+	for _, s := range p.servers {
+		switch v := mayMaintainEtcd(p, s); {
+		case !s.HoldsCluster():
+		case v.Blocks():
+			p.block(s, Defrag, v.After("it is not defragmented: "))
+		default:
+			servers = append(servers, s)
+		}
+	}
+	if len(servers) == 0 || !snapshot(p, "of etcd, before its history is dropped") {
+		return
+	}
+	before := p.result.Decisions[len(p.result.Decisions)-1]
+	for _, s := range servers {
+		space := s.Look.GetK3S().GetEtcd().GetSpace()
+		reason := "its database has " + human.Size(space.GetBytes())
+		if space.GetQuotaBytes() > 0 {
+			reason += ", and its quota is " + human.Size(space.GetQuotaBytes())
+		}
+		before = p.add(Decision{Guest: s, Kind: Defrag, Cause: Requested, Reason: reason, Details: Details{Needs: []*Decision{before}, EtcdFull: p.Cluster.Full()}})
+	}
+	reason := "that all members have room"
+	if p.Cluster.Full() {
+		reason += "; then end the alarm NOSPACE"
+	}
+	p.add(Decision{Guest: before.Guest, Kind: Disarm, Cause: Requested, Reason: reason})
+	warnOfPause(p)
+}
+
+// mayDefragment returns why no member must be defragmented.
+func mayDefragment(p *planner) block.Reason {
+	c := p.Cluster
+	switch {
+	case p.Spec.K3s == nil || !p.ClusterExists:
+		return block.Refused("there is no cluster")
+	case slices.Contains(c.Alarms, k3s.AlarmCorrupt):
+		return block.Refused("etcd has raised the alarm CORRUPT, which a defragmentation does not repair\nto go back to a snapshot: hlctl k3s snapshot ls; hlctl k3s restore SNAPSHOT")
+	case c.Split != "":
+		return block.Refused(c.Split + "; see: hlctl k3s status")
+	case !fact.IsYes(c.Etcd):
+		return block.Skipped(cmp.Or(p.Quorum.Missing(nil), "etcd does not answer"+block.Because(c.Etcd)))
+	}
+	for _, s := range p.servers { // an older agent reports a full member as unhealthy
+		if v := refuseOlderAgent(s); v.Blocks() {
+			return v
+		}
+	}
+	if ok, why := k3s.CanPause(c.Voters, c.Healthy, c.Full()); !ok {
+		return block.Refused(why + "\nfirst bring the other servers back: hlctl apply")
+	}
+	return block.Reason{}
+}

@@ -1,0 +1,43 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// A defragmentation frees an etcd that is full of history. One that is full of data needs a larger quota.
+func TestAFullEtcdTakesWritesAgain(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 3})
+	withQuota := func(bytes string) string {
+		return l.hasty(l.spec, func(d doc) { at(d, "k3s", "config")["etcd-arg"] = []string{"quota-backend-bytes=" + bytes} })
+	}
+	mustTakeWrites := func(label string) {
+		t.Helper()
+		l.awaitHealthy(30*time.Second, names(3)...)
+		l.inGuest("k3s-2", "k3s kubectl label node k3s-1 "+label+"=yes")
+	}
+	small := withQuota("4194304")
+	l.mustApply(small, 0)
+
+	l.fault("etcd-full", "k3s-1")
+	if a := l.apply(small); len(a.steps()) > 0 || strings.Count(a.told(), "hlctl k3s defrag") != 1 || strings.Contains(a.told(), "quorum") {
+		t.Errorf("an apply should do nothing, and name the cause once:\n%s", a)
+	}
+	l.mustDo(0, "k3s", "defrag")
+	mustTakeWrites("defragmented")
+
+	l.fault("etcd-full", "k3s-1", "data")
+	l.mustDo(0, "guests", "stop", "k3s-3")
+	l.mustDo(0, "guests", "start", "k3s-3")
+	if a := l.byName("k3s", "defrag"); !strings.Contains(a.told(), "quota-backend-bytes=8388608 into k3s.config.etcd-arg") {
+		t.Errorf("defrag should say how to raise the quota:\n%s", a)
+	}
+	large := withQuota("67108864")
+	l.mustApply(large, 0)
+	mustTakeWrites("raised")
+	l.mustChangeNothing(large)
+}
