@@ -31,7 +31,8 @@ type Context struct {
 	Cert        string   `yaml:"cert"`
 	Key         string   `yaml:"key"`
 
-	Where string // the path of the configuration file
+	// Where is the path of the configuration file. The key is only accepted because init once wrote it.
+	Where string `yaml:"where,omitempty"`
 	name  string // the name of the context
 }
 

@@ -229,7 +229,7 @@ func TestInitTouchesNothingOfAnotherFleet(t *testing.T) {
 		}
 	}
 	config := f.files()["conf/hlctl.yaml"]
-	if !strings.Contains(config, "current: home") || !strings.Contains(config, "away:") || !strings.Contains(config, f.dir+"/other/admin.pem") {
+	if !strings.Contains(config, "current: home") || !strings.Contains(config, "away:") || !strings.Contains(config, f.dir+"/other/admin.pem") || strings.Contains(config, "where:") {
 		t.Error(config)
 	}
 	// A fleet's key that was lost is not recreated.
