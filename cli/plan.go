@@ -53,6 +53,9 @@ func runPlan(ctx context.Context, env *command.Env, file string, destroy, ignore
 		return err
 	}
 	defer c.Close()
+	if env.Format == "table" {
+		showWarnings(env.Terminal, q.warnings) // empty if askPlan has shown them
+	}
 	p, next := resp.GetPlan(), "hlctl apply -f "+file
 	if noRestart {
 		next += " --no-restart"

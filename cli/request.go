@@ -21,7 +21,7 @@ const sameWithoutYes = "the same command without --yes"
 type request struct {
 	spec          []byte // empty for the Spec that was applied last
 	specName      string
-	warnings      []spec.Fault            // of the Spec; shown once, before a plan that creates a VM or changes manifests
+	warnings      []spec.Fault            // of the Spec; apply shows them once, before it creates a VM or changes manifests
 	operation     *controllerv1.Operation // nil to apply the Spec
 	destroy       []string                // names that the command line confirms
 	ignoreBudgets []string                // guests that are removed although pods stay on their Nodes

@@ -24,8 +24,8 @@ defaults:
 
 guests:
   k3s-1: {host: pve1, k3s: {role: server}}
-  k3s-2: {host: pve1, k3s: {role: server}}
-  k3s-3: {host: pve2, k3s: {role: server}}
+  k3s-2: {host: pve1, k3s: {role: agent}}
+  k3s-3: {host: pve2, k3s: {role: agent}}
 
 k3s:
   version: v1.35.0+k3s1

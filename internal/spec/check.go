@@ -5,8 +5,11 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // check runs the checks that span several items of the Spec. It visits guests in file order, so a
@@ -375,6 +378,27 @@ func (p *parser) checkCluster() {
 		p.warn(p.at(last, "k3s"), join(last.path, "k3s"), "%d servers tolerate the failure of %s, the same as %d: use an odd number",
 			n, count((n-1)/2), n-1)
 	}
+	p.checkPlacement(servers)
+}
+
+// checkPlacement warns if one host holds a majority of the servers. With a single host, no placement is better.
+func (p *parser) checkPlacement(servers []guestEntry) {
+	hostOfServer := map[string]string{}
+	for _, e := range servers {
+		hostOfServer[e.guest.Name] = e.guest.Host
+	}
+	host, crowd := k3s.CrowdedHost(hostOfServer)
+	hosts := slices.DeleteFunc(p.spec.HostNames(), func(name string) bool { return !p.enabled(name) })
+	if len(hosts) < 2 || !slices.Contains(hosts, host) {
+		return
+	}
+	advice := "spread the servers over at least three hosts"
+	if len(hosts) == 2 {
+		advice = "it takes a third host to survive the loss of any one"
+	}
+	last := servers[slices.IndexFunc(servers, func(e guestEntry) bool { return e.guest.Name == crowd[len(crowd)-1] })]
+	p.warn(p.at(last, "host"), join(last.path, "host"), "%d of %d servers are on %s (%s), so the cluster stops if that host fails: %s",
+		len(crowd), len(servers), host, strings.Join(crowd, ", "), advice)
 }
 
 // anyServer reports whether any guest that is meant to run is a server. Disabled hosts count,
