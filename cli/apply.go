@@ -17,11 +17,12 @@ func applyCommand(env *command.Env) *cobra.Command {
 them to the k3s cluster. If nothing differs, it changes nothing. Ctrl-C lets running
 steps finish and starts nothing new. To continue, run the same command again.
 
-What happens to an unhealthy guest depends on its policy (onUnhealthy): it is recreated
-with the same VMID, MAC and uuid; restarted, and recreated if that does not help; or
-only reported. A guest that is not in the cluster, or on which pods store data, keeps
-its disk unless you say otherwise. Some problems must last for a while first. apply
-waits for that, and says so.
+What happens to an unhealthy guest depends on its policy (onUnhealthy). recreate
+replaces its VM, with the same VMID, MAC and uuid. repair starts it, resets it, and
+recreates it only if that does not help. restart does the same, one attempt in each
+apply. report does nothing. A guest that is not in the cluster, or on which pods store
+data, keeps its disk unless you say otherwise. Some problems must last for a while
+first. apply waits for that, and says so.
 
 Changed settings are applied at once if the running VM allows it. Otherwise the guest
 restarts, one guest after another. --no-restart leaves those changes for later.
@@ -47,7 +48,7 @@ empty one. All enabled hosts must answer. A cluster that answers or can come bac
 kept. You must type the name of the Spec, or give it with --confirm NAME. The remaining
 guests join the new cluster and keep their disks.
 
-A new cluster and a rename (was: in the Spec) run in two parts, with one confirmation.
+A new cluster, a rename (was:) and a repair run in parts, with one confirmation.
 They continue if hlctl loses its connection; see hlctl runs follow. Ctrl-C stops them.
 
 On a terminal, one line for each guest and image shows the progress. Elsewhere, and with

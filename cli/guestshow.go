@@ -171,14 +171,17 @@ func parkedText(g *controllerv1.GuestStatus) string {
 
 // policyText explains what apply does when the guest is unhealthy.
 func policyText(g *controllerv1.GuestStatus) string {
+	last := "then recreates it"
+	if g.GetRole() == homelabv1.Role_ROLE_UNSPECIFIED {
+		last = "and keeps its disk"
+	}
 	switch g.GetPolicy() {
 	case "report":
 		return "report: apply does not repair it"
+	case "repair":
+		return "repair: one apply starts it, then resets it, " + last
 	case "restart":
-		if g.GetRole() == homelabv1.Role_ROLE_UNSPECIFIED {
-			return "restart: apply starts it, then resets it, and keeps its disk"
-		}
-		return "restart: apply starts it, then resets it, then recreates it"
+		return "restart: apply starts it, then resets it, " + last
 	}
 	return g.GetPolicy()
 }

@@ -16,6 +16,8 @@ type planDoc struct {
 	ByName []string `json:"byName"`
 	// SpecChange is set if the fleet follows another Spec so far.
 	SpecChange *specChangeDoc `json:"specChange,omitempty"`
+	// Next is what may follow under the same confirmation, after a rename or after repairs that do not help. It has no digest.
+	Next *planDoc `json:"next,omitempty"`
 }
 
 type specChangeDoc struct {
@@ -109,6 +111,10 @@ func planJSON(p *homelabv1.Plan) planDoc {
 	doc := planDoc{Digest: p.GetDigest(), Steps: []stepDoc{}, Notes: []noteDoc{}, ByName: terminal.List(p.GetByName())}
 	if c := p.GetSpecChange(); c != nil {
 		doc.SpecChange = &specChangeDoc{c.GetName(), c.GetReplaces(), terminal.List(c.GetMissing())}
+	}
+	if preview := p.GetNext().GetPreview(); len(preview.GetSteps()) > 0 {
+		next := planJSON(preview)
+		doc.Next = &next
 	}
 	for _, s := range p.GetSteps() {
 		step := stepDoc{

@@ -20,8 +20,10 @@ type runOutput struct {
 	// previewed is set when the confirmed plan has shown all steps of the current part.
 	previewed bool
 	summary   *homelabv1.Summary // of the current part; nil until it has ended
-	story     *show.Story
-	view      show.View
+	// tried are the repairs that earlier parts tried in vain, by guest.
+	tried map[string][]string
+	story *show.Story
+	view  show.View
 }
 
 func newRunOutput(e *execution) *runOutput {
@@ -33,6 +35,7 @@ func newRunOutput(e *execution) *runOutput {
 // follow starts to show the run of p.
 func (o *runOutput) follow(p *homelabv1.Plan) {
 	o.plan, o.story = p, show.NewStory(p)
+	o.story.Tried = o.tried
 	if o.story.Named = o.named; !o.named {
 		o.story.Snapshot = o.options.snapshot
 	}
@@ -93,10 +96,15 @@ func (o *runOutput) startNextPart() {
 	case show.Renames(ended):
 		showHeading(o.printer.Terminal, "\nAfter the rename: the other changes")
 		o.previewed = len(ended.GetNext().GetPreview().GetSteps()) > 0
+	case len(ended.GetNext().GetRepairs()) > 0:
+		showHeading(o.printer.Terminal, "\nThat did not help, so the repair goes on")
+		o.previewed, o.tried = true, o.story.FailedRepairs()
 	default:
 		showHeading(o.printer.Terminal, "\nNext: the other outdated guests")
 	}
-	o.summary, o.start = nil, o.printer.Now()
+	if o.summary = nil; o.tried == nil { // the totals of a repair cover all its parts
+		o.start = o.printer.Now()
+	}
 	o.follow(nil)
 }
 

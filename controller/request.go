@@ -114,7 +114,10 @@ func (c *Controller) engineRequest(ctx context.Context, in planFields) (engine.R
 	}
 	return engine.Request{
 		Spec: sp, File: in.GetSpecName(), Text: in.GetSpec(), AllParts: in.GetAllParts(),
-		Options: fleet.Request{Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(in.GetIgnoreBudgets())},
+		Options: fleet.Request{
+			Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(in.GetIgnoreBudgets()),
+			Escalate: op == nil && in.GetAllParts(),
+		},
 	}, err
 }
 

@@ -261,6 +261,7 @@ func (w *specText) defaults(d *Dotenv, image string) string {
 		}
 	}
 	w.put(1, size != "", "disk: "+cmp.Or(size, "50GiB"), note)
+	w.put(1, true, "onUnhealthy: recreate", "replaces a member's VM; repair tries a start and a reset first")
 	w.WriteByte('\n')
 	return cmp.Or(user, "ubuntu")
 }

@@ -170,8 +170,11 @@ func (pr Printer) showNextPart(p *homelabv1.Plan) {
 		return
 	}
 	heading := "After the rename, the same apply does this:"
-	if p.GetForgetsCluster() {
+	switch {
+	case p.GetForgetsCluster():
 		heading = "Part 2 also does this:"
+	case len(p.GetNext().GetRepairs()) > 0:
+		heading = "As the last resort, and if it is safe by then, the same apply does this:"
 	}
 	fmt.Fprintf(pr.Out, "\n%s\n\n", heading)
 	pr.ShowPlan(preview, "")

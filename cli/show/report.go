@@ -42,6 +42,9 @@ func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 	for _, text := range s.runNotes {
 		fmt.Fprintln(pr.Out, pr.Wrap(text, 2))
 	}
+	if sum.GetContinues() && sum.GetFailed() > 0 {
+		return // the next repair follows, and its run has the totals
+	}
 	line, verdict := fmt.Sprintf("%s in %s.", strings.Join(s.tally(sum), ", "), Brief(took)), verdict(s, sum)
 	switch {
 	case verdict == "":
@@ -107,6 +110,9 @@ func (pr Printer) reportGuests(s *Story) {
 		r.word, r.colour, r.rest = g.outcome()
 		if first := s.failedAlike(g); first != nil {
 			r.rest = strings.Replace(r.rest, g.failed, "for the same reason as "+first.Guest+", on "+g.host, 1)
+		}
+		if tried := s.Tried[g.Guest]; r.rest == "" && len(tried) > 0 {
+			r.rest = Enumerate(tried) + " did not help"
 		}
 		if r.rest == "" {
 			r.rest = g.longestSteps()

@@ -2,6 +2,7 @@ package show
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,7 +18,9 @@ import (
 // it. It is safe for concurrent use, because the live display is drawn by its own goroutine.
 type Story struct {
 	// Snapshot is the name of the etcd snapshot that the run restores; empty for other runs.
-	Snapshot  string
+	Snapshot string
+	// Tried are the repairs that earlier parts of the same apply tried in vain, by guest.
+	Tried     map[string][]string
 	mu        sync.Mutex
 	guests    map[string]*Progress
 	order     []string
@@ -293,6 +296,22 @@ func (s *Story) progressed(e *homelabv1.Event) bool {
 		g.limit = e.GetLimit().AsDuration()
 	}
 	return changed
+}
+
+// FailedRepairs returns Tried with the repairs of this run that did not help.
+func (s *Story) FailedRepairs() map[string][]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	tried := map[string][]string{}
+	maps.Copy(tried, s.Tried)
+	for _, g := range s.guests {
+		for _, step := range g.Steps {
+			if repair := action.Of(step.GetAction()).Repair; g.failed != "" && repair != "" && !slices.Contains(tried[g.Guest], repair) {
+				tried[g.Guest] = append(tried[g.Guest], repair)
+			}
+		}
+	}
+	return tried
 }
 
 // Begun reports whether the controller has sent any event of the run.

@@ -244,9 +244,7 @@ const keepAttempts = 20
 // RecordAttempt stores an attempt to repair a guest, whether or not it succeeded. An attempt that never reached the
 // VM does not count, so that the next repair is not harsher. Other steps are ignored.
 func (rs *Results) RecordAttempt(ctx context.Context, s *homelabv1.Step, err error) error {
-	switch s.GetAction() {
-	case homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_RESUME, homelabv1.Action_ACTION_RESET, homelabv1.Action_ACTION_RESTART:
-	default:
+	if action.Of(s.GetAction()).Repair == "" {
 		return nil
 	}
 	for _, kind := range []error{errdefs.ErrUnavailable, errdefs.ErrBusy, errdefs.ErrRefused, errdefs.ErrNotFound, errdefs.ErrInvalid, context.Canceled} {

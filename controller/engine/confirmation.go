@@ -22,8 +22,12 @@ func (r *run) checkConfirmation(p *homelabv1.Plan) (changed bool, err error) {
 	}
 	if r.number > 1 {
 		if steps := unconfirmedSteps(p, r.confirmed); len(steps) > 0 {
-			return false, errdefs.Errorf(errdefs.ErrRefused, "part %d is done, but part %d was not started: it would now %s, and the plan that you confirmed did not say so\n  to see the new plan and continue: %s",
-				r.number-1, r.number, describeSteps(steps), r.continueCommand())
+			ended := "is done"
+			if len(r.confirmed.GetRepairs()) > 0 {
+				ended = "did not help"
+			}
+			return false, errdefs.Errorf(errdefs.ErrRefused, "part %d %s, but part %d was not started: it would now %s, and the plan that you confirmed did not say so\n  to see the new plan and continue: %s",
+				r.number-1, ended, r.number, describeSteps(steps), r.continueCommand())
 		}
 	} else if p.GetDigest() != r.req.Digest && (!r.req.Yes || r.req.Digest != "" && r.destroysUnannounced(p)) {
 		return true, nil
@@ -47,9 +51,12 @@ func (r *run) destroysUnannounced(p *homelabv1.Plan) bool {
 
 // needsConfirmation reports whether a step destroys something, or interrupts a guest or its pods.
 func needsConfirmation(s *homelabv1.Step) bool {
-	info := action.Of(s.GetAction())
-	return s.GetDestroys() || info.AlwaysDestroys || len(s.GetDeletes()) > 0 || info.Disruptive ||
+	return destroys(s) || action.Of(s.GetAction()).Disruptive ||
 		slices.Contains([]homelabv1.Action{homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_CLEAN}, s.GetAction())
+}
+
+func destroys(s *homelabv1.Step) bool {
+	return s.GetDestroys() || action.Of(s.GetAction()).AlwaysDestroys || len(s.GetDeletes()) > 0
 }
 
 // effect identifies what a step does to which object. It omits the host of a guest's step, because the server that a
@@ -66,7 +73,7 @@ func unconfirmedSteps(p *homelabv1.Plan, confirmed *homelabv1.NextPart) []*homel
 	}
 	return slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool {
 		recreates := slices.Contains(confirmed.GetRecreates(), s.GetGuest()) && losesOnlySystemDisk(s)
-		return !needsConfirmation(s) || recreates || covers(shown[effect(s)], s)
+		return !needsConfirmation(s) || recreates || confirmedRepair(s, confirmed) || covers(shown[effect(s)], s)
 	})
 }
 
@@ -116,6 +123,9 @@ func (r *run) continueCommand() string {
 // digestWithNextPart returns a digest of p and of everything that its next part may destroy or interrupt.
 func digestWithNextPart(p *homelabv1.Plan) string {
 	lines := slices.Clone(p.GetNext().GetRecreates())
+	for _, guest := range p.GetNext().GetRepairs() {
+		lines = append(lines, "repair "+guest)
+	}
 	for _, s := range p.GetNext().GetPreview().GetSteps() {
 		if needsConfirmation(s) {
 			lines = append(lines, fmt.Sprintf("%s %t %q %q", effect(s), s.GetDestroys(), loss.Lines(s.GetLoss()), s.GetDeletes()))

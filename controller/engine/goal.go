@@ -14,7 +14,7 @@ import (
 type part struct {
 	req    Request
 	number int // from 1
-	// confirmed limits what a later part may destroy or interrupt. It is the Next of the plan that part 1 ran.
+	// confirmed limits what a later part may destroy or interrupt. It comes from the plan that part 1 ran.
 	confirmed *homelabv1.NextPart
 }
 
@@ -33,7 +33,7 @@ func nextRequest(req Request, p *homelabv1.Plan) (next Request, ok bool) {
 	}
 	// The same request is repeated at most once. Only the apply that builds a cluster can have a third part, after a rename.
 	next = req
-	next.Digest, next.Yes, next.AllParts = "", false, false
+	next.Digest, next.Yes, next.AllParts, next.Options.Escalate = "", false, false, false
 	switch {
 	case req.Options.Op == nil:
 		return next, slices.ContainsFunc(p.GetSteps(), isRename)

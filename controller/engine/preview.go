@@ -20,6 +20,9 @@ import (
 func (e *Engine) addNextPart(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) {
 	next, ok := nextRequest(req, p)
 	if !ok {
+		if p.GetNext() != nil { // the planner has announced further repairs
+			p.Digest = digestWithNextPart(p)
+		}
 		return
 	}
 	p.Next = &homelabv1.NextPart{}

@@ -52,7 +52,7 @@ func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *p
 	sum := proto.CloneOf(&r.sum)
 	sum.MutatingCalls = r.journal.mutatingCalls()
 	sum.SomethingHealthy = slices.ContainsFunc(r.fleet.Assess(r.req.Spec, w).Survey(), func(g assess.GuestState) bool { return g.Health == assess.Healthy })
-	sum.ApiSilent = r.apiSilent(w)
+	sum.ApiSilent, sum.Continues = r.apiSilent(w), next != nil
 	sum.Took = durationpb.New(r.fleet.Now().Sub(r.began))
 	state := finalState(sum)
 	text := fmt.Sprintf("%d done, %d unchanged, %d failed, %d skipped, %d refused", sum.GetDone(), sum.GetUnchanged(), sum.GetFailed(), sum.GetSkipped(), sum.GetRefused())

@@ -28,6 +28,8 @@ type run struct {
 	awaited   map[string]bool // guests that the run waits for
 	restoring string          // the snapshot, if the run is the second part of a restore
 
+	repairs []string // guests for which a failed step leads to the next repair
+
 	record   *controllerv1.RunRecord // nil until begin
 	journal  *journal                // nil until begin
 	dispatch *dispatch.Dispatcher    // nil until prepare
@@ -37,6 +39,7 @@ type run struct {
 	mu        sync.Mutex
 	sum       homelabv1.Summary
 	succeeded []*homelabv1.Step
+	failed    []*homelabv1.Step
 	abandoned []string // for people: what continues on the hosts after an interruption
 }
 
@@ -72,6 +75,7 @@ func (r *run) execute(ctx context.Context) (*part, error) {
 	r.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Plan{Plan: p}})
 	rpc.AddAuditTargets(ctx, auditTargets(p)...)
 	r.reportPlan(p)
+	r.repairs = p.GetNext().GetRepairs()
 	r.runSteps(ctx, w, p)
 
 	complete := len(r.succeeded) == len(p.GetSteps())
@@ -94,6 +98,8 @@ func (r *run) execute(ctx context.Context) (*part, error) {
 	var next *part
 	if complete {
 		next = r.nextPart(w, p)
+	} else {
+		next = r.escalation(w, p)
 	}
 	r.end(ctx, w, nil, next)
 	return next, nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -64,8 +65,11 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 		r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: "the etcd member of the failed join is not removed yet: " + err.Error()})
 	}
 	r.Metrics.StepEnded(s.GetAction(), gauges.Failed, lasted)
-	r.count(func(sum *homelabv1.Summary) { sum.Failed++ })
-	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Phase: phase, Text: failureText(s, v.err, r.record.GetRun()), Took: took})
+	r.count(func(sum *homelabv1.Summary) {
+		sum.Failed++
+		r.failed = append(r.failed, s)
+	})
+	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Phase: phase, Text: r.failureText(s, v.err), Took: took})
 	return v
 }
 
@@ -92,10 +96,10 @@ func reasonOf(s *homelabv1.Step) string {
 }
 
 // failureText describes what failed where, the cause, and what to type next.
-func failureText(s *homelabv1.Step, err error, run int64) string {
+func (r *run) failureText(s *homelabv1.Step, err error) string {
 	text := action.Describe(s) + ": " + err.Error()
-	if strings.Contains(text, "hlctl ") {
-		return text // the error names a command already
+	if strings.Contains(text, "hlctl ") || slices.Contains(r.repairs, s.GetGuest()) {
+		return text // the error names a command already, or the next repair follows by itself
 	}
 	switch errdefs.KindOf(err) {
 	case errdefs.ErrUnavailable:
@@ -108,5 +112,5 @@ func failureText(s *homelabv1.Step, err error, run int64) string {
 		}
 		return text + "\n  correct that, then run the same command again"
 	}
-	return fmt.Sprintf("%s\n  for the details: hlctl runs show %d; then run it again: hlctl apply", text, run)
+	return fmt.Sprintf("%s\n  for the details: hlctl runs show %d; then run it again: hlctl apply", text, r.record.GetRun())
 }

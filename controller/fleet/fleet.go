@@ -48,6 +48,8 @@ type Request struct {
 	Op      *assess.Operation // nil to apply the Spec
 	Destroy map[string]bool   // guests whose destruction was confirmed by name
 	Heal    bool              // the controller started the run by itself
+	// Escalate lets the next repair follow in the same request, if one has not helped (onUnhealthy: repair).
+	Escalate bool
 	// NoRestart postpones the changes that need a restart of the guest.
 	NoRestart bool
 	// IgnoreBudgets are the guests that may lose their disk although pods stay on their Nodes.

@@ -220,7 +220,7 @@ func (f *Fleet) Want(sp *spec.Spec, w State) assess.Want {
 		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, LastVMIDs: vmids,
 		OfOthers: w.guestsOfOtherSpecs(sp), Paused: w.Paused, Drained: w.Drained, History: w.histories,
 		Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
-		IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: assess.VerifyWith(f.Signer.Key, f.Name),
+		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: assess.VerifyWith(f.Signer.Key, f.Name),
 	}
 }
 

@@ -123,7 +123,7 @@ func runSubject(r *controllerv1.RunRecord) subject {
 	s := subject{key: runs, resolved: fmt.Sprintf("Run %d succeeded", r.GetRun())}
 	sum := r.GetSummary()
 	switch {
-	case r.GetState() == store.StateInterrupted:
+	case r.GetState() == store.StateInterrupted, sum.GetContinues():
 	case r.GetState() == store.StateFailed && sum.GetFailed()+sum.GetSkipped()+sum.GetRefused() == 0:
 	case r.GetState() == store.StateFailed || sum.GetFailed() > 0:
 		s.condition = unhealthy

@@ -286,6 +286,7 @@ func (s *story) asked(t *testing.T, asked, history []byte) {
 		Operation     *assess.Operation
 		Snapshot      struct{ Name, At, Version string } // for restore
 		Heal          bool
+		Escalate      bool
 		NoRestart     bool            `yaml:"noRestart"`
 		IgnoreBudgets map[string]bool `yaml:"ignoreBudgets"`
 		// VolumesUnknown says that the cluster never told which volumes there are.
@@ -293,7 +294,7 @@ func (s *story) asked(t *testing.T, asked, history []byte) {
 	}
 	read(t, asked, &a)
 	s.want.Operation, s.want.HealOnly, s.want.NoRestart, s.want.Destroy = a.Operation, a.Heal, a.NoRestart, map[string]bool{}
-	s.want.IgnoreBudgets = a.IgnoreBudgets
+	s.want.IgnoreBudgets, s.want.Escalate = a.IgnoreBudgets, a.Escalate
 	if a.Snapshot.Name != "" {
 		s.want.Operation.Snapshot = &homelabv1.Snapshot{Name: a.Snapshot.Name, At: timestamppb.New(s.at(t, a.Snapshot.At)), K3SVersion: a.Snapshot.Version}
 	}

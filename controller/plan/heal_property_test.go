@@ -36,7 +36,7 @@ func drawFleet(t *rapid.T) *plantest.World {
 		g := &spec.Guest{
 			Name: fmt.Sprintf("k3s-%d", i+1), Host: host, VMID: 201 + i, Image: "noble", NICs: []spec.NIC{{Network: "lan"}}, CPUs: 2, Disk: 10 << 30,
 			Memory: spec.Memory{Bytes: 4 << 30}, OnBoot: rapid.Bool().Draw(t, "onboot"), State: spec.StateRunning,
-			OnUnhealthy: rapid.SampledFrom([]spec.Policy{spec.PolicyRecreate, spec.PolicyRecreate, spec.PolicyRestart, spec.PolicyReport}).Draw(t, "policy"),
+			OnUnhealthy: rapid.SampledFrom([]spec.Policy{spec.PolicyRecreate, spec.PolicyRecreate, spec.PolicyRepair, spec.PolicyRestart, spec.PolicyReport}).Draw(t, "policy"),
 			Timeouts:    spec.Timeouts{Boot: 5 * time.Minute, CloudInit: 10 * time.Minute, Join: 10 * time.Minute, UnwellAfter: time.Minute, Soak: 30 * time.Second},
 		}
 		switch {

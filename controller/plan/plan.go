@@ -27,19 +27,27 @@ import (
 // Make returns the plan. It changes none of its arguments. The steps are in an order in which they can run.
 func Make(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
 	state := assess.Of(want, seen, now)
-	decided := decide.All(state)
-	all, ok := steps.Build(rollout.Order(state, decided.Decisions))
-	p := &homelabv1.Plan{Steps: all, Notes: sortNotes(decided.Notes), Drain: decided.Drain, ForgetsCluster: decided.ForgetsCluster, ByName: decided.ByName}
-	if !ok { // the steps that could run are only part of what was decided
-		p = &homelabv1.Plan{Notes: []*homelabv1.Note{{
-			Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER,
-			Text: "nothing is changed, because steps of this plan would wait for each other; that is a bug in homelab\napply fewer changes at a time, and report it with the output of: hlctl status -o json",
-		}}}
-	}
+	p := build(state, decide.All(state))
 	if want.SpecDigest == "" {
 		want.SpecDigest = SpecDigest(want.Spec)
 	}
 	p.Digest = digest(p.GetSteps(), want.SpecDigest)
+	return p
+}
+
+// build runs the last two stages.
+func build(state *assess.State, decided decide.Result) *homelabv1.Plan {
+	all, ok := steps.Build(rollout.Order(state, decided.Decisions))
+	if !ok { // the steps that could run are only part of what was decided
+		return &homelabv1.Plan{Notes: []*homelabv1.Note{{
+			Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER,
+			Text: "nothing is changed, because steps of this plan would wait for each other; that is a bug in homelab\napply fewer changes at a time, and report it with the output of: hlctl status -o json",
+		}}}
+	}
+	p := &homelabv1.Plan{Steps: all, Notes: sortNotes(decided.Notes), Drain: decided.Drain, ForgetsCluster: decided.ForgetsCluster, ByName: decided.ByName}
+	if e := decided.Escalation; e != nil {
+		p.Next = &homelabv1.NextPart{Repairs: e.Guests, Preview: build(state, e.Recreations)}
+	}
 	return p
 }
 

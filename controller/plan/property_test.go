@@ -90,7 +90,7 @@ func drawSpec(t *rapid.T) *spec.Spec {
 		if rapid.IntRange(0, 3).Draw(t, "verify") == 0 {
 			g.Verify = []string{"true"}
 		}
-		g.OnUnhealthy = rapid.SampledFrom([]spec.Policy{spec.PolicyRecreate, spec.PolicyRecreate, spec.PolicyRestart, spec.PolicyReport}).Draw(t, "policy")
+		g.OnUnhealthy = rapid.SampledFrom([]spec.Policy{spec.PolicyRecreate, spec.PolicyRecreate, spec.PolicyRepair, spec.PolicyRestart, spec.PolicyReport}).Draw(t, "policy")
 		g.Timeouts = spec.Timeouts{Boot: 5 * time.Minute, CloudInit: 10 * time.Minute, Join: 10 * time.Minute, UnwellAfter: time.Minute, Soak: 30 * time.Second}
 		g.Clone = rapid.SampledFrom([]spec.Clone{spec.CloneAuto, spec.CloneAuto, spec.CloneLinked, spec.CloneFull, spec.CloneOff}).Draw(t, "clone")
 		g.Keep = rapid.SampledFrom([]time.Duration{0, time.Minute, spec.DefaultKeep}).Draw(t, "keep")

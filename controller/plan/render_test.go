@@ -47,6 +47,9 @@ func graph(p *homelabv1.Plan) string {
 	for _, n := range p.GetNotes() {
 		fmt.Fprintln(&b, heading(n))
 	}
+	if next := p.GetNext(); next != nil {
+		fmt.Fprintf(&b, "\nthe last resort for %s:\n%s", strings.Join(next.GetRepairs(), ", "), graph(next.GetPreview()))
+	}
 	return b.String()
 }
 

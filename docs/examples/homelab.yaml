@@ -63,7 +63,7 @@ defaults:                        # for every guest
   # cloudInit:
   #   timezone: Europe/Berlin
   #   users: [default, {name: me, ssh_authorized_keys: ["ssh-ed25519 AAAA…"]}]
-  onUnhealthy: recreate          # recreate | restart | report; guests without k3s: restart, unless their own entry says recreate
+  onUnhealthy: recreate          # recreate | repair | restart | report; guests without k3s: restart, unless their own entry says recreate
   timeouts: {boot: 5m, cloudInit: 10m, join: 10m, unwellAfter: 60s, soak: 30s, drain: 60s}
 
 guests:

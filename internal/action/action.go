@@ -79,6 +79,8 @@ type Info struct {
 	// are omitted from a guest's result if more important steps ran.
 	Mark, Sum string
 	Minor     bool
+	// Repair names an action that can repair a guest in place, such as "a reset". The controller counts its attempts.
+	Repair string
 	// Loss describes the damage of an action that destroys less than a whole VM.
 	Loss string
 	// Check is the precondition that must still hold when the step begins. Disruptive steps stop or
@@ -200,15 +202,17 @@ var table = []struct {
 		Mark: "~", Sentence: "move the data disks of %s back", OldDiskSentence: "bring back the old system disk of %s",
 		Phase: "moving disks", ShortPhase: "attaching", Done: "disks attached", Sum: "to get data disks back", NeedsHolder: true, Limit: lockLimit,
 	}},
-	{homelabv1.Action_ACTION_RESUME, Info{Mark: "~", Sentence: "resume %s", Phase: "resuming", Done: "resumed", Starts: true, Limit: Slack}},
+	{homelabv1.Action_ACTION_RESUME, Info{Mark: "~", Sentence: "resume %s", Phase: "resuming", Done: "resumed", Repair: "a resume", Starts: true, Limit: Slack}},
 	{homelabv1.Action_ACTION_RESET, Info{
-		Mark: "~", Sentence: "reset %s", Phase: "resetting", Done: "reset", Check: MayChange, Disruptive: true, Limit: Slack,
+		Mark: "~", Sentence: "reset %s", Phase: "resetting", Done: "reset", Repair: "a reset", Check: MayChange, Disruptive: true, Limit: Slack,
 	}},
 	{homelabv1.Action_ACTION_RESTART, Info{
 		Mark: "~", Sentence: "restart k3s in %s", Phase: "restarting", PlanName: "restart k3s", Done: "k3s restarted", Sum: "to get k3s restarted",
-		Check: MayChange, Disruptive: true, Limit: Slack,
+		Repair: "a restart of k3s", Check: MayChange, Disruptive: true, Limit: Slack,
 	}},
-	{homelabv1.Action_ACTION_START, Info{Mark: "~", Sentence: "start %s", Load: LoadFrom, Phase: "starting", Done: "started", Starts: true, Limit: 10 * time.Minute}},
+	{homelabv1.Action_ACTION_START, Info{
+		Mark: "~", Sentence: "start %s", Load: LoadFrom, Phase: "starting", Done: "started", Repair: "a start", Starts: true, Limit: 10 * time.Minute,
+	}},
 	{homelabv1.Action_ACTION_BOOT, Info{
 		Mark: "~", Sentence: "boot %s", Load: LoadUntil, Phase: "booting", Done: "booted", OnlyWaits: true, Limit: Slack,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration {

@@ -155,6 +155,7 @@ type Policy string
 // The policies.
 const (
 	PolicyRecreate Policy = "recreate"
+	PolicyRepair   Policy = "repair" // the repairs of PolicyRestart, all in one apply
 	PolicyRestart  Policy = "restart"
 	PolicyReport   Policy = "report"
 )

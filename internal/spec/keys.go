@@ -111,7 +111,7 @@ var Keys = []Key{
 	{"guests.*.onboot", yesNo.withDefault("true"), "whether the host starts it; a standby is not started", Live, ""},
 	{"guests.*.backup", oneOf("include", "exclude").withDefault("include"), "`exclude` leaves its disks out of backups", Live, ""},
 	{"guests.*.state", oneOf(StateRunning, StateStopped).withDefault("running"), "`stopped` is a standby", Live, ""},
-	{"guests.*.onUnhealthy", oneOf(PolicyRecreate, PolicyRestart, PolicyReport), "what may be done when it is unhealthy; `recreate` for cluster members unless stated, `restart` for others; `restart` recreates a member without volumes of pods if restarts do not help", Live, ""},
+	{"guests.*.onUnhealthy", oneOf(PolicyRecreate, PolicyRepair, PolicyRestart, PolicyReport), "what may be done when it is unhealthy; `recreate` for cluster members unless stated, `restart` for others; `repair` starts it, resets it, and recreates a member without volumes of pods only if that does not help; `restart` does the same, one attempt in each apply", Live, ""},
 	{"guests.*.keep", period("12h").withDefault("7d"), "how long its old system disk is kept when it is recreated or deleted: `0` keeps nothing", Live, "for the next time"},
 	{"guests.*.timeouts", section, "how long to wait", "", ""},
 	{"guests.*.timeouts.boot", period("3m").withDefault("5m"), "until it answers", Live, ""},

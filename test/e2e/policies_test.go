@@ -97,6 +97,33 @@ func TestAPolicySaysWhatIsDoneAboutAnUnwellGuest(t *testing.T) {
 	})
 }
 
+func TestThePolicyRepairRecreatesOnlyWhatNothingMilderCures(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 2})
+	patient := l.hasty(l.spec, func(d doc) { at(d, "defaults")["onUnhealthy"] = "repair" })
+	l.mustApply(patient, 0)
+	l.mustBeHealthy(names(2)...)
+	repair := func(spec, generation string, words ...string) {
+		t.Helper()
+		r := l.hlctl("apply", "-f", spec, "--yes")
+		text := strings.Join(strings.Fields(r.stdout), " ")
+		if r.exit != 0 || l.generationOf("k3s-2") != generation || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) }) {
+			t.Fatalf("want generation %s and %q\n%s", generation, words, r)
+		}
+		l.mustBeHealthy(names(2)...)
+		l.mustChangeNothing(spec)
+	}
+	l.fault("guest-stop", "k3s-2")
+	repair(patient, "1", "if it stays unhealthy, it is reset, and then recreated", "As the last resort", "k3s-2 started")
+
+	l.inGuest("k3s-2", "mkdir -p /etc/rancher/k3s/config.yaml.d; echo 'no-such-key: 1' >/etc/rancher/k3s/config.yaml.d/x.yaml")
+	l.fault("guest-stop", "k3s-2")
+	impatient := l.edited(patient, func(d doc) {
+		at(d, "defaults", "timeouts")["boot"], at(d, "defaults", "timeouts")["join"] = "4s", "8s"
+	})
+	repair(impatient, "2", "the repair goes on", "k3s-2 recreated and joined", "a start, a restart of k3s and a reset did not help")
+}
+
 // With heal: auto the controller recreates an unhealthy guest by itself; while changes
 // are paused neither it nor apply does anything.
 func TestTheControllerHealsByItselfUnlessPaused(t *testing.T) {

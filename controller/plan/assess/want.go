@@ -39,6 +39,8 @@ type Want struct {
 	Operation *Operation
 	// NoRestart postpones changes that restart a guest or its k3s.
 	NoRestart bool
+	// Escalate is true if the controller plans again when a repair has not helped (onUnhealthy: repair).
+	Escalate bool
 	// HealOnly limits the plan to the repair of unhealthy guests.
 	HealOnly bool
 	// VerifyMark checks that a VM is the guest that its mark names. If it is nil, no VM is ours.

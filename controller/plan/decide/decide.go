@@ -28,6 +28,8 @@ type Result struct {
 	Drain *homelabv1.HostDrain
 	// ForgetsCluster makes the controller forget the cluster once all steps have succeeded.
 	ForgetsCluster bool
+	// Escalation is nil unless the plan repairs a guest with the policy repair.
+	Escalation *Escalation
 }
 
 // operations has the rule of each operation that is not about single guests.
@@ -52,6 +54,7 @@ func All(st *assess.State) Result {
 	switch op := st.Want.Operation; {
 	case op == nil:
 		apply(p)
+		announceEscalation(p)
 	case operations[op.Kind] != nil:
 		operations[op.Kind](p, *op)
 	default:

@@ -17,7 +17,8 @@ type purpose int
 const (
 	forRecreation purpose = iota
 	forDeletion
-	withCluster // all other members are destroyed too
+	withCluster  // all other members are destroyed too
+	asLastResort // a recreation that is only announced; the state of the fleet is checked when its turn comes
 )
 
 // mayDestroy is the one check before a guest's VM is destroyed. It gathers every reason against that, and for a
@@ -26,7 +27,8 @@ func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.
 	var f block.Reasons
 	f.Add(mayChange(p, g))
 	var limit block.Reason
-	if what != withCluster {
+	now := what == forRecreation || what == forDeletion
+	if now {
 		limit = safetyLimit(p, g, named)
 	}
 	f.Add(limit)
@@ -36,26 +38,36 @@ func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.
 		f.Refuse("its data disks need a holder VM, and %s", p.NoFreeVMID())
 	}
 	var l cluster.Leaving
-	if what != withCluster && p.InCluster(g) {
+	if what == asLastResort && p.InCluster(g) {
+		if via, _ := healthyServer(p, g); via != nil {
+			l, _ = p.Leaving(g)
+		}
+	}
+	if now && p.InCluster(g) {
 		next := cmp.Or(p.Spec.Guests[g.Name], g.Want)
 		l = checkDeparture(p, g, what == forRecreation && next.IsServer() && next.IsMember(), &f)
 		if what == forDeletion && l.Votes() {
 			f.Add(refuseOldToken(p, g))
 		}
 	}
-	if what == forRecreation {
-		if why := g.VM.GetBound(); why != "" {
-			f.Refuse("%s", why)
-		}
-		checkNewVM(p, g, &f)
-		if p.InCluster(g) {
-			f.Add(mayJoin(p, g))
-			if g.Want.IsServer() {
-				f.Add(g.Host.ClockOff())
-			}
-		}
+	if what == forRecreation || what == asLastResort {
+		checkComeback(p, g, &f)
 	}
 	return l, f.Reason()
+}
+
+// checkComeback adds the reasons for which a destroyed guest could not be created again, or not join again.
+func checkComeback(p *planner, g *assess.Guest, f *block.Reasons) {
+	if why := g.VM.GetBound(); why != "" {
+		f.Refuse("%s", why)
+	}
+	checkNewVM(p, g, f)
+	if p.InCluster(g) {
+		f.Add(mayJoin(p, g))
+		if g.Want.IsServer() {
+			f.Add(g.Host.ClockOff())
+		}
+	}
 }
 
 // safetyLimit refuses any destruction while more than a third of the guests are unhealthy, or more than a third of

@@ -45,10 +45,8 @@ func chooseRepair(p *planner, g *assess.Guest) repair {
 
 func repairByPolicy(p *planner, g *assess.Guest) repair {
 	c, named := g.Condition, p.Want.Destroy[g.Name]
-	// An adopted VM may have been stopped for a reason before its adoption.
-	neverHealthy := !g.WasHealthy() && (!g.Adopted() || g.Policy() != spec.PolicyReport)
 	switch {
-	case g.Situation == assess.Stopped && (g.Host.JustBooted() || g.Record.Resting || neverHealthy || p.OffSinceBoot(g)):
+	case onlyNeedsStart(p, g):
 		return repair{kind: Start}
 	case c.Health != assess.Unwell || g.Situation == assess.Booted && !repairable(c.Signal):
 		return repair{} // joinMembers reports problems of membership
@@ -72,6 +70,13 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 	return nextAttempt(p, g, keeps, fmt.Sprintf("it keeps its disk, since %s; to recreate it instead: hlctl guests recreate %s", keeps, g.Name))
 }
 
+// onlyNeedsStart reports whether a guest is stopped for a reason that is no fault of its own.
+func onlyNeedsStart(p *planner, g *assess.Guest) bool {
+	// An adopted VM may have been stopped for a reason before its adoption.
+	neverHealthy := !g.WasHealthy() && (!g.Adopted() || g.Policy() != spec.PolicyReport)
+	return g.Situation == assess.Stopped && (g.Host.JustBooted() || g.Record.Resting || neverHealthy || p.OffSinceBoot(g))
+}
+
 // mayRepair returns why an unhealthy guest is not repaired, or not yet.
 func mayRepair(p *planner, g *assess.Guest) block.Reason {
 	c := g.Condition
@@ -85,6 +90,8 @@ func mayRepair(p *planner, g *assess.Guest) block.Reason {
 		return block.Refused(fmt.Sprintf("%s; its policy is report, so you decide\nto see why: hlctl why %s; then hlctl guests start %[2]s, or hlctl guests recreate %[2]s", text, g.Name))
 	case c.Due:
 		return block.Reason{}
+	case c.OfK3s() && escalating(p, g):
+		return block.Waiting(text + "; it may still start by itself (timeouts.join)")
 	case c.OfK3s() && !g.K3sDeadAndUntried():
 		return block.Skipped(fmt.Sprintf("%s; it may still start by itself until %s (timeouts.join); after that: hlctl apply", text, c.DueAt.Format("15:04:05")))
 	case c.DueAt.IsZero():
@@ -158,10 +165,11 @@ func advice(p *planner, g *assess.Guest) string {
 	return "to see why: hlctl why " + g.Name
 }
 
-// k3sStarting reports whether a member booted so recently that its k3s may still come up by itself.
+// k3sStarting reports whether a member booted so recently that its k3s may still come up by itself. An escalation
+// waits for the next repair instead, which is due later.
 func k3sStarting(p *planner, g *assess.Guest) bool {
 	c, started := g.Condition, g.Host.Time(g.VM.GetProcessStarted())
-	return c.OfK3s() && !c.Due && !g.K3sDead() && started.After(g.Record.ReadyAt) && g.ReadyBy().After(p.Now)
+	return c.OfK3s() && !c.Due && !g.K3sDead() && !escalating(p, g) && started.After(g.Record.ReadyAt) && g.ReadyBy().After(p.Now)
 }
 
 // removedFromCluster says why a stopped server must not be started, or returns "". A server that was removed and
@@ -250,7 +258,7 @@ func repairReason(p *planner, g *assess.Guest, r repair) string {
 		return "off since " + g.Host.Name + " booted"
 	case g.Situation == assess.Stopped && g.Host.JustBooted():
 		return "it is stopped, its host booted a short while ago"
-	case g.Situation == assess.Stopped && !g.ShutDown():
+	case onlyNeedsStart(p, g) && !g.ShutDown():
 		return "it is stopped"
 	}
 	return text

@@ -396,7 +396,9 @@ type Summary struct {
 	// Whether at least one guest of the Spec is healthy at the end.
 	SomethingHealthy bool `protobuf:"varint,8,opt,name=something_healthy,json=somethingHealthy,proto3" json:"something_healthy,omitempty"`
 	// Whether the k3s API does not answer although it should.
-	ApiSilent     bool `protobuf:"varint,9,opt,name=api_silent,json=apiSilent,proto3" json:"api_silent,omitempty"`
+	ApiSilent bool `protobuf:"varint,9,opt,name=api_silent,json=apiSilent,proto3" json:"api_silent,omitempty"`
+	// Whether another part of the same request follows, so that this is not its result.
+	Continues     bool `protobuf:"varint,10,opt,name=continues,proto3" json:"continues,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -494,6 +496,13 @@ func (x *Summary) GetApiSilent() bool {
 	return false
 }
 
+func (x *Summary) GetContinues() bool {
+	if x != nil {
+		return x.Continues
+	}
+	return false
+}
+
 var File_homelab_v1_event_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_event_proto_rawDesc = "" +
@@ -525,7 +534,7 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"imageFault\x12\x1d\n" +
 	"\n" +
 	"only_waits\x18\x0e \x01(\bR\tonlyWaits\x125\n" +
-	"\bexpected\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\bexpected\"\xa9\x02\n" +
+	"\bexpected\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\bexpected\"\xc7\x02\n" +
 	"\aSummary\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\x05R\x04done\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x05R\x06failed\x12\x18\n" +
@@ -536,7 +545,9 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"\x04took\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04took\x12+\n" +
 	"\x11something_healthy\x18\b \x01(\bR\x10somethingHealthy\x12\x1d\n" +
 	"\n" +
-	"api_silent\x18\t \x01(\bR\tapiSilent*\xad\x02\n" +
+	"api_silent\x18\t \x01(\bR\tapiSilent\x12\x1c\n" +
+	"\tcontinues\x18\n" +
+	" \x01(\bR\tcontinues*\xad\x02\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16EVENT_KIND_RUN_STARTED\x10\x01\x12\x18\n" +

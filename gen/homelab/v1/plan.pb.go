@@ -1105,7 +1105,10 @@ type NextPart struct {
 	Preview *Plan `protobuf:"bytes,1,opt,name=preview,proto3" json:"preview,omitempty"`
 	// Outdated guests that are recreated. Their steps depend on the result of the first part, so the preview lacks them.
 	// They may lose only their system disks.
-	Recreates     []string `protobuf:"bytes,2,rep,name=recreates,proto3" json:"recreates,omitempty"`
+	Recreates []string `protobuf:"bytes,2,rep,name=recreates,proto3" json:"recreates,omitempty"`
+	// Guests with the policy repair that the plan tries to repair. Further parts follow only while one of them stays
+	// unhealthy. They may restart its k3s and reset it, and last recreate it if the preview shows that.
+	Repairs       []string `protobuf:"bytes,3,rep,name=repairs,proto3" json:"repairs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1150,6 +1153,13 @@ func (x *NextPart) GetPreview() *Plan {
 func (x *NextPart) GetRecreates() []string {
 	if x != nil {
 		return x.Recreates
+	}
+	return nil
+}
+
+func (x *NextPart) GetRepairs() []string {
+	if x != nil {
+		return x.Repairs
 	}
 	return nil
 }
@@ -1299,10 +1309,11 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"specChange\x12+\n" +
 	"\x05drain\x18\x06 \x01(\v2\x15.homelab.v1.HostDrainR\x05drain\x12'\n" +
 	"\x0fforgets_cluster\x18F \x01(\bR\x0eforgetsCluster\x12(\n" +
-	"\x04next\x18\a \x01(\v2\x14.homelab.v1.NextPartR\x04next\"T\n" +
+	"\x04next\x18\a \x01(\v2\x14.homelab.v1.NextPartR\x04next\"n\n" +
 	"\bNextPart\x12*\n" +
 	"\apreview\x18\x01 \x01(\v2\x10.homelab.v1.PlanR\apreview\x12\x1c\n" +
-	"\trecreates\x18\x02 \x03(\tR\trecreates\"V\n" +
+	"\trecreates\x18\x02 \x03(\tR\trecreates\x12\x18\n" +
+	"\arepairs\x18\x03 \x03(\tR\arepairs\"V\n" +
 	"\n" +
 	"SpecChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +

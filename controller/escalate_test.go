@@ -1,0 +1,127 @@
+package controller
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// repairing is withDisk with the policy repair, and without patience.
+func repairing() []byte {
+	return bytes.Replace(withDisk(), []byte("onUnhealthy: recreate"), []byte("onUnhealthy: repair\n  timeouts: {boot: 1ms, unwellAfter: 1ms}"), 1)
+}
+
+// hangsUntil stops the second server, and lets it hang in each boot until a step with that verb has run.
+func (f *fakeFleet) hangsUntil(verb string) {
+	f.stopped()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	vm, cured := f.agents["pve2"].vms[202], false
+	f.fail = func(s *homelabv1.Step) error {
+		cured = cured || s.GetId() == verb+"/pve2/k3s-2"
+		if vm.mute = !cured; s.GetId() == "boot/pve2/k3s-2" && !cured {
+			return errLate{}
+		}
+		if s.GetId() == "join/pve2/k3s-2" && f.nodes["k3s-2"] != nil {
+			f.nodes["k3s-2"].Ready, f.members["k3s-2"].Healthy = yesFact(), yesFact()
+		}
+		return nil
+	}
+}
+
+// repairs returns the verbs of the repairs that have run, in order.
+func (f *fakeFleet) repairs() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var verbs []string
+	for _, id := range f.steps {
+		if verb, _, _ := strings.Cut(id, "/"); slices.Contains([]string{"start", "reset", "destroy"}, verb) {
+			verbs = append(verbs, verb)
+		}
+	}
+	return strings.Join(verbs, " ")
+}
+
+func TestOneApplyTriesEachRepairUntilOneHelps(t *testing.T) {
+	for cure, want := range map[string]string{"start": "start", "reset": "start reset", "destroy": "start reset destroy start"} {
+		t.Run(cure, func(t *testing.T) {
+			f := newFleet(t, hostNames(3)...)
+			c := whole(t, f)
+			before := c.guest(t, "k3s-2")
+			f.hangsUntil(cure)
+			_, req := c.confirmed(t, repairing(), nil)
+			o := c.ask(t.Context(), req)
+			if o.did(t); f.repairs() != want || o.summary.GetContinues() {
+				t.Fatalf("%s, want %s; %v", f.repairs(), want, o.summary)
+			}
+			if after := c.guest(t, "k3s-2"); cure == "destroy" {
+				f.anew(before, after)
+			} else if after.Generation != before.Generation || len(after.Attempts) > 0 {
+				t.Errorf("%+v", after)
+			}
+		})
+	}
+}
+
+func TestARepairDestroysNothingThatItsPlanDidNotName(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	f.keeps = true
+	c := whole(t, f)
+	f.hangsUntil("destroy")
+	p, req := c.confirmed(t, repairing(), nil)
+	if !slices.ContainsFunc(p.GetNext().GetPreview().GetSteps(), func(s *homelabv1.Step) bool { return s.GetDestroys() && s.GetKept() != nil }) {
+		t.Fatalf("the plan does not promise to keep the disk: %v", p.GetNext())
+	}
+	f.before(homelabv1.Action_ACTION_RESET, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.keeps = false
+	})
+	o := c.ask(t.Context(), req)
+	if !errors.Is(o.err, errdefs.ErrRefused) || !strings.Contains(o.err.Error(), "it would now destroy k3s-2 on pve2") || f.repairs() != "start reset" {
+		t.Errorf("%v; ran %s", o.err, f.repairs())
+	}
+}
+
+func TestARepairEndsWhereARuleRefusesTheRecreation(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	c := whole(t, f)
+	f.hangsUntil("destroy")
+	_, req := c.confirmed(t, repairing(), nil)
+	f.before(homelabv1.Action_ACTION_RESET, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.members["k3s-3"].Healthy = noFact()
+	})
+	o := c.ask(t.Context(), req)
+	if o.err != nil || o.summary.GetRefused() == 0 || f.ran("stop") || !strings.Contains(o.texts(homelabv1.EventKind_EVENT_KIND_NOTE), "no quorum") {
+		t.Errorf("%v, %v; ran %s\n%s", o.err, o.summary, f.repairs(), o.texts(homelabv1.EventKind_EVENT_KIND_NOTE))
+	}
+}
+
+func TestARepairThatNeverReachedTheVMIsNotEscalated(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	c := whole(t, f)
+	f.stopped()
+	f.fail = func(*homelabv1.Step) error { return errdefs.Errorf(errdefs.ErrRefused, "its bridge is gone") }
+	_, req := c.confirmed(t, repairing(), nil)
+	o := c.ask(t.Context(), req)
+	if run := must(c.Store.Runs.Latest(t.Context(), 1))[0]; f.repairs() != "start" || o.summary.GetContinues() || run.GetState() != store.StatePartial {
+		t.Errorf("ran %s; %v", f.repairs(), run)
+	}
+}
+
+func TestAClientWithoutGoalsGetsOneRepairInEachApply(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	c := whole(t, f)
+	f.hangsUntil("destroy")
+	if o := c.apply(t.Context(), repairing(), "", true); o.plan.GetNext() != nil || f.repairs() != "start" {
+		t.Errorf("ran %s; %v", f.repairs(), o.plan.GetNext())
+	}
+}
