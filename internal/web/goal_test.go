@@ -63,7 +63,7 @@ func TestARenameIsOneGoalThatAPageCanFollowAndStop(t *testing.T) {
 		}
 	}
 
-	says("/plan", "After the rename", "lost for good", "destroys something", "type <strong>k3s-2</strong>", `name="goal"`)
+	says("/plan", "What may follow", "lost for good", "destroys something", "type <strong>k3s-2</strong>", `name="goal"`)
 	post("/apply", url.Values{"goal": {"yes"}})
 	if !g.applied.GetAllParts() || g.applied.GetGoalId() == "" {
 		t.Errorf("not a goal: %v", g.applied)
