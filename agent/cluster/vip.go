@@ -12,6 +12,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/crypto/ssh"
+
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -72,6 +74,7 @@ func vipFact(ctx context.Context, sh *guest.Shell, req *agentv1.LookRequest, slo
 	if err != nil || req.GetCaHash() == "" {
 		return nil
 	}
+	var rejected *ssh.OpenChannelError
 	switch err := reachAPI(ctx, sh, vip, req.GetCaHash(), max(vipConnectLimit, slowest)); {
 	case err == nil:
 		return fact.Yes("")
@@ -79,6 +82,10 @@ func vipFact(ctx context.Context, sh *guest.Shell, req *agentv1.LookRequest, slo
 		return fact.Unknown("its check was cut off")
 	case errors.Is(err, context.DeadlineExceeded):
 		return fact.No("no answer")
+	case errors.As(err, &rejected) && rejected.Reason == ssh.ConnectionFailed:
+		return fact.No("nothing accepts a connection there")
+	case rejected != nil: // sshd forbids tunnels
+		return fact.Unknown(err.Error())
 	default:
 		return fact.No(sshexec.Cause(err).Error())
 	}

@@ -35,6 +35,10 @@ func TestOnlyThisClusterAnswersAtTheSharedAddress(t *testing.T) {
 	if f := ask("127.0.0.1", "another CA"); !fact.IsNo(f) {
 		t.Errorf("another cluster: %v", f)
 	}
+	api.Close()
+	if f := ask("127.0.0.1", "our CA"); !fact.IsNo(f) || f.GetReason() != "nothing accepts a connection there" {
+		t.Errorf("a closed port: %v", f)
+	}
 	if f := ask("", "our CA"); f != nil {
 		t.Errorf("without a shared address: %v", f)
 	}
