@@ -152,7 +152,7 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_DISARM, Info{
 		Mark: "~", Minor: true, Sentence: "check that etcd takes writes, through %s", Phase: "checking", PlanName: "check etcd", Done: "etcd takes writes",
-		Sum: "to check etcd", Limit: Slack,
+		Sum: "to check etcd", Limit: 5 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_SAVE, Info{
 		Mark: "+", Minor: true, Sentence: "save the configuration of %s", Phase: "saving", Done: "configuration saved",
