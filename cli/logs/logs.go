@@ -1,9 +1,7 @@
-// Package logs implements hlctl guests logs and hlctl k3s logs. It runs journalctl in the guests, in the same way
-// as hlctl exec.
+// Package logs implements hlctl guests logs and hlctl k3s logs. It merges and prints what package journal reads.
 package logs
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/journal"
 )
 
 // query selects lines of the journals.
@@ -29,13 +28,6 @@ type query struct {
 	since  string
 	units  []string
 	follow bool
-}
-
-// line is one line of a guest's journal.
-type line struct {
-	guest string
-	at    time.Time
-	text  string // from the program's name on
 }
 
 // lineDoc is one line in JSON.
@@ -67,7 +59,7 @@ For what homelab did with the guest: hlctl why GUEST`,
 
 // K3sCommand returns hlctl k3s logs.
 func K3sCommand(env *command.Env) *cobra.Command {
-	q := &query{Env: env, units: []string{"k3s", "k3s-agent"}}
+	q := &query{Env: env, units: journal.K3sUnits}
 	cmd := &cobra.Command{
 		Use: "logs [GUEST]", Short: "Show the logs of k3s, of one guest or of all members", Args: cobra.MaximumNArgs(1),
 		Long: `logs shows what k3s logged in a guest, oldest first. Without GUEST, it shows the logs of
@@ -121,29 +113,17 @@ func (q *query) members(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// argv returns the journalctl command.
-func (q *query) argv() ([]string, error) {
-	argv := []string{"journalctl", "--quiet", "--no-pager", "--no-hostname", "--output=short-iso-precise"}
-	for _, u := range q.units {
-		argv = append(argv, "--unit="+u)
+// selection returns the lines that the flags select.
+func (q *query) selection() (journal.Query, error) {
+	s := journal.Query{Units: q.units, Lines: q.lines, Follow: q.follow}
+	var err error
+	switch {
+	case q.since != "":
+		s.Since, err = command.ParseSince(q.since, q.Now())
+	case q.lines < 0:
+		err = fmt.Errorf("--lines %d: write a number from 0", q.lines)
 	}
-	if q.follow {
-		argv = append(argv, "--follow")
-	}
-	if q.since == "" {
-		if q.lines < 0 {
-			return nil, fmt.Errorf("--lines %d: write a number from 0", q.lines)
-		}
-		return append(argv, fmt.Sprintf("--lines=%d", q.lines)), nil
-	}
-	at, err := command.ParseSince(q.since, q.Now())
-	if err != nil {
-		return nil, err
-	}
-	if q.follow {
-		argv = append(argv, "--no-tail")
-	}
-	return append(argv, fmt.Sprintf("--since=@%d", at.Unix())), nil
+	return s, err
 }
 
 // unfollowable returns an error for each guest that only its guest agent can reach. A guest agent returns a
@@ -167,7 +147,7 @@ func (q *query) unfollowable(ctx context.Context) (map[string]error, error) {
 
 // show prints the lines of guests: merged by time, or with --follow as they arrive.
 func (q *query) show(ctx context.Context, guests []string, named bool) error {
-	argv, err := q.argv()
+	lines, err := q.selection()
 	if err != nil {
 		return err
 	}
@@ -188,12 +168,12 @@ func (q *query) show(ctx context.Context, guests []string, named bool) error {
 	}
 	var (
 		mu     sync.Mutex
-		all    []line
+		all    []journal.Line
 		failed []string
 		wait   sync.WaitGroup
 	)
 	js := &show.JSONLines{Out: q.Out, YAML: q.Format == "yaml"}
-	each := func(l line) {
+	each := func(l journal.Line) {
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
@@ -202,14 +182,14 @@ func (q *query) show(ctx context.Context, guests []string, named bool) error {
 		case q.Format == "table":
 			q.print(l, width)
 		default:
-			js.Line(l.doc())
+			js.Line(docOf(l))
 		}
 	}
 	for _, guest := range guests {
 		wait.Go(func() {
 			err := without[guest]
 			if err == nil {
-				err = read(ctx, c, guest, argv, each)
+				err = journal.Read(ctx, c, guest, lines, each)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -244,11 +224,11 @@ func (q *query) show(ctx context.Context, guests []string, named bool) error {
 }
 
 // printAll prints the lines of all guests in the order of their times.
-func (q *query) printAll(all []line, width int) error {
-	slices.SortStableFunc(all, func(a, b line) int { return a.at.Compare(b.at) })
+func (q *query) printAll(all []journal.Line, width int) error {
+	slices.SortStableFunc(all, func(a, b journal.Line) int { return a.At.Compare(b.At) })
 	docs := []lineDoc{}
 	for _, l := range all {
-		docs = append(docs, l.doc())
+		docs = append(docs, docOf(l))
 	}
 	return q.Print(docs, func() {
 		for _, l := range all {
@@ -257,78 +237,16 @@ func (q *query) printAll(all []line, width int) error {
 	})
 }
 
-func (q *query) print(l line, width int) {
+func (q *query) print(l journal.Line, width int) {
 	at := strings.Repeat(" ", len(time.Stamp))
-	if !l.at.IsZero() {
-		at = l.at.Local().Format(time.Stamp)
+	if !l.At.IsZero() {
+		at = l.At.Local().Format(time.Stamp)
 	}
 	name := ""
 	if width > 0 {
-		name = fmt.Sprintf("%-*s", width, l.guest)
+		name = fmt.Sprintf("%-*s", width, l.Guest)
 	}
-	fmt.Fprintf(q.Out, "%s%s %s\n", name, at, l.text)
+	fmt.Fprintf(q.Out, "%s%s %s\n", name, at, l.Text)
 }
 
-func (l line) doc() lineDoc { return lineDoc{l.guest, terminal.TimeOrNull(l.at), l.text} }
-
-// stamps are the time formats of --output=short-iso-precise: before systemd 255, and since then.
-var stamps = []string{"2006-01-02T15:04:05.000000-0700", "2006-01-02T15:04:05.000000-07:00"}
-
-// parse parses a line. Only the first line of a message has a time, so the further lines get last.
-func parse(guest, text string, last time.Time) line {
-	first, rest, _ := strings.Cut(text, " ")
-	for _, stamp := range stamps {
-		if at, err := time.Parse(stamp, first); err == nil {
-			return line{guest, at, plain(rest)}
-		}
-	}
-	return line{guest, last, plain(text)}
-}
-
-// plain replaces the control characters that a terminal would obey.
-func plain(text string) string {
-	return strings.Map(func(r rune) rune {
-		if r != '\t' && (r < ' ' || r >= 0x7f && r < 0xa0) {
-			return '?'
-		}
-		return r
-	}, text)
-}
-
-// read runs the command in one guest, and calls each for every line.
-func read(ctx context.Context, c controllerv1.ControllerServiceClient, guest string, argv []string, each func(line)) error {
-	stream, err := c.Exec(ctx, &controllerv1.ExecRequest{Guest: guest, Argv: argv})
-	if err != nil {
-		return err
-	}
-	var rest, stderr string
-	var last time.Time
-	for {
-		resp, err := stream.Recv()
-		if err != nil {
-			return err
-		}
-		switch part := resp.GetPart().(type) {
-		case *controllerv1.ExecResponse_Stdout:
-			rest += string(part.Stdout)
-			for {
-				text, after, whole := strings.Cut(rest, "\n")
-				if !whole {
-					break
-				}
-				rest = after
-				l := parse(guest, text, last)
-				last = l.at
-				each(l)
-			}
-		case *controllerv1.ExecResponse_Stderr:
-			stderr += string(part.Stderr)
-		case *controllerv1.ExecResponse_Exit:
-			if part.Exit == 0 {
-				return nil
-			}
-			said, _, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(stderr), "journalctl: "), "\n")
-			return fmt.Errorf("journalctl in %s: %s", guest, cmp.Or(plain(said), fmt.Sprintf("exit code %d", part.Exit)))
-		}
-	}
-}
+func docOf(l journal.Line) lineDoc { return lineDoc{l.Guest, terminal.TimeOrNull(l.At), l.Text} }
