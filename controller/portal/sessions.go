@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
+	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -147,6 +148,13 @@ func (p *Portal) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			if s, err = p.find(r.Context(), cookie.Value, true); err == nil {
 				site, err = p.siteOf(s)
 			}
+		}
+		if err != nil && !errors.Is(err, http.ErrNoCookie) && !errors.Is(err, errdefs.ErrDenied) {
+			// An open page gives up at 403, and tries again after any other error.
+			web.Secure(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				web.ShowEntrance(w, http.StatusServiceUnavailable, web.Entrance{Title: "The controller does not answer", Text: "It cannot read its sessions now. Try again in a moment."})
+			})).ServeHTTP(w, r)
+			return
 		}
 		if err != nil {
 			web.Secure(refusal("To get access, ask an admin for a link. Admins create one with: hlctl dashboard --invite viewer")).ServeHTTP(w, r)
