@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -32,7 +33,7 @@ func (s *site) adminForm(w http.ResponseWriter, r *http.Request) bool {
 }
 
 func (s *site) fail(w http.ResponseWriter, r *http.Request, err error) {
-	s.write(w, r, frame{Title: "Nothing was done", Who: s.Who, Admin: s.Admin, Error: errorText(err)}, httpStatus(err))
+	s.showError(w, r, "Nothing was done", err)
 }
 
 // apply starts the run of a confirmed plan, and redirects to the run's page.
@@ -40,45 +41,55 @@ func (s *site) apply(w http.ResponseWriter, r *http.Request) {
 	if !s.adminForm(w, r) {
 		return
 	}
-	a, err := parseSelection(r.PostForm)
+	a, err := parseSelection(r.Form)
+	var offer proposal
+	if err == nil {
+		// The form cannot be trusted to say which names the plan needs. The digest ties this plan to the one that runs.
+		offer, err = s.propose(r.Context(), a)
+	}
 	if err != nil {
 		s.fail(w, r, err)
 		return
 	}
-	names := r.PostForm["confirm"]
-	if typed := r.PostForm["typed"]; !slices.Equal(names, typed) {
-		s.fail(w, r, errdefs.Errorf(errdefs.ErrRefused, "Nothing was done: the name that you typed is not %s.", abbreviate(names, 5)))
+	if offer.plan.GetDigest() != r.PostForm.Get("digest") {
+		s.showChanged(w, r, a, offer)
 		return
 	}
-	if a.typed && !slices.Contains(names, a.Guest) {
-		s.fail(w, r, errdefs.Errorf(errdefs.ErrRefused, "Nothing was done: the name of the guest was not typed."))
+	if names := namesToType(offer.plan); !slices.Equal(names, r.PostForm["typed"]) {
+		s.fail(w, r, errdefs.Errorf(errdefs.ErrRefused, "To confirm this plan, type %s.", cmp.Or(abbreviate(names, 5), "nothing")))
 		return
 	}
-	specName, spec, err := s.spec(a.request())
-	if err != nil {
-		s.fail(w, r, err)
-		return
-	}
+	// A confirmed name also lifts safeguards of the planner, so the controller gets only those that it asks for.
+	q := offer.request
 	req := &controllerv1.ApplyRequest{
-		Spec: spec, SpecName: specName, Operation: a.request(), Digest: r.PostForm.Get("digest"), Destroy: names, NewSpec: r.PostForm.Get("newspec"),
-		AllParts: true,
+		Spec: q.GetSpec(), SpecName: q.GetSpecName(), Operation: q.GetOperation(), NoRestart: q.GetNoRestart(), AllParts: true,
+		Digest: offer.plan.GetDigest(), Destroy: namesForController(offer.plan), NewSpec: r.PostForm.Get("newspec"),
 	}
-	if r.PostForm.Has("goal") {
+	if a.goal || offer.plan.GetNext() != nil {
 		req.GoalId = rand.Text()
 	}
 	run, changed, err := s.startRun(req)
+	s.watch.expire()
 	switch {
 	case err != nil:
 		s.fail(w, r, err)
 	case changed != nil:
-		v := newPlanView(a, changed)
-		v.Changed = "Something changed since the plan was made, so nothing was done. This is the plan now."
-		s.write(w, r, frame{Page: "plan", Title: v.Name, Who: s.Who, Admin: s.Admin, Content: v}, http.StatusConflict)
+		offer.plan = changed
+		s.showChanged(w, r, a, offer)
 	case run == 0:
 		http.Redirect(w, r, "/runs", http.StatusSeeOther)
 	default:
 		http.Redirect(w, r, fmt.Sprint("/runs/", run), http.StatusSeeOther)
 	}
+}
+
+// showChanged shows a plan that is not the one that was confirmed.
+func (s *site) showChanged(w http.ResponseWriter, r *http.Request, a selection, offer proposal) {
+	v := newPlanView(a, offer)
+	v.Changed = "Something changed since the plan was made, so nothing was done. This is the plan now."
+	f := s.newFrame(s.watch.recent(r.Context()), "plan", v.Name)
+	f.Content = v
+	s.write(w, r, f, http.StatusConflict)
 }
 
 // startRun calls Apply and returns as soon as the run has a number. The run outlives the HTTP request.

@@ -14,7 +14,7 @@ type auditRow struct {
 	Count                       int32
 }
 
-func (s *site) audit(r *http.Request) (any, error) {
+func (s *site) audit(r *http.Request, _ *report) (any, error) {
 	resp, err := s.Client.ListAudit(r.Context(), &controllerv1.ListAuditRequest{Limit: 200})
 	if err != nil {
 		return nil, err

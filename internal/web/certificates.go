@@ -6,6 +6,7 @@ import (
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/problem"
 )
 
 // certificateRow is one certificate of the fleet.
@@ -17,12 +18,12 @@ type certificateRow struct {
 // certificatesView lists the CAs, and the latest certificate of each holder.
 type certificatesView struct{ Authorities, Holders []certificateRow }
 
-func (s *site) certificates(r *http.Request) (any, error) {
+func (s *site) certificates(r *http.Request, fleet *report) (any, error) {
 	resp, err := s.Client.Trust(r.Context(), &controllerv1.TrustRequest{})
 	if err != nil {
 		return nil, err
 	}
-	v := certificatesView{Authorities: newCertificateRows(resp.GetAuthorities(), s.Now())}
+	v := certificatesView{Authorities: newCertificateRows(fleet, resp.GetAuthorities(), s.Now())}
 	seen := map[string]bool{}
 	latest := slices.DeleteFunc(slices.Clone(resp.GetCertificates()), func(c *controllerv1.CertificateStatus) bool {
 		holder := c.GetRole() + "@" + c.GetName()
@@ -30,25 +31,23 @@ func (s *site) certificates(r *http.Request) (any, error) {
 		seen[holder] = true
 		return again
 	})
-	v.Holders = newCertificateRows(latest, s.Now())
+	v.Holders = newCertificateRows(fleet, latest, s.Now())
 	return v, nil
 }
 
-func newCertificateRows(list []*controllerv1.CertificateStatus, now time.Time) []certificateRow {
+func newCertificateRows(fleet *report, list []*controllerv1.CertificateStatus, now time.Time) []certificateRow {
 	rows := make([]certificateRow, 0, len(list))
 	for _, c := range list {
 		ends := timeOf(c.GetNotAfter())
-		row := certificateRow{
-			Holder: c.GetName(), Role: c.GetRole(), Issuer: c.GetIssuer(), Ends: ends.Local().Format(time.DateOnly), Left: ago(now, ends),
-			Serial: c.GetSerial(), State: state{"valid", good},
-		}
-		switch whole := ends.Sub(timeOf(c.GetNotBefore())); {
+		row := certificateRow{Holder: c.GetName(), Role: c.GetRole(), Issuer: c.GetIssuer(), Ends: ends.Local().Format(time.DateOnly), Serial: c.GetSerial()}
+		problems := fleet.named(problem.Certificate, c.GetRole()+"@"+c.GetName())
+		switch {
 		case c.GetRevoked() != nil:
-			row.State, row.Left = state{"revoked", bad}, ""
+			row.State = state{"revoked", idle}
 		case !ends.After(now):
-			row.State, row.Left = state{"ended", bad}, ""
-		case ends.Sub(now) < whole/6:
-			row.State = state{"ends soon", warn}
+			row.State = state{"ended", fleet.stateOf(problems, "", false).Class}
+		default:
+			row.State, row.Left = fleet.stateOf(problems, "valid", true), ago(now, ends)
 		}
 		rows = append(rows, row)
 	}

@@ -8,6 +8,8 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/problem"
 )
 
 // clusterView is the k3s cluster: what the Spec, Kubernetes and etcd say, side by side.
@@ -15,8 +17,9 @@ type clusterView struct {
 	Version  string
 	Quorum   *quorum
 	Members  []memberRow
-	Findings []trouble
+	Problems []problemRow
 	Snapshot string
+	Etcd     string // the size of its database; empty if it is not known
 }
 
 type memberRow struct {
@@ -24,22 +27,21 @@ type memberRow struct {
 	Ready, Etcd                      state
 }
 
-func (s *site) cluster(r *http.Request) (any, error) {
-	resp, err := s.watch.status(r.Context())
-	if err != nil {
-		return nil, err
-	}
-	return newClusterView(resp, s.Now()), nil
+func (s *site) cluster(_ *http.Request, fleet *report) (any, error) {
+	return newClusterView(fleet, s.Admin, s.Now()), nil
 }
 
-func newClusterView(resp *controllerv1.StatusResponse, now time.Time) *clusterView {
-	c := resp.GetCluster()
+func newClusterView(r *report, admin bool, now time.Time) *clusterView {
+	c := r.GetCluster()
 	if c == nil {
 		return &clusterView{}
 	}
-	v := &clusterView{Version: c.GetVersion(), Quorum: newQuorum(c), Snapshot: "There is no etcd snapshot yet."}
+	v := &clusterView{Version: c.GetVersion(), Quorum: newQuorum(r), Snapshot: "There is no etcd snapshot yet."}
 	if at := timeOf(c.GetLastSnapshot()); !at.IsZero() {
 		v.Snapshot = fmt.Sprintf("The last etcd snapshot is %s old, on %s.", ago(at, now), abbreviate(c.GetLastSnapshotOn(), 3))
+	}
+	if space := c.GetEtcdSpace(); space.GetQuotaBytes() > 0 {
+		v.Etcd = used(space.GetBytes(), space.GetQuotaBytes())
 	}
 	nodes, members := map[string]*homelabv1.Node{}, map[string]*controllerv1.MemberStatus{}
 	for _, n := range c.GetNodes() {
@@ -52,26 +54,14 @@ func newClusterView(resp *controllerv1.StatusResponse, now time.Time) *clusterVi
 		n, m := nodes[node], members[cmp.Or(guest, node)]
 		delete(nodes, node)
 		delete(members, cmp.Or(guest, node))
-		row := memberRow{Guest: guest, Node: node, Role: role, Version: n.GetVersion(), Ready: state{"no Node", warn}}
-		if guest != "" {
-			row.Href = guestPage(guest)
-		}
-		if n != nil {
-			row.Ready = factState(n.GetReady(), "ready", "not ready")
-		}
-		if n.GetCordoned() {
-			row.Ready = state{"cordoned", warn}
-		}
-		if m != nil {
-			row.Etcd = factState(m.GetMember().GetHealthy(), "voter", "not healthy")
-			if m.GetMember().GetLearner() {
-				row.Etcd = state{"learner", busy}
-			}
-		}
+		row := newMemberRow(r, guest, node, n, m.GetMember())
+		row.Role = role
 		v.Members = append(v.Members, row)
 	}
-	for _, g := range resp.GetGuests() {
+	isMember := map[string]bool{}
+	for _, g := range r.GetGuests() {
 		if g.GetNodeName() != "" {
+			isMember[g.GetName()] = true
 			add(g.GetName(), g.GetNodeName(), enumWord(g.GetRole(), "ROLE_"))
 		}
 	}
@@ -85,15 +75,43 @@ func newClusterView(resp *controllerv1.StatusResponse, now time.Time) *clusterVi
 			add("", name, "")
 		}
 	}
-	for _, f := range c.GetFindings() {
-		t := trouble{State: state{"note", warn}, About: f.GetGuest(), Text: f.GetText()}
-		if f.GetBad() {
-			t.State = state{"problem", bad}
-		}
-		if f.GetGuest() != "" {
-			t.Href = guestPage(f.GetGuest())
-		}
-		v.Findings = append(v.Findings, t)
-	}
+	v.Problems = problemRows(r.about(func(p problem.Problem) bool {
+		return p.Subject.Type == problem.Cluster || p.Subject.Type == problem.Guest && isMember[p.Subject.Name]
+	}), admin, now)
 	return v
+}
+
+// newMemberRow returns the row of a guest, or of a Node or an etcd member without one. n and m can be nil.
+func newMemberRow(r *report, guest, node string, n *homelabv1.Node, m *homelabv1.EtcdMember) memberRow {
+	row, problems := memberRow{Guest: guest, Node: node, Version: n.GetVersion()}, r.ofGuest[guest]
+	if guest != "" {
+		row.Href = guestPage(guest)
+	} else {
+		problems = r.named(problem.Cluster, node)
+	}
+	// A cell says what Kubernetes or etcd says. If that is not well, it has the colour of the member's problem.
+	cell := func(f *homelabv1.Fact, yes, no string) state {
+		switch {
+		case fact.IsYes(f):
+			return r.stateOf(nil, yes, true)
+		case fact.IsNo(f) && !r.old:
+			return state{no, r.stateOf(problems, no, false).Class}
+		}
+		return state{"unknown", idle}
+	}
+	switch {
+	case n == nil && fact.IsYes(r.GetCluster().GetApi()):
+		row.Ready = cell(fact.No(""), "", "no Node")
+	case n.GetCordoned():
+		row.Ready = cell(fact.No(""), "", "cordoned")
+	default:
+		row.Ready = cell(n.GetReady(), "ready", "not ready")
+	}
+	switch {
+	case m.GetLearner():
+		row.Etcd = state{"learner", busy}
+	case m != nil:
+		row.Etcd = cell(m.GetHealthy(), "voter", "does not vote")
+	}
+	return row
 }

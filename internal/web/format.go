@@ -8,18 +8,17 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 )
 
 // state is a word for a condition, and the CSS class that gives it a colour and a shape.
 type state struct{ Word, Class string }
 
-// The classes of states: fine, in progress, needs attention, broken, and off on purpose.
+// The classes of states: fine, in progress, a remark, needs attention, broken, and off or unknown.
 const (
 	good = "good"
 	busy = "busy"
+	info = "info"
 	warn = "warn"
 	bad  = "bad"
 	idle = "idle"
@@ -34,63 +33,6 @@ func enumWord(value fmt.Stringer, prefix string) string {
 	return word
 }
 
-func hostState(h *homelabv1.HostStatus) state {
-	word := enumWord(h.GetState(), "HOST_STATE_")
-	if h.GetDrained() != nil && !h.GetDrained().GetBack() {
-		return state{"drained", warn}
-	}
-	switch h.GetState() {
-	case homelabv1.HostState_HOST_STATE_ONLINE:
-		return state{word, good}
-	case homelabv1.HostState_HOST_STATE_DISABLED:
-		return state{word, idle}
-	case homelabv1.HostState_HOST_STATE_UNKNOWN, homelabv1.HostState_HOST_STATE_UNSPECIFIED:
-		return state{word, warn}
-	}
-	return state{word, bad}
-}
-
-// answers reports whether a host's agent was reached.
-func answers(h *homelabv1.HostStatus) bool {
-	return h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE || h.GetState() == homelabv1.HostState_HOST_STATE_DEGRADED
-}
-
-func guestState(g *controllerv1.GuestStatus) state {
-	word := enumWord(g.GetHealth(), "HEALTH_")
-	if word == "unwell" { // its name in the API
-		word = "unhealthy"
-	}
-	switch g.GetHealth() {
-	case controllerv1.Health_HEALTH_HEALTHY:
-		return state{word, good}
-	case controllerv1.Health_HEALTH_BOOTING:
-		return state{word, busy}
-	case controllerv1.Health_HEALTH_UNWELL:
-		return state{word, bad}
-	case controllerv1.Health_HEALTH_STANDBY:
-		return state{word, idle}
-	}
-	if g.GetPower() == homelabv1.Power_POWER_ABSENT {
-		return state{"absent", warn}
-	}
-	return state{word, warn}
-}
-
-// statesOf returns a function that gives the state of a guest. A guest on a disabled host does not count as a
-// problem.
-func statesOf(resp *controllerv1.StatusResponse) func(*controllerv1.GuestStatus) state {
-	disabled := map[string]bool{}
-	for _, h := range resp.GetHosts() {
-		disabled[h.GetName()] = h.GetState() == homelabv1.HostState_HOST_STATE_DISABLED
-	}
-	return func(g *controllerv1.GuestStatus) state {
-		if disabled[g.GetHost()] {
-			return state{"disabled", idle}
-		}
-		return guestState(g)
-	}
-}
-
 // runState returns the state of a run or a step.
 func runState(word string) state {
 	switch word {
@@ -102,16 +44,6 @@ func runState(word string) state {
 		return state{word, warn}
 	}
 	return state{word, bad}
-}
-
-func factState(f *homelabv1.Fact, yes, no string) state {
-	switch f.GetTruth() {
-	case homelabv1.Truth_TRUTH_YES:
-		return state{yes, good}
-	case homelabv1.Truth_TRUTH_NO:
-		return state{no, bad}
-	}
-	return state{"unknown", warn}
 }
 
 // timeOf converts a timestamp; nil becomes the zero time.
@@ -181,4 +113,15 @@ func used(part, of int64) string {
 func firstLine(text string) string {
 	line, _, _ := strings.Cut(text, "\n")
 	return line
+}
+
+// abbreviate lists the first names and counts the others.
+func abbreviate(names []string, most int) string {
+	if len(names) > most+1 {
+		return strings.Join(names[:most], ", ") + fmt.Sprintf(" and %d more", len(names)-most)
+	}
+	if n := len(names); n > 1 {
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+	return strings.Join(names, "")
 }

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -42,14 +41,9 @@ func TestARenameIsOneGoalThatAPageCanFollowAndStop(t *testing.T) {
 	g := &goalController{fakeController: &fakeController{status: fleetOf(3, 3), plan: rename}}
 	server := httptest.NewServer(New(t.Context(), Options{Client: g, Admin: true}))
 	t.Cleanup(server.Close)
-	says := func(path string, texts ...string) {
+	shows := func(path string, texts ...string) {
 		t.Helper()
-		page := get(t, server, path, http.StatusOK)
-		for _, text := range texts {
-			if !strings.Contains(page, text) {
-				t.Errorf("%s does not say %q:\n%s", path, text, page)
-			}
-		}
+		says(t, get(t, server, path, http.StatusOK), texts...)
 	}
 	post := func(path string, form url.Values) {
 		t.Helper()
@@ -63,13 +57,13 @@ func TestARenameIsOneGoalThatAPageCanFollowAndStop(t *testing.T) {
 		}
 	}
 
-	says("/plan", "What may follow", "lost for good", "destroys something", "type <strong>k3s-2</strong>", `name="goal"`)
-	post("/apply", url.Values{"goal": {"yes"}})
+	shows("/plan", "Part 2 of 2", "lost for good", "destroys something", "type <strong>k3s-2</strong>")
+	post("/apply", url.Values{"typed": {"k3s-2"}})
 	if !g.applied.GetAllParts() || g.applied.GetGoalId() == "" {
 		t.Errorf("not a goal: %v", g.applied)
 	}
-	says("/runs/7", `The next part is <a href="/runs/8">`)
-	says("/runs/8", `name="goal" value="G"`, "Start no new step")
+	shows("/runs/7", `The next part is <a href="/runs/8">`)
+	shows("/runs/8", `name="goal" value="G"`, "Start no new step")
 	post("/runs/8/stop", url.Values{"goal": {"G"}})
 	if g.stopped != "G" {
 		t.Errorf("stopped %q", g.stopped)

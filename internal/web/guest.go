@@ -1,7 +1,6 @@
 package web
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -17,14 +16,19 @@ import (
 
 // guestView shows one guest: its state, its history, and where it differs from the Spec.
 type guestView struct {
-	Name, Host, Reason, Since string
-	State                     state
-	Parked                    string
-	Actions                   []link
-	Facts                     []pair
-	Health                    *healthPlot
-	History                   []historyRow
-	Differs                   []difference
+	Name, Host string
+	State      state
+	Problems   []problemRow
+	Evidence   string // what the guest printed about its problem
+	Actions    []link
+	Proxmox    string // the VM's page in Proxmox
+	Facts      []pair
+	Kept       []keptRow
+	// Old is set if the controller does not answer. Then there is no history, and no comparison.
+	Old     bool
+	Health  *healthPlot
+	History []historyRow
+	Differs []difference
 	// Compared is why the settings could not be compared with the Spec; empty when they were.
 	Compared string
 }
@@ -43,65 +47,78 @@ type historyRow struct {
 // difference is a setting that differs from the Spec.
 type difference struct{ Setting, Now, Spec, Cost string }
 
-func (s *site) guest(r *http.Request) (any, error) {
+// keptRow is a system disk that a guest had before.
+type keptRow struct {
+	Guest, Href, Host, Size, Storage, Until string
+	VMID                                    int32
+}
+
+func keptRows(r *report, keep func(*homelabv1.KeptDisk) bool, now time.Time) []keptRow {
+	var rows []keptRow
+	for _, k := range r.GetKept() {
+		if keep(k) {
+			rows = append(rows, keptRow{k.GetGuest(), guestPage(k.GetGuest()), k.GetHost(), human.Size(k.GetSizeBytes()), k.GetStorage(), moment(timeOf(k.GetUntil()), now), k.GetVmid()})
+		}
+	}
+	return rows
+}
+
+func (s *site) guest(r *http.Request, fleet *report) (any, error) {
 	name := r.PathValue("guest")
+	v := newGuestView(fleet, name, s.Admin, s.Now())
+	if fleet.old {
+		return v, nil
+	}
 	g, ctx := errgroup.WithContext(r.Context())
 	var why *controllerv1.WhyResponse
-	var plan *homelabv1.Plan
+	var offer proposal
 	var notCompared error
 	g.Go(func() (err error) {
 		why, err = s.Client.Why(ctx, &controllerv1.WhyRequest{Guest: name, Limit: 200})
 		return err
 	})
 	g.Go(func() error {
-		plan, notCompared = s.planFor(ctx, nil)
+		offer, notCompared = s.propose(ctx, selection{})
 		return nil // the rest of the page does not need it
 	})
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	v := newGuestView(name, why, plan, s.Now())
+	v.Health, v.History, v.Differs = newHealthPlot(why.GetEntries(), s.Now()), historyRows(why.GetEntries(), s.Now()), differences(offer.plan, name)
 	if notCompared != nil {
 		v.Compared = errorText(notCompared)
-	}
-	if s.Admin {
-		v.Actions = guestActions(why.GetNow())
 	}
 	return v, nil
 }
 
-// planFor asks for the plan of an operation, or of the whole Spec if op is nil.
-func (s *site) planFor(ctx context.Context, op *controllerv1.Operation, destroy ...string) (*homelabv1.Plan, error) {
-	name, text, err := s.spec(op)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := s.Client.Plan(ctx, &controllerv1.PlanRequest{Spec: text, SpecName: name, Operation: op, Destroy: destroy, AllParts: true})
-	return resp.GetPlan(), err
-}
-
-// spec returns the Spec to send with a request. An operation sends none, and so uses the Spec that was applied
-// last.
-func (s *site) spec(op *controllerv1.Operation) (name string, text []byte, err error) {
-	if s.Spec == nil || op != nil {
-		return "", nil, nil
-	}
-	return s.Spec()
-}
-
-func newGuestView(name string, why *controllerv1.WhyResponse, plan *homelabv1.Plan, now time.Time) *guestView {
-	g := why.GetNow()
+// newGuestView returns what the status says about a guest.
+func newGuestView(r *report, name string, admin bool, now time.Time) *guestView {
+	g := r.guest(name)
 	v := &guestView{
-		Name: name, Host: g.GetHost(), State: guestState(g), Reason: g.GetReason(), Since: ago(timeOf(g.GetSince()), now),
-		Parked: g.GetParked(), Health: newHealthPlot(why.GetEntries(), now),
+		Name: name, Host: g.GetHost(), State: r.stateOf(nil, "not in the Spec", false), Old: r.old, Problems: problemRows(r.aboutGuest(name), admin, now),
+		Kept: keptRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetGuest() == name }, now),
 	}
 	if g == nil {
-		v.State = state{"not in the Spec", idle}
-	} else {
-		v.Facts = guestFacts(g)
+		return v
 	}
+	v.State, v.Facts = r.guestState(g), guestFacts(g)
+	if g.GetVmid() != 0 && g.GetPower() != homelabv1.Power_POWER_ABSENT {
+		v.Proxmox = proxmoxPage(r.hosts[g.GetHost()], fmt.Sprint("qemu/", g.GetVmid()))
+	}
+	if !r.old {
+		_, v.Evidence, _ = strings.Cut(g.GetReason(), "\n")
+	}
+	if admin && !r.old {
+		v.Actions = guestActions(g)
+	}
+	return v
+}
+
+// historyRows returns a guest's history, latest first.
+func historyRows(entries []*controllerv1.WhyEntry, now time.Time) []historyRow {
+	var rows []historyRow
 	day := ""
-	for _, e := range slices.Backward(why.GetEntries()) {
+	for _, e := range slices.Backward(entries) {
 		at := timeOf(e.GetTime()).Local()
 		row := historyRow{At: at.Format("15:04:05"), State: historyState(e), Run: e.GetRun()}
 		row.Text, row.More, _ = strings.Cut(e.GetText(), "\n")
@@ -112,17 +129,23 @@ func newGuestView(name string, why *controllerv1.WhyResponse, plan *homelabv1.Pl
 		if d := dayOf(at, now); d != day {
 			row.Day, day = d, d
 		}
-		v.History = append(v.History, row)
+		rows = append(rows, row)
 	}
+	return rows
+}
+
+// differences returns the settings of a guest that a plan changes.
+func differences(plan *homelabv1.Plan, name string) []difference {
+	var all []difference
 	for _, step := range plan.GetSteps() {
 		if step.GetGuest() != name {
 			continue
 		}
 		for _, c := range step.GetChanges() {
-			v.Differs = append(v.Differs, difference{c.GetSetting(), orNone(c.GetFrom()), orNone(c.GetTo()), costs[c.GetCost()]})
+			all = append(all, difference{c.GetSetting(), orNone(c.GetFrom()), orNone(c.GetTo()), costs[c.GetCost()]})
 		}
 	}
-	return v
+	return all
 }
 
 func orNone(text string) string {
@@ -201,7 +224,7 @@ func guestFacts(g *controllerv1.GuestStatus) []pair {
 	switch g.GetPolicy() {
 	case "report":
 		add("If unhealthy", "it is only reported")
-	case "recreate", "restart":
+	case "recreate", "restart", "repair":
 		add("If unhealthy", "apply "+g.GetPolicy()+"s it")
 	}
 	return all
@@ -209,18 +232,12 @@ func guestFacts(g *controllerv1.GuestStatus) []pair {
 
 // guestActions returns the actions that an admin can take on a guest. Each leads to a plan that must be confirmed.
 func guestActions(g *controllerv1.GuestStatus) []link {
-	if g == nil {
-		return nil
-	}
 	name := g.GetName()
-	var all []link
-	if g.GetParked() != "" {
-		all = append(all, link{Text: "Try it again", Post: "/resume", Guest: name})
+	switch g.GetPower() {
+	case homelabv1.Power_POWER_ABSENT:
+		return nil
+	case homelabv1.Power_POWER_RUNNING:
+		return []link{{Text: "Logs", Href: guestPage(name) + "/logs"}, planButton("restart", name), planButton("stop", name), planButton("recreate", name)}
 	}
-	if g.GetPower() == homelabv1.Power_POWER_RUNNING {
-		all = append(all, link{Text: "Restart", Href: planLink("restart", name)}, link{Text: "Stop", Href: planLink("stop", name)})
-	} else if g.GetPower() != homelabv1.Power_POWER_ABSENT {
-		all = append(all, link{Text: "Start", Href: planLink("start", name)})
-	}
-	return append(all, link{Text: "Recreate", Href: planLink("recreate", name)})
+	return []link{planButton("start", name), planButton("recreate", name)}
 }

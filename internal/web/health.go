@@ -34,7 +34,7 @@ func healthClass(text string) string {
 	case "standby":
 		return idle
 	}
-	return warn
+	return info
 }
 
 // newHealthPlot plots the observed health until now. It returns nil if nothing was observed.

@@ -3,37 +3,31 @@ package web
 import (
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
-	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 const (
-	// maxListedGuests is how many guests are listed one by one. With more, a host lists only its unhealthy guests
-	// and counts the others, unless the user searches.
+	// maxListedGuests is how many guests are listed one by one. With more, a host lists only its guests with a
+	// problem, and counts the others, unless the user searches.
 	maxListedGuests = 60
-	// mostTroubles is how many troubles the home page lists. The filter shows all.
-	mostTroubles = 8
+	// mostProblems is how many problems the home page shows before it folds the others.
+	mostProblems = 8
 )
 
 // homeView is the fleet on one page.
 type homeView struct {
-	Fleet    string
-	Headline state
-	Facts    []string
-	Troubles []trouble
-	More     int // troubles that are not listed
-	// Repair is set if applying the Spec again repairs some of the troubles.
-	Repair bool
-	Quorum *quorum
-	Run    *runBar
-	Hosts  []hostCard
-	Filter filter
-	Paused bool
-	Stale  string // why this is not the present state
+	// Headline is empty if the data are old.
+	Headline         state
+	Facts            []string
+	Problems, Folded []problemRow
+	Quorum           *quorum
+	Run              *runBar
+	Hosts            []hostCard
+	Filter           filter
+	Paused           bool
 }
 
 // runBar shows the progress of the current run.
@@ -44,108 +38,51 @@ type runBar struct {
 	Took            string
 }
 
-func (s *site) home(r *http.Request) (any, error) {
-	resp, err := s.watch.status(r.Context())
+func (s *site) home(r *http.Request, fleet *report) (any, error) {
 	now, _ := s.watch.current()
-	if resp == nil {
-		resp = now.status
-	}
-	if resp == nil {
-		return nil, err
-	}
 	q := r.URL.Query()
-	v := newHome(resp, now.run, filter{Query: strings.TrimSpace(q.Get("q")), State: q.Get("state"), Host: q.Get("host")}, s.Now())
-	if err != nil {
-		v.Stale = "The controller does not answer. This is how everything was at " + moment(timeOf(resp.GetAt()), s.Now()) + "."
-	}
-	return v, nil
+	return newHome(fleet, now.run, filter{Query: strings.TrimSpace(q.Get("q")), State: q.Get("state"), Host: q.Get("host")}, s.Admin, s.Now()), nil
 }
 
-func newHome(resp *controllerv1.StatusResponse, run *runLog, f filter, now time.Time) *homeView {
-	v := &homeView{Fleet: resp.GetFleet(), Paused: resp.GetPaused() != "", Quorum: newQuorum(resp.GetCluster()), Troubles: troubles(resp, now)}
-	if run != nil && run.record.GetState() == stateRunning {
+func newHome(r *report, run *runLog, f filter, admin bool, now time.Time) *homeView {
+	v := &homeView{Paused: r.GetPaused() != "", Quorum: newQuorum(r)}
+	if run != nil && run.record.GetState() == stateRunning && !r.old {
 		v.Run = newRunBar(run, now)
-		v.Troubles = slices.DeleteFunc(v.Troubles, func(t trouble) bool { return run.repairs(t.About) })
 	} else {
 		run = nil
 	}
-	v.Headline, v.Facts = headline(resp, v.Troubles, v.Run != nil), facts(resp)
-	for i, t := range v.Troubles {
-		if t.Do == repair { // one button for all of them
-			v.Repair, v.Troubles[i].Do = true, nil
-		}
+	v.Hosts = hostCards(r, run, &f)
+	if v.Filter = f; r.old {
+		return v
 	}
-	if len(v.Troubles) > mostTroubles+1 {
-		v.More = len(v.Troubles) - mostTroubles
-		v.Troubles = v.Troubles[:mostTroubles]
+	v.Headline, v.Facts = newSummary(r, now).Headline, facts(r)
+	if f.searching() {
+		return v // problems would push the search results off the screen
 	}
-	v.Hosts = hostCards(resp, run, &f, now)
-	if v.Filter = f; f.searching() {
-		v.Troubles = nil // they would push the search results off the screen
+	v.Problems = problemRows(r.problems, admin, now)
+	if len(v.Problems) > 0 && v.Problems[0].Title == v.Headline.Word {
+		v.Problems[0].Title = ""
+	}
+	if len(v.Problems) > mostProblems+1 {
+		v.Problems, v.Folded = v.Problems[:mostProblems], v.Problems[mostProblems:]
 	}
 	return v
 }
 
-// headline sums up the state of the fleet in a few words.
-func headline(resp *controllerv1.StatusResponse, all []trouble, running bool) state {
-	worst, broken := good, 0
-	for _, t := range all {
-		if t.State.Class == bad {
-			worst = bad
-			broken++
-		} else if worst == good {
-			worst = warn
-		}
+func facts(r *report) []string {
+	online := countIf(r.GetHosts(), func(h *homelabv1.HostStatus) bool { return h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE })
+	enabled := countIf(r.GetHosts(), func(h *homelabv1.HostStatus) bool { return h.GetState() != homelabv1.HostState_HOST_STATE_DISABLED })
+	guests := map[string]int{}
+	for _, g := range r.GetGuests() {
+		guests[r.health(g)]++
 	}
-	switch {
-	case len(resp.GetHosts()) == 0:
-		return state{"No host has joined yet", warn}
-	case resp.GetFleet() == "":
-		return state{"No Spec was applied yet", warn}
-	case broken > 0:
-		return state{count(broken, "problem"), bad}
-	case len(all) > 0:
-		return state{count(len(all), "thing") + " to look at", warn}
-	}
-	if running {
-		return state{"Changes are being made", busy}
-	}
-	for _, g := range resp.GetGuests() {
-		if guestState(g).Class == busy {
-			return state{"Guests are starting", busy}
-		}
-	}
-	return state{"Everything is healthy", worst}
-}
-
-func facts(resp *controllerv1.StatusResponse) []string {
-	online, enabled, healthy, off := 0, 0, 0, 0
-	for _, h := range resp.GetHosts() {
-		if h.GetState() != homelabv1.HostState_HOST_STATE_DISABLED {
-			enabled++
-		}
-		if h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE {
-			online++
-		}
-	}
-	stateOf := statesOf(resp)
-	for _, g := range resp.GetGuests() {
-		switch stateOf(g).Class {
-		case good:
-			healthy++
-		case idle:
-			off++
-		}
-	}
+	off := guests["standby"] + guests["disabled"]
 	all := []string{
 		fmt.Sprintf("%s of %s online", number(online), count(enabled, "host")),
-		fmt.Sprintf("%s of %s healthy", number(healthy), count(len(resp.GetGuests())-off, "guest")),
+		fmt.Sprintf("%s of %s healthy", number(guests["healthy"]), count(len(r.GetGuests())-off, "guest")),
 	}
 	if off > 0 {
 		all = append(all, number(off)+" off on purpose")
-	}
-	if outdated := countIf(resp.GetGuests(), (*controllerv1.GuestStatus).GetOutdated); outdated > 0 {
-		all = append(all, number(outdated)+" with an older image")
 	}
 	return all
 }
@@ -158,11 +95,6 @@ func countIf[T any](list []T, is func(T) bool) int {
 		}
 	}
 	return n
-}
-
-// allGuests returns the guests of the Spec, followed by the guests that it no longer names.
-func allGuests(resp *controllerv1.StatusResponse) []*controllerv1.GuestStatus {
-	return slices.Concat(resp.GetGuests(), resp.GetDropped())
 }
 
 func newRunBar(run *runLog, now time.Time) *runBar {

@@ -22,12 +22,8 @@ type imageCopy struct {
 	Percent             int // of a download; 0 for a whole file
 }
 
-func (s *site) images(r *http.Request) (any, error) {
-	resp, err := s.watch.status(r.Context())
-	if err != nil {
-		return nil, err
-	}
-	return newImageViews(resp.GetImages()), nil
+func (s *site) images(_ *http.Request, fleet *report) (any, error) {
+	return newImageViews(fleet.GetImages()), nil
 }
 
 func newImageViews(files []*controllerv1.ImageStatus) []*imageView {
@@ -37,7 +33,7 @@ func newImageViews(files []*controllerv1.ImageStatus) []*imageView {
 		key := f.GetName() + "/" + f.GetSha256()
 		v := byFile[key]
 		if v == nil {
-			v = &imageView{Name: f.GetName(), Format: f.GetFormat(), Digest: f.GetSha256(), Verified: state{"not verified", warn}}
+			v = &imageView{Name: f.GetName(), Format: f.GetFormat(), Digest: f.GetSha256(), Verified: state{"not verified", info}}
 			if f.GetBytes() > 0 {
 				v.Size = human.Size(f.GetBytes())
 			}
@@ -50,7 +46,7 @@ func newImageViews(files []*controllerv1.ImageStatus) []*imageView {
 		}
 		c := imageCopy{Host: f.GetHost(), Storage: f.GetStorage(), State: state{"complete", good}}
 		if f.GetBytes() > 0 && f.GetDoneBytes() < f.GetBytes() {
-			c.State, c.Percent = state{"partial", warn}, int(100*f.GetDoneBytes()/f.GetBytes())
+			c.State, c.Percent = state{"partial", info}, int(100*f.GetDoneBytes()/f.GetBytes())
 			c.Note = used(f.GetDoneBytes(), f.GetBytes())
 			if f.GetActive() {
 				c.State = state{"fetching", busy}

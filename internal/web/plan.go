@@ -4,88 +4,29 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
-	"github.com/homeiac/homelab/internal/errdefs"
 )
-
-// operation is something that a page can request. Its plan must be confirmed.
-type operation struct {
-	kind  controllerv1.OperationKind // not set: apply the Spec
-	title string                     // %s is the guest
-	// typed is set if the user must type the guest's name, whatever its policy is.
-	typed bool
-	fetch bool // resolves the names of images again
-}
-
-var operations = map[string]operation{
-	"apply":    {title: "Apply the Spec"},
-	"start":    {kind: controllerv1.OperationKind_OPERATION_KIND_START, title: "Start %s"},
-	"stop":     {kind: controllerv1.OperationKind_OPERATION_KIND_STOP, title: "Stop %s"},
-	"restart":  {kind: controllerv1.OperationKind_OPERATION_KIND_RESTART, title: "Restart %s"},
-	"recreate": {kind: controllerv1.OperationKind_OPERATION_KIND_RECREATE, title: "Recreate %s", typed: true},
-	"snapshot": {kind: controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, title: "Take an etcd snapshot"},
-	"fetch":    {kind: controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, title: "Fetch the newest images", fetch: true},
-}
-
-func planLink(do, guest string) string {
-	q := url.Values{"do": {do}}
-	if guest != "" {
-		q.Set("guest", guest)
-	}
-	return "/plan?" + q.Encode()
-}
-
-// selection is an operation with its guest, as a link or a form names it.
-type selection struct {
-	operation
-	Do, Guest string
-}
-
-func parseSelection(values url.Values) (selection, error) {
-	a := selection{Do: cmp.Or(values.Get("do"), "apply"), Guest: values.Get("guest")}
-	op, ok := operations[a.Do]
-	if !ok {
-		return a, errdefs.Errorf(errdefs.ErrInvalid, "this page cannot %q", a.Do)
-	}
-	a.operation = op
-	if strings.Contains(op.title, "%s") == (a.Guest == "") {
-		return a, errdefs.Errorf(errdefs.ErrInvalid, "%s: the guest is missing, or is one too many", a.Do)
-	}
-	return a, nil
-}
-
-// request returns the operation for the controller, or nil to apply the Spec.
-func (a selection) request() *controllerv1.Operation {
-	if a.kind == controllerv1.OperationKind_OPERATION_KIND_UNSPECIFIED {
-		return nil
-	}
-	return &controllerv1.Operation{Kind: a.kind, Guest: a.Guest, Newest: a.fetch}
-}
-
-func (a selection) text() string {
-	if a.Guest == "" {
-		return a.title
-	}
-	return fmt.Sprintf(a.title, a.Guest)
-}
 
 // planView is a plan that can be confirmed.
 type planView struct {
-	Do, Guest, Name string
+	selection
+	// Name is the operation in words, and Action the address to which the confirmation goes.
+	Name, Action    string
 	Digest, NewSpec string
 	// Spec describes how this Spec differs from the Spec that was applied last; empty if it does not.
 	Spec string
-	// Groups are the steps of the plan, and Later the steps that follow a rename.
+	// Groups are the steps of the plan, and Later those of a part that follows. First and Next are then their headings.
 	Groups, Later []planGroup
-	// Goal is set if the plan has a second part. Then it runs to its end without the dashboard.
-	Goal            bool
-	Notes           []runNote
+	First, Next   string
+	// Warnings are consequences of the plan. Notes say what it leaves alone.
+	Warnings, Notes []runNote
+	// Instead are gentler ways than the plan's recreations.
+	Instead         []link
 	Unchanged       int
 	Steps, Destroys int
 	// Type lists the names that the user must type before the plan can run.
@@ -113,20 +54,21 @@ type planStep struct {
 	Destroys   bool
 }
 
-func (s *site) plan(r *http.Request) (any, error) {
+func (s *site) plan(r *http.Request, _ *report) (any, error) {
 	a, err := parseSelection(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.planFor(r.Context(), a.request())
+	p, err := s.propose(r.Context(), a)
 	if err != nil {
 		return nil, err
 	}
 	return newPlanView(a, p), nil
 }
 
-func newPlanView(a selection, p *homelabv1.Plan) *planView {
-	v := &planView{Do: a.Do, Guest: a.Guest, Name: a.text(), Digest: p.GetDigest(), Goal: p.GetNext() != nil}
+func newPlanView(a selection, offer proposal) *planView {
+	p := offer.plan
+	v := &planView{selection: a, Name: a.text(), Action: "/apply?" + a.query().Encode(), Digest: p.GetDigest(), Type: namesToType(p), Instead: gentlerWays(offer)}
 	later := p.GetNext().GetPreview()
 	v.Groups, v.Later = planGroups(p), planGroups(later)
 	for _, step := range slices.Concat(p.GetSteps(), later.GetSteps()) {
@@ -134,9 +76,14 @@ func newPlanView(a selection, p *homelabv1.Plan) *planView {
 			v.Destroys++
 		}
 	}
-	v.Type = slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.GetByName(), later.GetByName()))))
-	if a.typed && v.Steps > 0 && !slices.Contains(v.Type, a.Guest) {
-		v.Type = append(v.Type, a.Guest)
+	switch {
+	case p.GetForgetsCluster():
+		v.First, v.Next = "Part 1 of 2: stop the cluster, and remove k3s from its members", "Part 2 of 2: install k3s again, with the data of snapshot "+a.Target()
+	case len(v.Later) == 0:
+	case len(p.GetNext().GetRepairs()) > 0:
+		v.First, v.Next = "First", "As the last resort, if that does not help"
+	default:
+		v.First, v.Next = "Part 1 of 2: the rename", "Part 2 of 2: the rest of the Spec"
 	}
 	if c := p.GetSpecChange(); c != nil {
 		v.Spec = specText(c)
@@ -145,9 +92,13 @@ func newPlanView(a selection, p *homelabv1.Plan) *planView {
 		}
 	}
 	left := 0
-	v.Confirm = v.Steps > 0 || v.Spec != ""
+	v.Confirm = v.Steps > 0 || v.Spec != "" || p.GetForgetsCluster() || p.GetDrain() != nil
 	for _, n := range p.GetNotes() {
+		note := runNote{enumWord(n.GetKind(), "NOTE_KIND_"), cmp.Or(n.GetGuest(), n.GetHost()), n.GetText()}
 		switch n.GetKind() {
+		case homelabv1.NoteKind_NOTE_KIND_WARNING:
+			v.Warnings = append(v.Warnings, note)
+			continue
 		case homelabv1.NoteKind_NOTE_KIND_UNCHANGED:
 			v.Unchanged++
 			continue
@@ -158,17 +109,69 @@ func newPlanView(a selection, p *homelabv1.Plan) *planView {
 			left++
 		default:
 		}
-		v.Notes = append(v.Notes, runNote{enumWord(n.GetKind(), "NOTE_KIND_"), cmp.Or(n.GetGuest(), n.GetHost()), n.GetText()})
+		v.Notes = append(v.Notes, note)
 	}
 	switch {
 	case left > 0:
 		v.Nothing = "There is nothing to do right now."
+	case a.Do == "undrain":
+		v.Confirm, v.Nothing = true, "No guest needs to be started."
+	case v.Confirm:
+		v.Nothing = "No guest needs to be changed."
 	case a.request() == nil && v.Unchanged > 0:
 		v.Nothing = "All " + count(v.Unchanged, "guest") + " healthy, nothing to do."
 	default:
 		v.Nothing = "Nothing to do."
 	}
 	return v
+}
+
+// recreated returns the guests that a plan destroys and creates again, in either of its parts.
+func recreated(p *homelabv1.Plan) []string {
+	names := slices.Clone(p.GetNext().GetRecreates())
+	steps, created := slices.Concat(p.GetSteps(), p.GetNext().GetPreview().GetSteps()), map[string]bool{}
+	for _, s := range steps {
+		created[s.GetGuest()] = created[s.GetGuest()] || s.GetAction() == homelabv1.Action_ACTION_CREATE
+	}
+	for _, s := range steps {
+		if s.GetAction() == homelabv1.Action_ACTION_DESTROY && created[s.GetGuest()] {
+			names = append(names, s.GetGuest())
+		}
+	}
+	return sortedSet(names)
+}
+
+// namesForController returns the names that the controller wants confirmed.
+func namesForController(p *homelabv1.Plan) []string {
+	return sortedSet(slices.Concat(p.GetByName(), p.GetNext().GetPreview().GetByName()))
+}
+
+// namesToType returns the names that confirm a plan. A click is easier than a command, so each recreation needs one.
+func namesToType(p *homelabv1.Plan) []string {
+	return sortedSet(slices.Concat(namesForController(p), recreated(p)))
+}
+
+func sortedSet(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
+
+// gentlerWays returns, for each guest that a plan recreates, the action that may help and keeps its disk.
+func gentlerWays(offer proposal) []link {
+	var ways []link
+	names := recreated(offer.plan)
+	for _, g := range offer.guests {
+		if !slices.Contains(names, g.GetName()) {
+			continue
+		}
+		switch g.GetPower() {
+		case homelabv1.Power_POWER_STOPPED, homelabv1.Power_POWER_PAUSED:
+			ways = append(ways, link{Text: "Start " + g.GetName() + " instead", Href: planLink("start", g.GetName())})
+		case homelabv1.Power_POWER_RUNNING:
+			if g.GetHealth() != controllerv1.Health_HEALTH_HEALTHY {
+				ways = append(ways, link{Text: "Restart " + g.GetName() + " instead", Href: planLink("restart", g.GetName())})
+			}
+		default:
+		}
+	}
+	return ways
 }
 
 // planGroups groups the steps of a plan by guest or image.

@@ -1,54 +1,33 @@
 package web
 
-import (
-	"fmt"
+import "fmt"
 
-	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	"github.com/homeiac/homelab/internal/fact"
-)
-
-// quorum shows the health of the k3s servers, and what the loss of another server would cost.
+// quorum shows the state of the cluster, and how many of its servers work.
 type quorum struct {
 	State state
-	// Voters has one entry for each etcd voter: true if it is healthy.
-	Voters  []bool
-	Healthy int
-	Needed  int
-	Next    string
+	// Voters has one entry for each etcd voter: true if it is healthy. It is empty while etcd does not answer.
+	Voters          []bool
+	Healthy, Needed int
+	// Spare says how many servers can fail. It is empty if a problem of the cluster says more.
+	Spare string
 }
 
-// newQuorum returns nil if the Spec has no cluster, or if its servers are not known yet.
-func newQuorum(c *controllerv1.ClusterStatus) *quorum {
-	if c == nil {
+// newQuorum returns nil if there is nothing to say about a cluster.
+func newQuorum(r *report) *quorum {
+	c, problems := r.GetCluster(), r.problems.OfCluster()
+	if r.old || c.GetVoters() == 0 && len(problems) == 0 {
 		return nil
 	}
-	voters, healthy := int(c.GetVoters()), int(c.GetHealthyVoters())
-	q := &quorum{Healthy: healthy, Needed: int(c.GetQuorum()), Voters: make([]bool, voters)}
+	q := &quorum{State: r.stateOf(problems, "safe", true), Healthy: int(c.GetHealthyVoters()), Needed: int(c.GetQuorum()), Voters: make([]bool, c.GetVoters())}
 	for i := range q.Voters {
-		q.Voters[i] = i < healthy
+		q.Voters[i] = i < q.Healthy
 	}
-	const stops = "the Kubernetes API stops answering. Running pods continue, but nothing can be changed or rescheduled."
-	switch can := int(c.GetMayFail()); {
-	case c.GetLost() != "":
-		q.State, q.Next = state{"lost", bad}, firstLine(c.GetLost())
-	case voters == 0 && !fact.IsYes(c.GetEtcd()):
-		q.State, q.Next = state{"unknown", warn}, "No server of the cluster answers, so its quorum is unknown."
-	case voters == 0:
-		return nil
-	case can < 0:
-		q.State = state{"no quorum", bad}
-		q.Next = fmt.Sprintf("%s must answer, and only %d does. Until then, %s", count(q.Needed, "server"), healthy, stops)
-		if healthy != 1 {
-			q.Next = fmt.Sprintf("%s must answer, and only %d do. Until then, %s", count(q.Needed, "server"), healthy, stops)
-		}
-	case can == 0 && voters == 1:
-		q.State, q.Next = state{"one server", good}, "If it fails, "+stops
-	case can == 0:
-		q.State, q.Next = state{"at the limit", warn}, "If one more server fails, "+stops
-	case can == 1:
-		q.State, q.Next = state{"safe", good}, "One server can fail without any effect. If a second one fails too, "+stops
+	switch {
+	case len(problems) > 0:
+	case c.GetMayFail() > 0:
+		q.Spare = fmt.Sprintf("%s can fail without any effect.", count(int(c.GetMayFail()), "server"))
 	default:
-		q.State, q.Next = state{"safe", good}, fmt.Sprintf("%d servers can fail without any effect. If one more fails too, %s", can, stops)
+		q.State.Word, q.Spare = "one server", "If it fails, running pods continue, but nothing can be changed."
 	}
 	return q
 }

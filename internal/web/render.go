@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"embed"
 	"encoding/hex"
@@ -9,11 +10,18 @@ import (
 	"io/fs"
 	"net/http"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/status"
 
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// The limits of the calls for one page: usually, and while the controller does not answer.
+const (
+	viewLimit    = 2 * time.Minute
+	oldViewLimit = 3 * time.Second
 )
 
 //go:embed pages
@@ -25,8 +33,9 @@ type renderer struct{ all *template.Template }
 // frame holds the content of a page, and the data that all pages show around it.
 type frame struct {
 	Page, Title, Who string
-	Admin, Live      bool
-	Path             string
+	Admin            bool
+	Live             bool // whether the content follows the fleet
+	Summary          summary
 	Content          any
 	Error            string
 }
@@ -46,8 +55,9 @@ func (f frame) page() string { return f.Page }
 func newRenderer() *renderer {
 	version := staticVersion()
 	t := template.New("").Funcs(template.FuncMap{
-		"static": func(name string) string { return "/static/" + name + "?" + version },
-		"count":  count, "number": number, "firstLine": firstLine,
+		"static":  func(name string) string { return "/static/" + name + "?" + version },
+		"version": func() string { return version },
+		"count":   count, "number": number, "firstLine": firstLine,
 		"tab":  newTab,
 		"list": func(values ...any) []any { return values },
 		"rest": func(text string) string { _, rest, _ := strings.Cut(text, "\n"); return rest },
@@ -83,6 +93,13 @@ func (p *renderer) main(f frame) ([]byte, error) {
 	return out.Bytes(), err
 }
 
+// summary renders the part above the content.
+func (p *renderer) summary(s summary) ([]byte, error) {
+	var out bytes.Buffer
+	err := p.all.ExecuteTemplate(&out, "summary", s)
+	return out.Bytes(), err
+}
+
 // whole renders a page with its frame.
 func (p *renderer) whole(f frame) ([]byte, error) {
 	content, err := p.main(f)
@@ -97,10 +114,19 @@ func (p *renderer) whole(f frame) ([]byte, error) {
 	return out.Bytes(), err
 }
 
+func (s *site) newFrame(fleet *report, name, title string) frame {
+	return frame{Page: name, Title: title, Who: s.Who, Admin: s.Admin, Summary: newSummary(fleet, s.Now())}
+}
+
 // frameOf builds the content of a page, and returns the HTTP status. An error replaces the content.
-func (s *site) frameOf(r *http.Request, p page) (frame, int) {
-	f := frame{Page: p.name, Title: p.title, Who: s.Who, Admin: s.Admin, Live: p.depends != nil, Path: r.URL.Path}
-	view, err := p.view(r)
+func (s *site) frameOf(r *http.Request, p page, fleet *report) (frame, int) {
+	f, limit := s.newFrame(fleet, p.name, p.title), viewLimit
+	if f.Live = p.depends != nil; fleet.old {
+		limit = oldViewLimit
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), limit)
+	defer cancel()
+	view, err := p.view(r.WithContext(ctx), fleet)
 	if err != nil {
 		f.Error = errorText(err)
 		return f, httpStatus(err)
@@ -114,7 +140,7 @@ func (s *site) frameOf(r *http.Request, p page) (frame, int) {
 
 // show writes a page, or only its content if the request has the header X-Content: main.
 func (s *site) show(w http.ResponseWriter, r *http.Request, p page) {
-	f, code := s.frameOf(r, p)
+	f, code := s.frameOf(r, p, s.watch.recent(r.Context()))
 	s.write(w, r, f, code)
 }
 
@@ -135,7 +161,13 @@ func (s *site) write(w http.ResponseWriter, r *http.Request, f frame, code int) 
 }
 
 func (s *site) notFound(w http.ResponseWriter, r *http.Request) {
-	s.write(w, r, frame{Title: "Not found", Who: s.Who, Admin: s.Admin, Error: "There is no page " + r.URL.Path + "."}, http.StatusNotFound)
+	s.showError(w, r, "Not found", errdefs.Errorf(errdefs.ErrNotFound, "There is no page %s.", r.URL.Path))
+}
+
+func (s *site) showError(w http.ResponseWriter, r *http.Request, title string, err error) {
+	f := s.newFrame(s.watch.recent(r.Context()), "", title)
+	f.Error = errorText(err)
+	s.write(w, r, f, httpStatus(err))
 }
 
 // errorText returns the message of an error without gRPC's prefix.

@@ -17,12 +17,13 @@ import (
 
 // runRow is one run in the list.
 type runRow struct {
-	Run                       int64
-	Href, By, At, Took, Count string
-	State                     state
+	Run                             int64
+	Href, What, By, At, Took, Count string
+	Guests                          string // those that it had steps for
+	State                           state
 }
 
-func (s *site) runs(r *http.Request) (any, error) {
+func (s *site) runs(r *http.Request, _ *report) (any, error) {
 	resp, err := s.Client.ListRuns(r.Context(), &controllerv1.ListRunsRequest{Limit: 100})
 	if err != nil {
 		return nil, err
@@ -35,7 +36,7 @@ func newRunRows(records []*controllerv1.RunRecord, now time.Time) []runRow {
 	for _, rec := range records {
 		row := runRow{
 			Run: rec.GetRun(), Href: fmt.Sprint("/runs/", rec.GetRun()), By: rec.GetBy(), At: moment(timeOf(rec.GetStarted()), now),
-			State: runState(rec.GetState()), Count: sumText(rec.GetSummary()),
+			State: runState(rec.GetState()), Count: sumText(rec.GetSummary()), What: rec.GetWhat(), Guests: abbreviate(rec.GetGuests(), 3),
 		}
 		if rec.GetEnded() != nil {
 			row.Took = took(rec.GetEnded().AsTime().Sub(timeOf(rec.GetStarted())))
@@ -90,7 +91,7 @@ type stepRow struct {
 	Shown                             []runCall // the calls, if the user has opened this step
 }
 
-func (s *site) run(r *http.Request) (any, error) {
+func (s *site) run(r *http.Request, _ *report) (any, error) {
 	n, err := strconv.ParseInt(r.PathValue("run"), 10, 64)
 	if err != nil || n < 1 {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no run %q", r.PathValue("run"))

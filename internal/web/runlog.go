@@ -154,20 +154,6 @@ func (l *runLog) planned() int {
 	return max(l.total, begun)
 }
 
-// repairs reports whether the run has steps for a guest, and none of them has failed.
-func (l *runLog) repairs(guest string) bool {
-	works := false
-	for _, s := range l.steps {
-		if s.guest == guest && guest != "" {
-			if s.state == stateFailed {
-				return false
-			}
-			works = true
-		}
-	}
-	return works
-}
-
 var stepCount = regexp.MustCompile(`: (\d+) steps?$`)
 
 // plannedSteps reads the number of steps from the event that begins a run.

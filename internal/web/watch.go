@@ -11,6 +11,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
@@ -25,14 +26,35 @@ const (
 	recheckEvery = 5 * time.Second
 	// statusLimit is the timeout of one Status call. The controller gives up on hosts that hang before that.
 	statusLimit = time.Minute
+	// oldAfter is the age from which a status is old. A host that hangs delays a status by only a few seconds.
+	oldAfter = 15 * time.Second
+	// pagePatience is how long a new page waits for a status.
+	pagePatience = 8 * time.Second
 )
 
 // snapshot is the current state, which all open pages share. Its contents are never modified.
 type snapshot struct {
-	status *controllerv1.StatusResponse // nil before the first answer
-	err    error                        // why the latest Status call failed
-	run    *runLog                      // the latest run that was followed; nil for none
-	seq    int                          // rises with each change
+	fleet *report // of the latest answer
+	// answered is the time of that answer, without a monotonic reading, because that clock stands still while a laptop
+	// sleeps. It is zero before the first answer.
+	answered time.Time
+	err      error   // why the latest Status call failed
+	run      *runLog // the latest run that was followed; nil for none
+	seq      int     // rises with each change
+}
+
+// report returns the fleet as it is known at a time. The only problem of old data is that the controller is silent.
+func (n snapshot) report(at time.Time) *report {
+	if n.err == nil && at.Sub(n.answered) < oldAfter {
+		return n.fleet
+	}
+	reason := "a call to it hangs"
+	if n.err != nil {
+		reason = errorText(n.err)
+	}
+	r := newReport(n.fleet.StatusResponse, problem.Unanswered(reason, n.answered))
+	r.old = true
+	return r
 }
 
 func (n snapshot) version() string { return fmt.Sprint(n.seq) }
@@ -57,12 +79,11 @@ func (n snapshot) ofRun(run string, at time.Time) string {
 }
 
 // ofGuest returns a value that changes with the state of a guest, and when one of its steps starts or ends.
-func (n snapshot) ofGuest(name string) string {
-	text := n.ofRuns()
-	for _, g := range allGuests(n.status) {
-		if g.GetName() == name {
-			text += fmt.Sprint(g.GetHealth(), g.GetPower(), g.GetSignal(), g.GetGeneration(), g.GetParked())
-		}
+func (n snapshot) ofGuest(name string, at time.Time) string {
+	g := n.fleet.guest(name)
+	text := fmt.Sprint(n.ofRuns(), g.GetHealth(), g.GetPower(), g.GetGeneration(), g.GetAddresses(), len(n.fleet.GetKept()))
+	for _, p := range n.fleet.aboutGuest(name) {
+		text += fmt.Sprint(p.ID(), p.Severity, p.Fix, age(p.Since, at))
 	}
 	if n.run != nil {
 		for _, s := range n.run.steps {
@@ -79,19 +100,24 @@ type watcher struct {
 	life   context.Context
 	client controllerv1.ControllerServiceClient
 	log    *slog.Logger
+	clock  func() time.Time
 
-	observing sync.Mutex // held during a Status call
-	checked   time.Time  // when guests were last checked from inside; guarded by observing
-	mu        sync.Mutex
-	now       snapshot
-	at        time.Time     // of the status
-	change    chan struct{} // closed at the next change
-	viewers   int
-	stop      context.CancelFunc // stops the polling
+	mu       sync.Mutex
+	now      snapshot
+	ended    time.Time     // when the latest Status call ended
+	asking   chan struct{} // closed when the present Status call ends; nil without one
+	checking bool          // whether guests are being checked from inside
+	checked  time.Time     // when that last began
+	change   chan struct{} // closed at the next change
+	viewers  int
+	stop     context.CancelFunc // stops the polling
 }
 
-func newWatcher(ctx context.Context, client controllerv1.ControllerServiceClient, log *slog.Logger) *watcher {
-	return &watcher{life: ctx, client: client, log: log, change: make(chan struct{})}
+func newWatcher(ctx context.Context, o Options) *watcher {
+	return &watcher{
+		life: ctx, client: o.Client, log: o.Log, clock: func() time.Time { return o.Now().Round(0) },
+		now: snapshot{fleet: newReport(nil, nil)}, change: make(chan struct{}),
+	}
 }
 
 // current returns the snapshot, and a channel that is closed at its next change.
@@ -111,75 +137,96 @@ func (w *watcher) set(change func(now *snapshot)) {
 	w.change = make(chan struct{})
 }
 
-// status returns the cached status of the fleet if it is recent, and otherwise asks the controller.
-func (w *watcher) status(ctx context.Context) (*controllerv1.StatusResponse, error) {
-	if !w.observing.TryLock() {
-		if now, _ := w.current(); now.status != nil {
-			return now.status, now.err // a host that hangs must not delay the page
-		}
-		w.observing.Lock()
-	}
-	defer w.observing.Unlock()
+// recent returns the fleet for a new page. It asks the controller, unless that has just happened.
+func (w *watcher) recent(ctx context.Context) *report {
 	w.mu.Lock()
-	now, at := w.now, w.at
+	now, cached, busy := w.now, w.clock().Sub(w.ended) < statusMaxAge, w.asking != nil
 	w.mu.Unlock()
-	if now.status != nil && now.err == nil && time.Since(at) < statusMaxAge {
-		return now.status, nil
+	// A call that hangs must not delay a page that has something true to show.
+	if !cached && !(busy && (now.err != nil || !now.report(w.clock()).old)) {
+		select {
+		case <-w.ask():
+		case <-time.After(pagePatience):
+		case <-ctx.Done():
+		}
+		now, _ = w.current()
 	}
-	return w.observe(ctx)
+	return now.report(w.clock())
 }
 
 // expire makes the next page ask the controller again.
 func (w *watcher) expire() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.at = time.Time{}
+	w.ended = time.Time{}
 }
 
-// observe asks for the current status of the fleet. The caller holds w.observing.
-func (w *watcher) observe(ctx context.Context) (*controllerv1.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, statusLimit)
+// ask starts a Status call unless one is under way. The channel is closed when the snapshot has its result.
+func (w *watcher) ask() <-chan struct{} {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.asking == nil {
+		w.asking = make(chan struct{})
+		go w.observe()
+	}
+	return w.asking
+}
+
+func (w *watcher) observe() {
+	ctx, cancel := context.WithTimeout(w.life, statusLimit)
 	defer cancel()
 	resp, err := w.client.Status(ctx, &controllerv1.StatusRequest{Fresh: true})
-	if err == nil && (needsCheck(resp) || hasProblem(resp) && time.Since(w.checked) >= recheckEvery) {
-		w.checked = time.Now()
-		resp, err = w.client.Status(ctx, &controllerv1.StatusRequest{Fresh: true, Looks: true})
-	}
-	if ctx.Err() == context.Canceled {
-		return nil, ctx.Err() // a cancelled call says nothing about the fleet
-	}
+	at := w.clock()
+	fleet := newReport(resp, problem.Of(resp, at))
 	w.set(func(now *snapshot) {
-		if now.err = err; err == nil {
-			now.status, w.at = resp, time.Now()
+		close(w.asking)
+		w.asking, w.ended, now.err = nil, at, err
+		if err != nil {
+			return
+		}
+		now.fleet, now.answered = fleet, at
+		if !w.checking && (needsCheck(fleet) || mayHaveEnded(fleet.problems) && at.Sub(w.checked) >= recheckEvery) {
+			w.checking, w.checked = true, at
+			go w.check()
 		}
 	})
-	return resp, err
+}
+
+// check makes the controller check the guests from inside, so that the next status has the result. It runs beside the
+// polling, because a guest that hangs delays it for longer than a status stays current.
+func (w *watcher) check() {
+	ctx, cancel := context.WithTimeout(w.life, statusLimit)
+	defer cancel()
+	if _, err := w.client.Status(ctx, &controllerv1.StatusRequest{Fresh: true, Looks: true}); err != nil {
+		w.log.Debug("guests not checked", "error", err)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.checking, w.ended = false, time.Time{}
 }
 
 // needsCheck reports whether guests and the cluster should be checked from inside now: a guest boots, or a server
 // is off but still counts as a healthy voter. Otherwise the controller's own periodic check is enough, even for a
 // page that stays open all day.
-func needsCheck(resp *controllerv1.StatusResponse) bool {
-	reached, off := map[string]bool{}, map[string]bool{}
-	for _, h := range resp.GetHosts() {
-		reached[h.GetName()] = answers(h)
-	}
-	for _, g := range resp.GetGuests() {
-		if word := guestState(g).Word; reached[g.GetHost()] && (word == "booting" || word == "unknown") {
+func needsCheck(r *report) bool {
+	off := map[string]bool{}
+	for _, g := range r.GetGuests() {
+		reached := answers(r.hosts[g.GetHost()])
+		if word := r.health(g); reached && (word == "booting" || word == "unknown") {
 			return true
 		}
-		off[g.GetName()] = !reached[g.GetHost()] || g.GetPower() != homelabv1.Power_POWER_RUNNING
+		off[g.GetName()] = !reached || g.GetPower() != homelabv1.Power_POWER_RUNNING
 	}
-	return slices.ContainsFunc(resp.GetCluster().GetMembers(), func(m *controllerv1.MemberStatus) bool {
+	return slices.ContainsFunc(r.GetCluster().GetMembers(), func(m *controllerv1.MemberStatus) bool {
 		return off[m.GetGuest()] && fact.IsYes(m.GetMember().GetHealthy())
 	})
 }
 
-// hasProblem reports whether the status shows a problem of a guest or the cluster. The problem may have ended
-// since.
-func hasProblem(resp *controllerv1.StatusResponse) bool {
-	return slices.ContainsFunc(resp.GetGuests(), func(g *controllerv1.GuestStatus) bool { return guestState(g).Class == bad }) ||
-		slices.ContainsFunc(resp.GetCluster().GetFindings(), (*controllerv1.ClusterFinding).GetBad)
+// mayHaveEnded reports whether something is down whose recovery only a check from inside shows.
+func mayHaveEnded(problems problem.List) bool {
+	return slices.ContainsFunc(problems, func(p problem.Problem) bool {
+		return p.Severity == problem.Critical && (p.Subject.Type == problem.Guest || p.Subject.Type == problem.Cluster)
+	})
 }
 
 // join registers an open page until leave is called. The first page starts the polling.
@@ -203,11 +250,9 @@ func (w *watcher) join() (leave func()) {
 
 func (w *watcher) watchStatus(ctx context.Context) {
 	for sleep.For(ctx, statusEvery) {
-		w.observing.Lock()
-		_, err := w.observe(ctx)
-		w.observing.Unlock()
-		if err != nil && ctx.Err() == nil {
-			w.log.Debug("status not read", "error", err)
+		select {
+		case <-w.ask():
+		case <-ctx.Done():
 		}
 	}
 }

@@ -1,4 +1,5 @@
 // Package web is the dashboard. It shows the fleet and offers actions to admins, through the same calls as hlctl.
+// It judges nothing: what is wrong, and how badly, comes from package problem.
 // Pure functions turn the controller's responses into views; handlers only call and render. The server of the
 // handler authenticates users: hlctl dashboard, or the controller's portal.
 package web
@@ -49,7 +50,7 @@ func New(ctx context.Context, o Options) http.Handler {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	s := &site{Options: o, life: ctx, pages: newRenderer()}
-	s.watch = newWatcher(ctx, o.Client, o.Log)
+	s.watch = newWatcher(ctx, o)
 	mux := http.NewServeMux()
 	for _, p := range s.all() {
 		mux.HandleFunc("GET "+p.path, func(w http.ResponseWriter, r *http.Request) { s.show(w, r, p) })
@@ -57,6 +58,7 @@ func New(ctx context.Context, o Options) http.Handler {
 			mux.HandleFunc("GET /live"+p.path, func(w http.ResponseWriter, r *http.Request) { s.stream(w, r, p) })
 		}
 	}
+	mux.HandleFunc("GET /live/summary", func(w http.ResponseWriter, r *http.Request) { s.stream(w, r, page{}) })
 	mux.HandleFunc("POST /apply", s.apply)
 	mux.HandleFunc("POST /runs/{run}/stop", s.stopRun)
 	mux.HandleFunc("POST /pause", s.pause)
@@ -69,20 +71,23 @@ func New(ctx context.Context, o Options) http.Handler {
 // page describes one page: how its content is built, and when an open page is updated.
 type page struct {
 	path, name, title string
-	view              func(r *http.Request) (any, error)
-	// depends returns a value that changes whenever the content may have changed; nil for a static page. A page
+	view              func(r *http.Request, fleet *report) (any, error)
+	// depends returns a value that changes whenever the content may have changed; nil for static content. A page
 	// that shows ages includes the time at.
 	depends func(r *http.Request, now snapshot, at time.Time) string
 }
 
 func (s *site) all() []page {
-	fleet := func(_ *http.Request, now snapshot, _ time.Time) string { return now.version() }
+	fleet := func(_ *http.Request, now snapshot, at time.Time) string { return now.version() + at.String() }
 	return []page{
-		{"/{$}", "home", "Overview", s.home, func(_ *http.Request, now snapshot, at time.Time) string { return now.version() + at.String() }},
-		{"/guests/{guest}", "guest", "Guest", s.guest, func(r *http.Request, now snapshot, _ time.Time) string { return now.ofGuest(r.PathValue("guest")) }},
+		{"/{$}", "home", "Overview", s.home, fleet},
+		{"/hosts/{host}", "host", "Host", s.host, fleet},
+		{"/guests/{guest}", "guest", "Guest", s.guest, func(r *http.Request, now snapshot, at time.Time) string { return now.ofGuest(r.PathValue("guest"), at) }},
+		{"/guests/{guest}/logs", "logs", "Logs", s.logs, nil},
 		{"/runs", "runs", "Runs", s.runs, func(_ *http.Request, now snapshot, _ time.Time) string { return now.ofRuns() }},
 		{"/runs/{run}", "run", "Run", s.run, func(r *http.Request, now snapshot, at time.Time) string { return now.ofRun(r.PathValue("run"), at) }},
 		{"/cluster", "cluster", "Cluster", s.cluster, fleet},
+		{"/snapshots", "snapshots", "Snapshots", s.snapshots, nil},
 		{"/images", "images", "Images", s.images, fleet},
 		{"/certificates", "certificates", "Certificates", s.certificates, nil},
 		{"/audit", "audit", "Audit", s.audit, nil},

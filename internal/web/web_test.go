@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
@@ -27,10 +28,10 @@ func at(ago time.Duration) *timestamppb.Timestamp { return timestamppb.New(noon.
 
 // fleetOf is a fleet of healthy guests, some on each host.
 func fleetOf(hosts, guests int) *controllerv1.StatusResponse {
-	resp := &controllerv1.StatusResponse{Fleet: "home", At: at(0)}
+	resp := &controllerv1.StatusResponse{Fleet: "home", Version: "1.0", At: at(0)}
 	for h := range hosts {
 		resp.Hosts = append(resp.Hosts, &homelabv1.HostStatus{
-			Name: fmt.Sprintf("pve%d", h+1), State: homelabv1.HostState_HOST_STATE_ONLINE,
+			Name: fmt.Sprintf("pve%d", h+1), Address: fmt.Sprintf("192.0.2.%d:7443", h+1), State: homelabv1.HostState_HOST_STATE_ONLINE,
 			Observation: &homelabv1.Observation{MemoryBytes: 16 << 30, MemoryUsedBytes: 5 << 30, CpuLoad: 0.02},
 		})
 	}
@@ -38,9 +39,10 @@ func fleetOf(hosts, guests int) *controllerv1.StatusResponse {
 		resp.Guests = append(resp.Guests, &controllerv1.GuestStatus{
 			Name: fmt.Sprintf("k3s-%d", g+1), Host: resp.GetHosts()[g%hosts].GetName(), Vmid: int32(201 + g), Role: homelabv1.Role_ROLE_SERVER, //nolint:gosec // few
 			NodeName: fmt.Sprintf("k3s-%d", g+1), Health: controllerv1.Health_HEALTH_HEALTHY, Power: homelabv1.Power_POWER_RUNNING, Policy: "recreate",
+			Voter: g < 3, Addresses: []string{fmt.Sprint("192.0.2.", 201+g%50)},
 		})
 	}
-	resp.Cluster = &controllerv1.ClusterStatus{Version: "v1.35.0+k3s1", Api: fact.Yes(""), Etcd: fact.Yes(""), Voters: 3, HealthyVoters: 3, Quorum: 2, MayFail: 1}
+	resp.Cluster = &controllerv1.ClusterStatus{Version: "v1.35.0+k3s1", Api: fact.Yes(""), Etcd: fact.Yes(""), Voters: 3, HealthyVoters: 3, Quorum: 2, MayFail: 1, VoterGuests: 3, VoterGuestsNeeded: 2}
 	return resp
 }
 
@@ -62,6 +64,7 @@ type fakeController struct {
 	status  *controllerv1.StatusResponse
 	plan    *homelabv1.Plan
 	applied *controllerv1.ApplyRequest
+	ran     []string // in a guest
 }
 
 func (f *fakeController) Status(context.Context, *controllerv1.StatusRequest, ...grpc.CallOption) (*controllerv1.StatusResponse, error) {
@@ -69,7 +72,7 @@ func (f *fakeController) Status(context.Context, *controllerv1.StatusRequest, ..
 }
 
 func (f *fakeController) Plan(_ context.Context, req *controllerv1.PlanRequest, _ ...grpc.CallOption) (*controllerv1.PlanResponse, error) {
-	return &controllerv1.PlanResponse{Plan: f.plan}, nil
+	return &controllerv1.PlanResponse{Plan: f.plan, Guests: f.status.GetGuests(), CarriesGoals: true}, nil
 }
 
 func (f *fakeController) Apply(_ context.Context, req *controllerv1.ApplyRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[controllerv1.ApplyResponse], error) {
@@ -93,7 +96,7 @@ func (f *fakeController) Why(_ context.Context, req *controllerv1.WhyRequest, _ 
 }
 
 func record() *controllerv1.RunRecord {
-	return &controllerv1.RunRecord{Run: 7, By: "admin@laptop", State: "failed", Started: at(time.Minute), Ended: at(0), Summary: &homelabv1.Summary{Done: 1, Failed: 1}}
+	return &controllerv1.RunRecord{Run: 7, What: "recreate guest k3s-2", By: "admin@laptop", State: "failed", Started: at(time.Minute), Ended: at(0), Summary: &homelabv1.Summary{Done: 1, Failed: 1}}
 }
 
 func (f *fakeController) ListRuns(context.Context, *controllerv1.ListRunsRequest, ...grpc.CallOption) (*controllerv1.ListRunsResponse, error) {
@@ -173,19 +176,21 @@ func get(t *testing.T, server *httptest.Server, path string, code int) string {
 func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
 	f := &fakeController{status: sickFleet(), plan: recreation()}
 	f.status.Images = []*controllerv1.ImageStatus{{Name: "debian", Host: "pve1", Bytes: 100, DoneBytes: 50, Active: true, Current: true}}
+	f.status.Kept = []*homelabv1.KeptDisk{{Guest: "k3s-2", Host: "pve2", Vmid: 900, Storage: "tank", SizeBytes: 32 << 30}}
+	f.status.Ending = []*controllerv1.CertificateStatus{{Name: "pve1", Role: "agent", NotAfter: at(-time.Hour)}}
 	server := pagesOf(t, f, true)
 	for _, c := range []struct {
 		path string
 		says []string
 	}{
-		{"/", []string{"3 problems", "2 of 3 hosts online", "k3s-3 cannot be seen", "for 4 min", "qm stop by root@pam", "no quorum", "2 servers must answer", "Plan the repair"}},
-		{"/guests/k3s-2", []string{"unhealthy", "with 1 incident", "UPID:pve2:qmstop", "/runs/7", "2 GiB", "4 GiB", "needs a restart", "Recreate"}},
-		{"/runs", []string{"/runs/7", "failed", "1 done, 1 failed", "admin@laptop"}},
-		{"/runs/7", []string{"create", "0:10", "cloud-init failed", "&lt;b&gt;its log&lt;/b&gt;", "1 command"}},
+		{"/", []string{"Kubernetes is down", "2 of 3 hosts online", "k3s-3 cannot be checked", "for 4 min", "qm stop by root@pam", "192.0.2.202", "/plan?do=start&amp;guest=k3s-2"}},
+		{"/guests/k3s-2", []string{"k3s-2 is stopped", "https://192.0.2.2:8006/#v1:0:=qemu%2F202:4", "32 GiB on tank", "do=undo", "Start it", "with 1 incident", "UPID:pve2:qmstop", "/runs/7", "2 GiB", "4 GiB", "needs a restart", "Recreate"}},
+		{"/runs", []string{"/runs/7", "failed", "recreate guest k3s-2", "1 done, 1 failed", "admin@laptop"}},
+		{"/runs/7", []string{"recreate guest k3s-2", "create", "0:10", "cloud-init failed", "&lt;b&gt;its log&lt;/b&gt;", "1 command"}},
 		{"/runs/7?step=create%2Fpve2%2Fk3s-2", []string{"qm create 202 --name &#39;a b&#39;"}},
-		{"/cluster", []string{"v1.35.0", "no quorum", "Take a snapshot"}},
+		{"/cluster", []string{"v1.35.0", "its quorum needs 2 of 3 servers", "Take a snapshot"}},
 		{"/images", []string{"debian", "fetching", "50 of 100 B"}},
-		{"/certificates", []string{"homelab root", "ends soon"}},
+		{"/certificates", []string{"homelab root", "state warn\">expires"}},
 		{"/audit", []string{"recreate guest k3s-2"}},
 		{"/plan?do=apply", []string{"recreate", "destroy", "stopped 3 minutes ago; lost for good: the data of claim default/db-0", "type <strong>k3s-2</strong>"}},
 	} {
@@ -215,7 +220,7 @@ func recreation() *homelabv1.Plan {
 
 func TestAHealthyFleetSaysSoAndNothingElse(t *testing.T) {
 	page := get(t, pagesOf(t, &fakeController{status: fleetOf(3, 3)}, false), "/", http.StatusOK)
-	if !strings.Contains(page, "Everything is healthy") || strings.Contains(page, "What is wrong") || !strings.Contains(page, "One server can fail") {
+	if !strings.Contains(page, "Everything is healthy") || strings.Contains(page, "data-kind") || !strings.Contains(page, "1 server can fail") {
 		t.Error(page)
 	}
 }
@@ -235,7 +240,7 @@ func TestAThousandGuestsStayReadable(t *testing.T) {
 	f.status.Guests[500].Health, f.status.Guests[500].Reason = controllerv1.Health_HEALTH_UNWELL, "disk full"
 	server := pagesOf(t, f, false)
 	page := get(t, server, "/", http.StatusOK)
-	if n := strings.Count(page, `id="guest-`); n != 1 || !strings.Contains(page, ">20 healthy<") || !strings.Contains(page, "disk full") {
+	if n := strings.Count(page, `id="guest-`); n != 1 || !strings.Contains(page, ">20 guests<") || !strings.Contains(page, "disk full") {
 		t.Errorf("%d guests are shown one by one\n%s", n, page)
 	}
 	for query, want := range map[string]int{"q=k3s-99": 11, "q=pve7+server": 20, "state=unhealthy": 1, "state=problems": 1, "host=pve3": 20, "q=nothing": 0} {
@@ -250,7 +255,7 @@ func TestARecreationNeedsTheTypedName(t *testing.T) {
 	server := pagesOf(t, f, true)
 	server.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	post := func(client *httptest.Server, typed, site string) (code int, leadsTo string) {
-		form := url.Values{"do": {"recreate"}, "guest": {"k3s-2"}, "digest": {"d1"}, "confirm": {"k3s-2"}, "typed": {typed}}
+		form := url.Values{"do": {"recreate"}, "guest": {"k3s-2"}, "digest": {"d1"}, "typed": {typed}}
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, client.URL+"/apply", strings.NewReader(form.Encode()))
 		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		req.Header.Set("Sec-Fetch-Site", site)
@@ -282,38 +287,20 @@ func TestTheClusterIsCheckedWhenAServerStops(t *testing.T) {
 	for _, g := range resp.GetGuests() {
 		resp.Cluster.Members = append(resp.Cluster.Members, &controllerv1.MemberStatus{Guest: g.GetName(), Member: &homelabv1.EtcdMember{Healthy: fact.Yes("")}})
 	}
-	if needsCheck(resp) {
+	if needsCheck(newReport(resp, nil)) {
 		t.Error("a healthy fleet is checked all the time")
 	}
 	resp.Guests[1].Health, resp.Guests[1].Power = controllerv1.Health_HEALTH_UNWELL, homelabv1.Power_POWER_STOPPED
-	if !needsCheck(resp) {
+	if !needsCheck(newReport(resp, nil)) {
 		t.Error("a stopped server counts as a healthy voter")
 	}
 	resp.Cluster.Members[1].Member.Healthy = fact.No("no answer")
-	if needsCheck(resp) {
+	if needsCheck(newReport(resp, nil)) {
 		t.Error("a stopped server is checked all the time")
 	}
 	resp.Hosts[2].State = homelabv1.HostState_HOST_STATE_SILENT
-	if !needsCheck(resp) {
+	if !needsCheck(newReport(resp, nil)) {
 		t.Error("a server on a silent host counts as a healthy voter")
-	}
-}
-
-func TestTheNextLossIsTold(t *testing.T) {
-	for _, c := range []struct {
-		voters, healthy, mayFail int32
-		word, next               string
-	}{
-		{3, 3, 1, "safe", "One server can fail"},
-		{3, 2, 0, "at the limit", "If one more server fails"},
-		{3, 1, -1, "no quorum", "2 servers must answer, and only 1 does"},
-		{5, 5, 2, "safe", "2 servers can fail"},
-		{1, 1, 0, "one server", "If it fails"},
-	} {
-		q := newQuorum(&controllerv1.ClusterStatus{Voters: c.voters, HealthyVoters: c.healthy, Quorum: c.voters/2 + 1, MayFail: c.mayFail})
-		if q.State.Word != c.word || !strings.HasPrefix(q.Next, c.next) {
-			t.Errorf("%d of %d: %s, %s", c.healthy, c.voters, q.State.Word, q.Next)
-		}
 	}
 }
 
@@ -328,9 +315,12 @@ func TestAnOpenPageIsSentWhatChanged(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	first := make([]byte, 400)
-	if _, err := io.ReadFull(resp.Body, first); err != nil || !strings.HasPrefix(string(first), "event: page\ndata: ") {
-		t.Errorf("%v: %s", err, first)
+	missing := map[string]bool{"event: page": true, "event: summary": true}
+	for lines := bufio.NewScanner(resp.Body); len(missing) > 0 && lines.Scan(); {
+		delete(missing, lines.Text())
+	}
+	if len(missing) > 0 {
+		t.Errorf("not sent: %v", missing)
 	}
 }
 

@@ -1,10 +1,19 @@
 // Keeps an open page up to date: the server sends its content again when something changed, and
 // idiomorph changes only what differs, so that focus, selection and scrolling stay.
+// The server also sends the fleet's summary each second. Without it, the page says that it is old.
 'use strict';
 (() => {
-  const main = document.getElementById('main');
-  const status = document.getElementById('live');
+  // How long the server may be silent, in milliseconds: usually, and after the connection broke.
+  const silenceLimit = 8000;
+  const brokenLimit = 2500;
+
+  const [main, summary, lost, live, icon] = ['main', 'summary', 'lost', 'live', 'icon'].map((id) => document.getElementById(id));
+  const body = document.body;
+  const hasLiveContent = 'live' in body.dataset;
   let source;
+  let heard = Date.now(); // unlike a timer, this clock also runs while the device sleeps
+  let connected = 0; // when the present connection was asked for
+  let broken = false;
 
   const show = (html) => Idiomorph.morph(main, html, {
     morphStyle: 'innerHTML',
@@ -13,21 +22,64 @@
     callbacks: { beforeAttributeUpdated: (name, node) => !(name === 'open' && node.tagName === 'DETAILS') },
   });
 
-  const say = (word) => {
-    if (status.textContent === word) return;
-    status.textContent = word;
-    status.className = word === 'live' ? 'state good' : 'state warn';
+  const showTab = (headline, href) => {
+    const title = headline + ' - ' + body.dataset.title;
+    if (document.title !== title) document.title = title;
+    if (icon.getAttribute('href') !== href) icon.setAttribute('href', href);
+  };
+
+  const showSummary = (html) => {
+    Idiomorph.morph(summary, html, { morphStyle: 'innerHTML' });
+    const state = summary.firstElementChild.dataset;
+    // After an upgrade, the new content needs the new style sheet.
+    if (hasLiveContent && state.version !== body.dataset.version) location.reload();
+    heard = Date.now();
+    lost.hidden = true;
+    live.hidden = false;
+    body.classList.remove('lost');
+    body.classList.toggle('old', 'old' in state);
+    showTab(state.headline, state.icon);
+  };
+
+  const showLost = () => {
+    const at = new Date(heard);
+    const text = at.toDateString() === new Date().toDateString() ? at.toLocaleTimeString() : at.toLocaleString();
+    const time = lost.querySelector('time');
+    if (time.textContent !== text) time.textContent = text;
+    lost.hidden = false;
+    body.classList.add('old', 'lost');
+    showTab('No connection', lost.querySelector('img').getAttribute('src'));
   };
 
   const follow = () => {
     if (source) source.close();
-    source = new EventSource('/live' + location.pathname + location.search);
-    source.addEventListener('page', (event) => { show(event.data); say('live'); });
-    source.addEventListener('error', () => {
-      say('connecting');
-      // The browser tries again by itself, unless it was refused: then the page says why.
-      if (source.readyState === EventSource.CLOSED) setTimeout(() => location.reload(), 5000);
+    const events = new EventSource(hasLiveContent ? '/live' + location.pathname + location.search : '/live/summary');
+    let hasContent = !hasLiveContent;
+    source = events;
+    connected = Date.now();
+    events.addEventListener('page', (event) => { show(event.data); hasContent = true; });
+    events.addEventListener('summary', (event) => {
+      check(); // after a sleep, this event can be as old as the page
+      // A page that was lost stays so until its content is new too.
+      if (source !== events || (!lost.hidden && !hasContent)) return;
+      broken = false;
+      showSummary(event.data);
     });
+    events.addEventListener('error', async () => {
+      broken = true;
+      if (events.readyState !== EventSource.CLOSED) return;
+      // Only a session that has ended needs a new page. The error page of a proxy would never come back by itself.
+      const answer = await fetch('/runs', { method: 'HEAD' }).catch(() => null);
+      if (answer && answer.status === 403) location.reload();
+    });
+  };
+
+  const check = () => {
+    const now = Date.now();
+    if (now - heard < (broken ? brokenLimit : silenceLimit)) return;
+    const wasCurrent = lost.hidden;
+    showLost();
+    if (wasCurrent || now - connected > (source.readyState === EventSource.CLOSED ? brokenLimit : 2 * silenceLimit)) follow();
   };
 
   // A search shows its matches while somebody types.
@@ -37,8 +89,8 @@
     const query = new URLSearchParams(new FormData(form));
     if (!query.get('q')) query.delete('q');
     history.replaceState(null, '', query.size ? '/?' + query : '/');
-    const answer = await fetch(location.href, { headers: { 'X-Content': 'main' } });
-    show(await answer.text());
+    const answer = await fetch(location.href, { headers: { 'X-Content': 'main' } }).catch(() => null);
+    if (answer && answer.ok) show(await answer.text());
     follow();
   };
   document.addEventListener('input', (event) => {
@@ -53,9 +105,9 @@
     field.focus();
   });
 
-  if ('live' in document.body.dataset) {
-    follow();
-    addEventListener('pagehide', () => source.close());
-    addEventListener('pageshow', (event) => { if (event.persisted) follow(); });
-  }
+  follow();
+  setInterval(check, 500);
+  document.addEventListener('visibilitychange', check);
+  addEventListener('pagehide', () => source.close());
+  addEventListener('pageshow', (event) => { if (event.persisted) { follow(); check(); } });
 })();

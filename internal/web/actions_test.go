@@ -1,0 +1,108 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// confirm posts the form of a plan with the digest d1, and returns the status code.
+func confirm(t *testing.T, server *httptest.Server, query string, typed ...string) int {
+	t.Helper()
+	resp, err := server.Client().PostForm(server.URL+"/apply?"+query, url.Values{"digest": {"d1"}, "typed": typed})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	return resp.StatusCode
+}
+
+// The controller asks for no name here, because the guest's policy is recreate.
+func TestAnApplyThatRecreatesOffersAStartAndNeedsTheName(t *testing.T) {
+	f := &fakeController{status: fleetOf(3, 3), plan: recreation()}
+	f.plan.ByName = nil
+	stop(f.status.Guests[1])
+	server := pagesOf(t, f, true)
+	says(t, get(t, server, "/plan?do=apply", http.StatusOK), "type <strong>k3s-2</strong>", `href="/plan?do=start&amp;guest=k3s-2">Start k3s-2 instead`)
+	if code := confirm(t, server, "do=apply"); code != http.StatusConflict || f.applied != nil {
+		t.Errorf("without the name: %d, applied %v", code, f.applied)
+	}
+	f.plan.Digest = "d2"
+	if code := confirm(t, server, "do=apply", "k3s-2"); code != http.StatusConflict || f.applied != nil {
+		t.Errorf("another plan: %d, applied %v", code, f.applied)
+	}
+	f.plan.Digest = "d1"
+	if code := confirm(t, server, "do=apply", "k3s-2"); code != http.StatusOK || f.applied == nil || len(f.applied.GetDestroy()) > 0 {
+		t.Errorf("with the name, which must lift no safeguard: %d, applied %v", code, f.applied)
+	}
+}
+
+func (*fakeController) ListSnapshots(context.Context, *controllerv1.ListSnapshotsRequest, ...grpc.CallOption) (*controllerv1.ListSnapshotsResponse, error) {
+	return &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{{Name: "monday", Host: "pve1"}, {Name: "monday", Host: "pve2"}}}, nil
+}
+
+func TestARestoreIsAGoalThatNeedsTheNameOfTheSpec(t *testing.T) {
+	f := &fakeController{status: fleetOf(3, 3), plan: &homelabv1.Plan{Digest: "d1", ByName: []string{"home"}, ForgetsCluster: true, Next: &homelabv1.NextPart{}}}
+	server := pagesOf(t, f, true)
+	says(t, get(t, server, "/snapshots", http.StatusOK), "pve1, pve2", "/plan?do=restore&amp;snapshot=monday")
+	omits(t, get(t, pagesOf(t, f, false), "/snapshots", http.StatusOK), "do=restore")
+	const query = "do=restore&snapshot=monday"
+	says(t, get(t, server, "/plan?"+query, http.StatusOK), "Part 1 of 2", "with the data of snapshot monday", "type <strong>home</strong>")
+	if code := confirm(t, server, query); code != http.StatusConflict || f.applied != nil {
+		t.Errorf("without the name: %d, applied %v", code, f.applied)
+	}
+	confirm(t, server, query, "home")
+	if a := f.applied; a.GetOperation().GetSnapshot() != "monday" || a.GetGoalId() == "" || !a.GetNoRestart() || !slices.Equal(a.GetDestroy(), []string{"home"}) {
+		t.Errorf("applied %v", a)
+	}
+
+	f.plan = &homelabv1.Plan{Digest: "d1", Steps: []*homelabv1.Step{{Action: homelabv1.Action_ACTION_JOIN, Guest: "k3s-2"}}}
+	confirm(t, server, query)
+	if a := f.applied; a.GetOperation() != nil || a.GetGoalId() == "" || !a.GetNoRestart() {
+		t.Errorf("an interrupted restore continues with an apply, but applied %v", a)
+	}
+}
+
+func TestAHostWithoutGuestsCanBeDrained(t *testing.T) {
+	f := &fakeController{status: fleetOf(4, 3), plan: &homelabv1.Plan{Digest: "d1", Drain: &homelabv1.HostDrain{Host: "pve4"}}}
+	server := pagesOf(t, f, true)
+	says(t, get(t, server, "/plan?do=drain&host=pve4&migrate=on", http.StatusOK), `action="/apply?do=drain&amp;host=pve4&amp;migrate=on"`)
+	confirm(t, server, "do=drain&host=pve4&migrate=on")
+	if op := f.applied.GetOperation(); op.GetHost() != "pve4" || !op.GetMigrate() || op.GetWithoutQuorum() || f.applied.GetGoalId() == "" {
+		t.Errorf("applied %v", f.applied)
+	}
+	get(t, server, "/plan?do=drain", http.StatusBadRequest)
+}
+
+func (f *fakeController) Exec(_ context.Context, req *controllerv1.ExecRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[controllerv1.ExecResponse], error) {
+	f.ran = req.GetArgv()
+	const journal = "2026-05-04T11:00:00.000000+0000 k3s[7]: panic: <b>\n main.go:1\n2026-05-04T11:00:01.000000+0000 k3s[8]: again\n"
+	return &parts[controllerv1.ExecResponse]{left: []*controllerv1.ExecResponse{
+		{Part: &controllerv1.ExecResponse_Stdout{Stdout: []byte(journal)}}, {Part: &controllerv1.ExecResponse_Exit{}},
+	}}, nil
+}
+
+func TestOnlyAdminsReadLogsAndOnlyWhenTheyAsk(t *testing.T) {
+	f := &fakeController{status: fleetOf(3, 3)}
+	admin, viewer := pagesOf(t, f, true), pagesOf(t, f, false)
+	says(t, get(t, admin, "/guests/k3s-1", http.StatusOK), "/guests/k3s-1/logs")
+	omits(t, get(t, viewer, "/guests/k3s-1", http.StatusOK), "/logs")
+	get(t, viewer, "/guests/k3s-1/logs", http.StatusForbidden)
+	if f.ran != nil {
+		t.Errorf("ran %v", f.ran)
+	}
+	page := get(t, admin, "/guests/k3s-1/logs?k3s", http.StatusOK)
+	says(t, page, "k3s[8]: again</pre></li><li>", "panic: &lt;b&gt; main.go:1</pre>")
+	omits(t, page, "data-live")
+	if !slices.Contains(f.ran, "--unit=k3s") {
+		t.Errorf("ran %v", f.ran)
+	}
+}

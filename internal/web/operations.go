@@ -1,0 +1,168 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// target is what an operation acts on. Its value is the query parameter that names it.
+type target string
+
+const (
+	ofFleet    target = ""
+	ofGuests   target = "guest"
+	ofHost     target = "host"
+	ofSnapshot target = "snapshot"
+)
+
+// operation is something that a page can request. Its plan must be confirmed.
+type operation struct {
+	kind   controllerv1.OperationKind // not set: apply the Spec
+	target target
+	title  string // %s is the target
+	button string
+	goal   bool // it continues without the dashboard, even if it has only one part
+}
+
+// operations has a key for each problem.Action that needs a plan.
+var operations = map[string]operation{
+	"apply":    {title: "Apply the Spec", button: "Plan it"},
+	"start":    {kind: controllerv1.OperationKind_OPERATION_KIND_START, target: ofGuests, title: "Start %s", button: "Start it"},
+	"stop":     {kind: controllerv1.OperationKind_OPERATION_KIND_STOP, target: ofGuests, title: "Stop %s", button: "Stop it"},
+	"restart":  {kind: controllerv1.OperationKind_OPERATION_KIND_RESTART, target: ofGuests, title: "Restart %s", button: "Restart it"},
+	"recreate": {kind: controllerv1.OperationKind_OPERATION_KIND_RECREATE, target: ofGuests, title: "Recreate %s", button: "Recreate it"},
+	"undo":     {kind: controllerv1.OperationKind_OPERATION_KIND_UNDO, target: ofGuests, title: "Give %s its old disk back"},
+	"drain":    {kind: controllerv1.OperationKind_OPERATION_KIND_DRAIN, target: ofHost, title: "Drain %s", button: "Drain it", goal: true},
+	"undrain":  {kind: controllerv1.OperationKind_OPERATION_KIND_UNDRAIN, target: ofHost, title: "Undrain %s", button: "Undrain it", goal: true},
+	"snapshot": {kind: controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, title: "Take an etcd snapshot", button: "Take a snapshot"},
+	"restore":  {kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE, target: ofSnapshot, title: "Restore snapshot %s", button: "Restore it", goal: true},
+	"defrag":   {kind: controllerv1.OperationKind_OPERATION_KIND_DEFRAG, title: "Free space in etcd", button: "Defragment"},
+	"fetch":    {kind: controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, title: "Fetch the newest images"},
+}
+
+func planLink(do string, names ...string) string {
+	return "/plan?" + selection{operation: operations[do], Do: do, Names: names}.query().Encode()
+}
+
+func planButton(do string, names ...string) link {
+	return link{Text: operations[do].button, Href: planLink(do, names...)}
+}
+
+// selection is an operation with its targets, as a link or a form names it. The zero value applies the Spec.
+type selection struct {
+	operation
+	Do    string
+	Names []string
+	// Migrate and WithoutQuorum are the options of a drain.
+	Migrate, WithoutQuorum bool
+}
+
+func parseSelection(values url.Values) (selection, error) {
+	a := selection{Do: cmp.Or(values.Get("do"), "apply"), Migrate: values.Has("migrate"), WithoutQuorum: values.Has("without-quorum")}
+	op, ok := operations[a.Do]
+	if !ok {
+		return a, errdefs.Errorf(errdefs.ErrInvalid, "this page cannot %q", a.Do)
+	}
+	if a.operation = op; op.target == ofFleet {
+		return a, nil
+	}
+	a.Names = values[string(op.target)]
+	if len(a.Names) == 0 || slices.Contains(a.Names, "") || len(a.Names) > 1 && a.Do != "start" {
+		return a, errdefs.Errorf(errdefs.ErrInvalid, "%s: name one %s", a.Do, op.target)
+	}
+	return a, nil
+}
+
+// query is the inverse of parseSelection.
+func (a selection) query() url.Values {
+	q := url.Values{"do": {a.Do}, string(a.target): a.Names}
+	if a.Migrate {
+		q.Set("migrate", "on")
+	}
+	if a.WithoutQuorum {
+		q.Set("without-quorum", "on")
+	}
+	return q
+}
+
+// request returns the operation for the controller, or nil to apply the Spec.
+func (a selection) request() *controllerv1.Operation {
+	op := &controllerv1.Operation{Kind: a.kind, Newest: a.kind == controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES}
+	switch {
+	case a.kind == controllerv1.OperationKind_OPERATION_KIND_UNSPECIFIED:
+		return nil
+	case len(a.Names) > 1:
+		op.Guests = a.Names
+	case a.target == ofGuests:
+		op.Guest = a.Names[0]
+	case a.target == ofHost:
+		op.Host, op.Migrate, op.WithoutQuorum = a.Names[0], a.Migrate, a.WithoutQuorum
+	case a.target == ofSnapshot:
+		op.Snapshot = a.Names[0]
+	}
+	return op
+}
+
+// Target lists the names of the targets.
+func (a selection) Target() string { return abbreviate(a.Names, 4) }
+
+// Back returns the page from which the operation is offered.
+func (a selection) Back() string {
+	switch {
+	case len(a.Names) != 1:
+		return "/"
+	case a.target == ofGuests:
+		return guestPage(a.Names[0])
+	case a.target == ofHost:
+		return hostPage(a.Names[0])
+	}
+	return "/snapshots"
+}
+
+func (a selection) text() string {
+	if a.target == ofFleet {
+		return a.title
+	}
+	return fmt.Sprintf(a.title, a.Target())
+}
+
+// proposal is a plan, with the request that it answers and the guests as the planner saw them.
+type proposal struct {
+	request *controllerv1.PlanRequest
+	plan    *homelabv1.Plan
+	guests  []*controllerv1.GuestStatus
+}
+
+// propose asks for the plan of a selection. Only an apply and a restore use Options.Spec, as in hlctl.
+func (s *site) propose(ctx context.Context, a selection) (proposal, error) {
+	restores := a.kind == controllerv1.OperationKind_OPERATION_KIND_RESTORE
+	req := &controllerv1.PlanRequest{Operation: a.request(), AllParts: true, NoRestart: restores}
+	var err error
+	if s.Spec != nil && (req.Operation == nil || restores) {
+		if req.SpecName, req.Spec, err = s.Spec(); err != nil {
+			return proposal{}, err
+		}
+	}
+	resp, err := s.Client.Plan(ctx, req)
+	switch {
+	case err != nil || !restores:
+	case !resp.GetCarriesGoals():
+		err = errdefs.Errorf(errdefs.ErrUnsupported, "this controller is too old to finish a restore by itself; type: hlctl k3s restore %s", a.Target())
+	case !resp.GetPlan().GetForgetsCluster() && !slices.ContainsFunc(resp.GetPlan().GetNotes(), blocks):
+		// An interrupted restore has no old cluster left to end, so only its second part runs.
+		req.Operation = nil
+		resp, err = s.Client.Plan(ctx, req)
+	}
+	return proposal{req, resp.GetPlan(), resp.GetGuests()}, err
+}
+
+func blocks(n *homelabv1.Note) bool {
+	return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_SKIPPED
+}

@@ -1,0 +1,107 @@
+package web
+
+import (
+	"net/url"
+	"time"
+
+	"github.com/homeiac/homelab/internal/problem"
+)
+
+// problemRow is one problem, with the problems that it explains.
+type problemRow struct {
+	Kind     problem.Kind
+	Severity problem.Severity
+	Class    string
+	// Title is empty if the headline above it says the same.
+	Title, Href, Detail, Age string
+	Fixes                    []fixRow
+	Below                    []problemRow
+}
+
+// fixRow is a way out: its command, and for an admin the button that does the same.
+type fixRow struct {
+	problem.Fix
+	Do *link
+}
+
+// link leads to a page. With Post, it is a button that acts at once.
+type link struct{ Text, Href, Post, Guest string }
+
+func guestPage(name string) string { return "/guests/" + url.PathEscape(name) }
+
+func hostPage(name string) string { return "/hosts/" + url.PathEscape(name) }
+
+func problemRows(list problem.List, admin bool, now time.Time) []problemRow {
+	var rows []problemRow
+	for _, e := range list.Entries() {
+		row := newProblemRow(e.Problem, admin, now)
+		for _, p := range e.Below {
+			below := newProblemRow(p, admin, now)
+			if below.Age == row.Age {
+				below.Age = ""
+			}
+			row.Below = append(row.Below, below)
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func newProblemRow(p problem.Problem, admin bool, now time.Time) problemRow {
+	row := problemRow{Kind: p.Kind, Severity: p.Severity, Class: classOf(p), Title: p.Title, Href: pageOf(p.Subject), Detail: p.Detail, Age: age(p.Since, now)}
+	for _, f := range []problem.Fix{p.Fix, p.Else} {
+		if f.Command == "" {
+			continue
+		}
+		fix := fixRow{Fix: f}
+		if admin {
+			fix.Do = buttonFor(f)
+		}
+		row.Fixes = append(row.Fixes, fix)
+	}
+	return row
+}
+
+// age says how long a problem has lasted. It changes only once a minute, so that a page need not be built more often.
+func age(since, now time.Time) string {
+	switch {
+	case since.IsZero():
+		return ""
+	case now.Sub(since) < time.Minute:
+		return "just now"
+	}
+	return "for " + ago(since, now)
+}
+
+// pageOf returns the page of a subject; empty if it has none.
+func pageOf(s problem.Subject) string {
+	switch {
+	case s.Type == problem.Guest && s.Name != "":
+		return guestPage(s.Name)
+	case s.Type == problem.Cluster:
+		return "/cluster"
+	case s.Host != "":
+		return hostPage(s.Host)
+	}
+	return ""
+}
+
+// buttonFor returns the button that carries out a fix, or nil if the fix can only be typed.
+func buttonFor(f problem.Fix) *link {
+	op, ok := operations[string(f.Action)]
+	switch {
+	case f.Action == problem.Resume && len(f.Names) > 0:
+		return &link{Text: "Try it again", Post: "/resume", Guest: f.Names[0]}
+	case f.Action == problem.Resume:
+		return &link{Text: "Resume", Post: "/resume"}
+	case f.Action == problem.Restore && len(f.Names) == 0:
+		return &link{Text: "Choose a snapshot", Href: "/snapshots"}
+	case !ok:
+		return nil
+	}
+	l := planButton(string(f.Action), f.Names...)
+	if len(f.Names) > 1 && op.target == ofGuests {
+		l.Text = "Start them"
+	}
+	return &l
+}
