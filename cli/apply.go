@@ -41,7 +41,8 @@ names.
 homelab manages one Spec: the one that was applied last. If yours has another name,
 apply asks for that name, or needs --new-spec NAME with --yes. It gets its own cluster.
 The guests of the old Spec keep running, but are no longer managed. Without -f, apply
-says which file it found, and asks before it switches to it.
+uses homelab.yaml in this folder, and asks before it switches to it. If there is none,
+it uses the Spec that was applied last.
 
 If too many servers of the cluster are lost, --new-cluster gives it up and starts a new,
 empty one. All enabled hosts must answer. A cluster that answers or can come back is
@@ -65,7 +66,7 @@ or failed, and something else was done or is healthy, or the k3s API is silent.`
 			if !cmd.Flags().Changed("file") {
 				o.defaultFile = file
 			}
-			q, err := specRequest(file, o.destroy, noRestart)
+			q, err := specOrLastRequest(cmd, file, o.destroy, noRestart)
 			if err != nil {
 				return err
 			}

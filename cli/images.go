@@ -120,7 +120,7 @@ func showImageFiles(term *terminal.Terminal, images []*controllerv1.ImageStatus,
 		if t := hosts.TroubledSince(h); !t.IsZero() {
 			text += " since " + terminal.Ago(t, term.Now())
 		}
-		showProblem(term, text, "its images are not shown")
+		fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(text+"; its images are not shown", 2))
 	}
 }
 

@@ -27,9 +27,9 @@ status and members exit with 3 if the k3s API does not answer.`,
 		&cobra.Command{
 			Use: "status", Short: "Compare Kubernetes nodes, etcd members and the Spec", Args: cobra.NoArgs,
 			Long: `status shows the guests of the Spec, the Kubernetes nodes and the etcd members side by
-side, then every difference: nodes and members without a guest (ghosts), learners,
-versions, addresses, names missing in certificates, server flags. The last line says how
-many servers may fail.
+side. Above them are the problems of the cluster and its members, such as nodes and
+members without a guest (ghosts), or other versions, addresses or server flags. The last
+line says how many servers may fail.
 
 Exit code 3 if the k3s API does not answer.`,
 			Example: "  hlctl k3s status\n  hlctl k3s status -o json | jq '.nodes[] | select(.ready != true)'",
@@ -81,22 +81,8 @@ func clusterExit(resp *controllerv1.StatusResponse) error {
 	if c == nil || c.GetApi().GetTruth() == homelabv1.Truth_TRUTH_YES {
 		return nil
 	}
-	why, next := silentAPI(c)
-	if next != "" {
-		why += "; see the guests: " + next
-	}
+	why := cmp.Or(c.GetLost(), "the k3s API did not answer"+bracketed(c.GetApi().GetReason())+"; to see why: hlctl status")
 	return &exit.Error{Code: exit.Partial, Err: errors.New(why)}
-}
-
-// silentAPI returns why the k3s API does not answer, and the next command if the reason lacks one.
-func silentAPI(c *controllerv1.ClusterStatus) (why, next string) {
-	switch r := c.GetApi().GetReason(); {
-	case c.GetLost() != "":
-		return c.GetLost(), ""
-	case r != "":
-		return "the k3s API did not answer: " + r, "hlctl guests"
-	}
-	return "the k3s API did not answer", "hlctl guests"
 }
 
 func nodeRole(n *homelabv1.Node) string {

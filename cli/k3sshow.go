@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/problem"
 )
 
 func showMembers(term *terminal.Terminal, docs []memberDoc) {
@@ -48,7 +50,7 @@ func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 		version += " wanted"
 	}
 	fmt.Fprintf(term.Out, "k3s %s   %s\n", version, votersText(c))
-	showClusterTroubles(term, resp)
+	showProblems(term, clusterProblems(resp, term.Now()))
 	if rows := clusterRows(resp); len(rows) > 0 {
 		fmt.Fprintln(term.Out)
 		heading := []string{"GUEST", "NODE", "READY", "VERSION", "ROLE", "ETCD"}
@@ -61,22 +63,25 @@ func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 		}
 		term.Table(heading, rows)
 	}
-	gap := "\n"
-	for _, f := range c.GetFindings() {
-		if noAnswer(f) {
-			continue // printed above
-		}
-		mark, colour := "-", terminal.Yellow
-		if f.GetBad() {
-			mark, colour = "!", terminal.Red
-		}
-		fmt.Fprintf(term.Out, "%s%s %s\n", gap, term.Paint(colour, mark), term.Wrap(findingText(f), 2))
-		gap = ""
-	}
 	fmt.Fprintf(term.Out, "\n%s\n", term.Wrap(quorumText(c), 0))
 	if at := terminal.Time(c.GetLastSnapshot()); !at.IsZero() {
 		fmt.Fprintf(term.Out, "%s\n", term.Wrap(fmt.Sprintf("Last etcd snapshot: %s, on %s.", terminal.OnClock(at, term.Now()), show.Enumerate(c.GetLastSnapshotOn())), 0))
 	}
+}
+
+// clusterProblems returns the problems of the cluster and its members, with their causes.
+func clusterProblems(resp *controllerv1.StatusResponse, now time.Time) problem.List {
+	wanted := map[problem.ID]bool{}
+	all := problem.Of(resp, now)
+	for _, p := range slices.Backward(all) { // a cause comes before its effects
+		member := slices.ContainsFunc(resp.GetGuests(), func(g *controllerv1.GuestStatus) bool {
+			return p.Subject.Type == problem.Guest && g.GetName() == p.Subject.Name && g.GetNodeName() != ""
+		})
+		if wanted[p.ID()] || member || p.Subject.Type == problem.Cluster {
+			wanted[p.ID()], wanted[p.Cause] = true, true
+		}
+	}
+	return all.Filter(func(p problem.Problem) bool { return wanted[p.ID()] })
 }
 
 // votersText summarises the state of etcd, such as "3 voters (1 may fail)".
@@ -111,21 +116,6 @@ func quorumText(c *controllerv1.ClusterStatus) string {
 		return text + "1 may fail; after that the next loss stops the cluster."
 	default:
 		return text + fmt.Sprintf("%d may fail; after the next loss %d still may.", left, left-1)
-	}
-}
-
-// showClusterTroubles prints whether the API or etcd did not answer. The findings cover all other problems.
-func showClusterTroubles(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
-	c := resp.GetCluster()
-	if c == nil {
-		return
-	}
-	if c.GetApi().GetTruth() != homelabv1.Truth_TRUTH_YES {
-		why, next := silentAPI(c)
-		showProblem(term, why, next)
-	}
-	if e := c.GetEtcd(); e.GetTruth() != homelabv1.Truth_TRUTH_YES && e.GetReason() != c.GetApi().GetReason() {
-		showProblem(term, "etcd did not answer", e.GetReason())
 	}
 }
 

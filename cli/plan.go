@@ -32,7 +32,12 @@ Exit codes: 0 nothing to do, 2 there are steps, 3 something cannot be done now a
 rest is healthy, 1 failed.`,
 		Example: "  hlctl plan -f homelab.yaml\n  hlctl plan -f homelab.yaml -o json | jq -r '.steps[] | select(.destroys) | .id'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runPlan(cmd.Context(), env, file, destroy, ignoreBudgets, noRestart)
+			q, err := specOrLastRequest(cmd, file, destroy, noRestart)
+			if err != nil {
+				return err
+			}
+			q.ignoreBudgets = ignoreBudgets
+			return runPlan(cmd.Context(), env, q)
 		},
 	}
 	specFlag(cmd, &file)
@@ -42,12 +47,7 @@ rest is healthy, 1 failed.`,
 	return cmd
 }
 
-func runPlan(ctx context.Context, env *command.Env, file string, destroy, ignoreBudgets []string, noRestart bool) error {
-	q, err := specRequest(file, destroy, noRestart)
-	if err != nil {
-		return err
-	}
-	q.ignoreBudgets = ignoreBudgets
+func runPlan(ctx context.Context, env *command.Env, q *request) error {
 	c, resp, err := askPlan(ctx, env, q)
 	if err != nil {
 		return err
@@ -56,8 +56,11 @@ func runPlan(ctx context.Context, env *command.Env, file string, destroy, ignore
 	if env.Format == "table" {
 		showWarnings(env.Terminal, q.warnings) // empty if askPlan has shown them
 	}
-	p, next := resp.GetPlan(), "hlctl apply -f "+file
-	if noRestart {
+	p, next := resp.GetPlan(), "hlctl apply"
+	if q.specName != "" {
+		next += " -f " + q.specName
+	}
+	if q.noRestart {
 		next += " --no-restart"
 	}
 	if err := env.Print(planJSON(p), func() { env.ShowPlan(p, next) }); err != nil {

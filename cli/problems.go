@@ -6,30 +6,86 @@ import (
 
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/problem"
 )
 
-// showProblem prints one problem, followed by its details or its remedy.
-func showProblem(term *terminal.Terminal, text, more string) {
-	showRemark(term, term.Paint(terminal.Red, "!"), text, more)
+// problemDoc is one problem in JSON; its fields are a contract.
+type problemDoc struct {
+	ID          problem.ID          `json:"id"`
+	Kind        problem.Kind        `json:"kind"`
+	SubjectType problem.SubjectType `json:"subjectType"`
+	Subject     string              `json:"subject"`
+	Severity    string              `json:"severity"`
+	Since       *string             `json:"since"`
+	Intended    bool                `json:"intended"`
+	// Cause is the id of the problem below which this one is listed.
+	Cause   *problem.ID `json:"cause"`
+	Text    string      `json:"text"`
+	Command string      `json:"command"`
+	// CommandHost is where to type the command. It is empty for a command of hlctl.
+	CommandHost string `json:"commandHost"`
 }
 
-// showRemark prints a mark and a text, followed by details.
-func showRemark(term *terminal.Terminal, mark, text, more string) {
-	const column = 37 // where the details begin after a short text
-	switch {
-	case more == "":
-		fmt.Fprintf(term.Out, "%s %s\n", mark, term.Wrap(text, 2))
-	case len([]rune(text)) <= column:
-		fmt.Fprintf(term.Out, "%s %-*s  %s\n", mark, column, text, term.Wrap(more, column+4))
-	default:
-		fmt.Fprintf(term.Out, "%s %s\n", mark, term.Wrap(text+"; "+more, 2))
+func problemsJSON(list problem.List) []problemDoc {
+	docs := []problemDoc{}
+	for _, p := range list {
+		doc := problemDoc{
+			ID: p.ID(), Kind: p.Kind, SubjectType: p.Subject.Type, Subject: p.Subject.Name, Severity: p.Severity.String(),
+			Since: terminal.TimeOrNull(p.Since), Intended: p.Intended, Text: p.Text(), Command: p.Fix.Command, CommandHost: p.Fix.Host,
+		}
+		if p.Cause != "" {
+			doc.Cause = &p.Cause
+		}
+		docs = append(docs, doc)
 	}
+	return docs
+}
+
+// showProblems prints each root with the problems below it, and the way out.
+func showProblems(term *terminal.Terminal, list problem.List) {
+	for _, e := range list.Entries() {
+		showEntry(term, e, "")
+	}
+}
+
+// showEntry prints one entry, after a label that may be empty.
+func showEntry(term *terminal.Terminal, e problem.Entry, label string) {
+	indent := 2 + len(label)
+	line := func(more int, text string) {
+		fmt.Fprintf(term.Out, "%*s%s\n", indent+more, "", term.Wrap(text, indent+more))
+	}
+	mark, text := term.Paint(terminal.Red, "!"), problemText(term, e.Problem)
+	switch e.Severity {
+	case problem.Warning:
+		mark, text = term.Paint(terminal.Yellow, "!"), "warning: "+text
+	case problem.Info, problem.None:
+		mark = term.Paint(terminal.Dim, "-")
+	case problem.Critical:
+	}
+	fmt.Fprintf(term.Out, "%s %s%s\n", mark, label, term.Wrap(text, indent))
+	for _, p := range e.Below {
+		fmt.Fprintf(term.Out, "%*s- %s\n", indent, "", term.Wrap(problemText(term, p), indent+2))
+		for _, advice := range p.Advice() {
+			line(2, advice)
+		}
+	}
+	for _, advice := range e.Advice() {
+		line(0, advice)
+	}
+}
+
+// problemText returns a problem with its start, unless it has the start of its cause.
+func problemText(term *terminal.Terminal, p problem.Problem) string {
+	if !p.Since.IsZero() && (p.Cause == "" || p.Severity == problem.Critical) {
+		p.Title += ", since " + terminal.Ago(p.Since, term.Now())
+	}
+	return p.Text()
 }
 
 // showUnknown prints the hosts that could not be asked.
 func showUnknown(term *terminal.Terminal, notes []*homelabv1.Note) {
 	for _, n := range notes {
-		showProblem(term, n.GetHost()+" did not answer", n.GetText())
+		fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetHost()+" did not answer: "+n.GetText(), 2))
 	}
 }
 

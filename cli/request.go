@@ -4,6 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+
+	"github.com/spf13/cobra"
 
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
@@ -40,6 +44,16 @@ func specRequest(file string, destroy []string, noRestart bool) (*request, error
 		q.planCommand += " --no-restart"
 	}
 	return q, nil
+}
+
+// specOrLastRequest is specRequest for the file of a command. If the user named none and the folder has no
+// homelab.yaml, it uses the Spec that was applied last. So a command that status prints works in any folder.
+func specOrLastRequest(cmd *cobra.Command, file string, destroy []string, noRestart bool) (*request, error) {
+	if _, err := os.Stat(file); cmd.Flags().Changed("file") || file != defaultSpecFile || !errors.Is(err, fs.ErrNotExist) {
+		return specRequest(file, destroy, noRestart)
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "There is no %s here, so this uses the Spec that was applied last.\n", file)
+	return &request{destroy: destroy, noRestart: noRestart, planCommand: sameWithoutYes}, nil
 }
 
 func operationRequest(op *controllerv1.Operation, o applyOptions) *request {

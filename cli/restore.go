@@ -2,8 +2,6 @@ package cli
 
 import (
 	"errors"
-	"io/fs"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -46,10 +44,7 @@ Exit codes: 0 done, 1 failed, 3 partial: a step failed, but something else was d
 is healthy.`,
 		Example: "  hlctl k3s snapshot ls\n  hlctl k3s restore before-cleanup\n  hlctl k3s restore before-cleanup -f homelab.yaml --yes --confirm homelab",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			q, err := specRequest(file, o.destroy, true)
-			if _, none := os.Stat(file); errors.Is(none, fs.ErrNotExist) && !cmd.Flags().Changed("file") {
-				q, err = &request{destroy: o.destroy, noRestart: true, planCommand: sameWithoutYes}, nil
-			}
+			q, err := specOrLastRequest(cmd, file, o.destroy, true)
 			if err != nil {
 				return err
 			}

@@ -20,6 +20,8 @@ import (
 	"github.com/homeiac/homelab/internal/textfile"
 )
 
+const defaultSpecFile = "homelab.yaml"
+
 // specFile is a Spec as read from disk, with the files it names inlined.
 type specFile struct {
 	name    string
@@ -120,7 +122,7 @@ func specFlag(cmd *cobra.Command, file *string) {
 			return none(cmd, args)
 		}
 	}
-	cmd.Flags().StringVarP(file, "file", "f", "homelab.yaml", "the Spec")
+	cmd.Flags().StringVarP(file, "file", "f", defaultSpecFile, "the Spec")
 	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 }
 

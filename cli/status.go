@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	"github.com/homeiac/homelab/cli/trust"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
@@ -30,6 +31,8 @@ type statusDoc struct {
 	Kept []keptDoc `json:"kept"`
 	// Dropped are managed VMs that are no longer in the Spec.
 	Dropped []guestDoc `json:"dropped"`
+	// Problems has the most severe roots first, each followed by the problems below it.
+	Problems []problemDoc `json:"problems"`
 }
 
 func statusCommand(env *command.Env) *cobra.Command {
@@ -37,12 +40,17 @@ func statusCommand(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show everything on one screen, problems first", Args: cobra.NoArgs,
 		Long: `status shows the present state of everything on one screen: problems first, then the
-hosts and the guests of the Spec. It also counts the guests with an outdated image.
+hosts and the guests of the Spec.
+
+  !  something is down; or, after "warning", will fail or can fail too easily
+  -  nothing is broken: somebody asked for it, or it ends by itself
+
+What follows from a problem is listed below it. Its last lines say what to type.
 
 --watch updates it every two seconds, until Ctrl-C.
 
 Exit code 0, whatever it shows; 1 if no controller answers.`,
-		Example: "  hlctl status\n  hlctl status --watch\n  hlctl status -o json | jq '.cluster.healthyVoters'",
+		Example: "  hlctl status\n  hlctl status --watch\n  hlctl status -o json | jq '.problems[] | select(.cause == null)'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for {
 				resp, err := env.Status(cmd.Context(), true, true)
@@ -52,10 +60,8 @@ Exit code 0, whatever it shows; 1 if no controller answers.`,
 				if watch && env.Format == "table" {
 					fmt.Fprint(env.Out, terminal.ClearScreen)
 				}
-				err = env.Print(statusJSON(resp), func() {
-					statusScreen{env.Terminal, resp}.show()
-					hosts.HintFirewalls(cmd.Context(), env, resp.GetHosts())
-				})
+				problems := problem.Of(resp, env.Now())
+				err = env.Print(statusJSON(resp, problems), statusScreen{env.Terminal, resp, problems}.show)
 				if err != nil || !watch || !sleep.For(cmd.Context(), watchEvery) {
 					return err
 				}
@@ -69,12 +75,12 @@ Exit code 0, whatever it shows; 1 if no controller answers.`,
 // watchEvery is the refresh interval of status --watch.
 const watchEvery = 2 * time.Second
 
-func statusJSON(resp *controllerv1.StatusResponse) statusDoc {
+func statusJSON(resp *controllerv1.StatusResponse, problems problem.List) statusDoc {
 	doc := statusDoc{
 		Fleet: resp.GetFleet(), At: terminal.TimeOrNull(terminal.Time(resp.GetAt())), Hosts: hosts.Docs(resp.GetHosts()),
 		Guests: guestsJSON(resp.GetGuests()), Dropped: guestsJSON(resp.GetDropped()), Cluster: clusterJSON(resp),
 		Paused: resp.GetPaused(), Run: numberOrNull(resp.GetRun()), Ending: trust.CertificatesJSON(resp.GetEnding()),
-		Kept: []keptDoc{},
+		Kept: []keptDoc{}, Problems: problemsJSON(problems),
 	}
 	for _, k := range resp.GetKept() {
 		doc.Kept = append(doc.Kept, keptJSON(k))

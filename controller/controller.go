@@ -55,14 +55,14 @@ type Controller struct {
 	metrics   *gauges.Metrics          // nil without a metrics listener
 	notifier  *notify.Notifier         // nil without notification services
 	mqtt      *homeassistant.Publisher // nil without a broker
-	// lastCheck is the state at the last check of the guests, for the metrics and MQTT; nil before the first.
-	lastCheck atomic.Pointer[guestCheck]
+	firstSeen firstSeen
+	checked   atomic.Bool // the guests were checked since the controller started
 
 	// Tests change these.
 	observeEvery, checkEvery time.Duration
 	noSync                   bool // the store does not wait for the disk
 
-	// life ends when the controller shuts down. Background work outlives the call that started it, but not life.
+	// life ends when the controller shuts down. Background work continues after the call that started it, until life ends.
 	life       context.Context
 	background sync.WaitGroup
 
@@ -116,7 +116,7 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	var err error
 	c.authority, err = authority.New(cfg.Authority(), creds, key, func() time.Time { return c.Now() }, authority.Controller{
 		Agents: c.Observer.AgentPeers, Watch: g.Watch, SetKeys: g.SetKeys, Client: c.Agents.Client, CurrentRun: c.currentRun,
-		Observe:  func(ctx context.Context) { c.observeInBackground(ctx, nil, false) },
+		Observe:  func(ctx context.Context) { c.observeInBackground(ctx, nil) },
 		Go:       func(f func(life context.Context)) { c.background.Go(func() { f(c.life) }) },
 		Enrolled: c.auditEnrolment, Refused: c.auditRefusal,
 	}, log)
@@ -125,16 +125,16 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	}
 	c.Observer.Removed = c.authority.Removed
 	if cfg.Metrics.Listen != "" {
-		c.metrics = gauges.New(c.cachedOverview)
+		c.metrics = gauges.New(c.cachedStatus)
 	}
 	if c.notifier, err = notify.New(cfg.Notify); err != nil {
 		return nil, err
 	}
 	if n := c.notifier; n != nil {
-		n.Fleet, n.Log, n.Now, n.Ending = c.Name, log, func() time.Time { return c.Now() }, c.authority.Ending
+		n.Fleet, n.Log, n.Now = c.Name, log, func() time.Time { return c.Now() }
 		n.Go = func(f func(context.Context)) { c.background.Go(func() { f(c.life) }) }
 	}
-	if c.mqtt, err = homeassistant.New(cfg.MQTT, c.Name, key, c.cachedOverview, log); err != nil {
+	if c.mqtt, err = homeassistant.New(cfg.MQTT, c.Name, key, c.cachedStatus, log); err != nil {
 		return nil, err
 	}
 	c.engine = engine.New(c.Fleet, engine.Hooks{
@@ -249,7 +249,12 @@ func (c *Controller) loadState(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	samples, err := c.Store.StorageUse.All(ctx)
+	if err != nil {
+		return err
+	}
 	c.Tracker.Restore(histories)
+	c.Growth.Restore(samples)
 	c.stored = hosts
 	for name, h := range hosts {
 		c.Observer.Restore(name, h)

@@ -91,11 +91,11 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 	text := []byte(strings.Replace(string(fleettest.Spec(1)), "name: lab\n", "name: lab\nheal: auto\n", 1))
 	c.apply(t.Context(), text, "", true).did(t)
 	round := func() {
-		sp, w, err := c.refresh(t.Context(), nil, true)
+		sp, w, err := c.check(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.engine.Heal(t.Context(), sp, *w)
+		c.engine.Heal(t.Context(), sp, w)
 		c.engine.Wait()
 	}
 	round()

@@ -41,7 +41,7 @@ func (r *running) scraped(t *testing.T) map[string]float64 {
 func TestAScrapeTellsWhatIsKnownAndAsksNoHost(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	f.tune = func(c *Controller) {
-		c.metrics = gauges.New(c.cachedOverview)
+		c.metrics = gauges.New(c.cachedStatus)
 		c.observeEvery, c.checkEvery = 20*time.Millisecond, 20*time.Millisecond
 	}
 	c := f.up()

@@ -1,7 +1,9 @@
 package controller
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -19,98 +21,112 @@ func (c *Controller) status(ctx context.Context, fresh, looks bool) (*controller
 	if err != nil {
 		return nil, err
 	}
-	run, err := c.currentRun(ctx)
+	before, err := c.activity(ctx)
 	if err != nil {
 		return nil, err
 	}
-	paused, err := c.PauseReason(ctx)
+	w, err := c.fleetState(ctx, sp, fresh || c.Observer.HasUncheckedHosts(), looks && sp != nil)
 	if err != nil {
 		return nil, err
 	}
-	ending, err := c.authority.Ending(ctx)
+	return c.describe(ctx, sp, w, before)
+}
+
+// cachedTimeout bounds the reads of the store for a scrape or for MQTT.
+const cachedTimeout = 3 * time.Second
+
+// cachedStatus returns the status without calling an agent. It returns nil before the first check of the guests,
+// and while the store does not answer.
+func (c *Controller) cachedStatus() *controllerv1.StatusResponse {
+	if !c.checked.Load() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.life, cachedTimeout)
+	defer cancel()
+	s, err := c.status(ctx, false, false)
+	if err != nil {
+		c.Log.Debug("status not read", "error", err)
+	}
+	return s
+}
+
+// describe returns the status of a state. It holds all facts from which package problem judges. sp is nil before the
+// first Spec. before is the activity from before the state was observed: a run that has ended since still explains
+// what was seen.
+func (c *Controller) describe(ctx context.Context, sp *spec.Spec, w fleet.State, before activity) (*controllerv1.StatusResponse, error) {
+	now, err := c.activity(ctx)
 	if err != nil {
 		return nil, err
 	}
-	resp := &controllerv1.StatusResponse{Run: run, Paused: paused, Ending: ending}
-	fresh = fresh || c.Observer.HasUncheckedHosts()
-	if sp == nil {
-		// Before the first Spec there are only the agents in the gossip.
-		targets := c.targets(ctx, nil)
-		hosts := c.Observer.Cached(ctx, targets)
-		if fresh {
-			hosts = c.Observer.Observe(ctx, targets)
-		}
-		resp.Hosts, resp.At = hostStatuses(hosts), oldestObservation(hosts, c.Now())
-		images, err := c.Store.Images.All(ctx)
-		if err != nil {
+	resp := &controllerv1.StatusResponse{
+		Version: c.version, Run: cmp.Or(now.run, before.run), Paused: w.Paused, At: oldestObservation(w.Hosts, c.Now()),
+		Hosts: hostStatuses(w.Hosts), Images: c.imageStatuses(sp, w),
+	}
+	if resp.Ending, err = c.authority.Ending(ctx); err != nil {
+		return nil, err
+	}
+	for _, h := range resp.GetHosts() {
+		h.Spare, h.StorageGrowth = sp == nil || sp.Hosts[h.GetName()] == nil, c.Growth.Of(h.GetName())
+	}
+	if sp != nil {
+		if err := c.addSpec(ctx, resp, sp, w); err != nil {
 			return nil, err
 		}
-		resp.Images = c.imageStatuses(nil, fleet.State{Hosts: hosts, Stored: fleet.Stored{Images: images}})
-		return resp, nil
 	}
-	w, err := c.fleetState(ctx, sp, fresh, looks)
-	if err != nil {
-		return nil, err
+	for _, g := range slices.Concat(resp.GetGuests(), resp.GetDropped()) {
+		g.Busy = before.guests[g.GetName()] || now.guests[g.GetName()] || c.Busy(g.GetName())
 	}
-	resp.Fleet, resp.Spec = c.Name, sp.Name
-	resp.Hosts, resp.At = hostStatuses(w.Hosts), oldestObservation(w.Hosts, c.Now())
-	c.addDrains(sp, w, resp.GetHosts())
+	c.firstSeen.update(resp, c.Now())
+	return resp, nil
+}
+
+// addSpec adds the Spec's guests and its cluster to a status.
+func (c *Controller) addSpec(ctx context.Context, resp *controllerv1.StatusResponse, sp *spec.Spec, w fleet.State) error {
 	st := c.Assess(sp, w)
+	resp.Fleet, resp.Spec, resp.Kept = c.Name, sp.Name, st.KeptDisks()
 	resp.Guests, resp.Cluster = guestStatuses(st, w), c.clusterStatus(st, w)
 	for _, g := range st.Dropped() {
 		s := guestStatus(g, w.Guests[g.Name])
 		s.Dropped = true
 		resp.Dropped = append(resp.Dropped, s)
 	}
-	if err := c.addSnapshots(ctx, sp, w, resp.GetCluster()); err != nil {
-		return nil, err
+	c.addDrains(sp, w, resp.GetHosts())
+	if err := c.addDeleted(ctx, resp.GetGuests(), w); err != nil {
+		return err
 	}
-	resp.Images = c.imageStatuses(sp, w)
-	resp.Kept = st.KeptDisks()
-	return resp, nil
+	return c.addSnapshots(ctx, sp, w, resp.GetCluster())
 }
 
-// guestCheck is the state of the fleet at one check of the guests.
-type guestCheck struct {
-	sp    *spec.Spec
-	state fleet.State
+// activity is the run in progress at any controller, and the guests that it works on. It is zero if there is none.
+type activity struct {
+	run    int64
+	guests map[string]bool
 }
 
-// overview returns the part of the status that w provides: hosts, guests and the cluster.
-func (c *Controller) overview(sp *spec.Spec, w fleet.State) *controllerv1.StatusResponse {
-	st := c.Assess(sp, w)
-	s := &controllerv1.StatusResponse{Paused: w.Paused, Hosts: hostStatuses(w.Hosts), Guests: guestStatuses(st, w), Cluster: c.clusterStatus(st, w)}
-	c.addDrains(sp, w, s.GetHosts())
-	return s
-}
-
-// cachedOverview returns the overview without calling an agent: the last known state of the hosts, and guests and
-// cluster as of the last check. It returns nil before the first check.
-func (c *Controller) cachedOverview() *controllerv1.StatusResponse {
-	last := c.lastCheck.Load()
-	if last == nil {
-		return nil
+func (c *Controller) activity(ctx context.Context) (activity, error) {
+	_, held, err := c.Store.RunLock.Holder(ctx)
+	if err != nil || !held {
+		return activity{}, err
 	}
-	sp, w := last.sp, last.state
-	var targets []fleet.Target
-	for _, name := range sp.HostNames() {
-		targets = append(targets, fleet.TargetOf(sp.Hosts[name]))
+	latest, err := c.Store.Runs.Latest(ctx, 2)
+	a := activity{guests: map[string]bool{}}
+	for _, r := range latest {
+		// The guests of a goal's first part stay busy until its next part has ended.
+		running, goesOn := r.GetState() == store.StateRunning, r.GetNextRun() > latest[0].GetRun() || r.GetNextRun() == a.run && a.run != 0
+		if running && r == latest[0] || goesOn {
+			a.run = max(a.run, r.GetRun())
+			for _, g := range r.GetGuests() {
+				a.guests[g] = true
+			}
+		}
 	}
-	w.Hosts = c.Observer.Cached(c.life, targets)
-	return c.overview(sp, w)
+	return a, err
 }
 
 // currentRun returns the run in progress at any controller, or 0.
 func (c *Controller) currentRun(ctx context.Context) (int64, error) {
-	_, held, err := c.Store.RunLock.Holder(ctx)
-	if err != nil || !held {
-		return 0, err
-	}
-	latest, err := c.Store.Runs.Latest(ctx, 1)
-	if err != nil || len(latest) == 0 || latest[0].GetState() != store.StateRunning {
-		return 0, err
-	}
-	return latest[0].GetRun(), nil
+	a, err := c.activity(ctx)
+	return a.run, err
 }
 
 // fleetState returns the state of the fleet. With fresh, it observes the hosts now. With looks, it also checks the
@@ -124,7 +140,7 @@ func (c *Controller) fleetState(ctx context.Context, sp *spec.Spec, fresh, looks
 		return c.Survey(ctx, sp, mem, c.spareHosts(ctx, sp), true), ctx.Err()
 	}
 	targets := c.targets(ctx, sp)
-	w := fleet.State{Stored: mem}
+	w := c.Unchecked(mem)
 	if fresh {
 		w.Hosts = c.Observer.Observe(ctx, targets)
 	} else {

@@ -30,6 +30,10 @@ func (c *Controller) clusterStatus(st *assess.State, w fleet.State) *controllerv
 	if sp.K3s.VIP.IsValid() {
 		s.Vip, s.VipAnswers, s.VipHolder = sp.K3s.VIP.String(), cluster.VIPAnswers, cluster.VIPHolder
 	}
+	s.Split = cluster.Split
+	if t := st.Quorum.Running(nil); sp.K3s.Existing == nil {
+		s.VoterGuests, s.VoterGuestsNeeded = int32(t.Voters), int32(t.Needed()) //nolint:gosec // counts of guests
+	}
 	for _, f := range st.Findings() {
 		s.Findings = append(s.Findings, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad})
 	}

@@ -20,6 +20,7 @@ func hostStatuses(hosts map[string]fleet.HostState) []*homelabv1.HostStatus {
 		h := &homelabv1.HostStatus{
 			Name: name, State: s.State, Address: s.Address, Version: s.Version, Reason: s.Reason, Observation: s.Observation,
 			ClockOffsetMs: s.ClockOffset.Milliseconds(), Since: stamp(s.Since), OnlineSince: stamp(s.OnlineSince),
+			WebAnswers: s.WebAnswers, Removed: s.Removed,
 		}
 		list = append(list, h)
 	}

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -40,20 +41,41 @@ func (c *Controller) watchHosts(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		looks := c.Now().Sub(looked) >= c.checkEvery || c.Tracker.AnyUnhealthy() || heals
-		if looks {
-			looked = c.Now()
+		if c.Now().Sub(looked) < c.checkEvery && !c.Tracker.AnyUnhealthy() && !heals {
+			c.observeInBackground(ctx, nil)
+			continue
 		}
-		sp, w := c.observeInBackground(ctx, nil, looks)
-		if w != nil && ctx.Err() == nil {
-			if c.notifier != nil {
-				c.notifier.Looked(ctx, c.Store.Notices, c.overview(sp, *w), c.Busy)
-			}
+		looked = c.Now()
+		sp, w, err := c.check(ctx)
+		if c.remember(ctx, sp, err) && sp != nil {
 			heals = sp.Heal == spec.HealAuto
-			c.engine.Heal(ctx, sp, *w)
-			c.engine.SnapshotIfDue(ctx, sp, *w)
+			c.engine.Heal(ctx, sp, w)
+			c.engine.SnapshotIfDue(ctx, sp, w)
 		}
 	}
+}
+
+// check observes all hosts, looks into the guests, and notifies people of problems. The Spec is nil before the first.
+func (c *Controller) check(ctx context.Context) (*spec.Spec, fleet.State, error) {
+	sp, err := c.LastSpec(ctx)
+	if err != nil {
+		return nil, fleet.State{}, err
+	}
+	before, err := c.activity(ctx)
+	if err != nil {
+		return nil, fleet.State{}, err
+	}
+	w, err := c.fleetState(ctx, sp, true, sp != nil)
+	if err != nil {
+		return nil, fleet.State{}, err
+	}
+	status, err := c.describe(ctx, sp, w, before)
+	if err != nil {
+		return nil, fleet.State{}, err
+	}
+	c.checked.Store(true)
+	c.notifier.Looked(ctx, c.Store.Notices, status)
+	return sp, w, c.SampleStorages(ctx)
 }
 
 // watchGossip observes a host as soon as its agent joins or leaves the gossip. Each observation has its own
@@ -65,7 +87,7 @@ func (c *Controller) watchGossip(ctx context.Context) error {
 	defer asking.Wait()
 	for {
 		if names := c.gossipChanges(alive); len(names) > 0 {
-			asking.Go(func() { c.observeInBackground(ctx, names, false) })
+			asking.Go(func() { c.observeInBackground(ctx, names) })
 		}
 		select {
 		case <-ctx.Done():
@@ -93,45 +115,25 @@ func (c *Controller) gossipChanges(alive map[string]bool) []string {
 	return names
 }
 
-// observeInBackground observes the named hosts, or all hosts if names is nil, and stores what has changed. It
-// returns a state only if it has checked the guests.
-func (c *Controller) observeInBackground(ctx context.Context, names []string, looks bool) (*spec.Spec, *fleet.State) {
-	sp, w, err := c.refresh(ctx, names, looks)
+// observeInBackground observes the named hosts, or all hosts if names is nil, and stores what has changed.
+func (c *Controller) observeInBackground(ctx context.Context, names []string) {
+	sp, err := c.LastSpec(ctx)
 	if err == nil {
-		err = c.forgetRemoved(ctx, sp)
+		c.Observer.Observe(ctx, slices.DeleteFunc(c.targets(ctx, sp), func(t fleet.Target) bool { return names != nil && !slices.Contains(names, t.Name) }))
 	}
+	c.remember(ctx, sp, err)
+}
+
+// remember stores and publishes what an observation has changed, or logs its error. It reports whether the
+// observation is usable.
+func (c *Controller) remember(ctx context.Context, sp *spec.Spec, observed error) bool {
+	err := observed
 	if err == nil {
-		err = c.storeHosts(ctx)
+		err = errors.Join(c.forgetRemoved(ctx, sp), c.storeHosts(ctx))
 	}
 	if err != nil && ctx.Err() == nil {
 		c.Log.Warn("background observation", "error", err)
 	}
-	if w != nil && ctx.Err() == nil && (c.metrics != nil || c.mqtt != nil) {
-		c.lastCheck.Store(&guestCheck{sp, *w})
-	}
 	c.mqtt.Refresh()
-	return sp, w
-}
-
-func (c *Controller) refresh(ctx context.Context, names []string, looks bool) (*spec.Spec, *fleet.State, error) {
-	sp, err := c.LastSpec(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	if looks && sp != nil {
-		mem, err := c.Stored(ctx)
-		if err != nil {
-			return nil, nil, err
-		}
-		w := c.Survey(ctx, sp, mem, c.spareHosts(ctx, sp), true)
-		return sp, &w, nil
-	}
-	var targets []fleet.Target
-	for _, t := range c.targets(ctx, sp) {
-		if names == nil || slices.Contains(names, t.Name) {
-			targets = append(targets, t)
-		}
-	}
-	c.Observer.Observe(ctx, targets)
-	return sp, nil, nil
+	return observed == nil && ctx.Err() == nil
 }

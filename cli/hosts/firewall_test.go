@@ -1,9 +1,6 @@
 package hosts
 
 import (
-	"net"
-	"net/netip"
-	"strings"
 	"testing"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -19,23 +16,6 @@ func TestHostsWhoseFirewallClosesOurPorts(t *testing.T) {
 	for i, want := range []string{"Proxmox's firewall closes ports", "", ""} {
 		if got := Docs(hosts)[i].Firewall; got != want {
 			t.Errorf("%s: %q", hosts[i].GetName(), got)
-		}
-	}
-}
-
-func TestASilentHostWithAnOpenWebPageIsOn(t *testing.T) {
-	web, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := netip.MustParseAddrPort(web.Addr().String()).Port()
-	if got := hiddenAgent(t.Context(), "127.0.0.1:8400", port); !strings.Contains(got, "a firewall may close port 8400") {
-		t.Errorf("got %q", got)
-	}
-	_ = web.Close()
-	for _, agent := range []string{"127.0.0.1:8400", ""} {
-		if got := hiddenAgent(t.Context(), agent, port); got != "" {
-			t.Errorf("got %q", got)
 		}
 	}
 }

@@ -3,8 +3,8 @@
 package hosts
 
 import (
-	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,7 +13,9 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/problem"
 )
 
 // Doc is one host in JSON; its fields are a contract.
@@ -41,19 +43,6 @@ type drainDoc struct {
 	Back   bool     `json:"back"`
 }
 
-// DrainedText describes a host's drain, with the command that starts its guests. It returns "" if the host is not
-// drained.
-func DrainedText(h *homelabv1.HostStatus, now time.Time) string {
-	d := h.GetDrained()
-	switch {
-	case d == nil:
-		return ""
-	case d.GetBack():
-		return "it has booted after it was drained; to start its guests: hlctl apply"
-	}
-	return fmt.Sprintf("drained since %s; to start its guests: hlctl hosts undrain %s", terminal.Ago(terminal.Time(d.GetSince()), now), h.GetName())
-}
-
 // Docs converts hosts for JSON.
 func Docs(hosts []*homelabv1.HostStatus) []Doc {
 	docs := []Doc{}
@@ -61,7 +50,9 @@ func Docs(hosts []*homelabv1.HostStatus) []Doc {
 		doc := Doc{
 			Name: h.GetName(), State: State(h), Since: terminal.TimeOrNull(TroubledSince(h)), Address: h.GetAddress(),
 			Version: h.GetVersion(), Reason: h.GetReason(), Proxmox: h.GetObservation().GetPveVersion(),
-			Firewall: portsClosed(h),
+		}
+		if open := h.GetObservation().GetPortsOpen(); fact.IsNo(open) {
+			doc.Firewall = open.GetReason()
 		}
 		if Answers(h) {
 			ms := h.GetClockOffsetMs()
@@ -125,7 +116,7 @@ Exit code 0, whatever it shows.`,
 			if err != nil {
 				return err
 			}
-			return env.Print(Docs(resp.GetHosts()), func() { showHosts(env, resp); HintFirewalls(cmd.Context(), env, resp.GetHosts()) })
+			return env.Print(Docs(resp.GetHosts()), func() { showHosts(env, resp) })
 		},
 	}
 	cmd.AddCommand(hostsAddCommand(env), hostsRemoveCommand(env, wait), hostsUpgradeCommand(env, wait))
@@ -134,6 +125,7 @@ Exit code 0, whatever it shows.`,
 
 func showHosts(env *command.Env, resp *controllerv1.StatusResponse) {
 	var rows [][]terminal.Cell
+	problems, _ := problem.Of(resp, env.Now()).Index()
 	for _, h := range resp.GetHosts() {
 		state := State(h)
 		since := terminal.Ago(TroubledSince(h), env.Now())
@@ -142,14 +134,26 @@ func showHosts(env *command.Env, resp *controllerv1.StatusResponse) {
 		}
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(h.GetName()), {Text: state, Colour: Colours[state]}, terminal.Plain(since), terminal.Plain(h.GetAddress()), terminal.Plain(h.GetVersion()),
-			terminal.Plain(h.GetObservation().GetPveVersion()), terminal.Plain(clockOffset(h)), terminal.Plain(cmp.Or(DrainedText(h, env.Now()), h.GetReason())),
+			terminal.Plain(h.GetObservation().GetPveVersion()), terminal.Plain(clockOffset(h)), terminal.Plain(remark(problems[h.GetName()])),
 		})
 	}
 	if len(rows) == 0 {
-		fmt.Fprintln(env.Out, "No host has been found yet, and no Spec was applied.  hlctl apply -f homelab.yaml")
+		fmt.Fprintln(env.Out, "No host has joined yet.  hlctl hosts add root@ADDRESS")
 		return
 	}
 	env.Table([]string{"HOST", "STATE", "SINCE", "ADDRESS", "AGENT", "PROXMOX", "CLOCK", ""}, rows)
+}
+
+// remark returns a host's problems, each with its way out.
+func remark(problems problem.List) string {
+	var lines []string
+	for _, p := range problems {
+		if p.Kind == problem.HostSilent && p.Fix.Host == "" {
+			p.Fix = problem.Fix{} // it is this command
+		}
+		lines = append(append(lines, p.Text()), p.Advice()...)
+	}
+	return strings.Join(lines, "\n")
 }
 
 // clockOffset formats the offset of a host's clock, or returns "ok" for a small one.

@@ -61,7 +61,7 @@ func (c *creator) prepare(ctx context.Context, s *homelabv1.Step) (records.Guest
 			rec.Image, rec.ImageSHA256 = g.Image, digest
 		}
 		rec.CDROM, rec.CDROMSHA256 = g.CDROM, c.images.cdromDigest(s.GetHost(), g, *rec)
-		rec.Made, rec.Unverified = true, len(g.Verify) > 0
+		rec.Made, rec.Unverified, rec.Deleted = true, len(g.Verify) > 0, false
 		return nil
 	})
 	if err != nil {

@@ -75,10 +75,7 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 	case homelabv1.Action_ACTION_DESTROY:
 		rs.servers.markAway(guest)
 		r.fleet.Tracker.Forget(guest)
-		if r.purges(guest) && old.Keeper.UUID == "" { // a kept system disk needs the recorded MACs for its network
-			return rs.guests.forget(ctx, guest)
-		}
-		return nil
+		return rs.recordDeletion(ctx, guest, old)
 	case homelabv1.Action_ACTION_CREATE:
 		rs.progress.created.set(guest, true)
 		// The new VM keeps the uuid, but the history belongs to the old VM.
@@ -95,6 +92,18 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 	default:
 	}
 	return rs.recordGuest(ctx, s, l, old)
+}
+
+// recordDeletion forgets a guest that was destroyed for good, whose record was old until now.
+func (rs *Results) recordDeletion(ctx context.Context, guest string, old records.Guest) error {
+	switch {
+	case !rs.run.purges(guest):
+		return nil
+	case old.Keeper.UUID == "":
+		return rs.guests.forget(ctx, guest)
+	}
+	// A kept system disk needs the recorded MACs for its network.
+	return rs.guests.update(ctx, guest, func(rec *records.Guest) { rec.Deleted = true })
 }
 
 // recordGuest updates the record of the step's guest, which was old until now, and notes a new member.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -45,6 +46,17 @@ func (r *run) begin(ctx context.Context) error {
 	})
 	f.Log.Info("run", "run", record.GetRun(), "by", r.req.By)
 	return nil
+}
+
+// recordGuests stores the guests that the run works on, so that other controllers do not report their restarts.
+func (r *run) recordGuests(guests map[string]bool) {
+	r.record.Guests = slices.DeleteFunc(slices.Sorted(maps.Keys(guests)), func(name string) bool { return name == "" })
+	if len(r.record.GetGuests()) == 0 {
+		return
+	}
+	if err := r.fleet.Store.Runs.Put(r.life, r.lock, r.record); err != nil {
+		r.fleet.Log.Warn("guests of the run not stored", "run", r.record.GetRun(), "error", err)
+	}
 }
 
 // end completes the record of a run that executed its plan, and sends the summary. interrupted and next may be nil.

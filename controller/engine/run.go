@@ -113,6 +113,7 @@ func (r *run) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
 	}
 	r.fleet.SetBusy(guests)
 	defer r.fleet.SetBusy(nil)
+	r.recordGuests(guests)
 	if len(p.GetSteps()) > 0 {
 		limits := func(host string) creationLimits { return creationLimitsOf(r.req.Spec.Hosts[host], w.Hosts[host]) }
 		q := &scheduler{do: r.runStep, skip: r.reportSkipped, pauseReason: r.pauseReason, limiter: newCreationLimiter(p.GetSteps(), limits)}

@@ -8,10 +8,12 @@ package fleet
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/rpc"
 )
@@ -26,7 +28,11 @@ type Fleet struct {
 	Agents     *Agents
 	Observer   *Observer
 	Tracker    *Tracker
+	Growth     *Growth
 	Store      *store.Store // open while the controller runs
+
+	// external is the existing cluster of the fleet's Spec, as it was last seen.
+	external atomic.Pointer[homelabv1.K3SLook]
 
 	mu   sync.Mutex
 	busy map[string]bool // the guests that a run of this controller works on
@@ -37,7 +43,7 @@ func New(creds *rpc.Credentials, controller string, key mark.Key, g Gossip, log 
 	name := creds.Identity().Fleet
 	f := &Fleet{
 		Name: name, controller: controller, Log: log, Now: time.Now, Signer: NewSigner(name, key),
-		Agents: newAgents(creds, log), Tracker: newTracker(),
+		Agents: newAgents(creds, log), Tracker: newTracker(), Growth: newGrowth(),
 	}
 	f.Observer = newObserver(f.Agents, g, log, func() time.Time { return f.Now() })
 	return f

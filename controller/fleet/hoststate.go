@@ -31,7 +31,8 @@ type HostState struct {
 	ClockOffset time.Duration // the host's clock minus ours
 	offsetAt    time.Time
 	VMIDs       []int32 // in use when the host was last seen
-	removed     bool    // set only by Cached: the agent's certificate is revoked
+	Removed     bool    // set only by Cached: the agent's certificate is revoked
+	WebAnswers  bool    // the host is silent, but Proxmox's web interface answers
 }
 
 // Answers reports whether the host's agent answered the last request, so that its observation is current.
@@ -54,6 +55,7 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 	if a.address != "" && (a.err == nil || a.address != a.peer.Address) {
 		s.Address = a.address
 	}
+	s.WebAnswers = a.err != nil && a.reach == gossip.Silent && a.webAnswers
 	if a.looksRequested && !a.looked {
 		s.Looks = nil // the earlier results are outdated
 	}

@@ -53,6 +53,7 @@ type answer struct {
 	peer           gossip.Peer  // zero if the agent is not in the gossip
 	err            error        // the error of the call; nil if obs is set
 	reach          gossip.State // with err: the result of a plain TCP connection
+	webAnswers     bool         // with err: Proxmox's web interface accepts a connection
 }
 
 // Observer asks agents for observations of their hosts, and caches the latest. It changes nothing on a host.
@@ -96,13 +97,15 @@ func (o *Observer) Observe(ctx context.Context, targets []Target) map[string]Hos
 			o.update(t.Name, func(s HostState) HostState { return enter(s, homelabv1.HostState_HOST_STATE_DISABLED, "", time.Time{}) })
 			continue
 		}
-		if before[t.Name].removed {
+		if before[t.Name].Removed {
 			o.update(t.Name, func(s HostState) HostState { return asRemoved(s, o.now()) })
 			continue
 		}
 		wg.Go(func() {
 			peer, gossiped := peers[t.Name]
+			web := o.probeWeb(ctx, before[t.Name])
 			a := o.ask(ctx, t, peer, gossiped)
+			a.webAnswers = a.err != nil && <-web
 			if ctx.Err() != nil && a.err != nil {
 				return // the caller gave up, so the error says nothing about the host
 			}
@@ -145,7 +148,7 @@ func (o *Observer) Cached(ctx context.Context, targets []Target) map[string]Host
 			s.State, s.Reason = homelabv1.HostState_HOST_STATE_DISABLED, ""
 		case removed[t.Name]:
 			s = asRemoved(s, o.now())
-			s.removed = true
+			s.Removed = true
 		}
 		out[t.Name] = s
 	}

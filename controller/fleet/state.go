@@ -165,7 +165,9 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	f.recoverHolders(sp, &w)
 	f.recoverDropped(sp, &w)
 	f.recoverImages(sp, &w)
-	w.external = f.externalLook(ctx, sp, w.Hosts)
+	if w.external = f.externalLook(ctx, sp, w.Hosts); keep && ctx.Err() == nil {
+		f.external.Store(w.external)
+	}
 	for name, rec := range correctedRecords(sp, w) {
 		w.Guests[name] = rec
 		w.CorrectedGuests = append(w.CorrectedGuests, name)
@@ -173,6 +175,10 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	f.TrackGuests(ctx, sp, &w, keep)
 	return w
 }
+
+// Unchecked returns a state without hosts, for a caller that does not look into guests. It has the existing cluster as
+// the last Survey saw it.
+func (f *Fleet) Unchecked(mem Stored) State { return State{Stored: mem, external: f.external.Load()} }
 
 // byHost groups the records by host, sorted by name.
 func byHost(guests map[string]records.Guest) map[string][]records.Guest {

@@ -1,5 +1,5 @@
-// Package gauges exports the controller's metrics to Prometheus. Hosts, guests and the quorum are reported as last
-// observed, so a scrape asks no host. Steps are counted when they end.
+// Package gauges exports the controller's metrics to Prometheus. Problems, hosts, guests and the quorum are reported as
+// last observed, so a scrape asks no host. Steps are counted when they end.
 //
 // Labels hold only names from the Spec and words from fixed lists, never reasons or other free text.
 package gauges
@@ -13,6 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/problem"
 )
 
 // Metrics are the metrics of one controller. A nil Metrics counts nothing.
@@ -58,13 +59,15 @@ var (
 	guestHealth = gauge("homelab_guest_health", "1 for the health that the guest has, 0 for the others.", "guest", "host", "health")
 	margin      = gauge("homelab_quorum_margin", "How many more etcd members may fail before the cluster stops; negative without quorum.")
 	voters      = gauge("homelab_etcd_voters", "The etcd members that vote, healthy or not.")
+	oneProblem  = gauge("homelab_problem", "1 for each problem that hlctl status lists.", "kind", "topic", "subject", "host", "severity", "cause")
+	problems    = gauge("homelab_problems", "How many problems there are that no other problem causes.", "severity")
 	paused      = gauge("homelab_changes_paused", "1 while all changes are paused.")
 )
 
 // Describe implements prometheus.Collector.
 func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	m.steps.Describe(out)
-	for _, d := range []*prometheus.Desc{hostState, hostSeen, guestHealth, margin, voters, paused} {
+	for _, d := range []*prometheus.Desc{hostState, hostSeen, guestHealth, margin, voters, oneProblem, problems, paused} {
 		out <- d
 	}
 }
@@ -76,7 +79,15 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	emit := func(d *prometheus.Desc, v float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
+	if now == nil {
+		return
+	}
+	list := problem.Of(now, time.Now())
+	emitProblems(list, emit)
 	for _, h := range now.GetHosts() {
+		if h.GetSpare() {
+			continue
+		}
 		emitEnum(h.GetState(), homelabv1.HostState_name, "HOST_STATE_", func(state string, v float64) { emit(hostState, v, h.GetName(), state) })
 		if at := h.GetObservation().GetAt(); at != nil {
 			// Convert the time to our clock, because the host's may be wrong.
@@ -86,23 +97,27 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	for _, g := range now.GetGuests() {
 		emitEnum(g.GetHealth(), controllerv1.Health_name, "HEALTH_", func(health string, v float64) { emit(guestHealth, v, g.GetName(), g.GetHost(), health) })
 	}
-	if c := now.GetCluster(); Answers(c) {
+	if c := now.GetCluster(); c.GetVoters() > 0 && fact.IsYes(c.GetEtcd()) {
 		emit(margin, float64(c.GetMayFail()))
 		emit(voters, float64(c.GetVoters()))
-	} else if Lost(c) {
+	} else if list.NoQuorum() {
 		emit(margin, -1) // without a quorum, etcd does not list its members
 	}
-	if now != nil {
-		emit(paused, boolValue(now.GetPaused() != ""))
-	}
+	emit(paused, boolValue(now.GetPaused() != ""))
 }
 
-// Answers reports whether etcd listed its members.
-func Answers(c *controllerv1.ClusterStatus) bool { return fact.IsYes(c.GetEtcd()) && c.GetVoters() > 0 }
-
-// Lost reports whether the cluster is known to have lost its quorum.
-func Lost(c *controllerv1.ClusterStatus) bool {
-	return c.GetLost() != "" || fact.IsNo(c.GetEtcd()) || Answers(c) && c.GetMayFail() < 0
+// emitProblems emits each problem, and the number of roots of each severity.
+func emitProblems(list problem.List, emit func(*prometheus.Desc, float64, ...string)) {
+	roots := map[problem.Severity]int{}
+	for _, p := range list {
+		emit(oneProblem, 1, string(p.Kind), string(p.Kind.Info().Topic), p.Subject.Name, p.Subject.Host, p.Severity.String(), string(p.Cause))
+		if p.Cause == "" {
+			roots[p.Severity]++
+		}
+	}
+	for _, s := range []problem.Severity{problem.Info, problem.Warning, problem.Critical} {
+		emit(problems, float64(roots[s]), s.String())
+	}
 }
 
 // emitEnum calls emit for every value of an enum except UNSPECIFIED, with 1 for the present value and 0 for the

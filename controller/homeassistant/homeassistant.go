@@ -127,7 +127,7 @@ func (p *Publisher) publish(ctx context.Context) error {
 			return fmt.Errorf("connect: %w", err)
 		}
 	}
-	for _, m := range p.differences(p.topics.messages(status)) {
+	for _, m := range p.differences(p.topics.messages(status, time.Now())) {
 		if err := await(ctx, p.client.Publish(m.topic, atLeastOnce, true, m.payload)); err != nil {
 			return fmt.Errorf("publish %s: %w", m.topic, err)
 		}

@@ -3,6 +3,7 @@ package homeassistant
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -11,11 +12,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/problem/problemtest"
 )
 
 func newKey(t *testing.T) mark.Key {
@@ -29,7 +34,7 @@ func newKey(t *testing.T) mark.Key {
 
 // fleetOf has one host with healthy guests.
 func fleetOf(guests ...string) *controllerv1.StatusResponse {
-	s := &controllerv1.StatusResponse{Hosts: []*homelabv1.HostStatus{{Name: "pve1", State: homelabv1.HostState_HOST_STATE_ONLINE}}}
+	s := &controllerv1.StatusResponse{Fleet: "home", Hosts: []*homelabv1.HostStatus{{Name: "pve1", State: homelabv1.HostState_HOST_STATE_ONLINE}}}
 	for _, name := range guests {
 		s.Guests = append(s.Guests, &controllerv1.GuestStatus{Name: name, Host: "pve1", Vmid: 201, Health: controllerv1.Health_HEALTH_HEALTHY})
 	}
@@ -80,7 +85,8 @@ func TestOnlyWhatChangedIsPublished(t *testing.T) {
 	ill.Guests[1].Health, ill.Guests[1].Reason = controllerv1.Health_HEALTH_UNWELL, "k3s has failed\na line of its log"
 	c.sees(ill)
 	db := c.topics.state("guest-db")
-	if sent := b.await(t, db, `{"state":"unwell","problem":"ON","reason":"k3s has failed","host":"pve1","vmid":201}`); !slices.Equal(sent, []string{db}) {
+	const hangs = `{"state":"unwell","problem":"ON","reason":"db hangs: k3s has failed","kind":"guest-hangs","severity":"critical","command":"hlctl apply","host":"pve1","vmid":201}`
+	if sent := b.await(t, db, hangs); !slices.Equal(sent, []string{c.topics.state("fleet"), db}) {
 		t.Errorf("published: %q", sent)
 	}
 	c.stop()
@@ -127,18 +133,29 @@ func TestThePasswordIsTested(t *testing.T) {
 	}
 }
 
-func TestWhatIsUnknownOrIntendedIsNoProblem(t *testing.T) {
-	const silent = homelabv1.HostState_HOST_STATE_SILENT
-	for want, d := range map[string]device{
-		"silent ON":    hostDevice(&homelabv1.HostStatus{State: silent}),
-		"drained OFF":  hostDevice(&homelabv1.HostStatus{State: silent, Drained: &homelabv1.HostDrain{}}),
-		"standby OFF":  guestDevice(&controllerv1.GuestStatus{Health: controllerv1.Health_HEALTH_STANDBY}),
-		"unknown None": guestDevice(&controllerv1.GuestStatus{Health: controllerv1.Health_HEALTH_UNKNOWN}),
-		"no-quorum ON": clusterDevice("home", &controllerv1.ClusterStatus{Lost: "none of its servers exists"}),
-	} {
-		if got := d.State + " " + d.Problem; got != want {
-			t.Errorf("%s, want %s", got, want)
+func TestOnlyAnOutageTurnsTheSensorOfADeviceOn(t *testing.T) {
+	f := problemtest.Healthy(time.Now())
+	f.HostOff(1)
+	f.Drain(4)
+	f.Stop(5)
+	f.Storage(2).FreeBytes = 5 << 30
+	f.Host(3).Spare = true
+	got := map[string]string{}
+	for _, m := range (topics{id: "x"}).messages(f.Status, time.Now()) {
+		var d device
+		if name, ok := strings.CutPrefix(m.topic, "homelab/x/"); ok && json.Unmarshal([]byte(m.payload), &d) == nil {
+			got[name] = strings.TrimSpace(d.State + " " + d.Problem + " " + string(d.Kind))
 		}
+	}
+	want := map[string]string{
+		"fleet": "critical ON host-silent", "cluster": "quorum OFF quorum-at-risk",
+		"host-pve1": "silent ON host-silent", "guest-k3s-1": "unknown None guest-unknown",
+		"host-pve2": "online OFF storage-filling", "guest-k3s-2": "healthy OFF", "guest-k3s-3": "healthy OFF",
+		"host-pve4": "drained OFF host-drained", "guest-k3s-4": "standby OFF",
+		"host-pve5": "online OFF", "guest-k3s-5": "unwell OFF guest-stopped",
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
 	}
 }
 

@@ -2,12 +2,12 @@ package homeassistant
 
 import (
 	"encoding/json"
-	"strings"
+	"time"
 
-	"github.com/homeiac/homelab/controller/gauges"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/problem"
 )
 
 // topics names the topics of one fleet.
@@ -26,7 +26,7 @@ func (t topics) config(component, object string) string {
 // availability returns the topic that says online while a controller is connected.
 func (t topics) availability() string { return t.state("status") }
 
-// device is a host, a guest or the cluster. Its exported fields are its state, and the attributes of its
+// device is a host, a guest, the cluster or the fleet. Its exported fields are its state, and the attributes of its
 // sensor.
 type device struct {
 	key, name, model string
@@ -35,56 +35,75 @@ type device struct {
 	State   string `json:"state"`
 	Problem string `json:"problem"`
 	Reason  string `json:"reason"`
-	Host    string `json:"host,omitempty"`
-	VMID    int32  `json:"vmid,omitempty"`
-	MayFail *int32 `json:"may_fail,omitempty"`
+	// Kind, Severity and Command are those of its worst problem.
+	Kind     problem.Kind `json:"kind,omitempty"`
+	Severity string       `json:"severity,omitempty"`
+	Command  string       `json:"command,omitempty"`
+	Host     string       `json:"host,omitempty"`
+	VMID     int32        `json:"vmid,omitempty"`
+	MayFail  *int32       `json:"may_fail,omitempty"`
 }
 
 // The states of a binary sensor in Home Assistant.
 const (
-	problem   = "ON"
-	noProblem = "OFF"
-	notKnown  = "None"
+	on       = "ON"
+	off      = "OFF"
+	notKnown = "None"
 )
 
-func hostDevice(h *homelabv1.HostStatus) device {
-	d := device{
-		key: "host-" + h.GetName(), name: h.GetName(), model: "Proxmox VE host",
-		State: human.Word(h.GetState(), "HOST_STATE_"), Problem: problem, Reason: h.GetReason(),
+// with returns the device with the first of its problems, which is the worst. Automations take the binary sensor for an
+// outage, so a warning leaves it off.
+func (d device) with(problems problem.List) device {
+	d.Problem = off
+	if len(problems) == 0 {
+		return d
 	}
-	switch s := h.GetState(); {
-	case h.GetDrained() != nil:
-		d.State, d.Problem = "drained", noProblem
-	case s == homelabv1.HostState_HOST_STATE_ONLINE, s == homelabv1.HostState_HOST_STATE_DISABLED:
-		d.Problem = noProblem
-	case s == homelabv1.HostState_HOST_STATE_UNKNOWN:
+	p := problems[0]
+	d.Reason, d.Kind, d.Severity, d.Command = p.Text(), p.Kind, p.Severity.String(), p.Fix.Command
+	switch {
+	case p.Severity == problem.Info:
+	case p.Kind == problem.GuestUnknown, p.Kind == problem.HostUnknown, p.Kind == problem.ClusterUnknown:
 		d.Problem = notKnown
+	case p.Severity == problem.Critical:
+		d.Problem = on
+	}
+	return d
+}
+
+func hostDevice(h *homelabv1.HostStatus) device {
+	d := device{key: "host-" + h.GetName(), name: h.GetName(), model: "Proxmox VE host", State: human.Word(h.GetState(), "HOST_STATE_")}
+	if h.GetDrained() != nil {
+		d.State = "drained"
 	}
 	return d
 }
 
 func guestDevice(g *controllerv1.GuestStatus) device {
-	d := device{
+	return device{
 		key: "guest-" + g.GetName(), name: g.GetName(), model: "VM", parent: "host-" + g.GetHost(),
-		State: human.Word(g.GetHealth(), "HEALTH_"), Problem: noProblem, Reason: g.GetReason(), Host: g.GetHost(), VMID: g.GetVmid(),
+		State: human.Word(g.GetHealth(), "HEALTH_"), Host: g.GetHost(), VMID: g.GetVmid(),
 	}
-	switch g.GetHealth() {
-	case controllerv1.Health_HEALTH_UNWELL:
-		d.Problem = problem
-	case controllerv1.Health_HEALTH_UNKNOWN:
+}
+
+func clusterDevice(fleet string, c *controllerv1.ClusterStatus, problems problem.List) device {
+	d := device{key: "cluster", name: fleet + " cluster", model: "k3s cluster", State: "unknown"}.with(problems)
+	switch {
+	case problems.NoQuorum():
+		d.State = "no-quorum"
+	case c.GetVoters() > 0:
+		d.State, d.MayFail = "quorum", new(c.GetMayFail())
+	case len(problems) == 0:
 		d.Problem = notKnown
-	default:
 	}
 	return d
 }
 
-func clusterDevice(fleet string, c *controllerv1.ClusterStatus) device {
-	d := device{key: "cluster", name: fleet + " cluster", model: "k3s cluster", State: "unknown", Problem: notKnown}
-	switch {
-	case gauges.Lost(c):
-		d.State, d.Problem, d.Reason = "no-quorum", problem, c.GetLost()
-	case gauges.Answers(c):
-		d.State, d.Problem, d.MayFail = "quorum", noProblem, new(c.GetMayFail())
+// fleetDevice has the worst severity as its state, and the first problem that hlctl status lists. Its binary
+// sensor is on for a warning too.
+func fleetDevice(fleet string, problems problem.List) device {
+	d := device{key: "fleet", name: fleet, model: "homelab fleet", State: problems.Worst().String()}.with(problems)
+	if problems.Worst() > problem.Info {
+		d.Problem = on
 	}
 	return d
 }
@@ -94,16 +113,20 @@ type message struct{ topic, payload string }
 
 // messages returns all retained messages for a status. Hosts come before their guests, which refer to them. The
 // availability comes last, so that Home Assistant does not take an old state for the present one.
-func (t topics) messages(s *controllerv1.StatusResponse) []message {
-	var all []message
+func (t topics) messages(s *controllerv1.StatusResponse, now time.Time) []message {
+	problems := problem.Of(s, now)
+	ofHost, ofGuest := problems.Index()
+	all := t.describe(fleetDevice(t.fleet, problems))
 	for _, h := range s.GetHosts() {
-		all = append(all, t.describe(hostDevice(h))...)
+		if !h.GetSpare() {
+			all = append(all, t.describe(hostDevice(h).with(ofHost[h.GetName()]))...)
+		}
 	}
 	for _, g := range s.GetGuests() {
-		all = append(all, t.describe(guestDevice(g))...)
+		all = append(all, t.describe(guestDevice(g).with(ofGuest[g.GetName()]))...)
 	}
 	if c := s.GetCluster(); c != nil {
-		all = append(all, t.describe(clusterDevice(t.fleet, c))...)
+		all = append(all, t.describe(clusterDevice(t.fleet, c, problems.OfCluster()))...)
 	}
 	return append(all, message{t.availability(), online})
 }
@@ -111,7 +134,6 @@ func (t topics) messages(s *controllerv1.StatusResponse) []message {
 // describe returns the state of a device, and the configurations of its two entities.
 func (t topics) describe(d device) []message {
 	type object = map[string]any
-	d.Reason, _, _ = strings.Cut(d.Reason, "\n") // the rest came from inside a guest, and may hold secrets
 	about := object{"identifiers": []string{t.id + "_" + d.key}, "name": d.name, "model": d.model, "manufacturer": "homelab"}
 	if d.parent != "" {
 		about["via_device"] = t.id + "_" + d.parent

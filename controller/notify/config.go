@@ -17,7 +17,7 @@ type Config struct {
 	URLs []string `yaml:"urls"`
 	// URLFiles are files with one URL on each line, for URLs that contain a secret.
 	URLFiles []string `yaml:"urlFiles"`
-	// Quiet is a part of the day (22:00-07:00, local time) in which only a lost quorum is sent.
+	// Quiet is a part of the day (22:00-07:00, local time) in which only an outage of Kubernetes is sent.
 	Quiet string `yaml:"quiet"`
 }
 

@@ -1,111 +1,76 @@
 package notify
 
 import (
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/problem/problemtest"
 )
 
 var noon = time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 
-func host(name string, state homelabv1.HostState, ago time.Duration) *homelabv1.HostStatus {
-	return &homelabv1.HostStatus{Name: name, State: state, Since: timestamppb.New(noon.Add(-ago)), Reason: "nothing answers at 192.0.2.12:8400"}
-}
-
-func guest(name string, health controllerv1.Health) *controllerv1.GuestStatus {
-	return &controllerv1.GuestStatus{Name: name, Host: "pve2", Health: health, Reason: "stopped: crashed, or shut down from inside the VM\nthe log of its console: password is hunter2"}
-}
-
-func cluster(truth homelabv1.Truth, voters, mayFail int32) *controllerv1.ClusterStatus {
-	return &controllerv1.ClusterStatus{Etcd: &homelabv1.Fact{Truth: truth}, Voters: voters, MayFail: mayFail}
-}
+type fleet = problemtest.Fleet
 
 func TestWhichIncidentsBeginAndEnd(t *testing.T) {
-	const (
-		silent, online, gone = homelabv1.HostState_HOST_STATE_SILENT, homelabv1.HostState_HOST_STATE_ONLINE, homelabv1.HostState_HOST_STATE_AGENT_GONE
-		unwell, healthy      = controllerv1.Health_HEALTH_UNWELL, controllerv1.Health_HEALTH_HEALTHY
-		yes, no, unknown     = homelabv1.Truth_TRUTH_YES, homelabv1.Truth_TRUTH_NO, homelabv1.Truth_TRUTH_UNKNOWN
-	)
-	status := func(parts ...any) *controllerv1.StatusResponse {
-		s := new(controllerv1.StatusResponse)
-		for _, p := range parts {
-			switch p := p.(type) {
-			case *homelabv1.HostStatus:
-				s.Hosts = append(s.Hosts, p)
-			case *controllerv1.GuestStatus:
-				s.Guests = append(s.Guests, p)
-			case *controllerv1.ClusterStatus:
-				s.Cluster = p
-			case *controllerv1.CertificateStatus:
-				s.Ending = append(s.Ending, p)
-			}
-		}
-		return s
-	}
-	drained := host("pve2", silent, time.Hour)
-	drained.Drained = &homelabv1.HostDrain{Host: "pve2"}
-	ending := &controllerv1.CertificateStatus{Role: "admin", Name: "anna", NotAfter: timestamppb.New(noon.Add(72 * time.Hour))}
+	long := noon.Add(-time.Hour - settle)
+	lasting, over := store.Incident{Since: long}, store.Incident{Since: long, Resolved: noon.Add(-settle)}
+	storage := store.Incident{Since: long, Warning: true, Title: "Storage local on pve4 is nearly full", HiddenBy: []string{"host pve4"}}
+	freed := storage
+	freed.Resolved = over.Resolved
+	type open = map[string]store.Incident
 	for _, c := range []struct {
-		name string
-		open []string
-		now  *controllerv1.StatusResponse
-		busy string
-		want []string // + begins, - ends, ~ changes and is not told
+		name  string
+		open  open
+		cause func(*fleet)
+		want  []string // + is announced, - ends, ~ changes silently
 	}{
-		{"all is well", nil, status(host("pve2", online, 0), guest("k3s-2", healthy), cluster(yes, 3, 1)), "", nil},
-		{"a host is silent", nil, status(host("pve2", silent, 2*time.Minute)), "", []string{"+host pve2"}},
-		{"for a moment only", nil, status(host("pve2", gone, 5*time.Second)), "", nil},
-		{"it still is", []string{"host pve2"}, status(host("pve2", silent, time.Hour)), "", nil},
-		{"it is back", []string{"host pve2"}, status(host("pve2", online, 0)), "", []string{"~host pve2"}},
-		{"for a while", []string{"host pve2 well"}, status(host("pve2", online, 0)), "", []string{"-host pve2"}},
-		{"and gone again", []string{"host pve2 well"}, status(host("pve2", silent, time.Hour)), "", []string{"~host pve2"}},
-		{"somebody works on it", nil, status(drained), "", nil},
-		{"not known since a restart", []string{"host pve2"}, status(host("pve2", homelabv1.HostState_HOST_STATE_UNKNOWN, 0)), "", nil},
-		{"a guest is unhealthy", nil, status(guest("k3s-2", unwell)), "", []string{"+guest k3s-2"}},
-		{"while a run works on it", nil, status(guest("k3s-2", unwell)), "k3s-2", nil},
-		{"it boots", []string{"guest k3s-2"}, status(guest("k3s-2", controllerv1.Health_HEALTH_BOOTING)), "", nil},
-		{"it is well again", []string{"guest k3s-2 well"}, status(guest("k3s-2", healthy)), "", []string{"-guest k3s-2"}},
-		{"it was taken out of the Spec", []string{"guest k3s-2"}, status(), "", []string{"-guest k3s-2"}},
-		{"the quorum is lost, the first to be told", nil, status(guest("k3s-2", unwell), cluster(no, 0, 0)), "", []string{"+quorum", "+guest k3s-2"}},
-		{"too few are healthy", nil, status(cluster(yes, 3, -1)), "", []string{"+quorum"}},
-		{"nobody can tell", []string{"quorum"}, status(cluster(unknown, 0, 0)), "", nil},
-		{"there is a quorum again", []string{"quorum well"}, status(cluster(yes, 3, 0)), "", []string{"-quorum"}},
-		{"a certificate expires", nil, status(ending), "", []string{"+certificate admin@anna"}},
-		{"it was renewed", []string{"certificate admin@anna"}, status(), "", []string{"-certificate admin@anna"}},
-		{"a look says nothing of runs", []string{"runs"}, status(), "", nil},
+		{"all is well", nil, func(*fleet) {}, nil},
+		{"a host is silent, with its guest", nil, func(f *fleet) { f.HostOff(2) }, []string{"+host pve2"}},
+		{"for a moment only", nil, func(f *fleet) { f.Began = noon.Add(-5 * time.Second); f.HostOff(2) }, nil},
+		{"it still is", open{"host pve2": lasting}, func(f *fleet) { f.HostOff(2) }, nil},
+		{"it is back", open{"host pve2": lasting}, func(*fleet) {}, []string{"~host pve2"}},
+		{"for a while", open{"host pve2": over}, func(*fleet) {}, []string{"-Host pve2 is back, after 1 h"}},
+		{"and gone again", open{"host pve2": over}, func(f *fleet) { f.HostOff(2) }, []string{"~host pve2"}},
+		{"somebody works on it", nil, func(f *fleet) { f.Drain(2) }, nil},
+		{"a guest crashed", nil, func(f *fleet) { f.Crash(2) }, []string{"+guest k3s-2"}},
+		{"a run stopped it", nil, func(f *fleet) { f.Run(2); f.Crash(2) }, nil},
+		{"a repair has not ended its incident yet", open{"guest k3s-2": lasting}, func(f *fleet) { f.Crash(2); f.Run(2) }, nil},
+		{"it is well again", open{"guest k3s-2": over}, func(*fleet) {}, []string{"-Guest k3s-2 is well again, after 1 h"}},
+		{"it left the Spec", open{"guest db": over}, func(*fleet) {}, []string{"-Guest db is not in the Spec any more, after 1 h"}},
+		{"two VMs are gone", nil, func(f *fleet) {
+			f.Crash(4, 5)
+			f.Guest(4).Power, f.Guest(5).Power = homelabv1.Power_POWER_ABSENT, homelabv1.Power_POWER_ABSENT
+		}, []string{"+guest k3s-4", "+guest k3s-5"}},
+		{"the quorum is lost", nil, func(f *fleet) { f.Crash(1, 2) }, []string{"+quorum"}},
+		{"nobody can tell any more", open{"quorum": lasting}, (*fleet).Silence, nil},
+		{"the quorum is back, but not both servers", open{"quorum": over}, func(f *fleet) { f.Crash(2) }, []string{"+guest k3s-2", "-Kubernetes is up again, after 1 h"}},
+		{"a warning waits", nil, func(f *fleet) { f.Began, f.Storage(4).FreeBytes = noon.Add(-time.Minute), 5<<30 }, nil},
+		{"it is announced once", open{"storage pve4/local": storage}, func(f *fleet) { f.Storage(4).FreeBytes = 5 << 30 }, nil},
+		{"and again when it gets worse", open{"storage pve4/local": storage}, func(f *fleet) { f.Storage(4).FreeBytes = 0 }, []string{"+storage pve4/local"}},
+		{"a silent host hides it", open{"storage pve4/local": storage, "host pve4": lasting}, func(f *fleet) { f.HostOff(4) }, nil},
+		{"space was freed", open{"storage pve4/local": freed}, func(*fleet) {}, []string{"-Resolved: Storage local on pve4 is nearly full, after 1 h"}},
+		{"a certificate was renewed", open{"certificate admin@laptop": over}, func(*fleet) {}, []string{"-The certificate of admin@laptop was renewed, after 1 h"}},
+		{"a look says nothing of runs", open{runs: lasting}, func(*fleet) {}, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			open := make(map[string]store.Incident)
-			for _, key := range c.open {
-				key, long := strings.CutSuffix(key, " well") // for long enough
-				inc := store.Incident{Since: noon.Add(-time.Hour - settle)}
-				if long {
-					inc.Resolved = noon.Add(-settle)
-				}
-				open[key] = inc
-			}
+			f := problemtest.Healthy(noon)
+			c.cause(f)
+			f.Seen()
 			var got []string
-			for _, ch := range compare(open, subjects(c.now, func(name string) bool { return name == c.busy }, noon), true, noon) {
-				sign := "+"
+			for _, ch := range compare(c.open, f.Status, problem.Of(f.Status, noon), noon) {
 				switch {
-				case ch.text == "":
-					sign = "~"
 				case ch.ends:
-					sign = "-"
-					if !strings.HasSuffix(ch.text, ", after 1 h") {
-						t.Errorf("how long it was is not told: %q", ch.text)
-					}
-				}
-				got = append(got, sign+ch.key)
-				if strings.Contains(ch.text, "hunter2") {
-					t.Errorf("%s: %q", ch.key, ch.text)
+					got = append(got, "-"+ch.text)
+				case ch.text == "":
+					got = append(got, "~"+ch.key)
+				default:
+					got = append(got, "+"+ch.key)
 				}
 			}
 			if diff := cmp.Diff(c.want, got); diff != "" {
@@ -116,24 +81,24 @@ func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 }
 
 func TestAFailedRunIsOverWithTheNextGoodOne(t *testing.T) {
-	run := func(state string, failed int32) []subject {
-		return []subject{runSubject(&controllerv1.RunRecord{Run: 7, By: "admin@anna", State: state, Summary: &homelabv1.Summary{Done: 2, Failed: failed}})}
+	run := func(state string, failed int32) *controllerv1.RunRecord {
+		return &controllerv1.RunRecord{Run: 7, By: "admin@laptop", State: state, Summary: &homelabv1.Summary{Done: 2, Failed: failed}}
 	}
 	open := map[string]store.Incident{"guest k3s-2": {Since: noon}}
-	begins := compare(open, run(store.StatePartial, 1), false, noon)
-	if len(begins) != 1 || begins[0].ends || begins[0].text != "Run 7 by admin@anna failed: 2 done, 1 failed, 0 skipped.\nSee: hlctl runs show 7" {
+	begins := afterRun(open, run(store.StatePartial, 1), noon)
+	if len(begins) != 1 || begins[0].ends || begins[0].text != "Run 7 by admin@laptop failed: 2 done, 1 failed, 0 skipped.\nSee: hlctl runs show 7" {
 		t.Fatalf("%+v", begins)
 	}
 	open[runs] = store.Incident{Since: noon}
-	if got := compare(nil, run(store.StateFailed, 0), false, noon); len(got) != 0 {
+	if got := afterRun(nil, run(store.StateFailed, 0), noon); len(got) != 0 {
 		t.Errorf("a run that never began its plan: %+v", got)
 	}
 	for _, c := range []struct {
 		state  string
 		failed int32
 		ends   bool
-	}{{store.StateFailed, 0, false}, {store.StateInterrupted, 0, false}, {store.StatePartial, 0, true}, {store.StateDone, 0, true}} {
-		if got := compare(open, run(c.state, c.failed), false, noon); len(got) == 1 != c.ends {
+	}{{store.StateFailed, 0, false}, {store.StateInterrupted, 0, false}, {store.StatePartial, 1, false}, {store.StatePartial, 0, true}, {store.StateDone, 0, true}} {
+		if got := afterRun(open, run(c.state, c.failed), noon); len(got) == 1 != c.ends {
 			t.Errorf("%s: %+v", c.state, got)
 		}
 	}

@@ -1,6 +1,6 @@
-// Package notify notifies people of incidents: an unhealthy host or guest, a lost quorum, a certificate that was
-// not renewed, a failed run. Each incident causes one notification when it begins and one when it ends. The store
-// holds the open incidents, so this holds across restarts and with several controllers.
+// Package notify notifies people of incidents: a problem that nothing else causes, or a failed run. Each incident
+// causes one notification when it begins, one if it gets worse, and one when it ends. The store holds the open
+// incidents, so this holds across restarts and with several controllers.
 //
 // A notice that cannot be sent stays in the store for a later attempt. The package has no timer: it works after the
 // controller has observed its hosts, and when a run ends. The library shoutrrr provides the services.
@@ -16,6 +16,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/problem"
 )
 
 const (
@@ -26,8 +27,6 @@ const (
 	// maxAge and maxQueued bound the unsent notices.
 	maxAge    = 7 * 24 * time.Hour
 	maxQueued = 200
-	// certificatesEvery is how often the notifier checks for expiring certificates.
-	certificatesEvery = time.Hour
 )
 
 // Notices is the table of the store that holds incidents and unsent notices.
@@ -44,17 +43,13 @@ type Notifier struct {
 	Now   func() time.Time
 	// Go runs a function in the background. Its context ends with the controller.
 	Go func(func(context.Context))
-	// Ending returns the certificates that should have been renewed by now.
-	Ending func(context.Context) ([]*controllerv1.CertificateStatus, error)
 
 	services []service
 	quiet    quietHours
 	sending  atomic.Bool
 
-	mu         sync.Mutex
-	last       *store.Notices // as last read from the store; nil before the first update
-	ending     []*controllerv1.CertificateStatus
-	endingRead time.Time // when ending was read
+	mu   sync.Mutex
+	last *store.Notices // as last read from the store; nil before the first update
 }
 
 // New returns a notifier, or nil if no service is configured. The caller must set the exported fields.
@@ -70,36 +65,29 @@ func New(cfg Config) (*Notifier, error) {
 	return &Notifier{services: services, quiet: q}, err
 }
 
-// Looked compares an observed status with the open incidents. busy reports whether a run works on a guest.
-func (n *Notifier) Looked(ctx context.Context, st Notices, s *controllerv1.StatusResponse, busy func(guest string) bool) {
-	now := n.Now()
-	if now.Sub(n.endingRead) >= certificatesEvery {
-		ending, err := n.Ending(ctx)
-		if err != nil {
-			n.Log.Warn("notifications", "error", err)
-			return
-		}
-		n.ending, n.endingRead = ending, now
+// Looked compares the problems of an observed status with the open incidents.
+func (n *Notifier) Looked(ctx context.Context, st Notices, s *controllerv1.StatusResponse) {
+	if n != nil {
+		problems := problem.Of(s, n.Now())
+		n.update(ctx, st, func(open map[string]store.Incident, at time.Time) []change { return compare(open, s, problems, at) })
 	}
-	s.Ending = n.ending
-	n.update(ctx, st, subjects(s, busy, now), true)
 }
 
 // RunEnded reports a failed run, and the next run that succeeds.
 func (n *Notifier) RunEnded(ctx context.Context, st Notices, r *controllerv1.RunRecord) {
 	if n != nil {
-		n.update(ctx, st, []subject{runSubject(r)}, false)
+		n.update(ctx, st, func(open map[string]store.Incident, at time.Time) []change { return afterRun(open, r, at) })
 	}
 }
 
 // update stores the incidents that begin and end, and sends the notices that are due. It uses the store only if
 // something has changed.
-func (n *Notifier) update(ctx context.Context, st Notices, now []subject, all bool) {
+func (n *Notifier) update(ctx context.Context, st Notices, changes func(open map[string]store.Incident, at time.Time) []change) {
 	at := n.Now()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.last == nil || len(compare(n.last.Open, now, all, at)) > 0 {
-		last, err := st.Change(ctx, func(s *store.Notices) { n.apply(s, compare(s.Open, now, all, at), at) })
+	if n.last == nil || len(changes(n.last.Open, at)) > 0 {
+		last, err := st.Change(ctx, func(s *store.Notices) { n.apply(s, changes(s.Open, at), at) })
 		if err != nil {
 			n.Log.Warn("notifications not stored", "error", err)
 			return

@@ -17,10 +17,9 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/store"
-	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/problem/problemtest"
 )
 
 // receiver takes messages as an ntfy server does.
@@ -39,6 +38,9 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	text, _, _ := strings.Cut(string(body), "\n")
+	if strings.Contains(string(body), "hunter2") {
+		text = string(body) // no test expects that
+	}
 	r.got = append(r.got, text)
 	fmt.Fprint(w, "{}")
 }
@@ -95,31 +97,25 @@ func newRig(t *testing.T, st *memory, cfg Config) *rig {
 	r := &rig{Notifier: n, now: noon, st: st}
 	n.Fleet, n.Log, n.Now = "home", slog.New(slog.DiscardHandler), func() time.Time { return r.now }
 	n.Go = func(f func(context.Context)) { r.later = append(r.later, f) }
-	n.Ending = func(context.Context) ([]*controllerv1.CertificateStatus, error) { return nil, nil }
 	return r
 }
 
 // look is a look of the controller after some time, with what is sent then.
-func (r *rig) look(t *testing.T, after time.Duration, health controllerv1.Health, more ...*controllerv1.ClusterStatus) {
+func (r *rig) look(t *testing.T, after time.Duration, crashed ...int) {
 	t.Helper()
 	r.now = r.now.Add(after)
-	s := &controllerv1.StatusResponse{Guests: []*controllerv1.GuestStatus{guest("k3s-2", health)}}
-	if len(more) > 0 {
-		s.Cluster = more[0]
-	}
-	r.Looked(t.Context(), r.st, s, func(string) bool { return false })
+	f := problemtest.Healthy(r.now)
+	f.Began = r.now
+	f.Crash(crashed...)
+	f.Guest(2).Reason += "\nthe log of its console: password is hunter2"
+	r.Looked(t.Context(), r.st, f.Status)
 	for _, f := range r.later {
 		f(t.Context())
 	}
 	r.later = nil
 }
 
-const (
-	ok  = controllerv1.Health_HEALTH_HEALTHY
-	bad = controllerv1.Health_HEALTH_UNWELL
-
-	began = "home: Guest k3s-2 on pve2 is unhealthy: stopped: crashed, or shut down from inside the VM."
-)
+const began = "home: k3s-2 is stopped: crashed, or shut down from inside the VM"
 
 func took(t *testing.T, r *receiver, want ...string) {
 	t.Helper()
@@ -139,28 +135,28 @@ func TestEachIncidentGivesOneNotificationAndOneWhenItIsOver(t *testing.T) {
 	r := new(receiver)
 	cfg, st := Config{URLs: []string{ntfy(t, r)}}, new(memory)
 	n := newRig(t, st, cfg)
-	n.look(t, 0, ok)
+	n.look(t, 0)
 	took(t, r)
 	changes := st.changes
 	for range 10 {
-		n.look(t, 30*time.Second, ok)
+		n.look(t, 30*time.Second)
 	}
 	if st.changes != changes {
 		t.Errorf("the store was written %d times for nothing", st.changes-changes)
 	}
-	n.look(t, 30*time.Second, bad)
-	n.look(t, 10*time.Second, bad)
+	n.look(t, 30*time.Second, 2)
+	n.look(t, 10*time.Second, 2)
 	took(t, r, began)
 	second := newRig(t, st, cfg) // another controller, or this one after a restart
 	second.now = n.now
-	second.look(t, time.Minute, bad)
+	second.look(t, time.Minute, 2)
 	took(t, r, began)
-	n.look(t, 4*time.Minute, ok)
-	second.look(t, 4*time.Minute, bad) // it cannot reach the guest
-	n.look(t, 30*time.Second, ok)
+	n.look(t, 4*time.Minute)
+	second.look(t, 4*time.Minute, 2) // it cannot reach the guest
+	n.look(t, 30*time.Second)
 	took(t, r, began)
-	n.look(t, settle, ok)
-	second.look(t, 2*time.Minute, ok)
+	n.look(t, settle)
+	second.look(t, 2*time.Minute)
 	took(t, r, began, "home: Guest k3s-2 is well again, after 4 min")
 	if len(st.notices.Queue)+len(st.notices.Open)+len(st.notices.BlockedUntil) != 0 {
 		t.Errorf("left over: %+v", st.notices)
@@ -171,9 +167,9 @@ func TestWhatCouldNotBeSentIsSentLaterOnceAndInOrder(t *testing.T) {
 	r := &receiver{down: true}
 	st := new(memory)
 	n := newRig(t, st, Config{URLs: []string{ntfy(t, r)}})
-	n.look(t, 0, bad)
-	n.look(t, 10*time.Second, ok)
-	n.look(t, settle, ok)
+	n.look(t, 0, 2)
+	n.look(t, 10*time.Second)
+	n.look(t, settle)
 	if len(st.notices.Queue) != 2 {
 		t.Fatalf("kept: %+v", st.notices)
 	}
@@ -181,22 +177,22 @@ func TestWhatCouldNotBeSentIsSentLaterOnceAndInOrder(t *testing.T) {
 		t.Errorf("the store has the secrets of the URL: %+v", st.notices)
 	}
 	r.setDown(false)
-	n.look(t, time.Second, ok)
+	n.look(t, time.Second)
 	took(t, r) // it was asked a moment ago
-	n.look(t, retryDelay, ok)
-	n.look(t, retryDelay, ok)
+	n.look(t, retryDelay)
+	n.look(t, retryDelay)
 	took(t, r, began, "home: Guest k3s-2 is well again, after 10 s")
 }
 
 func TestQuietHoursHoldAllButALostQuorum(t *testing.T) {
 	r := new(receiver)
 	n := newRig(t, new(memory), Config{URLs: []string{ntfy(t, r)}, Quiet: "12:00-13:00"}) // it is noon
-	n.look(t, 0, bad, cluster(homelabv1.Truth_TRUTH_YES, 3, 0))
+	n.look(t, 0, 2)
 	took(t, r)
-	n.look(t, time.Minute, bad, cluster(homelabv1.Truth_TRUTH_YES, 3, -1))
-	lost := "home: The k3s cluster has lost its quorum: nothing in it can change."
+	n.look(t, time.Minute, 1, 2)
+	lost := "home: Kubernetes is down: its quorum needs 2 of 3 servers, and has 1"
 	took(t, r, lost)
-	n.look(t, time.Hour, bad, cluster(homelabv1.Truth_TRUTH_YES, 3, -1))
+	n.look(t, time.Hour, 1, 2)
 	took(t, r, lost, began)
 }
 

@@ -40,6 +40,7 @@ type Store struct {
 	Images       ImageTable
 	Hosts        HostTable
 	Drains       DrainTable
+	StorageUse   StorageUseTable
 	Histories    HistoryTable
 	Stories      StoryTable
 	Snapshots    SnapshotTable
@@ -94,6 +95,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		Images:       ImageTable{d},
 		Hosts:        HostTable{d},
 		Drains:       DrainTable{d},
+		StorageUse:   StorageUseTable{d},
 		Histories:    HistoryTable{d},
 		Stories:      StoryTable{d},
 		Snapshots:    SnapshotTable{d},

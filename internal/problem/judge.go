@@ -75,15 +75,13 @@ func (j *judge) root(p *Problem) *Problem {
 	return p
 }
 
-// blame lists p below its cause, which may be nil. What follows from something intended is intended too.
+// blame lists p below its cause, which may be nil. It is no more severe than that, and what follows from something
+// intended is intended too.
 func (j *judge) blame(p, cause *Problem) {
 	if cause == nil || p.Cause != "" || j.root(cause) == p {
 		return
 	}
-	p.Cause = cause.ID()
-	if cause.Severity == Info {
-		p.Severity, p.Intended = Info, cause.Intended
-	}
+	p.Cause, p.Severity, p.Intended = cause.ID(), min(p.Severity, cause.Severity), cause.Intended
 }
 
 // knownBefore reports whether the controller saw the problem earlier, and did not find it intended.

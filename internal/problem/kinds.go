@@ -123,7 +123,7 @@ const (
 
 // Kinds lists all kinds, in the order of the manual.
 var Kinds = []KindInfo{
-	{ControllerSilent, CheckController, "", Critical, 0, "No controller answers. The guests keep running. `hlctl` fails, and the dashboard shows old data in grey", "on its host: `systemctl restart hl-controller`"},
+	{ControllerSilent, CheckController, "", Critical, 0, "No controller answers: it is stopped, or port 8401 is closed. The guests keep running. `hlctl` fails, and the dashboard shows old data in grey", "on its host: `systemctl restart hl-controller`"},
 	{NoHosts, CheckHosts, "", Warning, later, "The controller has found no agent", "`hlctl hosts add`"},
 	{NoSpec, CheckChanges, "", Info, 0, "No Spec was applied yet", "`hlctl apply -f homelab.yaml`"},
 	{Paused, CheckChanges, "", Info, 0, "Somebody ran `hlctl pause`, or hosts are being upgraded. Heal and snapshots wait too", "`hlctl resume`"},

@@ -21,6 +21,11 @@ func (l List) Filter(keep func(Problem) bool) List {
 	return slices.DeleteFunc(slices.Clone(l), func(p Problem) bool { return !keep(p) })
 }
 
+// NoQuorum reports whether the cluster is known to have no quorum, on purpose or not.
+func (l List) NoQuorum() bool {
+	return slices.ContainsFunc(l, func(p Problem) bool { return p.Kind == ClusterDown || p.Kind == ClusterLost })
+}
+
 // Index groups the problems by the host or guest that they belong to. Storages and bridges belong to their host. The
 // most severe problem comes first in each group.
 func (l List) Index() (hosts, guests map[string]List) {
@@ -54,9 +59,18 @@ type Entry struct {
 	Worst Severity
 }
 
-// Entries returns the list for people. A problem whose cause is not in the list counts as a root. Guests that share
-// an uninformative problem share one line.
+// Entries returns Roots for a screen: guests that only start, or cannot be checked, share one entry.
 func (l List) Entries() []Entry {
+	return merge(l.Roots(), func(e *Entry) *Problem {
+		if len(e.Below) > 0 {
+			return nil
+		}
+		return &e.Problem
+	})
+}
+
+// Roots returns an entry for each root. A problem whose cause is not in the list counts as a root.
+func (l List) Roots() []Entry {
 	var entries []Entry
 	entryOf := map[ID]int{}
 	for _, p := range l {
@@ -73,12 +87,7 @@ func (l List) Entries() []Entry {
 		e.Below = merge(e.Below, func(p *Problem) *Problem { return p })
 		e.dropRepeatedFixes()
 	}
-	return merge(entries, func(e *Entry) *Problem {
-		if len(e.Below) > 0 {
-			return nil
-		}
-		return &e.Problem
-	})
+	return entries
 }
 
 func (e *Entry) dropRepeatedFixes() {

@@ -25,8 +25,9 @@ type voters struct {
 }
 
 func (j *judge) voters() (v voters) {
+	named := slices.ContainsFunc(j.allGuests(), (*controllerv1.GuestStatus).GetVoter) // an older controller names none
 	for _, g := range j.allGuests() {
-		if !g.GetVoter() && (j.status.GetVersion() != "" || g.GetRole() != homelabv1.Role_ROLE_SERVER) { // an older controller names no voters
+		if !g.GetVoter() && (named || g.GetRole() != homelabv1.Role_ROLE_SERVER || g.GetUuid() == "") {
 			continue
 		}
 		p, host := j.ofGuest[g.GetName()], j.ofHost[g.GetHost()]
@@ -38,7 +39,7 @@ func (j *judge) voters() (v voters) {
 		case off, g.GetPower() == homelabv1.Power_POWER_ABSENT, p != nil && (p.Kind == GuestHangs || p.Kind == K3sDown):
 			v.down++
 		}
-		if off && (p == nil || p.Cause == "") && answers(j.hosts[g.GetHost()]) {
+		if off && !g.GetBusy() && (p == nil || p.Cause == "") && answers(j.hosts[g.GetHost()]) && (host == nil || host.Kind != HostDrained) {
 			v.off = append(v.off, g.GetName())
 		}
 		switch {

@@ -29,7 +29,11 @@ type GuestState struct {
 	Drained    bool // its host is drained, so it stays off
 	Outdated   bool // it was created from an older digest of its image
 	HasVIP     bool // its own address is also k3s.endpoint.vip
-	Member     cluster.Guest
+	Voter      bool // it is one of Quorum.Voters
+	OwnCordon  bool // we cordoned its Node
+	// PartlySilent says why only one of its guest agent and SSH answers; empty if both do.
+	PartlySilent string
+	Member       cluster.Guest
 }
 
 // Text returns the reason with its start time.
@@ -44,7 +48,7 @@ func (st *State) Survey() []GuestState {
 			Name: g.Name, Want: g.Want, Situation: g.Situation, VM: g.VM, Generation: g.Record.Generation, Look: g.Look,
 			Health: c.Health, Reason: c.Reason, Signal: c.Signal, Since: c.Since, Until: c.Until,
 			Policy: g.Policy(), Adopted: g.Adopted(), Drained: g.Host != nil && g.Host.Drained, Outdated: st.Images.Outdated(g), Member: g.Member(),
-			HasVIP: ownsVIP(st, g),
+			HasVIP: ownsVIP(st, g), Voter: g.HoldsCluster(), OwnCordon: st.OwnCordon(g), PartlySilent: partlySilent(st, g),
 		}
 		if g.VM != nil {
 			s.Generation = g.Owner.Generation
@@ -75,6 +79,7 @@ func (st *State) Dropped() []GuestState {
 		s := GuestState{
 			Name: name, Want: g.Want, Situation: g.Situation, VM: g.VM, Generation: g.Record.Generation,
 			Health: Unknown, Reason: reasons[name], Policy: g.Policy(), Adopted: g.Adopted(),
+			Voter: slices.ContainsFunc(st.Quorum.Voters, func(v *Guest) bool { return v.Name == name }),
 		}
 		if g.VM != nil {
 			s.Generation = g.Owner.Generation

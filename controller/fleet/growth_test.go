@@ -1,0 +1,46 @@
+package fleet
+
+import (
+	"testing"
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+func TestOnlySteadyGrowthCounts(t *testing.T) {
+	const gib = 1 << 30
+	after := func(hour, at int) int64 { return int64(min(1, max(0, hour-at+1))) }
+	for _, c := range []struct {
+		name  string
+		hours int
+		used  func(hour int) int64
+		want  int64
+	}{
+		{"too early to tell", 4, func(h int) int64 { return int64(h) * gib }, 0},
+		{"after five hours", 5, func(h int) int64 { return int64(h) * gib }, 24 * gib},
+		{"after a month", 720, func(h int) int64 { return int64(h) * gib / 8 }, 3 * gib},
+		{"a new disk on the first day", 12, func(h int) int64 { return 50 * gib * after(h, 6) }, 0},
+		{"a new disk later", 96, func(h int) int64 { return 50 * gib * after(h, 48) }, 0},
+		{"a backup that is pruned each day", 96, func(h int) int64 { return int64(h%24) * gib }, 0},
+		{"a backup that stays each night", 96, func(h int) int64 { return int64(h/24) * 10 * gib }, 10 * gib},
+		{"growth that ended days ago", 240, func(h int) int64 { return int64(min(h, 100)) * gib }, 0},
+		{"it shrinks", 96, func(h int) int64 { return int64(96-h) * gib }, 0},
+	} {
+		g, start := newGrowth(), time.Date(2026, 5, 4, 0, 0, 0, 0, time.UTC)
+		for half := range 2 * c.hours { // every second observation is too soon for a sample
+			storage := &homelabv1.Storage{Name: "pool", SpaceKnown: fact.Yes(""), TotalBytes: 1000 * gib, FreeBytes: 1000*gib - c.used(half/2)}
+			g.add("pve1", HostState{
+				State: homelabv1.HostState_HOST_STATE_ONLINE, Observation: &homelabv1.Observation{StoragesKnown: fact.Yes(""), Storages: []*homelabv1.Storage{storage}},
+			}, start.Add(time.Duration(half)*30*time.Minute))
+		}
+		restarted := newGrowth()
+		restarted.Restore(g.samples)
+		if got := restarted.Of("pve1")["pool"]; got != c.want || g.Of("pve1")["pool"] != got {
+			t.Errorf("%s: %d bytes a day, want %d", c.name, got, c.want)
+		}
+		if n := len(g.samples["pve1"].Storages["pool"]); n != min(c.hours, 97) {
+			t.Errorf("%s: %d samples", c.name, n)
+		}
+	}
+}

@@ -1,0 +1,88 @@
+package problem
+
+import (
+	"flag"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/homeiac/homelab/internal/human"
+)
+
+var update = flag.Bool("update", false, "write the kinds into docs/troubleshooting.md")
+
+const (
+	manual     = "../../docs/troubleshooting.md"
+	begin, end = "<!-- go test ./internal/problem -run Manual -update writes this from internal/problem/kinds.go -->\n", "<!-- end -->\n"
+)
+
+// headings begin a table at a kind.
+var headings = map[Kind]string{ControllerSilent: "The fleet", HostSilent: "Hosts and storages", GuestStopped: "Guests", ClusterDown: "The cluster"}
+
+func kindTables() string {
+	var b strings.Builder
+	for _, k := range Kinds {
+		if h := headings[k.Kind]; h != "" {
+			fmt.Fprintf(&b, "\n### %s\n\n| kind | severity | notified | meaning | way out |\n|---|---|---|---|---|\n", h)
+		}
+		notified := "at once"
+		switch {
+		case k.Severity == Info, k.Kind == ControllerSilent:
+			notified = "never"
+		case k.Delay > 0:
+			notified = "after " + human.Span(k.Delay)
+		}
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", k.Kind, k.Severity, notified, k.Meaning, k.WayOut)
+	}
+	return b.String() + "\n"
+}
+
+func TestTheManualHasAllKinds(t *testing.T) {
+	text, err := os.ReadFile(manual)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, rest, _ := strings.Cut(string(text), begin)
+	_, after, found := strings.Cut(rest, end)
+	if !found {
+		t.Fatalf("%s lacks the comments around the kinds", manual)
+	}
+	want := before + begin + kindTables() + end + after
+	if *update {
+		err = os.WriteFile(manual, []byte(want), 0o600)
+	} else if diff := cmp.Diff(string(text), want); diff != "" {
+		t.Errorf("run this test with -update:\n%s", diff)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Info panics for a kind that Kinds lacks.
+func TestEveryKindIsDescribed(t *testing.T) {
+	file, err := parser.ParseFile(token.NewFileSet(), "kinds.go", nil, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var declared, described []Kind
+	for n := range ast.Preorder(file) {
+		if v, ok := n.(*ast.ValueSpec); ok && fmt.Sprint(v.Type) == "Kind" {
+			name, _ := strconv.Unquote(v.Values[0].(*ast.BasicLit).Value)
+			declared = append(declared, Kind(name))
+		}
+	}
+	for _, k := range Kinds {
+		described = append(described, k.Kind)
+	}
+	if !slices.Equal(declared, described) {
+		t.Error(cmp.Diff(declared, described))
+	}
+}

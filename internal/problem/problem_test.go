@@ -1,0 +1,248 @@
+package problem_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/types/known/timestamppb"
+	"pgregory.net/rapid"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/problem/problemtest"
+)
+
+type fleet = problemtest.Fleet
+
+var noon = time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
+
+// outline has a line for each problem, indented below its cause: id, severity, and the command of a root.
+func outline(list problem.List) []string {
+	var lines []string
+	depth := map[problem.ID]int{"": -1}
+	for _, p := range list {
+		depth[p.ID()] = depth[p.Cause] + 1
+		line := fmt.Sprintf("%s%s %s", strings.Repeat("  ", depth[p.ID()]), p.ID(), p.Severity)
+		if p.Intended {
+			line += " intended"
+		}
+		if p.Cause == "" {
+			line += ": " + p.Fix.Command
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func degrade(f *fleet, n int, change func(*homelabv1.Observation)) {
+	f.Host(n).State = homelabv1.HostState_HOST_STATE_DEGRADED
+	change(f.Host(n).GetObservation())
+}
+
+func finding(f *fleet, kind, guest, name, text string) {
+	c := f.Status.GetCluster()
+	c.Findings = append(c.Findings, &controllerv1.ClusterFinding{Kind: kind, Guest: guest, Name: name, Text: text, Bad: true})
+}
+
+var states = []struct {
+	name     string
+	cause    func(*fleet)
+	headline string
+	want     []string
+}{
+	{"healthy", func(*fleet) {}, "Everything is healthy", nil},
+	{"a dead host has its guest and the quorum below it", func(f *fleet) { f.HostOff(2) }, "pve2 is silent", []string{
+		"host-silent:pve2 critical: hlctl hosts", "  guest-unknown:k3s-2 warning", "    quorum-at-risk warning",
+	}},
+	{"a firewall hides an agent", func(f *fleet) { f.HostOff(5); f.Host(5).WebAnswers = true }, "", []string{
+		"host-silent:pve5 critical: hl-agent ports", "  guest-unknown:k3s-5 warning",
+	}},
+	{"two servers crashed", func(f *fleet) { f.Crash(1, 2) }, "Kubernetes is down", []string{
+		"cluster-down critical: hlctl guests start k3s-1 k3s-2", "  guest-stopped:k3s-1 critical", "  guest-stopped:k3s-2 critical",
+		"  guest-unknown:k3s-3 warning", "  guest-unknown:k3s-4 warning", "  guest-unknown:k3s-5 warning",
+	}},
+	{"a repair does not excuse the outage", func(f *fleet) { f.Crash(1, 2); f.Seen(); f.Run(1, 2, 3, 4, 5) }, "Kubernetes is down", []string{
+		"cluster-down critical: hlctl runs follow", "guest-busy:k3s-1 info intended: hlctl runs follow", "guest-busy:k3s-2 info intended: hlctl runs follow",
+		"guest-busy:k3s-3 info intended: hlctl runs follow", "guest-busy:k3s-4 info intended: hlctl runs follow", "guest-busy:k3s-5 info intended: hlctl runs follow",
+	}},
+	{"a person stopped two servers", func(f *fleet) { f.Stop(1, 2) }, "Kubernetes is down on purpose", []string{
+		"guest-stopped:k3s-1 info intended: hlctl guests start k3s-1", "guest-stopped:k3s-2 info intended: hlctl guests start k3s-2",
+		"cluster-down info intended: hlctl guests start k3s-1 k3s-2",
+		"  guest-unknown:k3s-3 info intended", "  guest-unknown:k3s-4 info intended", "  guest-unknown:k3s-5 info intended",
+	}},
+	{"a person stopped one, and another crashed", func(f *fleet) { f.Stop(1); f.Crash(2) }, "Kubernetes is down", []string{
+		"cluster-down critical: hlctl guests start k3s-1 k3s-2", "  guest-stopped:k3s-2 critical",
+		"  guest-unknown:k3s-3 warning", "  guest-unknown:k3s-4 warning", "  guest-unknown:k3s-5 warning",
+		"guest-stopped:k3s-1 info intended: hlctl guests start k3s-1",
+	}},
+	{"two hosts of servers are off, and etcd says so", func(f *fleet) { f.HostOff(1, 2); f.Status.Cluster.Etcd = fact.Nof("no leader") }, "Kubernetes is down", []string{
+		"cluster-down critical: hlctl hosts", "  host-silent:pve1 critical", "    guest-unknown:k3s-1 warning", "  host-silent:pve2 critical", "    guest-unknown:k3s-2 warning",
+		"  guest-unknown:k3s-3 warning", "  guest-unknown:k3s-4 warning", "  guest-unknown:k3s-5 warning",
+	}},
+	{"no server can be seen, which proves nothing", func(f *fleet) { f.HostOff(1, 2, 3) }, "3 problems", []string{
+		"host-silent:pve1 critical: hlctl hosts", "  guest-unknown:k3s-1 warning", "  cluster-unknown warning", "    guest-unknown:k3s-4 warning", "    guest-unknown:k3s-5 warning",
+		"host-silent:pve2 critical: hlctl hosts", "  guest-unknown:k3s-2 warning", "host-silent:pve3 critical: hlctl hosts", "  guest-unknown:k3s-3 warning",
+	}},
+	{"a drained host", func(f *fleet) { f.Drain(2) }, "Nothing is broken", []string{
+		"host-drained:pve2 info intended: hlctl hosts undrain pve2", "  quorum-at-risk info intended",
+	}},
+	{"a drained host that is switched off", func(f *fleet) { f.Drain(2); f.Host(2).State = homelabv1.HostState_HOST_STATE_SILENT }, "Nothing is broken", []string{
+		"host-drained:pve2 info intended: hlctl hosts undrain pve2", "  quorum-at-risk info intended",
+	}},
+	{"a disabled host", func(f *fleet) { f.HostOff(5); f.Host(5).State = homelabv1.HostState_HOST_STATE_DISABLED }, "Everything is healthy", nil},
+	{"a VM was deleted in Proxmox", func(f *fleet) {
+		f.Guest(4).Power, f.Guest(4).Health = homelabv1.Power_POWER_ABSENT, controllerv1.Health_HEALTH_UNKNOWN
+	}, "k3s-4 has no VM", []string{"guest-absent:k3s-4 critical: hlctl apply"}},
+	{"a full storage has paused its guest", func(f *fleet) {
+		f.Storage(4).FreeBytes = 0
+		f.Signal(4, "io-error", "paused by an I/O error of its disk")
+	}, "Storage local on pve4 is full", []string{"storage-full:pve4/local critical: pvesm list local", "  guest-paused:k3s-4 critical"}},
+	{"a full storage without guests", func(f *fleet) { f.Storage(4).FreeBytes, f.Storage(4).Name = 0, "backups" }, "", []string{
+		"storage-full:pve4/backups warning: pvesm list backups",
+	}},
+	{"a shared storage is listed once", func(f *fleet) {
+		for n := 1; n <= 5; n++ {
+			f.Storage(n).FreeBytes, f.Storage(n).Shared = 0, true
+		}
+	}, "Storage local is full", []string{"storage-full:local critical: pvesm list local"}},
+	{"1 % of a large pool is not full", func(f *fleet) { f.Storage(1).TotalBytes, f.Storage(1).FreeBytes = 100<<40, 1<<40 }, "Storage local on pve1 is nearly full", []string{
+		"storage-filling:pve1/local warning: pvesm list local",
+	}},
+	{"a storage grows", func(f *fleet) { f.Host(1).StorageGrowth = map[string]int64{"local": 10 << 30} }, "Storage local on pve1 will be full in about 6 days", []string{
+		"storage-filling:pve1/local warning: pvesm list local",
+	}},
+	{"a storage grows slowly", func(f *fleet) { f.Host(1).StorageGrowth = map[string]int64{"local": 1 << 30} }, "Everything is healthy", nil},
+	{"a bridge is down", func(f *fleet) {
+		f.Host(4).GetObservation().GetBridges()[0].Up = fact.Nof("")
+		f.Signal(4, "node-not-ready", "Node k3s-4 is not Ready")
+	}, "", []string{"bridge-down:pve4/vmbr0 critical: ifup vmbr0", "  k3s-down:k3s-4 critical"}},
+	{"corosync is down", func(f *fleet) {
+		degrade(f, 4, func(o *homelabv1.Observation) { o.Quorate, o.PveClusterName = fact.Nof("corosync does not run"), "" })
+	}, "", []string{"pve-no-quorum:pve4 critical: systemctl restart corosync"}},
+	{"Proxmox has no quorum without a host that is off", func(f *fleet) {
+		f.HostOff(5)
+		degrade(f, 4, func(o *homelabv1.Observation) {
+			o.Quorate, o.PveNodes = fact.Nof(""), []*homelabv1.PveNode{{Name: "pve5"}}
+		})
+	}, "pve5 is silent", []string{"host-silent:pve5 critical: hlctl hosts", "  pve-no-quorum:pve4 critical", "  guest-unknown:k3s-5 warning"}},
+	{"etcd is full", (*fleet).FillEtcd, "etcd is full", []string{
+		"etcd-full critical: hlctl k3s defrag", "  guest-unknown:k3s-1 warning", "  guest-unknown:k3s-2 warning", "  guest-unknown:k3s-3 warning",
+		"  guest-unknown:k3s-4 warning", "  guest-unknown:k3s-5 warning",
+	}},
+	{"etcd nears its quota", func(f *fleet) { f.Status.Cluster.EtcdSpace = &homelabv1.EtcdSpace{Bytes: 85, QuotaBytes: 100} }, "", []string{
+		"etcd-filling warning: hlctl k3s defrag",
+	}},
+	{"somebody's cordon, and ours", func(f *fleet) {
+		nodes := f.Status.GetCluster().GetNodes()
+		nodes[0].Cordoned, nodes[1].Cordoned, f.Guest(2).OwnCordon = true, true, true
+	}, "2 problems", []string{
+		"node-cordoned:k3s-1 warning: hlctl exec k3s-1 -- sudo k3s kubectl uncordon k3s-1", "node-cordoned:k3s-2 warning: hlctl apply",
+	}},
+	{"the cordon of a running step", func(f *fleet) { f.Status.GetCluster().GetNodes()[0].Cordoned = true; f.Run(1) }, "Everything is healthy", nil},
+	{"a run has not excused an older problem", func(f *fleet) {
+		finding(f, "ghost-node", "", "old", "Node old belongs to no guest of the Spec")
+		f.Seen()
+		f.Run(1)
+		finding(f, "ghost-node", "", "new", "Node new belongs to no guest of the Spec")
+	}, "", []string{"ghost-node:old warning: hlctl exec k3s-1 -- sudo k3s kubectl delete node old", "ghost-node:new info intended: hlctl runs follow"}},
+	{"a snapshot is overdue", func(f *fleet) { finding(f, "snapshot", "", "", "there is no etcd snapshot yet") }, "", []string{
+		"snapshot-overdue warning: hlctl k3s snapshot",
+	}},
+	{"two servers on one host", func(f *fleet) { f.Guest(2).Host = "pve1" }, "Kubernetes stops if pve1 fails", []string{"servers-on-one-host warning: hlctl apply"}},
+	{"which two hosts cannot avoid", func(f *fleet) {
+		f.Status.Hosts, f.Status.Guests, f.Status.Guests[2].Host = f.Status.GetHosts()[:2], f.Status.GetGuests()[:3], "pve1"
+	}, "Nothing is broken", []string{"servers-on-one-host info: hlctl help hosts add"}},
+	{"a guest that only a person repairs hangs", func(f *fleet) { f.Signal(4, "silent", "nothing answers"); f.Guest(4).Policy = "report" }, "", []string{
+		"guest-hangs:k3s-4 critical: hlctl guests restart k3s-4",
+	}},
+	{"an agent has another version", func(f *fleet) { f.Host(1).Version = "v0" }, "", []string{"versions-differ warning: hlctl hosts upgrade"}},
+	{"while the hosts are upgraded", func(f *fleet) { f.Host(1).Version, f.Status.Paused = "v0", "upgrade" }, "Nothing is broken", []string{
+		"paused info intended: hlctl resume", "  versions-differ info intended",
+	}},
+	{"a certificate has expired", func(f *fleet) {
+		f.Status.Ending = []*controllerv1.CertificateStatus{{Role: "agent", Name: "pve1", NotAfter: timestamppb.New(f.Began)}}
+	}, "", []string{"certificate-expires:agent@pve1 critical: journalctl -u hl-agent -n 50"}},
+	{"an older controller names no voters", func(f *fleet) {
+		f.Crash(1, 2)
+		c := f.Status.GetCluster()
+		c.VoterGuests, c.VoterGuestsNeeded, c.Etcd, f.Status.Guests = 0, 0, fact.Nof("no leader"), f.Status.GetGuests()[:3]
+		for _, g := range f.Status.GetGuests() {
+			g.Voter = false
+		}
+	}, "Kubernetes is down", []string{
+		"cluster-down critical: hlctl guests start k3s-1 k3s-2", "  guest-stopped:k3s-1 critical", "  guest-stopped:k3s-2 critical", "  guest-unknown:k3s-3 warning",
+	}},
+}
+
+func TestTheProblemsOfAFleet(t *testing.T) {
+	for _, c := range states {
+		t.Run(c.name, func(t *testing.T) {
+			f := problemtest.Healthy(noon)
+			c.cause(f)
+			list := problem.Of(f.Status, noon)
+			if diff := cmp.Diff(c.want, outline(list)); diff != "" {
+				t.Error(diff)
+			}
+			if got := list.Headline().Text; c.headline != "" && got != c.headline {
+				t.Errorf("headline %q, want %q", got, c.headline)
+			}
+		})
+	}
+}
+
+func TestAnOutageIsOneEntryWithOneCommand(t *testing.T) {
+	f := problemtest.Healthy(noon)
+	f.Crash(1, 2)
+	f.Guest(1).Reason += "\nthe log of its console"
+	var got []string
+	for _, e := range problem.Of(f.Status, noon).Entries() {
+		got = append(append(got, e.Text()), e.Advice()...)
+		for _, p := range e.Below {
+			got = append(append(got, "- "+p.Text()), p.Advice()...)
+		}
+	}
+	want := []string{
+		"Kubernetes is down: its quorum needs 2 of 3 servers, and has 1",
+		"to start its servers: hlctl guests start k3s-1 k3s-2",
+		"- k3s-1 is stopped: crashed, or shut down from inside the VM",
+		"- k3s-2 is stopped: crashed, or shut down from inside the VM",
+		"- k3s-3, k3s-4 and k3s-5 cannot be checked",
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+// Whatever happens together, the list is a forest in which each problem has a way out.
+func TestAnyCombinationGivesAWholeList(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		f := problemtest.Healthy(noon)
+		for _, i := range rapid.SliceOfN(rapid.IntRange(0, len(states)-1), 1, 5).Draw(t, "states") {
+			if s := f.Status; len(s.GetHosts()) == 5 && len(s.GetGuests()) == 5 && len(s.GetCluster().GetNodes()) == 5 {
+				states[i].cause(f)
+			}
+		}
+		list := problem.Of(f.Status, noon)
+		earlier := map[problem.ID]problem.Problem{}
+		for _, p := range list {
+			cause, listed := earlier[p.Cause]
+			switch _, twice := earlier[p.ID()]; {
+			case twice, p.Cause != "" && !listed:
+				t.Fatalf("%s is listed twice, or before its cause", p.ID())
+			case p.Fix.Command == "" || p.Fix.Purpose == "" || strings.Contains(p.Text(), "\n") || strings.Contains(p.Text(), "%!"):
+				t.Fatalf("%+v", p)
+			case p.Intended && p.Severity != problem.Info, listed && p.Severity > cause.Severity:
+				t.Fatalf("%s is too severe: %s", p.ID(), strings.Join(outline(list), "\n"))
+			}
+			earlier[p.ID()] = p
+		}
+		if len(list) > 0 && list[0].Severity != list.Worst() {
+			t.Fatalf("the worst is not first: %s", strings.Join(outline(list), "\n"))
+		}
+	})
+}

@@ -1,0 +1,178 @@
+// Package problemtest builds the status of a fleet in good and bad states, as a controller reports them.
+package problemtest
+
+import (
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/version"
+)
+
+// Fleet has the hosts pve1 to pve5, with the guests k3s-1 to k3s-5. The first three are servers. Its methods take such
+// a number, and change the status as the event would.
+type Fleet struct {
+	Status *controllerv1.StatusResponse
+	// Began is when the events happened.
+	Began time.Time
+}
+
+const (
+	size, servers = 5, 3
+	gib           = 1 << 30
+)
+
+// Healthy returns a fleet without a problem, whose events will have happened an hour before now.
+func Healthy(now time.Time) *Fleet {
+	s := &controllerv1.StatusResponse{
+		Fleet: "home", Spec: "home", Version: version.String(), At: timestamppb.New(now),
+		Cluster: &controllerv1.ClusterStatus{VoterGuests: servers, VoterGuestsNeeded: 2},
+	}
+	for n := 1; n <= size; n++ {
+		host, name := fmt.Sprint("pve", n), fmt.Sprint("k3s-", n)
+		s.Hosts = append(s.Hosts, &homelabv1.HostStatus{
+			Name: host, State: homelabv1.HostState_HOST_STATE_ONLINE, Address: fmt.Sprintf("192.0.2.1%d:8400", n), Version: s.GetVersion(),
+			Observation: &homelabv1.Observation{
+				NodeName: host, PveCluster: fact.Yes(""), Quorate: fact.Yes(""), Driver: fact.Yes(""), PveClusterName: "home",
+				Bridges: []*homelabv1.Bridge{{Name: "vmbr0", Up: fact.Yes("")}},
+				Storages: []*homelabv1.Storage{
+					{Name: "local", Active: fact.Yes(""), SpaceKnown: fact.Yes(""), TotalBytes: 100 * gib, FreeBytes: 60 * gib},
+				},
+			},
+		})
+		g := &controllerv1.GuestStatus{
+			Name: name, Host: host, Vmid: int32(200 + n), Uuid: name, NodeName: name, Role: homelabv1.Role_ROLE_AGENT, Policy: "recreate",
+			Power: homelabv1.Power_POWER_RUNNING, Health: controllerv1.Health_HEALTH_HEALTHY, Addresses: []string{fmt.Sprint("192.0.2.10", n)},
+			Hardware: &homelabv1.Hardware{SystemDisk: &homelabv1.Disk{Storage: "local"}, Nics: []*homelabv1.Nic{{Bridge: "vmbr0"}}},
+		}
+		if n <= servers {
+			g.Role, g.Voter = homelabv1.Role_ROLE_SERVER, true
+			g.Look = &homelabv1.GuestLook{K3S: &homelabv1.K3SLook{Nodes: &homelabv1.NodesView{Known: fact.Yes("")}}}
+		}
+		s.Guests = append(s.Guests, g)
+		s.Cluster.Nodes = append(s.Cluster.Nodes, &homelabv1.Node{Name: name, Ready: fact.Yes(""), Server: n <= servers})
+	}
+	c := s.GetCluster()
+	c.Api, c.Etcd, c.Voters, c.HealthyVoters, c.Quorum, c.MayFail = fact.Yes(""), fact.Yes(""), servers, servers, 2, 1
+	return &Fleet{Status: s, Began: now.Add(-time.Hour)}
+}
+
+// Host returns the host with that number.
+func (f *Fleet) Host(n int) *homelabv1.HostStatus { return f.Status.GetHosts()[n-1] }
+
+// Guest returns the guest with that number.
+func (f *Fleet) Guest(n int) *controllerv1.GuestStatus { return f.Status.GetGuests()[n-1] }
+
+// Storage returns the storage of the host with that number.
+func (f *Fleet) Storage(n int) *homelabv1.Storage { return f.Host(n).GetObservation().GetStorages()[0] }
+
+// Seen notes the present problems as known since Began.
+func (f *Fleet) Seen() {
+	seen := map[string]*timestamppb.Timestamp{}
+	for _, p := range problem.Of(f.Status, f.Status.GetAt().AsTime()) {
+		if p.Severity > problem.Info {
+			seen[string(p.ID())] = timestamppb.New(f.Began)
+		}
+	}
+	f.Status.FirstSeen = seen
+}
+
+// Signal makes a guest unhealthy.
+func (f *Fleet) Signal(n int, signal, reason string) {
+	g := f.Guest(n)
+	g.Health, g.Signal, g.Reason, g.Since = controllerv1.Health_HEALTH_UNWELL, signal, reason, timestamppb.New(f.Began)
+}
+
+// Crash ends the VMs.
+func (f *Fleet) Crash(guests ...int) {
+	for _, n := range guests {
+		f.Signal(n, "stopped", "stopped: crashed, or shut down from inside the VM")
+		f.Guest(n).Power = homelabv1.Power_POWER_STOPPED
+		f.loseVote(n)
+	}
+}
+
+// Stop is hlctl guests stop.
+func (f *Fleet) Stop(guests ...int) {
+	f.Crash(guests...)
+	for _, n := range guests {
+		f.Guest(n).StoppedOnPurpose, f.Guest(n).Reason = true, "stopped on purpose"
+	}
+}
+
+// HostOff cuts the power of hosts.
+func (f *Fleet) HostOff(hosts ...int) {
+	for _, n := range hosts {
+		h, g := f.Host(n), f.Guest(n)
+		h.State, h.Since, h.Reason = homelabv1.HostState_HOST_STATE_SILENT, timestamppb.New(f.Began), "nothing answers at "+h.GetAddress()
+		g.Health, g.Power, g.Reason, g.Hardware = controllerv1.Health_HEALTH_UNKNOWN, homelabv1.Power_POWER_UNSPECIFIED, "host silent", nil
+		f.loseVote(n)
+	}
+}
+
+// Drain is hlctl hosts drain.
+func (f *Fleet) Drain(n int) {
+	h, g := f.Host(n), f.Guest(n)
+	h.Drained = &homelabv1.HostDrain{Host: h.GetName(), Since: timestamppb.New(f.Began), Guests: []string{g.GetName()}}
+	g.Health, g.Power, g.Reason = controllerv1.Health_HEALTH_STANDBY, homelabv1.Power_POWER_STOPPED, "host "+h.GetName()+" is drained"
+	f.Status.GetCluster().GetNodes()[n-1].Cordoned = true
+	f.loseVote(n)
+}
+
+// Run starts a run that works on the guests.
+func (f *Fleet) Run(guests ...int) {
+	f.Status.Run = 7
+	for _, n := range guests {
+		f.Guest(n).Busy = true
+	}
+}
+
+// Destroy is the end of hlctl destroy.
+func (f *Fleet) Destroy() {
+	for _, g := range f.Status.GetGuests() {
+		g.Health, g.Power, g.Reason = controllerv1.Health_HEALTH_UNKNOWN, homelabv1.Power_POWER_ABSENT, "absent"
+		g.Uuid, g.Hardware, g.Look, g.Voter, g.Deleted = "", nil, nil, false, true
+	}
+	f.Status.Cluster = &controllerv1.ClusterStatus{Api: fact.Unknownf("no server runs"), Etcd: fact.Unknownf("no server runs")}
+}
+
+// Silence makes the cluster answer nothing, for a reason that etcd does not tell.
+func (f *Fleet) Silence() {
+	const reason = "k3s-3: nodes: was cut off"
+	c := f.Status.GetCluster()
+	c.Api, c.Etcd, c.Nodes = fact.Unknownf(reason), fact.Unknownf(reason), nil
+	c.Voters, c.HealthyVoters, c.Quorum, c.MayFail = 0, 0, 0, 0
+	c.Findings = []*controllerv1.ClusterFinding{{Kind: "unknown", Bad: true, Text: "the k3s API does not answer: " + reason}}
+	f.membersUnknown("the k3s API does not answer: " + reason)
+}
+
+// FillEtcd raises the alarm NOSPACE.
+func (f *Fleet) FillEtcd() {
+	c := f.Status.GetCluster()
+	c.EtcdAlarms, c.EtcdSpace = []string{"NOSPACE"}, &homelabv1.EtcdSpace{Bytes: 2 * gib, UsedBytes: gib / 4, QuotaBytes: 2 * gib}
+	f.membersUnknown("its Node cannot report while etcd is full")
+}
+
+func (f *Fleet) membersUnknown(reason string) {
+	for _, g := range f.Status.GetGuests() {
+		if g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {
+			g.Health, g.Reason = controllerv1.Health_HEALTH_UNKNOWN, reason
+		}
+	}
+}
+
+func (f *Fleet) loseVote(n int) {
+	c := f.Status.GetCluster()
+	if f.Guest(n).Look = nil; n > servers || c.GetVoters() == 0 {
+		return
+	}
+	c.HealthyVoters--
+	if c.MayFail--; c.GetMayFail() < 0 {
+		f.Silence()
+	}
+}
