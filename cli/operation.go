@@ -236,10 +236,10 @@ k3s. The VM stays. To replace the VM too: hlctl guests recreate GUEST`,
 			`defrag frees space in etcd, the database of Kubernetes. At its quota (2 GiB by default),
 etcd raises the alarm NOSPACE, and nothing in the cluster can change any more.
 
-It takes a snapshot, and drops the old versions of objects. Then it rewrites the database
-of one server after another, and ends the alarm. No object is deleted, and pods keep
-running. A server does not answer while its database is rewritten. With fewer than three
-servers, the API pauses for that time.
+It takes a snapshot, and drops the old versions of objects. Then it rewrites the
+database of one server after another, and ends the alarm. No object is deleted, and pods
+keep running. A server does not answer while its database is rewritten. With fewer than
+three servers, the API pauses for that time.
 
 If the objects themselves nearly fill the quota, it says how to raise it.`,
 			"  hlctl k3s defrag",

@@ -402,15 +402,12 @@ func TestQuorumText(t *testing.T) {
 	}
 }
 
-func TestPausedIsToldFirst(t *testing.T) {
+func TestStatusShowsAPause(t *testing.T) {
 	r := newRig(t)
 	scenes["sick"](r.Fake)
 	r.Fleet = proto.CloneOf(r.Fleet)
 	clitest.Wants(t, r.Run("pause"), 0, "Paused: by admin@laptop since 14:02", "hlctl resume")
-	lines := strings.Split(r.Run("status").Out, "\n")
-	if !strings.HasPrefix(lines[1], "! paused: by admin@laptop since 14:02") || !strings.Contains(lines[1], "hlctl resume") {
-		t.Errorf("second line: %s", lines[1])
-	}
+	clitest.Wants(t, r.Run("status"), 0, "- All changes are paused: by admin@laptop since 14:02", "to end that: hlctl resume")
 	clitest.Wants(t, r.Run("resume"), 0, "Changes go on.")
 	if got := r.Run("status"); strings.Contains(got.Out, "paused") {
 		t.Errorf("it is still said:\n%s", got.Out)
@@ -421,7 +418,7 @@ func TestSilentAPIIsExitThree(t *testing.T) {
 	r := newRig(t)
 	scenes["api silent"](r.Fake)
 	for _, command := range []string{"k3s status", "k3s members", "k3s status -o json"} {
-		clitest.Wants(t, r.Run(strings.Fields(command)...), 3, "the k3s API did not answer: no server could be asked")
+		clitest.Wants(t, r.Run(strings.Fields(command)...), 3, "the k3s API did not answer (no server could be asked)")
 	}
-	clitest.Wants(t, r.Run("status"), 0, "the k3s API did not answer")
+	clitest.Wants(t, r.Run("status"), 0, "! Kubernetes does not answer: no server could be asked")
 }

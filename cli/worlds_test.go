@@ -195,5 +195,6 @@ func mute() *controllerv1.StatusResponse {
 	s := well()
 	no := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no server could be asked"}
 	s.Cluster = &controllerv1.ClusterStatus{Api: no, Etcd: no, Version: "v1.35.0+k3s1"}
+	s.Cluster.Findings = []*controllerv1.ClusterFinding{{Kind: "unknown", Bad: true, Text: "the k3s API does not answer"}}
 	return s
 }

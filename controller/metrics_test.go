@@ -42,18 +42,23 @@ func TestAScrapeTellsWhatIsKnownAndAsksNoHost(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	f.tune = func(c *Controller) {
 		c.metrics = gauges.New(c.cachedStatus)
-		c.observeEvery, c.checkEvery = 20*time.Millisecond, 20*time.Millisecond
+		c.observeEvery = time.Hour
 	}
 	c := f.up()
 	if got := c.scraped(t); len(got) != 0 {
-		t.Errorf("before the first Spec: %v", got)
+		t.Errorf("before the first check: %v", got)
+	}
+	check := func() {
+		if _, _, err := c.check(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 	}
 	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
-	until(t, "seen", func() bool { return c.scraped(t)["homelab_guest_health k3s-1 healthy pve1"] == 1 })
+	check()
 	got := c.scraped(t)
 	for name, want := range map[string]float64{
 		"homelab_host_state pve1 online": 1, "homelab_host_state pve1 silent": 0, "homelab_guest_health k3s-1 unwell pve1": 0,
-		"homelab_quorum_margin ": 1, "homelab_etcd_voters ": 3, "homelab_changes_paused ": 0,
+		"homelab_guest_health k3s-1 healthy pve1": 1, "homelab_problems critical": 0, "homelab_quorum_margin ": 1, "homelab_etcd_voters ": 3, "homelab_changes_paused ": 0,
 		"homelab_step_duration_seconds create done": 3, "homelab_step_duration_seconds join done": 2,
 	} {
 		if have, ok := got[name]; !ok || have != want {
@@ -65,10 +70,9 @@ func TestAScrapeTellsWhatIsKnownAndAsksNoHost(t *testing.T) {
 	}
 
 	f.stopped()
-	until(t, "unwell", func() bool { return c.scraped(t)["homelab_guest_health k3s-2 unwell pve2"] == 1 })
-	c.kill() // it watches no more
+	check()
 	before := f.observed.Load()
-	if got := c.scraped(t); got["homelab_guest_health k3s-2 unwell pve2"] != 1 || f.observed.Load() != before {
+	if got := c.scraped(t); got["homelab_guest_health k3s-2 unwell pve2"] != 1 || got["homelab_problems critical"] != 1 || f.observed.Load() != before {
 		t.Errorf("a scrape asked %d hosts: %v", f.observed.Load()-before, got)
 	}
 }

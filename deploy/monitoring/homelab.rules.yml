@@ -1,57 +1,76 @@
 # Alerts for Prometheus. To use them, name this file below rule_files in prometheus.yml.
-# With several controllers, each tells the same: max and min make one alert of it.
+# The controller judges what is a problem. What follows from another problem (cause) raises no alert.
+# With several controllers, each reports the same: max makes one alert of it.
 groups:
   - name: homelab
     rules:
       - alert: HomelabControllerSilent
-        expr: absent(homelab_host_state)
+        expr: absent(homelab_changes_paused)
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: critical, kind: controller-silent}
         annotations:
-          summary: No homelab controller tells how the hosts are
-          description: "On the controller's host: systemctl status hl-controller"
+          summary: The controller does not answer
+          description: "To start it, on its host: systemctl restart hl-controller"
 
       - alert: HomelabHostSilent
-        expr: max by (host, state) (homelab_host_state{state=~"silent|agent-gone|degraded"}) == 1
+        expr: |
+          max by (host, kind) (homelab_problem{topic="host", severity="critical", cause=""})
+          * on (host) group_left (state) topk by (host) (1, max by (host, state) (homelab_host_state == 1))
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "Host {{ $labels.host }} is {{ $labels.state }}"
-          description: "See why: hlctl hosts"
+          description: &status "To see why, and what to type: hlctl status"
 
       - alert: HomelabGuestUnhealthy
-        expr: max by (guest, host) (homelab_guest_health{health="unwell"}) == 1
+        expr: |
+          max by (guest, host, kind) (label_replace(
+            homelab_problem{topic="guest", severity="critical", cause=""}, "guest", "$1", "subject", "(.*)"))
         for: 1m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "Guest {{ $labels.guest }} on {{ $labels.host }} is unhealthy"
-          description: "See why: hlctl why {{ $labels.guest }}; to repair it: hlctl apply"
+          description: *status
 
       - alert: HomelabQuorumLost
-        expr: min(homelab_quorum_margin) < 0
+        expr: max by (kind) (homelab_problem{topic="quorum", severity="critical"})
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: The k3s cluster has lost its quorum, nothing in it can change
-          description: "See its servers: hlctl k3s status"
+          summary: Kubernetes is down
+          description: *status
 
-      # One or two servers never tolerate a failure: that is no news.
       - alert: HomelabQuorumAtRisk
-        expr: min(homelab_quorum_margin) == 0 and max(homelab_etcd_voters) > 2
+        expr: max by (kind) (homelab_problem{kind="quorum-at-risk", severity="warning"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The k3s cluster stops if one more server fails
-          description: "See its servers: hlctl k3s status"
+          summary: Kubernetes stops if one more server fails
+          description: *status
 
-      # Certificates are renewed when a third of their 90 days is left.
       - alert: HomelabCertificateExpires
-        expr: min by (role, name) (homelab_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
+        expr: |
+          max by (role, name, kind, severity) (label_replace(label_replace(homelab_problem{topic="certificate"},
+            "role", "$1", "subject", "([^@]*)@.*"), "name", "$1", "subject", "[^@]*@(.*)"))
         for: 1h
-        labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.role }} {{ $labels.name }} expires in {{ $value | humanizeDuration }}"
-          description: "It should have been renewed by itself. See: hlctl trust"
+          summary: "The certificate of {{ $labels.role }} {{ $labels.name }} was not renewed"
+          description: *status
+
+      # All other kinds: docs/troubleshooting.md.
+      - alert: HomelabProblem
+        expr: max by (kind, subject) (homelab_problem{severity="critical", cause="", topic!~"host|guest|quorum|certificate"})
+        for: 2m
+        labels: {severity: critical}
+        annotations: &problem
+          summary: "{{ $labels.kind }} {{ $labels.subject }}"
+          description: *status
+
+      - alert: HomelabWarning
+        expr: max by (kind, subject) (homelab_problem{severity="warning", cause="", topic!~"quorum-at-risk|certificate"})
+        for: 30m
+        labels: {severity: warning}
+        annotations: *problem
 
       - alert: HomelabObservationOld
         expr: |

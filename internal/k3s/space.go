@@ -74,5 +74,10 @@ func Fuller(a, b *homelabv1.EtcdSpace) bool {
 
 // RaiseQuotaAdvice says how to double a quota.
 func RaiseQuotaAdvice(quota int64) string {
-	return "to raise the quota, write " + quotaFlag + strconv.FormatInt(2*quota, 10) + " into k3s.config." + EtcdArg + " in the Spec, then: hlctl apply"
+	return "to raise the quota, write " + DoubledQuota(quota) + " in the Spec, then: hlctl apply"
+}
+
+// DoubledQuota names the flag that doubles a quota, and its key in the Spec.
+func DoubledQuota(quota int64) string {
+	return quotaFlag + strconv.FormatInt(2*quota, 10) + " into k3s.config." + EtcdArg
 }

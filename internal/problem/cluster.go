@@ -13,9 +13,6 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// etcdFillingPercent is the share of its quota from which etcd's size is a problem.
-const etcdFillingPercent = 80
-
 // judgeCluster adds the problems of the k3s cluster, and lists below them the members that only suffer from them.
 func (j *judge) judgeCluster() {
 	c := j.status.GetCluster()
@@ -23,7 +20,7 @@ func (j *judge) judgeCluster() {
 		return
 	}
 	v := j.voters()
-	outage := j.outage(c, v)
+	outage, etcd := j.outage(c, v), j.etcd(c)
 	first := len(j.all)
 	if outage == nil {
 		j.quorumAtRisk(c, v)
@@ -40,26 +37,17 @@ func (j *judge) judgeCluster() {
 			}
 		}
 	}
-	j.blameMembers(cmp.Or(outage, j.etcd(c)))
+	j.blameMembers(cmp.Or(outage, etcd))
 	j.placement()
 }
 
-// blameMembers lists the members that cannot be checked below the problem that explains it.
+// blameMembers lists the members that cannot be checked below a problem of the cluster, which may be nil.
 func (j *judge) blameMembers(cause *Problem) {
-	var waitsFor *Problem // without a cluster, the members wait for its first server
-	for _, g := range j.status.GetGuests() {
-		if p := j.ofGuest[g.GetName()]; p != nil && g.GetRole() == homelabv1.Role_ROLE_SERVER && p.Kind != GuestUnknown {
-			waitsFor = cmp.Or(waitsFor, p)
-		}
-	}
 	if cause == nil || cause.Kind == EtcdFilling {
-		if cause = waitsFor; fact.IsYes(j.status.GetCluster().GetApi()) {
-			return
-		}
+		return
 	}
 	for _, g := range j.status.GetGuests() {
-		p := j.ofGuest[g.GetName()]
-		if cause != nil && p != nil && p.Kind == GuestUnknown && p.Cause == "" && g.GetRole() != homelabv1.Role_ROLE_UNSPECIFIED {
+		if p := j.ofGuest[g.GetName()]; p != nil && p.Kind == GuestUnknown && p.Cause == "" && g.GetNodeName() != "" {
 			p.Detail = "" // it repeats the cause
 			j.blame(p, cause)
 		}
@@ -72,17 +60,21 @@ func (j *judge) etcd(c *controllerv1.ClusterStatus) *Problem {
 	size := fmt.Sprintf("its database has %s of %s, and uses %s", human.Size(space.GetBytes()), human.Size(space.GetQuotaBytes()), human.Size(space.GetUsedBytes()))
 	var p *Problem
 	switch {
-	case slices.Contains(c.GetEtcdAlarms(), "CORRUPT"):
+	case slices.Contains(c.GetEtcdAlarms(), k3s.AlarmCorrupt):
 		p = j.add(EtcdCorrupt, wholeCluster, listSnapshots, "etcd is corrupt")
 		p.Detail = "its members have different data (alarm CORRUPT)"
-	case slices.Contains(c.GetEtcdAlarms(), "NOSPACE"):
+	case slices.Contains(c.GetEtcdAlarms(), k3s.AlarmNoSpace):
 		p = j.add(EtcdFull, wholeCluster, defrag, "etcd is full")
 		if p.Detail = "Kubernetes takes no changes (alarm NOSPACE)"; space != nil {
 			p.Detail += "; " + size
 		}
-	case space.GetQuotaBytes() > 0 && space.GetBytes()*100 > space.GetQuotaBytes()*etcdFillingPercent:
+	case k3s.NearQuota(space.GetBytes(), space.GetQuotaBytes()):
 		p = j.add(EtcdFilling, wholeCluster, defrag, "etcd is nearly full")
 		p.Detail = size
+	}
+	// Old versions of objects count as used too, so only defrag can tell whether it helps.
+	if p != nil && p.Kind != EtcdCorrupt && k3s.NearQuota(space.GetUsedBytes(), space.GetQuotaBytes()) {
+		p.Else = act("if that frees too little, write "+k3s.DoubledQuota(space.GetQuotaBytes())+" in the Spec, then", Apply)
 	}
 	return p
 }
@@ -97,11 +89,18 @@ func (j *judge) kubectl(purpose, args string) Fix {
 	return Fix{Purpose: purpose, Command: "kubectl " + args}
 }
 
+// sharedAddress adds a shared address at which the API does not answer. A restart of its holder makes kube-vip elect
+// another one.
 func (j *judge) sharedAddress(c *controllerv1.ClusterStatus) {
-	if fact.IsNo(c.GetVipAnswers()) && fact.IsYes(c.GetApi()) {
-		p := j.add(VIPSilent, wholeCluster, j.kubectl("to see whether kube-vip runs", "get pods -A"), "The shared address %s does not answer", c.GetVip())
-		p.Detail = "kubectl and new members cannot reach the cluster there"
+	guests := j.status.GetGuests()
+	first := slices.IndexFunc(guests, (*controllerv1.GuestStatus).GetVoter)
+	if !fact.IsNo(c.GetVipAnswers()) || !fact.IsYes(c.GetApi()) || first < 0 {
+		return
 	}
+	holder := cmp.Or(c.GetVipHolder(), guests[first].GetName())
+	p := j.add(VIPSilent, wholeCluster, act("to have kube-vip announce it again", Restart, holder), "The shared address %s does not answer", c.GetVip())
+	p.Detail, p.Else = "kubectl cannot reach the cluster there", j.kubectl("to see whether kube-vip runs", "get pods -A")
+	j.blame(p, j.find("", EtcdFull)) // kube-vip cannot renew its lease
 }
 
 // cordons adds the cordoned Nodes of healthy guests. The cordon of any other guest is the lesser problem.

@@ -1,6 +1,7 @@
 package problem
 
 import (
+	"strconv"
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -68,14 +69,14 @@ func (j *judge) certificate(c *controllerv1.CertificateStatus) {
 	if !ends.After(j.now) {
 		verb = "expired"
 	}
-	p := j.add(CertificateExpires, Subject{Type: Certificate, Name: holder}, hlctl("to renew it", "trust renew"),
-		"The certificate of %s %s on %s", holder, verb, ends.In(j.now.Location()).Format(time.DateOnly))
+	when := verb + " on " + ends.In(j.now.Location()).Format(time.DateOnly)
+	p := j.add(CertificateExpires, Subject{Type: Certificate, Name: holder}, Fix{}, "The certificate of %s %s", holder, when)
 	if !ends.After(j.now) {
-		p.Severity, p.Since = Critical, ends
+		p.Severity = Critical
 	}
 	switch c.GetRole() {
 	case "root", "issuing":
-		p.Fix = hlctl("to replace the CA", "trust rotate-ca")
+		p.Title, p.Fix = "The CA "+strconv.Quote(c.GetName())+" "+when, hlctl("to replace it", "trust rotate-ca")
 	case "controller":
 		p.Fix = onHost("its host", "to see why it was not renewed", "journalctl -u hl-controller -n 50")
 	case "agent":
@@ -83,5 +84,8 @@ func (j *judge) certificate(c *controllerv1.CertificateStatus) {
 		if !answers(j.hosts[c.GetName()]) {
 			p.Detail, p.Fix = "it is renewed when the host is back", hlctl("if the host is gone for good", "trust revoke", holder)
 		}
+	default:
+		p.Fix = hlctl("to renew it with the root's key", "trust renew")
+		p.Else = onHost("a controller's host", "to get a new one without that key", "hl-controller issue-admin --out /root/hlctl-admin")
 	}
 }

@@ -58,8 +58,12 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 		return add(GuestConflict, hlctl("to see your choices", "plan"), "%s conflicts with another VM")
 	case g.GetPower() == homelabv1.Power_POWER_ABSENT:
 		return absent(add(GuestAbsent, act("to create what is missing", Apply), "%s has no VM"), g)
+	case g.GetHealth() != controllerv1.Health_HEALTH_UNWELL && g.GetLook() != nil && g.GetNodeName() != "" && uncreated(j.status.GetCluster()):
+		p := add(NotMember, act("to create it", Apply), "%s is no working member of the cluster")
+		p.Detail = "there is no cluster yet"
+		return p
 	case g.GetHealth() != controllerv1.Health_HEALTH_UNWELL:
-		return add(GuestUnknown, hlctl("to see the details", "guests"), "%s cannot be checked")
+		return add(GuestUnknown, hlctl("to see what it needs", "plan"), "%s cannot be checked")
 	case g.GetParked() != "":
 		p := add(GuestParked, hlctl("to see why", "why", name), "%s is no longer repaired")
 		p.Detail, p.Else = evidence(strings.TrimPrefix(g.GetParked(), "parked: ")), act("to allow another attempt", Resume, name)

@@ -94,6 +94,10 @@ var states = []struct {
 	{"a drained host that is switched off", func(f *fleet) { f.Drain(2); f.Host(2).State = homelabv1.HostState_HOST_STATE_SILENT }, "Nothing is broken", []string{
 		"host-drained:pve2 info intended: hlctl hosts undrain pve2", "  quorum-at-risk info intended",
 	}},
+	{"the first apply ended before it created the cluster", func(f *fleet) {
+		f.Silence()
+		f.Status.Cluster.Findings, f.Status.Guests = nil, f.Status.GetGuests()[:1]
+	}, "", []string{"not-member:k3s-1 critical: hlctl apply"}},
 	{"a disabled host", func(f *fleet) { f.HostOff(5); f.Host(5).State = homelabv1.HostState_HOST_STATE_DISABLED }, "Everything is healthy", nil},
 	{"a VM was deleted in Proxmox", func(f *fleet) {
 		f.Guest(4).Power, f.Guest(4).Health = homelabv1.Power_POWER_ABSENT, controllerv1.Health_HEALTH_UNKNOWN
@@ -150,6 +154,14 @@ var states = []struct {
 		f.Run(1)
 		finding(f, "ghost-node", "", "new", "Node new belongs to no guest of the Spec")
 	}, "", []string{"ghost-node:old warning: hlctl exec k3s-1 -- sudo k3s kubectl delete node old", "ghost-node:new info intended: hlctl runs follow"}},
+	{"a restore was interrupted", func(f *fleet) { finding(f, "restore", "", "monday", "") }, "", []string{"restore-unfinished critical: hlctl k3s restore monday"}},
+	{"a restore runs", func(f *fleet) { finding(f, "restore", "", "monday", ""); f.Run() }, "", []string{"restore-unfinished info intended: hlctl runs follow"}},
+	{"a run hides no guest that it does not work on", func(f *fleet) { f.Signal(2, "membership", "its etcd member is not healthy"); f.Run(1) }, "", []string{
+		"not-member:k3s-2 critical: hlctl apply",
+	}},
+	{"a run hides no silent API", func(f *fleet) { f.Silence(); f.Run(); f.Status.Guests = f.Status.GetGuests()[:3] }, "Kubernetes does not answer", []string{
+		"cluster-silent critical: hlctl k3s logs", "  guest-unknown:k3s-1 warning", "  guest-unknown:k3s-2 warning", "  guest-unknown:k3s-3 warning",
+	}},
 	{"a snapshot is overdue", func(f *fleet) { finding(f, "snapshot", "", "", "there is no etcd snapshot yet") }, "", []string{
 		"snapshot-overdue warning: hlctl k3s snapshot",
 	}},

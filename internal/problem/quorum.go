@@ -17,6 +17,7 @@ var (
 
 // voters describes the guests that count in the quorum.
 type voters struct {
+	all          int
 	down, unseen int        // known not to vote; on a host that does not answer
 	off          []string   // stopped or paused, and nothing keeps a start from working
 	faults       []*Problem // why voters fail, as far as nobody intended that
@@ -30,6 +31,7 @@ func (j *judge) voters() (v voters) {
 		if !g.GetVoter() && (named || g.GetRole() != homelabv1.Role_ROLE_SERVER || g.GetUuid() == "") {
 			continue
 		}
+		v.all++
 		p, host := j.ofGuest[g.GetName()], j.ofHost[g.GetHost()]
 		off := g.GetPower() == homelabv1.Power_POWER_STOPPED || g.GetPower() == homelabv1.Power_POWER_PAUSED
 		switch {
@@ -60,10 +62,19 @@ func (j *judge) voters() (v voters) {
 // explained reports whether all voters that fail are off on purpose, or on their way.
 func (v voters) explained() bool { return len(v.faults) == 0 && len(v.excuses)+len(v.standby) > 0 }
 
+// unanswered reports whether the cluster exists, and its API or its etcd does not answer.
+func unanswered(c *controllerv1.ClusterStatus) bool {
+	return slices.ContainsFunc(c.GetFindings(), func(f *controllerv1.ClusterFinding) bool { return f.GetKind() == "unknown" && f.GetGuest() == "" })
+}
+
+// uncreated reports whether the Spec's cluster does not exist yet.
+func uncreated(c *controllerv1.ClusterStatus) bool {
+	return c != nil && !fact.IsYes(c.GetApi()) && !fact.IsYes(c.GetEtcd()) && !unanswered(c) && c.GetLost() == ""
+}
+
 // outage adds the problem of a cluster that does not work, or that cannot be checked. It returns nil if it works.
 func (j *judge) outage(c *controllerv1.ClusterStatus, v voters) *Problem {
-	silent := slices.ContainsFunc(c.GetFindings(), func(f *controllerv1.ClusterFinding) bool { return f.GetKind() == "unknown" && f.GetGuest() == "" })
-	all, needed, api := int(c.GetVoterGuests()), int(c.GetVoterGuestsNeeded()), fact.IsYes(c.GetApi())
+	silent, needed, api := unanswered(c), int(c.GetVoterGuestsNeeded()), fact.IsYes(c.GetApi())
 	var p *Problem
 	switch {
 	case c.GetLost() != "":
@@ -72,11 +83,11 @@ func (j *judge) outage(c *controllerv1.ClusterStatus, v voters) *Problem {
 	case c.GetSplit() != "":
 		p = j.add(ClusterSplit, wholeCluster, hlctl("to see them", "k3s members"), "The cluster is split")
 		p.Detail = c.GetSplit()
-	case fact.IsNo(c.GetEtcd()), c.GetVoters() > 0 && c.GetMayFail() < 0, silent && !api && all-v.down < needed:
+	case fact.IsNo(c.GetEtcd()), c.GetVoters() > 0 && c.GetMayFail() < 0, silent && !api && v.all-v.down < needed:
 		p = j.noQuorum(c, v)
 	case !silent:
 		return nil
-	case !api && v.unseen > 0 && all-v.down-v.unseen <= 0:
+	case !api && v.unseen > 0 && v.all == v.down+v.unseen:
 		p = j.add(ClusterUnknown, wholeCluster, hlctl("to see the hosts", "hosts"), "It is unknown whether Kubernetes works")
 		p.Detail = "none of its servers can be checked"
 		if reasons := slices.Concat(v.faults, v.excuses); len(reasons) > 0 {
@@ -100,12 +111,11 @@ func (j *judge) outage(c *controllerv1.ClusterStatus, v voters) *Problem {
 // noQuorum adds the problem of a cluster with too few working servers.
 func (j *judge) noQuorum(c *controllerv1.ClusterStatus, v voters) *Problem {
 	p := j.add(ClusterDown, wholeCluster, hlctl("to see why its servers do not find each other", "k3s logs"), "Kubernetes is down")
-	all, needed := int(c.GetVoterGuests()), int(c.GetVoterGuestsNeeded())
-	switch up := all - v.down - v.unseen; {
-	case all == 1 && up == 0:
+	switch needed, up := int(c.GetVoterGuestsNeeded()), v.all-v.down-v.unseen; {
+	case c.GetVoterGuests() == 1 && up == 0:
 		p.Detail = "its only server does not work"
 	case up < needed:
-		p.Detail = fmt.Sprintf("its quorum needs %d of %d servers, and has %d", needed, all, up)
+		p.Detail = fmt.Sprintf("its quorum needs %d of %d servers, and has %d", needed, v.all, up)
 	default:
 		p.Detail = "etcd has no quorum"
 	}
