@@ -75,7 +75,11 @@ func (c *Controller) check(ctx context.Context) (*spec.Spec, fleet.State, error)
 	}
 	c.checked.Store(true)
 	c.notifier.Looked(ctx, c.Store.Notices, status)
-	return sp, w, c.SampleStorages(ctx)
+	if err := c.SampleStorages(ctx); err != nil && ctx.Err() == nil {
+		c.Log.Warn("use of the storages not stored", "error", err)
+	}
+	c.Observer.ProbeSilentHosts(ctx)
+	return sp, w, nil
 }
 
 // watchGossip observes a host as soon as its agent joins or leaves the gossip. Each observation has its own

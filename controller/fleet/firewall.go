@@ -3,6 +3,7 @@ package fleet
 import (
 	"context"
 	"net/netip"
+	"sync"
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -25,13 +26,19 @@ func webAddress(s HostState, now time.Time) string {
 	return netip.AddrPortFrom(at.Addr(), webPort).String()
 }
 
-// probeWeb reports in the background whether the host answers at its webAddress.
-func (o *Observer) probeWeb(ctx context.Context, s HostState) <-chan bool {
-	answers := make(chan bool, 1)
-	if address := webAddress(s, o.now()); address != "" {
-		go func() { answers <- CheckReachable(ctx, address) == nil }()
-	} else {
-		answers <- false
+// ProbeSilentHosts notes which hosts accept a connection at their webAddress. It sends no request there.
+func (o *Observer) ProbeSilentHosts(ctx context.Context) {
+	var probes sync.WaitGroup
+	for name, before := range o.All() {
+		if address := webAddress(before, o.now()); address != "" {
+			probes.Go(func() {
+				answers := CheckReachable(ctx, address) == nil
+				o.update(name, func(s HostState) HostState {
+					s.WebAnswers = answers && s.State == before.State
+					return s
+				})
+			})
+		}
 	}
-	return answers
+	probes.Wait()
 }

@@ -55,7 +55,6 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 	if a.address != "" && (a.err == nil || a.address != a.peer.Address) {
 		s.Address = a.address
 	}
-	s.WebAnswers = a.err != nil && a.reach == gossip.Silent && a.webAnswers
 	if a.looksRequested && !a.looked {
 		s.Looks = nil // the earlier results are outdated
 	}
@@ -83,7 +82,7 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 // enter sets the state and reason of s. Since changes only if the state does.
 func enter(s HostState, state homelabv1.HostState, reason string, since time.Time) HostState {
 	if s.State != state {
-		s.Since, s.OnlineSince = time.Time{}, time.Time{}
+		s.Since, s.OnlineSince, s.WebAnswers = time.Time{}, time.Time{}, false
 		switch state {
 		case homelabv1.HostState_HOST_STATE_ONLINE:
 			s.OnlineSince = since

@@ -53,7 +53,6 @@ type answer struct {
 	peer           gossip.Peer  // zero if the agent is not in the gossip
 	err            error        // the error of the call; nil if obs is set
 	reach          gossip.State // with err: the result of a plain TCP connection
-	webAnswers     bool         // with err: Proxmox's web interface accepts a connection
 }
 
 // Observer asks agents for observations of their hosts, and caches the latest. It changes nothing on a host.
@@ -103,9 +102,7 @@ func (o *Observer) Observe(ctx context.Context, targets []Target) map[string]Hos
 		}
 		wg.Go(func() {
 			peer, gossiped := peers[t.Name]
-			web := o.probeWeb(ctx, before[t.Name])
 			a := o.ask(ctx, t, peer, gossiped)
-			a.webAnswers = a.err != nil && <-web
 			if ctx.Err() != nil && a.err != nil {
 				return // the caller gave up, so the error says nothing about the host
 			}
