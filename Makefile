@@ -75,7 +75,7 @@ web-assets:
 # The pictures of docs/dashboard.md, from a lab. Needs Chromium.
 screenshots: build
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && mkdir -p docs/images && \
-	SCREENSHOTS="$$dir" go test -tags e2e -count 1 -run '^TestTheDashboard' ./test/e2e && \
+	SCREENSHOTS="$$dir" go test -tags e2e -count 1 -run '^TestTheDashboardFollows' ./test/e2e && \
 	for scheme in light dark; do cp "$$dir/problem-1440-$$scheme.png" "docs/images/dashboard-$$scheme.png"; done
 
 # Packages that only tests use. Functions in them need no program that calls them.

@@ -26,8 +26,10 @@ type browser struct {
 	t    *testing.T
 	ctx  context.Context
 	base string // http://127.0.0.1:PORT
-	mu   sync.Mutex
-	bad  []string // errors in the console, and requests to elsewhere
+	// server is hlctl dashboard.
+	server *os.Process
+	mu     sync.Mutex
+	bad    []string // errors in the console, and requests to elsewhere
 }
 
 // chromium finds the browser, or skips the test.
@@ -55,6 +57,7 @@ func (l *lab) browse(program string) *browser {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		_ = cmd.Process.Signal(syscall.SIGCONT)
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		if err := cmd.Wait(); err != nil {
 			t.Errorf("hlctl dashboard: %v", err)
@@ -68,13 +71,13 @@ func (l *lab) browse(program string) *browser {
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // it does not start as root otherwise
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 6*time.Minute)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewExecAllocator(ctx, options...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
-	b := &browser{t: t, ctx: ctx}
+	b := &browser{t: t, ctx: ctx, server: cmd.Process}
 	b.base, _, _ = strings.Cut(url, "/?")
 	b.do(chromedp.Navigate("about:blank"))
 	b.watch()
@@ -163,7 +166,7 @@ func (b *browser) says(text string, limit time.Duration) {
 // click clicks the link or button with that text.
 func (b *browser) click(text string) {
 	b.t.Helper()
-	b.do(chromedp.Click(chromedp.Search(`//main//*[self::a or self::button][normalize-space()="` + text + `"]`)))
+	b.do(chromedp.Click(chromedp.Search(`(//main//*[self::a or self::button][normalize-space()="` + text + `"])[1]`)))
 }
 
 // show sets the size of the page and its colours.
