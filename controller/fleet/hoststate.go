@@ -79,6 +79,18 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 	return enter(s, homelabv1.HostState_HOST_STATE_ONLINE, "", now)
 }
 
+// stateToKeep returns next, the state after a, unless a later request has been answered already. A check inside the
+// guests is slow, and cheap observations overtake it. Its results are then still the newest.
+func stateToKeep(s, next HostState, a answer) HostState {
+	if !a.at.Before(s.ObservedAt) {
+		return next
+	}
+	if a.looksRequested && a.at.After(s.looksAt) {
+		s.Looks, s.looksAt = next.Looks, a.at
+	}
+	return s
+}
+
 // enter sets the state and reason of s. Since changes only if the state does.
 func enter(s HostState, state homelabv1.HostState, reason string, since time.Time) HostState {
 	if s.State != state {

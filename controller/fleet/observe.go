@@ -109,10 +109,7 @@ func (o *Observer) Observe(ctx context.Context, targets []Target) map[string]Hos
 			var now HostState
 			o.update(t.Name, func(s HostState) HostState {
 				now = nextState(s, a, o.now())
-				if a.at.Before(s.ObservedAt) {
-					return s // a later request has been answered already
-				}
-				return now
+				return stateToKeep(s, now, a)
 			})
 			now.name = t.Name
 			mu.Lock()

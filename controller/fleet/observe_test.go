@@ -90,6 +90,20 @@ func TestLooksThatWereAskedForAndNotGivenAreNotReplacedByOldOnes(t *testing.T) {
 	}
 }
 
+func TestASlowCheckOfTheGuestsCountsAlthoughACheapObservationOvertookIt(t *testing.T) {
+	obs, later := wellObservation(), fleettest.Noon.Add(2*time.Second)
+	obs.Looks = []*homelabv1.GuestLook{{Identity: &homelabv1.Identity{Guest: "k3s-1"}}}
+	slow := answer{at: fleettest.Noon, obs: obs, looksRequested: true, looked: true}
+	s := nextState(HostState{}, answer{at: later, obs: wellObservation()}, later)
+	if s = stateToKeep(s, nextState(s, slow, later), slow); s.Looks["k3s-1"] == nil || !s.ObservedAt.Equal(later) {
+		t.Errorf("looks %v, observed at %s", s.Looks, s.ObservedAt)
+	}
+	s = nextState(s, answer{at: later, obs: wellObservation(), looksRequested: true, looked: true}, later)
+	if s = stateToKeep(s, nextState(s, slow, later), slow); len(s.Looks) > 0 {
+		t.Errorf("an earlier check replaced a later one: %v", s.Looks)
+	}
+}
+
 func TestTheClockOffsetIsWhatTheRoundTripDoesNotExplain(t *testing.T) {
 	for _, c := range []struct{ rtt, theirs, want time.Duration }{
 		{2 * time.Millisecond, time.Millisecond, 0},
