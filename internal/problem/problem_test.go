@@ -66,6 +66,14 @@ var states = []struct {
 		"cluster-down critical: hlctl guests start k3s-1 k3s-2", "  guest-stopped:k3s-1 critical", "  guest-stopped:k3s-2 critical",
 		"  guest-unknown:k3s-3 warning", "  guest-unknown:k3s-4 warning", "  guest-unknown:k3s-5 warning",
 	}},
+	{"two servers crashed since etcd was asked", func(f *fleet) {
+		for n := 1; n <= 2; n++ {
+			f.Signal(n, "stopped", "stopped")
+			f.Guest(n).Power = homelabv1.Power_POWER_STOPPED
+		}
+	}, "Kubernetes is down", []string{
+		"cluster-down critical: hlctl guests start k3s-1 k3s-2", "  guest-stopped:k3s-1 critical", "  guest-stopped:k3s-2 critical",
+	}},
 	{"a repair does not excuse the outage", func(f *fleet) { f.Crash(1, 2); f.Seen(); f.Run(1, 2, 3, 4, 5) }, "Kubernetes is down", []string{
 		"cluster-down critical: hlctl runs follow", "guest-busy:k3s-1 info intended: hlctl runs follow", "guest-busy:k3s-2 info intended: hlctl runs follow",
 		"guest-busy:k3s-3 info intended: hlctl runs follow", "guest-busy:k3s-4 info intended: hlctl runs follow", "guest-busy:k3s-5 info intended: hlctl runs follow",

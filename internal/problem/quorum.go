@@ -19,6 +19,7 @@ var (
 type voters struct {
 	all          int
 	down, unseen int        // known not to vote; on a host that does not answer
+	stopped      int        // the part of down whose VM is seen not to run
 	off          []string   // stopped or paused, and nothing keeps a start from working
 	faults       []*Problem // why voters fail, as far as nobody intended that
 	excuses      []*Problem // the intended reasons, and boots
@@ -38,7 +39,10 @@ func (j *judge) voters() (v voters) {
 		case !answers(j.hosts[g.GetHost()]):
 			v.unseen++
 			p = cmp.Or(p, host)
-		case off, g.GetPower() == homelabv1.Power_POWER_ABSENT, p != nil && (p.Kind == GuestHangs || p.Kind == K3sDown):
+		case off, g.GetPower() == homelabv1.Power_POWER_ABSENT:
+			v.down++
+			v.stopped++
+		case p != nil && (p.Kind == GuestHangs || p.Kind == K3sDown):
 			v.down++
 		}
 		if off && !g.GetBusy() && (p == nil || p.Cause == "") && answers(j.hosts[g.GetHost()]) && (host == nil || host.Kind != HostDrained) {
@@ -83,7 +87,8 @@ func (j *judge) outage(c *controllerv1.ClusterStatus, v voters) *Problem {
 	case c.GetSplit() != "":
 		p = j.add(ClusterSplit, wholeCluster, hlctl("to see them", "k3s members"), "The cluster is split")
 		p.Detail = c.GetSplit()
-	case fact.IsNo(c.GetEtcd()), c.GetVoters() > 0 && c.GetMayFail() < 0, silent && !api && v.all-v.down < needed:
+	case int(c.GetVoters()) == v.all && v.all-v.stopped < needed, // the power of VMs is known before etcd is asked again
+		fact.IsNo(c.GetEtcd()), c.GetVoters() > 0 && c.GetMayFail() < 0, silent && !api && v.all-v.down < needed:
 		p = j.noQuorum(c, v)
 	case !silent:
 		return nil
