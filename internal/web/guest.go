@@ -37,6 +37,9 @@ func (v *guestView) title() string { return v.Name }
 
 type pair struct{ Name, Value string }
 
+// Volatile reports whether the value must not be shown from old data.
+func (p pair) Volatile() bool { return p.Name == "Power" || p.Name == "Uptime" }
+
 // historyRow is one entry of a guest's history, with the evidence below the first line.
 type historyRow struct {
 	Day, At, Text, More string

@@ -107,7 +107,7 @@ func TestAHostShowsItsStoragesAndTheVMsOfOthers(t *testing.T) {
 		{Vmid: 900, Name: "own-holder", Mark: "hl1:home:holder@k3s-1:1" + mac},
 	}
 	page := get(t, pagesOf(t, &fakeController{status: resp}, true), "/hosts/pve1", http.StatusOK)
-	says(t, page, `data-kind="storage-filling"`, "50 of 100 GiB used", "full in about 5 days", `state warn">filling`, "MTU 9000", "5 of 16 GiB memory",
+	says(t, page, `data-kind="storage-filling"`, "50 of 100 GiB used", "full in about 5 days", `state warn">storage filling`, "MTU 9000", "5 of 16 GiB memory",
 		`id="guest-k3s-1"`, "100 photos", "105 pihole", "300 a-clone", "/plan?do=drain&amp;host=pve1")
 	omits(t, page, "own-vm", "own-holder", "elsewhere", "k3s-2")
 }

@@ -1,11 +1,18 @@
 package web
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
 
 // quorum shows the state of the cluster, and how many of its servers work.
 type quorum struct {
 	State state
-	// Voters has one entry for each etcd voter: true if it is healthy. It is empty while etcd does not answer.
+	// Voters has one entry for each etcd voter: true if it is healthy. It is empty without a current answer of etcd.
 	Voters          []bool
 	Healthy, Needed int
 	// Spare says how many servers can fail. It is empty if a problem of the cluster says more.
@@ -18,7 +25,14 @@ func newQuorum(r *report) *quorum {
 	if r.old || c.GetVoters() == 0 && len(problems) == 0 {
 		return nil
 	}
-	q := &quorum{State: r.stateOf(problems, "safe", true), Healthy: int(c.GetHealthyVoters()), Needed: int(c.GetQuorum()), Voters: make([]bool, c.GetVoters())}
+	q := &quorum{State: r.stateOf(problems, "safe", true), Healthy: int(c.GetHealthyVoters()), Needed: int(c.GetQuorum())}
+	if countsAsVoter(r, isOff) { // the VM went off after etcd was asked
+		if len(problems) == 0 {
+			q.State = state{"being checked", idle}
+		}
+		return q
+	}
+	q.Voters = make([]bool, c.GetVoters())
 	for i := range q.Voters {
 		q.Voters[i] = i < q.Healthy
 	}
@@ -30,4 +44,16 @@ func newQuorum(r *report) *quorum {
 		q.State.Word, q.Spare = "one server", "If it fails, running pods continue, but nothing can be changed."
 	}
 	return q
+}
+
+// countsAsVoter reports whether the last answer of etcd has a healthy member on a guest for which is returns true.
+func countsAsVoter(r *report, is func(*controllerv1.GuestStatus) bool) bool {
+	return slices.ContainsFunc(r.GetCluster().GetMembers(), func(m *controllerv1.MemberStatus) bool {
+		g := r.guest(m.GetGuest())
+		return g != nil && fact.IsYes(m.GetMember().GetHealthy()) && is(g)
+	})
+}
+
+func isOff(g *controllerv1.GuestStatus) bool {
+	return g.GetPower() != homelabv1.Power_POWER_RUNNING && g.GetPower() != homelabv1.Power_POWER_UNSPECIFIED
 }

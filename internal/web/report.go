@@ -53,9 +53,12 @@ func classOf(p problem.Problem) string {
 	return severityClasses[p.Severity]
 }
 
-// problemState names a problem next to its subject: guest-stopped is "stopped".
+// problemState names a problem next to its guest, host or cluster: guest-stopped is "stopped".
 func problemState(p problem.Problem) state {
-	word := strings.TrimPrefix(string(p.Kind), string(p.Subject.Type)+"-")
+	word := string(p.Kind)
+	for _, subject := range []problem.SubjectType{problem.Guest, problem.Host, problem.Cluster} {
+		word = strings.TrimPrefix(word, string(subject)+"-")
+	}
 	return state{strings.ReplaceAll(word, "-", " "), classOf(p)}
 }
 

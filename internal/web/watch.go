@@ -9,8 +9,6 @@ import (
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/sleep"
 )
@@ -175,7 +173,10 @@ func (w *watcher) ask() <-chan struct{} {
 func (w *watcher) observe() {
 	ctx, cancel := context.WithTimeout(w.life, statusLimit)
 	defer cancel()
-	resp, err := w.client.Status(ctx, &controllerv1.StatusRequest{Fresh: true})
+	w.mu.Lock()
+	fresh := !w.checking // a check observes the hosts too, and older controllers drop its result if it is overtaken
+	w.mu.Unlock()
+	resp, err := w.client.Status(ctx, &controllerv1.StatusRequest{Fresh: fresh})
 	at := w.clock()
 	fleet := newReport(resp, problem.Of(resp, at))
 	w.set(func(now *snapshot) {
@@ -205,20 +206,13 @@ func (w *watcher) check() {
 	w.checking, w.ended = false, time.Time{}
 }
 
-// needsCheck reports whether guests and the cluster should be checked from inside now: a guest boots, or a server
-// is off but still counts as a healthy voter. Otherwise the controller's own periodic check is enough, even for a
-// page that stays open all day.
+// needsCheck reports whether guests and the cluster should be checked from inside now. Otherwise the controller's own
+// periodic check is enough, even for a page that stays open all day.
 func needsCheck(r *report) bool {
-	off := map[string]bool{}
-	for _, g := range r.GetGuests() {
-		reached := answers(r.hosts[g.GetHost()])
-		if word := r.health(g); reached && (word == "booting" || word == "unknown") {
-			return true
-		}
-		off[g.GetName()] = !reached || g.GetPower() != homelabv1.Power_POWER_RUNNING
-	}
-	return slices.ContainsFunc(r.GetCluster().GetMembers(), func(m *controllerv1.MemberStatus) bool {
-		return off[m.GetGuest()] && fact.IsYes(m.GetMember().GetHealthy())
+	unseen := func(g *controllerv1.GuestStatus) bool { return !answers(r.hosts[g.GetHost()]) }
+	return countsAsVoter(r, isOff) || countsAsVoter(r, unseen) || slices.ContainsFunc(r.GetGuests(), func(g *controllerv1.GuestStatus) bool {
+		word := r.health(g)
+		return !unseen(g) && (word == "booting" || word == "unknown")
 	})
 }
 

@@ -190,7 +190,7 @@ func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
 		{"/runs/7?step=create%2Fpve2%2Fk3s-2", []string{"qm create 202 --name &#39;a b&#39;"}},
 		{"/cluster", []string{"v1.35.0", "its quorum needs 2 of 3 servers", "Take a snapshot"}},
 		{"/images", []string{"debian", "fetching", "50 of 100 B"}},
-		{"/certificates", []string{"homelab root", "state warn\">expires"}},
+		{"/certificates", []string{"homelab root", "state warn\">certificate expires"}},
 		{"/audit", []string{"recreate guest k3s-2"}},
 		{"/plan?do=apply", []string{"recreate", "destroy", "stopped 3 minutes ago; lost for good: the data of claim default/db-0", "type <strong>k3s-2</strong>"}},
 	} {
@@ -293,6 +293,9 @@ func TestTheClusterIsCheckedWhenAServerStops(t *testing.T) {
 	resp.Guests[1].Health, resp.Guests[1].Power = controllerv1.Health_HEALTH_UNWELL, homelabv1.Power_POWER_STOPPED
 	if !needsCheck(newReport(resp, nil)) {
 		t.Error("a stopped server counts as a healthy voter")
+	}
+	if q := newQuorum(newReport(resp, nil)); q.State.Class == good || len(q.Voters) > 0 {
+		t.Errorf("the quorum is shown as before: %+v", q)
 	}
 	resp.Cluster.Members[1].Member.Healthy = fact.No("no answer")
 	if needsCheck(newReport(resp, nil)) {

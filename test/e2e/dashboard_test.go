@@ -176,6 +176,32 @@ func TestTheDashboardIsLoudWhenSomethingIsDown(t *testing.T) {
 	b.looksGood("dead-host-host", "/hosts/pve3")
 }
 
+// The portal's pages die with their controller, so only the browser's script can say so.
+func TestTheDashboardOnAWallOutlivesItsController(t *testing.T) {
+	program := chromium(t)
+	begin(t)
+	l := newLab(t, options{hosts: 1})
+	l.configure("controller", "controller-1", `web: {address: "`+l.net+`.1:8480"}`)
+	l.mustApply(l.spec, 0)
+	b := l.browse(program)
+	b.do(chromedp.Navigate(regexp.MustCompile(`https://\S+`).FindString(l.hlctl("dashboard", "--invite", "viewer", "--name", "wall").stdout)))
+	b.click("Open the dashboard")
+	b.says("viewer@web-wall", 10*time.Second)
+	b.says("live", 10*time.Second)
+
+	l.fault("controller-kill", "controller-1")
+	b.says("No connection to the dashboard", 6*time.Second)
+	b.looksOld("dead-portal-home")
+	l.fault("controller-start", "controller-1")
+	b.tabShows("Everything is healthy", "icon.svg")
+
+	id := regexp.MustCompile(`(?m)^(\w{12}) `).FindStringSubmatch(l.hlctl("dashboard", "sessions").stdout)
+	if id == nil || l.hlctl("dashboard", "revoke", id[1]).exit != 0 {
+		t.Fatalf("session %v was not revoked", id)
+	}
+	b.says("No access", 30*time.Second)
+}
+
 func (b *browser) signal(s syscall.Signal) {
 	b.t.Helper()
 	if err := b.server.Signal(s); err != nil {
