@@ -1,12 +1,15 @@
 package controller
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/homeiac/homelab/controller/fleettest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // lose drops all that a controller remembers; it must be down.
@@ -48,6 +51,19 @@ func TestDataDisksOutliveTheLossOfTheStoreInTheMiddleOfARecreation(t *testing.T)
 				t.Errorf("%d VMs, disks %v", len(f.agents["pve2"].vms), vm.disks)
 			}
 		})
+	}
+}
+
+func TestAMemberKeepsItsRoleAfterTheLossOfTheStore(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	whole(t, f).kill()
+	f.lose()
+	c := f.up()
+	text := withDisk()
+	last := bytes.LastIndex(text, []byte("role: server"))
+	o := c.apply(t.Context(), slices.Concat(text[:last], []byte("role: agent"), text[last+len("role: server"):]), "", true)
+	if g := c.guest(t, "k3s-3"); o.err != nil || !g.Joined || g.Role != spec.RoleServer {
+		t.Errorf("%v, %+v", o.err, g)
 	}
 }
 

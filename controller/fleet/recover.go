@@ -137,8 +137,8 @@ func correctedRecords(sp *spec.Spec, w State) map[string]records.Guest {
 				rec.Inside, changed = inside, true
 			}
 			node := cluster.Node(g.NodeName())
-			if g.IsMember() && !rec.Joined && fact.IsYes(node.GetReady()) && (fact.IsYes(look.GetK3S().GetServerActive()) || fact.IsYes(look.GetK3S().GetAgentActive())) {
-				rec.Joined, changed = true, true
+			if role := runningRole(look); g.IsMember() && !rec.Joined && fact.IsYes(node.GetReady()) && role != "" {
+				rec.Joined, rec.Role, changed = true, role, true
 			}
 		}
 		if changed {
@@ -155,4 +155,15 @@ func hasDisksBack(s HostState, rec records.Guest) bool {
 		return false
 	}
 	return !slices.ContainsFunc(s.Observation.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetUuid() == rec.Holder.UUID })
+}
+
+// runningRole returns the role in which k3s runs in a guest, or "". The Spec may name another role by now.
+func runningRole(look *homelabv1.GuestLook) spec.Role {
+	switch {
+	case fact.IsYes(look.GetK3S().GetServerActive()):
+		return spec.RoleServer
+	case fact.IsYes(look.GetK3S().GetAgentActive()):
+		return spec.RoleAgent
+	}
+	return ""
 }
