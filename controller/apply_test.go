@@ -331,7 +331,7 @@ func TestAnAgentThatStaysAwayFailsItsStepAndSkipsTheRest(t *testing.T) {
 		t.Fatalf("%v, %v", o.err, o.summary)
 	}
 	failed := o.texts(homelabv1.EventKind_EVENT_KIND_STEP_FAILED)
-	if !strings.Contains(failed, "create k3s-4 on pve4") || !strings.Contains(failed, "hlctl hosts") {
+	if !strings.Contains(failed, "create k3s-4 on pve4") || !strings.Contains(failed, "hlctl status") {
 		t.Errorf("failed: %s", failed)
 	}
 	f.start("pve4")
@@ -405,7 +405,7 @@ func TestCtrlCGivesUpWhatOnlyWaits(t *testing.T) {
 	if want := "boot k3s-1 on pve1: cancelled, because the run was interrupted; " + goesOn; !slices.Contains(said, want) {
 		t.Errorf("no %q in\n%s", want, strings.Join(said, "\n"))
 	}
-	if end := said[len(said)-1]; !strings.Contains(end, goesOn) || !strings.HasSuffix(end, "run it again: hlctl apply") {
+	if end := said[len(said)-1]; !strings.Contains(end, goesOn) || !strings.HasSuffix(end, "run the same command again") {
 		t.Errorf("the run ended with %q", end)
 	}
 	if text := strings.Join(said, "\n"); strings.Contains(text, "did not succeed") {

@@ -34,8 +34,8 @@ func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	case !fact.IsYes(vm.GetReadable()):
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the configuration of VM %d cannot be read: %s", id.GetVmid(), vm.GetReadable().GetReason())
 	case vm.GetUuid() != id.GetUuid():
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d (%s) now has uuid %s and not %s, so it is not changed; run it again: hlctl guests adopt",
-			id.GetVmid(), vm.GetName(), cmp.Or(vm.GetUuid(), "none"), id.GetUuid())
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d (%s) now has uuid %s and not %s, so it is not changed; to adopt the VM that is there now: hlctl guests adopt %s",
+			id.GetVmid(), vm.GetName(), cmp.Or(vm.GetUuid(), "none"), id.GetUuid(), id.GetGuest())
 	case vm.GetMark() != "" && vm.GetMark() != id.GetMark() && vm.GetMark() != before:
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d (%s) already has a mark, so it is not changed", id.GetVmid(), vm.GetName())
 	}

@@ -201,12 +201,14 @@ func verdict(s *Story, sum *homelabv1.Summary) string {
 		return text + ": fix what is listed above, then: hlctl apply"
 	case len(hosts) > 0 && only:
 		return text + ": run it again when " + Enumerate(hosts) + " " + IsAre(len(hosts)) + " back."
-	case s.failedAtCheck(sum), s.Named && len(s.steps) == 0 && sum.GetRefused() > 0:
+	case s.failedAtCheck(sum):
 		return "No VM was changed. Fix what is listed above, then run the same command again."
+	case s.Named && len(s.steps) == 0 && sum.GetRefused() > 0:
+		return "No VM was changed."
 	case s.onlyWaits():
 		return text + ": run it again later."
 	case len(s.guests) > 0 && sum.GetFailed()+sum.GetSkipped()+sum.GetRefused() > 0:
-		return text + ": fix what is listed above, then run the same command again."
+		return text + ": see the reasons above." // each says what helps, and that may be another command
 	}
 	return text + "."
 }
@@ -244,14 +246,15 @@ func (s *Story) silentHosts() (hosts []string, only bool) {
 	return hosts, only
 }
 
-// onlyWaits reports whether everything that is left undone only waits for a problem to last long enough.
+// onlyWaits reports whether everything that is left undone only waits: for a problem to last long enough, or for
+// somebody else's work on a guest.
 func (s *Story) onlyWaits() bool {
 	waits := false
 	for _, g := range s.guests {
-		if g.failed != "" || g.note != "" && g.note != "waiting" {
+		if g.failed != "" || g.note != "" && g.note != "waiting" && g.note != "busy" {
 			return false
 		}
-		waits = waits || g.note == "waiting"
+		waits = waits || g.note != ""
 	}
 	return waits
 }

@@ -55,7 +55,7 @@ type Dispatcher struct {
 }
 
 // ErrCancelled ends a wait when the run is cancelled.
-var ErrCancelled = errors.New("cancelled, no new step was started; run it again: hlctl apply")
+var ErrCancelled = errors.New("cancelled, no new step was started; to continue, run the same command again")
 
 // New returns the dispatcher of a run.
 func New(cfg Config) *Dispatcher {

@@ -27,7 +27,7 @@ import (
 )
 
 // ErrShutdown is the reason for which a run stops when the controller shuts down.
-var ErrShutdown = errors.New("the controller is ending; run it again when it is back: hlctl apply")
+var ErrShutdown = errors.New("the controller is ending; when it is back, run the same command again")
 
 // Hooks are what the engine needs from the controller around it. All must be set.
 type Hooks struct {

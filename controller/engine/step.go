@@ -101,16 +101,18 @@ func (r *run) failureText(s *homelabv1.Step, err error) string {
 	if strings.Contains(text, "hlctl ") || slices.Contains(r.repairs, s.GetGuest()) {
 		return text // the error names a command already, or the next repair follows by itself
 	}
+	// An apply does not repeat an operation, but it finishes a join. The same command may be a restore, which would begin again.
+	retry := "then: hlctl apply"
+	if r.req.Options.Op != nil && !action.Of(s.GetAction()).Joins {
+		retry = "then run the same command again"
+	}
 	switch errdefs.KindOf(err) {
 	case errdefs.ErrUnavailable:
-		return text + "\n  see the hosts: hlctl hosts; then run it again: hlctl apply"
+		return text + "\n  to see what does not answer: hlctl status; wait until it does, " + retry
 	case errdefs.ErrBusy:
-		return text + "\n  to see what is running: hlctl status; then run it again: hlctl apply"
+		return text + "\n  to see what is running: hlctl status; wait for its end, " + retry
 	case errdefs.ErrRefused, errdefs.ErrInvalid, errdefs.ErrNotFound, errdefs.ErrExists, errdefs.ErrDenied, errdefs.ErrUnsupported:
-		if action.Of(s.GetAction()).Joins { // the same command may be a restore, which would begin again
-			return text + "\n  correct that, then: hlctl apply"
-		}
-		return text + "\n  correct that, then run the same command again"
+		return text + "\n  correct that, " + retry
 	}
-	return fmt.Sprintf("%s\n  for the details: hlctl runs show %d; then run it again: hlctl apply", text, r.record.GetRun())
+	return fmt.Sprintf("%s\n  for the details: hlctl runs show %d; correct the cause, %s", text, r.record.GetRun(), retry)
 }
