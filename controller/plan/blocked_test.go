@@ -77,7 +77,7 @@ func TestWhatTakesAwayIsAskedForAgainRightBeforeIt(t *testing.T) {
 		{"its host fell silent", "destroy", func(w *plantest.World) { w.Hosts["pve2"].Off = true }, "silent"},
 		{"the storage went off", "destroy", func(w *plantest.World) { w.Hosts["pve2"].Storages[0].Active = plantest.No("offline") }, "not active"},
 		{"the k3s API fell silent", "leave", func(w *plantest.World) {
-			w.Hosts["pve1"].VMs[201].Active, w.Hosts["pve3"].VMs[203].Active = false, false
+			w.Hosts["pve1"].VMs[201].K3sRuined, w.Hosts["pve3"].VMs[203].K3sRuined = true, true
 		}, "the k3s API does not answer"},
 		{"all changes were paused", "stop", func(w *plantest.World) { w.Paused = "moving house" }, "moving house"},
 	} {

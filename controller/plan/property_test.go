@@ -244,6 +244,9 @@ func TestPlansAreWellFormed(t *testing.T) {
 				}
 			}
 			before[s.GetId()], told[s.GetGuest()] = true, true
+			if strings.Contains(s.GetReason(), "\n") {
+				t.Fatalf("an agent refuses step %s, because its reason has two lines: %s", s.GetId(), s.GetReason())
+			}
 			if s.GetAction() == homelabv1.Action_ACTION_INIT {
 				inits++
 			}
@@ -267,6 +270,11 @@ func TestPlansAreWellFormed(t *testing.T) {
 		for _, name := range w.Spec.GuestNames() {
 			if !told[name] {
 				t.Fatalf("nothing is said of %s", name)
+			}
+		}
+		for _, s := range p.GetNext().GetPreview().GetSteps() {
+			if g := w.Spec.Guests[s.GetGuest()]; s.GetDestroys() && (g.OnUnhealthy != spec.PolicyRepair || !g.IsMember() || len(p.GetNext().GetPreview().GetByName()) > 0) {
+				t.Fatalf("the last resort destroys what only a name may:\n%s", render(p))
 			}
 		}
 		if inits > 1 {

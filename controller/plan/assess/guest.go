@@ -110,6 +110,9 @@ func (g *Guest) NotStopped() bool { return g.VM.GetPower() != homelabv1.Power_PO
 // Off reports whether the VM is stopped or paused.
 func (g *Guest) Off() bool { return g.Situation == Stopped || g.Situation == Paused }
 
+// Hangs reports whether the VM runs, and has been silent for long enough to be repaired.
+func (g *Guest) Hangs() bool { return g.Condition.Signal == SignalSilent && g.Condition.Due }
+
 // FullyRecorded reports whether the record covers this VM from its creation on.
 func (g *Guest) FullyRecorded() bool {
 	return g.VM != nil && g.Record.Made && g.Record.UUID == g.VM.GetUuid() && g.Record.Generation == g.Owner.Generation

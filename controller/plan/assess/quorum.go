@@ -161,9 +161,19 @@ func (q *Quorum) Missing(starts Starts) string {
 		text += "\nstart them together: hlctl guests start " + strings.Join(off, " ")
 	case len(q.st.UnseenHosts()) > 0:
 		text += "\nswitch their hosts on; for a host that is gone for good, set hosts.NAME.enabled: false, then: hlctl k3s restore SNAPSHOT; or, for an empty cluster: hlctl apply --new-cluster"
+	case !q.HasBlockedVoter():
+		text += "\n" + IfClusterStaysDown
 	}
 	return text
 }
+
+// HasBlockedVoter reports whether a voter is in a situation that has advice of its own, such as a lost mark.
+func (q *Quorum) HasBlockedVoter() bool {
+	return slices.ContainsFunc(q.Voters, func(g *Guest) bool { return g.Blocked.Blocks() })
+}
+
+// IfClusterStaysDown is the advice for a silent cluster that no start brings back.
+const IfClusterStaysDown = "to see why: hlctl k3s status; if too many servers are beyond repair: hlctl k3s restore SNAPSHOT"
 
 // Survivors returns the voters that may still have the cluster's data, and counts them against the voters
 // that the cluster had. It leaves out guests on disabled hosts, and guests for which givenUp is true.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
@@ -80,12 +81,37 @@ func safetyLimit(p *planner, g *assess.Guest, named bool) block.Reason {
 		unhealthy = slices.DeleteFunc(slices.Clone(unhealthy), func(name string) bool { return name == g.Name })
 	}
 	if most := max(1, t.Guests/3); len(unhealthy) > most {
-		return block.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d guests are unhealthy: %s (safety limit: %d)", len(unhealthy), t.Guests, block.Few(unhealthy, shown), most))
+		return block.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d guests are unhealthy: %s (safety limit: %d)%s",
+			len(unhealthy), t.Guests, block.Few(unhealthy, shown), most, pastSafetyLimit(p, g)))
 	}
 	if most := max(1, t.Hosts/3); len(t.Silent) > most {
 		return block.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d hosts do not answer: %s (safety limit: %d)", len(t.Silent), t.Hosts, block.Few(t.Silent, shown), most))
 	}
 	return block.Reason{}
+}
+
+// pastSafetyLimit says how a person can still have an unhealthy guest recreated. A guest that is named, or stopped with
+// hlctl, does not count. Servers that still vote stay on, so there is no such advice while their votes are unknown.
+func pastSafetyLimit(p *planner, g *assess.Guest) string {
+	t := p.Failures
+	if !slices.Contains(t.Unhealthy, g.Name) || p.Want.Operation.Deletes() || p.ClusterExists && !p.Cluster.HasQuorum() {
+		return ""
+	}
+	var stop []string
+	within := func() bool { return len(t.Unhealthy)-1-len(stop) <= max(1, (t.Guests-len(stop))/3) }
+	for _, name := range t.Unhealthy {
+		if other := p.Guest(name); !within() && name != g.Name && other.VM != nil && !fact.IsYes(p.EtcdMember(other).GetHealthy()) {
+			stop = append(stop, name)
+		}
+	}
+	if !within() {
+		return ""
+	}
+	command := "hlctl guests recreate " + g.Name
+	if len(stop) > 0 {
+		command = "hlctl guests stop " + strings.Join(stop, " ") + "; " + command
+	}
+	return "\nif they have no common cause: " + command
 }
 
 // checkContents adds the reasons against destroying what the VM holds.

@@ -81,7 +81,7 @@ func volumeStorages(vm *homelabv1.VirtualMachine) []string {
 // unknown. The only server may be interrupted, and so may any server of a cluster without quorum.
 func mayInterrupt(p *planner, g *assess.Guest) block.Reason {
 	idle := g.Uses.Old != "" && !p.HealthyVoter(g) // its k3s cannot run with its old address
-	if !p.InCluster(g) || p.Quorum.TooFewRun || idle || g.K3sDead() && fact.IsNo(g.K3sActive()) {
+	if !p.InCluster(g) || p.Quorum.TooFewRun || idle || g.Off() || g.Hangs() || g.K3sDead() && fact.IsNo(g.K3sActive()) {
 		return block.Reason{}
 	}
 	l, v := mayLeave(p, g)

@@ -34,7 +34,7 @@ func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, block.Reas
 		}
 		v := mayInstall(p, g)
 		if !v.Blocks() && begun != "" && !initEnded(p, g) {
-			v = block.Skipped("the cluster was being created on it, and its state cannot be seen now: run it again")
+			v = block.Skipped(fmt.Sprintf("the cluster was being created on it, and does not answer yet; to see why: hlctl k3s logs %s\nif it stays so, %s", g.Name, assess.StartOver))
 		}
 		if v.Blocks() {
 			firstReason = cmp.Or(firstReason, "first server "+g.Name+": "+v.Text)
@@ -136,8 +136,10 @@ func whyHoldsData(p *planner, g *assess.Guest) (afterBoot bool, why string) {
 		return false, "server " + g.Name + " has data of a k3s server; if that cluster is lost, " + assess.StartOver
 	case g.NeverBooted():
 		return true, ""
+	case g.Hangs() && !p.started(g):
+		return false, fmt.Sprintf("server %s must be checked first, and does not answer: hlctl guests restart %[1]s; if it is beyond repair, %s", g.Name, assess.StartOver)
 	case p.boots(g):
-		return false, "server " + g.Name + " exists and must be checked first: it is starting now, run it again"
+		return false, "server " + g.Name + " exists and must be checked first: it is starting now; once it has booted: hlctl apply"
 	}
 	return false, "server " + g.Name + " exists, but could not be checked" + block.Because(k.GetLooked())
 }

@@ -44,6 +44,24 @@ func joinMembers(p *planner, needs needs) {
 	joinAll(p, slices.DeleteFunc(members, func(g *assess.Guest) bool {
 		return p.has(g, Recreate) || p.joins(g) || needs[g.Name].follow != "" || needs[g.Name].newK3s
 	}))
+	noteSilentCluster(p)
+}
+
+// noteSilentCluster says what a person can do if the cluster is silent, and the plan does nothing about it.
+func noteSilentCluster(p *planner) {
+	told := slices.ContainsFunc(p.result.Notes, func(n *homelabv1.Note) bool {
+		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetGuest()+n.GetHost() == ""
+	})
+	if told || !p.ClusterExists || fact.IsYes(p.Cluster.API) || !p.idle() || len(p.Fleet.Unseen) > 0 || p.Quorum.HasBlockedVoter() {
+		return
+	}
+	text := "the cluster does not answer, although enough of its servers run\n"
+	for _, g := range p.servers {
+		if g.K3sDead() {
+			text += fmt.Sprintf("k3s does not run in %s: hlctl guests restart %[1]s\n", g.Name)
+		}
+	}
+	p.noteFleet(block.Warning(cmp.Or(p.Quorum.Missing(nil), text+assess.IfClusterStaysDown)))
 }
 
 // joinAll joins those of the guests that need it, to the existing cluster or to the one that this plan creates.
@@ -172,8 +190,9 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Leaving, ok bool) {
 	case state == cluster.Unknown && g.ReadyBy().After(p.Now) && membershipKnown(p, g):
 		return refuse(waitUntil(p, block.Waiting(why), g.ReadyBy()))
 	case g.Situation == assess.Stopped:
-	case state == cluster.Unhealthy && g.Condition.Health != assess.OnItsWay && !g.Host.JustBooted(),
-		state == cluster.Unknown && !(g.Host.JustBooted() && g.Record.Joined && membershipKnown(p, g)):
+	case state == cluster.Unhealthy && g.Condition.Health != assess.OnItsWay && !g.Host.JustBooted():
+		return refuse(block.Skipped(fmt.Sprintf("%s\nto see why: hlctl k3s logs %s; if it stays so, join it as a new member: hlctl k3s rejoin %[2]s", why, g.Name)))
+	case state == cluster.Unknown && !(g.Host.JustBooted() && g.Record.Joined && membershipKnown(p, g)):
 		return refuse(block.Skipped(why))
 	}
 	v := cmp.Or(mayInstall(p, g), p.Cluster.MayJoin())

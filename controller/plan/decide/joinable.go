@@ -22,8 +22,12 @@ func mayJoin(p *planner, g *assess.Guest) block.Reason {
 	return f.Reason()
 }
 
-// refuseOtherVersion refuses a join while another server runs another version of k3s, unless this plan updates that server.
+// refuseOtherVersion refuses a join while another server runs another version of k3s, unless this plan updates that
+// server. A server may join an upgrade that has begun: the upgrade cannot go on before that server is back.
 func refuseOtherVersion(p *planner, g *assess.Guest) block.Reason {
+	if g.Want.IsServer() && upgradeHasBegun(p, g) {
+		return block.Reason{}
+	}
 	for _, n := range p.Cluster.Servers() {
 		if n.GetVersion() == "" || n.GetVersion() == p.Spec.K3s.Version {
 			continue
@@ -31,10 +35,29 @@ func refuseOtherVersion(p *planner, g *assess.Guest) block.Reason {
 		if other := p.GuestOfNode(n.GetName()); other != nil && (other.Name == g.Name || p.updatesK3s(other)) {
 			continue
 		}
-		return block.Refused(fmt.Sprintf("server %s runs k3s %s, the Spec says %s: a join with another version than the cluster's is refused\nhlctl apply upgrades the cluster first; if the version is wrong, correct k3s.version in %s",
-			n.GetName(), n.GetVersion(), p.Spec.K3s.Version, p.At("k3s.version")))
+		next := "hlctl apply upgrades the cluster first; if the version is wrong, correct k3s.version in " + p.At("k3s.version")
+		if unhealthy := len(p.UnhealthyMembers) > 0 || p.Node(g) != nil && g.Condition.Health != assess.Healthy; unhealthy && !upgradeHasBegun(p, g) {
+			next = fmt.Sprintf("the upgrade needs healthy members, so repair them first: set k3s.version to %s (%s), then: hlctl apply", n.GetVersion(), p.At("k3s.version"))
+		}
+		return block.Refused(fmt.Sprintf("server %s runs k3s %s, the Spec says %s: a join with another version than the cluster's is refused\n%s",
+			n.GetName(), n.GetVersion(), p.Spec.K3s.Version, next))
 	}
 	return block.Reason{}
+}
+
+// upgradeHasBegun reports whether a server other than g has the Spec's version of k3s, and all others may get it.
+func upgradeHasBegun(p *planner, g *assess.Guest) bool {
+	begun := false
+	for _, n := range p.Cluster.Servers() {
+		switch v := n.GetVersion(); {
+		case v == "", n.GetName() == g.Want.NodeName():
+		case v == p.Spec.K3s.Version:
+			begun = true
+		case mayUpgrade(p, v).Blocks():
+			return false
+		}
+	}
+	return begun
 }
 
 // refuseOtherSettings refuses critical settings that no other server has, or will have after this plan. For an agent only

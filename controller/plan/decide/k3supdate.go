@@ -96,11 +96,13 @@ func mayUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, needs n
 			return v
 		}
 	}
+	// An agent cannot be recreated before all servers have the new version, so they do not wait for it.
+	finishes := g.Want.IsServer() && action.Upgrades(changes) && upgradeHasBegun(p, g)
 	for _, other := range p.UnhealthyMembers {
 		switch c := other.Condition; {
-		case other.Name == g.Name && g.Record.Updating:
+		case other.Name == g.Name && g.Record.Updating, finishes && !other.Want.IsServer():
 		case needs[other.Name].newK3s:
-			return block.Skipped(other.Name + " is repaired first; then run hlctl apply again")
+			return block.Skipped(other.Name + " gets the new settings first, because it is unhealthy; once it is healthy: hlctl apply")
 		default:
 			return block.Skipped(fmt.Sprintf("k3s changes only while all members are healthy, and %s is not: %s", other.Name, cmp.Or(c.Text(p.Now), string(c.Health))))
 		}

@@ -115,7 +115,7 @@ func mayRemoveStale(p *planner, g *assess.Guest, why string) (cluster.Leaving, b
 		return l, v.After(why + "\n")
 	}
 	if !l.Dead() {
-		return l, block.Skipped(why + ", and it is still running: an old VM or another machine may have its name\nlook at it: hlctl k3s status; then run it again")
+		return l, block.Skipped(why + ", and it is still running: an old VM or another machine may have its name\nto see its address: hlctl k3s status; switch that machine off, then: hlctl apply")
 	}
 	if _, v := healthyServer(p, g); v.Blocks() {
 		return l, v.After(why + "\n")

@@ -91,11 +91,12 @@ func recreate(p *planner, g *assess.Guest, l cluster.Leaving, soaking *assess.Gu
 // refuseRecreation says why an unhealthy guest is not recreated, and what a person can do instead.
 func refuseRecreation(p *planner, g *assess.Guest, v block.Reason) {
 	v = v.After(g.Condition.Text(p.Now) + "\n")
-	if g.Situation == assess.Stopped && (v.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED || len(p.Fleet.Unseen) > 0) && !mayChange(p, g).Blocks() && !mayUseDisks(g).Blocks() {
-		v.Text += "\nto start it as it is: hlctl guests start " + g.Name
-	}
-	if until := electionEnds(p, g, v); !until.IsZero() {
+	switch until := electionEnds(p, g, v); {
+	case !until.IsZero():
 		v = waitUntil(p, block.Waiting(fmt.Sprintf("%s\nit may have been the etcd leader: the others get %s to elect a new one", v.Text, electionTime)), until)
+	case mayChange(p, g).Blocks(), mayUseDisks(g).Blocks(), removedFromCluster(p, g) != "":
+	case g.Off(), g.Hangs():
+		v.Text += "\nto start it as it is: " + wakeCommand(g)
 	}
 	p.block(g, Recreate, v)
 }

@@ -56,7 +56,7 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 	if v := mayRepair(p, g); v.Blocks() {
 		return repair{blocked: v}
 	}
-	if g.Off() && g.Want.IsMember() && (g.Record.Joined || g.WasHealthy()) && p.Quorum.TooFewRun {
+	if (g.Off() || g.Hangs() && g.HoldsCluster()) && g.Want.IsMember() && (g.Record.Joined || g.WasHealthy()) && p.Quorum.TooFewRun {
 		return nextAttempt(p, g, "its cluster needs it", "its cluster needs it: "+p.Quorum.Text(nil))
 	}
 	// The Spec's parser allows the policy recreate outside the cluster only in a guest's own entry.
@@ -87,7 +87,7 @@ func mayRepair(p *planner, g *assess.Guest) block.Reason {
 	case k3sStarting(p, g):
 		return block.Waiting("has just booted, and its k3s is still starting")
 	case g.Policy() == spec.PolicyReport && !p.Want.Destroy[g.Name]:
-		return block.Refused(fmt.Sprintf("%s; its policy is report, so you decide\nto see why: hlctl why %s; then hlctl guests start %[2]s, or hlctl guests recreate %[2]s", text, g.Name))
+		return block.Refused(fmt.Sprintf("%s; its policy is report, so you decide\nto see why: hlctl why %s; then %s, or hlctl guests recreate %[2]s", text, g.Name, wakeCommand(g)))
 	case c.Due:
 		return block.Reason{}
 	case c.OfK3s() && escalating(p, g):
@@ -115,7 +115,7 @@ func nextAttempt(p *planner, g *assess.Guest, keeps, instead string) repair {
 			kind = Start
 		}
 		if n := attempts(g, kind); n >= assess.MaxAttempts {
-			return repair{blocked: block.Refused(fmt.Sprintf("%s; it was started %d times and never became healthy\nto see why: hlctl why %s; then hlctl guests start %[3]s", c.Text(p.Now), n, g.Name))}
+			return repair{blocked: block.Refused(fmt.Sprintf("%s; it was started %d times and never became healthy\nto see why: hlctl why %s; then hlctl guests start %[3]s, or hlctl guests recreate %[3]s", c.Text(p.Now), n, g.Name))}
 		}
 		return repair{kind: kind, instead: instead}
 	case c.Signal != assess.SignalStopped && attempts(g, Reset) == 0 && !qemuSilent:
@@ -125,6 +125,14 @@ func nextAttempt(p *planner, g *assess.Guest, keeps, instead string) repair {
 	}
 	next := fmt.Sprintf("to stop and start it: hlctl guests restart %s; to recreate it, without its system disk: hlctl guests recreate %[1]s", g.Name)
 	return repair{blocked: block.Refused(fmt.Sprintf("%s\nstarting and resetting it did not help, and it is not recreated automatically: %s\n%s", c.Text(p.Now), keeps, next))}
+}
+
+// wakeCommand returns the command that gets an unhealthy guest going again with its disk.
+func wakeCommand(g *assess.Guest) string {
+	if s := g.Condition.Signal; g.Off() && s != assess.SignalPanicked && s != assess.SignalInternalError {
+		return "hlctl guests start " + g.Name
+	}
+	return "hlctl guests restart " + g.Name
 }
 
 // attempts counts the repairs of one kind since the guest was last healthy.
@@ -153,6 +161,9 @@ func advice(p *planner, g *assess.Guest) string {
 	case assess.SignalSSHRefused:
 		if g.Record.MovedFrom != "" {
 			return fmt.Sprintf("Proxmox moved it here from %s, and this host's agent has no access to it: start qemu-guest-agent in it, then hlctl apply", g.Record.MovedFrom)
+		}
+		if fact.IsNo(g.VM.GetGuestAgent()) {
+			return fmt.Sprintf("its guest agent does not answer either, so it may be stuck in its boot; its console: qm terminal %d\nit is not recreated for that alone; to stop and start it: hlctl guests restart %s; to recreate it: hlctl guests recreate %[2]s", g.VMID, g.Name)
 		}
 		return fmt.Sprintf("it is not recreated for that alone; to check SSH through its guest agent: hlctl exec %s -- systemctl status ssh", g.Name)
 	case assess.SignalWrongMachine:

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -209,6 +210,14 @@ var onStandby = []homelabv1.Action{
 	homelabv1.Action_ACTION_ATTACH, homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_ADOPT, homelabv1.Action_ACTION_BOOT,
 }
 
+// recordOf returns the record of a guest's VM. A lost record is recovered from the mark.
+func (w *World) recordOf(vm *VM) records.Guest {
+	if r := w.Memory[vm.Guest]; r.UUID == vm.UUID {
+		return r
+	}
+	return records.Guest{Name: vm.Guest, Host: w.HostOf(vm).Name, VMID: vm.VMID, UUID: vm.UUID, Generation: vm.Generation, MemoryBytes: vm.Memory}
+}
+
 // change runs a step on an existing VM.
 func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 	vm := h.VMs[s.GetVmid()]
@@ -229,10 +238,7 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 	case how == Fails:
 		return nil
 	}
-	r := w.Memory[vm.Guest]
-	if r.UUID != vm.UUID { // recovered from the mark
-		r = records.Guest{Name: vm.Guest, Host: h.Name, VMID: vm.VMID, UUID: vm.UUID, Generation: vm.Generation, MemoryBytes: vm.Memory}
-	}
+	r := w.recordOf(vm)
 	heard := how == Well
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_START:
@@ -243,7 +249,7 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 			w.violate("step %s starts VM %d without its data disk %s", s.GetId(), vm.VMID, missing)
 		}
 		vm.Power, vm.Started, vm.QEMU = homelabv1.Power_POWER_RUNNING, w.Now, ""
-		vm.Mute, vm.Memory, vm.Pending = false, vm.Hardware.GetMemoryBytes(), nil
+		vm.Mute, vm.Memory, vm.Pending = vm.Ruined, vm.Hardware.GetMemoryBytes(), nil
 		vm.takeNetwork()
 		w.started[vm.Guest] = heard
 		r.Resting = false
@@ -252,7 +258,7 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 		vm.Active = vm.Data
 		r.Attempts = append(r.Attempts, records.Attempt{Action: s.GetAction(), At: w.Now})
 	case homelabv1.Action_ACTION_RESUME, homelabv1.Action_ACTION_RESET:
-		vm.Power, vm.QEMU, vm.Mute = homelabv1.Power_POWER_RUNNING, "", false
+		vm.Power, vm.QEMU, vm.Mute = homelabv1.Power_POWER_RUNNING, "", vm.Ruined
 		r.Attempts = append(r.Attempts, records.Attempt{Action: s.GetAction(), At: w.Now})
 	case homelabv1.Action_ACTION_MIGRATE:
 		if vm.Power == homelabv1.Power_POWER_RUNNING && vm.Hardware.GetOptions()["cpu"] == "host" && h.Processor != w.Hosts[s.GetTarget()].Processor {
@@ -268,15 +274,15 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 	case homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM:
 	case homelabv1.Action_ACTION_STOP:
 		w.halt(s, vm, true)
-		if s.GetRestarts() {
-			r.Resting, r.Restarting = true, true
+		if s.GetRestarts() || w.op.Is(assess.OpStop, assess.OpRestart) {
+			r.Resting, r.Restarting = true, !w.op.Is(assess.OpStop)
 		} else {
 			r.Recreating = true
 		}
 	case homelabv1.Action_ACTION_HALT:
 		w.halt(s, vm, false)
 	case homelabv1.Action_ACTION_CLEAN:
-		vm.Data, vm.Active = false, false
+		vm.Data, vm.Active, vm.K3sRuined = false, false, false
 		r.Joined = false
 	case homelabv1.Action_ACTION_DETACH:
 		return w.detach(h, s, vm, how)
@@ -305,8 +311,8 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 		if err := w.k3s(h, s, vm, how); err != nil {
 			return err
 		}
-		r.Joined = r.Joined || heard
 		if heard {
+			r.Joined, r.Role = true, vm.role()
 			w.equip(w.Members[w.nodeName(vm.Guest)], &r)
 			if r.ReadyAt.IsZero() {
 				r.ReadyAt = w.Now
@@ -328,7 +334,7 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 
 func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	g := w.guest(vm.Guest)
-	if vm.Power != homelabv1.Power_POWER_RUNNING || !vm.Booted || vm.Mute {
+	if vm.Power != homelabv1.Power_POWER_RUNNING || !vm.Booted || vm.Mute || vm.K3sRuined {
 		return errStep
 	}
 	m := w.Members[w.nodeName(vm.Guest)]
@@ -358,7 +364,9 @@ func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	} else if err := w.mayJoin(s, m, vm); err != nil {
 		return err
 	}
-	vm.Data = true
+	if !vm.Data {
+		vm.Data, vm.Agent = true, g.IsAgent()
+	}
 	if m == nil || m.VM != vm {
 		m = w.member(vm)
 	}

@@ -37,6 +37,13 @@ func (w *World) boots(vm *VM) {
 	vm.Booted, vm.Active = vm.MachineID != "", vm.Data
 }
 
+func (vm *VM) role() spec.Role {
+	if vm.Agent {
+		return spec.RoleAgent
+	}
+	return spec.RoleServer
+}
+
 // ShutDown simulates a user's shutdown, from the Proxmox UI or inside the VM.
 func (vm *VM) ShutDown() {
 	vm.Power, vm.QEMU, vm.Booted, vm.Active = homelabv1.Power_POWER_STOPPED, "", false, false
@@ -51,13 +58,66 @@ func (w *World) Ask(op assess.Operation) (*homelabv1.Plan, bool) {
 	w.History = assess.Of(want, seen, w.Now).Track()
 	want.History, want.Operation = w.History, &op
 	p := plan.Make(want, seen, w.Now)
-	w.named = op.On()
-	defer func() { w.named = nil }()
+	w.named, w.op = op.On(), &op
+	defer func() { w.named, w.op = nil, nil }()
 	ok := w.Apply(p, func(*homelabv1.Step) Outcome { return Well })
 	if ok && op.Kind == assess.OpDelete && !slices.ContainsFunc(p.GetNotes(), refuses) {
 		delete(w.Memory, op.Guest)
 	}
 	return p, ok
+}
+
+// ApplyNaming is an apply with --destroy, in which each step has the outcome Well.
+func (w *World) ApplyNaming(guest string) *homelabv1.Plan {
+	p := w.PlanWith(func(want *assess.Want) { want.Destroy = map[string]bool{guest: true} })
+	w.named = []string{guest}
+	defer func() { w.named = nil }()
+	w.Apply(p, func(*homelabv1.Step) Outcome { return Well })
+	return p
+}
+
+// Pass is Watch for more than five minutes, with what happens by itself in that time: etcd's leader promotes a learner
+// that runs and removes one that does not, and the controller records which guests are members, and which are healthy.
+func (w *World) Pass(d time.Duration) {
+	_, _, quorum := w.Quorum()
+	for node, m := range w.Members {
+		switch {
+		case !quorum:
+		case !m.Learner && w.up(m.VM):
+			r := w.recordOf(m.VM)
+			r.Joined, r.Role = true, m.VM.role()
+			w.Memory[r.Name] = r
+		case !m.Learner:
+		case w.up(m.VM):
+			m.Learner, m.NoNode = false, false
+		default:
+			delete(w.Members, node)
+		}
+	}
+	for _, g := range assess.Of(w.Want(), w.Seen(), w.Now).Guests {
+		if g.Condition.Health == assess.Healthy {
+			r := w.recordOf(w.Hosts[g.Host.Name].VMs[g.VMID])
+			r.Attempts, r.Resting, r.Recreating = nil, false, false
+			if r.ReadyAt.IsZero() {
+				r.ReadyAt = w.Now
+			}
+			w.Memory[g.Name] = r
+		}
+	}
+	w.Watch(d)
+}
+
+// QuorumIsRuined reports whether too few voters can ever work again.
+func (w *World) QuorumIsRuined() bool {
+	voters, sound := 0, 0
+	for _, m := range w.Members {
+		if m.Server && !m.Learner {
+			if voters++; w.HostOf(m.VM) != nil && m.VM.Data && !m.VM.Ruined && !m.VM.K3sRuined {
+				sound++
+			}
+		}
+	}
+	return voters > 0 && sound < voters/2+1
 }
 
 func refuses(n *homelabv1.Note) bool {

@@ -154,10 +154,13 @@ func (w *World) look(vm *VM, quorum bool) *homelabv1.GuestLook {
 	}
 	l.Ssh, l.Booted, l.MachineId, l.GuestAgent = Yes(), Yes(), vm.MachineID, Yes()
 	l.Addresses = []string{vm.Address()}
-	active := vm.Active && quorum // the systemd unit becomes active only with a quorum
+	active := vm.Active && !vm.K3sRuined && quorum // the systemd unit becomes active only with a quorum
 	k := &homelabv1.K3SLook{
 		Looked: Yes(), ServerActive: fact(active && !vm.Agent, "activating"), AgentActive: fact(active && vm.Agent, "activating"),
 		ServerData: fact(vm.Data && !vm.Agent, ""), AgentData: fact(vm.Data && vm.Agent, ""),
+	}
+	if unit := map[bool]*homelabv1.Fact{false: k.GetServerActive(), true: k.GetAgentActive()}[vm.Agent]; vm.Data && !vm.Active && !vm.K3sRuined {
+		unit.Reason, unit.Cause = "inactive", homelabv1.Cause_CAUSE_K3S_DEAD
 	}
 	l.K3S = k
 	if m := w.Members[w.nodeName(vm.Guest)]; m != nil && m.VM == vm {

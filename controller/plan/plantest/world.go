@@ -42,8 +42,9 @@ type World struct {
 	Violations []string
 
 	key    mark.Key
-	number int      // for uuids and ids
-	named  []string // guests that the user named in the current operation
+	number int               // for uuids and ids
+	named  []string          // guests that the user named in the current operation
+	op     *assess.Operation // the current operation; nil for an apply
 
 	started map[string]bool // guests that the present run has started
 }
@@ -91,6 +92,8 @@ type VM struct {
 	HA, Protection   bool
 	Half             bool
 	Mute             bool // the guest does not answer
+	Ruined           bool // it is mute after every start and reset
+	K3sRuined        bool // its k3s does not start
 	Booted           bool
 	MachineID        string
 	Data, Active     bool // k3s
@@ -316,7 +319,7 @@ func (w *World) up(vm *VM) bool {
 	if m := w.Members[w.nodeName(vm.Guest)]; m != nil && m.VM == vm && m.Address != vm.Address() {
 		return false
 	}
-	return h != nil && !h.Off && vm.Power == homelabv1.Power_POWER_RUNNING && vm.Booted && !vm.Mute && vm.Active
+	return h != nil && !h.Off && vm.Power == homelabv1.Power_POWER_RUNNING && vm.Booted && !vm.Mute && vm.Active && !vm.K3sRuined
 }
 
 // Quorum counts etcd's voters and healthy voters, and reports whether they have a quorum.
