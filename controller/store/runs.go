@@ -132,8 +132,8 @@ func (t RunTable) Latest(ctx context.Context, limit int) ([]*controllerv1.RunRec
 	}
 	records := make([]*controllerv1.RunRecord, 0, len(values))
 	for _, v := range values {
-		record := new(controllerv1.RunRecord)
-		if err := unmarshal(v.data, record); err != nil {
+		record, err := decodeRun(v.data)
+		if err != nil {
 			return nil, err
 		}
 		records = append(records, record)
@@ -150,9 +150,17 @@ func (t RunTable) Get(ctx context.Context, run int64) (*controllerv1.RunRecord, 
 	if v.rev == 0 {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "run %d is not stored (the last %d are); see: hlctl runs", run, keepRuns)
 	}
+	return decodeRun(v.data)
+}
+
+// decodeRun decodes a stored run. Earlier releases recorded periodic snapshots as "heal".
+func decodeRun(data []byte) (*controllerv1.RunRecord, error) {
 	record := new(controllerv1.RunRecord)
-	if err := unmarshal(v.data, record); err != nil {
+	if err := unmarshal(data, record); err != nil {
 		return nil, err
+	}
+	if record.GetBy() == "snapshots" && record.GetWhat() == "heal" {
+		record.What = "snapshot"
 	}
 	return record, nil
 }

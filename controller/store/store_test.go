@@ -257,6 +257,21 @@ func event(i int, kind homelabv1.EventKind) *homelabv1.Event {
 	return &homelabv1.Event{Time: timestamppb.New(noon), Kind: kind, Text: fmt.Sprint(i), Step: "create/pve1/k3s-1"}
 }
 
+func TestASnapshotOfAnEarlierReleaseIsNotListedAsHeal(t *testing.T) {
+	s := open(t, t.TempDir())
+	defer s.Close()
+	l := lock(t, s)
+	defer l.Unlock()
+	for by, want := range map[string]string{"snapshots": "snapshot", "heal": "heal"} {
+		if _, err := s.Runs.Begin(t.Context(), l, by, "heal", noon); err != nil {
+			t.Fatal(err)
+		}
+		if runs, err := s.Runs.Latest(t.Context(), 1); err != nil || runs[0].GetWhat() != want {
+			t.Errorf("a run by %s: %v, %v", by, runs, err)
+		}
+	}
+}
+
 func TestARunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
 	s := open(t, t.TempDir())
 	defer s.Close()
