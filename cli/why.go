@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // whyDoc is one entry of a guest's story in JSON.
@@ -70,7 +71,7 @@ func showWhy(term *terminal.Terminal, guest string, resp *controllerv1.WhyRespon
 		fmt.Fprintf(term.Out, "%s  %s  %s\n", t.Local().Format("15:04:05"), term.Paint(colour, fmt.Sprintf("%-8s", kind)), term.Wrap(text, indent))
 	}
 	for _, e := range resp.GetEntries() {
-		text := e.GetText()
+		text := human.Seen(e.GetText())
 		if e.GetRun() != 0 && !strings.Contains(text, fmt.Sprint("run ", e.GetRun())) && e.GetKind() == "planned" {
 			text += fmt.Sprintf(" (run %d)", e.GetRun())
 		}

@@ -29,7 +29,8 @@ type reported struct {
 	parked bool
 }
 
-// stateOf returns a guest's health as a key for comparisons, and as a sentence.
+// stateOf returns a guest's health as a key for comparisons, and as the text of an entry. Readers parse that
+// text; see human.Seen.
 func stateOf(g assess.GuestState) (state, text string) {
 	state = string(g.Health)
 	if g.Signal != "" {

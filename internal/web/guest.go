@@ -124,7 +124,7 @@ func historyRows(entries []*controllerv1.WhyEntry, now time.Time) []historyRow {
 	for _, e := range slices.Backward(entries) {
 		at := timeOf(e.GetTime()).Local()
 		row := historyRow{At: at.Format("15:04:05"), State: historyState(e), Run: e.GetRun()}
-		row.Text, row.More, _ = strings.Cut(e.GetText(), "\n")
+		row.Text, row.More, _ = strings.Cut(human.Seen(e.GetText()), "\n")
 		if row.Run != 0 && strings.HasPrefix(row.Text, fmt.Sprintf("run %d ", row.Run)) {
 			_, row.Text, _ = strings.Cut(row.Text, " by ") // the link says the rest
 			row.Text = "by " + row.Text

@@ -68,7 +68,7 @@ func newHealthPlot(entries []*controllerv1.WhyEntry, now time.Time) *healthPlot 
 		x := min(int(1000*from.Sub(first)/whole), 998)
 		p.Parts = append(p.Parts, healthPart{
 			Class: class, X: x, Width: min(max(2, int(1000*to.Sub(from)/whole)), 1000-x),
-			Title: fmt.Sprintf("%s, %s for %s", moment(from, now), firstLine(e.GetText()), human.Span(to.Sub(from))),
+			Title: fmt.Sprintf("%s, %s for %s", moment(from, now), firstLine(human.Seen(e.GetText())), human.Span(to.Sub(from))),
 		})
 	}
 	p.Text = fmt.Sprintf("Healthy %.1f %% of the last %s", min(100, 100*well.Seconds()/whole.Seconds()), human.Span(whole))

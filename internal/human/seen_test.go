@@ -1,0 +1,18 @@
+package human
+
+import "testing"
+
+func TestAnObservationNamesItsCauseOnce(t *testing.T) {
+	for stored, want := range map[string]string{
+		"unwell (stopped): stopped: qmstop by root@pam": "unhealthy, stopped: qmstop by root@pam",
+		"unwell: not booted":                            "unhealthy, not booted",
+		"unwell (silent)":                               "unhealthy (silent)",
+		"booting: waiting for SSH":                      "booting, waiting for SSH",
+		"healthy":                                       "healthy",
+		"unknown words stay (all): of them":             "unknown words stay (all): of them",
+	} {
+		if got := Seen(stored); got != want {
+			t.Errorf("%q is shown as %q, want %q", stored, got, want)
+		}
+	}
+}
