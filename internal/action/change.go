@@ -37,6 +37,8 @@ func ChangeText(c *homelabv1.Change) string {
 		return "remove " + name
 	case k3s.IsFile(name):
 		return "another " + name
+	case c.GetFrom() == c.GetTo(): // the result of the last attempt is unknown
+		return "set " + strings.TrimSpace(name+" "+c.GetTo()) + " again: the last attempt did not finish"
 	case c.GetFrom() == "":
 		return fmt.Sprintf("add %s %s", name, c.GetTo())
 	case c.GetTo() == "" && strings.HasPrefix(name, "scsi") && !strings.Contains(name, "."):

@@ -159,18 +159,38 @@ func (g *Guest) ReadyBy() time.Time {
 	return at.Add(g.bootLimit())
 }
 
+const waitingForSSH = "waiting for SSH"
+
+// awaitsSSH reports whether SSH does not answer in a guest that may still be booting. Its error is normal then.
+func awaitsSSH(st *State, g *Guest) bool {
+	why := g.Look.GetSshWhy()
+	return (why == sshRefused || sshSilent(why)) && !bootsUntil(st, g, st.Now).IsZero()
+}
+
+// BootWait says why a guest does not count as booted, or returns "".
+func (st *State) BootWait(g *Guest) string {
+	if awaitsSSH(st, g) {
+		return waitingForSSH
+	}
+	return g.Look.GetBooted().GetReason()
+}
+
 // judgeSignal returns the condition of a guest that shows a signal.
 func judgeSignal(st *State, g *Guest, s Sighting) Condition {
 	c := Condition{Health: Unwell, Signal: s.Signal, Reason: s.Text, Since: signalSince(st, g, s)}
+	waits := s.Text
+	if (s.Signal == SignalSilent || s.Signal == SignalSSHRefused) && awaitsSSH(st, g) {
+		waits = waitingForSSH
+	}
 	if why, until := grace(st, g); why != "" {
-		return Condition{Health: OnItsWay, Reason: s.Text + "; " + why, Until: until}
+		return Condition{Health: OnItsWay, Reason: waits + "; " + why, Until: until}
 	}
 	switch s.Signal {
 	case SignalStopped, SignalPaused, SignalIOError, SignalInternalError, SignalPanicked:
 		c.Due = true
 	case SignalSilent:
 		if until := bootsUntil(st, g, c.Since); !until.IsZero() {
-			return Condition{Health: OnItsWay, Reason: s.Text, Until: until}
+			return Condition{Health: OnItsWay, Reason: waits, Until: until}
 		}
 		heard, lag := heardByCluster(st, g)
 		c.DueAt = c.Since.Add(max(g.Want.Timeouts.UnwellAfter, lag))
@@ -180,7 +200,7 @@ func judgeSignal(st *State, g *Guest, s Sighting) Condition {
 		}
 	case SignalSSHRefused, SignalWrongMachine: // normal until sshd runs and has its host key
 		if until := bootsUntil(st, g, c.Since); !until.IsZero() && g.VM.GetProcessStarted() != nil {
-			return Condition{Health: OnItsWay, Reason: s.Text, Until: until}
+			return Condition{Health: OnItsWay, Reason: waits, Until: until}
 		}
 	default: // only shown
 	}
@@ -208,7 +228,7 @@ const nodeLag = time.Minute
 // judgeBooting judges a running guest that has not booted yet and shows no signal. If final is false, the
 // guest's membership decides.
 func judgeBooting(st *State, g *Guest) (c Condition, final bool) {
-	waits := g.Look.GetBooted().GetReason()
+	waits := st.BootWait(g)
 	why, until := grace(st, g)
 	switch {
 	case g.VM.GetPower() != homelabv1.Power_POWER_RUNNING:

@@ -126,14 +126,23 @@ func (l *list) dataDisks(target, have []*homelabv1.Disk) {
 // little larger than what was asked for.
 func (l *list) disk(key string, want, have *homelabv1.Disk) {
 	if have.GetSizeBytes() != 0 {
+		from, to := DiskSizes(have.GetSizeBytes(), want.GetSizeBytes())
 		switch w, h := gib(want.GetSizeBytes()), gib(have.GetSizeBytes()); {
 		case w > h:
-			l.differ(want.GetSlot(), key+".size", human.Size(have.GetSizeBytes()), human.Size(want.GetSizeBytes()))
+			l.differ(want.GetSlot(), key+".size", from, to)
 		case w < h:
-			l.add(want.GetSlot(), human.Size(have.GetSizeBytes()), human.Size(want.GetSizeBytes()), homelabv1.ChangeCost_CHANGE_COST_REFUSED)
+			l.add(want.GetSlot(), from, to, homelabv1.ChangeCost_CHANGE_COST_REFUSED)
 		}
 	}
 	l.options(key+".options", want.GetSlot()+".", want.GetOptions(), have.GetOptions(), liveDisk)
+}
+
+// DiskSizes formats the sizes of a disk before and after a change. It uses GiB if rounding would hide the difference.
+func DiskSizes(before, after int64) (from, to string) {
+	if from, to = human.Size(before), human.Size(after); from != to {
+		return from, to
+	}
+	return fmt.Sprintf("%d GiB", gib(before)), fmt.Sprintf("%d GiB", gib(after))
 }
 
 func disk(d *homelabv1.Disk) string { return human.Size(d.GetSizeBytes()) + " on " + d.GetStorage() }

@@ -127,3 +127,13 @@ func TestAnOptionThatLeavesTheSpecFallsBack(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 }
+
+func TestALargeDiskChangesByLessThanItsSizeIsRounded(t *testing.T) {
+	for _, c := range [][2]int64{{2048, 2060}, {2060, 2048}} {
+		want, have := hardware(), hardware()
+		have.SystemDisk.SizeBytes, want.SystemDisk.SizeBytes = c[0]<<30, c[1]<<30
+		if got := change.Diff(want, have); len(got) != 1 || got[0].GetFrom() != fmt.Sprint(c[0], " GiB") || got[0].GetTo() != fmt.Sprint(c[1], " GiB") {
+			t.Errorf("from %d GiB to %d GiB: %v", c[0], c[1], got)
+		}
+	}
+}

@@ -8,7 +8,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/human"
 )
 
 // Most settings that need a restart wait in Proxmox for the VM's next start. Some do not: Proxmox unplugs a mounted
@@ -47,7 +46,8 @@ func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *O
 		case held != nil:
 			o.Returned = append(o.Returned, c)
 			if has, wanted := held.GetSizeBytes(), g.Disks().WantedSize(c.GetSetting()); assess.GiB(wanted) > assess.GiB(has) {
-				o.Others = append(o.Others, &homelabv1.Change{Setting: c.GetSetting(), From: human.Size(has), To: human.Size(wanted), Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
+				from, to := change.DiskSizes(has, wanted)
+				o.Others = append(o.Others, &homelabv1.Change{Setting: c.GetSetting(), From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
 			}
 		default:
 			o.Others = append(o.Others, c)

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
@@ -47,12 +48,13 @@ func awaitBoot(p *planner, g *assess.Guest) *Decision {
 	if !decideBoot(p, g) {
 		return nil
 	}
-	reason := "it is starting" + block.Because(g.Look.GetBooted())
+	waits := strings.TrimSuffix(": "+p.BootWait(g), ": ")
+	reason := "it is starting" + waits
 	switch {
 	case fact.IsYes(g.Look.GetBooted()):
 		reason = "it has booted; its host key and addresses are read now"
 	case g.Host.JustBooted():
-		reason = "its host has just booted" + block.Because(g.Look.GetBooted())
+		reason = "its host has just booted" + waits
 	}
 	return p.add(Decision{Guest: g, Kind: Boot, Cause: Unhealthy, Reason: reason, Comeback: Comeback{Boots: true}})
 }

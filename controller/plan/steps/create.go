@@ -9,7 +9,7 @@ func create(c *chain) {
 	s.Image, s.ImageSha256, s.Clone, s.Slots = c.guest.Want.Image, n.ImageSHA256, n.Clone, n.Slots
 	s.TemplateVmid, s.TemplateUuid = n.TemplateVMID, n.TemplateUUID
 	returnDisks(c)
-	start(c, "after that")
+	start(c, "the new VM")
 	comeBack(c)
 }
 

@@ -45,7 +45,7 @@ func undo(c *chain) {
 	}
 	moveDisks(c, homelabv1.Action_ACTION_ATTACH, records.Holder{VMID: back.VM.GetVmid(), UUID: back.VM.GetUuid()}, []string{change.SystemSlot},
 		fmt.Sprintf("its system disk of generation %d comes back from VM %d", back.Owner.Generation, back.VM.GetVmid())).Kept = back.Describe()
-	start(c, "after that")
+	start(c, "with its old system disk")
 	if c.Swap.Cleans {
 		cleanOldDisk(c)
 	}
