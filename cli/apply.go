@@ -52,9 +52,9 @@ guests join the new cluster and keep their disks.
 A new cluster, a rename (was:) and a repair run in parts, with one confirmation.
 They continue if hlctl loses its connection; see hlctl runs follow. Ctrl-C stops them.
 
-On a terminal, one line for each guest and image shows the progress. Elsewhere, and with
---verbose, each step is a line of its own. -o json prints one event per line, then the
-summary. It cannot ask, so it needs --yes.
+On a terminal, one line for each guest and image shows the progress. Elsewhere, a step
+gets one line, or more if it lasts 10 seconds or with --verbose. -o json prints one
+event per line, then the summary. It cannot ask, so it needs --yes.
 
 Exit codes: 0 done or nothing to do, 1 failed, 3 partial: something was skipped, refused
 or failed, and something else was done or is healthy, or the k3s API is silent.`,

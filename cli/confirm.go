@@ -18,11 +18,16 @@ type confirmer struct {
 	options applyOptions
 }
 
+// isShown reports whether a plan changes something, so that it is shown before its run.
+func isShown(p *homelabv1.Plan) bool {
+	return len(p.GetSteps()) > 0 || p.GetForgetsCluster() || p.GetDrain() != nil
+}
+
 // plan shows a plan and asks for confirmation, unless the plan changes nothing. It returns the names whose
 // destruction is confirmed, on the command line or by typing them.
 func (c confirmer) plan(ctx context.Context, p *homelabv1.Plan) ([]string, error) {
 	o := c.options
-	if len(p.GetSteps()) == 0 && !p.GetForgetsCluster() && p.GetDrain() == nil {
+	if !isShown(p) {
 		return o.destroy, nil
 	}
 	if c.printer.Format == "table" {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/homeiac/homelab/cli/show"
@@ -14,7 +13,7 @@ import (
 // eventLog prints the events of a run as lines of a log. It drops repeated progress texts, which a waiting step
 // sends every few seconds.
 type eventLog struct {
-	out      io.Writer
+	term     *terminal.Terminal
 	last     map[string]string // the last progress text, by step
 	throttle show.Throttle
 }
@@ -49,9 +48,10 @@ func (t *eventLog) event(e *homelabv1.Event) {
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
 		t.throttle.Begin(e)
 	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
-		if strings.HasPrefix(e.GetStep(), "fetch/") && !t.throttle.Due(e) {
+		if strings.HasPrefix(e.GetStep(), "fetch/") && t.throttle.Left(e) > 0 {
 			return
 		}
+		t.throttle.Begin(e)
 		text = strings.TrimSpace(e.GetPhase() + "  " + text)
 		if t.last[e.GetStep()] == text {
 			return
@@ -68,6 +68,6 @@ func (t *eventLog) event(e *homelabv1.Event) {
 	if took := e.GetTook().AsDuration(); e.GetTook() != nil && e.GetKind() != homelabv1.EventKind_EVENT_KIND_CALL {
 		text += "  " + show.Brief(took)
 	}
-	line := fmt.Sprintf("%s  %-9s  %-8s  %s", terminal.Time(e.GetTime()).Local().Format("15:04:05"), word, name, strings.ReplaceAll(text, "\n", "\n    "))
-	fmt.Fprintln(t.out, strings.TrimRight(line, " "))
+	start := fmt.Sprintf("%s  %-9s  %-8s  ", terminal.Time(e.GetTime()).Local().Format("15:04:05"), word, name)
+	fmt.Fprintln(t.term.Out, show.LogLine(t.term, e, start, text))
 }

@@ -136,10 +136,11 @@ func TestPruneOfMoreThanWasShownIsNotConfirmed(t *testing.T) {
 // How far a transfer has come is told again every second; a log needs less.
 func TestTransferIsALineNowAndThenInALog(t *testing.T) {
 	var out clitest.Buffer
-	a := show.Printer{Terminal: &terminal.Terminal{Out: &out, Now: func() time.Time { return clitest.Noon }, Columns: 80}}
+	a := show.Printer{Terminal: &terminal.Terminal{Out: &out, Now: func() time.Time { return clitest.Noon }, Columns: 80, Format: "table"}}
 	p := fetchingImages()
 	s := show.NewStory(p)
-	l := &show.Lines{Printer: a, Story: s}
+	l := a.NewView(s, false)
+	defer l.Close()
 	for second := range 26 {
 		e := &homelabv1.Event{
 			Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Step: "fetch/pve1/noble", Host: "pve1", Phase: "fetching",

@@ -196,22 +196,13 @@ func (r *rig) held(kind homelabv1.EventKind, steps ...string) (release func()) {
 const livePlan = `
 image noble
   + fetch       on pve1 and pve2: the host does not hold it
-k3s-1  on pve1
+k3s-1 on pve1, k3s-2 on pve1, k3s-3 on pve2
   + create      VMID 201, 2 CPUs, 2 GiB, 10 GiB on local
       start       so that it boots
       boot        wait until it has booted
-      new cluster no cluster is remembered and no server was seen: it is the
-                  first
-k3s-2  on pve1
-  + create      VMID 201, 2 CPUs, 2 GiB, 10 GiB on local
-      start       so that it boots
-      boot        wait until it has booted
-      join        as server, through k3s-1
-k3s-3  on pve2
-  + create      VMID 201, 2 CPUs, 2 GiB, 10 GiB on local
-      start       so that it boots
-      boot        wait until it has booted
-      join        as server, through k3s-1
+      new cluster k3s-1: no cluster is remembered and no server was seen: it is
+                  the first
+      join        k3s-2 and k3s-3: as server, through k3s-1
 k3s-5  on pve5
   - skipped     host silent since 13:58 (4 min)
 

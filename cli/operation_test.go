@@ -113,7 +113,7 @@ func TestAnOldDiskIsShownWithWhatItCosts(t *testing.T) {
 	clitest.Wants(t, r.Run("guests", "delete", "web"), 1, "destroys VM 201; its system disk is kept until 2026-11-29")
 	r.Planned = named("undo", step("stop/pve1/web", "its system disk is exchanged"), keeps(step("detach/pve1/web", "", "stop/pve1/web")),
 		keeps(step("attach/pve1/web", "its system disk of generation 1 comes back", "detach/pve1/web")), step("start/pve1/web", "", "attach/pve1/web"))
-	clitest.Wants(t, r.Run("guests", "undo", "web"), 1, "undo        its system disk of generation 1 comes back", "keep the present disk in VM 250", "bring back the old", "1 to get an old system disk back.")
+	clitest.Wants(t, r.Run("guests", "undo", "web"), 1, "undo        its system disk of generation 1 comes back", "keep the present disk in VM 250", "bring back the old", "the old system disk of 1 guest to bring back.")
 	r.Planned = named("free", keeps(step("free/pve1/web/250", "its old system disk was kept until 2026-11-29")))
 	clitest.Wants(t, r.Run("apply"), 1, "free        its old system disk was kept until 2026-11-29", "destroys VM 201")
 	r.Fleet.Kept = []*homelabv1.KeptDisk{kept}
@@ -327,7 +327,7 @@ func TestStepsOfNoGuest(t *testing.T) {
 	r := newRig(t)
 	r.Planned = snapshotPlan()
 	r.Planned.Steps[0].Guest = ""
-	clitest.Wants(t, r.Run("k3s", "snapshot", "--yes"), 0, "pve1\n  + snapshot    asked for", "1 snapshot to take.", "pve1  snapshot taken  0:02")
+	clitest.Wants(t, r.Run("k3s", "snapshot", "--yes"), 0, "pve1\n  + snapshot    asked for", "1 snapshot to take.", "etcd  snapshot taken  0:02")
 
 	holder := step("destroy/pve3/k3s-3", "it holds nothing")
 	holder.Vmid, holder.HolderVmid = 9003, 9003

@@ -17,6 +17,7 @@ type runOutput struct {
 	named   bool // the current part is an operation, not an apply
 	start   time.Time
 	plan    *homelabv1.Plan // of the current part; nil until the controller has planned a later part
+	shown   *homelabv1.Plan // the plan of the current part as it was printed; nil if it was not
 	// previewed is set when the confirmed plan has shown all steps of the current part.
 	previewed bool
 	summary   *homelabv1.Summary // of the current part; nil until it has ended
@@ -28,6 +29,9 @@ type runOutput struct {
 
 func newRunOutput(e *execution) *runOutput {
 	o := &runOutput{printer: e.env.Printer, options: e.options, named: e.request.operation != nil, start: e.start}
+	if isShown(e.plan) {
+		o.shown = e.plan
+	}
 	o.follow(e.plan)
 	return o
 }
@@ -35,7 +39,7 @@ func newRunOutput(e *execution) *runOutput {
 // follow starts to show the run of p.
 func (o *runOutput) follow(p *homelabv1.Plan) {
 	o.plan, o.story = p, show.NewStory(p)
-	o.story.Tried = o.tried
+	o.story.Tried, o.story.Shown = o.tried, o.shown
 	if o.story.Named = o.named; !o.named {
 		o.story.Snapshot = o.options.snapshot
 	}
@@ -83,12 +87,16 @@ func (o *runOutput) replan(p *homelabv1.Plan) {
 	}
 	if o.printer.Format == "table" && len(p.GetSteps()) > 0 && !o.previewed {
 		o.printer.ShowPlan(p, "")
+		o.shown = p
 	}
 	o.follow(p)
 }
 
 func (o *runOutput) startNextPart() {
 	ended := o.plan
+	if preview := ended.GetNext().GetPreview(); len(preview.GetSteps()) > 0 {
+		o.shown = preview
+	}
 	switch {
 	case ended.GetForgetsCluster():
 		showHeading(o.printer.Terminal, "\nPart 2 of 2: "+o.options.secondPart)

@@ -110,10 +110,10 @@ func showRuns(term *terminal.Terminal, runs []*controllerv1.RunRecord) {
 	term.Table([]string{"RUN", "STATE", "STARTED", "TOOK", "BY", "WHAT, STEPS"}, rows)
 }
 
-// sumText formats the counts of a run's summary.
+// sumText counts the steps of a run by their result.
 func sumText(s *homelabv1.Summary) string {
 	return strings.Join(show.Parts(
-		show.Part{N: int(s.GetDone()), Word: "done"}, show.Part{N: int(s.GetUnchanged()), Word: "unchanged"}, show.Part{N: int(s.GetSkipped()), Word: "skipped"},
+		show.Part{N: int(s.GetDone()), Word: "done"}, show.Part{N: int(s.GetSkipped()), Word: "skipped"},
 		show.Part{N: int(s.GetRefused()), Word: "refused"}, show.Part{N: int(s.GetFailed()), Word: "failed"},
 	), ", ")
 }
@@ -129,7 +129,7 @@ func followRun(ctx context.Context, env *command.Env, run int64, follow bool) er
 		return err
 	}
 	js := &show.JSONLines{Out: env.Out, YAML: env.Format == "yaml"}
-	log, line := &eventLog{out: env.Out}, &show.Timeline{}
+	log, line := &eventLog{term: env.Terminal}, &show.Timeline{}
 	for {
 		resp, err := stream.Recv()
 		switch {
@@ -149,7 +149,7 @@ func followRun(ctx context.Context, env *command.Env, run int64, follow bool) er
 		case *controllerv1.FollowRunResponse_Record:
 			if env.Format == "table" {
 				if !follow {
-					line.Print(env.Out, 80)
+					line.Print(env.Out, env.Columns)
 				}
 				showRecord(env.Terminal, part.Record)
 			} else {
@@ -161,11 +161,11 @@ func followRun(ctx context.Context, env *command.Env, run int64, follow bool) er
 
 func showRecord(term *terminal.Terminal, r *controllerv1.RunRecord) {
 	text := fmt.Sprintf("run %d by %s: %s", r.GetRun(), r.GetBy(), r.GetState())
-	if sum := sumText(r.GetSummary()); sum != "" {
-		text += ", " + sum
-	}
 	if r.GetEnded() != nil && r.GetStarted() != nil {
 		text += " in " + show.Brief(r.GetEnded().AsTime().Sub(r.GetStarted().AsTime()))
+	}
+	if sum := sumText(r.GetSummary()); sum != "" {
+		text += " (steps: " + sum + ")"
 	}
 	if r.GetState() == "running" {
 		text += "   hlctl runs follow " + fmt.Sprint(r.GetRun())

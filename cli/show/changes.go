@@ -3,6 +3,7 @@ package show
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -37,9 +38,10 @@ func countChanged(all []*group) int {
 	return n
 }
 
-// showChanges prints one line for each setting to change: the old and the new value, and what
+// changeLines returns one line for each setting to change: the old and the new value, and what
 // the change interrupts.
-func (pr Printer) showChanges(g *group) {
+func (pr Printer) changeLines(g *group) string {
+	var b strings.Builder
 	const widest = 40 // leaves room for the cost on the same line
 	mark, word, width := changing.Mark, changing.Word, 0
 	for _, c := range g.changes {
@@ -50,12 +52,17 @@ func (pr Printer) showChanges(g *group) {
 	for _, c := range g.changes {
 		cost, colour := costOf(c, g)
 		text := fmt.Sprintf("%-*s   %s", width, action.ChangeText(c), pr.Paint(colour, cost))
-		if len([]rune(action.ChangeText(c))) > widest {
+		switch n := len([]rune(action.ChangeText(c))); {
+		case n <= widest:
+		case markWidth+n <= pr.Columns:
+			text = pr.Beside(action.ChangeText(c), cost, colour, markWidth, markWidth)
+		default:
 			text = pr.Wrap(action.ChangeText(c)+" ("+cost+")", markWidth)
 		}
-		pr.line(mark, word, changing.colour(), text)
+		b.WriteString(pr.marked(mark, word, changing.colour(), text))
 		mark, word = " ", ""
 	}
+	return b.String()
 }
 
 // costOf returns what a change interrupts, and the colour for it.

@@ -1,39 +1,115 @@
 package show
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// Lines shows a run as plain lines, for logs and --verbose.
+// Lines shows a run as plain lines, for logs and --verbose. Each step gets a line when it starts. Only a step that
+// lasts gets more, unless verbose is set: what it is doing, and its end.
 type Lines struct {
 	Printer  Printer
 	Story    *Story
 	verbose  bool
+	mu       sync.Mutex
 	throttle Throttle
+	said     map[string]string      // by step: its last progress line, without durations
+	held     map[string]*time.Timer // by step: the timer that prints its next progress line
 }
 
 // Close implements View.
-func (l *Lines) Close() {}
+func (l *Lines) Close() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for step := range l.held {
+		l.drop(step)
+	}
+}
 
 // Event implements View.
 func (l *Lines) Event(e *homelabv1.Event, changed bool) {
-	line := l.line(e, changed)
-	if line == "" {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch e.GetKind() {
+	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
+		l.progress(e)
 		return
+	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
+		l.throttle.Begin(e)
+	case homelabv1.EventKind_EVENT_KIND_STEP_DONE, homelabv1.EventKind_EVENT_KIND_STEP_FAILED, homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
+		l.drop(e.GetStep())
 	}
-	at, wide := e.GetTime().AsTime().Local().Format("15:04:05"), l.Story.widths
-	if e.GetHost() == "" && e.GetGuest() == "" {
-		fmt.Fprintf(l.Printer.Out, "%s  %s\n", at, line)
-		return
+	if word, text := l.line(e, changed); word != "" {
+		l.print(e, word, text)
 	}
-	fmt.Fprintf(l.Printer.Out, "%s  %-*s  %-*s  %s\n", at, wide[0], e.GetGuest(), wide[1], l.host(e), strings.ReplaceAll(line, "\n", "\n    "))
+}
+
+// progress prints what a step is doing, if that is new. A text that comes too early is printed later unless another
+// replaces it, because a step that is stuck may send nothing more.
+func (l *Lines) progress(e *homelabv1.Event) {
+	id, step := e.GetStep(), l.Story.steps[e.GetStep()]
+	word := cmp.Or(e.GetPhase(), wordsOf(step).Phase) + about(step)
+	state := withoutDurations(word + e.GetText())
+	say := func(e *homelabv1.Event) {
+		l.said[id] = state
+		l.throttle.Begin(e)
+		l.print(e, word, e.GetText())
+	}
+	l.drop(id)
+	switch wait := l.throttle.Left(e); {
+	case state == l.said[id]:
+	case step == nil && !l.verbose: // a detail of another step, such as the copy of a snapshot
+	case wait <= 0 || l.verbose && !OnImage(step):
+		say(e)
+	default:
+		late := proto.CloneOf(e)
+		late.Time = timestamppb.New(e.GetTime().AsTime().Add(wait))
+		var timer *time.Timer
+		timer = time.AfterFunc(wait, func() {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			if l.held[id] == timer {
+				say(late)
+			}
+		})
+		l.held[id] = timer
+	}
+}
+
+// drop cancels the progress line that is held back for a step.
+func (l *Lines) drop(step string) {
+	if timer := l.held[step]; timer != nil {
+		timer.Stop()
+		delete(l.held, step)
+	}
+}
+
+func (l *Lines) print(e *homelabv1.Event, word, text string) {
+	start := e.GetTime().AsTime().Local().Format("15:04:05") + "  "
+	if e.GetHost() != "" || e.GetGuest() != "" {
+		wide := l.Story.columnWidths()
+		start += fmt.Sprintf("%-*s  %-*s  ", wide[0], e.GetGuest(), wide[1], l.host(e))
+	}
+	fmt.Fprintln(l.Printer.Out, LogLine(l.Printer.Terminal, e, start+word+"  ", text))
+}
+
+// LogLine returns start followed by the text of an event. It wraps the text, except that of a command or an error,
+// which people copy and search for.
+func LogLine(term *terminal.Terminal, e *homelabv1.Event, start, text string) string {
+	if kind := e.GetKind(); kind == homelabv1.EventKind_EVENT_KIND_CALL || kind == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
+		return strings.TrimRight(strings.ReplaceAll(start+text, "\n", "\n    "), " ")
+	}
+	return strings.TrimRight(term.After(start, text), " ")
 }
 
 // host returns the host of an event's guest. A step on a guest's membership runs through another member, often on
@@ -45,54 +121,50 @@ func (l *Lines) host(e *homelabv1.Event) string {
 	return l.Story.home(e.GetGuest(), e.GetHost())
 }
 
-// line returns the text for an event, or "" if the event is not shown.
-func (l *Lines) line(e *homelabv1.Event, changed bool) string {
-	step := l.Story.steps[e.GetStep()]
-	style := action.Of(step.GetAction())
-	about := ""
+// about names the image or template of a step, after a blank. It returns "" for other steps.
+func about(step *homelabv1.Step) string {
 	if OnImage(step) {
-		about = " " + imageObject(step)
-	}
-	switch e.GetKind() {
-	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
-		l.throttle.Begin(e)
-		if by := step.GetThrough(); by != "" && by != step.GetGuest() && step.GetGuest() != "" {
-			about += "  through " + by
-		}
-		if d := e.GetExpected().AsDuration(); d >= time.Second {
-			about += "  (" + terminal.Clock(d) + " last time)"
-		}
-		return style.ColumnPhase() + about
-	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
-		if OnImage(step) && !l.throttle.Due(e) {
-			return ""
-		}
-		if changed {
-			return strings.TrimSpace(e.GetPhase() + about + "  " + e.GetText())
-		}
-	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
-		return style.Done + about + "  " + terminal.Clock(e.GetTook().AsDuration())
-	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
-		return "failed  " + e.GetText()
-	case homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
-		if changed || l.verbose {
-			return "skipped  " + e.GetText()
-		}
-	case homelabv1.EventKind_EVENT_KIND_WAITING:
-		if !changed {
-			return ""
-		}
-		line := "waiting  " + strings.TrimPrefix(e.GetText(), "waiting: ")
-		if e.GetLimit() != nil {
-			line += "; until " + e.GetTime().AsTime().Add(e.GetLimit().AsDuration()).Local().Format("15:04:05") + " at the latest"
-		}
-		return line
-	case homelabv1.EventKind_EVENT_KIND_CALL:
-		if l.verbose {
-			return CallLine(e.GetCall())
-		}
+		return " " + imageObject(step)
 	}
 	return ""
+}
+
+// line returns the word and the text for an event. The word is "" if the event is not shown.
+func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
+	step := l.Story.steps[e.GetStep()]
+	switch e.GetKind() {
+	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
+		if by := step.GetThrough(); by != "" && by != step.GetGuest() && step.GetGuest() != "" {
+			text = "through " + by + "  "
+		}
+		if d := e.GetExpected().AsDuration(); d >= throttleInterval || l.verbose && d >= time.Second {
+			text += "(" + terminal.Clock(d) + " last time)"
+		}
+		return wordsOf(step).Phase + about(step), text
+	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
+		if took := e.GetTook().AsDuration(); took >= throttleInterval || l.verbose {
+			return wordsOf(step).Done + about(step), terminal.Clock(took)
+		}
+	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
+		return "failed", e.GetText()
+	case homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
+		if changed || l.verbose {
+			return "skipped", e.GetText()
+		}
+	case homelabv1.EventKind_EVENT_KIND_WAITING:
+		text = strings.TrimPrefix(e.GetText(), "waiting: ")
+		if e.GetLimit() != nil {
+			text += "; until " + e.GetTime().AsTime().Add(e.GetLimit().AsDuration()).Local().Format("15:04:05") + " at the latest"
+		}
+		if changed {
+			return "waiting", text
+		}
+	case homelabv1.EventKind_EVENT_KIND_CALL:
+		if l.verbose {
+			return CallLine(e.GetCall()), ""
+		}
+	}
+	return "", ""
 }
 
 // Throttle limits the progress lines of a step. A transfer reports every second, but needs a line only now and
@@ -112,13 +184,9 @@ func (p *Throttle) Begin(e *homelabv1.Event) {
 	p.last[e.GetStep()] = terminal.Time(e.GetTime())
 }
 
-// Due reports whether the step's next progress line may be printed, and resets its timer.
-func (p *Throttle) Due(e *homelabv1.Event) bool {
-	if terminal.Time(e.GetTime()).Sub(p.last[e.GetStep()]) < throttleInterval {
-		return false
-	}
-	p.Begin(e)
-	return true
+// Left returns how long it is from an event until its step may print another progress line.
+func (p *Throttle) Left(e *homelabv1.Event) time.Duration {
+	return throttleInterval - min(throttleInterval, terminal.Time(e.GetTime()).Sub(p.last[e.GetStep()]))
 }
 
 // Summary implements View.

@@ -3,6 +3,7 @@
 package show
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -24,7 +25,7 @@ type group struct {
 	byName      bool // the guest's destruction must be confirmed by name
 }
 
-// groups groups a plan by guest, in the order of the steps and then of the notes. imageGroups has the steps on
+// groups groups a plan by guest, in the order of their turns and then of the notes. imageGroups has the steps on
 // images.
 func groups(p *homelabv1.Plan) []*group {
 	var order []*group
@@ -53,8 +54,14 @@ func groups(p *homelabv1.Plan) []*group {
 		return at(s.GetGuest(), homes[s.GetGuest()])
 	}
 	steps := slices.DeleteFunc(slices.Clone(p.GetSteps()), OnImage)
+	// A guest's place is that of the step for which it waits its turn, if it has one.
+	turn := func(s *homelabv1.Step) bool { return disrupts(s) || action.Of(s.GetAction()).Joins }
+	hasTurn := map[string]bool{}
 	for _, s := range steps {
-		if !checksAll(s.GetAction()) {
+		hasTurn[s.GetGuest()] = hasTurn[s.GetGuest()] || turn(s)
+	}
+	for _, s := range steps {
+		if turn(s) || !hasTurn[s.GetGuest()] && !checksAll(s.GetAction()) {
 			of(s)
 		}
 	}
@@ -71,6 +78,14 @@ func groups(p *homelabv1.Plan) []*group {
 		g.byName = g.guest != "" && slices.Contains(p.GetByName(), g.guest)
 	}
 	return order
+}
+
+// subjectName names what steps are about: their guest, else etcd, their host or the cluster.
+func subjectName(guest, host string, steps []*homelabv1.Step) string {
+	if guest == "" && len(steps) > 0 && action.Of(steps[0].GetAction()).Subject == action.Etcd {
+		return "etcd"
+	}
+	return cmp.Or(guest, host, "cluster")
 }
 
 // homesOf returns the host of each guest of a plan. It ignores steps that run through another server, because they
@@ -110,8 +125,8 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	}
 	pr.showImages(p)
 	all := groups(p)
-	for _, g := range all {
-		pr.showGroup(g)
+	for _, b := range pr.blocks(all) {
+		pr.showBlock(b)
 	}
 	c := CountNotes(p)
 	if len(p.GetSteps()) == 0 && !p.GetForgetsCluster() && p.GetDrain() == nil && c.Skipped+c.Refused+c.Waiting == 0 {
@@ -124,7 +139,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		case changing:
 			continue
 		case restarting: // count the changes first, because they cause most restarts
-			sum = append(sum, Parts(Part{countChanged(all), changing.sum()})...)
+			sum = append(sum, changing.sum(countChanged(all))...)
 		}
 		n := 0
 		for _, g := range all {
@@ -132,7 +147,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 				n++
 			}
 		}
-		sum = append(sum, Parts(Part{n, d.sum()})...)
+		sum = append(sum, d.sum(n)...)
 	}
 	sum = append(sum, had...)
 	switch {
@@ -146,13 +161,15 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	sum = append(sum, Parts(
 		Part{c.Unchanged, "unchanged"}, Part{c.Waiting, "waiting"}, Part{c.Skipped, "skipped"}, Part{c.Refused, "refused"},
 	)...)
-	line := strings.Join(sum, ", ") + "."
-	if len(p.GetSteps()) > 0 && next != "" {
-		if len(line)+3+len(next) > pr.Columns {
-			line += "\n  " + next
-		} else {
-			line += "   " + next
-		}
+	line := pr.Wrap(strings.Join(sum, ", ")+".", 0)
+	switch {
+	case len(p.GetSteps()) == 0 || next == "":
+	case !p.GetForgetsCluster() && len(p.GetNext().GetPreview().GetSteps())+len(p.GetNext().GetRecreates()) > 0:
+		defer fmt.Fprintf(pr.Out, "  %s\n", next) // the command carries out both parts
+	case len(line)+3+len(next) > pr.Columns:
+		line += "\n  " + next
+	default:
+		line += "   " + next
 	}
 	fmt.Fprintf(pr.Out, "\n%s\n", line)
 	pr.showNextPart(p)
@@ -193,53 +210,11 @@ func allHealthy(n int) string {
 // markWidth is the column at which a sentence begins after its mark and word.
 const markWidth = 16
 
-func (pr Printer) showGroup(g *group) {
-	visible := len(g.steps)+len(g.changes) > 0
-	for _, n := range g.notes {
-		_, shown := Notes[n.GetKind()]
-		visible = visible || shown
-	}
-	if !visible {
-		return
-	}
-	switch {
-	case g.guest != "" && g.host != "":
-		fmt.Fprintf(pr.Out, "%s  on %s\n", g.guest, g.host)
-	case g.guest != "" || g.host != "":
-		fmt.Fprintf(pr.Out, "%s\n", g.guest+g.host)
-	default:
-		fmt.Fprintln(pr.Out, "cluster")
-	}
-	pr.showSteps(g)
-	pr.showLosses(g.steps)
-	for _, n := range g.notes {
-		if style, ok := Notes[n.GetKind()]; ok {
-			pr.sentence(style.mark, style.Word, style.colour, n.GetText()+pr.until(n), "")
-		}
-	}
-}
-
-// showSteps prints the effect on a guest with its reason, and the guest's steps in the order of execution.
-func (pr Printer) showSteps(g *group) {
-	pr.showChanges(g)
-	d := EffectOf(g.steps)
-	if d == nil {
-		return
-	}
-	if d.chain {
-		pr.sentence(d.Mark, d.Word, d.colour(), leading(g.steps, d).GetReason(), chainLoss(g, d))
-		for _, line := range chainLines(g, d) {
-			fmt.Fprintf(pr.Out, "      %s\n", pr.Beside(line.text, line.why, "", 6, 8))
-		}
-		return
-	}
-	first := leading(g.steps, d)
-	for _, s := range g.steps {
-		if s == first {
-			pr.sentence(d.Mark, d.Word, d.colour(), g.reason(d), loss(first))
-		} else {
-			fmt.Fprintf(pr.Out, "      %-11s %s\n", action.Name(s.GetAction()), pr.Beside(s.GetReason(), loss(s), terminal.Red, 18, 18))
-		}
+// showChain prints the effect on a guest with its reason, and the chain of its steps.
+func (pr Printer) showChain(g *group, d *Effect) {
+	pr.sentence(d.Mark, d.Word, d.colour(), leading(g.steps, d).GetReason(), chainLoss(g, d))
+	for _, line := range chainLines(g, d) {
+		fmt.Fprintf(pr.Out, "      %s\n", pr.Beside(line.text, line.why, "", 6, 8))
 	}
 }
 
@@ -277,11 +252,11 @@ func stopOf(steps []*homelabv1.Step) *homelabv1.Step { return stepOf(steps, rest
 
 // sentence prints a mark, a word and a text. lost follows on the same line if it fits, else on the next.
 func (pr Printer) sentence(mark, word, colour, text, lost string) {
-	pr.line(mark, word, colour, pr.Beside(text, lost, colour, markWidth, markWidth))
+	fmt.Fprint(pr.Out, pr.marked(mark, word, colour, pr.Beside(text, lost, colour, markWidth, markWidth)))
 }
 
-func (pr Printer) line(mark, word, colour, text string) {
-	fmt.Fprintf(pr.Out, "  %s %s %s\n", pr.Paint(colour, mark), pr.Paint(colour, fmt.Sprintf("%-11s", word)), text)
+func (pr Printer) marked(mark, word, colour, text string) string {
+	return fmt.Sprintf("  %s %s %s\n", pr.Paint(colour, mark), pr.Paint(colour, fmt.Sprintf("%-11s", word)), text)
 }
 
 // until returns a suffix with the end of a note's wait, or "" if the note has none.

@@ -1,6 +1,7 @@
 package show
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -20,7 +21,7 @@ type Effect struct {
 	needs []homelabv1.Action
 	Mark  string
 	Word  string // in a plan: recreate
-	to    string // in a plan's summary, after the number; the default is "to WORD"
+	to    string // see action.Info.Sum
 	Did   string // in the report of a run: recreated
 	// minor effects are not mentioned if the guest has others.
 	minor bool
@@ -40,7 +41,7 @@ var (
 	deletion = &Effect{needs: of(homelabv1.Action_ACTION_DESTROY), Mark: "!", Word: "delete", Did: "deleted", chain: true}
 	undoing  = &Effect{
 		needs: of(homelabv1.Action_ACTION_ATTACH, homelabv1.Action_ACTION_DETACH),
-		Mark:  "~", Word: "undo", to: "to get an old system disk back", Did: "has its old system disk back", chain: true,
+		Mark:  "~", Word: "undo", to: "the old system disk of %s to bring back", Did: "has its old system disk back", chain: true,
 	}
 	renaming   = &Effect{needs: of(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "rename", Did: "renamed"}
 	rejoining  = &Effect{needs: of(homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_JOIN), Mark: "!", Word: "rejoin", Did: "rejoined", chain: true}
@@ -95,12 +96,12 @@ func (d *Effect) colour() string {
 	return terminal.Red
 }
 
-// sum returns the words after the number in a plan's summary, such as "to recreate".
-func (d *Effect) sum() string {
-	if d.to != "" {
-		return d.to
+// sum returns the part of a plan's summary for n guests, such as "2 to recreate", or nothing for none.
+func (d *Effect) sum(n int) []string {
+	if n > 0 && strings.Contains(d.to, "%s") {
+		return []string{fmt.Sprintf(d.to, terminal.Plural(n, "guest", "guests"))}
 	}
-	return "to " + d.Word
+	return Parts(Part{n, cmp.Or(d.to, "to "+d.Word)})
 }
 
 // in reports whether the list has all actions of the effect.
@@ -237,6 +238,18 @@ func keptPhrase(s *homelabv1.Step) string {
 		return fmt.Sprintf("keep its system disk in %s, destroy VM %d", where, s.GetVmid())
 	}
 	return action.Name(s.GetAction())
+}
+
+// wordsOf returns the row of a step's action, with the words that a run shows for this step.
+func wordsOf(s *homelabv1.Step) action.Info {
+	i := action.Of(s.GetAction())
+	if s.GetWas() != "" {
+		i.Phase, i.Done = "renaming", renaming.Did
+	}
+	if OnImage(s) { // the name of the image or template follows
+		i.Phase = i.ColumnPhase()
+	}
+	return i
 }
 
 // checksAll reports whether an action runs on all guests at once, before any guest is changed.

@@ -19,8 +19,8 @@ func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, n := range s.warnings {
-		if s.failedAtCheck(sum) {
-			break // the plan has shown the warnings, and nothing was changed
+		if s.wasShown(n) {
+			continue
 		}
 		fmt.Fprintf(pr.Out, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(strings.TrimPrefix(n.GetGuest()+": ", ": ")+n.GetText(), 2))
 	}
@@ -60,6 +60,13 @@ func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 	if sum.GetApiSilent() {
 		fmt.Fprintln(pr.Out, "The k3s API does not answer, so the state of the cluster is unknown.  hlctl k3s status")
 	}
+}
+
+// wasShown reports whether the plan on the screen has a warning. The age of something in its text may differ.
+func (s *Story) wasShown(n *homelabv1.Note) bool {
+	return slices.ContainsFunc(s.Shown.GetNotes(), func(o *homelabv1.Note) bool {
+		return o.GetGuest() == n.GetGuest() && withoutDurations(o.GetText()) == withoutDurations(n.GetText())
+	})
 }
 
 // showInfoNotes prints the notes of a plan without steps. Such a plan is not shown before its run, so a user who

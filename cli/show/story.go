@@ -1,6 +1,7 @@
 package show
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -20,7 +21,9 @@ type Story struct {
 	// Snapshot is the name of the etcd snapshot that the run restores; empty for other runs.
 	Snapshot string
 	// Tried are the repairs that earlier parts of the same apply tried in vain, by guest.
-	Tried     map[string][]string
+	Tried map[string][]string
+	// Shown is the plan that the user has just read, or nil. The report does not repeat its warnings.
+	Shown     *homelabv1.Plan
 	mu        sync.Mutex
 	guests    map[string]*Progress
 	order     []string
@@ -97,6 +100,7 @@ func NewStory(p *homelabv1.Plan) *Story {
 		}
 		g := s.at(step.GetGuest(), host)
 		g.Steps = append(g.Steps, step)
+		s.widths[0] = max(s.widths[0], len(g.name()))
 		if detaches(step) {
 			g.kept = heldText(step)
 		}
@@ -155,6 +159,13 @@ func (s *Story) home(guest, otherwise string) string {
 	return otherwise
 }
 
+// columnWidths returns the widths of the columns for guests and for hosts.
+func (s *Story) columnWidths() [2]int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.widths
+}
+
 func (s *Story) imageAt(image, host string) *Progress {
 	return s.entry("image "+image+" "+host, Progress{image: image, host: host})
 }
@@ -173,15 +184,7 @@ func (s *Story) entry(key string, empty Progress) *Progress {
 
 // name returns the label of g's line.
 func (g *Progress) name() string {
-	switch {
-	case g.Guest != "":
-		return g.Guest
-	case g.image != "":
-		return g.image
-	case g.host != "":
-		return g.host
-	}
-	return "cluster"
+	return cmp.Or(g.image, subjectName(g.Guest, g.host, g.Steps))
 }
 
 // concerned returns the Progress that an event belongs to, or nil.
@@ -225,7 +228,7 @@ func (s *Story) Event(e *homelabv1.Event, now time.Time) bool {
 		s.wait, s.acted = wait{}, s.acted || !style.OnlyWaits
 		if g := s.concerned(e); g != nil {
 			g.working = append(g.working, step)
-			g.phase, g.text, g.since, g.limit = style.ColumnPhase(), "", now, e.GetLimit().AsDuration()
+			g.phase, g.text, g.since, g.limit = wordsOf(step).ColumnPhase(), "", now, e.GetLimit().AsDuration()
 			g.expected = e.GetExpected().AsDuration()
 			if g.begun.IsZero() || len(g.Done) == 1 && checksAll(g.Done[0]) {
 				g.begun = at
@@ -268,11 +271,11 @@ func (g *Progress) ended(step *homelabv1.Step, at time.Time) {
 	g.phase, g.text, g.end = "", "", at
 	g.working = slices.DeleteFunc(g.working, func(w *homelabv1.Step) bool { return w.GetId() == step.GetId() })
 	if n := len(g.working); n > 0 {
-		g.phase = action.Of(g.working[n-1].GetAction()).ColumnPhase()
+		g.phase = wordsOf(g.working[n-1]).ColumnPhase()
 	}
 }
 
-var duration = regexp.MustCompile(`\b(\d+h)?(\d+m)?\d+(\.\d+)?(h|m|s|ms)\b`)
+var duration = regexp.MustCompile(`\b((\d+h)?(\d+m)?\d+(\.\d+)?(h|m|s|ms)|\d+ (s|min|h|days))\b`)
 
 // withoutDurations removes the durations from a text, so that a state that only lasts longer does not print a new
 // line.

@@ -23,5 +23,5 @@ func (pr Printer) NewView(s *Story, verbose bool) View {
 	case pr.OutIsTerm && !verbose:
 		return &liveView{printer: pr, story: s}
 	}
-	return &Lines{Printer: pr, Story: s, verbose: verbose}
+	return &Lines{Printer: pr, Story: s, verbose: verbose, said: map[string]string{}, held: map[string]*time.Timer{}}
 }

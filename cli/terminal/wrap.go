@@ -6,9 +6,12 @@ import (
 	"strings"
 )
 
+// minWidth is the narrowest column that text is wrapped in.
+const minWidth = 30
+
 // Wrap breaks a text at the terminal's width (80 columns without a terminal), and indents the further lines.
 func (t *Terminal) Wrap(text string, indent int) string {
-	width := max(t.Columns-indent, 30)
+	width := max(t.Columns-indent, minWidth)
 	var b strings.Builder
 	for i, line := range strings.Split(strings.TrimSpace(text), "\n") {
 		if i > 0 {
@@ -30,6 +33,18 @@ func (t *Terminal) Wrap(text string, indent int) string {
 		}
 	}
 	return b.String()
+}
+
+// After returns start followed by text. A text that does not fit is wrapped: beside start if that leaves room, else
+// below it.
+func (t *Terminal) After(start, text string) string {
+	switch indent := len([]rune(start)); {
+	case indent+len([]rune(text)) <= t.Columns && !strings.Contains(text, "\n"):
+		return start + text
+	case t.Columns-indent >= minWidth:
+		return start + t.Wrap(text, indent)
+	}
+	return strings.TrimRight(start, " ") + "\n    " + t.Wrap(text, 4)
 }
 
 // Beside returns text followed by more: on the same line if both fit, else on the next.

@@ -75,8 +75,9 @@ type Info struct {
 	// finished step.
 	PlanName, Done string
 	// Mark is the action's prefix in a plan: + creates, ~ changes, ! removes. Sum follows the
-	// number of guests in a plan's summary; it defaults to "to" and the action's name. Minor steps
-	// are omitted from a guest's result if more important steps ran.
+	// number of guests in a plan's summary; it defaults to "to" and the action's name. If the guests
+	// are not what the action is done to, Sum is a format, and %s is "2 guests". Minor steps are
+	// omitted from a guest's result if more important steps ran.
 	Mark, Sum string
 	Minor     bool
 	// Repair names an action that can repair a guest in place, such as "a reset". The controller counts its attempts.
@@ -147,12 +148,12 @@ var table = []struct {
 		Limit: 5 * time.Minute, // the whole binary is read
 	}},
 	{homelabv1.Action_ACTION_DEFRAG, Info{
-		Mark: "~", Sentence: "defragment etcd in %s", Phase: "defragmenting", ShortPhase: "defrag", Done: "defragmented", Sum: "to defragment",
+		Mark: "~", Sentence: "defragment etcd in %s", Phase: "defragmenting", ShortPhase: "defrag", Done: "defragmented", Sum: "etcd to defragment on %s",
 		Check: MayChange, Limit: 15 * time.Minute, // gigabytes at most, on a small VM's disk
 	}},
 	{homelabv1.Action_ACTION_DISARM, Info{
 		Mark: "~", Minor: true, Sentence: "check that etcd takes writes, through %s", Phase: "checking", PlanName: "check etcd", Done: "etcd takes writes",
-		Sum: "to check etcd", Limit: 5 * time.Minute,
+		Sum: "etcd to check on %s", Limit: 5 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_SAVE, Info{
 		Mark: "+", Minor: true, Sentence: "save the configuration of %s", Phase: "saving", Done: "configuration saved",
@@ -162,11 +163,11 @@ var table = []struct {
 		Subject: Cluster, Mark: "~", Minor: true, Sentence: "drain %s", Phase: "draining", Done: "drained", Check: MayStop, Limit: Slack, ExtraTime: DrainTimeout,
 	}},
 	{homelabv1.Action_ACTION_HALT, Info{
-		Mark: "~", Sentence: "stop k3s in %s", Phase: "stopping k3s", ShortPhase: "stopping", PlanName: "stop k3s", Done: "k3s stopped",
+		Mark: "~", Sentence: "stop k3s in %s", Phase: "stopping k3s", ShortPhase: "stopping", PlanName: "stop k3s", Done: "k3s stopped", Sum: "k3s to stop on %s",
 		Check: MayTakeAway, Disruptive: true, StopsK3s: true, Limit: 5 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_UPDATE, Info{
-		Mark: "~", Sentence: "update k3s in %s", Phase: "updating k3s", ShortPhase: "updating", PlanName: "update k3s", Done: "k3s updated",
+		Mark: "~", Sentence: "update k3s in %s", Phase: "updating k3s", ShortPhase: "updating", PlanName: "update k3s", Done: "k3s updated", Sum: "k3s to update on %s",
 		Check: MayStop, Disruptive: true, StopsK3s: true, WritesManifests: true, Limit: 5 * Slack,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinTime(req) + req.GetSoak().AsDuration() },
 	}},
@@ -179,12 +180,12 @@ var table = []struct {
 		Check: MayLeave, Disruptive: true, Limit: 5 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_CLEAN, Info{
-		Mark: "!", Sentence: "remove k3s from %s", Phase: "cleaning", PlanName: "remove k3s", Done: "k3s removed", Sum: "to have k3s removed",
+		Mark: "!", Sentence: "remove k3s from %s", Phase: "cleaning", PlanName: "remove k3s", Done: "k3s removed", Sum: "k3s to remove from %s",
 		Limit: 10 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_DETACH, Info{
 		Mark: "~", Sentence: "move the data disks of %s to its holder", OldDiskSentence: "put the system disk of %s away",
-		Phase: "moving disks", ShortPhase: "detaching", Done: "disks detached", Sum: "to lose data disks to a holder",
+		Phase: "moving disks", ShortPhase: "detaching", Done: "disks detached", Sum: "data disks to detach from %s",
 		Check: MayTakeAway, Disruptive: true, NeedsHolder: true, Limit: lockLimit,
 	}},
 	{homelabv1.Action_ACTION_DESTROY, Info{
@@ -200,14 +201,14 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_ATTACH, Info{
 		Mark: "~", Sentence: "move the data disks of %s back", OldDiskSentence: "bring back the old system disk of %s",
-		Phase: "moving disks", ShortPhase: "attaching", Done: "disks attached", Sum: "to get data disks back", NeedsHolder: true, Limit: lockLimit,
+		Phase: "moving disks", ShortPhase: "attaching", Done: "disks attached", Sum: "data disks to attach to %s", NeedsHolder: true, Limit: lockLimit,
 	}},
 	{homelabv1.Action_ACTION_RESUME, Info{Mark: "~", Sentence: "resume %s", Phase: "resuming", Done: "resumed", Repair: "a resume", Starts: true, Limit: Slack}},
 	{homelabv1.Action_ACTION_RESET, Info{
 		Mark: "~", Sentence: "reset %s", Phase: "resetting", Done: "reset", Repair: "a reset", Check: MayChange, Disruptive: true, Limit: Slack,
 	}},
 	{homelabv1.Action_ACTION_RESTART, Info{
-		Mark: "~", Sentence: "restart k3s in %s", Phase: "restarting", PlanName: "restart k3s", Done: "k3s restarted", Sum: "to get k3s restarted",
+		Mark: "~", Sentence: "restart k3s in %s", Phase: "restarting", PlanName: "restart k3s", Done: "k3s restarted", Sum: "k3s to restart on %s",
 		Repair: "a restart of k3s", Check: MayChange, Disruptive: true, Limit: Slack,
 	}},
 	{homelabv1.Action_ACTION_START, Info{
@@ -220,11 +221,11 @@ var table = []struct {
 		},
 	}},
 	{homelabv1.Action_ACTION_INIT, Info{
-		Mark: "+", Sentence: "start the cluster on %s", Phase: "joining", PlanName: "new cluster", Done: "created the cluster", Sum: "to create the cluster", Joins: true,
+		Mark: "+", Sentence: "start the cluster on %s", Phase: "joining", PlanName: "new cluster", Done: "created the cluster", Sum: "cluster to create", Joins: true,
 		Limit: 2 * Slack, ExtraTime: joinTime,
 	}},
 	{homelabv1.Action_ACTION_RESTORE, Info{
-		Mark: "+", Sentence: "restore the cluster on %s", Phase: "restoring", PlanName: "restore", Done: "restored the cluster", Sum: "to restore the cluster", Joins: true,
+		Mark: "+", Sentence: "restore the cluster on %s", Phase: "restoring", PlanName: "restore", Done: "restored the cluster", Sum: "cluster to restore", Joins: true,
 		Limit: 15 * time.Minute, ExtraTime: joinTime, // gigabytes at most, onto a small VM's disk
 	}},
 	{homelabv1.Action_ACTION_JOIN, Info{Mark: "+", Sentence: "join %s", Phase: "joining", Done: "joined", Joins: true, Limit: 2 * Slack, ExtraTime: joinTime}},
@@ -233,17 +234,17 @@ var table = []struct {
 		Limit: Slack,
 	}},
 	{homelabv1.Action_ACTION_LABEL, Info{
-		Subject: Cluster, Mark: "~", Minor: true, Sentence: "set labels of %s", Phase: "labelling", Done: "labels set", Sum: "to change labels", Limit: Slack,
+		Subject: Cluster, Mark: "~", Minor: true, Sentence: "set labels of %s", Phase: "labelling", Done: "labels set", Sum: "labels to change on %s", Limit: Slack,
 	}},
 	{homelabv1.Action_ACTION_SOAK, Info{
-		Mark: "~", Minor: true, Sentence: "wait until %s stays healthy", Phase: "soaking", ContinuingPhase: "running", Done: "stayed healthy", Sum: "to stay healthy",
+		Mark: "~", Minor: true, Sentence: "wait until %s stays healthy", Phase: "soaking", ContinuingPhase: "running", Done: "stayed healthy", Sum: "to watch",
 		OnlyWaits: true, Limit: Slack,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return req.GetSoak().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_VERIFY, Info{Mark: "~", Minor: true, Sentence: "verify %s", Phase: "verifying", Done: "verified", Limit: 10 * time.Minute}},
 	{homelabv1.Action_ACTION_FREE, Info{
 		Subject: OldDisk, Mark: "!", Minor: true, Sentence: "destroy the data disks of %s", OldDiskSentence: "free the old system disk of %s",
-		Phase: "freeing", Done: "disks freed", Sum: "to lose kept disks", AlwaysDestroys: true, NeedsHolder: true, Limit: lockLimit,
+		Phase: "freeing", Done: "disks freed", Sum: "kept disks of %s to destroy", AlwaysDestroys: true, NeedsHolder: true, Limit: lockLimit,
 	}},
 	{homelabv1.Action_ACTION_PRUNE, Info{
 		Subject: Image, Mark: "!", Sentence: "remove %s", Phase: "removing", PlanName: "remove", Done: "removed", AlwaysDestroys: true, Limit: lockLimit,

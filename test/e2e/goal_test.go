@@ -32,7 +32,7 @@ func TestARestoreEndsWithoutHlctl(t *testing.T) {
 		t.Fatalf("hlctl was not killed during part 1\n%s", out)
 	}
 
-	if r := l.hlctl("runs", "follow"); r.exit != 0 || !strings.Contains(r.stdout, "run 4 by") || !strings.Contains(r.stdout, ": done,") {
+	if r := l.hlctl("runs", "follow"); r.exit != 0 || !strings.Contains(r.stdout, "run 4 by") || !strings.Contains(r.stdout, ": done in ") {
 		t.Fatal(r)
 	}
 	l.mustBeHealthy(names(3)...)

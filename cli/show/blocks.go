@@ -1,0 +1,236 @@
+package show
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/cli/terminal"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+)
+
+// block holds the guests that share one entry of a plan, in the order of the plan. A line that is the same for all of
+// them is printed once. Any other line names its guests, so nothing is lost.
+type block []*group
+
+// line is one step or note of a guest.
+type line struct {
+	mark, word, colour string // a step that only follows from the guest's effect has no mark
+	text, lost         string
+	late               bool // the step follows the one with the mark
+}
+
+// slot is one line of a block, as each guest has it. A guest without that line has nil.
+type slot struct {
+	like  line // the first of them
+	lines []*line
+}
+
+// blocks puts guests with the same effect and the same new settings into one block. A guest is never listed before a
+// guest that it waits for, unless the plan already has it there.
+func (pr Printer) blocks(all []*group) []block {
+	var list []block
+	byKey, byStep := map[string]int{}, map[string]int{}
+	for _, g := range all {
+		if len(g.steps)+len(g.changes)+len(pr.noteLines(g)) == 0 {
+			continue
+		}
+		key := pr.blockKey(g)
+		i, shares := byKey[key]
+		for _, s := range g.steps {
+			shares = shares && !slices.ContainsFunc(s.GetAfter(), func(id string) bool { return byStep[id] > i })
+		}
+		if !shares || key == "" {
+			i, list = len(list), append(list, nil)
+		}
+		byKey[key], list[i] = i, append(list[i], g)
+		for _, s := range g.steps {
+			if !checksAll(s.GetAction()) {
+				byStep[s.GetId()] = i
+			}
+		}
+	}
+	return list
+}
+
+// blockKey returns what guests must have in common to share a block. It returns "" for a guest that needs its own: a
+// person confirms each destruction, and reads it under the name of its guest.
+func (pr Printer) blockKey(g *group) string {
+	d := EffectOf(g.steps)
+	switch {
+	case g.guest == "" || d != nil && d.chain || slices.ContainsFunc(g.steps, Destroys):
+		return ""
+	case d != nil:
+		return d.Word + pr.changeLines(g)
+	case len(g.changes) > 0:
+		return pr.changeLines(g)
+	}
+	return fmt.Sprint(pr.noteLines(g))
+}
+
+func (pr Printer) showBlock(b block) {
+	first := b[0]
+	fmt.Fprintln(pr.Out, b.heading(pr.Columns))
+	fmt.Fprint(pr.Out, pr.changeLines(first))
+	if d := EffectOf(first.steps); d != nil && d.chain {
+		pr.showChain(first, d)
+	} else {
+		pr.showSlots(b, stepLines)
+	}
+	pr.showLosses(first.steps)
+	pr.showSlots(b, pr.noteLines)
+}
+
+// heading names the guests of a block with their hosts.
+func (b block) heading(columns int) string {
+	first := b[0]
+	if len(b) == 1 {
+		name := subjectName(first.guest, first.host, first.steps)
+		if first.host == "" || name == first.host {
+			return name
+		}
+		return name + "  on " + first.host
+	}
+	oneHost := !slices.ContainsFunc(b, func(g *group) bool { return g.host != first.host })
+	var items []string
+	for i, g := range b {
+		item := g.guest
+		if g.host != "" && (!oneHost || i == len(b)-1) {
+			item += " on " + g.host
+		}
+		if i < len(b)-1 {
+			item += ","
+		}
+		items = append(items, item)
+	}
+	if b.takesTurns() {
+		items = append(items, "(one at a time, in this order)")
+	}
+	var rows []string
+	for _, item := range items {
+		if n := len(rows) - 1; n >= 0 && len(rows[n])+1+len(item) <= columns {
+			rows[n] += " " + item
+		} else {
+			rows = append(rows, item)
+		}
+	}
+	return strings.Join(rows, "\n")
+}
+
+// takesTurns reports whether each guest is interrupted only after the last step of the guest before it.
+func (b block) takesTurns() bool {
+	for i, g := range b[1:] {
+		turn, before := slices.IndexFunc(g.steps, disrupts), b[i].steps
+		if turn < 0 || len(before) == 0 || !slices.ContainsFunc(g.steps[:turn+1], func(s *homelabv1.Step) bool {
+			return slices.Contains(s.GetAfter(), before[len(before)-1].GetId())
+		}) {
+			return false
+		}
+	}
+	return true
+}
+
+func disrupts(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Disruptive }
+
+// slots aligns the lines of all guests by their mark and word. The lines of each guest keep their order.
+func (b block) slots(linesOf func(*group) []line) []slot {
+	var slots []slot
+	for n, g := range b {
+		var added []slot
+		next := 0
+		for _, l := range linesOf(g) {
+			i := slices.IndexFunc(slots[next:], func(s slot) bool { return s.like.mark == l.mark && s.like.word == l.word && s.like.late == l.late })
+			if i < 0 {
+				added = append(added, slot{l, make([]*line, len(b))})
+				added[len(added)-1].lines[n] = &l
+				continue
+			}
+			slots[next+i].lines[n] = &l
+			slots = slices.Insert(slots, next+i, added...)
+			next, added = next+i+len(added)+1, nil
+		}
+		slots = append(slots, added...)
+	}
+	return slots
+}
+
+// showSlots prints each different text of a slot once, with its guests unless all have it.
+func (pr Printer) showSlots(b block, linesOf func(*group) []line) {
+	for _, s := range b.slots(linesOf) {
+		var texts []line
+		guests := map[line][]string{}
+		for i, l := range s.lines {
+			if l == nil {
+				continue
+			}
+			if guests[*l] == nil {
+				texts = append(texts, *l)
+			}
+			guests[*l] = append(guests[*l], b[i].guest)
+		}
+		for i, l := range texts {
+			l.text = b.prefix(guests[l]) + l.text
+			if i > 0 {
+				l.mark, l.word = strings.Repeat(" ", len(l.mark)), ""
+			}
+			pr.showLine(l)
+		}
+	}
+}
+
+// prefix names the guests that a line is for, or the others if those are far fewer. It returns "" for all guests.
+func (b block) prefix(guests []string) string {
+	switch others := len(b) - len(guests); {
+	case others == 0:
+		return ""
+	case 2*others >= len(guests):
+		return Enumerate(guests) + ": "
+	}
+	var others []string
+	for _, g := range b {
+		if len(guests) > 0 && guests[0] == g.guest {
+			guests = guests[1:]
+		} else {
+			others = append(others, g.guest)
+		}
+	}
+	return "all but " + Enumerate(others) + ": "
+}
+
+func (pr Printer) showLine(l line) {
+	if l.mark == "" {
+		fmt.Fprintf(pr.Out, "      %-11s %s\n", l.word, pr.Beside(l.text, l.lost, terminal.Red, 18, 18))
+		return
+	}
+	pr.sentence(l.mark, l.word, l.colour, l.text, l.lost)
+}
+
+// stepLines returns the steps of a guest in the order of execution. The step that leads its effect has the mark.
+func stepLines(g *group) []line {
+	d := EffectOf(g.steps)
+	if d == nil {
+		return nil
+	}
+	var lines []line
+	first := slices.Index(g.steps, leading(g.steps, d))
+	for i, s := range g.steps {
+		l := line{word: action.Name(s.GetAction()), text: s.GetReason(), lost: loss(s), late: i > first}
+		if i == first {
+			l.mark, l.word, l.colour, l.text = d.Mark, d.Word, d.colour(), g.reason(d)
+		}
+		lines = append(lines, l)
+	}
+	return lines
+}
+
+// noteLines returns the notes of a guest that a plan shows.
+func (pr Printer) noteLines(g *group) []line {
+	var lines []line
+	for _, n := range g.notes {
+		if style, ok := Notes[n.GetKind()]; ok {
+			lines = append(lines, line{mark: style.mark, word: style.Word, colour: style.colour, text: n.GetText() + pr.until(n)})
+		}
+	}
+	return lines
+}
