@@ -2,6 +2,7 @@ package lab
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,21 +14,32 @@ import (
 	"time"
 )
 
-// scene is one command of the tour with the exit code that it must end with.
+// scene is one command of the tour. It must succeed.
 type scene struct {
-	say  string
-	argv []string // "hlctl" or "hl-lab" first
-	exit int
+	say     string
+	command string // as a person types it
 	// want must stand in what the command prints.
 	want string
-	// until repeats the command while want is not printed: for what takes seconds to be noticed.
-	until time.Duration
+	// polls repeats the command until it prints want, for what takes seconds to be noticed. Only the last
+	// output is shown.
+	polls bool
 }
 
-// Tour shows the main job from nothing: a cluster is made, the second apply
-// does nothing, a host is switched off and the third apply says so. It prints
-// each command with what it printed, and returns an error when one did not do
-// what it should. Nothing is left running, and dir is removed.
+var scenes = []scene{
+	{say: "homelab.yaml asks for three VMs that form a k3s cluster. Create them:", command: "hlctl apply --yes", want: "3 done"},
+	{say: "The same command again finds nothing to do:", command: "hlctl apply --yes", want: "nothing to do"},
+	{say: "Now break something. One of the VMs crashes:", command: "hl-lab fault guest-crash k3s-2"},
+	{say: "status names the problem, and the commands that end it:", command: "hlctl status", want: "hlctl apply", polls: true},
+	{say: "Take the last one. apply replaces the VM, and joins it to the cluster again:", command: "hlctl apply --yes", want: "recreated and joined"},
+	{say: "All is well again:", command: "hlctl k3s members", want: "k3s-2 server voter healthy", polls: true},
+}
+
+// pollLimit is how long a scene that polls may take.
+const pollLimit = 20 * time.Second
+
+// Tour shows the main job from nothing: apply creates a cluster, a VM crashes, status names the problem, and apply
+// repairs it. It prints each command with its output, and returns an error if one did not do what it should. It
+// leaves nothing running.
 func Tour(ctx context.Context, bin string, out io.Writer) (err error) {
 	dir, err := os.MkdirTemp("", "hl-tour")
 	if err != nil {
@@ -38,30 +50,16 @@ func Tour(ctx context.Context, bin string, out io.Writer) (err error) {
 	defer func() {
 		err = errors.Join(err, t.end(err != nil))
 	}()
-	fmt.Fprintf(out, "A datacenter of five simulated Proxmox hosts, in %s.\n\n", dir)
-	lab := []string{"hl-lab", "--dir", dir}
-	spec := filepath.Join(dir, "homelab.yaml")
-	scenes := []scene{
-		{say: "Start it:", argv: []string{"hl-lab", "up", "--dir", dir, "--hosts", "5", "--detach"}, want: "ready"},
-		{say: "Who is there? The controller found them by gossip.", argv: t.hlctl("hosts"), want: "online"},
-		{say: "What would be done?", argv: t.hlctl("plan", "-f", spec), exit: 2},
-		{say: "Do it:", argv: t.hlctl("apply", "-f", spec, "--yes")},
-		{say: "The guests, and the cluster they made:", argv: t.hlctl("guests"), want: "healthy"},
-		{argv: t.hlctl("k3s", "members"), want: "k3s-3"},
-		{say: "The same command again does nothing:", argv: t.hlctl("apply", "-f", spec, "--yes"), want: "nothing to do"},
-		{say: "One host loses its power ...", argv: []string{lab[0], "fault", lab[1], lab[2], "host-off", "pve5"}},
-		{argv: t.hlctl("hosts"), want: "silent", until: 15 * time.Second},
-		{say: "... the others are looked after, and the exit code 3 says partial:", argv: t.hlctl("apply", "-f", spec, "--yes"), exit: 3, want: "silent since"},
-		{say: "It is back: nothing to type but the same command.", argv: []string{lab[0], "fault", lab[1], lab[2], "host-on", "pve5", "20m"}},
-		{argv: t.hlctl("hosts"), want: "pve5  online", until: 20 * time.Second},
-		{argv: t.hlctl("apply", "-f", spec, "--yes"), want: "nothing to do", until: 30 * time.Second},
+	fmt.Fprintln(out, "# Starting three simulated Proxmox hosts. The rest is the real homelab.")
+	if text, err := t.run(ctx, "hl-lab up --hosts 3 --detach", io.Discard); err != nil {
+		return fmt.Errorf("%w\n%s", err, text)
 	}
 	for _, s := range scenes {
 		if err := t.play(ctx, s); err != nil {
 			return err
 		}
 	}
-	fmt.Fprintf(out, "That is the tour: %.0f s. README.md says how to go on.\n", time.Since(start).Seconds())
+	fmt.Fprintf(out, "\n# That was the tour, in %.0f s. To go on with a lab of your own: docs/lab.md\n", time.Since(start).Seconds())
 	return nil
 }
 
@@ -70,50 +68,47 @@ type tour struct {
 	out      io.Writer
 }
 
-func (t *tour) hlctl(args ...string) []string {
-	return append([]string{"hlctl", "--config", filepath.Join(t.dir, "hlctl.yaml")}, args...)
-}
-
-// play runs one scene and prints it as a terminal would show it.
+// play runs one scene and prints it.
 func (t *tour) play(ctx context.Context, s scene) error {
-	if s.say != "" {
-		fmt.Fprintf(t.out, "# %s\n", s.say)
+	fmt.Fprintf(t.out, "\n# %s\n$ %s\n", s.say, s.command)
+	live := t.out
+	if s.polls {
+		live = io.Discard
 	}
-	line := strings.Join(s.argv, " ")
-	fmt.Fprintf(t.out, "$ %s\n", line)
-	deadline := time.Now().Add(s.until)
-	for {
-		text, code, err := t.run(ctx, s.argv)
-		ok := err == nil && code == s.exit && strings.Contains(squeeze(text), squeeze(s.want))
-		switch {
-		case ok:
-			fmt.Fprintln(t.out, text)
-			return nil
-		case err != nil:
-			return fmt.Errorf("%s: %w", line, err)
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case s.until == 0 || time.Now().After(deadline):
-			fmt.Fprintln(t.out, text)
-			return fmt.Errorf("%s: exit %d (expected %d), and it should have printed %q", line, code, s.exit, s.want)
+	for deadline := time.Now().Add(pollLimit); ; time.Sleep(300 * time.Millisecond) {
+		text, err := t.run(ctx, s.command, live)
+		if err == nil && !strings.Contains(squeeze(text), s.want) {
+			err = fmt.Errorf("%s did not print %q", s.command, s.want)
 		}
-		time.Sleep(300 * time.Millisecond)
+		if !s.polls {
+			return err
+		}
+		if err == nil || ctx.Err() != nil || time.Now().After(deadline) {
+			fmt.Fprint(t.out, text)
+			return err
+		}
 	}
 }
 
 // squeeze makes runs of blanks one, so that a table's width does not matter.
 func squeeze(s string) string { return strings.Join(strings.Fields(s), " ") }
 
-func (t *tour) run(ctx context.Context, argv []string) (text string, code int, err error) {
-	cmd := exec.CommandContext(ctx, filepath.Join(t.bin, argv[0]), argv[1:]...)
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	err = cmd.Run()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.Exited() {
-		return out.String(), exit.ExitCode(), nil
+// run runs a command in the lab's folder, and adds the flag that names the lab. It returns the output, which it also
+// copies to live.
+func (t *tour) run(ctx context.Context, command string, live io.Writer) (string, error) {
+	argv := strings.Fields(command)
+	flag := "--config=" + filepath.Join(t.dir, "hlctl.yaml")
+	if argv[0] == "hl-lab" {
+		flag = "--dir=" + t.dir
 	}
-	return out.String(), 0, err
+	cmd := exec.CommandContext(ctx, filepath.Join(t.bin, argv[0]), append(argv[1:], flag)...)
+	var out bytes.Buffer
+	both := io.MultiWriter(&out, live)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = t.dir, both, both
+	if err := cmd.Run(); err != nil {
+		return out.String(), fmt.Errorf("%s: %w", command, cmp.Or(context.Cause(ctx), err))
+	}
+	return out.String(), nil
 }
 
 // end stops the lab and removes its folder; after a failure it is kept to be
