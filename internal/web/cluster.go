@@ -90,10 +90,13 @@ func newMemberRow(r *report, guest, node string, n *homelabv1.Node, m *homelabv1
 		problems = r.named(problem.Cluster, node)
 	}
 	// A cell says what Kubernetes or etcd says. If that is not well, it has the colour of the member's problem.
+	// Both notice a failure late, so a yes is green only while nothing is down.
+	works := guest == "" || r.health(r.guest(guest)) == "healthy"
+	works = works && r.problems.OfCluster().Worst() < problem.Critical
 	cell := func(f *homelabv1.Fact, yes, no string) state {
 		switch {
 		case fact.IsYes(f):
-			return r.stateOf(nil, yes, true)
+			return r.stateOf(nil, yes, works)
 		case fact.IsNo(f) && !r.old:
 			return state{no, r.stateOf(problems, no, false).Class}
 		}

@@ -29,7 +29,7 @@ func healthClass(text string) string {
 		return good
 	case "booting":
 		return busy
-	case "unwell":
+	case "unwell", "unhealthy":
 		return bad
 	case "standby":
 		return idle

@@ -12,32 +12,27 @@ import (
 // quorum shows the state of the cluster, and how many of its servers work.
 type quorum struct {
 	State state
-	// Voters has one entry for each etcd voter: true if it is healthy. It is empty without a current answer of etcd.
+	// Voters has one entry for each etcd voter: true if it is healthy.
 	Voters          []bool
 	Healthy, Needed int
 	// Spare says how many servers can fail. It is empty if a problem of the cluster says more.
 	Spare string
 }
 
-// newQuorum returns nil if there is nothing to say about a cluster.
+// newQuorum returns nil without a current answer of etcd.
 func newQuorum(r *report) *quorum {
 	c, problems := r.GetCluster(), r.problems.OfCluster()
-	if r.old || c.GetVoters() == 0 && len(problems) == 0 {
+	if r.old || c.GetVoters() == 0 || countsAsVoter(r, isOff) { // a VM can go off after etcd was asked
 		return nil
 	}
-	q := &quorum{State: r.stateOf(problems, "safe", true), Healthy: int(c.GetHealthyVoters()), Needed: int(c.GetQuorum())}
-	if countsAsVoter(r, isOff) { // the VM went off after etcd was asked
-		if len(problems) == 0 {
-			q.State = state{"being checked", idle}
-		}
-		return q
-	}
-	q.Voters = make([]bool, c.GetVoters())
+	q := &quorum{State: r.stateOf(problems, "safe", true), Healthy: int(c.GetHealthyVoters()), Needed: int(c.GetQuorum()), Voters: make([]bool, c.GetVoters())}
 	for i := range q.Voters {
 		q.Voters[i] = i < q.Healthy
 	}
 	switch {
 	case len(problems) > 0:
+	case countsAsVoter(r, r.isUnseen):
+		q.State = state{"partly unknown", idle}
 	case c.GetMayFail() > 0:
 		q.Spare = fmt.Sprintf("%s can fail without any effect.", count(int(c.GetMayFail()), "server"))
 	default:
@@ -57,3 +52,5 @@ func countsAsVoter(r *report, is func(*controllerv1.GuestStatus) bool) bool {
 func isOff(g *controllerv1.GuestStatus) bool {
 	return g.GetPower() != homelabv1.Power_POWER_RUNNING && g.GetPower() != homelabv1.Power_POWER_UNSPECIFIED
 }
+
+func (r *report) isUnseen(g *controllerv1.GuestStatus) bool { return !answers(r.hosts[g.GetHost()]) }

@@ -209,10 +209,9 @@ func (w *watcher) check() {
 // needsCheck reports whether guests and the cluster should be checked from inside now. Otherwise the controller's own
 // periodic check is enough, even for a page that stays open all day.
 func needsCheck(r *report) bool {
-	unseen := func(g *controllerv1.GuestStatus) bool { return !answers(r.hosts[g.GetHost()]) }
-	return countsAsVoter(r, isOff) || countsAsVoter(r, unseen) || slices.ContainsFunc(r.GetGuests(), func(g *controllerv1.GuestStatus) bool {
+	return countsAsVoter(r, isOff) || countsAsVoter(r, r.isUnseen) || slices.ContainsFunc(r.GetGuests(), func(g *controllerv1.GuestStatus) bool {
 		word := r.health(g)
-		return !unseen(g) && (word == "booting" || word == "unknown")
+		return !r.isUnseen(g) && (word == "booting" || word == "unknown")
 	})
 }
 

@@ -294,7 +294,7 @@ func TestTheClusterIsCheckedWhenAServerStops(t *testing.T) {
 	if !needsCheck(newReport(resp, nil)) {
 		t.Error("a stopped server counts as a healthy voter")
 	}
-	if q := newQuorum(newReport(resp, nil)); q.State.Class == good || len(q.Voters) > 0 {
+	if q := newQuorum(newReport(resp, nil)); q != nil {
 		t.Errorf("the quorum is shown as before: %+v", q)
 	}
 	resp.Cluster.Members[1].Member.Healthy = fact.No("no answer")

@@ -33,7 +33,10 @@ func TestTheDashboardFollowsAndRepairsAFleet(t *testing.T) {
 	b.says("k3s-2 is stopped", 20*time.Second)
 	b.says("2 of 3 servers healthy, 2 needed", 10*time.Second)
 	b.looksGood("problem", "/")
-	b.click("Start it")
+	b.click("Plan it")
+	b.says("To confirm, type k3s-2", 10*time.Second)
+	b.looksGood("problem-plan", "/plan?do=apply")
+	b.click("Start k3s-2 instead")
 	b.click("Start k3s-2")
 	b.says("Run 2 done", 60*time.Second)
 	b.open("/")
@@ -128,6 +131,12 @@ func TestTheDashboardIsLoudWhenSomethingIsDown(t *testing.T) {
 	l.fault("storage-full", "pve3/local-lvm", "off")
 	b.tabShows("Everything is healthy", "icon.svg")
 
+	l.fault("node-cordon", "k3s-2")
+	b.tabShows("Node k3s-2 is cordoned", "icon-warning.svg")
+	b.looksGood("warning-home", "/")
+	l.fault("node-cordon", "k3s-2", "off")
+	b.tabShows("Everything is healthy", "icon.svg")
+
 	pages := map[string]string{"home": "/", "host": "/hosts/pve1", "guest": "/guests/k3s-1", "cluster": "/cluster", "run": "/runs/1", "images": "/images"}
 	for name, path := range pages {
 		b.open(path)
@@ -159,6 +168,7 @@ func TestTheDashboardIsLoudWhenSomethingIsDown(t *testing.T) {
 	l.fault("guest-crash", "k3s-1")
 	l.fault("guest-crash", "k3s-2")
 	b.tabShows("Kubernetes is down", "icon-critical.svg")
+	b.says("k3s-3 cannot be checked", 30*time.Second)
 	b.looksGood("no-quorum-home", "/")
 	if amber := evaluate[int](b, `document.querySelectorAll(".state.warn").length`); amber > 0 {
 		t.Errorf("%d states are amber beside the headline", amber)
@@ -172,6 +182,8 @@ func TestTheDashboardIsLoudWhenSomethingIsDown(t *testing.T) {
 
 	l.fault("host-off", "pve3")
 	b.tabShows("pve3 is silent", "icon-critical.svg")
+	b.open("/")
+	b.says("2 of 3 servers healthy", 30*time.Second)
 	b.looksGood("dead-host-home", "/")
 	b.looksGood("dead-host-host", "/hosts/pve3")
 }
