@@ -42,7 +42,9 @@ Exit code 0, whatever it shows.`,
 			if err != nil {
 				return err
 			}
-			return env.Print(guestsJSON(resp.GetGuests()), func() { showGuests(env.Terminal, allGuests(resp)) })
+			return env.Print(guestsJSON(resp.GetGuests()), func() {
+				showGuests(env.Terminal, allGuests(resp), func(*controllerv1.GuestStatus) bool { return true })
+			})
 		},
 	}
 	cmd.AddCommand(guestOperations(env)...)

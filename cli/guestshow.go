@@ -11,14 +11,19 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-func showGuests(term *terminal.Terminal, guests []*controllerv1.GuestStatus) {
+// showGuests prints a table of guests, with the reason for its health below each guest for which explain is true.
+func showGuests(term *terminal.Terminal, guests []*controllerv1.GuestStatus, explain func(*controllerv1.GuestStatus) bool) {
 	if len(guests) == 0 {
 		fmt.Fprintln(term.Out, "No Spec was applied yet.  hlctl apply -f homelab.yaml")
 		return
 	}
 	var rows [][]terminal.Cell
 	for _, g := range guests {
-		rows = append(rows, guestRow(term, g))
+		row := guestRow(term, g)
+		if !explain(g) {
+			row[len(row)-1] = terminal.Cell{}
+		}
+		rows = append(rows, row)
 	}
 	term.Table([]string{"GUEST", "HOST", "VMID", "POWER", "HEALTH", "ROLE", "ADDRESS", ""}, rows)
 }

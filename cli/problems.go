@@ -54,7 +54,10 @@ func showEntry(term *terminal.Terminal, e problem.Entry, label string) {
 	line := func(more int, text string) {
 		fmt.Fprintf(term.Out, "%*s%s\n", indent+more, "", term.Wrap(text, indent+more))
 	}
-	mark, text := term.Paint(terminal.Red, "!"), problemText(term, e.Problem)
+	if !e.Since.IsZero() {
+		e.Title += ", since " + terminal.Ago(e.Since, term.Now())
+	}
+	mark, text := term.Paint(terminal.Red, "!"), e.Text()
 	switch e.Severity {
 	case problem.Warning:
 		mark, text = term.Paint(terminal.Yellow, "!"), "warning: "+text
@@ -64,7 +67,7 @@ func showEntry(term *terminal.Terminal, e problem.Entry, label string) {
 	}
 	fmt.Fprintf(term.Out, "%s %s%s\n", mark, label, term.Wrap(text, indent))
 	for _, p := range e.Below {
-		fmt.Fprintf(term.Out, "%*s- %s\n", indent, "", term.Wrap(problemText(term, p), indent+2))
+		fmt.Fprintf(term.Out, "%*s- %s\n", indent, "", term.Wrap(p.Text(), indent+2))
 		for _, advice := range p.Advice() {
 			line(2, advice)
 		}
@@ -72,14 +75,6 @@ func showEntry(term *terminal.Terminal, e problem.Entry, label string) {
 	for _, advice := range e.Advice() {
 		line(0, advice)
 	}
-}
-
-// problemText returns a problem with its start, unless it has the start of its cause.
-func problemText(term *terminal.Terminal, p problem.Problem) string {
-	if !p.Since.IsZero() && (p.Cause == "" || p.Severity == problem.Critical) {
-		p.Title += ", since " + terminal.Ago(p.Since, term.Now())
-	}
-	return p.Text()
 }
 
 // showUnknown prints the hosts that could not be asked.

@@ -100,7 +100,7 @@ func (sc statusScreen) showFleet() {
 	sc.term.Table([]string{"HOST", "STATE", "SINCE", "CPU", "MEMORY", "GUESTS"}, rows)
 	if all := allGuests(resp); len(all) > 0 {
 		fmt.Fprintln(sc.term.Out)
-		showGuests(sc.term, all)
+		showGuests(sc.term, all, (*controllerv1.GuestStatus).GetDropped) // the problems explain the others
 	}
 }
 

@@ -63,7 +63,8 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 	}
 	s.LastSeen, s.Observation, s.ObservedAt, s.Version = now, withoutLooks(a.obs), a.at, a.obs.GetAgentVersion()
 	s.VMIDs = usedVMIDs(s.VMIDs, a.obs)
-	if a.rtt <= quickRoundTrip || now.Sub(s.offsetAt) > offsetAge {
+	// A slow answer measures badly, but not by more than its round trip.
+	if a.rtt <= quickRoundTrip || now.Sub(s.offsetAt) > offsetAge || (a.offset-s.ClockOffset).Abs() > a.rtt {
 		s.ClockOffset, s.offsetAt = a.offset, now
 	}
 	if a.looked {

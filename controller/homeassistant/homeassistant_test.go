@@ -16,6 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/homeiac/homelab/controller/homeassistant/mqtttest"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/config"
@@ -72,10 +73,10 @@ func (c *controller) sees(s *controllerv1.StatusResponse) {
 }
 
 func TestOnlyWhatChangedIsPublished(t *testing.T) {
-	b := newBroker(t, "")
-	c := start(t, Config{Broker: b.url}, newKey(t), fleetOf("web", "db"))
-	b.await(t, c.topics.availability(), online)
-	b.await(t, "homeassistant/binary_sensor/"+c.topics.id+"/guest-db/config", strings.ReplaceAll(
+	b := mqtttest.NewBroker(t, "")
+	c := start(t, Config{Broker: b.URL}, newKey(t), fleetOf("web", "db"))
+	b.Await(t, c.topics.availability(), online)
+	b.Await(t, "homeassistant/binary_sensor/"+c.topics.id+"/guest-db/config", strings.ReplaceAll(
 		`{"availability_topic":"homelab/ID/status",`+
 			`"device":{"identifiers":["ID_guest-db"],"manufacturer":"homelab","model":"VM","name":"db","via_device":"ID_host-pve1"},`+
 			`"device_class":"problem","name":"Problem","state_topic":"homelab/ID/guest-db","unique_id":"ID_guest-db_problem",`+
@@ -86,47 +87,47 @@ func TestOnlyWhatChangedIsPublished(t *testing.T) {
 	c.sees(ill)
 	db := c.topics.state("guest-db")
 	const hangs = `{"state":"unwell","problem":"ON","reason":"db hangs: k3s has failed","kind":"guest-hangs","severity":"critical","command":"hlctl apply","host":"pve1","vmid":201}`
-	if sent := b.await(t, db, hangs); !slices.Equal(sent, []string{c.topics.state("fleet"), db}) {
+	if sent := b.Await(t, db, hangs); !slices.Equal(sent, []string{c.topics.state("fleet"), db}) {
 		t.Errorf("published: %q", sent)
 	}
 	c.stop()
-	b.await(t, c.topics.availability(), offline)
+	b.Await(t, c.topics.availability(), offline)
 }
 
 func TestAGuestThatLeftMeanwhileIsRemovedFromItsOwnFleetOnly(t *testing.T) {
-	b, key := newBroker(t, ""), newKey(t)
-	cfg := Config{Broker: b.url}
+	b, key := mqtttest.NewBroker(t, ""), newKey(t)
+	cfg := Config{Broker: b.URL}
 	ours, other := start(t, cfg, key, fleetOf("web", "db")), start(t, cfg, newKey(t), fleetOf("db"))
 	for _, c := range []*controller{ours, other} {
-		b.await(t, c.topics.availability(), online)
+		b.Await(t, c.topics.availability(), online)
 		c.stop()
 	}
 	start(t, cfg, key, fleetOf("web"))
 	for _, topic := range []string{ours.topics.config("sensor", "guest-db"), ours.topics.config("binary_sensor", "guest-db"), ours.topics.state("guest-db")} {
-		b.await(t, topic, "")
+		b.Await(t, topic, "")
 	}
-	b.await(t, ours.topics.state("guest-web"), healthy)
-	b.await(t, other.topics.state("guest-db"), healthy)
+	b.Await(t, ours.topics.state("guest-web"), healthy)
+	b.Await(t, other.topics.state("guest-db"), healthy)
 }
 
 func TestTheFleetStaysOnlineWhenOneOfTwoControllersEnds(t *testing.T) {
-	b, key := newBroker(t, ""), newKey(t)
-	first := start(t, Config{Broker: b.url}, key, fleetOf())
-	b.await(t, first.topics.availability(), online)
-	second := start(t, Config{Broker: b.url}, key, fleetOf("web"))
-	b.await(t, second.topics.state("guest-web"), healthy)
+	b, key := mqtttest.NewBroker(t, ""), newKey(t)
+	first := start(t, Config{Broker: b.URL}, key, fleetOf())
+	b.Await(t, first.topics.availability(), online)
+	second := start(t, Config{Broker: b.URL}, key, fleetOf("web"))
+	b.Await(t, second.topics.state("guest-web"), healthy)
 	first.stop()
-	b.await(t, second.topics.availability(), online)
+	b.Await(t, second.topics.availability(), online)
 }
 
 func TestThePasswordIsTested(t *testing.T) {
-	b := newBroker(t, rand.Text())
-	for saved, want := range map[string]string{"\ufeff" + b.password + "\r\n": "", rand.Text(): "mqtt: not Authorized"} {
+	b := mqtttest.NewBroker(t, rand.Text())
+	for saved, want := range map[string]string{"\ufeff" + b.Password + "\r\n": "", rand.Text(): "mqtt: not Authorized"} {
 		file := filepath.Join(t.TempDir(), "password")
 		if err := os.WriteFile(file, []byte(saved), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		c := start(t, Config{Broker: b.url, Username: "homelab", PasswordFile: file}, newKey(t), nil)
+		c := start(t, Config{Broker: b.URL, Username: "homelab", PasswordFile: file}, newKey(t), nil)
 		if got := c.Test(t.Context()).GetError(); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}

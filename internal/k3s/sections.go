@@ -31,6 +31,9 @@ type Section struct {
 	Reason string
 }
 
+// unfinished is the reason of a section whose command was still running when the script ended.
+const unfinished = "no answer in time"
+
 // ParseSections splits the output of one of our scripts. It ignores text outside of sections. A
 // section without an end is unfinished. If two sections have the same name, neither is reliable.
 func ParseSections(out []byte) map[string]Section {
@@ -52,7 +55,7 @@ func ParseSections(out []byte) map[string]Section {
 			}
 		case word == "begin":
 			if open != "" {
-				add(open, Section{Text: strings.Join(text, "\n"), Reason: "was cut off"})
+				add(open, Section{Text: strings.Join(text, "\n"), Reason: unfinished})
 			}
 			open, text = rest, nil
 		case word == "end":
@@ -69,7 +72,7 @@ func ParseSections(out []byte) map[string]Section {
 		}
 	}
 	if open != "" {
-		add(open, Section{Text: strings.Join(text, "\n"), Reason: "was cut off"})
+		add(open, Section{Text: strings.Join(text, "\n"), Reason: unfinished})
 	}
 	return sections
 }

@@ -122,7 +122,7 @@ func symptomOf(g *controllerv1.GuestStatus) symptom {
 	case "half-built":
 		return symptom{kind: GuestAbsent, title: "%s is not complete", fix: act("to finish it", Apply)}
 	case "ssh-refused":
-		return symptom{kind: SSHRefused, title: "%s refuses SSH", said: []string{"SSH refuses the connection"}, fix: sshFix(g)}
+		return symptom{SSHRefused, "%s refuses SSH", []string{"SSH refuses the connection"}, sshFix(g), hlctl("if that does not help", "guests logs", name)}
 	case "wrong-machine":
 		fix := onHost(g.GetHost(), "to see its MAC", strings.Join(append([]string{"ip neigh show"}, g.GetAddresses()[:min(1, len(g.GetAddresses()))]...), " "))
 		return symptom{kind: WrongMachine, title: "Another machine has the address of %s", said: []string{"another machine answers at its address"}, fix: fix}
@@ -131,13 +131,16 @@ func symptomOf(g *controllerv1.GuestStatus) symptom {
 	case "cloud-init-failed":
 		return symptom{CloudInitFailed, "cloud-init failed in %s", []string{"cloud-init failed"}, hlctl("to see its log", "why", name), act("after you corrected the cause", Recreate, name)}
 	case "membership":
-		return symptom{kind: NotMember, title: "%s is no working member of the cluster", said: []string{"not a member of the cluster"}, fix: act("to repair it", Apply)}
+		return symptom{NotMember, "%s is no working member of the cluster", []string{"not a member of the cluster"}, act("to repair it", Apply), hlctl("if that does not help", "k3s logs", name)}
 	}
 	if repair.Action == Apply {
 		second = Fix{}
 	}
-	if g.GetSignal() == "k3s-not-running" || g.GetSignal() == "node-not-ready" {
-		return symptom{K3sDown, "k3s does not work in %s", []string{"k3s does not run"}, repair, second}
+	switch g.GetSignal() {
+	case "k3s-not-running":
+		return symptom{K3sDown, "k3s does not run in %s", []string{"k3s does not run"}, repair, second}
+	case "node-not-ready":
+		return symptom{K3sDown, "The Node of %s is not Ready", []string{"Node " + g.GetNodeName() + " is not Ready"}, repair, second}
 	}
 	return symptom{GuestHangs, "%s hangs", nil, repair, second}
 }

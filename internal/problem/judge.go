@@ -94,21 +94,18 @@ func (j *judge) allGuests() []*controllerv1.GuestStatus {
 
 // sorted returns the most severe roots first, each followed by the problems below it.
 func (j *judge) sorted() List {
-	below, worst := map[ID][]*Problem{}, map[ID]Severity{}
+	below := map[ID][]*Problem{}
 	for _, p := range j.all {
 		if p.Since.IsZero() {
 			p.Since = timeOf(j.status.GetFirstSeen()[string(p.ID())])
 		}
 		below[p.Cause] = append(below[p.Cause], p)
-		for at := p; at != nil; at = j.byID[at.Cause] {
-			worst[at.ID()] = max(worst[at.ID()], p.Severity)
-		}
 	}
 	rank := func(p *Problem) int {
-		if p.Severity == Critical && p.Subject.Type == Cluster {
-			return int(Critical) + 1
+		if topic := p.Kind.Info().Topic; topic == TopicQuorum || topic == TopicEtcd {
+			return 2*int(p.Severity) + 1 // the cluster comes first
 		}
-		return int(worst[p.ID()])
+		return 2 * int(p.Severity)
 	}
 	list := make(List, 0, len(j.all))
 	var visit func(cause ID)
@@ -131,7 +128,7 @@ func timeOf(t *timestamppb.Timestamp) time.Time {
 }
 
 // advice matches the command with which many reasons end, for readers that have no Fix beside them.
-var advice = regexp.MustCompile(`; [^;]*: (hlctl|systemctl|kubectl|k3s kubectl) .*$| \((systemctl|pvecm) [^)]*\)$`)
+var advice = regexp.MustCompile(`; [^;]*: (hlctl|systemctl|kubectl|k3s kubectl) .*$| \((systemctl|pvecm|pvesm) [^)]*\)$`)
 
 // evidence returns the first line of a reason, without its advice.
 func evidence(reason string) string {

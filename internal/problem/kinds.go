@@ -1,7 +1,7 @@
 package problem
 
 import (
-	"slices"
+	"cmp"
 	"time"
 )
 
@@ -155,7 +155,7 @@ var Kinds = []KindInfo{
 	{GuestUnknown, CheckGuests, TopicGuest, Warning, later, "The guest cannot be checked, usually because of the problem above it", "that of its cause, or `hlctl plan`"},
 	{GuestStarting, CheckGuests, TopicGuest, Info, 0, "The guest boots, or Proxmox runs a task on it", "wait, or `hlctl apply` waits for it"},
 	{GuestBusy, CheckGuests, TopicGuest, Info, 0, "A run works on the guest", "`hlctl runs follow`"},
-	{SSHRefused, CheckGuests, TopicGuest, Critical, 0, "The guest refuses SSH, so homelab cannot check it. It is not recreated for that", "`hlctl exec NAME -- systemctl restart ssh`, through its guest agent"},
+	{SSHRefused, CheckGuests, TopicGuest, Critical, 0, "The guest refuses SSH, so homelab cannot check it. It is not recreated for that", "`hlctl exec NAME -- systemctl restart ssh`, through its guest agent; the unit is `sshd` on Rocky and Alma"},
 	{WrongMachine, CheckGuests, TopicGuest, Critical, 0, "Another machine answers at the guest's address. homelab runs nothing there", "on the host: `ip neigh show ADDRESS` names its MAC"},
 	{WrongAddress, CheckGuests, TopicGuest, Critical, 0, "The guest has no address, or another one than the Spec or the cluster expects", "`hlctl plan`"},
 	{CloudInitFailed, CheckGuests, TopicGuest, Critical, 0, "The first boot had an error", "`hlctl why NAME` shows its log; correct it, then `hlctl guests recreate NAME`"},
@@ -184,11 +184,14 @@ var Kinds = []KindInfo{
 	{MemberDiffers, CheckCluster, "", Warning, later, "A member has another version, role, address, token or flag than the Spec", "`hlctl plan`"},
 }
 
-// Info returns the description of a kind.
-func (k Kind) Info() KindInfo {
-	info := Kinds[slices.IndexFunc(Kinds, func(i KindInfo) bool { return i.Kind == k })]
-	if info.Topic == "" {
-		info.Topic = Topic(k)
+var infoOf = func() map[Kind]KindInfo {
+	all := make(map[Kind]KindInfo, len(Kinds))
+	for _, info := range Kinds {
+		info.Topic = cmp.Or(info.Topic, Topic(info.Kind))
+		all[info.Kind] = info
 	}
-	return info
-}
+	return all
+}()
+
+// Info returns the description of a kind.
+func (k Kind) Info() KindInfo { return infoOf[k] }

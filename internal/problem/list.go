@@ -53,7 +53,7 @@ func (l List) bySeverity() List {
 // Entry is a root with all problems below it, as people read it.
 type Entry struct {
 	Problem
-	// Below has no Fix that repeats one above it.
+	// Below has a Fix only where that adds to the root's.
 	Below List
 	// Worst is the highest severity in the entry.
 	Worst Severity
@@ -85,22 +85,21 @@ func (l List) Roots() []Entry {
 	for i := range entries {
 		e := &entries[i]
 		e.Below = merge(e.Below, func(p *Problem) *Problem { return p })
-		e.dropRepeatedFixes()
+		e.dropLaterFixes()
 	}
 	return entries
 }
 
-func (e *Entry) dropRepeatedFixes() {
-	shown := []Fix{e.Fix, e.Else}
+// dropLaterFixes leaves out the commands that cannot help before the root has ended, or that the root has already.
+// Only the failures that make up an outage of the cluster keep their own.
+func (e *Entry) dropLaterFixes() {
 	for i := range e.Below {
 		p := &e.Below[i]
-		repeats := slices.ContainsFunc(shown, func(f Fix) bool {
-			return f.Command == p.Fix.Command && f.Host == p.Fix.Host || f.Action == Start && p.Fix.Action == Start && slices.Contains(f.Names, p.Subject.Name)
-		})
-		if repeats || p.Kind == GuestUnknown || p.Kind == QuorumAtRisk || p.Kind == ClusterUnknown {
-			p.Fix, p.Else = Fix{}, Fix{}
+		part := e.Subject.Type == Cluster && p.Cause == e.ID() && p.Severity == Critical && p.Subject.Type != Cluster
+		repeats := p.Fix.Command == e.Fix.Command && p.Fix.Host == e.Fix.Host || p.Fix.Action == Start && slices.Contains(e.Fix.Names, p.Subject.Name)
+		if p.Else = (Fix{}); !part || repeats {
+			p.Fix = Fix{}
 		}
-		shown = append(shown, p.Fix)
 	}
 }
 

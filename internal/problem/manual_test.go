@@ -66,7 +66,7 @@ func TestTheManualHasAllKinds(t *testing.T) {
 	}
 }
 
-// Info panics for a kind that Kinds lacks.
+// A kind that Kinds lacks would have no severity.
 func TestEveryKindIsDescribed(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "kinds.go", nil, 0)
 	if err != nil {

@@ -79,9 +79,9 @@ var states = []struct {
 		"guest-busy:k3s-3 info intended: hlctl runs follow", "guest-busy:k3s-4 info intended: hlctl runs follow", "guest-busy:k3s-5 info intended: hlctl runs follow",
 	}},
 	{"a person stopped two servers", func(f *fleet) { f.Stop(1, 2) }, "Kubernetes is down on purpose", []string{
-		"guest-stopped:k3s-1 info intended: hlctl guests start k3s-1", "guest-stopped:k3s-2 info intended: hlctl guests start k3s-2",
 		"cluster-down info intended: hlctl guests start k3s-1 k3s-2",
 		"  guest-unknown:k3s-3 info intended", "  guest-unknown:k3s-4 info intended", "  guest-unknown:k3s-5 info intended",
+		"guest-stopped:k3s-1 info intended: hlctl guests start k3s-1", "guest-stopped:k3s-2 info intended: hlctl guests start k3s-2",
 	}},
 	{"a person stopped one, and another crashed", func(f *fleet) { f.Stop(1); f.Crash(2) }, "Kubernetes is down", []string{
 		"cluster-down critical: hlctl guests start k3s-1 k3s-2", "  guest-stopped:k3s-2 critical",
@@ -93,7 +93,7 @@ var states = []struct {
 		"  guest-unknown:k3s-3 warning", "  guest-unknown:k3s-4 warning", "  guest-unknown:k3s-5 warning",
 	}},
 	{"no server can be seen, which proves nothing", func(f *fleet) { f.HostOff(1, 2, 3) }, "3 problems", []string{
-		"host-silent:pve1 critical: hlctl hosts", "  guest-unknown:k3s-1 warning", "  cluster-unknown warning", "    guest-unknown:k3s-4 warning", "    guest-unknown:k3s-5 warning",
+		"host-silent:pve1 critical: hlctl hosts", "  cluster-unknown warning", "    guest-unknown:k3s-4 warning", "    guest-unknown:k3s-5 warning", "  guest-unknown:k3s-1 warning",
 		"host-silent:pve2 critical: hlctl hosts", "  guest-unknown:k3s-2 warning", "host-silent:pve3 critical: hlctl hosts", "  guest-unknown:k3s-3 warning",
 	}},
 	{"a drained host", func(f *fleet) { f.Drain(2) }, "Nothing is broken", []string{

@@ -228,7 +228,7 @@ func TestAKilledServerGivesOneNotificationAndOneWhenItIsWell(t *testing.T) {
 	l.mustApply(spec, 0)
 	l.mustBeHealthy(names(3)...)
 	l.fault("guest-crash", "k3s-2")
-	received(2, "homelab: Guest k3s-2 on pve2 is unhealthy")
+	received(2, "homelab: k3s-2 is stopped: crashed")
 	l.mustApply(spec, 0)
 	received(3, "homelab: Guest k3s-2 is well again")
 	if log := l.read("log/controller-1.log"); strings.Contains(log, password) || strings.Contains(log, "my-topic") {

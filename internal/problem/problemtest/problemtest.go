@@ -143,7 +143,7 @@ func (f *Fleet) Destroy() {
 
 // Silence makes the cluster answer nothing, for a reason that etcd does not tell.
 func (f *Fleet) Silence() {
-	const reason = "k3s-3: nodes: was cut off"
+	const reason = "k3s-3: nodes: no answer in time"
 	c := f.Status.GetCluster()
 	c.Api, c.Etcd, c.Nodes = fact.Unknownf(reason), fact.Unknownf(reason), nil
 	c.Voters, c.HealthyVoters, c.Quorum, c.MayFail = 0, 0, 0, 0

@@ -1,4 +1,5 @@
-package homeassistant
+// Package mqtttest is an MQTT broker for tests.
+package mqtttest
 
 import (
 	"maps"
@@ -12,9 +13,9 @@ import (
 	"github.com/eclipse/paho.mqtt.golang/packets"
 )
 
-// broker speaks as much MQTT as a publisher needs: a login, retained messages, subscriptions and last wills.
-type broker struct {
-	url, password string
+// Broker speaks as much MQTT as a publisher needs: a login, retained messages, subscriptions and last wills.
+type Broker struct {
+	URL, Password string
 	changed       chan struct{}
 
 	mu        sync.Mutex
@@ -23,14 +24,18 @@ type broker struct {
 	filters   map[net.Conn][]string
 }
 
-func newBroker(t *testing.T, password string) *broker {
+// message is a retained message. An empty payload removes it.
+type message struct{ topic, payload string }
+
+// NewBroker starts a broker that ends with the test. It requires the password, which may be empty.
+func NewBroker(t *testing.T, password string) *Broker {
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = listener.Close() })
-	b := &broker{
-		url: "mqtt://" + listener.Addr().String(), password: password, changed: make(chan struct{}, 1),
+	b := &Broker{
+		URL: "mqtt://" + listener.Addr().String(), Password: password, changed: make(chan struct{}, 1),
 		retained: map[string]string{}, filters: map[net.Conn][]string{},
 	}
 	go func() {
@@ -41,7 +46,7 @@ func newBroker(t *testing.T, password string) *broker {
 	return b
 }
 
-func (b *broker) serve(conn net.Conn) {
+func (b *Broker) serve(conn net.Conn) {
 	defer conn.Close()
 	var will message
 	for open := true; open; {
@@ -56,12 +61,12 @@ func (b *broker) serve(conn net.Conn) {
 	}
 }
 
-func (b *broker) answer(conn net.Conn, packet packets.ControlPacket, will *message) {
+func (b *Broker) answer(conn net.Conn, packet packets.ControlPacket, will *message) {
 	header := func(kind byte) packets.FixedHeader { return packets.FixedHeader{MessageType: kind} }
 	switch p := packet.(type) {
 	case *packets.ConnectPacket:
 		ack := &packets.ConnackPacket{FixedHeader: header(packets.Connack), ReturnCode: packets.ErrRefusedNotAuthorised}
-		if string(p.Password) == b.password {
+		if string(p.Password) == b.Password {
 			ack.ReturnCode, *will = packets.Accepted, message{p.WillTopic, string(p.WillMessage)}
 		}
 		_ = ack.Write(conn)
@@ -81,7 +86,7 @@ func (b *broker) answer(conn net.Conn, packet packets.ControlPacket, will *messa
 	}
 }
 
-func (b *broker) publish(m message) {
+func (b *Broker) publish(m message) {
 	b.published = append(b.published, m.topic)
 	if b.retained[m.topic] = m.payload; m.payload == "" {
 		delete(b.retained, m.topic)
@@ -95,7 +100,7 @@ func (b *broker) publish(m message) {
 	}
 }
 
-func (b *broker) deliver(conn net.Conn, m message, retained bool) {
+func (b *Broker) deliver(conn net.Conn, m message, retained bool) {
 	for _, filter := range b.filters[conn] {
 		if ok, _ := path.Match(strings.ReplaceAll(filter, "+", "*"), m.topic); ok {
 			header := packets.FixedHeader{MessageType: packets.Publish, Retain: retained}
@@ -104,9 +109,9 @@ func (b *broker) deliver(conn net.Conn, m message, retained bool) {
 	}
 }
 
-// await waits until a topic has a payload; an empty one is none. It returns the topics that were
+// Await waits until a topic has a payload; an empty one is none. It returns the topics that were
 // published since the last call.
-func (b *broker) await(t *testing.T, topic, payload string) []string {
+func (b *Broker) Await(t *testing.T, topic, payload string) []string {
 	t.Helper()
 	var published []string
 	for limit := time.After(time.Minute); ; {
@@ -121,6 +126,30 @@ func (b *broker) await(t *testing.T, topic, payload string) []string {
 		case <-b.changed:
 		case <-limit:
 			t.Fatalf("%s is %q, want %q", topic, has[topic], payload)
+		}
+	}
+}
+
+// Retained returns the retained messages, by topic.
+func (b *Broker) Retained() map[string]string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return maps.Clone(b.retained)
+}
+
+// AwaitStatus waits until a topic that ends in /status has a payload.
+func (b *Broker) AwaitStatus(t *testing.T, payload string) {
+	t.Helper()
+	for limit := time.After(time.Minute); ; {
+		for topic, has := range b.Retained() {
+			if strings.HasSuffix(topic, "/status") && has == payload {
+				return
+			}
+		}
+		select {
+		case <-b.changed:
+		case <-limit:
+			t.Fatalf("no status is %q", payload)
 		}
 	}
 }

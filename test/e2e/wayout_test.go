@@ -1,0 +1,203 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+type problemDoc struct {
+	ID, Severity, Cause, Command, CommandHost string
+	Intended                                  bool
+}
+
+// roots returns the problems of hlctl status that have no cause.
+func (l *lab) roots() []problemDoc {
+	l.t.Helper()
+	doc := decode[struct{ Problems []problemDoc }](l, 0, l.hlctl("status", "-o", "json"))
+	return slices.DeleteFunc(doc.Problems, func(p problemDoc) bool { return p.Cause != "" })
+}
+
+// awaitRoot waits until status names one problem and no other. With an empty id, it waits until it names none.
+func (l *lab) awaitRoot(id string) {
+	l.t.Helper()
+	l.eventually(90*time.Second, "status names only "+id, func() (bool, string) {
+		roots := l.roots()
+		return id == "" && len(roots) == 0 || len(roots) == 1 && roots[0].ID == id, fmt.Sprintf("%+v", roots)
+	})
+}
+
+// printedCommand matches a command at the end of a line, or on a line of its own after a wrapped text.
+var printedCommand = regexp.MustCompile(`(?m):\s+hlctl (.*)$`)
+
+// followStatus types the first command that status prints, and confirms it, until status prints none.
+func (l *lab) followStatus() {
+	l.t.Helper()
+	var typed []string
+	l.eventually(3*time.Minute, "the commands of status end all problems", func() (bool, string) {
+		screen := l.hlctl("status").stdout
+		m := printedCommand.FindStringSubmatch(screen)
+		if m == nil {
+			return len(l.roots()) == 0, screen
+		}
+		args := strings.Fields(m[1])
+		if slices.Contains([]string{"apply", "guests start", "guests restart", "k3s defrag", "hosts undrain"}, strings.Join(args[:min(2, len(args))], " ")) {
+			args = append(args, "--yes")
+		}
+		typed = append(typed, l.hlctl(args...).String())
+		return false, strings.Join(typed, "\n") + screen
+	})
+	l.mustBeHealthy(names(3)...)
+}
+
+// faultCase is a fault of hl-lab, or several, and the problem that status names then. That is empty if status rightly
+// names none.
+type faultCase struct {
+	faults  []string
+	problem string
+	// mend are the faults that end a problem which hlctl cannot end.
+	mend []string
+}
+
+// repairable faults end with the commands that status prints.
+var repairable = []faultCase{
+	{faults: []string{"guest-stop k3s-2"}, problem: "guest-stopped:k3s-2"},
+	{faults: []string{"guest-crash k3s-3"}, problem: "guest-stopped:k3s-3"},
+	{faults: []string{"guest-pause k3s-1"}, problem: "guest-paused:k3s-1"},
+	{faults: []string{"guest-crash k3s-1", "guest-crash k3s-2"}, problem: "cluster-down"},
+	{faults: []string{"node-cordon k3s-2"}, problem: "node-cordoned:k3s-2"},
+	{faults: []string{"vip-silent k3s-1"}, problem: "vip-silent"},
+	{faults: []string{"etcd-full k3s-1"}, problem: "etcd-full"},
+	{faults: []string{"guest-hang k3s-2"}, problem: "guest-hangs:k3s-2"},
+	{faults: []string{"kvm-hang k3s-3"}, problem: "guest-hangs:k3s-3"},
+}
+
+// outside faults have a cause that only a person can end. What is left after that ends with the commands of status.
+var outside = []faultCase{
+	{[]string{"agent-kill pve3"}, "agent-gone:pve3", []string{"agent-start pve3"}},
+	{[]string{"pve-cluster-down pve3"}, "pve-cluster-down:pve3", []string{"pve-cluster-down pve3 off"}},
+	{[]string{"corosync-down pve3"}, "pve-no-quorum:pve3", []string{"corosync-down pve3 off"}},
+	{[]string{"clock-skew pve3 1m"}, "clock-wrong:pve3", []string{"clock-skew pve3 off"}},
+	{[]string{"storage-full pve1/local"}, "storage-full:pve1/local", []string{"storage-full pve1/local off"}},
+	{[]string{"storage-off pve2/local-zfs"}, "storage-inactive:pve2/local-zfs", []string{"storage-off pve2/local-zfs off"}},
+	{[]string{"bridge-down pve3/vmbr0"}, "bridge-down:pve3/vmbr0", []string{"bridge-down pve3/vmbr0 off"}},
+	{[]string{"ssh-refuse k3s-3"}, "ssh-refused:k3s-3", []string{"ssh-refuse k3s-3 off"}},
+	{[]string{"ssh-filter k3s-3"}, "guest-partly-silent:k3s-3", []string{"ssh-filter k3s-3 off"}},
+	{[]string{"ssh-wrong k3s-3"}, "wrong-machine:k3s-3", []string{"ssh-wrong k3s-3 off"}},
+	{[]string{"k3s-silent k3s-3"}, "k3s-down:k3s-3", []string{"k3s-silent k3s-3 off"}},
+	{[]string{"host-off pve3"}, "host-silent:pve3", []string{"host-on pve3"}},
+	// These break nothing that runs. The step that meets one names it.
+	{[]string{"qm-hang pve1", "qm-fail pve2", "api-close pve3", "other-cpu pve3", "guest-console k3s-1"}, "", []string{"qm-hang pve1 off", "qm-fail pve2 off"}},
+}
+
+func (l *lab) faults(list []string) {
+	l.t.Helper()
+	for _, f := range list {
+		words := strings.Fields(f)
+		l.fault(words[0], words[1], words[2:]...)
+	}
+}
+
+func leadsOut(t *testing.T, cases []faultCase) *lab {
+	l := newLab(t, options{hosts: 3})
+	l.mustApply(l.hasty(l.spec, func(d doc) {
+		at(d, "k3s")["endpoint"] = doc{"vip": l.net + ".250"}
+		at(d, "k3s", "config")["etcd-arg"] = []string{"quota-backend-bytes=8388608"}
+	}), 0)
+	for _, c := range cases {
+		l.awaitRoot("")
+		began := time.Now()
+		l.faults(c.faults)
+		l.awaitRoot(c.problem)
+		l.faults(c.mend)
+		l.followStatus()
+		t.Logf("%s: %s, healthy after %.0f s", strings.Join(c.faults, ", "), c.problem, time.Since(began).Seconds())
+	}
+	return l
+}
+
+func TestTheCommandsOfStatusRepairAFleet(t *testing.T) {
+	begin(t)
+	l := leadsOut(t, repairable)
+	l.inGuest("k3s-3", "systemctl stop ssh >/dev/null 2>&1 &")
+	l.awaitRoot("ssh-refused:k3s-3")
+	l.followStatus()
+}
+
+func TestStatusNamesACauseOutsideTheProduct(t *testing.T) {
+	begin(t)
+	l := leadsOut(t, outside)
+
+	l.faults([]string{"qm-fail pve2", "guest-crash k3s-2"})
+	if r := l.hlctl("guests", "start", "k3s-2", "--yes"); r.exit == 0 || !strings.Contains(r.stdout+r.stderr, "qm start") {
+		t.Errorf("the failure of qm is not named:\n%s", r)
+	}
+	l.fault("controller-kill", "controller-1")
+	if r := l.hlctl("status"); r.exit != 1 || !strings.Contains(r.stderr, "hl-controller") {
+		t.Errorf("the dead controller is not named:\n%s", r)
+	}
+	l.faults([]string{"controller-start controller-1", "qm-fail pve2 off"})
+	l.eventually(30*time.Second, "the controller answers", func() (bool, string) { return l.hlctl("hosts").exit == 0, "" })
+	l.followStatus()
+}
+
+// A new fault of the lab needs a case above.
+func TestEveryFaultOfTheLabHasACase(t *testing.T) {
+	// A new lease shows only at a guest's next start; address_test.go has it.
+	tried := []string{"controller-kill", "controller-start", "dhcp-lease"}
+	for _, c := range slices.Concat(repairable, outside) {
+		for _, f := range slices.Concat(c.faults, c.mend) {
+			tried = append(tried, strings.Fields(f)[0])
+		}
+	}
+	help := run(t, "hl-lab", "fault", "--help")
+	kinds := regexp.MustCompile(`(?m)^\s*([a-z0-9-]+) +(HOST|GUEST|controller-N)`).FindAllStringSubmatch(help.stdout+help.stderr, -1)
+	if len(kinds) < len(outside) {
+		t.Fatalf("no faults in:\n%s", help)
+	}
+	for _, m := range kinds {
+		if !slices.Contains(tried, m[1]) {
+			t.Errorf("no case has the fault %s", m[1])
+		}
+	}
+}
+
+// What a person asks for is no problem: not while it runs, and not afterwards.
+func TestWhatAPersonAsksForIsNoProblem(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 3})
+	spec := l.hasty(l.spec)
+	mustBeQuiet := func(when string) {
+		t.Helper()
+		for _, p := range l.roots() {
+			if p.Severity != "info" {
+				t.Fatalf("%s: %+v\n%s", when, p, l.hlctl("status"))
+			}
+		}
+	}
+	l.mustApply(spec, 0)
+	for _, command := range []string{
+		"guests stop k3s-2", "guests start k3s-2", "hosts drain pve3", "hosts undrain pve3", "guests recreate k3s-1",
+		"destroy -f " + spec + " --confirm homelab", "apply -f " + spec,
+	} {
+		a := l.startRun(l.config, nil, strings.Fields(command)...)
+		for running := true; running; mustBeQuiet("during hlctl " + command) {
+			select {
+			case <-a.done:
+				running = false
+			default:
+			}
+		}
+		if done := a.wait(); done.exit != 0 {
+			t.Fatalf("hlctl %s: %s", command, done)
+		}
+		if r := l.hlctl("doctor"); r.exit != 0 {
+			t.Errorf("after hlctl %s: %s", command, r)
+		}
+	}
+}
