@@ -55,8 +55,6 @@ type Entry struct {
 	Problem
 	// Below has a Fix only where that adds to the root's.
 	Below List
-	// Worst is the highest severity in the entry.
-	Worst Severity
 }
 
 // Entries returns Roots for a screen: guests that only start, or cannot be checked, share one entry.
@@ -80,7 +78,7 @@ func (l List) Roots() []Entry {
 		} else {
 			entries[i].Below = append(entries[i].Below, p)
 		}
-		entryOf[p.ID()], entries[i].Worst = i, max(entries[i].Worst, p.Severity)
+		entryOf[p.ID()] = i
 	}
 	for i := range entries {
 		e := &entries[i]
@@ -150,7 +148,7 @@ func (l List) Headline() Headline {
 	if worst == None {
 		return Headline{"Everything is healthy", None}
 	}
-	entries := slices.DeleteFunc(l.Entries(), func(e Entry) bool { return worst > Info && e.Worst == Info })
+	entries := slices.DeleteFunc(l.Entries(), func(e Entry) bool { return worst > Info && e.Severity == Info })
 	first := entries[0]
 	switch whole := first.Subject.Type == Cluster || first.Subject.Type == Controller; {
 	case worst == Info:

@@ -92,7 +92,7 @@ var outside = []faultCase{
 	{[]string{"k3s-silent k3s-3"}, "k3s-down:k3s-3", []string{"k3s-silent k3s-3 off"}},
 	{[]string{"host-off pve3"}, "host-silent:pve3", []string{"host-on pve3"}},
 	// These break nothing that runs. The step that meets one names it.
-	{[]string{"qm-hang pve1", "qm-fail pve2", "api-close pve3", "other-cpu pve3", "guest-console k3s-1"}, "", []string{"qm-hang pve1 off", "qm-fail pve2 off"}},
+	{[]string{"guest-console k3s-1", "qm-hang pve1", "qm-fail pve2", "api-close pve3", "other-cpu pve3"}, "", []string{"qm-hang pve1 off", "qm-fail pve2 off"}},
 }
 
 func (l *lab) faults(list []string) {
@@ -183,7 +183,7 @@ func TestWhatAPersonAsksForIsNoProblem(t *testing.T) {
 	l.mustApply(spec, 0)
 	for _, command := range []string{
 		"guests stop k3s-2", "guests start k3s-2", "hosts drain pve3", "hosts undrain pve3", "guests recreate k3s-1",
-		"destroy -f " + spec + " --confirm homelab", "apply -f " + spec,
+		"destroy --confirm homelab", "apply",
 	} {
 		a := l.startRun(l.config, nil, strings.Fields(command)...)
 		for running := true; running; mustBeQuiet("during hlctl " + command) {
