@@ -182,7 +182,7 @@ func TestTheInstallScriptIsRunWithNothingButTheRole(t *testing.T) {
 	}
 	for text, want := range map[string]Installed{
 		"":                                {Exit: -1, Reason: "install: was not run"},
-		"@@hl begin install\n[INFO]  Fin": {Exit: -1, Output: "[INFO]  Fin", Reason: "install: was cut off"},
+		"@@hl begin install\n[INFO]  Fin": {Exit: -1, Output: "[INFO]  Fin", Reason: "install: no answer in time"},
 		"@@hl begin install\n\n@@hl end install 1\n": {Exit: 1, Reason: "unit: was not checked"},
 	} {
 		if got := ParseInstall([]byte(text)); got != want {

@@ -108,7 +108,7 @@ func TestAGuestWithoutAnyK3sStartsNoProgram(t *testing.T) {
 func TestACheckSaysWhyItsSectionsAreMissing(t *testing.T) {
 	out := ExplainMissing(SystemScript, []byte("@@hl begin hostname\nk3s-1\n\n@@hl end hostname 0\n@@hl begin machine-id\n01"), "no answer within 5s")
 	p, err := ParseProbe(append(out, ExplainMissing(K3sScript, nil, "sudo: a password is required")...))
-	if err != nil || !p.Hostname.Known || p.MachineID.Reason != "machine-id: was cut off" || p.Addresses.Reason != "addresses: no answer within 5s" ||
+	if err != nil || !p.Hostname.Known || p.MachineID.Reason != "machine-id: no answer in time" || p.Addresses.Reason != "addresses: no answer within 5s" ||
 		p.CloudInit.Reason != "cloud-init: no answer within 5s" || p.Version.Reason != "version: sudo: a password is required" {
 		t.Errorf("%+v %v", p, err)
 	}
@@ -216,7 +216,7 @@ func TestAProbeThatWasCutOffIsKnownUpToThere(t *testing.T) {
 	}
 	cut, _, _ := strings.Cut(whole, "@@hl end addresses")
 	p, err := ParseProbe([]byte(cut))
-	if err != nil || p.Addresses.Reason != "addresses: was cut off" || p.CloudInit.Reason != "cloud-init: was not checked" || !p.Hostname.Known {
+	if err != nil || p.Addresses.Reason != "addresses: no answer in time" || p.CloudInit.Reason != "cloud-init: was not checked" || !p.Hostname.Known {
 		t.Errorf("%+v %v", p, err)
 	}
 	for _, text := range []string{"", "sudo: a password is required\n", "bash: line 1: x: command not found"} {
