@@ -56,7 +56,7 @@ type Controller struct {
 	notifier  *notify.Notifier         // nil without notification services
 	mqtt      *homeassistant.Publisher // nil without a broker
 	firstSeen firstSeen
-	checked   atomic.Bool // the guests were checked since the controller started
+	latest    atomic.Pointer[controllerv1.StatusResponse] // for metrics and MQTT; nil before the first check
 
 	// Tests change these.
 	observeEvery, checkEvery time.Duration
@@ -125,7 +125,7 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	}
 	c.Observer.Removed = c.authority.Removed
 	if cfg.Metrics.Listen != "" {
-		c.metrics = gauges.New(c.cachedStatus)
+		c.metrics = gauges.New(c.latest.Load)
 	}
 	if c.notifier, err = notify.New(cfg.Notify); err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 		n.Fleet, n.Log, n.Now = c.Name, log, func() time.Time { return c.Now() }
 		n.Go = func(f func(context.Context)) { c.background.Go(func() { f(c.life) }) }
 	}
-	if c.mqtt, err = homeassistant.New(cfg.MQTT, c.Name, key, c.cachedStatus, log); err != nil {
+	if c.mqtt, err = homeassistant.New(cfg.MQTT, c.Name, key, c.latest.Load, log); err != nil {
 		return nil, err
 	}
 	c.engine = engine.New(c.Fleet, engine.Hooks{

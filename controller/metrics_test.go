@@ -41,7 +41,7 @@ func (r *running) scraped(t *testing.T) map[string]float64 {
 func TestAScrapeTellsWhatIsKnownAndAsksNoHost(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	f.tune = func(c *Controller) {
-		c.metrics = gauges.New(c.cachedStatus)
+		c.metrics = gauges.New(c.latest.Load)
 		c.observeEvery = time.Hour
 	}
 	c := f.up()

@@ -29,25 +29,17 @@ func (c *Controller) status(ctx context.Context, fresh, looks bool) (*controller
 	if err != nil {
 		return nil, err
 	}
-	return c.describe(ctx, sp, w, before)
+	s, err := c.describe(ctx, sp, w, before)
+	if err == nil && (looks || c.latest.Load() != nil) { // before the first check, the guests are unknown
+		c.publish(s)
+	}
+	return s, err
 }
 
-// cachedTimeout bounds the reads of the store for a scrape or for MQTT.
-const cachedTimeout = 3 * time.Second
-
-// cachedStatus returns the status without calling an agent. It returns nil before the first check of the guests,
-// and while the store does not answer.
-func (c *Controller) cachedStatus() *controllerv1.StatusResponse {
-	if !c.checked.Load() {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(c.life, cachedTimeout)
-	defer cancel()
-	s, err := c.status(ctx, false, false)
-	if err != nil {
-		c.Log.Debug("status not read", "error", err)
-	}
-	return s
+// publish makes a status the one that metrics and MQTT show. Nobody may change it afterwards.
+func (c *Controller) publish(s *controllerv1.StatusResponse) {
+	c.latest.Store(s)
+	c.mqtt.Refresh()
 }
 
 // describe returns the status of a state. It holds all facts from which package problem judges. sp is nil before the

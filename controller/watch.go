@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -73,7 +74,7 @@ func (c *Controller) check(ctx context.Context) (*spec.Spec, fleet.State, error)
 	if err != nil {
 		return nil, fleet.State{}, err
 	}
-	c.checked.Store(true)
+	c.publish(status)
 	c.notifier.Looked(ctx, c.Store.Notices, status)
 	if err := c.SampleStorages(ctx); err != nil && ctx.Err() == nil {
 		c.Log.Warn("use of the storages not stored", "error", err)
@@ -125,10 +126,18 @@ func (c *Controller) observeInBackground(ctx context.Context, names []string) {
 	if err == nil {
 		c.Observer.Observe(ctx, slices.DeleteFunc(c.targets(ctx, sp), func(t fleet.Target) bool { return names != nil && !slices.Contains(names, t.Name) }))
 	}
-	c.remember(ctx, sp, err)
+	if c.remember(ctx, sp, err) && c.hostsChanged() {
+		_, _ = c.status(ctx, false, false) // it publishes the change; the next check reports an error
+	}
 }
 
-// remember stores and publishes what an observation has changed, or logs its error. It reports whether the
+// hostsChanged reports whether a host has another state than in the published status.
+func (c *Controller) hostsChanged() bool {
+	now := c.Observer.All()
+	return slices.ContainsFunc(c.latest.Load().GetHosts(), func(h *homelabv1.HostStatus) bool { return now[h.GetName()].State != h.GetState() })
+}
+
+// remember stores what an observation has changed, or logs its error. It reports whether the
 // observation is usable.
 func (c *Controller) remember(ctx context.Context, sp *spec.Spec, observed error) bool {
 	err := observed
@@ -138,6 +147,5 @@ func (c *Controller) remember(ctx context.Context, sp *spec.Spec, observed error
 	if err != nil && ctx.Err() == nil {
 		c.Log.Warn("background observation", "error", err)
 	}
-	c.mqtt.Refresh()
 	return observed == nil && ctx.Err() == nil
 }

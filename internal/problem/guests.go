@@ -147,7 +147,10 @@ func symptomOf(g *controllerv1.GuestStatus) symptom {
 
 // sshFix starts a guest's SSH server. If that runs and refuses our key, only an adoption adds the key.
 func sshFix(g *controllerv1.GuestStatus) Fix {
-	if g.GetLook().GetSshWhy() == "auth" {
+	switch {
+	case fact.IsNo(g.GetLook().GetGuestAgent()):
+		return act("its guest agent does not answer either; to stop and start it", Restart, g.GetName())
+	case g.GetLook().GetSshWhy() == "auth":
 		return hlctl("to see what gives access", "plan")
 	}
 	return hlctl("to start it through the guest agent", "exec", g.GetName(), "-- systemctl restart ssh")
