@@ -85,8 +85,8 @@ func showSnapshots(term *terminal.Terminal, snapshots []*homelabv1.Snapshot) {
 			size = human.Size(s.GetBytes())
 		}
 		rows = append(rows, []terminal.Cell{
-			terminal.Plain(s.GetName()), terminal.Plain(s.GetHost()), terminal.Plain(s.GetGuest()), terminal.Plain(terminal.OnClock(terminal.Time(s.GetAt()), term.Now())), terminal.Plain(size), terminal.Plain(s.GetK3SVersion()),
+			terminal.Plain(s.GetName()), terminal.Plain(s.GetHost()), terminal.Plain(terminal.OnClock(terminal.Time(s.GetAt()), term.Now())), terminal.Plain(size), terminal.Plain(s.GetK3SVersion()),
 		})
 	}
-	term.Table([]string{"NAME", "HOSTS", "GUEST", "TAKEN", "SIZE", "VERSION"}, rows)
+	term.Table([]string{"NAME", "HOSTS", "TAKEN", "SIZE", "VERSION"}, rows)
 }

@@ -229,7 +229,7 @@ func (pr Printer) noteLines(g *group) []line {
 	var lines []line
 	for _, n := range g.notes {
 		if style, ok := Notes[n.GetKind()]; ok {
-			lines = append(lines, line{mark: style.mark, word: style.Word, colour: style.colour, text: n.GetText() + pr.until(n)})
+			lines = append(lines, line{mark: style.mark, word: style.Word, colour: style.colour, text: pr.noteText(n)})
 		}
 	}
 	return lines

@@ -259,12 +259,12 @@ func (pr Printer) marked(mark, word, colour, text string) string {
 	return fmt.Sprintf("  %s %s %s\n", pr.Paint(colour, mark), pr.Paint(colour, fmt.Sprintf("%-11s", word)), text)
 }
 
-// until returns a suffix with the end of a note's wait, or "" if the note has none.
-func (pr Printer) until(n *homelabv1.Note) string {
+// noteText returns the text of a note, with the end of its wait if it has one.
+func (pr Printer) noteText(n *homelabv1.Note) string {
 	if n.GetUntil() == nil {
-		return ""
+		return n.GetText()
 	}
-	return "; until " + terminal.UpTo(n.GetUntil().AsTime(), pr.Now())
+	return strings.TrimSuffix(n.GetText(), ".") + "; until " + terminal.UpTo(n.GetUntil().AsTime(), pr.Now())
 }
 
 // loss describes what a step destroys, or returns "".

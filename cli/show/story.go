@@ -324,19 +324,20 @@ func (s *Story) Begun() bool {
 	return s.heard
 }
 
-// longestSteps lists the steps that account for most of a guest's time, such as "(boot 0:31, join 0:22)". It
+// longestSteps lists the two steps that account for most of a guest's time, such as "(boot 0:31, join 0:22)". It
 // returns "" if a single step took nearly all of it.
 func (g *Progress) longestSteps() string {
-	var all []string
 	total := g.end.Sub(g.begun)
-	for _, l := range g.stepTimes {
-		switch {
-		case l.d < time.Second || l.d < total/10:
-		case l.d > total*9/10:
+	long := slices.DeleteFunc(slices.Clone(g.stepTimes), func(l stepTime) bool { return l.d < max(time.Second, total/10) })
+	slices.SortStableFunc(long, func(a, b stepTime) int { return cmp.Compare(b.d, a.d) })
+	long = long[:min(2, len(long))]
+	slices.SortStableFunc(long, func(a, b stepTime) int { return a.end.Compare(b.end) })
+	var all []string
+	for _, l := range long {
+		if l.d > total*9/10 {
 			return ""
-		default:
-			all = append(all, action.Name(l.action)+" "+terminal.Clock(l.d))
 		}
+		all = append(all, action.Name(l.action)+" "+terminal.Clock(l.d))
 	}
 	if len(all) == 0 {
 		return ""

@@ -64,11 +64,19 @@ func (t *Terminal) Beside(text, more, colour string, indent, below int) string {
 // commandToType matches a command up to the end of the line or the next semicolon.
 var commandToType = regexp.MustCompile(`^(hlctl|qm|scp) [^;]*;?`)
 
-// wordsOf splits a line into words. A command after a colon counts as one word if it fits, so that people can copy
-// it.
+// unit matches a word that begins with the unit of a size.
+var unit = regexp.MustCompile(`^[KMGT]iB\b`)
+
+// wordsOf splits a line into words. A size with its unit counts as one word. So does a command after a colon if it
+// fits, so that people can copy it.
 func wordsOf(line string, width int) []string {
 	words := strings.Fields(line)
 	for i := 1; i < len(words); i++ {
+		if unit.MatchString(words[i]) {
+			words = slices.Replace(words, i-1, i+1, words[i-1]+" "+words[i])
+			i--
+			continue
+		}
 		if !strings.HasSuffix(words[i-1], ":") {
 			continue
 		}

@@ -8,3 +8,9 @@ func TestACommandStaysOnOneLine(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+func TestASizeStaysWithItsUnit(t *testing.T) {
+	if got := (&Terminal{Columns: 30}).Wrap("its disk is kept in VM 299 (8 GiB)", 0); got != "its disk is kept in VM 299\n(8 GiB)" {
+		t.Errorf("%q", got)
+	}
+}

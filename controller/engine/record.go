@@ -67,7 +67,7 @@ func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *p
 	sum.ApiSilent, sum.Continues = r.apiSilent(w), next != nil
 	sum.Took = durationpb.New(r.fleet.Now().Sub(r.began))
 	state := finalState(sum)
-	text := fmt.Sprintf("%d done, %d unchanged, %d failed, %d skipped, %d refused", sum.GetDone(), sum.GetUnchanged(), sum.GetFailed(), sum.GetSkipped(), sum.GetRefused())
+	text := auditSummary(r.record.GetRun(), sum)
 	if interrupted != nil {
 		state, text = store.StateInterrupted, strings.Join(slices.Concat([]string{text}, r.abandoned, []string{interrupted.Error()}), "; ")
 	}
