@@ -83,9 +83,6 @@ func (c *Controller) addSpec(ctx context.Context, resp *controllerv1.StatusRespo
 		resp.Dropped = append(resp.Dropped, s)
 	}
 	c.addDrains(sp, w, resp.GetHosts())
-	if err := c.addDeleted(ctx, resp.GetGuests(), w); err != nil {
-		return err
-	}
 	return c.addSnapshots(ctx, sp, w, resp.GetCluster())
 }
 

@@ -2,8 +2,6 @@ package controller
 
 import (
 	"cmp"
-	"context"
-	"slices"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -30,7 +28,7 @@ func guestStatus(g assess.GuestState, rec records.Guest) *controllerv1.GuestStat
 		Since:     stamp(g.Since), Signal: string(g.Signal), Until: stamp(g.Until),
 		Parked: g.Parked, Policy: string(g.Policy), Adopted: g.Adopted, Outdated: g.Outdated,
 		Hardware: g.VM.GetHardware(), User: cmp.Or(rec.User, g.Want.User), HostKeys: rec.HostKeys,
-		StoppedOnPurpose: rec.Resting, Voter: g.Voter, OwnCordon: g.OwnCordon, PartlySilent: g.PartlySilent,
+		StoppedOnPurpose: rec.Resting, Deleted: rec.Deleted, Removed: rec.Removed, Voter: g.Voter, OwnCordon: g.OwnCordon, PartlySilent: g.PartlySilent,
 		Conflict: g.Situation == assess.Foreign || g.Situation == assess.Elsewhere || g.Situation == assess.Twice,
 	}
 	if s.GetVmid() == 0 {
@@ -49,21 +47,6 @@ func guestStatus(g assess.GuestState, rec records.Guest) *controllerv1.GuestStat
 		s.Addresses = rec.Addresses
 	}
 	return s
-}
-
-// addDeleted marks the guests whose VMs somebody deleted with hlctl. Such a guest has no record any more, unless its
-// system disk is kept.
-func (c *Controller) addDeleted(ctx context.Context, guests []*controllerv1.GuestStatus, w fleet.State) error {
-	absent := slices.DeleteFunc(slices.Clone(guests), func(g *controllerv1.GuestStatus) bool { return g.GetPower() != homelabv1.Power_POWER_ABSENT })
-	if len(absent) == 0 {
-		return nil
-	}
-	known, err := c.Store.Guests.EverRecorded(ctx)
-	for _, g := range absent {
-		rec, recorded := w.Guests[g.GetName()]
-		g.Deleted = rec.Deleted || !recorded && known[g.GetName()]
-	}
-	return err
 }
 
 var healths = map[assess.Health]controllerv1.Health{

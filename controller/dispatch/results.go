@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -94,16 +95,15 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 	return rs.recordGuest(ctx, s, l, old)
 }
 
-// recordDeletion forgets a guest that was destroyed for good, whose record was old until now.
+// recordDeletion notes that a person had a guest destroyed for good, whose record was old until now.
 func (rs *Results) recordDeletion(ctx context.Context, guest string, old records.Guest) error {
-	switch {
-	case !rs.run.purges(guest):
-		return nil
-	case old.Keeper.UUID == "":
+	switch r := rs.run; {
+	case r.purges(guest) && old.Keeper.UUID == "": // a kept system disk needs the recorded MACs for its network
 		return rs.guests.forget(ctx, guest)
+	case r.isOperation(assess.OpDelete) || r.isOperation(assess.OpDestroy):
+		return rs.guests.updateManaged(ctx, guest, func(rec *records.Guest) { rec.Deleted = true })
 	}
-	// A kept system disk needs the recorded MACs for its network.
-	return rs.guests.update(ctx, guest, func(rec *records.Guest) { rec.Deleted = true })
+	return nil
 }
 
 // recordGuest updates the record of the step's guest, which was old until now, and notes a new member.
@@ -171,13 +171,15 @@ func (rs *Results) recordEffect(rec *records.Guest, s *homelabv1.Step) {
 		if !r.recreated[guest] && !r.purges(guest) {
 			rec.Resting = true
 		}
+	case homelabv1.Action_ACTION_LEAVE:
+		rec.Removed = r.isOperation(assess.OpRemove)
 	default:
 	}
 }
 
 // recordJoin writes into rec the settings that a guest gets with its first join.
 func (rs *Results) recordJoin(rec *records.Guest, g *spec.Guest) {
-	rec.Role = fleet.RoleOf(g)
+	rec.Role, rec.Removed = fleet.RoleOf(g), false
 	recordK3s(rs.run.sp, rec, g)
 	rs.manifests.omitWithheld(rec)
 	rec.NodeLabels, rec.NodeTaints = g.K3s.LabelList(), g.K3s.Taints

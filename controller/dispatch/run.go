@@ -102,8 +102,12 @@ func (r *run) namedForDestroy(guest string) bool {
 // purges reports whether the run deletes the guest together with its record. A guest that the Spec still names
 // keeps its record: it is created again, with the MACs that its old system disk knows.
 func (r *run) purges(guest string) bool {
-	op := r.state.Request.Op
-	return op != nil && op.Guest == guest && op.Kind == assess.OpDelete && r.sp.Guests[guest] == nil
+	return r.isOperation(assess.OpDelete) && r.state.Request.Op.Guest == guest && r.sp.Guests[guest] == nil
+}
+
+// isOperation reports whether the run carries out an operation of that kind.
+func (r *run) isOperation(kind assess.OperationKind) bool {
+	return r.state.Request.Op != nil && r.state.Request.Op.Kind == kind
 }
 
 // recreatedGuests returns the guests that a plan destroys and creates again.

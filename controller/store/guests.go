@@ -82,16 +82,6 @@ func (t GuestTable) Forget(ctx context.Context, lock *Lock, name string) error {
 	return err
 }
 
-// EverRecorded returns the names that have or had a record.
-func (t GuestTable) EverRecorded(ctx context.Context) (map[string]bool, error) {
-	generations, err := mapJSON[int32](ctx, t.db, "generations/")
-	names := make(map[string]bool, len(generations))
-	for name := range generations {
-		names[name] = true
-	}
-	return names, err
-}
-
 func parseGeneration(v value) (int32, error) {
 	if v.rev == 0 {
 		return 0, nil

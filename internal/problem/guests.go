@@ -75,8 +75,13 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 	for _, said := range s.said {
 		p.Detail = strings.TrimLeft(strings.TrimPrefix(p.Detail, said), ": ")
 	}
-	if g.GetStoppedOnPurpose() && s.kind == GuestStopped {
+	switch {
+	case g.GetStoppedOnPurpose() && s.kind == GuestStopped:
 		p.Title, p.Detail, p.Else = name+" is stopped on purpose", "", Fix{}
+		p.intend()
+	case g.GetRemoved() && s.kind == NotMember:
+		p.Title, p.Detail, p.Else = name+" was removed from the cluster", "the Spec still has it there", Fix{}
+		p.Fix.Purpose = "to join it again"
 		p.intend()
 	}
 	return p

@@ -160,7 +160,7 @@ var Kinds = []KindInfo{
 	{WrongAddress, CheckGuests, TopicGuest, Critical, 0, "The guest has no address, or another one than the Spec or the cluster expects", "`hlctl plan`"},
 	{CloudInitFailed, CheckGuests, TopicGuest, Critical, 0, "The first boot had an error", "`hlctl why NAME` shows its log; correct it, then `hlctl guests recreate NAME`"},
 	{K3sDown, CheckGuests, TopicGuest, Critical, 0, "k3s does not run in the guest, or its Node is not Ready", "`hlctl apply`"},
-	{NotMember, CheckGuests, TopicGuest, Critical, 0, "The guest has not joined the cluster, or its etcd member is unhealthy", "`hlctl apply`"},
+	{NotMember, CheckGuests, TopicGuest, Critical, 0, "The guest has not joined the cluster, or its etcd member is unhealthy. Intended after `hlctl k3s remove`", "`hlctl apply`"},
 	{PartlySilent, CheckGuests, "", Warning, later, "The guest works, but its SSH, its guest agent or its Kubernetes API does not answer", "`hlctl guests restart NAME`, or check its firewall"},
 	{K3sAtRisk, CheckGuests, "", Warning, later, "k3s works, but its disk is nearly full, its clock is wrong, or its certificates expire soon", "the command in the message"},
 	{ImagesOutdated, CheckGuests, "", Info, 0, "Guests were created from an older file than their image names now", "`hlctl guests recreate --outdated`"},

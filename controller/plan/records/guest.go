@@ -86,8 +86,10 @@ type Guest struct {
 	Restarting bool `json:"restarting,omitempty"`
 	// Recreating is true from the start of a recreation until the guest is healthy.
 	Recreating bool `json:"recreating,omitempty"`
-	// Deleted is true if somebody deleted the guest, and the record stays for its kept system disk.
+	// Deleted is true if a person had its VM deleted, and Removed if a person had it taken out of the cluster. They
+	// stay until it is created, or joins, again.
 	Deleted bool `json:"deleted,omitempty"`
+	Removed bool `json:"removed,omitempty"`
 	// K3s holds the k3s settings applied from the Spec, and K3sFiles the digests of settings that have their own
 	// files. NodeLabels and NodeTaints were applied to the Node. Updating is true from the start of a k3s change
 	// until the change is seen to finish.

@@ -136,7 +136,7 @@ func (f *Fleet) Run(guests ...int) {
 func (f *Fleet) Destroy() {
 	for _, g := range f.Status.GetGuests() {
 		g.Health, g.Power, g.Reason = controllerv1.Health_HEALTH_UNKNOWN, homelabv1.Power_POWER_ABSENT, "absent"
-		g.Uuid, g.Hardware, g.Look, g.Voter, g.Deleted = "", nil, nil, false, true
+		g.Hardware, g.Look, g.Voter, g.Deleted = nil, nil, false, true
 	}
 	f.Status.Cluster = &controllerv1.ClusterStatus{Api: fact.Unknownf("no server runs"), Etcd: fact.Unknownf("no server runs")}
 }

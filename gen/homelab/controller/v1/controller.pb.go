@@ -1027,8 +1027,10 @@ type GuestStatus struct {
 	Voter bool `protobuf:"varint,26,opt,name=voter,proto3" json:"voter,omitempty"`
 	// Whether a VM that is not ours has its name or VMID, or its own VM is on another host or exists twice.
 	Conflict bool `protobuf:"varint,27,opt,name=conflict,proto3" json:"conflict,omitempty"`
-	// Whether it has no VM because somebody deleted it with hlctl.
+	// Whether somebody deleted its VM with hlctl, and it was not created again.
 	Deleted bool `protobuf:"varint,28,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// Whether somebody took it out of the cluster with hlctl, and it has not joined again.
+	Removed bool `protobuf:"varint,31,opt,name=removed,proto3" json:"removed,omitempty"`
 	// Whether homelab has cordoned its Node, so that an apply lifts the cordon.
 	OwnCordon bool `protobuf:"varint,29,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
 	// Why only one of its guest agent and SSH answers; empty when both do.
@@ -1259,6 +1261,13 @@ func (x *GuestStatus) GetConflict() bool {
 func (x *GuestStatus) GetDeleted() bool {
 	if x != nil {
 		return x.Deleted
+	}
+	return false
+}
+
+func (x *GuestStatus) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
 	}
 	return false
 }
@@ -5524,7 +5533,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\xb2\a\n" +
+	"\x04part\"\xcc\a\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -5556,7 +5565,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04busy\x18\x19 \x01(\bR\x04busy\x12\x14\n" +
 	"\x05voter\x18\x1a \x01(\bR\x05voter\x12\x1a\n" +
 	"\bconflict\x18\x1b \x01(\bR\bconflict\x12\x18\n" +
-	"\adeleted\x18\x1c \x01(\bR\adeleted\x12\x1d\n" +
+	"\adeleted\x18\x1c \x01(\bR\adeleted\x12\x18\n" +
+	"\aremoved\x18\x1f \x01(\bR\aremoved\x12\x1d\n" +
 	"\n" +
 	"own_cordon\x18\x1d \x01(\bR\townCordon\x12#\n" +
 	"\rpartly_silent\x18\x1e \x01(\tR\fpartlySilent\"\xb2\x06\n" +
