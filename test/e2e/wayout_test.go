@@ -183,7 +183,7 @@ func TestWhatAPersonAsksForIsNoProblem(t *testing.T) {
 	l.mustApply(spec, 0)
 	for _, command := range []string{
 		"guests stop k3s-2", "guests start k3s-2", "hosts drain pve3", "hosts undrain pve3", "guests recreate k3s-1",
-		"k3s remove k3s-3", "apply", "guests delete k3s-3", "apply", "k3s snapshot --name before", "k3s restore before --confirm homelab", "destroy --confirm homelab", "apply",
+		"k3s remove k3s-3", "apply", "guests delete k3s-3 --destroy k3s-3", "apply", "k3s snapshot --name before", "k3s restore before --confirm homelab", "destroy --confirm homelab", "apply",
 	} {
 		a := l.startRun(l.config, nil, strings.Fields(command)...)
 		for running := true; running; mustBeQuiet("during hlctl " + command) {
