@@ -38,12 +38,12 @@ import (
 )
 
 type (
-	fleetState = problemtest.Fleet
-	status     = controllerv1.StatusResponse
+	fleetState  = problemtest.Fleet
+	fleetStatus = controllerv1.StatusResponse
 )
 
 // consumers return the first problem that they show of a status, as "KIND SEVERITY", or "" for none.
-var consumers = map[string]func(*testing.T, *status) string{
+var consumers = map[string]func(*testing.T, *fleetStatus) string{
 	"status": inStatus, "doctor": inDoctor, "dashboard": inDashboard, "metrics": inMetrics, "Home Assistant": inHomeAssistant,
 	"notifications": inNotifications,
 }
@@ -67,7 +67,7 @@ func TestAllConsumersAgree(t *testing.T) {
 		{"a host was drained", func(f *fleetState) { f.Drain(2) }, "host-drained info"},
 		{"hlctl destroy runs", func(f *fleetState) { f.Run(1, 2, 3, 4, 5); f.Crash(1, 2, 4, 5) }, "cluster-down info"},
 		{"hlctl destroy has ended", (*fleetState).Destroy, "guest-absent info"},
-		{"a new controller finds no host", func(f *fleetState) { f.Status = &status{Version: version.String(), At: f.Status.GetAt()} }, "no-hosts warning"},
+		{"a new controller finds no host", func(f *fleetState) { f.Status = &fleetStatus{Version: version.String(), At: f.Status.GetAt()} }, "no-hosts warning"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -105,10 +105,10 @@ func TestADeadControllerIsNeverHealthy(t *testing.T) {
 // fixedController answers with one status.
 type fixedController struct {
 	controllerv1.UnimplementedControllerServiceServer
-	status *status
+	status *fleetStatus
 }
 
-func (c fixedController) Status(context.Context, *controllerv1.StatusRequest) (*status, error) {
+func (c fixedController) Status(context.Context, *controllerv1.StatusRequest) (*fleetStatus, error) {
 	return c.status, nil
 }
 
@@ -130,7 +130,7 @@ func runHlctl(t *testing.T, r *clitest.Rig, command string) (code int, output []
 	return code, output
 }
 
-func hlctlJSON[T any](t *testing.T, s *status, command string) (code int, doc T) {
+func hlctlJSON[T any](t *testing.T, s *fleetStatus, command string) (code int, doc T) {
 	t.Helper()
 	r := clitest.NewRig(t, nil)
 	r.Configure(r.Serve("controller", fixedController{status: s}))
@@ -156,12 +156,12 @@ func firstRoot(list []shownProblem) string {
 	return ""
 }
 
-func inStatus(t *testing.T, s *status) string {
+func inStatus(t *testing.T, s *fleetStatus) string {
 	_, doc := hlctlJSON[struct{ Problems []shownProblem }](t, s, "status")
 	return append(doc.Problems, shownProblem{})[0].String()
 }
 
-func inDoctor(t *testing.T, s *status) string {
+func inDoctor(t *testing.T, s *fleetStatus) string {
 	code, checks := hlctlJSON[[]struct{ Details []shownProblem }](t, s, "doctor")
 	var all []shownProblem
 	for _, c := range checks {
@@ -177,17 +177,17 @@ func inDoctor(t *testing.T, s *status) string {
 // fixedClient has a status, or fails if that is nil.
 type fixedClient struct {
 	controllerv1.ControllerServiceClient
-	status *status
+	status *fleetStatus
 }
 
-func (c fixedClient) Status(context.Context, *controllerv1.StatusRequest, ...grpc.CallOption) (*status, error) {
+func (c fixedClient) Status(context.Context, *controllerv1.StatusRequest, ...grpc.CallOption) (*fleetStatus, error) {
 	if c.status == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "no controller answers")
 	}
 	return c.status, nil
 }
 
-func inDashboard(t *testing.T, s *status) string {
+func inDashboard(t *testing.T, s *fleetStatus) string {
 	page := httptest.NewRecorder()
 	web.New(t.Context(), web.Options{Client: fixedClient{status: s}}).ServeHTTP(page, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil))
 	if m := regexp.MustCompile(`data-kind="(.+?)" data-severity="(.+?)"`).FindStringSubmatch(page.Body.String()); m != nil {
@@ -196,9 +196,9 @@ func inDashboard(t *testing.T, s *status) string {
 	return ""
 }
 
-func inMetrics(t *testing.T, s *status) string {
+func inMetrics(t *testing.T, s *fleetStatus) string {
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(gauges.New(func() *status { return s }))
+	registry.MustRegister(gauges.New(func() *fleetStatus { return s }))
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -218,13 +218,13 @@ func inMetrics(t *testing.T, s *status) string {
 	return firstRoot(all)
 }
 
-func inHomeAssistant(t *testing.T, s *status) string {
+func inHomeAssistant(t *testing.T, s *fleetStatus) string {
 	broker := mqtttest.NewBroker(t, "")
 	key, err := mark.NewKey([]byte(rand.Text() + rand.Text())[:mark.KeySize])
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := homeassistant.New(homeassistant.Config{Broker: broker.URL}, "home", key, func() *status { return s }, slog.New(slog.DiscardHandler))
+	p, err := homeassistant.New(homeassistant.Config{Broker: broker.URL}, "home", key, func() *fleetStatus { return s }, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +254,7 @@ func (m *noticeStore) Change(_ context.Context, change func(*store.Notices)) (st
 }
 
 // inNotifications returns all that are sent, because each state has one at most.
-func inNotifications(t *testing.T, s *status) string {
+func inNotifications(t *testing.T, s *fleetStatus) string {
 	sent := make(chan string, 100)
 	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		text, _ := io.ReadAll(r.Body)
