@@ -25,6 +25,8 @@ changes nothing itself.
   -  waits or is skipped: a host is silent, a task is running, or a problem must last a
      while before anything is done about it
 
+Guests with the same change share a block. A line in it that names no guest is for all.
+
 A recreated guest keeps its VMID, MAC, uuid and data disks, and gets a new system disk.
 The plan says so at each guest, and the last line counts them.
 
