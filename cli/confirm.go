@@ -10,6 +10,7 @@ import (
 
 	"github.com/homeiac/homelab/cli/show"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // confirmer asks the user to confirm a plan, as far as the command line has not done so.
@@ -53,7 +54,7 @@ func (c confirmer) plan(ctx context.Context, p *homelabv1.Plan) ([]string, error
 	case o.yes && len(unconfirmed) > 0 && consequences[unconfirmed[0]] != "":
 		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s", o.consequence, flags)
 	case o.yes && len(unconfirmed) > 0:
-		return nil, fmt.Errorf("nothing was done: --yes does not confirm that %s %s destroyed; add%s", show.Enumerate(unconfirmed), show.IsAre(len(unconfirmed)), flags)
+		return nil, fmt.Errorf("nothing was done: --yes does not confirm that %s %s destroyed; add%s", human.Enumerate(unconfirmed), show.IsAre(len(unconfirmed)), flags)
 	case o.yes:
 		return o.destroy, nil
 	case c.printer.Format != "table":

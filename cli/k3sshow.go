@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/problem"
 )
 
@@ -50,7 +50,7 @@ func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 		version += " wanted"
 	}
 	fmt.Fprintf(term.Out, "k3s %s   %s\n", version, votersText(c))
-	showProblems(term, clusterProblems(resp, term.Now()))
+	showProblems(term, problem.Of(resp, term.Now()).AboutCluster(resp.GetGuests()))
 	if rows := clusterRows(resp); len(rows) > 0 {
 		fmt.Fprintln(term.Out)
 		heading := []string{"GUEST", "NODE", "READY", "VERSION", "ROLE", "ETCD"}
@@ -65,23 +65,8 @@ func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 	}
 	fmt.Fprintf(term.Out, "\n%s\n", term.Wrap(quorumText(c), 0))
 	if at := terminal.Time(c.GetLastSnapshot()); !at.IsZero() {
-		fmt.Fprintf(term.Out, "%s\n", term.Wrap(fmt.Sprintf("Last etcd snapshot: %s, on %s.", terminal.OnClock(at, term.Now()), show.Enumerate(c.GetLastSnapshotOn())), 0))
+		fmt.Fprintf(term.Out, "%s\n", term.Wrap(fmt.Sprintf("Last etcd snapshot: %s, on %s.", terminal.OnClock(at, term.Now()), human.Enumerate(c.GetLastSnapshotOn())), 0))
 	}
-}
-
-// clusterProblems returns the problems of the cluster and its members, with their causes.
-func clusterProblems(resp *controllerv1.StatusResponse, now time.Time) problem.List {
-	wanted := map[problem.ID]bool{}
-	all := problem.Of(resp, now)
-	for _, p := range slices.Backward(all) { // a cause comes before its effects
-		member := slices.ContainsFunc(resp.GetGuests(), func(g *controllerv1.GuestStatus) bool {
-			return p.Subject.Type == problem.Guest && g.GetName() == p.Subject.Name && g.GetNodeName() != ""
-		})
-		if wanted[p.ID()] || member || p.Subject.Type == problem.Cluster {
-			wanted[p.ID()], wanted[p.Cause] = true, true
-		}
-	}
-	return all.Filter(func(p problem.Problem) bool { return wanted[p.ID()] })
 }
 
 // votersText summarises the state of etcd, such as "3 voters (1 may fail)".

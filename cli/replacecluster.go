@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/cli/command"
-	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // replaceCluster runs a restore or starts a new cluster. Part 1 is op, which ends the old cluster. Part 2 is apply,
@@ -38,7 +38,7 @@ func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Oper
 		return execute(ctx, env, apply, o)
 	}
 	if names := e.plan.GetByName(); o.confirm != "" && !slices.Contains(names, o.confirm) {
-		return fmt.Errorf("nothing was done: the Spec is named %s, not %s; use --confirm %[1]s", show.Enumerate(names), o.confirm)
+		return fmt.Errorf("nothing was done: the Spec is named %s, not %s; use --confirm %[1]s", human.Enumerate(names), o.confirm)
 	}
 	showHeading(env.Terminal, "Part 1 of 2: "+firstPart)
 	if !e.carriesGoals {

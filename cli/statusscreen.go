@@ -88,7 +88,7 @@ func (sc statusScreen) showFleet() {
 		} else if h.GetOnlineSince() != nil && state == "online" {
 			since = terminal.Short(sc.term.Now().Sub(h.GetOnlineSince().AsTime()))
 		}
-		if !hosts.Answers(h) {
+		if !problem.Answers(h) {
 			cpu, memory = "", "" // the figures are outdated
 		}
 		rows = append(rows, []terminal.Cell{terminal.Plain(h.GetName()), {Text: state, Colour: hosts.Colours[state]}, terminal.Plain(since), terminal.Plain(cpu), terminal.Plain(memory), terminal.Plain(guestsOf(resp, h.GetName()))})

@@ -76,11 +76,11 @@ func (h *addedHost) furtherController(ctx context.Context) (string, bool, error)
 	}
 	began := !h.seen.Controller.Active
 	if began {
-		anew, err := h.controllerRevoked(ctx, there)
+		revoked, err := h.controllerRevoked(ctx, there)
 		if err != nil {
 			return "", false, err
 		}
-		if anew || h.replace {
+		if revoked || h.replace {
 			there = slices.DeleteFunc(there, func(name string) bool { return name == "controller.crt" || strings.HasPrefix(name, "issuing-ca.") })
 		}
 		if h.seen.ControllerName == "" || !slices.Contains(there, "controller.crt") {

@@ -17,6 +17,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
@@ -126,7 +127,7 @@ func (h *addedHost) agentCutOff(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	status, err := client.Ask(ctx, h.conn.Status, &controllerv1.StatusRequest{Fresh: true})
-	there := slices.ContainsFunc(status.GetHosts(), func(is *homelabv1.HostStatus) bool { return is.GetName() == h.name && Answers(is) })
+	there := slices.ContainsFunc(status.GetHosts(), func(is *homelabv1.HostStatus) bool { return is.GetName() == h.name && problem.Answers(is) })
 	return err == nil && !there, err
 }
 

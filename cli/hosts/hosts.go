@@ -54,7 +54,7 @@ func Docs(hosts []*homelabv1.HostStatus) []Doc {
 		if open := h.GetObservation().GetPortsOpen(); fact.IsNo(open) {
 			doc.Firewall = open.GetReason()
 		}
-		if Answers(h) {
+		if problem.Answers(h) {
 			ms := h.GetClockOffsetMs()
 			doc.Clock = &ms
 		}
@@ -72,11 +72,6 @@ func State(h *homelabv1.HostStatus) string {
 		return "unknown"
 	}
 	return human.Word(h.GetState(), "HOST_STATE_")
-}
-
-// Answers reports whether a host's agent was reached.
-func Answers(h *homelabv1.HostStatus) bool {
-	return h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE || h.GetState() == homelabv1.HostState_HOST_STATE_DEGRADED
 }
 
 // TroubledSince returns since when a host is silent, agent-gone or degraded. It returns zero for all other states,
@@ -160,7 +155,7 @@ func remark(problems problem.List) string {
 func clockOffset(h *homelabv1.HostStatus) string {
 	const worthSaying = 100 // ms; the measurement itself is off by half a round trip
 	switch ms := h.GetClockOffsetMs(); {
-	case !Answers(h):
+	case !problem.Answers(h):
 		return ""
 	case ms > -worthSaying && ms < worthSaying:
 		return "ok"

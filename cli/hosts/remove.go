@@ -19,8 +19,10 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/problem"
 )
 
 // removal takes one host out of the fleet.
@@ -271,7 +273,7 @@ func (r *removal) checkLast(controller string, valid map[string]bool) error {
 	case len(others) > 0:
 		return errdefs.Errorf(errdefs.ErrRefused, `nothing was done: %s has the last controller that answers (%s), and there are other hosts: %s
   install another controller first: hlctl hosts add --controller root@OTHER-HOST
-  or, to remove homelab from all hosts, start with the others: hlctl hosts remove %s`, r.name, controller, show.Enumerate(others), others[0])
+  or, to remove homelab from all hosts, start with the others: hlctl hosts remove %s`, r.name, controller, human.Enumerate(others), others[0])
 	case r.on == nil:
 		return errdefs.Errorf(errdefs.ErrRefused, `nothing was done: %s has the last controller (%s), so it can only be removed over SSH: %s
   give its SSH address: hlctl hosts remove %[1]s --ssh root@HOST`, r.name, controller, r.silent)
@@ -357,11 +359,11 @@ func (r *removal) announce() {
 		r.say("  this is the last host, with the last controller %s", r.controller)
 	}
 	if len(r.holders) > 0 {
-		r.say("  revoked: the certificates of %s", show.Enumerate(r.holders))
+		r.say("  revoked: the certificates of %s", human.Enumerate(r.holders))
 	}
 	if len(r.doc.Left) > 0 {
 		seen := ""
-		if !Answers(r.was) {
+		if !problem.Answers(r.was) {
 			seen = " (last known state)"
 		}
 		r.say("  these guests stay as they are, but are no longer managed%s:", seen)

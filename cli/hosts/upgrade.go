@@ -14,10 +14,10 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/exit"
 	"github.com/homeiac/homelab/cli/onhost"
-	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/version"
 )
 
@@ -329,7 +329,7 @@ func (u *upgrade) confirmNoRollback(ctx context.Context) error {
 	if len(without) == 0 || u.noRollback {
 		return nil
 	}
-	text := fmt.Sprintf("on %s, the installed package is not in %s, so there is no way back if the new one does not work", show.Enumerate(without), onhost.PackageFolder)
+	text := fmt.Sprintf("on %s, the installed package is not in %s, so there is no way back if the new one does not work", human.Enumerate(without), onhost.PackageFolder)
 	next := fmt.Sprintf("copy the installed package (homelab_VERSION_amd64.deb) to %s on the host, or add --no-way-back", onhost.PackageFolder)
 	if !u.env.InIsTerm || u.env.Format != "table" {
 		return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: %s\n  %s", text, next)

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/cli/onhost"
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
@@ -111,7 +112,7 @@ func (u *upgrade) notReady(ctx context.Context, h *upgraded, program string) str
 func agentNotReady(was, now *homelabv1.HostStatus, program string) string {
 	const degraded = homelabv1.HostState_HOST_STATE_DEGRADED
 	switch {
-	case !Answers(now), now.GetState() == degraded && was.GetState() != degraded:
+	case !problem.Answers(now), now.GetState() == degraded && was.GetState() != degraded:
 		return State(now) + ": " + now.GetReason()
 	case now.GetVersion() != program:
 		return fmt.Sprintf("its agent has version %s, not %s", now.GetVersion(), program)

@@ -34,9 +34,9 @@ func (r Root) HasAgentKey(ctx context.Context) (bool, error) {
 
 // Begin enables and starts a service, or restarts it. systemctl returns when the service reports that it is ready.
 // An error includes the end of the service's journal.
-func (r Root) Begin(ctx context.Context, service string, anew bool) error {
+func (r Root) Begin(ctx context.Context, service string, restart bool) error {
 	commands := [][]string{{"systemctl", "enable", "--now", service}}
-	if anew {
+	if restart {
 		commands = [][]string{{"systemctl", "enable", service}, {"systemctl", "restart", service}}
 	}
 	for _, argv := range commands {

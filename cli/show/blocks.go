@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // block holds the guests that share one entry of a plan, in the order of the plan. A line that is the same for all of
@@ -185,7 +186,7 @@ func (b block) prefix(guests []string) string {
 	case others == 0:
 		return ""
 	case 2*others >= len(guests):
-		return Enumerate(guests) + ": "
+		return human.Enumerate(guests) + ": "
 	}
 	var others []string
 	for _, g := range b {
@@ -195,7 +196,7 @@ func (b block) prefix(guests []string) string {
 			others = append(others, g.guest)
 		}
 	}
-	return "all but " + Enumerate(others) + ": "
+	return "all but " + human.Enumerate(others) + ": "
 }
 
 func (pr Printer) showLine(l line) {

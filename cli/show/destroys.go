@@ -7,6 +7,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/human"
 	lost "github.com/homeiac/homelab/internal/loss"
 )
 
@@ -47,7 +48,7 @@ func DestroysMore(shown, now *homelabv1.Plan) string {
 		}
 	}
 	slices.Sort(names)
-	return Enumerate(slices.Compact(names))
+	return human.Enumerate(slices.Compact(names))
 }
 
 // Awaited returns the guests for which apply waits before it acts: their problem must last for a while, or somebody

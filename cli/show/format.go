@@ -2,19 +2,10 @@ package show
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/homeiac/homelab/cli/terminal"
 )
-
-// Enumerate joins a list as "a", "a and b" or "a, b and c".
-func Enumerate(list []string) string {
-	if len(list) < 2 {
-		return strings.Join(list, "")
-	}
-	return strings.Join(list[:len(list)-1], ", ") + " and " + list[len(list)-1]
-}
 
 // IsAre returns the verb for n things.
 func IsAre(n int) string {

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // Steps on images are grouped by image, not by guest. Five hosts that get one image are one entry, both in a plan
@@ -119,7 +120,7 @@ func imageLineOf(s *homelabv1.Step) imageLine {
 
 // text returns the sentence after the mark and the word.
 func (l imageLine) text() string {
-	hosts, reason := Enumerate(l.hosts), l.reason
+	hosts, reason := human.Enumerate(l.hosts), l.reason
 	if l.subject && l.about == "" {
 		if rest, ok := strings.CutPrefix(reason, "does not "); ok && len(l.hosts) > 1 {
 			reason = "do not " + rest

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // Printer shows plans and runs on a terminal.
@@ -107,7 +108,7 @@ func SpecChange(c *homelabv1.SpecChange) string {
 	if c.GetReplaces() == "" && len(missing) == 0 {
 		return ""
 	}
-	left := fmt.Sprintf("%s %s not in this Spec: still running, but no longer managed", Enumerate(missing), IsAre(len(missing)))
+	left := fmt.Sprintf("%s %s not in this Spec: still running, but no longer managed", human.Enumerate(missing), IsAre(len(missing)))
 	switch {
 	case c.GetReplaces() == "":
 		return left
@@ -179,7 +180,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 func (pr Printer) showNextPart(p *homelabv1.Plan) {
 	if guests := p.GetNext().GetRecreates(); len(guests) > 0 {
 		text := fmt.Sprintf("After that, %s %s recreated with a new system disk, one guest at a time. Data disks are kept. "+
-			"A guest that needs --destroy is left as it is.", Enumerate(guests), IsAre(len(guests)))
+			"A guest that needs --destroy is left as it is.", human.Enumerate(guests), IsAre(len(guests)))
 		fmt.Fprintf(pr.Out, "\n%s\n", pr.Paint(terminal.Red, pr.Wrap(text, 0)))
 	}
 	preview := p.GetNext().GetPreview()

@@ -197,7 +197,7 @@ func phrase(s *homelabv1.Step, staysHeld bool) string {
 	case homelabv1.Action_ACTION_CLEAN:
 		return "remove k3s, keep the volumes of pods"
 	case homelabv1.Action_ACTION_DETACH:
-		text := fmt.Sprintf("move %s to holder VM %d", Enumerate(s.GetSlots()), s.GetHolderVmid())
+		text := fmt.Sprintf("move %s to holder VM %d", human.Enumerate(s.GetSlots()), s.GetHolderVmid())
 		switch {
 		case !staysHeld:
 			return text
@@ -216,7 +216,7 @@ func phrase(s *homelabv1.Step, staysHeld bool) string {
 		if len(s.GetSlots()) == 0 {
 			return "move its data disks back"
 		}
-		return "move " + Enumerate(s.GetSlots()) + " back"
+		return "move " + human.Enumerate(s.GetSlots()) + " back"
 	case homelabv1.Action_ACTION_JOIN:
 		return "join again"
 	case homelabv1.Action_ACTION_SOAK:

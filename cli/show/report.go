@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // report prints the end of a run: the result of each guest, and the totals. It counts guests, whereas the JSON
@@ -119,7 +120,7 @@ func (pr Printer) reportGuests(s *Story) {
 			r.rest = strings.Replace(r.rest, g.failed, "for the same reason as "+first.Guest+", on "+g.host, 1)
 		}
 		if tried := s.Tried[g.Guest]; r.rest == "" && len(tried) > 0 {
-			r.rest = Enumerate(tried) + " did not help"
+			r.rest = human.Enumerate(tried) + " did not help"
 		}
 		if r.rest == "" {
 			r.rest = g.longestSteps()
@@ -207,7 +208,7 @@ func verdict(s *Story, sum *homelabv1.Summary) string {
 	case s.restored(): // the same command would restore the snapshot again
 		return text + ": fix what is listed above, then: hlctl apply"
 	case len(hosts) > 0 && only:
-		return text + ": run it again when " + Enumerate(hosts) + " " + IsAre(len(hosts)) + " back."
+		return text + ": run it again when " + human.Enumerate(hosts) + " " + IsAre(len(hosts)) + " back."
 	case s.failedAtCheck(sum):
 		return "No VM was changed. Fix what is listed above, then run the same command again."
 	case s.Named && len(s.steps) == 0 && sum.GetRefused() > 0:

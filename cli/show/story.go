@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // Story tracks a run by guest: what each guest is doing, and its result. The views and the final report read from
@@ -138,7 +139,7 @@ func heldText(s *homelabv1.Step) string {
 	if len(s.GetSlots()) == 1 {
 		verb = "stays"
 	}
-	return fmt.Sprintf("%s %s in holder VM %d", Enumerate(s.GetSlots()), verb, s.GetHolderVmid())
+	return fmt.Sprintf("%s %s in holder VM %d", human.Enumerate(s.GetSlots()), verb, s.GetHolderVmid())
 }
 
 func (s *Story) at(guest, host string) *Progress {
@@ -432,7 +433,7 @@ func (g *Progress) Effects() string {
 	if joined {
 		all = append(all, joining.Did)
 	}
-	return Enumerate(all)
+	return human.Enumerate(all)
 }
 
 // restarts reports whether the guest restarts for new settings, or migrates.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
-	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/pki"
 )
 
@@ -109,7 +109,7 @@ func IssuingCAHint(trust *controllerv1.TrustResponse, controller string) string 
 			}
 		}
 		return fmt.Sprintf("Its issuing CA stays valid, because it signed the certificates of %s. If others may have its key: hlctl trust rotate-ca\nOtherwise, when these are renewed: hlctl trust revoke controller@%s",
-			show.Enumerate(holders), controller)
+			human.Enumerate(holders), controller)
 	}
 	return ""
 }

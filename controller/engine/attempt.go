@@ -76,7 +76,7 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agen
 		return nil, v, false
 	}
 	select {
-	case <-r.stopped: // the run was interrupted, and a retry would start the step anew
+	case <-r.stopped: // the run was interrupted, and a retry would start the step again
 		return nil, outcome{err: err}, false
 	default:
 	}

@@ -61,3 +61,19 @@ func Clock(d time.Duration) string {
 func Word(value fmt.Stringer, prefix string) string {
 	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(value.String(), prefix)), "_", "-")
 }
+
+// Enumerate joins words with commas and "and".
+func Enumerate(words []string) string {
+	if n := len(words); n > 1 {
+		return strings.Join(words[:n-1], ", ") + " and " + words[n-1]
+	}
+	return strings.Join(words, "")
+}
+
+// Abbreviate enumerates the first words and counts the others. It never hides a single word.
+func Abbreviate(words []string, most int) string {
+	if len(words) > most+1 {
+		return fmt.Sprintf("%s and %d more", strings.Join(words[:most], ", "), len(words)-most)
+	}
+	return Enumerate(words)
+}

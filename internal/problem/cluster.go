@@ -82,7 +82,7 @@ func (j *judge) etcd(c *controllerv1.ClusterStatus) *Problem {
 // kubectl returns a Fix that runs kubectl in a server, so that it needs no kubeconfig.
 func (j *judge) kubectl(purpose, args string) Fix {
 	for _, g := range j.status.GetGuests() {
-		if g.GetRole() == homelabv1.Role_ROLE_SERVER && fact.IsYes(g.GetLook().GetK3S().GetNodes().GetKnown()) && answers(j.hosts[g.GetHost()]) {
+		if g.GetRole() == homelabv1.Role_ROLE_SERVER && fact.IsYes(g.GetLook().GetK3S().GetNodes().GetKnown()) && Answers(j.hosts[g.GetHost()]) {
 			return hlctl(purpose, "exec", g.GetName(), "-- sudo k3s kubectl", args)
 		}
 	}

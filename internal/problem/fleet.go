@@ -5,6 +5,7 @@ import (
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // Unanswered returns the list of somebody who gets no status. reason says why, and since is the last answer.
@@ -51,7 +52,7 @@ func (j *judge) judgeFleet() {
 func (j *judge) versions() {
 	var others []string
 	for _, h := range j.status.GetHosts() {
-		if v := j.status.GetVersion(); v != "" && answers(h) && h.GetVersion() != "" && h.GetVersion() != v {
+		if v := j.status.GetVersion(); v != "" && Answers(h) && h.GetVersion() != "" && h.GetVersion() != v {
 			others = append(others, h.GetName()+" has "+h.GetVersion())
 		}
 	}
@@ -59,7 +60,7 @@ func (j *judge) versions() {
 		return
 	}
 	p := j.add(VersionsDiffer, Subject{Type: Fleet}, hlctl("to upgrade them", "hosts upgrade"), "Not all agents have the controller's version %s", j.status.GetVersion())
-	p.Detail = enumerate(others)
+	p.Detail = human.Abbreviate(others, mostNames)
 	j.blame(p, j.find("", Paused)) // an upgrade of the hosts pauses all changes
 }
 
@@ -81,7 +82,7 @@ func (j *judge) certificate(c *controllerv1.CertificateStatus) {
 		p.Fix = onHost("its host", "to see why it was not renewed", "journalctl -u hl-controller -n 50")
 	case "agent":
 		p.Fix = onHost(c.GetName(), "to see why it was not renewed", "journalctl -u hl-agent -n 50")
-		if !answers(j.hosts[c.GetName()]) {
+		if !Answers(j.hosts[c.GetName()]) {
 			p.Detail, p.Fix = "it is renewed when the host is back", hlctl("if the host is gone for good", "trust revoke", holder)
 		}
 	default:

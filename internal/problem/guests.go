@@ -45,7 +45,7 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 		p.Since, p.Detail = timeOf(g.GetSince()), evidence(g.GetReason())
 		return p
 	}
-	unseen := !answers(j.hosts[g.GetHost()])
+	unseen := !Answers(j.hosts[g.GetHost()])
 	switch {
 	case g.GetBusy() && !unseen:
 		p := add(GuestBusy, hlctl("to watch", "runs follow"), "%s is being changed")

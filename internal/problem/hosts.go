@@ -15,8 +15,8 @@ import (
 // maxClockOffset is the offset above which the planner gives a host no step that involves etcd.
 const maxClockOffset = time.Second
 
-// answers reports whether a host's observation is current.
-func answers(h *homelabv1.HostStatus) bool {
+// Answers reports whether a host's agent was reached, so that its observation is current.
+func Answers(h *homelabv1.HostStatus) bool {
 	return h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE || h.GetState() == homelabv1.HostState_HOST_STATE_DEGRADED
 }
 
@@ -32,7 +32,7 @@ func (j *judge) judgeHosts() {
 		}
 	}
 	for _, h := range j.status.GetHosts() {
-		if !answers(h) {
+		if !Answers(h) {
 			continue
 		}
 		if p := j.find(h.GetName(), PVENoQuorum); p != nil {
@@ -90,7 +90,7 @@ func (j *judge) offline(h *homelabv1.HostStatus) *Problem {
 		return add(HostSilent, hlctl("switch it on, or check its network; to see whether it is back", "hosts"), "%s is silent", h.GetReason())
 	case state == homelabv1.HostState_HOST_STATE_AGENT_GONE:
 		return add(AgentGone, onHost(name, "to start it", "systemctl restart hl-agent"), "The agent of %s is gone", h.GetReason())
-	case !answers(h):
+	case !Answers(h):
 		return add(HostUnknown, install, "%s was never seen", h.GetReason())
 	case !fact.IsYes(obs.GetPveCluster()):
 		return add(PVEClusterDown, onHost(name, "to start it", "systemctl restart pve-cluster"), "Proxmox does not work on %s", obs.GetPveCluster().GetReason())

@@ -136,17 +136,8 @@ func evidence(reason string) string {
 	return strings.TrimSuffix(advice.ReplaceAllString(line, ""), ".")
 }
 
-// enumerate joins names with commas and "and". It counts those after the first few.
-func enumerate(names []string) string {
-	const most = 4
-	switch n := len(names); {
-	case n > most+1:
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), n-most)
-	case n > 1:
-		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
-	}
-	return strings.Join(names, "")
-}
+// mostNames is how many names a line lists.
+const mostNames = 4
 
 // count returns a number with its noun: 1 guest, 2 guests.
 func count(n int, noun string) string {

@@ -2,6 +2,9 @@ package problem
 
 import (
 	"slices"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // List holds the most severe roots first, each followed by the problems below it.
@@ -19,6 +22,28 @@ func (l List) Worst() Severity {
 // Filter returns the problems for which keep is true.
 func (l List) Filter(keep func(Problem) bool) List {
 	return slices.DeleteFunc(slices.Clone(l), func(p Problem) bool { return !keep(p) })
+}
+
+// About returns the problems for which concerns is true, with their causes.
+func (l List) About(concerns func(Problem) bool) List {
+	wanted := map[ID]bool{}
+	for _, p := range slices.Backward(l) { // a cause precedes its effects
+		if concerns(p) || wanted[p.ID()] {
+			wanted[p.ID()], wanted[p.Cause] = true, true
+		}
+	}
+	return l.Filter(func(p Problem) bool { return wanted[p.ID()] })
+}
+
+// AboutCluster returns the problems of the cluster and of its members among the guests, with their causes.
+func (l List) AboutCluster(guests []*controllerv1.GuestStatus) List {
+	member := map[string]bool{}
+	for _, g := range guests {
+		member[g.GetName()] = g.GetNodeName() != ""
+	}
+	return l.About(func(p Problem) bool {
+		return p.Subject.Type == Cluster || p.Subject.Type == Guest && member[p.Subject.Name]
+	})
 }
 
 // NoQuorum reports whether the cluster is known to have no quorum, on purpose or not.
@@ -128,7 +153,7 @@ func merge[T any](items []T, problemOf func(*T) *Problem) []T {
 			continue
 		}
 		all := problemOf(&merged[first[g]])
-		all.Title, all.Subject = enumerate(names[g])+plurals[p.Kind], Subject{Type: Guest}
+		all.Title, all.Subject = human.Abbreviate(names[g], mostNames)+plurals[p.Kind], Subject{Type: Guest}
 		if all.Detail != p.Detail {
 			all.Detail = ""
 		}

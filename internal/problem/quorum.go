@@ -36,7 +36,7 @@ func (j *judge) voters() (v voters) {
 		p, host := j.ofGuest[g.GetName()], j.ofHost[g.GetHost()]
 		off := g.GetPower() == homelabv1.Power_POWER_STOPPED || g.GetPower() == homelabv1.Power_POWER_PAUSED
 		switch {
-		case !answers(j.hosts[g.GetHost()]):
+		case !Answers(j.hosts[g.GetHost()]):
 			v.unseen++
 			p = cmp.Or(p, host)
 		case off, g.GetPower() == homelabv1.Power_POWER_ABSENT:
@@ -45,7 +45,7 @@ func (j *judge) voters() (v voters) {
 		case p != nil && (p.Kind == GuestHangs || p.Kind == K3sDown):
 			v.down++
 		}
-		if off && !g.GetBusy() && (p == nil || p.Cause == "") && answers(j.hosts[g.GetHost()]) && (host == nil || host.Kind != HostDrained) {
+		if off && !g.GetBusy() && (p == nil || p.Cause == "") && Answers(j.hosts[g.GetHost()]) && (host == nil || host.Kind != HostDrained) {
 			v.off = append(v.off, g.GetName())
 		}
 		switch {

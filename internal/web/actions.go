@@ -13,6 +13,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // maxForm is the largest size of a form, in bytes.
@@ -56,7 +57,7 @@ func (s *site) apply(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if names := namesToType(offer.plan); !slices.Equal(names, r.PostForm["typed"]) {
-		s.fail(w, r, errdefs.Errorf(errdefs.ErrRefused, "To confirm this plan, type %s.", cmp.Or(abbreviate(names, 5), "nothing")))
+		s.fail(w, r, errdefs.Errorf(errdefs.ErrRefused, "To confirm this plan, type %s.", cmp.Or(human.Abbreviate(names, 5), "nothing")))
 		return
 	}
 	// A confirmed name also lifts safeguards of the planner, so the controller gets only those that it asks for.

@@ -43,7 +43,7 @@ type load struct {
 
 func (r *report) loadOf(h *homelabv1.HostStatus) (l load) {
 	o := h.GetObservation()
-	if r.old || !answers(h) || o == nil {
+	if r.old || !problem.Answers(h) || o == nil {
 		return l
 	}
 	if o.GetMemoryBytes() > 0 {

@@ -9,6 +9,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/problem"
 )
 
@@ -38,7 +39,7 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 	}
 	v := &clusterView{Version: c.GetVersion(), Quorum: newQuorum(r), Snapshot: "There is no etcd snapshot yet."}
 	if at := timeOf(c.GetLastSnapshot()); !at.IsZero() {
-		v.Snapshot = fmt.Sprintf("The last etcd snapshot is %s old, on %s.", ago(at, now), abbreviate(c.GetLastSnapshotOn(), 3))
+		v.Snapshot = fmt.Sprintf("The last etcd snapshot is %s old, on %s.", ago(at, now), human.Abbreviate(c.GetLastSnapshotOn(), 3))
 	}
 	if space := c.GetEtcdSpace(); space.GetQuotaBytes() > 0 {
 		v.Etcd = used(space.GetBytes(), space.GetQuotaBytes())
@@ -58,10 +59,8 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 		row.Role = role
 		v.Members = append(v.Members, row)
 	}
-	isMember := map[string]bool{}
 	for _, g := range r.GetGuests() {
 		if g.GetNodeName() != "" {
-			isMember[g.GetName()] = true
 			add(g.GetName(), g.GetNodeName(), enumWord(g.GetRole(), "ROLE_"))
 		}
 	}
@@ -75,9 +74,7 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 			add("", name, "")
 		}
 	}
-	v.Problems = problemRows(r.about(func(p problem.Problem) bool {
-		return p.Subject.Type == problem.Cluster || p.Subject.Type == problem.Guest && isMember[p.Subject.Name]
-	}), admin, now)
+	v.Problems = problemRows(r.problems.AboutCluster(r.GetGuests()), admin, now)
 	return v
 }
 

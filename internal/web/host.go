@@ -69,13 +69,13 @@ func newHostView(r *report, h *homelabv1.HostStatus, admin bool, now time.Time) 
 		Name: name, State: r.hostState(h), Load: r.loadOf(h), Facts: hostFacts(h), Proxmox: proxmoxPage(h, "node/"+cmp.Or(o.GetNodeName(), name)),
 		Kept: keptRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetHost() == name }, now), Others: otherVMs(r, h),
 	}
-	v.Problems = problemRows(r.about(func(p problem.Problem) bool {
+	v.Problems = problemRows(r.problems.About(func(p problem.Problem) bool {
 		return p.Subject.Host == name || slices.ContainsFunc(o.GetStorages(), func(s *homelabv1.Storage) bool {
 			return p.Subject.Type == problem.Storage && p.Subject.Name == storageName(h, s)
 		})
 	}), admin, now)
 	switch {
-	case !answers(h):
+	case !problem.Answers(h):
 		v.LastSeen = moment(timeOf(o.GetAt()), now)
 	case admin && h.GetDrained() == nil && r.GetFleet() != "": // the problem of a drained host offers the way back
 		v.Actions = []link{planButton("drain", name)}
@@ -107,7 +107,7 @@ func hostFacts(h *homelabv1.HostStatus) []pair {
 	if o.GetMemoryBytes() > 0 {
 		all = append(all, pair{"Memory", used(o.GetGuestsMemoryBytes(), o.GetMemoryBytes()) + " given to VMs and containers"})
 	}
-	if answers(h) && o.GetUptimeSeconds() > 0 {
+	if problem.Answers(h) && o.GetUptimeSeconds() > 0 {
 		all = append(all, pair{"Uptime", human.Span(time.Duration(o.GetUptimeSeconds()) * time.Second)})
 	}
 	return slices.DeleteFunc(all, func(p pair) bool { return p.Value == "" })
@@ -124,7 +124,7 @@ func storageName(h *homelabv1.HostStatus, s *homelabv1.Storage) string {
 // partState returns the state of a host's storage or bridge.
 func (r *report) partState(h *homelabv1.HostStatus, problems problem.List, works *homelabv1.Fact, yes, no string) state {
 	switch {
-	case !answers(h):
+	case !problem.Answers(h):
 	case fact.IsYes(works):
 		return r.stateOf(problems, yes, true)
 	case fact.IsNo(works):

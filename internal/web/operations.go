@@ -10,6 +10,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // target is what an operation acts on. Its value is the query parameter that names it.
@@ -111,7 +112,7 @@ func (a selection) request() *controllerv1.Operation {
 }
 
 // Target lists the names of the targets.
-func (a selection) Target() string { return abbreviate(a.Names, 4) }
+func (a selection) Target() string { return human.Abbreviate(a.Names, 4) }
 
 // Back returns the page from which the operation is offered.
 func (a selection) Back() string {

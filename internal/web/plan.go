@@ -10,6 +10,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // planView is a plan that can be confirmed.
@@ -221,7 +222,7 @@ func specText(c *homelabv1.SpecChange) string {
 		text = fmt.Sprintf("This Spec is named %s. It replaces %s.", c.GetName(), c.GetReplaces())
 	}
 	if len(c.GetMissing()) > 0 {
-		text += " It does not have " + abbreviate(c.GetMissing(), 5) + ": they keep running, but are no longer managed."
+		text += " It does not have " + human.Abbreviate(c.GetMissing(), 5) + ": they keep running, but are no longer managed."
 	}
 	return text
 }

@@ -7,6 +7,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/problem"
 )
 
 // quorum shows the state of the cluster, and how many of its servers work.
@@ -53,4 +54,6 @@ func isOff(g *controllerv1.GuestStatus) bool {
 	return g.GetPower() != homelabv1.Power_POWER_RUNNING && g.GetPower() != homelabv1.Power_POWER_UNSPECIFIED
 }
 
-func (r *report) isUnseen(g *controllerv1.GuestStatus) bool { return !answers(r.hosts[g.GetHost()]) }
+func (r *report) isUnseen(g *controllerv1.GuestStatus) bool {
+	return !problem.Answers(r.hosts[g.GetHost()])
+}

@@ -100,27 +100,11 @@ func (r *report) health(g *controllerv1.GuestStatus) string {
 	return enumWord(g.GetHealth(), "HEALTH_")
 }
 
-// about returns the problems for which concerns is true, with their causes.
-func (r *report) about(concerns func(problem.Problem) bool) problem.List {
-	wanted := map[problem.ID]bool{}
-	for _, p := range slices.Backward(r.problems) { // a cause precedes its effects
-		if concerns(p) || wanted[p.ID()] {
-			wanted[p.ID()], wanted[p.Cause] = true, true
-		}
-	}
-	return r.problems.Filter(func(p problem.Problem) bool { return wanted[p.ID()] })
-}
-
 func (r *report) aboutGuest(name string) problem.List {
-	return r.about(func(p problem.Problem) bool { return p.Subject.Type == problem.Guest && p.Subject.Name == name })
+	return r.problems.About(func(p problem.Problem) bool { return p.Subject.Type == problem.Guest && p.Subject.Name == name })
 }
 
 // named returns the problems of one subject.
 func (r *report) named(t problem.SubjectType, name string) problem.List {
 	return r.problems.Filter(func(p problem.Problem) bool { return p.Subject.Type == t && p.Subject.Name == name })
-}
-
-// answers reports whether a host's agent was reached.
-func answers(h *homelabv1.HostStatus) bool {
-	return h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE || h.GetState() == homelabv1.HostState_HOST_STATE_DEGRADED
 }

@@ -13,6 +13,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
 )
 
 // runRow is one run in the list.
@@ -36,7 +37,7 @@ func newRunRows(records []*controllerv1.RunRecord, now time.Time) []runRow {
 	for _, rec := range records {
 		row := runRow{
 			Run: rec.GetRun(), Href: fmt.Sprint("/runs/", rec.GetRun()), By: rec.GetBy(), At: moment(timeOf(rec.GetStarted()), now),
-			State: runState(rec.GetState()), Count: sumText(rec.GetSummary()), What: rec.GetWhat(), Guests: abbreviate(rec.GetGuests(), 3),
+			State: runState(rec.GetState()), Count: sumText(rec.GetSummary()), What: rec.GetWhat(), Guests: human.Abbreviate(rec.GetGuests(), 3),
 		}
 		if rec.GetEnded() != nil {
 			row.Took = took(rec.GetEnded().AsTime().Sub(timeOf(rec.GetStarted())))
