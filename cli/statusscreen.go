@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/cli/hosts"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/problem"
 )
@@ -52,12 +53,22 @@ func (sc statusScreen) show() {
 
 // showKept prints the old system disks, their sizes, and the command that restores each.
 func (sc statusScreen) showKept() {
-	disks := sc.status.GetKept()
+	disks, guests := sc.status.GetKept(), map[string]*controllerv1.GuestStatus{}
+	for _, g := range sc.status.GetGuests() {
+		guests[g.GetName()] = g
+	}
 	var rows [][]terminal.Cell
 	for i, k := range disks {
 		back := "hlctl guests undo " + k.GetGuest()
-		if i+1 < len(disks) && disks[i+1].GetGuest() == k.GetGuest() {
+		switch g := guests[k.GetGuest()]; {
+		case i+1 < len(disks) && disks[i+1].GetGuest() == k.GetGuest():
 			back = "undo takes the newer one"
+		case g == nil:
+			back = "add it to the Spec first"
+		case g.GetHost() != k.GetHost():
+			back = "move it back first"
+		case g.GetPower() == homelabv1.Power_POWER_ABSENT:
+			back = "hlctl apply, then undo"
 		}
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(k.GetGuest()), terminal.Plain(k.GetHost()), terminal.Plain(fmt.Sprint(k.GetVmid())),

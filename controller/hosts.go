@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -23,6 +25,17 @@ func (c *Controller) controllerAlive(ctx context.Context, name string) bool {
 	return name == c.cfg.Name || slices.ContainsFunc(c.gossip.Peers(), func(p gossip.Peer) bool {
 		return p.Role == pki.RoleController && p.Name == name && p.Alive && fleet.CheckReachable(ctx, p.Address) == nil
 	})
+}
+
+// silentControllers returns since when the gossip has lost other controllers that did not say goodbye.
+func (c *Controller) silentControllers() map[string]*timestamppb.Timestamp {
+	silent := map[string]*timestamppb.Timestamp{}
+	for _, p := range c.gossip.Peers() {
+		if p.Role == pki.RoleController && p.Name != c.cfg.Name && !p.Alive && !p.LeftGracefully {
+			silent[p.Name] = stamp(p.Since)
+		}
+	}
+	return silent
 }
 
 // storeSeenEvery is how often the time of a host's last answer is stored, if nothing else has changed.

@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -21,15 +20,12 @@ func (c *Controller) status(ctx context.Context, fresh, looks bool) (*controller
 	if err != nil {
 		return nil, err
 	}
-	before, err := c.activity(ctx)
-	if err != nil {
-		return nil, err
-	}
+	began := c.Now()
 	w, err := c.fleetState(ctx, sp, fresh || c.Observer.HasUncheckedHosts(), looks && sp != nil)
 	if err != nil {
 		return nil, err
 	}
-	s, err := c.describe(ctx, sp, w, before)
+	s, err := c.describe(ctx, sp, w, began)
 	if err == nil && (looks || c.latest.Load() != nil) { // before the first check, the guests are unknown
 		c.publish(s)
 	}
@@ -43,16 +39,15 @@ func (c *Controller) publish(s *controllerv1.StatusResponse) {
 }
 
 // describe returns the status of a state. It holds all facts from which package problem judges. sp is nil before the
-// first Spec. before is the activity from before the state was observed: a run that has ended since still explains
-// what was seen.
-func (c *Controller) describe(ctx context.Context, sp *spec.Spec, w fleet.State, before activity) (*controllerv1.StatusResponse, error) {
-	now, err := c.activity(ctx)
+// first Spec. began is when the observation of w began.
+func (c *Controller) describe(ctx context.Context, sp *spec.Spec, w fleet.State, began time.Time) (*controllerv1.StatusResponse, error) {
+	runs, err := c.activity(ctx, began)
 	if err != nil {
 		return nil, err
 	}
 	resp := &controllerv1.StatusResponse{
-		Version: c.version, Run: cmp.Or(now.run, before.run), Paused: w.Paused, At: oldestObservation(w.Hosts, c.Now()),
-		Hosts: hostStatuses(w.Hosts), Images: c.imageStatuses(sp, w),
+		Version: c.version, Run: runs.run, Paused: w.Paused, At: oldestObservation(w.Hosts, c.Now()),
+		Hosts: hostStatuses(w.Hosts), Images: c.imageStatuses(sp, w), SilentControllers: c.silentControllers(),
 	}
 	if resp.Ending, err = c.authority.Ending(ctx); err != nil {
 		return nil, err
@@ -66,7 +61,7 @@ func (c *Controller) describe(ctx context.Context, sp *spec.Spec, w fleet.State,
 		}
 	}
 	for _, g := range slices.Concat(resp.GetGuests(), resp.GetDropped()) {
-		g.Busy = before.guests[g.GetName()] || now.guests[g.GetName()] || c.Busy(g.GetName())
+		g.Busy = runs.guests[g.GetName()] || c.Busy(g.GetName())
 	}
 	c.firstSeen.update(resp, c.Now())
 	return resp, nil
@@ -86,23 +81,26 @@ func (c *Controller) addSpec(ctx context.Context, resp *controllerv1.StatusRespo
 	return c.addSnapshots(ctx, sp, w, resp.GetCluster())
 }
 
-// activity is the run in progress at any controller, and the guests that it works on. It is zero if there is none.
+// activity is the latest run in progress at any controller, and the guests that runs work on. It is zero if there is
+// none.
 type activity struct {
 	run    int64
 	guests map[string]bool
 }
 
-func (c *Controller) activity(ctx context.Context) (activity, error) {
+// activity returns what runs have done since a time. A run that ended during an observation still explains what was
+// seen, and the guests of a goal's part stay busy until its next part has ended.
+func (c *Controller) activity(ctx context.Context, since time.Time) (activity, error) {
 	_, held, err := c.Store.RunLock.Holder(ctx)
-	if err != nil || !held {
+	if err != nil {
 		return activity{}, err
 	}
 	latest, err := c.Store.Runs.Latest(ctx, 2)
 	a := activity{guests: map[string]bool{}}
-	for _, r := range latest {
-		// The guests of a goal's first part stay busy until its next part has ended.
-		running, goesOn := r.GetState() == store.StateRunning, r.GetNextRun() > latest[0].GetRun() || r.GetNextRun() == a.run && a.run != 0
-		if running && r == latest[0] || goesOn {
+	for i, r := range latest {
+		works := held && i == 0 && (r.GetState() == store.StateRunning || r.GetNextRun() != 0)
+		ended := r.GetEnded().AsTime()
+		if works || ended.After(since) && !ended.After(c.Now()) || a.run != 0 && r.GetNextRun() == a.run {
 			a.run = max(a.run, r.GetRun())
 			for _, g := range r.GetGuests() {
 				a.guests[g] = true
@@ -114,7 +112,7 @@ func (c *Controller) activity(ctx context.Context) (activity, error) {
 
 // currentRun returns the run in progress at any controller, or 0.
 func (c *Controller) currentRun(ctx context.Context) (int64, error) {
-	a, err := c.activity(ctx)
+	a, err := c.activity(ctx, c.Now())
 	return a.run, err
 }
 

@@ -30,7 +30,7 @@ func (c *Controller) watch(ctx context.Context) error {
 }
 
 // watchHosts observes all hosts at each tick. It checks the guests from inside less often, unless a guest is
-// unhealthy or the Spec says heal: auto.
+// unhealthy, the Spec says heal: auto, or the published status shows a run.
 func (c *Controller) watchHosts(ctx context.Context) error {
 	tick := time.NewTicker(c.observeEvery)
 	defer tick.Stop()
@@ -42,7 +42,7 @@ func (c *Controller) watchHosts(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		if c.Now().Sub(looked) < c.checkEvery && !c.Tracker.AnyUnhealthy() && !heals {
+		if c.Now().Sub(looked) < c.checkEvery && !c.Tracker.AnyUnhealthy() && !heals && c.latest.Load().GetRun() == 0 {
 			c.observeInBackground(ctx, nil)
 			continue
 		}
@@ -62,15 +62,12 @@ func (c *Controller) check(ctx context.Context) (*spec.Spec, fleet.State, error)
 	if err != nil {
 		return nil, fleet.State{}, err
 	}
-	before, err := c.activity(ctx)
-	if err != nil {
-		return nil, fleet.State{}, err
-	}
+	began := c.Now()
 	w, err := c.fleetState(ctx, sp, true, sp != nil)
 	if err != nil {
 		return nil, fleet.State{}, err
 	}
-	status, err := c.describe(ctx, sp, w, before)
+	status, err := c.describe(ctx, sp, w, began)
 	if err != nil {
 		return nil, fleet.State{}, err
 	}

@@ -97,11 +97,15 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	for _, g := range now.GetGuests() {
 		emitEnum(g.GetHealth(), controllerv1.Health_name, "HEALTH_", func(health string, v float64) { emit(guestHealth, v, g.GetName(), g.GetHost(), health) })
 	}
-	if c := now.GetCluster(); c.GetVoters() > 0 && fact.IsYes(c.GetEtcd()) {
+	c := now.GetCluster()
+	listed := c.GetVoters() > 0 && fact.IsYes(c.GetEtcd())
+	if list.NoQuorum() {
+		emit(margin, float64(min(c.GetMayFail(), -1))) // etcd's own count is missing or older
+	} else if listed {
 		emit(margin, float64(c.GetMayFail()))
+	}
+	if listed {
 		emit(voters, float64(c.GetVoters()))
-	} else if list.NoQuorum() {
-		emit(margin, -1) // without a quorum, etcd does not list its members
 	}
 	emit(paused, boolValue(now.GetPaused() != ""))
 }

@@ -52,10 +52,11 @@ func compare(open map[string]store.Incident, s *controllerv1.StatusResponse, pro
 	for _, e := range problems.Filter(func(p problem.Problem) bool { return p.Severity > problem.Info }).Roots() {
 		was, is := open[incidentKey(e.Problem)]
 		since := cmp.Or(e.Since, at)
-		if at.Sub(since) < e.Kind.Info().Delay || is && (!was.Warning || e.Severity == problem.Warning) {
+		if at.Sub(since) < e.Kind.Info().Delay || is && !isNews(e.Problem, was) || e.Kind == problem.GuestBusy {
 			continue
 		}
 		next := newIncident(e.Problem, cmp.Or(was.Since, since))
+		next.Kinds = append(slices.Clone(was.Kinds), string(e.Kind))
 		changes = append(changes, change{key: incidentKey(e.Problem), now: next, text: announcement(e)})
 	}
 	for _, key := range slices.Sorted(maps.Keys(open)) {
@@ -69,6 +70,12 @@ func compare(open map[string]store.Incident, s *controllerv1.StatusResponse, pro
 		}
 	}
 	return changes
+}
+
+// isNews reports whether a problem adds to what people were told of its incident. An outage of Kubernetes is told once.
+func isNews(p problem.Problem, told store.Incident) bool {
+	another := len(told.Kinds) > 0 && !slices.Contains(told.Kinds, string(p.Kind)) && p.Kind.Info().Topic != problem.TopicQuorum
+	return p.Severity == problem.Critical && (told.Warning || another)
 }
 
 func newIncident(p problem.Problem, since time.Time) store.Incident {
@@ -133,21 +140,21 @@ func hasName[T interface{ GetName() string }](list []T, name string) bool {
 	return slices.ContainsFunc(list, func(item T) bool { return item.GetName() == name })
 }
 
-// afterRun begins the incident of a failed run, or ends it after a run that succeeded. A run that was interrupted,
-// never began its plan, or is followed by a stronger repair, does neither.
+// afterRun begins the incident of a failed run, or ends it after a run that succeeded. A run does neither if it was
+// interrupted, if a stronger repair follows, or if it only refused what a person asked for and has seen.
 func afterRun(open map[string]store.Incident, r *controllerv1.RunRecord, at time.Time) []change {
 	was, is := open[runs]
 	sum := r.GetSummary()
-	failed := r.GetState() == store.StateFailed || sum.GetFailed() > 0
+	failed := sum.GetFailed() > 0 || r.GetState() == store.StateFailed && r.GetGoalId() != "" && sum.GetRefused() > 0
+	succeeded := r.GetState() == store.StateDone || sum.GetDone() > 0 && sum.GetFailed()+sum.GetRefused() == 0
 	switch {
 	case r.GetState() == store.StateInterrupted, sum.GetContinues():
-	case r.GetState() == store.StateFailed && sum.GetFailed()+sum.GetSkipped()+sum.GetRefused() == 0:
 	case failed && !is:
 		text := fmt.Sprintf("Run %d by %s failed: %d done, %d failed, %d skipped.\nSee: hlctl runs show %d",
-			r.GetRun(), r.GetBy(), sum.GetDone(), sum.GetFailed(), sum.GetSkipped(), r.GetRun())
+			r.GetRun(), r.GetBy(), sum.GetDone(), sum.GetFailed()+sum.GetRefused(), sum.GetSkipped(), r.GetRun())
 		return []change{{key: runs, now: store.Incident{Since: at}, text: text}}
-	case !failed && is: // do not wait to settle: the next run may be far off
-		return []change{ending(runs, was, fmt.Sprintf("Run %d succeeded", r.GetRun()), at)}
+	case succeeded && is: // do not wait to settle: the next run may be far off
+		return []change{{key: runs, now: was, ends: true, text: fmt.Sprintf("Run %d succeeded, %s after the failure", r.GetRun(), human.Span(at.Sub(was.Since)))}}
 	}
 	return nil
 }

@@ -41,6 +41,12 @@ func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 		{"a guest crashed", nil, func(f *fleet) { f.Crash(2) }, []string{"+guest k3s-2"}},
 		{"a run stopped it", nil, func(f *fleet) { f.Run(2); f.Crash(2) }, nil},
 		{"a repair has not ended its incident yet", open{"guest k3s-2": lasting}, func(f *fleet) { f.Crash(2); f.Run(2) }, nil},
+		{"then its VM is deleted", open{"guest k3s-4": {Since: long, Kinds: []string{"guest-stopped"}}}, func(f *fleet) {
+			f.Crash(4)
+			f.Guest(4).Power = homelabv1.Power_POWER_ABSENT
+		}, []string{"+guest k3s-4"}},
+		{"it is stopped again", open{"guest k3s-4": {Since: long, Kinds: []string{"guest-stopped", "guest-absent"}}}, func(f *fleet) { f.Crash(4) }, nil},
+		{"its repair is no news", open{"guest k3s-4": {Since: long, Kinds: []string{"guest-stopped"}}}, func(f *fleet) { f.Crash(4); f.Seen(); f.Run(4) }, nil},
 		{"it is well again", open{"guest k3s-2": over}, func(*fleet) {}, []string{"-Guest k3s-2 is well again, after 1 h"}},
 		{"it left the Spec", open{"guest db": over}, func(*fleet) {}, []string{"-Guest db is not in the Spec any more, after 1 h"}},
 		{"two VMs are gone", nil, func(f *fleet) {
@@ -93,11 +99,20 @@ func TestAFailedRunIsOverWithTheNextGoodOne(t *testing.T) {
 	if got := afterRun(nil, run(store.StateFailed, 0), noon); len(got) != 0 {
 		t.Errorf("a run that never began its plan: %+v", got)
 	}
+	for _, state := range []string{store.StatePartial, store.StateFailed} {
+		refused := &controllerv1.RunRecord{State: state, Summary: &homelabv1.Summary{Refused: 1}}
+		if got := append(afterRun(nil, refused, noon), afterRun(open, refused, noon)...); len(got) != 0 {
+			t.Errorf("a command that was refused: %+v", got)
+		}
+	}
+	if got := afterRun(nil, &controllerv1.RunRecord{State: store.StateFailed, GoalId: "g", Summary: &homelabv1.Summary{Refused: 1}}, noon); len(got) != 1 {
+		t.Errorf("the second part of a goal was refused: %+v", got)
+	}
 	for _, c := range []struct {
 		state  string
 		failed int32
 		ends   bool
-	}{{store.StateFailed, 0, false}, {store.StateInterrupted, 0, false}, {store.StatePartial, 1, false}, {store.StatePartial, 0, true}, {store.StateDone, 0, true}} {
+	}{{store.StateFailed, 1, false}, {store.StateInterrupted, 0, false}, {store.StatePartial, 1, false}, {store.StatePartial, 0, true}, {store.StateDone, 0, true}} {
 		if got := afterRun(open, run(c.state, c.failed), noon); len(got) == 1 != c.ends {
 			t.Errorf("%s: %+v", c.state, got)
 		}

@@ -1,5 +1,5 @@
 // Package notify notifies people of incidents: a problem that nothing else causes, or a failed run. Each incident
-// causes one notification when it begins, one if it gets worse, and one when it ends. The store holds the open
+// causes one notification when it begins, one if it gets worse or changes its kind, and one when it ends. The store holds the open
 // incidents, so this holds across restarts and with several controllers.
 //
 // A notice that cannot be sent stays in the store for a later attempt. The package has no timer: it works after the

@@ -17,6 +17,8 @@ type Incident struct {
 	Warning bool `json:"warning,omitempty"`
 	// Title is the problem that people were told of. It is empty for incidents of earlier versions.
 	Title string `json:"title,omitempty"`
+	// Kinds are the kinds of problems that people were told of. It is empty for incidents of earlier versions.
+	Kinds []string `json:"kinds,omitempty"`
 	// HiddenBy are the keys of problems during which this one cannot be seen, and so cannot end.
 	HiddenBy []string `json:"hiddenBy,omitempty"`
 }

@@ -118,7 +118,10 @@ func (j *judge) cordons(c *controllerv1.ClusterStatus) {
 		if g.GetOwnCordon() {
 			p.Detail, p.Fix = "a run drained it, and did not finish", act("to uncordon it", Apply)
 		}
-		j.blame(p, j.find(g.GetHost(), HostDrained, HostBack))
+		if drain := j.find(g.GetHost(), HostDrained, HostBack); drain != nil {
+			p.Detail = ""
+			j.blame(p, drain)
+		}
 	}
 }
 

@@ -1,6 +1,8 @@
 package problem
 
 import (
+	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -8,12 +10,14 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
+var startController = onHost("its host", "to start it", "systemctl restart hl-controller")
+
 // Unanswered returns the list of somebody who gets no status. reason says why, and since is the last answer.
 func Unanswered(reason string, since time.Time) List {
 	return List{{
 		Kind: ControllerSilent, Subject: Subject{Type: Controller}, Severity: Critical, Since: since,
 		Title: "The controller does not answer", Detail: evidence(reason),
-		Fix: onHost("its host", "to start it", "systemctl restart hl-controller"),
+		Fix: startController,
 	}}
 }
 
@@ -42,6 +46,11 @@ func (j *judge) judgeFleet() {
 		p := j.add(Paused, fleet, act("to end that", Resume), "All changes are paused")
 		p.Detail = evidence(s.GetPaused())
 		p.intend()
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.GetSilentControllers())) {
+		p := j.add(ControllerSilent, Subject{Type: Controller, Name: name}, startController, "Controller %s is silent", name)
+		p.Severity, p.Since, p.Detail = Warning, timeOf(s.GetSilentControllers()[name]), "another controller does its work"
+		p.Else = onHost("the other controllers' hosts", "if it is gone for good", startController.Command)
 	}
 	j.versions()
 	for _, c := range s.GetEnding() {

@@ -48,10 +48,7 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 	unseen := !Answers(j.hosts[g.GetHost()])
 	switch {
 	case g.GetBusy() && !unseen:
-		p := add(GuestBusy, hlctl("to watch", "runs follow"), "%s is being changed")
-		p.Detail = ""
-		p.intend()
-		return p
+		return j.busy(g)
 	case g.GetHealth() == controllerv1.Health_HEALTH_BOOTING:
 		return add(GuestStarting, act("to wait for the boot", Apply), "%s is starting")
 	case g.GetConflict():
@@ -83,6 +80,18 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 		p.Title, p.Detail, p.Else = name+" was removed from the cluster", "the Spec still has it there", Fix{}
 		p.Fix.Purpose = "to join it again"
 		p.intend()
+	}
+	return p
+}
+
+// busy adds the problem of a guest that a run works on. A repair does not excuse the failure that it repairs.
+func (j *judge) busy(g *controllerv1.GuestStatus) *Problem {
+	p := j.add(GuestBusy, guestSubject(g), hlctl("to watch", "runs follow"), "%s is being changed", g.GetName())
+	p.intend()
+	for _, kind := range []Kind{GuestBusy, GuestStopped, GuestPaused, GuestHangs, K3sDown} {
+		if earlier := (Problem{Kind: kind, Subject: p.Subject}); j.knownBefore(&earlier) {
+			p.Title, p.Severity, p.Intended = g.GetName()+" is being repaired", Critical, false
+		}
 	}
 	return p
 }
@@ -121,6 +130,9 @@ func symptomOf(g *controllerv1.GuestStatus) symptom {
 	}
 	switch g.GetSignal() {
 	case "stopped":
+		if g.GetRecreating() { // it may have left the cluster, and is then not started
+			return symptom{kind: GuestStopped, title: "%s is stopped, and its recreation did not finish", said: []string{"stopped"}, fix: act("to continue", Apply)}
+		}
 		return symptom{GuestStopped, "%s is stopped", []string{"stopped"}, act("to start it", Start, name), second}
 	case "paused", "io-error":
 		return symptom{GuestPaused, "%s is paused", []string{"paused by", "paused"}, act("to resume it", Start, name), second}

@@ -60,7 +60,7 @@ func (j *judge) hostState(h *homelabv1.HostStatus) *Problem {
 		p.Since = timeOf(h.GetSince())
 		return p
 	case drain.GetBack():
-		p := j.add(HostBack, hostSubject(h), act("to start its guests", Apply), "%s has booted after it was drained", name)
+		p := j.add(HostBack, hostSubject(h), act("to start its guests, and uncordon their Nodes", Apply), "%s has booted after it was drained", name)
 		if slices.ContainsFunc(j.guestsOn[name], (*controllerv1.GuestStatus).GetBusy) {
 			p.intend()
 		}

@@ -123,7 +123,7 @@ const (
 
 // Kinds lists all kinds, in the order of the manual.
 var Kinds = []KindInfo{
-	{ControllerSilent, CheckController, "", Critical, 0, "No controller answers: it is stopped, or port 8401 is closed. The guests keep running. `hlctl` fails, and the dashboard shows old data in grey", "on its host: `systemctl restart hl-controller`"},
+	{ControllerSilent, CheckController, "", Critical, shortly, "No controller answers: it is stopped, or port 8401 is closed. The guests keep running. `hlctl` fails, and the dashboard shows old data in grey. Only another controller can notify you; it is then a warning", "on its host: `systemctl restart hl-controller`"},
 	{NoHosts, CheckHosts, "", Warning, later, "The controller has found no agent", "`hlctl hosts add`"},
 	{NoSpec, CheckChanges, "", Info, 0, "No Spec was applied yet", "`hlctl apply -f homelab.yaml`"},
 	{Paused, CheckChanges, "", Info, 0, "Somebody ran `hlctl pause`, or hosts are being upgraded. Heal and snapshots wait too", "`hlctl resume`"},
@@ -137,7 +137,7 @@ var Kinds = []KindInfo{
 	{PVENoQuorum, CheckHosts, TopicHost, Critical, shortly, "Too few hosts of the Proxmox cluster are on, or corosync does not run. Proxmox starts no VM", "switch on more hosts, or on the host: `systemctl restart corosync`"},
 	{DriverBroken, CheckHosts, TopicHost, Critical, shortly, "The agent cannot manage VMs", "on the host: `journalctl -u hl-agent -n 50`"},
 	{HostDrained, CheckHosts, TopicHost, Info, 0, "Somebody drained the host, so its guests stay off", "`hlctl hosts undrain HOST`"},
-	{HostBack, CheckHosts, TopicHost, Warning, later, "A drained host has booted, and its guests wait to be started", "`hlctl apply`"},
+	{HostBack, CheckHosts, TopicHost, Warning, later, "A drained host has booted, and the drain has not ended yet", "`hlctl apply`"},
 	{ClockWrong, CheckClocks, "", Warning, later, "The host's clock is off by more than a second, so it gets no step that involves etcd", "on the host: `systemctl restart chrony`"},
 	{PortsClosed, CheckFirewall, "", Warning, later, "Proxmox's firewall closes a port of homelab", "on the host: `hl-agent ports` prints the rule to add"},
 	{BridgeDown, CheckHosts, "", Critical, shortly, "A bridge that a guest uses is down", "on the host: `ifup BRIDGE`"},
@@ -154,7 +154,7 @@ var Kinds = []KindInfo{
 	{GuestParked, CheckGuests, TopicGuest, Critical, 0, "Three recreations did not help, so there is no further one", "`hlctl why NAME`, correct the cause, `hlctl resume NAME`"},
 	{GuestUnknown, CheckGuests, TopicGuest, Warning, later, "The guest cannot be checked, usually because of the problem above it", "that of its cause, or `hlctl plan`"},
 	{GuestStarting, CheckGuests, TopicGuest, Info, 0, "The guest boots, or Proxmox runs a task on it", "wait, or `hlctl apply` waits for it"},
-	{GuestBusy, CheckGuests, TopicGuest, Info, 0, "A run works on the guest", "`hlctl runs follow`"},
+	{GuestBusy, CheckGuests, TopicGuest, Info, 0, "A run works on the guest. It stays critical if the guest was down before", "`hlctl runs follow`"},
 	{SSHRefused, CheckGuests, TopicGuest, Critical, 0, "The guest refuses SSH, so homelab cannot check it. It is not recreated for that", "`hlctl exec NAME -- systemctl restart ssh`, through its guest agent; the unit is `sshd` on Rocky and Alma"},
 	{WrongMachine, CheckGuests, TopicGuest, Critical, 0, "Another machine answers at the guest's address. homelab runs nothing there", "on the host: `ip neigh show ADDRESS` names its MAC"},
 	{WrongAddress, CheckGuests, TopicGuest, Critical, 0, "The guest has no address, or another one than the Spec or the cluster expects", "`hlctl plan`"},

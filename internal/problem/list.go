@@ -143,7 +143,7 @@ func merge[T any](items []T, problemOf func(*T) *Problem) []T {
 	var merged []T
 	for _, item := range items {
 		p := problemOf(&item)
-		if p == nil || plurals[p.Kind] == "" {
+		if p == nil || plurals[p.Kind] == "" || p.Kind == GuestBusy && !p.Intended {
 			merged = append(merged, item)
 			continue
 		}

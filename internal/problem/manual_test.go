@@ -35,7 +35,7 @@ func kindTables() string {
 		}
 		notified := "at once"
 		switch {
-		case k.Severity == Info, k.Kind == ControllerSilent:
+		case k.Severity == Info:
 			notified = "never"
 		case k.Delay > 0:
 			notified = "after " + human.Span(k.Delay)

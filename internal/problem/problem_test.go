@@ -75,7 +75,7 @@ var states = []struct {
 		"cluster-down critical: hlctl guests start k3s-1 k3s-2", "  guest-stopped:k3s-1 critical", "  guest-stopped:k3s-2 critical",
 	}},
 	{"a repair does not excuse the outage", func(f *fleet) { f.Crash(1, 2); f.Seen(); f.Run(1, 2, 3, 4, 5) }, "Kubernetes is down", []string{
-		"cluster-down critical: hlctl runs follow", "guest-busy:k3s-1 info intended: hlctl runs follow", "guest-busy:k3s-2 info intended: hlctl runs follow",
+		"cluster-down critical: hlctl runs follow", "  guest-busy:k3s-1 critical", "  guest-busy:k3s-2 critical",
 		"guest-busy:k3s-3 info intended: hlctl runs follow", "guest-busy:k3s-4 info intended: hlctl runs follow", "guest-busy:k3s-5 info intended: hlctl runs follow",
 	}},
 	{"a person stopped two servers", func(f *fleet) { f.Stop(1, 2) }, "Kubernetes is down on purpose", []string{
@@ -106,6 +106,21 @@ var states = []struct {
 		f.Silence()
 		f.Status.Cluster.Findings, f.Status.Guests = nil, f.Status.GetGuests()[:1]
 	}, "", []string{"not-member:k3s-1 critical: hlctl apply"}},
+	{"a recreation failed after its server had left etcd", func(f *fleet) {
+		f.Crash(2)
+		c := f.Status.GetCluster()
+		f.Guest(2).Recreating, f.Guest(2).Voter, c.Voters, c.VoterGuests = true, false, 2, 2
+	}, "", []string{"guest-stopped:k3s-2 critical: hlctl apply", "  quorum-at-risk warning"}},
+	{"the Spec has two servers", func(f *fleet) {
+		c := f.Status.GetCluster()
+		f.Guest(3).Role, f.Guest(3).Voter, c.Voters, c.HealthyVoters, c.MayFail, c.VoterGuests = homelabv1.Role_ROLE_AGENT, false, 2, 2, 0, 2
+	}, "Nothing is broken", []string{"quorum-at-risk info: hlctl apply"}},
+	{"a person took a member out of the cluster", func(f *fleet) { f.Signal(4, "membership", "not a member of the cluster"); f.Guest(4).Removed = true }, "", []string{
+		"not-member:k3s-4 info intended: hlctl apply",
+	}},
+	{"another controller is dead", func(f *fleet) {
+		f.Status.SilentControllers = map[string]*timestamppb.Timestamp{"second": timestamppb.New(f.Began)}
+	}, "Controller second is silent", []string{"controller-silent:second warning: systemctl restart hl-controller"}},
 	{"a disabled host", func(f *fleet) { f.HostOff(5); f.Host(5).State = homelabv1.HostState_HOST_STATE_DISABLED }, "Everything is healthy", nil},
 	{"a VM was deleted in Proxmox", func(f *fleet) {
 		f.Guest(4).Power, f.Guest(4).Health = homelabv1.Power_POWER_ABSENT, controllerv1.Health_HEALTH_UNKNOWN

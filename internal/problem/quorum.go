@@ -151,7 +151,7 @@ func (j *judge) explainOutage(p *Problem, v voters) {
 		if waits {
 			p.Fix, p.Else = v.excuses[0].Fix, Fix{}
 		} else {
-			p.Title += " on purpose"
+			p.Title, p.Detail = p.Title+" on purpose", ""
 		}
 	default:
 		for _, f := range v.faults {
@@ -166,13 +166,19 @@ func (j *judge) quorumAtRisk(c *controllerv1.ClusterStatus, v voters) {
 		return
 	}
 	p := j.add(QuorumAtRisk, wholeCluster, hlctl("to see its servers", "k3s members"), "Kubernetes stops if one more server fails")
-	switch reasons := slices.Concat(v.faults, v.excuses); {
-	case c.GetHealthyVoters() == c.GetVoters():
-		p.Severity, p.Title = Info, "With two servers, Kubernetes stops if either fails"
-		p.Fix = act("add a third server to the Spec, then", Apply)
+	reasons := slices.Concat(v.faults, v.excuses)
+	for _, g := range j.status.GetGuests() { // a server that has left etcd, or has not joined yet
+		if own := j.ofGuest[g.GetName()]; own != nil && g.GetRole() == homelabv1.Role_ROLE_SERVER && !g.GetVoter() {
+			reasons = append(reasons, own)
+		}
+	}
+	switch {
 	case len(reasons) > 0:
 		p.Fix = reasons[0].Fix
 		j.blame(p, reasons[0])
+	case c.GetHealthyVoters() == c.GetVoters():
+		p.Severity, p.Title = Info, "With two servers, Kubernetes stops if either fails"
+		p.Fix = act("add a third server to the Spec, then", Apply)
 	case len(v.standby) > 0:
 		p.Detail, p.Fix = v.standby[0]+" is stopped, but still counts as a voter", hlctl("to take it out of the cluster", "k3s remove", v.standby[0])
 		p.intend()

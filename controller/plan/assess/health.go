@@ -122,6 +122,13 @@ func grace(st *State, g *Guest) (why string, until time.Time) {
 	return "", time.Time{}
 }
 
+// failedAfterBoot reports whether only its host's recent boot excuses a guest that was healthy after that boot.
+func failedAfterBoot(st *State, g *Guest) bool {
+	o := g.Host.Obs
+	boot := st.Now.Add(-time.Duration(o.GetUptimeSeconds()) * time.Second)
+	return g.healthyAfter(g.lastStart(boot)) && !fact.IsYes(o.GetShuttingDown()) && len(g.VM.GetTasks()) == 0
+}
+
 // bootLimit returns how long the guest may take to boot. Its agent may add time to the Spec's limit.
 func (g *Guest) bootLimit() time.Duration {
 	return g.Want.Timeouts.Boot + g.Look.GetExtraBootTime().AsDuration()
@@ -182,7 +189,12 @@ func judgeSignal(st *State, g *Guest, s Sighting) Condition {
 	if (s.Signal == SignalSilent || s.Signal == SignalSSHRefused) && awaitsSSH(st, g) {
 		waits = waitingForSSH
 	}
-	if why, until := grace(st, g); why != "" {
+	switch why, until := grace(st, g); {
+	case why == "":
+	case failedAfterBoot(st, g):
+		c.DueAt = until // a host that starts all its guests may be too busy to answer, so the repair still waits
+		return c
+	default:
 		return Condition{Health: OnItsWay, Reason: waits + "; " + why, Until: until}
 	}
 	switch s.Signal {

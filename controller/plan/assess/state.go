@@ -15,7 +15,8 @@
 // The signals of k3s do not count while etcd is full.
 //
 // A guest counts as booting while its host has been up for less than ten minutes, is shutting
-// down, or runs a task on the VM.
+// down, or runs a task on the VM. A guest that was healthy after that boot is reported as unhealthy,
+// but its repair waits for those ten minutes.
 package assess
 
 import (

@@ -65,7 +65,7 @@ func mayUndo(p *planner, g *assess.Guest, back *assess.KeptDisk) block.Reason {
 	case g.VM == nil:
 		return block.Refused("it has no VM; create it with hlctl apply, then hlctl guests undo " + g.Name)
 	case back.Host != g.Host.Name:
-		return block.Refused(fmt.Sprintf("its old system disk is on %s, and it is on %s", back.Host, g.Host.Name))
+		return block.Refused(fmt.Sprintf("its old system disk is on %s, and it is on %s\nmove it back first: set guests.%s.host to %[1]s, then hlctl apply", back.Host, g.Host.Name, g.Name))
 	}
 	if v := mayChange(p, g); v.Blocks() {
 		return v

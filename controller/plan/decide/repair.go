@@ -90,6 +90,8 @@ func mayRepair(p *planner, g *assess.Guest) block.Reason {
 		return block.Refused(fmt.Sprintf("%s; its policy is report, so you decide\nto see why: hlctl why %s; then %s, or hlctl guests recreate %[2]s", text, g.Name, wakeCommand(g)))
 	case c.Due:
 		return block.Reason{}
+	case g.Host.JustBooted() && !c.OfK3s():
+		return block.Skipped(fmt.Sprintf("%s; its host has just booted, so nothing is done before %s\nto act now: %s", text, c.DueAt.Format("15:04:05"), wakeCommand(g)))
 	case c.OfK3s() && escalating(p, g):
 		return block.Waiting(text + "; it may still start by itself (timeouts.join)")
 	case c.OfK3s() && !g.K3sDeadAndUntried():

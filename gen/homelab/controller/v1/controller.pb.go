@@ -1031,6 +1031,8 @@ type GuestStatus struct {
 	Deleted bool `protobuf:"varint,28,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	// Whether somebody took it out of the cluster with hlctl, and it has not joined again.
 	Removed bool `protobuf:"varint,31,opt,name=removed,proto3" json:"removed,omitempty"`
+	// Whether a recreation of it has begun, and it was not healthy since.
+	Recreating bool `protobuf:"varint,32,opt,name=recreating,proto3" json:"recreating,omitempty"`
 	// Whether homelab has cordoned its Node, so that an apply lifts the cordon.
 	OwnCordon bool `protobuf:"varint,29,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
 	// Why only one of its guest agent and SSH answers; empty when both do.
@@ -1268,6 +1270,13 @@ func (x *GuestStatus) GetDeleted() bool {
 func (x *GuestStatus) GetRemoved() bool {
 	if x != nil {
 		return x.Removed
+	}
+	return false
+}
+
+func (x *GuestStatus) GetRecreating() bool {
+	if x != nil {
+		return x.Recreating
 	}
 	return false
 }
@@ -1747,9 +1756,11 @@ type StatusResponse struct {
 	// The controller's version; empty from older controllers.
 	Version string `protobuf:"bytes,13,opt,name=version,proto3" json:"version,omitempty"`
 	// When this controller first saw each problem, by its id.
-	FirstSeen     map[string]*timestamppb.Timestamp `protobuf:"bytes,14,rep,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FirstSeen map[string]*timestamppb.Timestamp `protobuf:"bytes,14,rep,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Since when other controllers do not answer the gossip, by name. One that was shut down cleanly is left out.
+	SilentControllers map[string]*timestamppb.Timestamp `protobuf:"bytes,15,rep,name=silent_controllers,json=silentControllers,proto3" json:"silent_controllers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -1876,6 +1887,13 @@ func (x *StatusResponse) GetVersion() string {
 func (x *StatusResponse) GetFirstSeen() map[string]*timestamppb.Timestamp {
 	if x != nil {
 		return x.FirstSeen
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetSilentControllers() map[string]*timestamppb.Timestamp {
+	if x != nil {
+		return x.SilentControllers
 	}
 	return nil
 }
@@ -5533,7 +5551,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\xcc\a\n" +
+	"\x04part\"\xec\a\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -5566,7 +5584,10 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05voter\x18\x1a \x01(\bR\x05voter\x12\x1a\n" +
 	"\bconflict\x18\x1b \x01(\bR\bconflict\x12\x18\n" +
 	"\adeleted\x18\x1c \x01(\bR\adeleted\x12\x18\n" +
-	"\aremoved\x18\x1f \x01(\bR\aremoved\x12\x1d\n" +
+	"\aremoved\x18\x1f \x01(\bR\aremoved\x12\x1e\n" +
+	"\n" +
+	"recreating\x18  \x01(\bR\n" +
+	"recreating\x12\x1d\n" +
 	"\n" +
 	"own_cordon\x18\x1d \x01(\bR\townCordon\x12#\n" +
 	"\rpartly_silent\x18\x1e \x01(\tR\fpartlySilent\"\xb2\x06\n" +
@@ -5609,7 +5630,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04node\x18\x03 \x01(\tR\x04node\";\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05fresh\x18\x01 \x01(\bR\x05fresh\x12\x14\n" +
-	"\x05looks\x18\x02 \x01(\bR\x05looks\"\xe9\x05\n" +
+	"\x05looks\x18\x02 \x01(\bR\x05looks\"\xb8\a\n" +
 	"\x0eStatusResponse\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
@@ -5626,8 +5647,12 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04spec\x18\f \x01(\tR\x04spec\x12\x18\n" +
 	"\aversion\x18\r \x01(\tR\aversion\x12S\n" +
 	"\n" +
-	"first_seen\x18\x0e \x03(\v24.homelab.controller.v1.StatusResponse.FirstSeenEntryR\tfirstSeen\x1aX\n" +
+	"first_seen\x18\x0e \x03(\v24.homelab.controller.v1.StatusResponse.FirstSeenEntryR\tfirstSeen\x12k\n" +
+	"\x12silent_controllers\x18\x0f \x03(\v2<.homelab.controller.v1.StatusResponse.SilentControllersEntryR\x11silentControllers\x1aX\n" +
 	"\x0eFirstSeenEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1a`\n" +
+	"\x16SilentControllersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"\x8d\x03\n" +
 	"\vImageStatus\x12\x12\n" +
@@ -5938,7 +5963,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -6016,170 +6041,173 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*TestNotificationsResponse)(nil), // 73: homelab.controller.v1.TestNotificationsResponse
 	(*NotificationResult)(nil),        // 74: homelab.controller.v1.NotificationResult
 	nil,                               // 75: homelab.controller.v1.StatusResponse.FirstSeenEntry
-	(*v1.Plan)(nil),                   // 76: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 77: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 78: homelab.v1.Event
-	(*v1.Summary)(nil),                // 79: homelab.v1.Summary
-	(v1.Power)(0),                     // 80: homelab.v1.Power
-	(v1.Role)(0),                      // 81: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 82: homelab.v1.GuestLook
-	(*timestamppb.Timestamp)(nil),     // 83: google.protobuf.Timestamp
-	(*v1.Hardware)(nil),               // 84: homelab.v1.Hardware
-	(*v1.Fact)(nil),                   // 85: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 86: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 87: homelab.v1.EtcdSpace
-	(*v1.EtcdMember)(nil),             // 88: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 89: homelab.v1.KeptDisk
-	(v1.ImageType)(0),                 // 90: homelab.v1.ImageType
-	(v1.Verification)(0),              // 91: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 92: homelab.v1.Orphan
-	(*v1.Note)(nil),                   // 93: homelab.v1.Note
-	(*v1.Disk)(nil),                   // 94: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 95: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 96: google.protobuf.Duration
+	nil,                               // 76: homelab.controller.v1.StatusResponse.SilentControllersEntry
+	(*v1.Plan)(nil),                   // 77: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 78: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 79: homelab.v1.Event
+	(*v1.Summary)(nil),                // 80: homelab.v1.Summary
+	(v1.Power)(0),                     // 81: homelab.v1.Power
+	(v1.Role)(0),                      // 82: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 83: homelab.v1.GuestLook
+	(*timestamppb.Timestamp)(nil),     // 84: google.protobuf.Timestamp
+	(*v1.Hardware)(nil),               // 85: homelab.v1.Hardware
+	(*v1.Fact)(nil),                   // 86: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 87: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 88: homelab.v1.EtcdSpace
+	(*v1.EtcdMember)(nil),             // 89: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 90: homelab.v1.KeptDisk
+	(v1.ImageType)(0),                 // 91: homelab.v1.ImageType
+	(v1.Verification)(0),              // 92: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 93: homelab.v1.Orphan
+	(*v1.Note)(nil),                   // 94: homelab.v1.Note
+	(*v1.Disk)(nil),                   // 95: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 96: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 97: google.protobuf.Duration
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	3,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	76,  // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	77,  // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	77,  // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	78,  // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
 	10,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	3,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	78,  // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	76,  // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	79,  // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	76,  // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	80,  // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	79,  // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	77,  // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	80,  // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	77,  // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	81,  // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 11: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	81,  // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	82,  // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	83,  // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	83,  // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	84,  // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
-	85,  // 17: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	86,  // 18: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	85,  // 19: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	82,  // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	83,  // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	84,  // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	84,  // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	85,  // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	86,  // 17: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	87,  // 18: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	86,  // 19: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
 	13,  // 20: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
 	12,  // 21: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	83,  // 22: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	87,  // 23: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	85,  // 24: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
-	88,  // 25: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	77,  // 26: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	84,  // 22: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	88,  // 23: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	86,  // 24: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	89,  // 25: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	78,  // 26: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
 	10,  // 27: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	11,  // 28: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	83,  // 29: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	84,  // 29: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
 	16,  // 30: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
 	61,  // 31: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	89,  // 32: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	90,  // 32: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
 	10,  // 33: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
 	75,  // 34: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	90,  // 35: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	91,  // 36: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	83,  // 37: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	83,  // 38: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	79,  // 39: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	17,  // 40: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	78,  // 41: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	17,  // 42: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	83,  // 43: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	29,  // 44: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	10,  // 45: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	92,  // 46: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	93,  // 47: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	37,  // 48: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	94,  // 49: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	95,  // 50: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	93,  // 51: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	83,  // 52: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	42,  // 53: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	83,  // 54: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	83,  // 55: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	96,  // 56: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	47,  // 57: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	83,  // 58: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	83,  // 59: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	83,  // 60: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	47,  // 61: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	54,  // 62: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	83,  // 63: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	83,  // 64: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	83,  // 65: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	54,  // 66: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	61,  // 67: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	61,  // 68: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	83,  // 69: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	83,  // 70: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	83,  // 71: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	66,  // 72: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	66,  // 73: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	69,  // 74: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 75: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	83,  // 76: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	69,  // 77: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	74,  // 78: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	83,  // 79: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	4,   // 80: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	6,   // 81: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	7,   // 82: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	14,  // 83: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	18,  // 84: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	20,  // 85: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	22,  // 86: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	24,  // 87: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	26,  // 88: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	28,  // 89: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	31,  // 90: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	33,  // 91: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	35,  // 92: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	38,  // 93: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	40,  // 94: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	43,  // 95: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	45,  // 96: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	48,  // 97: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	50,  // 98: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	52,  // 99: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	55,  // 100: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	57,  // 101: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	59,  // 102: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	62,  // 103: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	64,  // 104: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	67,  // 105: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	70,  // 106: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	72,  // 107: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	5,   // 108: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	9,   // 109: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	8,   // 110: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	15,  // 111: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	19,  // 112: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	21,  // 113: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	23,  // 114: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	25,  // 115: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	27,  // 116: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	30,  // 117: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	32,  // 118: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	34,  // 119: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	36,  // 120: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	39,  // 121: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	41,  // 122: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	44,  // 123: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	46,  // 124: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	49,  // 125: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	51,  // 126: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	53,  // 127: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	56,  // 128: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	58,  // 129: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	60,  // 130: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	63,  // 131: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	65,  // 132: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	68,  // 133: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	71,  // 134: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	73,  // 135: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	108, // [108:136] is the sub-list for method output_type
-	80,  // [80:108] is the sub-list for method input_type
-	80,  // [80:80] is the sub-list for extension type_name
-	80,  // [80:80] is the sub-list for extension extendee
-	0,   // [0:80] is the sub-list for field type_name
+	76,  // 35: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	91,  // 36: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	92,  // 37: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	84,  // 38: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	84,  // 39: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	80,  // 40: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	17,  // 41: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	79,  // 42: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	17,  // 43: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	84,  // 44: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	29,  // 45: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	10,  // 46: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	93,  // 47: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	94,  // 48: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	37,  // 49: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	95,  // 50: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	96,  // 51: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	94,  // 52: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	84,  // 53: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	42,  // 54: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	84,  // 55: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	84,  // 56: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	97,  // 57: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	47,  // 58: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	84,  // 59: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	84,  // 60: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	84,  // 61: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	47,  // 62: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	54,  // 63: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	84,  // 64: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	84,  // 65: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	84,  // 66: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	54,  // 67: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	61,  // 68: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	61,  // 69: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	84,  // 70: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	84,  // 71: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	84,  // 72: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	66,  // 73: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	66,  // 74: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	69,  // 75: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 76: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	84,  // 77: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	69,  // 78: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	74,  // 79: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	84,  // 80: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	84,  // 81: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	4,   // 82: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	6,   // 83: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	7,   // 84: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	14,  // 85: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	18,  // 86: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	20,  // 87: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	22,  // 88: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	24,  // 89: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	26,  // 90: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	28,  // 91: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	31,  // 92: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	33,  // 93: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	35,  // 94: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	38,  // 95: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	40,  // 96: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	43,  // 97: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	45,  // 98: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	48,  // 99: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	50,  // 100: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	52,  // 101: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	55,  // 102: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	57,  // 103: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	59,  // 104: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	62,  // 105: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	64,  // 106: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	67,  // 107: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	70,  // 108: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	72,  // 109: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	5,   // 110: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	9,   // 111: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	8,   // 112: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	15,  // 113: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	19,  // 114: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	21,  // 115: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	23,  // 116: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	25,  // 117: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	27,  // 118: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	30,  // 119: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	32,  // 120: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	34,  // 121: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	36,  // 122: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	39,  // 123: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	41,  // 124: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	44,  // 125: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	46,  // 126: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	49,  // 127: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	51,  // 128: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	53,  // 129: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	56,  // 130: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	58,  // 131: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	60,  // 132: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	63,  // 133: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	65,  // 134: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	68,  // 135: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	71,  // 136: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	73,  // 137: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	110, // [110:138] is the sub-list for method output_type
+	82,  // [82:110] is the sub-list for method input_type
+	82,  // [82:82] is the sub-list for extension type_name
+	82,  // [82:82] is the sub-list for extension extendee
+	0,   // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -6208,7 +6236,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   73,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
