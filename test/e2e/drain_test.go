@@ -39,7 +39,7 @@ func TestAHostIsDrainedSwitchedOffAndBack(t *testing.T) {
 	l.fault("host-on", "pve2", "0s", "1h")
 	l.eventually(20*time.Second, "the host is seen to have booted", func() (bool, string) {
 		r := l.hlctl("hosts")
-		return strings.Contains(r.stdout, "it has booted after it was drained"), r.stdout
+		return strings.Contains(r.stdout, "pve2 has booted after it was drained"), r.stdout
 	})
 	a := l.mustApply(spec, 0)
 	if got, want := strings.Join(a.steps(), " "), "start/pve2/k3s-2 boot/pve2/k3s-2 join/pve2/k3s-2 uncordon/pve"; !strings.HasPrefix(got, want) {
