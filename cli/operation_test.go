@@ -118,6 +118,10 @@ func TestAnOldDiskIsShownWithWhatItCosts(t *testing.T) {
 	clitest.Wants(t, r.Run("apply"), 1, "free        its old system disk was kept until 2026-11-29", "destroys VM 201")
 	r.Fleet.Kept = []*homelabv1.KeptDisk{kept}
 	clitest.Wants(t, r.Run("status"), 0, "web          pve1  250   20 GiB on local-lvm  2026-11-29  hlctl guests undo web")
+	r.Fleet.Guests = []*controllerv1.GuestStatus{{Name: "web", Host: "pve2"}}
+	clitest.Wants(t, r.Run("status"), 0, "move it back first")
+	r.Fleet.Guests[0].Host, r.Fleet.Guests[0].Power = "pve1", homelabv1.Power_POWER_ABSENT
+	clitest.Wants(t, r.Run("status"), 0, "hlctl apply, then undo")
 	clitest.Wants(t, r.Run("status", "-o", "json"), 0, `"storage": "local-lvm",`, `"until": "2026-11-29T12:00:00Z"`)
 }
 

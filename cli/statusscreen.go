@@ -63,8 +63,7 @@ func (sc statusScreen) showKept() {
 		switch g := guests[k.GetGuest()]; {
 		case i+1 < len(disks) && disks[i+1].GetGuest() == k.GetGuest():
 			back = "undo takes the newer one"
-		case g == nil:
-			back = "add it to the Spec first"
+		case g == nil: // undo says how to put it back into the Spec
 		case g.GetHost() != k.GetHost():
 			back = "move it back first"
 		case g.GetPower() == homelabv1.Power_POWER_ABSENT:
