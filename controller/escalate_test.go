@@ -61,7 +61,7 @@ func TestOneApplyTriesEachRepairUntilOneHelps(t *testing.T) {
 				t.Fatalf("%s, want %s; %v", f.repairs(), want, o.summary)
 			}
 			if after := c.guest(t, "k3s-2"); cure == "destroy" {
-				f.anew(before, after)
+				f.mustBeRecreated(before, after)
 			} else if after.Generation != before.Generation || len(after.Attempts) > 0 {
 				t.Errorf("%+v", after)
 			}

@@ -64,7 +64,7 @@ func TestAControllerThatMayHealBeginsARunByItself(t *testing.T) {
 		t.Fatalf("run %v", run)
 	}
 	f.well(3, 3)
-	f.anew(before, c.guest(t, "k3s-2"))
+	f.mustBeRecreated(before, c.guest(t, "k3s-2"))
 	entries, _ := c.story(t, "k3s-2")
 	inOrder(t, entries, "seen unwell (stopped)", "planned run 2 by heal: ", "seen healthy")
 	if text, _, err := c.Store.Specs.Last(t.Context()); err != nil || text.By != "admin@admin-1" {

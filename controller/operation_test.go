@@ -118,7 +118,7 @@ func TestAGuestIsMadeAnewByName(t *testing.T) {
 	before := c.guest(t, "k3s-2")
 	c.operate(t, opRecreate, "k3s-2").did(t)
 	f.well(3, 3)
-	f.anew(before, c.guest(t, "k3s-2"))
+	f.mustBeRecreated(before, c.guest(t, "k3s-2"))
 	if !f.agents["pve2"].asked["destroy/pve2/k3s-2"].GetNamed() {
 		t.Error("it was not named")
 	}
@@ -149,7 +149,7 @@ func TestAllGuestsAreDestroyedAndMadeAgain(t *testing.T) {
 	clear(f.members)
 	f.mu.Unlock()
 	c.apply(t.Context(), withDisk(), "", true).did(t)
-	f.anew(before, c.guest(t, "k3s-2"))
+	f.mustBeRecreated(before, c.guest(t, "k3s-2"))
 }
 
 func TestAGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {

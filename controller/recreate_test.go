@@ -44,9 +44,9 @@ func (f *fakeFleet) stopped() {
 	f.powerOff(f.agents["pve2"].vms[202])
 }
 
-// anew fails the test unless the second server was recreated: the same machine to
+// mustBeRecreated fails the test unless the second server was recreated: the same machine to
 // everybody, with its data, and nothing left behind.
-func (f *fakeFleet) anew(before records.Guest, after records.Guest) {
+func (f *fakeFleet) mustBeRecreated(before records.Guest, after records.Guest) {
 	f.T.Helper()
 	f.mu.Lock()
 	vm := f.agents["pve2"].vms[202]
@@ -94,7 +94,7 @@ func TestAStoppedServerIsMadeAnewWithItsIdentityAndItsData(t *testing.T) {
 	}
 	f.well(3, 3)
 	after := c.guest(t, "k3s-2")
-	f.anew(before, after)
+	f.mustBeRecreated(before, after)
 	if after.SavedConfig == "" || after.SavedAt.IsZero() || len(after.Volumes) != 1 {
 		t.Errorf("what was saved: %q at %s, volumes %v", after.SavedConfig, after.SavedAt, after.Volumes)
 	}
@@ -145,7 +145,7 @@ func TestAGuestThatIsMuteIsWaitedForAndThenMadeAnew(t *testing.T) {
 		t.Error("a guest that hangs was asked to shut down")
 	}
 	f.well(3, 3)
-	f.anew(before, c.guest(t, "k3s-2"))
+	f.mustBeRecreated(before, c.guest(t, "k3s-2"))
 	if h, err := c.Store.Histories.All(t.Context()); err != nil || slices.ContainsFunc(h["k3s-2"], func(s assess.Sighting) bool { return s.Signal == assess.SignalSilent }) {
 		t.Errorf("what was seen of the one before is held against it: %v, %v", h["k3s-2"], err)
 	}
@@ -199,7 +199,7 @@ func TestARecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T
 				t.Fatalf("next apply: %v, %v\n%s%s", o.err, o.summary, o.texts(homelabv1.EventKind_EVENT_KIND_STEP_FAILED), o.texts(homelabv1.EventKind_EVENT_KIND_NOTE))
 			}
 			f.well(3, 3)
-			f.anew(before, c.guest(t, "k3s-2"))
+			f.mustBeRecreated(before, c.guest(t, "k3s-2"))
 			calls := f.calls
 			if o := c.apply(t.Context(), withDisk(), "", true); o.err != nil || len(o.plan.GetSteps()) != 0 || f.calls != calls {
 				t.Errorf("the one after: %v, %v", o.err, o.plan)
@@ -235,7 +235,7 @@ func TestAnAgentKilledAtAnyStepBoundaryOfARecreationIsWaitedFor(t *testing.T) {
 				t.Fatal("never came to it")
 			}
 			f.well(3, 3)
-			f.anew(before, c.guest(t, "k3s-2"))
+			f.mustBeRecreated(before, c.guest(t, "k3s-2"))
 		})
 	}
 }

@@ -13,23 +13,36 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// status returns the status of the fleet. With fresh, it observes the hosts now. With looks, it also checks the
-// guests from inside.
-func (c *Controller) status(ctx context.Context, fresh, looks bool) (*controllerv1.StatusResponse, error) {
-	sp, err := c.LastSpec(ctx)
-	if err != nil {
-		return nil, err
+// survey is the fleet at one moment. spec is nil before the first Spec.
+type survey struct {
+	spec   *spec.Spec
+	state  fleet.State
+	status *controllerv1.StatusResponse
+}
+
+// survey returns the state of the fleet with its status, and publishes that. With fresh, it observes the hosts now. With
+// looks, it also checks the guests from inside.
+func (c *Controller) survey(ctx context.Context, fresh, looks bool) (s survey, err error) {
+	if s.spec, err = c.LastSpec(ctx); err != nil {
+		return survey{}, err
 	}
 	began := c.Now()
-	w, err := c.fleetState(ctx, sp, fresh || c.Observer.HasUncheckedHosts(), looks && sp != nil)
-	if err != nil {
-		return nil, err
+	if s.state, err = c.fleetState(ctx, s.spec, fresh || c.Observer.HasUncheckedHosts(), looks && s.spec != nil); err != nil {
+		return survey{}, err
 	}
-	s, err := c.describe(ctx, sp, w, began)
-	if err == nil && (looks || c.latest.Load() != nil) { // before the first check, the guests are unknown
-		c.publish(s)
+	if s.status, err = c.describe(ctx, s.spec, s.state, began); err != nil {
+		return survey{}, err
 	}
-	return s, err
+	if looks || c.latest.Load() != nil { // before the first check, the guests are unknown
+		c.publish(s.status)
+	}
+	return s, nil
+}
+
+// status returns the status of a survey.
+func (c *Controller) status(ctx context.Context, fresh, looks bool) (*controllerv1.StatusResponse, error) {
+	s, err := c.survey(ctx, fresh, looks)
+	return s.status, err
 }
 
 // publish makes a status the one that metrics and MQTT show. Nobody may change it afterwards.

@@ -58,26 +58,16 @@ func (c *Controller) watchHosts(ctx context.Context) error {
 
 // check observes all hosts, looks into the guests, and notifies people of problems. The Spec is nil before the first.
 func (c *Controller) check(ctx context.Context) (*spec.Spec, fleet.State, error) {
-	sp, err := c.LastSpec(ctx)
+	s, err := c.survey(ctx, true, true)
 	if err != nil {
 		return nil, fleet.State{}, err
 	}
-	began := c.Now()
-	w, err := c.fleetState(ctx, sp, true, sp != nil)
-	if err != nil {
-		return nil, fleet.State{}, err
-	}
-	status, err := c.describe(ctx, sp, w, began)
-	if err != nil {
-		return nil, fleet.State{}, err
-	}
-	c.publish(status)
-	c.notifier.Looked(ctx, c.Store.Notices, status)
+	c.notifier.Looked(ctx, c.Store.Notices, s.status)
 	if err := c.SampleStorages(ctx); err != nil && ctx.Err() == nil {
 		c.Log.Warn("use of the storages not stored", "error", err)
 	}
 	c.Observer.ProbeSilentHosts(ctx)
-	return sp, w, nil
+	return s.spec, s.state, nil
 }
 
 // watchGossip observes a host as soon as its agent joins or leaves the gossip. Each observation has its own

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/homeiac/homelab/internal/sleep"
 )
 
 // scene is one command of the tour. It must succeed.
@@ -75,7 +77,7 @@ func (t *tour) play(ctx context.Context, s scene) error {
 	if s.polls {
 		live = io.Discard
 	}
-	for deadline := time.Now().Add(pollLimit); ; time.Sleep(300 * time.Millisecond) {
+	for deadline := time.Now().Add(pollLimit); ; sleep.For(ctx, 300*time.Millisecond) {
 		text, err := t.run(ctx, s.command, live)
 		if err == nil && !strings.Contains(squeeze(text), s.want) {
 			err = fmt.Errorf("%s did not print %q", s.command, s.want)

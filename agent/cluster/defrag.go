@@ -26,16 +26,11 @@ import (
 
 // defrag drops etcd's history, and shrinks the database of the guest's member to what is in use.
 func (s *Steps) defrag(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	sh, err := s.Guests.Open(ctx, req.GetWant())
+	sh, m, closeBoth, err := s.openMember(ctx, req.GetWant())
 	if err != nil {
 		return nil, err
 	}
-	defer sh.Close()
-	m, err := openEtcd(ctx, sh)
-	if err != nil {
-		return nil, err
-	}
-	defer m.close()
+	defer closeBoth()
 	if err := mayPause(m.view(ctx), req.GetStep().GetEtcdFull()); err != nil {
 		return nil, err
 	}
@@ -121,16 +116,11 @@ func checkRoomForCopy(ctx context.Context, sh *guest.Shell, bytes int64) error {
 
 // disarm ends the alarm NOSPACE if every member that answers has room, and warns if little room is left.
 func (s *Steps) disarm(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	sh, err := s.Guests.Open(ctx, req.GetWant())
+	sh, m, closeBoth, err := s.openMember(ctx, req.GetWant())
 	if err != nil {
 		return nil, err
 	}
-	defer sh.Close()
-	m, err := openEtcd(ctx, sh)
-	if err != nil {
-		return nil, err
-	}
-	defer m.close()
+	defer closeBoth()
 	name, space, err := m.fullest(ctx, sh)
 	if err != nil {
 		return nil, err

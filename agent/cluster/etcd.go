@@ -51,6 +51,21 @@ type etcdMember struct {
 	name   string // name of this server's member; empty if unknown
 }
 
+// openMember opens a shell in a server, and a client of its etcd member through that shell.
+func (s *Steps) openMember(ctx context.Context, want *homelabv1.GuestWant) (sh *guest.Shell, m *etcdMember, closeBoth func(), err error) {
+	if sh, err = s.Guests.Open(ctx, want); err != nil {
+		return nil, nil, nil, err
+	}
+	if m, err = openEtcd(ctx, sh); err != nil {
+		sh.Close()
+		return nil, nil, nil, err
+	}
+	return sh, m, func() {
+		m.close()
+		sh.Close()
+	}, nil
+}
+
 // openEtcd creates a client, which connects on its first call. It needs SSH, because the guest
 // agent cannot tunnel connections.
 func openEtcd(ctx context.Context, sh *guest.Shell) (*etcdMember, error) {

@@ -193,16 +193,11 @@ func orUnnamed(m *homelabv1.EtcdMember) string {
 // be stopped, or it would rejoin by itself.
 func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	ref := req.GetMember()
-	sh, err := s.Guests.Open(ctx, req.GetThrough())
+	sh, m, closeBoth, err := s.openMember(ctx, req.GetThrough())
 	if err != nil {
 		return nil, err
 	}
-	defer sh.Close()
-	m, err := openEtcd(ctx, sh)
-	if err != nil {
-		return nil, err
-	}
-	defer m.close()
+	defer closeBoth()
 	// Read everything before changing anything: a partial removal is worse than none.
 	node, err := nodeOf(ctx, sh, ref)
 	if err != nil {

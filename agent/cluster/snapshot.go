@@ -29,16 +29,11 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	if name != "" && s.Snapshots.find(name) != nil {
 		return nil, errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; see: hlctl k3s snapshot ls", name)
 	}
-	sh, err := s.Guests.Open(ctx, through)
+	sh, m, closeBoth, err := s.openMember(ctx, through)
 	if err != nil {
 		return nil, err
 	}
-	defer sh.Close()
-	m, err := openEtcd(ctx, sh)
-	if err != nil {
-		return nil, err
-	}
-	defer m.close()
+	defer closeBoth()
 	if _, err := m.self(ctx); err != nil {
 		return nil, err
 	}

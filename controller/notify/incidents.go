@@ -72,10 +72,10 @@ func compare(open map[string]store.Incident, s *controllerv1.StatusResponse, pro
 	return changes
 }
 
-// isNews reports whether a problem adds to what people were told of its incident. An outage of Kubernetes is told once.
-func isNews(p problem.Problem, told store.Incident) bool {
-	another := len(told.Kinds) > 0 && !slices.Contains(told.Kinds, string(p.Kind)) && p.Kind.Info().Topic != problem.TopicQuorum
-	return p.Severity == problem.Critical && (told.Warning || another)
+// isNews reports whether a problem needs another notification within its incident. An outage of Kubernetes gets one.
+func isNews(p problem.Problem, was store.Incident) bool {
+	another := len(was.Kinds) > 0 && !slices.Contains(was.Kinds, string(p.Kind)) && p.Kind.Info().Topic != problem.TopicQuorum
+	return p.Severity == problem.Critical && (was.Warning || another)
 }
 
 func newIncident(p problem.Problem, since time.Time) store.Incident {

@@ -13,11 +13,11 @@ type Incident struct {
 	Resolved time.Time `json:"well,omitzero"`
 	// Urgent incidents are also sent during quiet hours.
 	Urgent bool `json:"urgent,omitempty"`
-	// Warning is true while people were told of nothing worse than a warning.
+	// Warning is true while people were notified of nothing worse than a warning.
 	Warning bool `json:"warning,omitempty"`
-	// Title is the problem that people were told of. It is empty for incidents of earlier versions.
+	// Title is the problem that people were notified of. It is empty for incidents of earlier versions.
 	Title string `json:"title,omitempty"`
-	// Kinds are the kinds of problems that people were told of. It is empty for incidents of earlier versions.
+	// Kinds are the kinds of problems that people were notified of. It is empty for incidents of earlier versions.
 	Kinds []string `json:"kinds,omitempty"`
 	// HiddenBy are the keys of problems during which this one cannot be seen, and so cannot end.
 	HiddenBy []string `json:"hiddenBy,omitempty"`

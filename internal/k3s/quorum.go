@@ -2,10 +2,14 @@ package k3s
 
 import (
 	"fmt"
+	"time"
 )
 
 // All rules that compare voters with a quorum are here. The planner, the controller and the agent
 // use them.
+
+// MaxClockOffset is the error of a host's clock above which the host gets no step that involves etcd.
+const MaxClockOffset = time.Second
 
 // Quorum returns how many of the voters must be healthy.
 func Quorum(voters int) int {

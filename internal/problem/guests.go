@@ -121,21 +121,23 @@ type symptom struct {
 // symptomOf translates the signal of an unhealthy guest. The first way out never destroys a disk that a start can save.
 func symptomOf(g *controllerv1.GuestStatus) symptom {
 	name := g.GetName()
-	repair, second := act("to repair it", Apply), Fix{}
+	// A VM that runs gets repair, or else afterRepair. One that is off is started, or else gets afterStart.
+	repair, afterRepair, afterStart := act("to repair it", Apply), Fix{}, Fix{}
 	switch g.GetPolicy() {
 	case "report":
-		repair, second = act("to restart it", Restart, name), act("to recreate it", Recreate, name)
+		recreate := act("to recreate it", Recreate, name)
+		repair, afterRepair, afterStart = act("to restart it", Restart, name), recreate, recreate
 	case "recreate":
-		second = act("to replace it, as onUnhealthy says", Apply)
+		afterStart = act("to replace it, as onUnhealthy says", Apply)
 	}
 	switch g.GetSignal() {
 	case "stopped":
 		if g.GetRecreating() { // it may have left the cluster, and is then not started
 			return symptom{kind: GuestStopped, title: "%s is stopped, and its recreation did not finish", said: []string{"stopped"}, fix: act("to continue", Apply)}
 		}
-		return symptom{GuestStopped, "%s is stopped", []string{"stopped"}, act("to start it", Start, name), second}
+		return symptom{GuestStopped, "%s is stopped", []string{"stopped"}, act("to start it", Start, name), afterStart}
 	case "paused", "io-error":
-		return symptom{GuestPaused, "%s is paused", []string{"paused by", "paused"}, act("to resume it", Start, name), second}
+		return symptom{GuestPaused, "%s is paused", []string{"paused by", "paused"}, act("to resume it", Start, name), afterStart}
 	case "half-built":
 		return symptom{kind: GuestAbsent, title: "%s is not complete", fix: act("to finish it", Apply)}
 	case "ssh-refused":
@@ -149,17 +151,12 @@ func symptomOf(g *controllerv1.GuestStatus) symptom {
 		return symptom{CloudInitFailed, "cloud-init failed in %s", []string{"cloud-init failed"}, hlctl("to see its log", "why", name), act("after you corrected the cause", Recreate, name)}
 	case "membership":
 		return symptom{NotMember, "%s is no working member of the cluster", []string{"not a member of the cluster"}, act("to repair it", Apply), hlctl("if that does not help", "k3s logs", name)}
-	}
-	if repair.Action == Apply {
-		second = Fix{}
-	}
-	switch g.GetSignal() {
 	case "k3s-not-running":
-		return symptom{K3sDown, "k3s does not run in %s", []string{"k3s does not run"}, repair, second}
+		return symptom{K3sDown, "k3s does not run in %s", []string{"k3s does not run"}, repair, afterRepair}
 	case "node-not-ready":
-		return symptom{K3sDown, "The Node of %s is not Ready", []string{"Node " + g.GetNodeName() + " is not Ready"}, repair, second}
+		return symptom{K3sDown, "The Node of %s is not Ready", []string{"Node " + g.GetNodeName() + " is not Ready"}, repair, afterRepair}
 	}
-	return symptom{GuestHangs, "%s hangs", nil, repair, second}
+	return symptom{GuestHangs, "%s hangs", nil, repair, afterRepair}
 }
 
 // sshFix starts a guest's SSH server. If that runs and refuses our key, only an adoption adds the key.
@@ -184,7 +181,7 @@ func (j *judge) causeOnHost(g *controllerv1.GuestStatus, p *Problem) *Problem {
 	case p.Kind == GuestUnknown && host.Kind != HostBack:
 		p.Detail = "" // it repeats the host's
 		return host
-	case off, host.Kind == HostBack && p.Kind == GuestStopped:
+	case off:
 		return host
 	}
 	var cause *Problem
@@ -193,10 +190,7 @@ func (j *judge) causeOnHost(g *controllerv1.GuestStatus, p *Problem) *Problem {
 			cause = cmp.Or(cause, j.find(g.GetHost()+"/"+s, StorageInactive, StorageFull), j.find(s, StorageFull))
 		}
 	}
-	for _, b := range bridgesOf(g) {
-		cause = cmp.Or(cause, j.find(g.GetHost()+"/"+b, BridgeDown))
-	}
-	return cause
+	return cmp.Or(cause, j.downBridge(g))
 }
 
 // risks adds what is wrong inside a guest that still counts as healthy.
@@ -210,9 +204,7 @@ func (j *judge) risks(g *controllerv1.GuestStatus) {
 	case g.GetPartlySilent() != "":
 		p := j.add(PartlySilent, guestSubject(g), restart, "%s answers only in part", name)
 		p.Detail = evidence(g.GetPartlySilent())
-		for _, b := range bridgesOf(g) {
-			j.blame(p, j.find(g.GetHost()+"/"+b, BridgeDown))
-		}
+		j.blame(p, j.downBridge(g))
 	case g.GetVoter() && api != nil && !fact.IsYes(api):
 		j.add(PartlySilent, guestSubject(g), restart, "%s answers only in part", name).Detail = "its Kubernetes API does not answer, but that of another server does"
 	}

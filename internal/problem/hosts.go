@@ -10,10 +10,8 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
 )
-
-// maxClockOffset is the offset above which the planner gives a host no step that involves etcd.
-const maxClockOffset = time.Second
 
 // Answers reports whether a host's agent was reached, so that its observation is current.
 func Answers(h *homelabv1.HostStatus) bool {
@@ -118,7 +116,7 @@ func (j *judge) whyNoPVEQuorum(h *homelabv1.HostStatus) *Problem {
 // hostSettings adds a wrong clock and a closed firewall.
 func (j *judge) hostSettings(h *homelabv1.HostStatus) {
 	name := h.GetName()
-	if off := (time.Duration(h.GetClockOffsetMs()) * time.Millisecond).Abs(); off > maxClockOffset {
+	if off := (time.Duration(h.GetClockOffsetMs()) * time.Millisecond).Abs(); off > k3s.MaxClockOffset {
 		p := j.add(ClockWrong, hostSubject(h), onHost(name, "to correct it", "systemctl restart chrony"), "The clock of %s is wrong", name)
 		p.Detail = fmt.Sprintf("it is off by %.1f s", off.Seconds())
 	}
@@ -137,6 +135,16 @@ func (j *judge) bridges(h *homelabv1.HostStatus) {
 			j.add(BridgeDown, about, onHost(h.GetName(), "to bring it up", "ifup "+b.GetName()), "Bridge %s on %s is down", b.GetName(), h.GetName())
 		}
 	}
+}
+
+// downBridge returns the problem of a bridge that a guest uses, or nil.
+func (j *judge) downBridge(g *controllerv1.GuestStatus) *Problem {
+	for _, b := range bridgesOf(g) {
+		if p := j.find(g.GetHost()+"/"+b, BridgeDown); p != nil {
+			return p
+		}
+	}
+	return nil
 }
 
 func bridgesOf(g *controllerv1.GuestStatus) []string {

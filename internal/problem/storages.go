@@ -8,6 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/space"
 )
 
 const (
@@ -15,8 +16,6 @@ const (
 	fullPercent, fullBytes = 2, 20 << 30
 	// A storage is filling with less free space than this, or with fewer days left.
 	fillingPercent, fillingDays = 10, 14
-	// maxRootPercent is the use of a host's root file system above which the planner gives it no step.
-	maxRootPercent = 95
 )
 
 var prune = hlctl("to remove images that no guest needs", "images prune")
@@ -36,7 +35,7 @@ func (j *judge) storages(h *homelabv1.HostStatus) {
 			}
 		}
 	}
-	if used := h.GetObservation().GetRootUsedPercent(); used > maxRootPercent {
+	if used := h.GetObservation().GetRootUsedPercent(); used > space.MaxRootPercent {
 		p := j.add(RootFull, hostSubject(h), prune, "The root file system of %s is %.0f %% full", h.GetName(), used)
 		p.Detail, p.Else = "no step runs there", onHost(h.GetName(), "to see what takes the space", "du -xh -d 2 -t 1G /")
 		j.blame(p, onRoot)
@@ -46,10 +45,10 @@ func (j *judge) storages(h *homelabv1.HostStatus) {
 // space adds the problem of a storage that is short of space. It returns nil if there is enough.
 func (j *judge) space(h *homelabv1.HostStatus, s *homelabv1.Storage) *Problem {
 	host, free, total := h.GetName(), s.GetFreeBytes(), s.GetTotalBytes()
-	about, name := Subject{Type: Storage, Name: host + "/" + s.GetName(), Host: host}, s.GetName()+" on "+host
+	about, name := Subject{Type: Storage, Name: StorageName(h, s), Host: host}, s.GetName()+" on "+host
 	used := j.holdsGuests(host, s.GetName())
 	if s.GetShared() { // all hosts report it
-		about.Name, name = s.GetName(), s.GetName()
+		name = s.GetName()
 		if p := j.find(about.Name, StorageFull, StorageFilling); p != nil {
 			return p
 		}
@@ -80,6 +79,14 @@ func (j *judge) space(h *homelabv1.HostStatus, s *homelabv1.Storage) *Problem {
 		p.Detail += "; its disks are thin, so their guests get I/O errors when no space is left"
 	}
 	return p
+}
+
+// StorageName returns the subject of a problem about a storage's space.
+func StorageName(h *homelabv1.HostStatus, s *homelabv1.Storage) string {
+	if s.GetShared() {
+		return s.GetName()
+	}
+	return h.GetName() + "/" + s.GetName()
 }
 
 // DaysLeft returns in how many whole days a storage is full at its present growth. grows is false if it does not grow.

@@ -71,7 +71,7 @@ func newHostView(r *report, h *homelabv1.HostStatus, admin bool, now time.Time) 
 	}
 	v.Problems = problemRows(r.problems.About(func(p problem.Problem) bool {
 		return p.Subject.Host == name || slices.ContainsFunc(o.GetStorages(), func(s *homelabv1.Storage) bool {
-			return p.Subject.Type == problem.Storage && p.Subject.Name == storageName(h, s)
+			return p.Subject.Type == problem.Storage && p.Subject.Name == problem.StorageName(h, s)
 		})
 	}), admin, now)
 	switch {
@@ -113,14 +113,6 @@ func hostFacts(h *homelabv1.HostStatus) []pair {
 	return slices.DeleteFunc(all, func(p pair) bool { return p.Value == "" })
 }
 
-// storageName returns the name of a storage in a problem about its space.
-func storageName(h *homelabv1.HostStatus, s *homelabv1.Storage) string {
-	if s.GetShared() {
-		return s.GetName()
-	}
-	return h.GetName() + "/" + s.GetName()
-}
-
 // partState returns the state of a host's storage or bridge.
 func (r *report) partState(h *homelabv1.HostStatus, problems problem.List, works *homelabv1.Fact, yes, no string) state {
 	switch {
@@ -134,7 +126,7 @@ func (r *report) partState(h *homelabv1.HostStatus, problems problem.List, works
 }
 
 func newStorageRow(r *report, h *homelabv1.HostStatus, s *homelabv1.Storage) storageRow {
-	problems := slices.Concat(r.named(problem.Storage, h.GetName()+"/"+s.GetName()), r.named(problem.Storage, storageName(h, s)))
+	problems := slices.Concat(r.named(problem.Storage, h.GetName()+"/"+s.GetName()), r.named(problem.Storage, problem.StorageName(h, s)))
 	row := storageRow{Name: s.GetName(), Type: s.GetType(), State: r.partState(h, problems, s.GetActive(), "active", "inactive")}
 	if s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN {
 		row.Type += ", thin"

@@ -16,16 +16,13 @@ import (
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/space"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Limits for a host's root file system, clock and boot.
-const (
-	maxRootPercent = 95.0
-	maxClockOffset = time.Second
-	// BootGrace is how long after a host's boot its guests may still be booting.
-	BootGrace = 10 * time.Minute
-)
+// BootGrace is how long after a host's boot its guests may still be booting.
+const BootGrace = 10 * time.Minute
 
 // Observed is a host's last known state. Its Observation is current only if the host is online or degraded.
 type Observed struct {
@@ -96,16 +93,16 @@ func (h *Host) block(paused string) block.Reason {
 		return block.Refused("the driver on " + h.Name + " does not work" + block.Because(o.GetDriver()))
 	case !fact.IsYes(o.GetDriver()):
 		return block.Skipped("it is unknown whether the driver on " + h.Name + " works" + block.Because(o.GetDriver()))
-	case o.GetRootUsedPercent() > maxRootPercent:
-		return block.Refused(fmt.Sprintf("the root file system of %s is %.0f %% full, more than %.0f %%", h.Name, o.GetRootUsedPercent(), maxRootPercent))
+	case o.GetRootUsedPercent() > space.MaxRootPercent:
+		return block.Refused(fmt.Sprintf("the root file system of %s is %.0f %% full, more than %.0f %%", h.Name, o.GetRootUsedPercent(), space.MaxRootPercent))
 	}
 	return block.Reason{}
 }
 
 // ClockOff returns a refusal if the host's clock is too far off for etcd work.
 func (h *Host) ClockOff() block.Reason {
-	if off := h.Seen.ClockOffset.Abs(); off > maxClockOffset {
-		return block.Refused(fmt.Sprintf("the clock of %s is off by %.1f s, more than %.0f s is too much for etcd", h.Name, off.Seconds(), maxClockOffset.Seconds()))
+	if off := h.Seen.ClockOffset.Abs(); off > k3s.MaxClockOffset {
+		return block.Refused(fmt.Sprintf("the clock of %s is off by %.1f s, more than %.0f s is too much for etcd", h.Name, off.Seconds(), k3s.MaxClockOffset.Seconds()))
 	}
 	return block.Reason{}
 }
