@@ -130,35 +130,55 @@ func (l *Lab) faultEtcdFull(target string, values []string) error {
 		if off {
 			return emptyEtcd(ctx, c, servers)
 		}
-		return fillEtcd(ctx, c, inUse)
+		return fillEtcd(ctx, c, servers, inUse)
 	})
 }
 
 // fillEtcd writes one key again and again, or many keys if the data is to stay in use, until etcd is full.
-func fillEtcd(ctx context.Context, c *clientv3.Client, inUse bool) error {
-	var member uint64
+func fillEtcd(ctx context.Context, c *clientv3.Client, servers []k3sServer, inUse bool) error {
+	st, err := c.Status(ctx, servers[0].etcdURL())
+	if err != nil {
+		return err
+	}
 	for i := range ballastWrites {
 		key := ballastKey
 		if inUse {
 			key += fmt.Sprint(i)
 		}
-		resp, err := c.Put(ctx, key, strings.Repeat("x", ballastBytes))
+		put := func() error {
+			_, err := c.Put(ctx, key, strings.Repeat("x", ballastBytes))
+			return err
+		}
+		err := put()
+		// On a busy machine, free pages fill the file long before the data does.
+		if errors.Is(err, rpctypes.ErrNoSpace) && inUse && int64(i)*ballastBytes < st.DbSizeQuota/8*7 {
+			if err = shrinkEtcd(ctx, c, servers); err == nil {
+				err = put()
+			}
+		}
 		if errors.Is(err, rpctypes.ErrNoSpace) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		member = resp.Header.GetMemberId()
 	}
-	_, err := etcdserverpb.NewMaintenanceClient(c.ActiveConnection()).Alarm(ctx, &etcdserverpb.AlarmRequest{
-		Action: etcdserverpb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: etcdserverpb.AlarmType_NOSPACE,
+	_, err = etcdserverpb.NewMaintenanceClient(c.ActiveConnection()).Alarm(ctx, &etcdserverpb.AlarmRequest{
+		Action: etcdserverpb.AlarmRequest_ACTIVATE, MemberID: st.Header.GetMemberId(), Alarm: etcdserverpb.AlarmType_NOSPACE,
 	})
 	return err
 }
 
 func emptyEtcd(ctx context.Context, c *clientv3.Client, servers []k3sServer) error {
-	resp, err := c.Delete(ctx, ballastKey, clientv3.WithPrefix())
+	if _, err := c.Delete(ctx, ballastKey, clientv3.WithPrefix()); err != nil {
+		return err
+	}
+	return shrinkEtcd(ctx, c, servers)
+}
+
+// shrinkEtcd drops etcd's history, defragments all members, and ends the alarm.
+func shrinkEtcd(ctx context.Context, c *clientv3.Client, servers []k3sServer) error {
+	resp, err := c.Get(ctx, ballastKey, clientv3.WithCountOnly())
 	if err != nil {
 		return err
 	}

@@ -124,7 +124,7 @@ func leadsOut(t *testing.T, cases []faultCase) *lab {
 func TestTheCommandsOfStatusRepairAFleet(t *testing.T) {
 	begin(t)
 	l := leadsOut(t, repairable)
-	l.inGuest("k3s-3", "systemctl stop ssh >/dev/null 2>&1 &")
+	l.hlctl("exec", "k3s-3", "--", "sudo", "systemctl", "stop", "ssh") // it may end its own connection; status shows its effect
 	l.awaitRoot("ssh-refused:k3s-3")
 	l.followStatus()
 }
