@@ -21,6 +21,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/durable"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 func kubeconfigCommand(env *command.Env) *cobra.Command {
@@ -96,7 +97,7 @@ func mergeKubeconfig(term *terminal.Terminal, text []byte, status *controllerv1.
 	if err != nil {
 		return err
 	}
-	old, err := os.ReadFile(file)
+	old, err := textfile.ReadRaw(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -36,6 +36,7 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/ratelog"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // shutdownGrace is how long an interrupted run may take to record its end when the controller shuts down.
@@ -85,7 +86,7 @@ func New(cfg Config, version string, log *slog.Logger) (*Controller, error) {
 	if id.Role != pki.RoleController || id.Name != cfg.Name {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s is the certificate of %s, this is controller@%s; correct cert or name in the configuration", cfg.Cert, id, cfg.Name)
 	}
-	text, err := os.ReadFile(cfg.FleetKey)
+	text, err := textfile.ReadRaw(cfg.FleetKey)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "fleet key: %w", err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/cli/trust"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/sleep"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // controllerFiles are the files in the folder that init creates, except the configuration, in the order of their
@@ -39,7 +40,7 @@ func (o *hostsAdd) folders() ([]controllerFolder, error) {
 	}
 	var list []controllerFolder
 	for _, file := range files {
-		data, err := os.ReadFile(file)
+		data, err := textfile.ReadRaw(file)
 		if err != nil {
 			return nil, err
 		}
@@ -108,7 +109,7 @@ func (h *addedHost) firstController(ctx context.Context) (string, bool, error) {
 		return "", false, err
 	}
 	if h.seen.ControllerName == "" {
-		data, err := os.ReadFile(filepath.Join(f.dir, "controller.yaml"))
+		data, err := textfile.ReadRaw(filepath.Join(f.dir, "controller.yaml"))
 		if err != nil {
 			return "", false, err
 		}
@@ -135,7 +136,7 @@ func (h *addedHost) putController(ctx context.Context, f *controllerFolder) erro
 	}
 	local := make(map[string][]byte)
 	for _, name := range controllerFiles {
-		data, err := os.ReadFile(filepath.Join(f.dir, name))
+		data, err := textfile.ReadRaw(filepath.Join(f.dir, name))
 		switch {
 		case errors.Is(err, os.ErrNotExist) && slices.Contains(there, name):
 			continue

@@ -22,6 +22,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/sleep"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // etcdFlags name the etcd that a further controller shares with the others, and the root that signs its issuing CA.
@@ -177,7 +178,7 @@ func (h *addedHost) furtherFiles(ctx context.Context) (map[string][]byte, error)
 		trust.FleetKeyFile: filepath.Join(filepath.Dir(h.context.Cert), trust.FleetKeyFile),
 		"etcd-ca.crt":      h.etcd.ca, "etcd.crt": h.etcd.cert, "etcd.key": h.etcd.key,
 	} {
-		if files[name], err = os.ReadFile(file); err != nil {
+		if files[name], err = textfile.ReadRaw(file); err != nil {
 			return nil, err
 		}
 	}

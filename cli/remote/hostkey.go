@@ -16,6 +16,7 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // algorithms are the host key algorithms in OpenSSH's order, so that hlctl shows the same key as ssh. Host
@@ -62,7 +63,7 @@ func readKeyring(p endpoint) (*keyring, error) {
 	clean := make(map[string]string)
 	var files []string
 	for i, name := range p.knownFiles {
-		data, err := os.ReadFile(name)
+		data, err := textfile.ReadRaw(name)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -190,7 +191,7 @@ func (p endpoint) addKnownHost(at string, key ssh.PublicKey) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
-	old, err := os.ReadFile(file)
+	old, err := textfile.ReadRaw(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

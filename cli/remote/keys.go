@@ -7,13 +7,14 @@ import (
 	"io"
 	"io/fs"
 	"net"
-	"os"
 	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
+
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 const (
@@ -114,7 +115,7 @@ func (all *loginKeys) fromAgent(ctx context.Context, socket string) map[string]s
 // fromFile reads a private key. An encrypted key is decrypted when it is used, which needs ask. Its public key may
 // be in a .pub file beside it.
 func fromFile(file string, ask func(string) (string, error)) (ssh.Signer, ssh.PublicKey, error) {
-	data, err := os.ReadFile(file)
+	data, err := textfile.ReadRaw(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		// Only the agent may have the private key, as with a hardware token.
 		if public := publicBeside(file); public != nil {
@@ -146,7 +147,7 @@ func fromFile(file string, ask func(string) (string, error)) (ssh.Signer, ssh.Pu
 }
 
 func publicBeside(file string) ssh.PublicKey {
-	data, err := os.ReadFile(file + ".pub")
+	data, err := textfile.ReadRaw(file + ".pub")
 	if err != nil {
 		return nil
 	}

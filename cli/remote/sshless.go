@@ -3,13 +3,13 @@ package remote
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
 	sshconfig "github.com/kevinburke/ssh_config"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // usedKeywords are the keywords that resolve reads.
@@ -25,7 +25,7 @@ func readWithoutSSH(t Target, file, home string) (settings, error) {
 	}
 	s := make(settings)
 	for _, name := range files {
-		data, err := os.ReadFile(name)
+		data, err := textfile.ReadRaw(name)
 		if errors.Is(err, fs.ErrNotExist) && file == "" {
 			continue
 		}

@@ -118,7 +118,7 @@ func (f *fleetSetup) inspect() (err error) {
 
 // certHasAddress reports whether the certificate in the controller's folder is for the requested address.
 func (f *fleetSetup) certHasAddress() (bool, error) {
-	data, err := os.ReadFile(filepath.Join(f.folder(), "controller.crt"))
+	data, err := textfile.ReadRaw(filepath.Join(f.folder(), "controller.crt"))
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
 	}
@@ -141,7 +141,7 @@ func (f *fleetSetup) readConfig() (client.Config, error) {
 
 // lookAtRoot finds out whether the root key exists and has a passphrase.
 func (f *fleetSetup) lookAtRoot() error {
-	data, err := os.ReadFile(f.path(trust.RootKeyFile))
+	data, err := textfile.ReadRaw(f.path(trust.RootKeyFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -274,7 +274,7 @@ func (f *fleetSetup) fillFolder(root *pki.CA, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	fleetKey, err := os.ReadFile(f.path(trust.FleetKeyFile))
+	fleetKey, err := textfile.ReadRaw(f.path(trust.FleetKeyFile))
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/cli/trust"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // Command returns hlctl init.
@@ -118,7 +118,7 @@ func (f *fleetSetup) parseController(controller string) error {
 func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphraseFile, envFile string, from *fromHosts) error {
 	d := &firstspec.Dotenv{}
 	if envFile != "" {
-		data, err := os.ReadFile(envFile)
+		data, err := textfile.ReadRaw(envFile)
 		if err != nil {
 			return err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 func trustRenewCommand(env *command.Env) *cobra.Command {
@@ -98,7 +99,7 @@ func trustRoot(bundle string, ca *pki.CA) error {
 	if !ca.IsRoot() {
 		return nil
 	}
-	have, err := os.ReadFile(bundle)
+	have, err := textfile.ReadRaw(bundle)
 	if errors.Is(err, os.ErrNotExist) {
 		return os.WriteFile(bundle, ca.Cert(), 0o600)
 	}

@@ -101,7 +101,7 @@ func NewPassphrase(ctx context.Context, env *command.Env, fleet, file string) ([
 }
 
 func readPassphrase(file string) ([]byte, error) {
-	data, err := os.ReadFile(file)
+	data, err := textfile.ReadRaw(file)
 	if err != nil {
 		return nil, err
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // proofPurpose is the label from which the key for the proofs is derived. Controllers use the same label.
@@ -302,7 +303,7 @@ func (r *rotation) newRoot(ctx context.Context, old *x509.Certificate) (*pki.CA,
 // offer sends the new root to the controllers, and returns their issuing CAs. A proof with the fleet key shows that
 // those CAs are genuine.
 func (r *rotation) offer(ctx context.Context, c *client.Controller, root *x509.Certificate, voucher []byte) ([]*controllerv1.IssuingCertificate, error) {
-	text, err := os.ReadFile(r.fleetKey)
+	text, err := textfile.ReadRaw(r.fleetKey)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("your copy of the fleet key %s does not exist; copy it from a controller (%s/%s), and name it with --fleet-key", r.fleetKey, onhost.ControllerState, FleetKeyFile)
 	}
@@ -402,7 +403,7 @@ func (r *rotation) renew(ctx context.Context, next *pki.CA, bundle []byte) error
 		}
 		c.Close()
 	}
-	was, err := os.ReadFile(r.c.Cert)
+	was, err := textfile.ReadRaw(r.c.Cert)
 	if err != nil {
 		return err
 	}

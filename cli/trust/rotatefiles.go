@@ -13,6 +13,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // rootFiles are the paths of the root's certificate and key.
@@ -37,7 +38,7 @@ func marked(file, word string) string {
 func (r *rotation) swap(old *x509.Certificate) ([]string, error) {
 	kept, files := r.files.kept(old), []string{}
 	for from, to := range map[string]string{r.files.cert: kept.cert, r.files.key: kept.key} {
-		data, err := os.ReadFile(from)
+		data, err := textfile.ReadRaw(from)
 		if errors.Is(err, os.ErrNotExist) {
 			continue // the key may be lost
 		}
@@ -74,7 +75,7 @@ func (r *rotation) endSwap() error {
 }
 
 func readCert(file string) (*x509.Certificate, error) {
-	data, err := os.ReadFile(file)
+	data, err := textfile.ReadRaw(file)
 	if err != nil {
 		return nil, err
 	}

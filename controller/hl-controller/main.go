@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/enrol"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/textfile"
 	"github.com/homeiac/homelab/internal/version"
 )
 
@@ -57,7 +57,7 @@ hlctl, and delete them here. The controller may be running or not.`,
 			if err != nil {
 				return err
 			}
-			roots, err := os.ReadFile(cfg.CA)
+			roots, err := textfile.ReadRaw(cfg.CA)
 			if err != nil {
 				return err
 			}

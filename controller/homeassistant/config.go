@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net"
 	"net/url"
-	"os"
 	"strings"
 
 	mqtt "github.com/eclipse/paho.mqtt.golang"
@@ -80,7 +79,7 @@ func (c Config) options() (*mqtt.ClientOptions, error) {
 		o.SetPassword(strings.TrimRight(string(text), "\r\n"))
 	}
 	if c.CA != "" {
-		text, err := os.ReadFile(c.CA)
+		text, err := textfile.ReadRaw(c.CA)
 		if err != nil {
 			return nil, errdefs.Errorf(errdefs.ErrInvalid, "mqtt.ca: %w", err)
 		}

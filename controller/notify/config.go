@@ -2,13 +2,13 @@ package notify
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // Config names the notification services and the quiet hours.
@@ -43,7 +43,7 @@ func (c *Config) Check(f *config.File) {
 func (c Config) services() ([]service, error) {
 	urls := slices.Clone(c.URLs)
 	for _, file := range c.URLFiles {
-		text, err := os.ReadFile(file)
+		text, err := textfile.ReadRaw(file)
 		if err != nil {
 			return nil, errdefs.Errorf(errdefs.ErrInvalid, "notify.urlFiles: %w", err)
 		}

@@ -138,7 +138,7 @@ func (p *Portal) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if p.cfg.Cert == "" {
 		return p.creds.Certificate(), nil
 	}
-	pair, err := tls.LoadX509KeyPair(p.cfg.Cert, p.cfg.Key)
+	pair, err := pki.LoadKeyPair(p.cfg.Cert, p.cfg.Key)
 	if err != nil {
 		p.log.Error("certificate of the web pages not read", "error", err)
 	}

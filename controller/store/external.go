@@ -5,13 +5,14 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net/url"
-	"os"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // CheckEndpoint refuses every address but https://IP:PORT. With http and unix, etcd's client would use neither TLS
@@ -33,7 +34,7 @@ func (d *db) connect(cfg Config) error {
 			return fmt.Errorf("store: %w", err)
 		}
 	}
-	ca, err := os.ReadFile(cfg.CA)
+	ca, err := textfile.ReadRaw(cfg.CA)
 	if err != nil {
 		return errdefs.Errorf(errdefs.ErrInvalid, "store: %w", err)
 	}
@@ -41,7 +42,7 @@ func (d *db) connect(cfg Config) error {
 	if !pool.AppendCertsFromPEM(ca) {
 		return errdefs.Errorf(errdefs.ErrInvalid, "store: %s holds no CA certificate", cfg.CA)
 	}
-	pair, err := tls.LoadX509KeyPair(cfg.Cert, cfg.Key)
+	pair, err := pki.LoadKeyPair(cfg.Cert, cfg.Key)
 	if err != nil {
 		return errdefs.Errorf(errdefs.ErrInvalid, "store: %s with %s: %w", cfg.Cert, cfg.Key, err)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // Request holds the arguments of the enrol command.
@@ -183,7 +184,7 @@ func (r Daemon) write(q Request, d config.Daemon, resp *trustv1.EnrolResponse) (
 			return err
 		}
 	}
-	text, err := os.ReadFile(q.Config)
+	text, err := textfile.ReadRaw(q.Config)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

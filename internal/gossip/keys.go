@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // NewKey creates a key of 32 random bytes (AES-256).
@@ -25,7 +25,7 @@ func NewKey() []byte {
 // ReadKeys reads a file with one base64 key per line. The first key encrypts. Empty lines and lines
 // that start with # are ignored. Errors are errdefs.ErrInvalid, and never quote a key.
 func ReadKeys(file string) ([][]byte, error) {
-	data, err := os.ReadFile(file)
+	data, err := textfile.ReadRaw(file)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "gossip keys: %w", err)
 	}

@@ -15,7 +15,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"runtime"
 	"strings"
 	"time"
@@ -29,6 +28,7 @@ import (
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/ratelog"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/textfile"
 	"github.com/homeiac/homelab/internal/version"
 )
 
@@ -157,7 +157,7 @@ func (d *authenticator) check(r *http.Request) error {
 
 // readToken reads the token from a file, and trims white space.
 func readToken(file string) (string, error) {
-	data, err := os.ReadFile(file)
+	data, err := textfile.ReadRaw(file)
 	if err != nil {
 		return "", errdefs.Errorf(errdefs.ErrInvalid, "metrics.tokenFile: %w", err)
 	}

@@ -43,6 +43,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // backdate is how far NotBefore is set into the past, so that machines with slightly slow clocks
@@ -136,11 +137,11 @@ func newCA(template, parent *x509.Certificate, key, signer crypto.Signer) (*CA, 
 // LoadCA reads a CA that Write or WriteEncrypted stored. passphrase is nil for an unencrypted key.
 // LoadCA returns ErrDenied if the passphrase is missing or wrong.
 func LoadCA(certFile, keyFile string, passphrase []byte) (*CA, error) {
-	certPEM, err := os.ReadFile(certFile)
+	certPEM, err := textfile.ReadRaw(certFile)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "load the CA: %w", err)
 	}
-	keyPEM, err := os.ReadFile(keyFile)
+	keyPEM, err := textfile.ReadRaw(keyFile)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "load the CA: %w", err)
 	}

@@ -10,10 +10,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"time"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // RenewAt returns the time to renew a certificate: after two thirds of its lifetime. The lifetime
@@ -78,7 +78,7 @@ func (t Token) CheckEnrolled(cert, bundle []byte, key crypto.Signer, now time.Ti
 
 // LoadOrCreateKey reads the private key in a file. It creates the key (0600) when there is no file.
 func LoadOrCreateKey(file string) (crypto.Signer, error) {
-	data, err := os.ReadFile(file)
+	data, err := textfile.ReadRaw(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		key, err := newKey(file)
 		if err != nil {
@@ -124,4 +124,17 @@ func CSRKey(der []byte) (crypto.PublicKey, error) {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "certificate request: the key must be ECDSA P-256")
 	}
 	return req.PublicKey, nil
+}
+
+// LoadKeyPair is tls.LoadX509KeyPair for files that a user named, which may have no end.
+func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := textfile.ReadRaw(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := textfile.ReadRaw(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }

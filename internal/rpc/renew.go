@@ -5,12 +5,12 @@ import (
 	"crypto"
 	"crypto/x509"
 	"log/slog"
-	"os"
 	"time"
 
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 const (
@@ -93,7 +93,7 @@ func (c *Credentials) PublicKey() crypto.PublicKey { return c.Leaf().PublicKey }
 // SetCertificate replaces our certificate. The new one must have the same key and the same
 // identity, and must chain to a root that we trust. Otherwise it returns ErrRefused.
 func (c *Credentials) SetCertificate(data []byte) error {
-	keyPEM, err := os.ReadFile(c.key)
+	keyPEM, err := textfile.ReadRaw(c.key)
 	if err != nil {
 		return errdefs.Errorf(errdefs.ErrInvalid, "credentials: %w", err)
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"net"
-	"os"
 	"sync"
 
 	"google.golang.org/grpc/credentials"
@@ -13,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // revocation holds the current revocation list and the open connections, so that a connection can
@@ -47,7 +47,7 @@ func (p *peerConn) Close() error {
 func (c *Credentials) LoadRevocations(file string) error {
 	c.revocation.mu.Lock()
 	defer c.revocation.mu.Unlock()
-	data, err := os.ReadFile(file)
+	data, err := textfile.ReadRaw(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:

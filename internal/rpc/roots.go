@@ -4,17 +4,17 @@ import (
 	"bytes"
 	"crypto/x509"
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // Roots returns the current bundle of roots.
 func (c *Credentials) Roots() ([]byte, error) {
-	data, err := os.ReadFile(c.ca)
+	data, err := textfile.ReadRaw(c.ca)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials: %w", err)
 	}
@@ -92,7 +92,7 @@ func (c *Credentials) SetCertificateAndRoots(cert, bundle []byte) (changed bool,
 	if roots == nil {
 		return false, c.SetCertificate(cert)
 	}
-	keyPEM, err := os.ReadFile(c.key)
+	keyPEM, err := textfile.ReadRaw(c.key)
 	if err != nil {
 		return false, errdefs.Errorf(errdefs.ErrInvalid, "credentials: %w", err)
 	}

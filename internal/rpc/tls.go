@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/ratelog"
+	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // Credentials holds a process's certificate, key and trusted roots. It reads them from files, and
@@ -106,7 +107,7 @@ func (c *Credentials) stamps() (m [3]fileStamp, err error) {
 }
 
 func (c *Credentials) read() (*loaded, error) {
-	caPEM, err := os.ReadFile(c.ca)
+	caPEM, err := textfile.ReadRaw(c.ca)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials: %w", err)
 	}
@@ -125,7 +126,7 @@ func (c *Credentials) read() (*loaded, error) {
 	if len(roots) == 0 {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials: %s holds no CA certificate", c.ca)
 	}
-	pair, err := tls.LoadX509KeyPair(c.cert, c.key)
+	pair, err := pki.LoadKeyPair(c.cert, c.key)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials: %s with %s: %w", c.cert, c.key, err)
 	}

@@ -7,7 +7,6 @@ package textfile
 import (
 	"bytes"
 	"fmt"
-	"os"
 	stdunicode "unicode"
 	"unicode/utf8"
 
@@ -23,15 +22,6 @@ const HowToSave = "this character is not UTF-8: save the file with the encoding 
 
 func (e *Error) Error() string {
 	return fmt.Sprintf("line %d, column %d: %s", e.Line, e.Column, HowToSave)
-}
-
-// Read reads and decodes a file. It returns errors from os.ReadFile and Decode.
-func Read(name string) ([]byte, error) {
-	data, err := os.ReadFile(name)
-	if err != nil {
-		return nil, err
-	}
-	return Decode(data)
 }
 
 // Decode converts text to UTF-8 without moving any line or column. Outside comments, text that is
