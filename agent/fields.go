@@ -23,17 +23,18 @@ type shape struct {
 // use quotes or compares its value. These formats are an additional defence: they reject any value
 // that could be read as more than a name. A field that is not in shapes must be a word.
 var (
-	word    = shape{ok: regexp.MustCompile(`^[A-Za-z0-9_:.@*+=][A-Za-z0-9_:.@*+=-]*$`), what: "a name"}
-	line    = shape{what: "one line"}
-	text    = shape{what: "text", text: true}
-	address = shape{ok: regexp.MustCompile(`^[^-\s][^\s]*$`), what: "an address"}
-	prefix  = shape{ok: regexp.MustCompile(`^[0-9A-Fa-f:.]+/[0-9]{1,3}$`), what: "an address with its prefix length"}
-	next    = shape{ok: regexp.MustCompile(`^(dhcp|[0-9A-Fa-f:.]+/[0-9]{1,3})$`), what: "an address with its prefix length, or dhcp"}
-	device  = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_:.,;=+-]*$`), what: "a device"}
-	snip    = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*:snippets/[A-Za-z0-9_][A-Za-z0-9_.-]*$`), what: "a snippet's volume"}
-	taint   = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*(=[A-Za-z0-9_.-]*)?:[A-Za-z]+$`), what: "a taint"}
-	k3sFile = shape{ok: regexp.MustCompile(`^/(etc/rancher/k3s/registries\.yaml|etc/default/k3s(-agent)?|var/lib/rancher/k3s/agent/images/[A-Za-z0-9][A-Za-z0-9_.-]*|etc/sysctl\.d/90-hl-k3s\.conf|var/lib/rancher/k3s/server/manifests/hl-[a-z0-9-]+\.yaml)$`), what: "a file of k3s"}
-	label   = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*=[A-Za-z0-9_.-]*$`), what: "a label"}
+	word     = shape{ok: regexp.MustCompile(`^[A-Za-z0-9_:.@*+=][A-Za-z0-9_:.@*+=-]*$`), what: "a name"}
+	line     = shape{what: "one line"}
+	text     = shape{what: "text", text: true}
+	address  = shape{ok: regexp.MustCompile(`^[^-\s][^\s]*$`), what: "an address"}
+	prefix   = shape{ok: regexp.MustCompile(`^[0-9A-Fa-f:.]+/[0-9]{1,3}$`), what: "an address with its prefix length"}
+	next     = shape{ok: regexp.MustCompile(`^(dhcp|[0-9A-Fa-f:.]+/[0-9]{1,3})$`), what: "an address with its prefix length, or dhcp"}
+	device   = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_:.,;=+-]*$`), what: "a device"}
+	snip     = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*:snippets/[A-Za-z0-9_][A-Za-z0-9_.-]*$`), what: "a snippet's volume"}
+	taint    = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*(=[A-Za-z0-9_.-]*)?:[A-Za-z]+$`), what: "a taint"}
+	k3sFile  = shape{ok: regexp.MustCompile(`^/(etc/rancher/k3s/registries\.yaml|etc/default/k3s(-agent)?|var/lib/rancher/k3s/agent/images/[A-Za-z0-9][A-Za-z0-9_.-]*|etc/sysctl\.d/90-hl-k3s\.conf|var/lib/rancher/k3s/server/manifests/hl-[a-z0-9-]+\.yaml)$`), what: "a file of k3s"}
+	variable = shape{ok: regexp.MustCompile(`^[A-Za-z_]+=`), what: "a variable with its value"}
+	label    = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*=[A-Za-z0-9_.-]*$`), what: "a label"}
 )
 
 var shapes = map[protoreflect.FullName]shape{
@@ -82,6 +83,7 @@ var shapes = map[protoreflect.FullName]shape{
 
 	"homelab.agent.v1.CredentialsRequest.external_host_key": line,
 
+	"homelab.v1.GuestWant.proxy":     variable,
 	"homelab.v1.K3sWant.labels":      label,
 	"homelab.v1.K3sWant.taints":      taint,
 	"homelab.v1.K3sWant.config_yaml": text,

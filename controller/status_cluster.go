@@ -22,7 +22,7 @@ func (c *Controller) clusterStatus(st *assess.State, w fleet.State) *controllerv
 		return nil
 	}
 	s := &controllerv1.ClusterStatus{
-		Api: cluster.API, Etcd: cluster.Etcd, Nodes: cluster.Nodes, Version: sp.K3s.Version, Lost: cluster.Lost,
+		Api: cluster.API, Etcd: cluster.Etcd, Nodes: cluster.Reported, Version: sp.K3s.Version, Lost: cluster.Lost,
 		Voters: int32(cluster.Voters), HealthyVoters: int32(cluster.Healthy), Quorum: int32(cluster.Tally().Needed()), //nolint:gosec // counts of members
 	}
 	s.MayFail = int32(cluster.Tally().Spare()) //nolint:gosec // a count of members

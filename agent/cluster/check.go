@@ -61,7 +61,7 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	if j.k3s.GetBinary() == "" && j.k3s.GetScript() == k3s.OfficialScript {
 		download = j.k3s.GetVersion()
 	}
-	res, err := sh.Run(ctx, k3s.RoomScript(download), nil)
+	res, err := sh.Run(ctx, k3s.Proxy(j.want.GetProxy()).Export()+k3s.RoomScript(download), nil)
 	if err != nil {
 		return nil, err
 	}

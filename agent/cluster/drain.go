@@ -59,7 +59,7 @@ func (s *Steps) drainNode(ctx context.Context, req *agentv1.RunRequest, e step.E
 		if err != nil {
 			return nil, err
 		}
-		if now != nil && now.Ready == k3s.True {
+		if now != nil && now.Works(req.GetWant().GetOwnCni()) {
 			if !before.Cordoned || before.CordonedBy == k3s.FieldManager {
 				_ = runOnNode(ctx, sh, e, "uncordon", name, k3s.UncordonScript(name)) // on failure, the controller tries once more
 			}

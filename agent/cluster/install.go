@@ -257,7 +257,7 @@ func (j *joining) runInstall(ctx context.Context, start bool) (k3s.Failure, erro
 	if limit < time.Second {
 		return k3s.Failure{}, step.OverdueError("timeouts.join has passed")
 	}
-	script := k3s.InstallScript(k3s.Install{Role: j.role, Version: version, Timeout: limit, Airgap: j.k3s.GetBinary() != "" || j.installed, NoStart: !start})
+	script := k3s.InstallScript(k3s.Install{Role: j.role, Version: version, Timeout: limit, Airgap: j.k3s.GetBinary() != "" || j.installed, NoStart: !start, Proxy: j.want.GetProxy()})
 	var in k3s.Installed
 	err = j.e.Call(step.CallGuest, []string{"install", string(j.role), version.String()}, func() (int, error) {
 		res, err := j.runReporting(ctx, limit, script)

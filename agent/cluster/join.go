@@ -48,6 +48,9 @@ type joining struct {
 	older k3s.Role
 	// moved is true if k3s was restarted to use new addresses.
 	moved bool
+	// lacksCNI is true if the Node lacked only its CNI at the last check. hadCNI is true if it had the
+	// user's CNI before an update, which must then not take it away.
+	lacksCNI, hadCNI bool
 	// peer is the address that etcd should have for this server. It is zero for a new member.
 	peer netip.Addr
 	// restartedAt is the guest's time of a restart of k3s while etcd is full. No Node can report then, so a new
@@ -132,7 +135,7 @@ func (j *joining) enter(ctx context.Context) (_ *agentv1.StepResult, err error) 
 			return nil, err
 		}
 	}
-	text := "is a member: Ready, " + j.k3s.GetVersion()
+	text := "is a member: " + j.nodeText() + ", " + j.k3s.GetVersion()
 	if j.role == k3s.Server {
 		text += ", a voter"
 	}

@@ -313,8 +313,13 @@ func nodesView(r k3s.Reading[[]k3s.Node]) *homelabv1.NodesView {
 	v := &homelabv1.NodesView{Known: fact.Yes("")}
 	for _, n := range r.Value {
 		ready := truthFact(n.Ready, n.ReadyReason)
-		if ready.Cause = homelabv1.Cause_CAUSE_OTHER; n.Silent {
+		switch {
+		case n.Silent:
 			ready.Cause = homelabv1.Cause_CAUSE_KUBELET_SILENT
+		case n.LacksCNI:
+			ready.Cause = homelabv1.Cause_CAUSE_NO_CNI
+		default:
+			ready.Cause = homelabv1.Cause_CAUSE_OTHER
 		}
 		v.Nodes = append(v.Nodes, &homelabv1.Node{
 			Name: n.Name, Uid: n.UID, MachineId: n.MachineID, Ready: ready, Version: n.Version,

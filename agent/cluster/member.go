@@ -47,7 +47,7 @@ func (j *joining) member(ctx context.Context, wait bool) (missing string, err er
 
 // node returns why the guest's Node is not yet healthy, or "" if it is.
 func (j *joining) node(ctx context.Context, wait bool) (missing string, err error) {
-	listed, err := j.sh.Run(ctx, k3s.OwnNodesScript(j.role, j.want.GetNodeName(), wait), nil)
+	listed, err := j.sh.Run(ctx, k3s.OwnNodesScript(j.role, j.want.GetNodeName(), wait && !j.mayLackCNI()), nil)
 	if err != nil {
 		return "", err
 	}
@@ -70,8 +70,9 @@ func (j *joining) node(ctx context.Context, wait bool) (missing string, err erro
 	if i < 0 {
 		return "its Node is not registered yet", nil
 	}
+	j.lacksCNI = nodes[i].LacksCNI
 	switch n := nodes[i]; {
-	case n.Ready != k3s.True:
+	case !n.Works(j.mayLackCNI()):
 		return "its Node is not Ready: " + n.ReadyReason, nil
 	case unknown != nil:
 		return "it is unknown since when its k3s runs: " + unknown.Error(), nil //nolint:nilerr // the returned text reports the wait
@@ -84,6 +85,17 @@ func (j *joining) node(ctx context.Context, wait bool) (missing string, err erro
 	default:
 		return "", errdefs.Errorf(errdefs.ErrRefused, "it runs k3s %s and should run %s", n.Version, j.k3s.GetVersion())
 	}
+}
+
+// mayLackCNI reports whether a Node that lacks only its CNI counts as healthy.
+func (j *joining) mayLackCNI() bool { return j.want.GetOwnCni() && !j.hadCNI }
+
+// nodeText describes the healthy Node in a step's result.
+func (j *joining) nodeText() string {
+	if j.lacksCNI {
+		return "waits for a CNI"
+	}
+	return "Ready"
 }
 
 func (j *joining) countStart(life k3s.Process) {

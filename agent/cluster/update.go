@@ -79,6 +79,7 @@ func (u *k3sUpdate) replace(ctx context.Context, req *agentv1.RunRequest, p k3s.
 	if _, err := u.renewToken(ctx, p); err != nil {
 		return nil, err
 	}
+	u.hadCNI = u.runsOwnCNI(ctx)
 	if !u.begun {
 		if err := u.run(ctx, "keep", k3s.SaveRollbackScript(u.role)); err != nil {
 			return nil, err
@@ -98,9 +99,22 @@ func (u *k3sUpdate) replace(ctx context.Context, req *agentv1.RunRequest, p k3s.
 	if req.GetStep().GetEtcdFull() {
 		return step.Done(true, "its etcd member runs with the new quota"), nil
 	}
-	r := step.Done(true, "runs k3s %s: Ready", u.k3s.GetVersion())
+	r := step.Done(true, "runs k3s %s: %s", u.k3s.GetVersion(), u.nodeText())
 	r.Learned.Soaked = req.GetSoak() != nil
 	return r, nil
+}
+
+// runsOwnCNI reports whether the Node is Ready through the user's CNI. A Node that still runs flannel
+// loses that at its restart.
+func (u *k3sUpdate) runsOwnCNI(ctx context.Context) bool {
+	if !u.want.GetOwnCni() {
+		return false
+	}
+	if res, err := u.sh.Run(ctx, k3s.HasFlannelScript, nil); err != nil || res.Exit == 0 {
+		return false
+	}
+	missing, err := u.node(ctx, false)
+	return err == nil && missing == "" && !u.lacksCNI
 }
 
 // relabel changes the labels in config.yaml. A separate step applies them to the Node.

@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/cloudinit"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // UserData is the input for a guest's cloud-init user-data. It has no join token, because the
@@ -20,7 +21,8 @@ type UserData struct {
 	User           string
 	AuthorizedKeys []string // the users' keys and the agent's key
 	HostKey        HostKey
-	K3s            bool // prepare the kernel for k3s
+	K3s            bool      // prepare the kernel for k3s
+	Proxy          k3s.Proxy // for the packages of the first boot
 	// Custom is the user's own cloud-init configuration, or nil. See package cloudinit.
 	Custom *cloudinit.Config
 }
@@ -70,6 +72,10 @@ const (
 		"fs.inotify.max_user_watches = 524288\n"
 )
 
+// aptProxyFile gives the proxy to the packages and commands of the user's cloudInit. It exists only
+// during the first boot, because nothing would update it later. cloud-init's own key apt overrides it.
+const aptProxyFile = "/etc/apt/apt.conf.d/80hl-proxy"
+
 // agentScript starts the guest agent, and installs it only if the image lacks it. cloud-init's own
 // package list needs the internet even for installed packages, and fails without it. A guest
 // without the agent is still reachable over SSH.
@@ -100,14 +106,18 @@ func (u UserData) Render() ([]byte, error) {
 		}},
 		SSHDeletekeys: true,
 		SSHKeys:       sshKeys{Ed25519Private: u.HostKey.Private, Ed25519Public: u.HostKey.Public},
-		Runcmd:        [][]string{{"sh", "-c", agentScript}},
+		Runcmd:        [][]string{{"sh", "-c", u.Proxy.Export() + agentScript}},
 	}
 	if u.K3s {
 		c.WriteFiles = []cloudFile{
 			{Path: cloudinit.ModulesFile, Permissions: "0644", Content: k3sModules},
 			{Path: cloudinit.SysctlFile, Permissions: "0644", Content: k3sSysctls},
 		}
-		c.Runcmd = append(c.Runcmd, []string{"sh", "-c", kernelScript}) // must be last, because it may reboot
+		c.Runcmd = append(c.Runcmd, []string{"sh", "-c", u.Proxy.Export() + kernelScript}) // must be last, because it may reboot
+	}
+	if len(u.Proxy) > 0 {
+		c.WriteFiles = append(c.WriteFiles, cloudFile{Path: aptProxyFile, Permissions: "0644", Content: u.Proxy.AptConfig()})
+		c.Runcmd = slices.Insert(c.Runcmd, 1, []string{"rm", "-f", aptProxyFile})
 	}
 	var all yaml.Node
 	if err := all.Encode(c); err != nil {

@@ -107,7 +107,7 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 		}
 	}
 	text, err := guest.UserData{
-		Hostname: want.GetNodeName(), User: want.GetUser(), HostKey: key, K3s: want.GetK3S(), Custom: custom,
+		Hostname: want.GetNodeName(), User: want.GetUser(), HostKey: key, K3s: want.GetK3S(), Custom: custom, Proxy: want.GetProxy(),
 		AuthorizedKeys: append(slices.Clone(want.GetAuthorizedKeys()), s.guests.Keys.AgentLine()),
 	}.Render()
 	if err != nil {

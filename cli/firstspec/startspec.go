@@ -120,7 +120,7 @@ name: %s
 	image := w.images(d)
 	user := w.defaults(d, image)
 	w.guests(d, hosts, f)
-	w.cluster(d, user, f)
+	w.cluster(fleet, d, user, f)
 	return []byte(w.String())
 }
 
@@ -361,10 +361,11 @@ func ratio(d *Dotenv, key, of string) (share percent, note string) {
 	return share, fmt.Sprintf("%s, %s", key, of)
 }
 
-func (w *specText) cluster(d *Dotenv, user string, f *Found) {
+func (w *specText) cluster(fleet string, d *Dotenv, user string, f *Found) {
 	w.commented = true
 	w.put(0, true, "k3s:", "")
 	w.put(1, true, "version: v1.35.0+k3s1", "fill in: the version of k3s")
+	w.put(1, true, "region: "+yamlString(fleet), "labels each Node with this region, and its host as zone")
 	text := d.Values["K3S_EXISTING_NODE_IP"]
 	if answers := f.answered(); len(answers) > 0 {
 		for _, a := range answers {

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -54,7 +55,8 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 		return rs.guests.updateManaged(ctx, guest, func(rec *records.Guest) { rec.Cordoned, rec.CordonManaged, rec.BackAt = false, false, r.fleet.Now() })
 	case homelabv1.Action_ACTION_LABEL:
 		return rs.guests.updateManaged(ctx, guest, func(rec *records.Guest) {
-			rec.NodeLabels, rec.NodeTaints = r.sp.Guests[guest].K3s.LabelList(), r.sp.Guests[guest].K3s.Taints
+			m, node := r.sp.Guests[guest].K3s, cmp.Or(r.state.Hosts[rec.Host].Observation.GetNodeName(), rec.Host)
+			rec.NodeLabels, rec.NodeTaints = m.LabelsOn(node), m.Taints
 		})
 	case homelabv1.Action_ACTION_UPDATE:
 		rs.progress.soaked.set(guest, l.GetSoaked())

@@ -26,7 +26,7 @@ func (s Signer) droppedWant(sp *spec.Spec, rec records.Guest) *homelabv1.GuestWa
 		Identity: s.Identity(rec), Hardware: &homelabv1.Hardware{Name: rec.Name, MemoryBytes: rec.MemoryBytes},
 		User: rec.User, NodeName: rec.NodeName, HostKeys: rec.HostKeys, MachineId: rec.MachineID, KnownAddresses: rec.Addresses,
 		BootTimeout: durationpb.New(droppedTimeout), CloudInitTimeout: durationpb.New(droppedTimeout), JoinTimeout: durationpb.New(droppedTimeout),
-		K3S: rec.Role != "",
+		K3S: rec.Role != "", OwnCni: sp.OwnCNI(),
 	}
 	for _, mac := range rec.MACs {
 		want.Hardware.Nics = append(want.Hardware.Nics, &homelabv1.Nic{Mac: mac})
@@ -75,6 +75,7 @@ func (s Signer) GuestWant(sp *spec.Spec, rec records.Guest) (*homelabv1.GuestWan
 		HostKeys:         rec.HostKeys, MachineId: rec.MachineID, KnownAddresses: rec.Addresses,
 		DiskUuid: rec.Disk.UUID, DiskGeneration: rec.Disk.Generation,
 		ReserveMemoryBytes: host.Reserve.Memory, K3S: g.K3s != nil,
+		OwnCni: sp.OwnCNI(), Proxy: sp.ProxyOf(g),
 	}, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	_ "embed"
 	"encoding/hex"
 	"fmt"
+	"io"
 	"maps"
 	"net/netip"
 	"path"
@@ -21,12 +22,24 @@ type File struct {
 	Path    string
 	Text    string
 	From    string // a path on the host to copy, instead of Text
+	// stated is Text without our additions; "" if the file never has any.
+	stated string
 }
 
 // Sum returns a short digest of Text and From, for detecting changes.
 func (f File) Sum() string {
-	sum := sha256.Sum256([]byte(f.From + "\x00" + f.Text))
-	return hex.EncodeToString(sum[:8])
+	h := sha256.New()
+	_, _ = io.WriteString(h, f.From+"\x00")
+	for text := f.Text; text != ""; text = text[min(len(text), 1<<16):] { // in pieces, because a manifest can be large
+		_, _ = io.WriteString(h, text[:min(len(text), 1<<16)])
+	}
+	return hex.EncodeToString(h.Sum(nil)[:8])
+}
+
+// Is reports whether a member that got a file with the digest sum needs no update. Earlier releases
+// wrote only what the Spec stated, and our additions alone are no reason to restart k3s.
+func (f File) Is(sum string) bool {
+	return sum == f.Sum() || f.stated != "" && sum == File{Text: f.stated}.Sum()
 }
 
 // IsFile reports whether a Spec key, including its "k3s." prefix, is written to a separate file.
@@ -56,6 +69,7 @@ func Sums(files []File) map[string]string {
 type Extras struct {
 	Registries, RegistriesFile string            // the content of registries.yaml, or its path on the host
 	Env                        map[string]string // environment of the k3s process
+	Direct                     []string          `json:",omitempty"` // subnets and hosts that are reached without a proxy
 	Manifests                  map[string]string // by name
 	Images                     []string          // image archives in addition to k3s's own
 	VIP                        netip.Addr        // zero for none
@@ -77,11 +91,7 @@ func (x Extras) Files(r Role) []File {
 		all = append(all, File{Setting: "registries", Path: RegistriesPath, Text: x.Registries, From: x.RegistriesFile})
 	}
 	if len(x.Env) > 0 {
-		var text strings.Builder
-		for _, key := range slices.Sorted(maps.Keys(x.Env)) {
-			fmt.Fprintf(&text, "%s=%s\n", key, envValue(x.Env[key]))
-		}
-		all = append(all, File{Setting: "env", Path: "/etc/default/" + r.Unit(), Text: text.String()})
+		all = append(all, File{Setting: "env", Path: "/etc/default/" + r.Unit(), Text: envText(x.fullEnv()), stated: envText(x.Env)})
 	}
 	if protectsKernel(x.Config) {
 		all = append(all, File{Setting: kernelSetting, Path: kernelPath, Text: kernelSettings})
@@ -99,6 +109,14 @@ func (x Extras) Files(r Role) []File {
 		all = append(all, File{Setting: "endpoint", Path: ManifestsDir + "hl-kube-vip.yaml", Text: vipManifest(x.VIP, x.Interface)})
 	}
 	return all
+}
+
+func envText(env map[string]string) string {
+	var text strings.Builder
+	for _, key := range slices.Sorted(maps.Keys(env)) {
+		fmt.Fprintf(&text, "%s=%s\n", key, envValue(env[key]))
+	}
+	return text.String()
 }
 
 // envValue quotes a value for systemd's EnvironmentFile.

@@ -12,6 +12,19 @@ import (
 // (updateMutableLabels in pkg/agent), so a changed label must be changed in config.yaml too.
 const NodeLabel = "node-label"
 
+// The labels by which the scheduler, Longhorn and the Proxmox CSI plugin know where a Node is.
+const (
+	RegionLabel = "topology.kubernetes.io/region"
+	ZoneLabel   = "topology.kubernetes.io/zone"
+)
+
+// StartupTaint reports whether a taint keeps pods off a new Node until another program removes it, as
+// Cilium, a CSI driver or a cloud controller does. Set again later, it would evict those pods.
+func StartupTaint(taint string) bool {
+	key, _, _ := strings.Cut(withoutValue(taint), ":")
+	return strings.HasSuffix(key, "/agent-not-ready") || key == "cni.istio.io/not-ready" || key == "node.cloudprovider.kubernetes.io/uninitialized"
+}
+
 // LabelsIn returns the labels of a config.yaml, as key=value.
 func LabelsIn(config string) []string {
 	var c struct {

@@ -34,6 +34,9 @@ func OwnNodesScript(r Role, name string, wait bool) string {
 	return script + "timeout -k 1 5 k3s kubectl get nodes -o json --request-timeout=4s" + config + only
 }
 
+// HasFlannelScript succeeds if flannel has run since the guest booted.
+const HasFlannelScript = "test -e /run/flannel/subnet.env"
+
 // VersionScript prints the version of the k3s binary; see ParseVersionOutput.
 const VersionScript = scriptEnv + "timeout -k 1 3 k3s --version\n"
 

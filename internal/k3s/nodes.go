@@ -26,6 +26,7 @@ type Node struct {
 	Ready       Truth
 	ReadyReason string    // reason and message of the Ready condition, or why Ready is Unknown
 	Silent      bool      // the kubelet has not reported within the grace period
+	LacksCNI    bool      // the Node is not Ready only because no network plugin is installed
 	Heartbeat   time.Time // time of the last status update, by the guest's clock; see Process.Reported
 	BootID      string
 	MachineID   string
@@ -51,6 +52,13 @@ const (
 	labelMaster       = "node-role.kubernetes.io/master" // releases before 1.34
 	etcdAnnotation    = "etcd.k3s.cattle.io/"
 )
+
+// networkNotReady begins the kubelet's message about a missing CNI. The kubelet puts several faults
+// in square brackets, so a message with this prefix has no other fault.
+const networkNotReady = "container runtime network not ready:"
+
+// Works reports whether the Node is Ready. With ownCNI, a Node that lacks only its CNI works too.
+func (n Node) Works(ownCNI bool) bool { return n.Ready == True || ownCNI && n.LacksCNI }
 
 // ParseNodes parses the output of `kubectl get nodes -o json` or of NodesAndVolumes, ignoring any
 // warnings around it. It sorts the Nodes by name. Output that is not a list of Nodes is an error,
@@ -130,7 +138,7 @@ func ParseNodes(data []byte) ([]Node, error) {
 			default:
 				n.Ready = Unknown
 			}
-			n.Heartbeat = c.Heartbeat
+			n.Heartbeat, n.LacksCNI = c.Heartbeat, n.Ready == False && strings.HasPrefix(c.Message, networkNotReady)
 			n.ReadyReason, n.Silent = strings.TrimSuffix(c.Reason+": "+c.Message, ": "), c.Reason == "NodeStatusUnknown"
 		}
 		for _, a := range item.Status.Addresses {

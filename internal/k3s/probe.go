@@ -257,10 +257,10 @@ func decodeJSON(text string, into any) error {
 	return errors.New("no JSON in it")
 }
 
-// ownInterface reports whether k3s or a container runtime created the interface. Addresses on such
-// an interface do not identify the guest.
+// ownInterface reports whether k3s, a CNI or a container runtime created the interface. Addresses on
+// such an interface do not identify the guest.
 func ownInterface(name string) bool {
-	for _, prefix := range []string{"lo", "cni", "flannel", "veth", "docker", "kube-", "cali"} {
+	for _, prefix := range []string{"lo", "cni", "flannel", "veth", "docker", "kube-", "cali", "tunl", "vxlan.cali", "wireguard.cali", "cilium", "lxc", "nodelocaldns"} {
 		if strings.HasPrefix(name, prefix) {
 			return true
 		}

@@ -52,6 +52,7 @@ type Install struct {
 	Timeout time.Duration // whole seconds, at least one
 	Airgap  bool          // the binary is already in place, so nothing is downloaded
 	NoStart bool          // install k3s without starting it
+	Proxy   Proxy         // for the download of k3s
 }
 
 // InstallScript runs the install script with the pinned version. It always exits with 0 and prints
@@ -63,7 +64,7 @@ type Install struct {
 // change and leave the unit stopped.
 func InstallScript(in Install) string {
 	seconds := strconv.Itoa(max(1, int(in.Timeout/time.Second)))
-	return prologue + sh.WithArgs(installSh,
+	return prologue + in.Proxy.Export() + sh.WithArgs(installSh,
 		in.Version.String(), string(in.Role), in.Role.Unit(), seconds, strconv.FormatBool(in.Airgap), strconv.FormatBool(in.NoStart))
 }
 

@@ -24,6 +24,7 @@ type object struct {
 			Name      string `json:"name"`
 		} `json:"claimRef"`
 		HostPath *struct{} `json:"hostPath"`
+		CSI      *struct{} `json:"csi"`
 		Affinity struct {
 			Required struct {
 				Terms []struct {
@@ -75,8 +76,8 @@ func ParseLocalClaims(data []byte) (map[string][]string, error) {
 		}
 		on := v.nodes(*list.Items)
 		bound := len(v.Spec.Affinity.Required.Terms) > 0
-		if v.Spec.HostPath == nil && (!bound || len(on) != 1) {
-			continue // network storage, or its Node is gone
+		if v.Spec.HostPath == nil && (!bound || len(on) != 1 || v.inZone()) {
+			continue // storage outside the Node, or its Node is gone
 		}
 		for _, node := range on {
 			claims[node] = append(claims[node], v.Spec.Claim.Namespace+"/"+v.Spec.Claim.Name)
@@ -86,6 +87,17 @@ func ParseLocalClaims(data []byte) (map[string][]string, error) {
 		slices.Sort(names)
 	}
 	return claims, nil
+}
+
+// inZone reports whether a CSI driver bound the volume to a zone or a region, and not to a Node. The
+// Proxmox CSI plugin keeps such a volume on the host, even if that has only one Node.
+func (v object) inZone() bool {
+	for _, t := range v.Spec.Affinity.Required.Terms {
+		if len(t.Fields) > 0 || slices.ContainsFunc(t.Labels, func(r requirement) bool { return r.Key != ZoneLabel && r.Key != RegionLabel }) {
+			return false
+		}
+	}
+	return v.Spec.CSI != nil
 }
 
 // nodes returns the names of the Nodes that can use the volume.

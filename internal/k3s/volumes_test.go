@@ -10,7 +10,7 @@ import (
 
 func TestClaimsWhoseDataIsOnOneNodeOnly(t *testing.T) {
 	node := func(name string) string {
-		return fmt.Sprintf(`{"kind":"Node","metadata":{"name":%q,"labels":{"kubernetes.io/hostname":%[1]q,"topology.topolvm.io/node":%[1]q}}}`, name)
+		return fmt.Sprintf(`{"kind":"Node","metadata":{"name":%q,"labels":{"kubernetes.io/hostname":%[1]q,"topology.topolvm.io/node":%[1]q,"topology.kubernetes.io/zone":"host-of-%[1]s"}}}`, name)
 	}
 	volume := func(claim, phase, spec string) string {
 		return fmt.Sprintf(`{"kind":"PersistentVolume","metadata":{"name":"pvc-%s"},"spec":{"claimRef":{"namespace":"home","name":%[1]q}%s},"status":{"phase":%q}}`, claim, spec, phase)
@@ -32,12 +32,15 @@ func TestClaimsWhoseDataIsOnOneNodeOnly(t *testing.T) {
 		"another driver's own label": {list(one, two, volume("a", "Bound", `,"csi":{}`+on("topology.topolvm.io/node", "In", `"k3s-1"`))), map[string][]string{"k3s-1": {"home/a"}}},
 		"the field instead of a label": {list(one, two, volume("a", "Bound", `,"local":{},"nodeAffinity":{"required":{"nodeSelectorTerms":[{"matchFields":[{"key":"metadata.name","operator":"In","values":["k3s-1"]}]}]}}`)),
 			map[string][]string{"k3s-1": {"home/a"}}},
-		"hostPath that names no Node":     {list(one, two, volume("a", "Bound", `,"hostPath":{"path":"/a"}`)), map[string][]string{"k3s-1": {"home/a"}, "k3s-2": {"home/a"}}},
-		"on the network":                  {list(one, volume("a", "Bound", `,"nfs":{"server":"192.0.2.9"}`)), map[string][]string{}},
-		"on several Nodes":                {list(one, two, volume("a", "Bound", `,"csi":{}`+on(hostname, "In", `"k3s-1","k3s-2"`))), map[string][]string{}},
-		"on a Node that is gone":          {list(one, volume("a", "Bound", `,"local":{}`+on(hostname, "In", `"k3s-9"`))), map[string][]string{}},
-		"its claim was deleted":           {list(one, volume("a", "Released", `,"local":{}`+on(hostname, "In", `"k3s-1"`))), map[string][]string{}},
-		"no volumes, and a warning first": {"Warning: old\n" + list(one), map[string][]string{}},
+		"hostPath that names no Node":          {list(one, two, volume("a", "Bound", `,"hostPath":{"path":"/a"}`)), map[string][]string{"k3s-1": {"home/a"}, "k3s-2": {"home/a"}}},
+		"Proxmox CSI, on a host with one Node": {list(one, two, volume("a", "Bound", `,"csi":{}`+on(ZoneLabel, "In", `"host-of-k3s-1"`))), map[string][]string{}},
+		"a folder, found by its zone":          {list(one, two, volume("a", "Bound", `,"local":{}`+on(ZoneLabel, "In", `"host-of-k3s-1"`))), map[string][]string{"k3s-1": {"home/a"}}},
+		"Longhorn":                             {list(one, volume("a", "Bound", `,"csi":{"driver":"driver.longhorn.io"}`)), map[string][]string{}},
+		"on the network":                       {list(one, volume("a", "Bound", `,"nfs":{"server":"192.0.2.9"}`)), map[string][]string{}},
+		"on several Nodes":                     {list(one, two, volume("a", "Bound", `,"csi":{}`+on(hostname, "In", `"k3s-1","k3s-2"`))), map[string][]string{}},
+		"on a Node that is gone":               {list(one, volume("a", "Bound", `,"local":{}`+on(hostname, "In", `"k3s-9"`))), map[string][]string{}},
+		"its claim was deleted":                {list(one, volume("a", "Released", `,"local":{}`+on(hostname, "In", `"k3s-1"`))), map[string][]string{}},
+		"no volumes, and a warning first":      {"Warning: old\n" + list(one), map[string][]string{}},
 	} {
 		got, err := ParseLocalClaims([]byte(c.out))
 		if diff := cmp.Diff(c.want, got); err != nil || diff != "" {

@@ -143,6 +143,9 @@ func (j *judge) findings(c *controllerv1.ClusterStatus, outage *Problem) {
 			p := j.add(SnapshotOverdue, wholeCluster, act("to take one now", Snapshot), "An etcd snapshot is overdue")
 			p.Detail = text
 			j.blame(p, outage)
+		case "no-cni":
+			p := j.add(NoCNI, wholeCluster, act("add a CNI such as Cilium to k3s.manifests, then", Apply), "Nodes wait for a CNI")
+			p.Detail, p.Else = text, j.kubectl("if it has one, to see its pods", "get pods -A")
 		case "ghost-node":
 			j.add(GhostNode, named, j.kubectl("if its machine is gone", "delete node "+f.GetName()), "%s", text)
 		case "ghost-member":

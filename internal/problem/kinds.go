@@ -63,6 +63,7 @@ const (
 	EtcdFilling       Kind = "etcd-filling"
 	EtcdCorrupt       Kind = "etcd-corrupt"
 	VIPSilent         Kind = "vip-silent"
+	NoCNI             Kind = "no-cni"
 	NodeCordoned      Kind = "node-cordoned"
 	SnapshotOverdue   Kind = "snapshot-overdue"
 	RestoreUnfinished Kind = "restore-unfinished"
@@ -176,6 +177,7 @@ var Kinds = []KindInfo{
 	{EtcdFilling, CheckCluster, TopicEtcd, Warning, 0, "etcd's database has 80 % of its quota", "`hlctl k3s defrag`, or raise the quota"},
 	{EtcdCorrupt, CheckCluster, TopicEtcd, Critical, 0, "etcd found that its members have different data (alarm CORRUPT)", "[restore a snapshot](tasks.md)"},
 	{VIPSilent, CheckCluster, "", Critical, shortly, "The servers answer, but not at the shared address (`k3s.endpoint.vip`)", "`hlctl guests restart` with the server that has the address"},
+	{NoCNI, CheckCluster, "", Warning, later, "With `flannel-backend: none`, Nodes are not Ready until a CNI runs on them. homelab repairs nothing for that", "[install a CNI](neighbours.md#cilium), or check its pods"},
 	{NodeCordoned, CheckCluster, "", Warning, later, "A Node takes no new pods. A person, a tool such as kured, or an interrupted run cordoned it", "`kubectl uncordon NODE`; after an interrupted run: `hlctl apply`"},
 	{SnapshotOverdue, CheckCluster, "", Warning, 0, "The periodic etcd snapshot is late, or has failed", "`hlctl k3s snapshot`"},
 	{RestoreUnfinished, CheckCluster, "", Critical, shortly, "A restore was interrupted", "`hlctl k3s restore SNAPSHOT`"},

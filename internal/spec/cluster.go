@@ -37,6 +37,11 @@ func (p *parser) k3s(key, n *yaml.Node) {
 	if n := m.value("endpoint"); n != nil {
 		p.endpoint(n, m.at("endpoint"), c)
 	}
+	if v, ok := m.text("region"); ok {
+		if c.Region = v; !labelName.MatchString(v) {
+			p.fault(m.by["region"].value, m.at("region"), "%s is not a label's value (e.g. home)", show(v))
+		}
+	}
 	p.k3sFiles(m, c)
 	if n := m.value("source"); n != nil {
 		s := p.mapping(n, m.at("source"))

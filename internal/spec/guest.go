@@ -96,6 +96,8 @@ type Startup struct {
 type Member struct {
 	Role Role
 	Name string // node name; "" means the guest's name, see Guest.NodeName
+	// Zoned is true if the Node gets its host as its zone; see LabelsOn.
+	Zoned bool `json:",omitempty"`
 	NodeSettings
 }
 

@@ -27,6 +27,7 @@ func Parse(name string, data []byte) (*Spec, Faults) {
 	p := newParser(name, root)
 	p.top(root)
 	p.check()
+	p.checkNeighbours()
 	if faults := p.allFaults(); len(faults) > 0 {
 		return nil, faults
 	}

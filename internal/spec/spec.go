@@ -120,6 +120,8 @@ type K3s struct {
 	Existing *Existing // nil unless the cluster was created outside homelab
 	Endpoint string    // IP or name of a VIP or load balancer, "" for none
 	Source   Source
+	// Region is the region label of all Nodes. If it is "", Nodes get no topology labels.
+	Region string `json:",omitempty"`
 	// Extras are the settings that go into separate files. ManifestFiles are the manifest paths
 	// that are not inlined yet: see InlineFiles.
 	k3s.Extras

@@ -11,7 +11,7 @@ import (
 )
 
 // A cluster that was made elsewhere gets the guests of a Spec. Until its server lets the agent in, the plan
-// says which key it needs. Its own server goes on, and is called no leftover.
+// says which key it needs, and while it uses SQLite, how to convert that. Its own server goes on, and is called no leftover.
 func TestGuestsJoinAnExistingCluster(t *testing.T) {
 	begin(t)
 	old, l := newLab(t, options{hosts: 1}), newLab(t, options{hosts: 1})
@@ -27,6 +27,13 @@ func TestGuestsJoinAnExistingCluster(t *testing.T) {
 		}
 	}
 	old.mustApply(old.spec, 0)
+	inOld := func(script string) {
+		t.Helper()
+		if r := old.hlctl("exec", "k3s-1", "--", "sh", "-c", script); r.exit != 0 {
+			t.Fatal(r)
+		}
+	}
+	inOld("systemctl stop k3s && rm -r /var/lib/rancher/k3s/server/db && sed -i /cluster-init/d /etc/rancher/k3s/config.yaml && systemctl start k3s")
 	hostKey := old.hlctl("exec", "k3s-1", "--", "cat", "/etc/ssh/ssh_host_ed25519_key.pub").stdout
 	spec := l.edited(l.spec, func(d doc) {
 		at(d, "k3s")["existing"] = doc{"server": "ubuntu@" + old.net + ".101:2222", "hostKey": strings.Join(strings.Fields(hostKey)[:2], " ")}
@@ -39,9 +46,12 @@ func TestGuestsJoinAnExistingCluster(t *testing.T) {
 	if key == "" {
 		t.Fatalf("no key to let in is told\n%s", refused)
 	}
-	if r := old.hlctl("exec", "k3s-1", "--", "sh", "-c", "echo '"+key+"' >>/home/ubuntu/.ssh/authorized_keys"); r.exit != 0 {
-		t.Fatal(r)
+	inOld("echo '" + key + "' >>/home/ubuntu/.ssh/authorized_keys")
+	sqlite := l.mustApply(spec, 3).notes("refused", "new-1")
+	if !strings.Contains(sqlite, "SQLite") || strings.Contains(l.qm("pve1", "list"), "new-1") {
+		t.Fatalf("a cluster on SQLite is not refused before any change: %s", sqlite)
 	}
+	inOld("echo 'cluster-init: true' >>/etc/rancher/k3s/config.yaml && systemctl restart k3s")
 	l.mustApply(spec, 0)
 	l.mustChangeNothing(spec)
 	if r := l.hlctl("k3s", "status"); strings.Contains(r.stdout, "ghost") || !strings.Contains(r.stdout, "2 voters, 2 healthy") {

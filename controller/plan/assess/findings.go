@@ -18,7 +18,7 @@ import (
 // Finding is one disagreement between the Spec, the Nodes and etcd's members.
 type Finding struct {
 	// Kind is ghost-node, ghost-member, learner, version, address, certificate,
-	// config, not-ready, not-member, quorum, two-servers, stopped-voter, cordoned, restore or unknown.
+	// config, not-ready, not-member, quorum, two-servers, stopped-voter, cordoned, restore, no-cni or unknown.
 	Kind  string
 	Guest string
 	Name  string // of the Node or member
@@ -39,6 +39,9 @@ func (st *State) Findings() []Finding {
 	f.quorum()
 	f.members()
 	f.nodes()
+	if nodes := st.Cluster.WithoutCNI; len(nodes) > 0 {
+		f.add("no-cni", "", "", true, "no CNI runs on %s, so pods there get no network; add one such as Cilium to k3s.manifests, then: hlctl apply", block.Few(nodes, 3))
+	}
 	f.servers()
 	slices.SortStableFunc(f.all, func(a, b Finding) int {
 		switch {

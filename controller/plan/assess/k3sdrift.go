@@ -77,8 +77,8 @@ func filesChanged(want []k3s.File, got map[string]string) []*homelabv1.Change {
 		all = append(all, c)
 	}
 	for _, f := range want {
-		if sum := f.Sum(); got[f.Setting] != sum {
-			add(f.Setting, got[f.Setting], sum)
+		if !f.Is(got[f.Setting]) {
+			add(f.Setting, got[f.Setting], f.Sum())
 		}
 	}
 	for _, setting := range slices.Sorted(maps.Keys(got)) {

@@ -15,14 +15,14 @@ import (
 // ClusterOf merges the servers' answers into the state of the k3s cluster. It is faster than Of while the
 // cluster answers.
 func ClusterOf(want Want, seen Seen) *cluster.State {
-	c := clusterOf(seen, inventory.Hosts(want.Spec, seen.Hosts, want.Paused))
+	c := clusterOf(want, seen, inventory.Hosts(want.Spec, seen.Hosts, want.Paused))
 	if want.Cluster != nil && !fact.IsYes(c.API) {
 		return Of(want, seen, time.Time{}).Cluster // Of also finds out whether it is lost, which does not depend on the time
 	}
 	return c
 }
 
-func clusterOf(seen Seen, hosts []*inventory.Host) *cluster.State {
+func clusterOf(want Want, seen Seen, hosts []*inventory.Host) *cluster.State {
 	looks := map[string][]*homelabv1.GuestLook{}
 	for _, h := range hosts {
 		if h.Obs == nil {
@@ -37,7 +37,7 @@ func clusterOf(seen Seen, hosts []*inventory.Host) *cluster.State {
 			}
 		}
 	}
-	return cluster.Of(looks, seen.External)
+	return cluster.Of(looks, seen.External, want.Spec.OwnCNI())
 }
 
 // clusterExists reports whether a new cluster would be a second one. An interrupted cluster-init does not

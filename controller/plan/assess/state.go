@@ -66,7 +66,7 @@ func Of(want Want, seen Seen, now time.Time) *State {
 		Spec: st.Spec, Hosts: seen.Hosts, Paused: want.Paused, LastVMIDs: want.LastVMIDs, VerifyMark: want.VerifyMark, Now: now,
 	})
 	markDrained(st, seen)
-	st.Cluster = clusterOf(seen, st.Fleet.Order)
+	st.Cluster = clusterOf(want, seen, st.Fleet.Order)
 	st.Work = workOf(st)
 	st.Images = imagesOf(st)
 	st.Kept = keptDisks(st)

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -14,7 +15,7 @@ import (
 
 // create creates the guest's VM or completes its creation, and starts it unless it is a standby.
 func create(p *planner, g *assess.Guest) {
-	if v := mayCreate(p, g); v.Blocks() {
+	if v := cmp.Or(mayJoinExisting(p, g), mayCreate(p, g)); v.Blocks() {
 		p.block(g, Create, v)
 		return
 	}

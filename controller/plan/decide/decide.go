@@ -60,6 +60,9 @@ func All(st *assess.State) Result {
 	default:
 		operateOnGuests(p, *op)
 	}
+	if st.Want.Operation != nil {
+		labelArrivals(p)
+	}
 	warnOfDeletes(p)
 	noteFullEtcd(p)
 	p.result.ByName = slices.Compact(slices.Sorted(slices.Values(p.result.ByName)))

@@ -55,6 +55,9 @@ func noteSilentCluster(p *planner) {
 	if told || !p.ClusterExists || fact.IsYes(p.Cluster.API) || !p.idle() || len(p.Fleet.Unseen) > 0 || p.Quorum.HasBlockedVoter() {
 		return
 	}
+	if p.Spec.K3s.Existing != nil && !slices.ContainsFunc(p.servers, func(g *assess.Guest) bool { return g.VM != nil }) {
+		return // its servers are not ours
+	}
 	text := "the cluster does not answer, although enough of its servers run\n"
 	for _, g := range p.servers {
 		if g.K3sDead() {

@@ -22,6 +22,19 @@ func mayJoin(p *planner, g *assess.Guest) block.Reason {
 	return f.Reason()
 }
 
+// mayJoinExisting returns why no VM is created for a new member of the cluster in k3s.existing. Only the server's
+// answer shows whether that cluster can take members.
+func mayJoinExisting(p *planner, g *assess.Guest) block.Reason {
+	switch {
+	case !g.Want.IsMember() || p.Spec.K3s == nil || p.Spec.K3s.Existing == nil:
+	case p.Cluster.LacksEtcd():
+		return p.Cluster.MayJoin()
+	case !p.Cluster.Answers() && !slices.ContainsFunc(p.guests, func(o *assess.Guest) bool { return o.Record.Joined }):
+		return block.Skipped("it is created once the server of k3s.existing answers" + block.Because(p.Cluster.API))
+	}
+	return block.Reason{}
+}
+
 // refuseOtherVersion refuses a join while another server runs another version of k3s, unless this plan updates that
 // server. A server may join an upgrade that has begun: the upgrade cannot go on before that server is back.
 func refuseOtherVersion(p *planner, g *assess.Guest) block.Reason {

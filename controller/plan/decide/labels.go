@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -12,31 +13,46 @@ import (
 )
 
 // labelNodes gives each Node the Spec's labels and taints, and leaves those of others. A kubelet may not set role
-// labels, so a member that joins in this plan gets them afterwards.
+// labels, and would bring back an old zone at each start, so a member that joins in this plan gets both afterwards.
 func labelNodes(p *planner) {
-	if p.Cluster.Full() {
-		return
-	}
 	for _, g := range p.guests {
 		cause := SpecChanged
 		if p.has(g, Recreate) {
 			cause = Missing
 		}
-		// A guest whose move is refused still gets its labels.
-		leftAlone := p.leftAlone(g) && !p.acts(g) && p.blockedAt(g, Migrate).Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED
-		if p.Spec.K3s == nil || !p.Spec.Guests[g.Name].IsMember() || leftAlone || p.policy.omits(cause) {
-			continue
-		}
-		changes := labelChanges(p, g)
-		if len(changes) == 0 {
-			continue
-		}
-		if server := labelVia(p); server != nil {
-			p.add(Decision{Guest: g, Kind: Label, Cause: cause, Details: Details{Via: server, Changes: changes}})
-		} else {
-			p.note(g, block.Skipped("its labels and taints are left for later: no server answers"))
+		labelNode(p, g, cause)
+	}
+}
+
+// labelArrivals labels the Nodes that an operation registers again or moves.
+func labelArrivals(p *planner) {
+	for _, g := range p.guests {
+		if m := p.Spec.Guests[g.Name]; m != nil && m.IsMember() && (getsNewNode(p, g) || m.K3s.Zoned && p.has(g, Migrate)) {
+			labelNode(p, g, Requested)
 		}
 	}
+}
+
+func labelNode(p *planner, g *assess.Guest, cause Cause) {
+	// A guest whose move is refused still gets its labels.
+	leftAlone := p.leftAlone(g) && !p.acts(g) && p.blockedAt(g, Migrate).Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED
+	if p.Cluster.Full() || p.Spec.K3s == nil || !p.Spec.Guests[g.Name].IsMember() || leftAlone || g.Host == nil || p.policy.omits(cause) {
+		return
+	}
+	changes := labelChanges(p, g)
+	if len(changes) == 0 {
+		return
+	}
+	if server := labelVia(p); server != nil {
+		p.add(Decision{Guest: g, Kind: Label, Cause: cause, Details: Details{Via: server, Changes: changes}})
+	} else {
+		p.note(g, block.Skipped("its labels and taints are left for later: no server answers"))
+	}
+}
+
+// getsNewNode reports whether the plan registers a new Node for the guest.
+func getsNewNode(p *planner, g *assess.Guest) bool {
+	return p.joins(g) && (!g.Record.Joined || p.has(g, Recreate, Remove))
 }
 
 func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
@@ -44,19 +60,22 @@ func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
 	add := func(setting, from, to string) {
 		changes = append(changes, &homelabv1.Change{Setting: setting, From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
 	}
+	labels := want.LabelsOn(cmp.Or(g.Host.Obs.GetNodeName(), g.Host.Name))
 	switch {
-	case p.joins(g) && (!g.Record.Joined || recreated):
-		for _, l := range want.LabelList() {
-			if key, _, _ := strings.Cut(l, "="); k3s.KubeletRefusesLabel(key) {
+	case getsNewNode(p, g):
+		for _, l := range labels {
+			if key, _, _ := strings.Cut(l, "="); k3s.KubeletRefusesLabel(key) || want.Zoned && key == k3s.ZoneLabel {
 				add("k3s.labels", "", l)
 			}
 		}
 	case fact.IsYes(node.GetReady()) && len(node.GetLabels()) > 0 && g.Record.Joined && !recreated:
-		for _, c := range k3s.DifferLists(node.GetLabels(), want.LabelList(), assess.OwnLabels(g)) {
+		for _, c := range k3s.DifferLists(node.GetLabels(), labels, assess.OwnLabels(g)) {
 			add("k3s.labels", c.From, c.To)
 		}
 		for _, c := range k3s.DifferLists(node.GetTaints(), want.Taints, g.Record.NodeTaints) {
-			add("k3s.taints", c.From, c.To)
+			if !k3s.StartupTaint(c.To) {
+				add("k3s.taints", c.From, c.To)
+			}
 		}
 	}
 	return changes
@@ -65,7 +84,11 @@ func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
 // labelVia returns a server that can change a Node: a healthy one, or else one that joins in this plan. Of those it
 // prefers one that has nothing else to do.
 func labelVia(p *planner) *assess.Guest {
-	if server, _ := healthyServer(p, nil); server != nil {
+	server, _ := healthyServer(p, nil)
+	if server != nil && p.has(server, Stop) {
+		server, _ = healthyServer(p, server)
+	}
+	if server != nil && !p.has(server, Stop) {
 		return server
 	}
 	for _, fits := range []func(*assess.Guest) bool{p.endsWithJoin, p.joins} {

@@ -110,6 +110,8 @@ const (
 	Cause_CAUSE_CLOCK_WRONG Cause = 11
 	// The only fault of an etcd member is the cluster's alarm NOSPACE. The member answers and votes.
 	Cause_CAUSE_ETCD_FULL Cause = 40
+	// The only fault of a Node is that no network plugin (CNI) is installed.
+	Cause_CAUSE_NO_CNI Cause = 60
 )
 
 // Enum value maps for Cause.
@@ -128,6 +130,7 @@ var (
 		10: "CAUSE_CERTIFICATES_EXPIRED",
 		11: "CAUSE_CLOCK_WRONG",
 		40: "CAUSE_ETCD_FULL",
+		60: "CAUSE_NO_CNI",
 	}
 	Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":          0,
@@ -143,6 +146,7 @@ var (
 		"CAUSE_CERTIFICATES_EXPIRED": 10,
 		"CAUSE_CLOCK_WRONG":          11,
 		"CAUSE_ETCD_FULL":            40,
+		"CAUSE_NO_CNI":               60,
 	}
 )
 
@@ -251,7 +255,7 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x11TRUTH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tTRUTH_YES\x10\x01\x12\f\n" +
 	"\bTRUTH_NO\x10\x02\x12\x11\n" +
-	"\rTRUTH_UNKNOWN\x10\x03*\xbd\x02\n" +
+	"\rTRUTH_UNKNOWN\x10\x03*\xcf\x02\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCAUSE_OTHER\x10\x01\x12\x1b\n" +
@@ -266,7 +270,8 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x1aCAUSE_CERTIFICATES_EXPIRED\x10\n" +
 	"\x12\x15\n" +
 	"\x11CAUSE_CLOCK_WRONG\x10\v\x12\x13\n" +
-	"\x0fCAUSE_ETCD_FULL\x10(B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x0fCAUSE_ETCD_FULL\x10(\x12\x10\n" +
+	"\fCAUSE_NO_CNI\x10<B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_fact_proto_rawDescOnce sync.Once

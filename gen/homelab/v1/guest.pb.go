@@ -1073,8 +1073,13 @@ type GuestWant struct {
 	DiskUuid string `protobuf:"bytes,23,opt,name=disk_uuid,json=diskUuid,proto3" json:"disk_uuid,omitempty"`
 	// See disk_uuid.
 	DiskGeneration int32 `protobuf:"varint,24,opt,name=disk_generation,json=diskGeneration,proto3" json:"disk_generation,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether people install the cluster's CNI themselves. A Node that lacks only its CNI then counts as Ready. An older
+	// agent waits for Ready.
+	OwnCni bool `protobuf:"varint,60,opt,name=own_cni,json=ownCni,proto3" json:"own_cni,omitempty"`
+	// The proxy variables for downloads in the guest, as NAME=value, sorted. An older agent ignores them.
+	Proxy         []string `protobuf:"bytes,61,rep,name=proxy,proto3" json:"proxy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GuestWant) Reset() {
@@ -1273,6 +1278,20 @@ func (x *GuestWant) GetDiskGeneration() int32 {
 		return x.DiskGeneration
 	}
 	return 0
+}
+
+func (x *GuestWant) GetOwnCni() bool {
+	if x != nil {
+		return x.OwnCni
+	}
+	return false
+}
+
+func (x *GuestWant) GetProxy() []string {
+	if x != nil {
+		return x.Proxy
+	}
+	return nil
 }
 
 // Task is a Proxmox task that has ended.
@@ -2314,7 +2333,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\amirrors\x18\x06 \x03(\tR\amirrors\x12)\n" +
 	"\x04type\x18\a \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\x12<\n" +
 	"\fverification\x18\b \x01(\x0e2\x18.homelab.v1.VerificationR\fverification\x12\x14\n" +
-	"\x05bytes\x18\t \x01(\x03R\x05bytes\"\xe4\a\n" +
+	"\x05bytes\x18\t \x01(\x03R\x05bytes\"\x93\b\n" +
 	"\tGuestWant\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x120\n" +
 	"\bhardware\x18\x02 \x01(\v2\x14.homelab.v1.HardwareR\bhardware\x12-\n" +
@@ -2343,7 +2362,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\n" +
 	"cloud_init\x18\x16 \x01(\tR\tcloudInit\x12\x1b\n" +
 	"\tdisk_uuid\x18\x17 \x01(\tR\bdiskUuid\x12'\n" +
-	"\x0fdisk_generation\x18\x18 \x01(\x05R\x0ediskGeneration\"\x8c\x01\n" +
+	"\x0fdisk_generation\x18\x18 \x01(\x05R\x0ediskGeneration\x12\x17\n" +
+	"\aown_cni\x18< \x01(\bR\x06ownCni\x12\x14\n" +
+	"\x05proxy\x18= \x03(\tR\x05proxy\"\x8c\x01\n" +
 	"\x04Task\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +

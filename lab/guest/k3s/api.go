@@ -167,6 +167,10 @@ func reply(w http.ResponseWriter, v any) {
 }
 
 func (s *server) serverBootstrap(w http.ResponseWriter, _ *http.Request) {
+	if s.sqlite {
+		http.Error(w, "etcd disabled", http.StatusBadRequest)
+		return
+	}
 	data := map[string][]byte{}
 	for name, file := range caFiles {
 		b, err := s.v.ReadFile(file)

@@ -92,10 +92,10 @@ func (s *server) selectedNodes(r *http.Request, only string) ([]node, int64, err
 	if err != nil {
 		return nil, 0, err
 	}
-	out := []node{}
+	out, cni := []node{}, s.hasCNI(r.Context())
 	for _, n := range nodes {
 		if selected(n.Meta.Labels, r.URL.Query().Get("labelSelector")) && (only == "" || n.Meta.Name == only) {
-			out = append(out, withReady(n, leases[n.Meta.Name], s.judgedAt(leases), s.grace()))
+			out = append(out, withReady(n, leases[n.Meta.Name], s.judgedAt(leases), s.grace(), cni))
 		}
 	}
 	return out, rev, nil
@@ -133,7 +133,7 @@ func (s *server) oneNode(ctx context.Context, name string) (node, error) {
 	if err != nil {
 		return n, err
 	}
-	return withReady(n, leases[name], s.judgedAt(leases), s.grace()), nil
+	return withReady(n, leases[name], s.judgedAt(leases), s.grace(), s.hasCNI(ctx)), nil
 }
 
 func (s *server) getNode(w http.ResponseWriter, r *http.Request) {

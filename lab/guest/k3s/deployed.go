@@ -26,7 +26,22 @@ const (
 
 // deployedKinds are the kinds that a manifest can make here, with their resources. Of an object only its
 // metadata are kept.
-var deployedKinds = map[string]string{"Namespace": "namespaces", "ConfigMap": "configmaps", "PersistentVolumeClaim": "persistentvolumeclaims"}
+var deployedKinds = map[string]string{
+	"Namespace": "namespaces", "ConfigMap": "configmaps", "PersistentVolumeClaim": "persistentvolumeclaims", "DaemonSet": "daemonsets", "HelmChart": "helmcharts",
+}
+
+// hasCNI reports whether pods get a network: from flannel, or from a deployed chart or DaemonSet of Cilium or Calico.
+func (s *server) hasCNI(ctx context.Context) bool {
+	if s.cfg.get("flannel-backend") != "none" {
+		return true
+	}
+	return slices.ContainsFunc([]string{
+		deployedKey("helmcharts", "kube-system", "cilium"), deployedKey("daemonsets", "kube-system", "cilium"), deployedKey("daemonsets", "kube-system", "calico-node"),
+	}, func(key string) bool {
+		r, err := s.client.Get(ctx, key)
+		return err == nil && len(r.Kvs) > 0
+	})
+}
 
 // deployedKey is where an object is in etcd.
 func deployedKey(resource, namespace, name string) string {

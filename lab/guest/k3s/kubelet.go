@@ -373,8 +373,11 @@ func (k *kubelet) object() node {
 		key, val, _ := strings.Cut(kv, "=")
 		n.Spec.Taints = append(n.Spec.Taints, taint{Key: key, Value: val, Effect: effect})
 	}
+	if k.own {
+		n.Meta.Labels[labelControl] = "true"
+	}
 	if k.member != "" {
-		n.Meta.Labels[labelControl], n.Meta.Labels[labelEtcd] = "true", "true"
+		n.Meta.Labels[labelEtcd] = "true"
 		n.Meta.Annotations[annoEtcdName], n.Meta.Annotations[annoEtcdAddress] = k.member, k.addr
 		n.Meta.Finalizers = append(n.Meta.Finalizers, finalMember)
 	}

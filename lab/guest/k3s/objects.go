@@ -106,6 +106,8 @@ const (
 	finalNode   = "wrangler.cattle.io/node"
 	finalMember = "wrangler.cattle.io/managed-etcd-controller"
 
+	taintNotReady = "node.kubernetes.io/not-ready"
+
 	labelControl = "node-role.kubernetes.io/control-plane"
 	labelEtcd    = "node-role.kubernetes.io/etcd"
 )
@@ -123,8 +125,8 @@ func (l *lease) valid(now time.Time, grace time.Duration) bool {
 	return now.Sub(l.Renew) <= grace || now.Sub(l.Restored) <= grace
 }
 
-// withReady gives the node with the conditions that follow from its heartbeat.
-func withReady(n node, l *lease, now time.Time, grace time.Duration) node {
+// withReady gives the node with the conditions that follow from its heartbeat, and from whether the cluster has a CNI.
+func withReady(n node, l *lease, now time.Time, grace time.Duration, cni bool) node {
 	c := condition{Type: "Ready", Status: "Unknown", Reason: "NodeStatusUnknown", Message: "Kubelet stopped posting node status."}
 	c.Transition, c.Heartbeat = n.Meta.Created, n.Meta.Created
 	if l != nil {
@@ -136,7 +138,7 @@ func withReady(n node, l *lease, now time.Time, grace time.Duration) node {
 	}
 	var taints []taint
 	for _, t := range n.Spec.Taints {
-		if !strings.HasPrefix(t.Key, "node.kubernetes.io/unreachable") {
+		if !strings.HasPrefix(t.Key, "node.kubernetes.io/unreachable") && t.Key != taintNotReady {
 			taints = append(taints, t)
 		}
 	}
@@ -153,6 +155,11 @@ func withReady(n node, l *lease, now time.Time, grace time.Duration) node {
 			x.Status, x.Reason, x.Message = "False", "KubeletHasSufficient"+strings.TrimSuffix(t, "Pressure"), "kubelet has sufficient resources available"
 		}
 		n.Status.Conditions = append(n.Status.Conditions, x)
+	}
+	if c.Status == "True" && !cni {
+		c.Status, c.Reason = "False", "KubeletNotReady"
+		c.Message = "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady message:Network plugin returns error: cni plugin not initialized"
+		n.Spec.Taints = append(n.Spec.Taints, taint{Key: taintNotReady, Effect: "NoSchedule"})
 	}
 	n.Status.Conditions = append(n.Status.Conditions, c)
 	return n

@@ -36,6 +36,7 @@ type server struct {
 	etcd      *member
 	client    *clientv3.Client
 	outage    outage
+	sqlite    bool
 
 	mu    sync.Mutex
 	ready bool // the API may be used
@@ -104,6 +105,9 @@ func (p *process) serve(ctx context.Context) error {
 	exited := make(chan error, 1)
 	wg.Go(func() {
 		k := &kubelet{process: p, member: name, servers: []string{p.addr}, token: secret{hash: hashCA(s.caPEM), user: "node", pass: s.pass}, own: true}
+		if s.sqlite {
+			k.member = ""
+		}
 		if err := k.run(run, func() {
 			p.info("k3s is up and running")
 			system.Notify(ctx)
@@ -213,18 +217,33 @@ func (s *server) prepare(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.chooseDatastore(); err != nil {
+		return nil, err
+	}
 	if hasMember(s.v) {
 		s.info("Managed etcd cluster bootstrap already complete and initialized")
 		return nil, s.known(text)
 	}
-	url := s.cfg.get("server")
-	switch {
-	case url != "":
+	if url := s.cfg.get("server"); url != "" {
 		return s.bootstrap(ctx, url, text)
-	case s.cfg.on("cluster-init"):
-		return nil, s.first(text)
 	}
-	return nil, errors.New("a server without cluster-init and server would use sqlite, which is not simulated by hl-lab")
+	return nil, s.first(text)
+}
+
+const sqliteFile = dataDir + "/server/db/state.db"
+
+// chooseDatastore finds out whether the server uses SQLite, and converts that to etcd with cluster-init. Such a
+// server keeps its objects in etcd too, but its Node does not show it, and no server can join.
+func (s *server) chooseDatastore() error {
+	switch has := exists(s.v, sqliteFile); {
+	case has && s.cfg.on("cluster-init"):
+		s.info("Migrating content from sqlite to etcd")
+		return s.v.Rename(sqliteFile, sqliteFile+".migrated")
+	case has, !hasMember(s.v) && !s.cfg.on("cluster-init") && s.cfg.get("server") == "":
+		s.sqlite = true
+		return s.v.Put(sqliteFile, nil, 0o600)
+	}
+	return nil
 }
 
 // known is a server that was in the cluster before.

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
@@ -21,11 +23,14 @@ type State struct {
 	API *homelabv1.Fact // yes when at least one server's API listed the Nodes
 	// Etcd is yes when at least one server's etcd listed its members, no when none
 	// did and one says that the quorum is lost.
-	Etcd    *homelabv1.Fact
-	Nodes   []*homelabv1.Node
-	Members []*homelabv1.EtcdMember
-	Voters  int // members that are not learners
-	Healthy int // voters seen to be healthy
+	Etcd *homelabv1.Fact
+	// Nodes are the Nodes as they are judged, and Reported as Kubernetes lists them. They differ for the Nodes in
+	// WithoutCNI, which count as Ready because people install the CNI themselves.
+	Nodes, Reported []*homelabv1.Node
+	WithoutCNI      []string
+	Members         []*homelabv1.EtcdMember
+	Voters          int // members that are not learners
+	Healthy         int // voters seen to be healthy
 	// Had is the number of voters that a server without quorum reports; 0 if no server does.
 	Had int
 	// Lost says why the cluster can never answer again, and what to type. The caller sets it.
@@ -46,7 +51,8 @@ type State struct {
 	VIPAnswers *homelabv1.Fact
 	VIPHolder  string
 
-	nodes map[string]*homelabv1.Node
+	ownCNI bool
+	nodes  map[string]*homelabv1.Node
 	// claims lists, by Node, the claims whose volumes exist only there. volumes is true if a server listed the
 	// volumes.
 	claims  map[string][]string
@@ -55,10 +61,11 @@ type State struct {
 
 // Of merges the observations of all guests, and that of an existing server, which may be nil. A Node is Ready
 // only if no server says otherwise. An etcd member is healthy if any server reached it, and a learner if any
-// server says so.
-func Of(looks map[string][]*homelabv1.GuestLook, existing *homelabv1.K3SLook) *State {
+// server says so. With ownCNI, a Node that lacks only its CNI counts as Ready.
+func Of(looks map[string][]*homelabv1.GuestLook, existing *homelabv1.K3SLook, ownCNI bool) *State {
 	c := &State{
-		nodes: map[string]*homelabv1.Node{}, claims: map[string][]string{},
+		ownCNI: ownCNI,
+		nodes:  map[string]*homelabv1.Node{}, claims: map[string][]string{},
 		API:  &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no server runs"},
 		Etcd: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no server runs"},
 	}
@@ -90,7 +97,7 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 	c.addClaims(k.GetNodes())
 	if fact.IsYes(k.GetNodes().GetKnown()) {
 		for _, n := range k.GetNodes().GetNodes() {
-			if old := c.nodes[n.GetName()]; old == nil || worse(n.GetReady(), old.GetReady()) {
+			if old := c.nodes[n.GetName()]; old == nil || worse(c.works(n), c.works(old)) {
 				c.nodes[n.GetName()] = n
 			}
 		}
@@ -126,12 +133,20 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 	}
 }
 
+// works returns whether a Node counts as Ready.
+func (c *State) works(n *homelabv1.Node) *homelabv1.Fact {
+	if c.ownCNI && n.GetReady().GetCause() == homelabv1.Cause_CAUSE_NO_CNI {
+		return fact.Yes("")
+	}
+	return n.GetReady()
+}
+
 // guess derives the etcd members of an existing cluster from its Nodes, until one of our servers has joined
 // and its etcd answers. k3s writes the member's name into the Node. A Ready Node counts as a healthy member.
 func (c *State) guess(nodes []*homelabv1.Node, members map[string]*homelabv1.EtcdMember) {
 	for _, n := range nodes {
 		if n.GetServer() && n.GetEtcdName() != "" {
-			members["node/"+n.GetName()] = &homelabv1.EtcdMember{Id: "node/" + n.GetName(), Name: n.GetEtcdName(), Healthy: n.GetReady()}
+			members["node/"+n.GetName()] = &homelabv1.EtcdMember{Id: "node/" + n.GetName(), Name: n.GetEtcdName(), Healthy: c.works(n)}
 		}
 	}
 	c.Etcd = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES, Reason: "from the Nodes of the existing server"}
@@ -167,7 +182,13 @@ func worse(a, b *homelabv1.Fact) bool {
 
 func (c *State) finish(members map[string]*homelabv1.EtcdMember, ids map[string]bool) {
 	for _, name := range slices.Sorted(maps.Keys(c.nodes)) {
-		c.Nodes = append(c.Nodes, c.nodes[name])
+		n := c.nodes[name]
+		c.Reported = append(c.Reported, n)
+		if works := c.works(n); works != n.GetReady() {
+			n = proto.CloneOf(n)
+			n.Ready, c.nodes[name], c.WithoutCNI = works, n, append(c.WithoutCNI, name)
+		}
+		c.Nodes = append(c.Nodes, n)
 	}
 	for _, id := range slices.Sorted(maps.Keys(members)) {
 		e := members[id]

@@ -22,13 +22,23 @@ func (c *State) MayJoin() block.Reason {
 		return block.Skipped("the k3s API does not answer" + block.Because(c.API))
 	case !fact.IsYes(c.Etcd):
 		return block.Skipped("etcd does not answer" + block.Because(c.Etcd))
-	case c.Voters == 0:
-		return block.Refused("the cluster has no embedded etcd, so no server can join it")
+	case c.LacksEtcd():
+		return block.Refused(convertToEtcd)
 	case !c.Tally().Holds():
 		return block.Skipped("no quorum: " + c.Arithmetic())
 	}
 	return block.Reason{}
 }
+
+// LacksEtcd reports whether the cluster answers, and keeps its data in SQLite or another database.
+func (c *State) LacksEtcd() bool { return fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Voters == 0 }
+
+// convertToEtcd says how a cluster on SQLite gets embedded etcd.
+const convertToEtcd = "the cluster of k3s.existing has no embedded etcd: it uses SQLite or an external database\n" +
+	"k3s converts SQLite at its next start; first copy /var/lib/rancher/k3s/server, then on that server:\n" +
+	"  echo 'cluster-init: true' | sudo tee -a /etc/rancher/k3s/config.yaml\n" +
+	"  sudo systemctl restart k3s\n" +
+	"then: hlctl apply"
 
 // OtherLearner returns a reason if another server is a learner. etcd allows one learner at a time, so g may
 // then neither join nor leave.

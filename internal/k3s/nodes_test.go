@@ -1,0 +1,21 @@
+package k3s
+
+import "testing"
+
+func TestOnlyAMissingCNIIsExcused(t *testing.T) {
+	const noCNI = "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady message:Network plugin returns error: cni plugin not initialized"
+	for message, want := range map[string]bool{noCNI: true, "[PLEG is not healthy, " + noCNI + "]": false, "container runtime is down": false} {
+		nodes, err := ParseNodes([]byte(`{"kind":"List","items":[{"metadata":{"name":"a"},"status":{"conditions":[{"type":"Ready","status":"False","message":"` + message + `"}]}}]}`))
+		if err != nil || nodes[0].Works(true) != want || nodes[0].Works(false) {
+			t.Errorf("%s: %+v, %v", message, nodes, err)
+		}
+	}
+}
+
+func TestAddressesOfACNIAreNotTheGuests(t *testing.T) {
+	for name, want := range map[string]bool{"cilium_host": true, "tunl0": true, "vxlan.calico": true, "kube-ipvs0": true, "eth0": false, "ens18": false} {
+		if ownInterface(name) != want {
+			t.Errorf("%s: %t", name, !want)
+		}
+	}
+}
