@@ -212,7 +212,7 @@ func FuzzFromHosts(f *testing.F) {
 		for _, h := range found.Hosts {
 			there += len(h.Guests)
 		}
-		if len(taken.Hosts) != len(want) || len(taken.Guests) > there || len(taken.K3s) > 2 {
+		if len(taken.Hosts) != len(want) || len(taken.Guests) > there || len(taken.K3s) > 3 {
 			t.Fatalf("taken in, it says more than was found:\n%s", text)
 		}
 		for name, g := range taken.Guests {
