@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // shape is the allowed format of a string field.
@@ -17,6 +18,7 @@ type shape struct {
 	ok   *regexp.Regexp // nil allows any line
 	what string         // describes the format in error messages
 	text bool           // allows several lines
+	file bool           // allows any character, and the size of a manifest
 }
 
 // Request fields end up in file names, qm arguments, comma-separated properties and scripts. Each
@@ -26,6 +28,7 @@ var (
 	word     = shape{ok: regexp.MustCompile(`^[A-Za-z0-9_:.@*+=][A-Za-z0-9_:.@*+=-]*$`), what: "a name"}
 	line     = shape{what: "one line"}
 	text     = shape{what: "text", text: true}
+	content  = shape{what: "the content of a file", file: true}
 	address  = shape{ok: regexp.MustCompile(`^[^-\s][^\s]*$`), what: "an address"}
 	prefix   = shape{ok: regexp.MustCompile(`^[0-9A-Fa-f:.]+/[0-9]{1,3}$`), what: "an address with its prefix length"}
 	next     = shape{ok: regexp.MustCompile(`^(dhcp|[0-9A-Fa-f:.]+/[0-9]{1,3})$`), what: "an address with its prefix length, or dhcp"}
@@ -89,7 +92,7 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.K3sWant.config_yaml": text,
 	"homelab.v1.K3sFile.path":        k3sFile,
 	"homelab.v1.K3sFile.source":      address,
-	"homelab.v1.K3sFile.text":        text,
+	"homelab.v1.K3sFile.text":        content,
 	// Package cloudinit validates this field.
 	"homelab.v1.GuestWant.cloud_init": text,
 	// The Spec's verify commands are meant for a shell.
@@ -161,6 +164,8 @@ func (w shape) fits(s string) bool {
 		longest = longestText
 	}
 	switch {
+	case w.file:
+		return len(s) <= k3s.MaxManifests
 	case len(s) > longest:
 		return false
 	case strings.IndexFunc(s, func(r rune) bool { return unicode.IsControl(r) && !(w.text && (r == '\n' || r == '\t')) }) >= 0:

@@ -27,6 +27,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	steps, intents := s.running.list(), s.intents.List()
 	o := s.host.Observe(s.now())
 	o.Host, o.AgentVersion, o.Steps, o.Fence = s.name, version.String(), steps, s.fence.seen()
+	o.TakesLargeManifests = true
 	o.Paused, o.FileRoots, o.PortsOpen, o.TakesCloudInit, o.KeepsDisks = s.paused() != "", s.files, s.ports(), true, true
 	o.MovesUnusedDisks = true
 	seen, err := s.driver.Observe(ctx, req.GetFresh())

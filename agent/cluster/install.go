@@ -129,7 +129,7 @@ func (j *joining) extraFiles(ctx context.Context) error {
 			return err
 		}
 	}
-	res, err := j.sh.Run(ctx, k3s.FilesScript(paths), nil)
+	res, err := j.sh.Run(ctx, k3s.FilesScript, strings.NewReader(strings.Join(paths, "\n")+"\n"))
 	if err == nil && res.Exit != 0 {
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "%w", res.Check("set up the files of k3s"))
 	}

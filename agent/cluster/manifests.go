@@ -17,7 +17,7 @@ import (
 
 // placedManifests reads the manifests that we placed on a server.
 func placedManifests(ctx context.Context, sh *guest.Shell) (k3s.Placed, error) {
-	res, err := sh.Run(ctx, k3s.ManifestsScript, nil)
+	res, err := sh.RunLong(ctx, k3s.ManifestsScript, 2*k3s.MaxManifests)
 	if err != nil {
 		return nil, err
 	}
@@ -70,6 +70,9 @@ func (j *joining) losses(ctx context.Context) (k3s.Placed, k3s.Losses, error) {
 		return nil, k3s.Losses{}, nil
 	}
 	placed, err := placedManifests(ctx, j.sh)
+	if len(placed) == 0 {
+		return nil, k3s.Losses{}, err
+	}
 	var files []k3s.File
 	for _, f := range j.k3s.GetFiles() {
 		files = append(files, k3s.File{Path: f.GetPath(), Text: f.GetText()})

@@ -22,7 +22,7 @@ type Execer interface {
 
 // Result is the output and exit code of a command in a guest.
 type Result struct {
-	Stdout, Stderr []byte // at most 4 MiB each
+	Stdout, Stderr []byte // at most 4 MiB each, except from RunLong
 	Exit           int
 }
 
@@ -143,14 +143,35 @@ func (s *Shell) Run(ctx context.Context, script string, stdin io.Reader) (Result
 	if s.kept != nil && stdin == nil {
 		return s.kept.run(ctx, script)
 	}
+	return s.runBySSH(ctx, script, stdin, &sshexec.Output{})
+}
+
+// RunLong is Run for a script that prints much. It returns ErrRefused for an output of limit bytes or
+// more, so that nobody takes a part for the whole.
+func (s *Shell) RunLong(ctx context.Context, script string, limit int) (res Result, err error) {
+	out := &sshexec.Output{Limit: limit}
+	if s.conn != nil {
+		res, err = s.runBySSH(ctx, script, nil, out)
+	} else {
+		var errs sshexec.Output
+		res.Exit, err = s.commandByAgent(ctx, []string{"/bin/sh", "-c", script}, nil, out, &errs)
+		res.Stdout, res.Stderr = out.Bytes(), errs.Bytes()
+	}
+	if err == nil && len(res.Stdout) == limit {
+		err = errdefs.Errorf(errdefs.ErrRefused, "the output is longer than %d bytes", limit)
+	}
+	return res, err
+}
+
+func (s *Shell) runBySSH(ctx context.Context, script string, stdin io.Reader, out *sshexec.Output) (Result, error) {
 	line := s.conn.sudo() + "sh -c " + sh.Quote(script)
 	if sudo := s.conn.sudo(); sudo != "" && stdin == nil {
 		// Pipe the script in, because sudo logs its arguments to the guest's journal. The braces
 		// make sh read the whole script first, so that no command can consume the rest as input.
 		line = "printf '{\\n%s\\n}\\n' " + sh.Quote(script) + " | " + sudo + "sh"
 	}
-	var out, errs sshexec.Output
-	exit, err := s.conn.Exec(ctx, line, stdin, &out, &errs)
+	var errs sshexec.Output
+	exit, err := s.conn.Exec(ctx, line, stdin, out, &errs)
 	return Result{Stdout: out.Bytes(), Stderr: errs.Bytes(), Exit: exit}, err
 }
 

@@ -34,6 +34,9 @@ type Fleet struct {
 	// external is the existing cluster of the fleet's Spec, as it was last seen.
 	external atomic.Pointer[homelabv1.K3SLook]
 
+	lastSpecMu sync.Mutex
+	lastSpec   parsedSpec
+
 	mu   sync.Mutex
 	busy map[string]bool // the guests that a run of this controller works on
 }

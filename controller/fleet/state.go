@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"slices"
@@ -94,13 +95,26 @@ func (f *Fleet) Stored(ctx context.Context) (Stored, error) {
 	return Stored{Guests: guests, Images: images, Cluster: cluster, Paused: paused, Drained: drained, histories: f.Tracker.histories(), inactiveSpecs: asides}, nil
 }
 
-// LastSpec returns the Spec that the fleet follows, or nil before the first apply.
+// parsedSpec is a stored Spec with the result of its parsing.
+type parsedSpec struct {
+	store.Spec
+	parsed *spec.Spec
+}
+
+// LastSpec returns the Spec that the fleet follows, or nil before the first apply. Large manifests take seconds to
+// parse, so callers share the result, and must not modify it.
 func (f *Fleet) LastSpec(ctx context.Context) (*spec.Spec, error) {
 	text, ok, err := f.Store.Specs.Last(ctx)
 	if err != nil || !ok {
 		return nil, err
 	}
+	f.lastSpecMu.Lock()
+	defer f.lastSpecMu.Unlock()
+	if last := f.lastSpec; last.Name == text.Name && bytes.Equal(last.Text, text.Text) {
+		return last.parsed, nil
+	}
 	sp, faults := spec.Parse(text.Name, text.Text)
+	f.lastSpec = parsedSpec{text, sp}
 	if len(faults) > 0 {
 		// The Spec was valid when it was stored, so an older version of this program is running. Status still shows
 		// what the gossip knows.

@@ -4,7 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -29,20 +33,47 @@ type InactiveSpec struct {
 }
 
 // SpecTable holds the Spec that the fleet follows, and the inactive Specs that it followed earlier.
-type SpecTable struct{ db *db }
+type SpecTable struct {
+	db   *db
+	read *atomic.Pointer[largeText] // the large text that was read last
+}
 
-// Last returns the Spec that the fleet follows. ok is false before the first apply.
+// Last returns the Spec that the fleet follows. ok is false before the first apply. The caller must not modify its text.
 func (t SpecTable) Last(ctx context.Context) (spec Spec, ok bool, err error) {
-	return getJSON[Spec](ctx, t.db, "spec")
+	v, err := t.db.get(ctx, "spec")
+	if err != nil || v.rev == 0 {
+		return Spec{}, false, err
+	}
+	head, err := decode[specHead](v)
+	if err == nil && head.Digest != "" {
+		head.Text, err = t.readParts(ctx, head.Digest, v.readRev)
+	}
+	return head.Spec, err == nil, err
 }
 
 // Put stores the Spec that the fleet follows from now on.
 func (t SpecTable) Put(ctx context.Context, lock *Lock, spec Spec) error {
-	data, err := json.Marshal(spec)
+	return t.replace(ctx, lock, spec)
+}
+
+// replace stores a Spec, and runs more in the same transaction.
+func (t SpecTable) replace(ctx context.Context, lock *Lock, spec Spec, more ...clientv3.Op) (err error) {
+	head := specHead{Spec: spec}
+	if len(spec.Text) > maxInline {
+		if head.Digest, err = t.writeParts(ctx, lock, spec.Text); err != nil {
+			return err
+		}
+		head.Text = nil
+	}
+	data, err := json.Marshal(head)
 	if err != nil {
 		return fmt.Errorf("store: spec: %w", err)
 	}
-	return t.db.putLocked(ctx, lock, "spec", data)
+	ok, err := t.db.commit(ctx, "write spec", lock.guard(), slices.Concat(more, t.dropPartsExcept(head.Digest), []clientv3.Op{t.db.put("spec", data)})...)
+	if err == nil && !ok {
+		err = ErrLockLost
+	}
+	return err
 }
 
 // Inactive returns the inactive Specs, by name.
@@ -57,13 +88,9 @@ func (t SpecTable) Switch(ctx context.Context, lock *Lock, spec Spec, from, to s
 	if err != nil {
 		return err
 	}
-	cluster, err := ClusterTable(t).Get(ctx)
+	cluster, err := ClusterTable{t.db}.Get(ctx)
 	if err != nil {
 		return err
-	}
-	text, err := json.Marshal(spec)
-	if err != nil {
-		return fmt.Errorf("store: spec: %w", err)
 	}
 	old, err := json.Marshal(InactiveSpec{Cluster: cluster, Guests: guests})
 	if err != nil {
@@ -77,9 +104,5 @@ func (t SpecTable) Switch(ctx context.Context, lock *Lock, spec Spec, from, to s
 		}
 		back = t.db.put("cluster", data)
 	}
-	ok, err := t.db.commit(ctx, "switch to Spec "+to, lock.guard(), t.db.put("spec", text), t.db.put("specs/"+from, old), deleteOp(t.db.key("specs/"+to)), back)
-	if err == nil && !ok {
-		err = ErrLockLost
-	}
-	return err
+	return t.replace(ctx, lock, spec, t.db.put("specs/"+from, old), deleteOp(t.db.key("specs/"+to)), back)
 }

@@ -8,6 +8,7 @@ package store
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/homeiac/homelab/internal/errdefs"
 )
@@ -89,7 +90,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		return nil, err
 	}
 	return &Store{
-		Specs:        SpecTable{d},
+		Specs:        SpecTable{d, new(atomic.Pointer[largeText])},
 		Cluster:      ClusterTable{d},
 		Guests:       GuestTable{d},
 		Images:       ImageTable{d},

@@ -11,8 +11,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-
-	"github.com/homeiac/homelab/internal/sh"
 )
 
 // File is a file other than config.yaml that k3s reads on a member.
@@ -144,10 +142,8 @@ const filesList = "/var/lib/hl/k3s-files"
 
 // FilesScript runs after the files have been written, and removes the files that are no longer in
 // the Spec. It empties a manifest instead of removing it, because k3s deletes a manifest's objects
-// only when the file is empty, not when it is gone.
-func FilesScript(files []string) string {
-	return sh.WithArgs(filesSh, files...)
-}
-
+// only when the file is empty, not when it is gone. It reads the Spec's paths from standard input,
+// because they may be too many for a command line.
+//
 //go:embed scripts/files.sh
-var filesSh string
+var FilesScript string

@@ -13,17 +13,13 @@ func TestFilesBesideTheConfiguration(t *testing.T) {
 		Config: map[string]any{"kubelet-arg": []string{"max-pods=50", "protect-kernel-defaults=true"}},
 	}
 	var b strings.Builder
-	var paths []string
 	for _, f := range x.Files(Server) {
 		b.WriteString("== " + f.Setting + " " + f.Path + " " + f.From + "\n" + f.Text)
-		paths = append(paths, f.Path)
 		if !IsFile("k3s." + f.Setting) {
 			t.Error(f.Setting, "is not known as one that has a file")
 		}
 	}
 	golden(t, "files-server.txt", b.String())
-	golden(t, "files.sh", FilesScript(paths))
-	golden(t, "no-files.sh", FilesScript(nil))
 	if all := x.Files(Agent); len(all) != 4 || all[1].Path != "/etc/default/k3s-agent" {
 		t.Error(all)
 	}

@@ -33,6 +33,18 @@ func ManifestsOf(files []File) Manifests {
 	return all
 }
 
+// AreLarge reports whether an agent without Observation.takes_large_manifests would refuse a server's
+// manifests, or read only a part of them back.
+func AreLarge(manifests map[string]string) bool {
+	total := 0
+	for _, text := range manifests {
+		if total += len(text); len(text) > 1<<20 {
+			return true
+		}
+	}
+	return total > 3<<20
+}
+
 // IsManifest reports whether k3s deploys the file at path.
 func IsManifest(path string) bool { return strings.HasPrefix(path, ManifestsDir) }
 

@@ -1,10 +1,8 @@
 package k3s
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
-	"io"
 	"slices"
 	"strings"
 
@@ -61,56 +59,41 @@ func (id ObjectID) HoldsData() bool {
 }
 
 // ObjectsIn returns the objects in a manifest, including the items of lists. It skips documents
-// without a kind or a name.
+// without a kind or a name. Its error quotes nothing, because a manifest may hold a Secret.
 func ObjectsIn(text string) ([]Object, error) {
-	var all []Object
-	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
-		var doc yaml.Node
-		switch err := decoder.Decode(&doc); {
-		case errors.Is(err, io.EOF):
-			return all, nil
-		case err != nil:
-			return nil, errors.New("it is not YAML") // the parser's error could quote a Secret
+	m, err := ReadManifest(text)
+	if err != nil {
+		return nil, errors.New("it is not YAML")
+	}
+	return m.Objects, nil
+}
+
+// objectsOf returns a document's object, or its items. The items of a ConfigMapList and the like may
+// omit their apiVersion and kind.
+func objectsOf(root *yaml.Node) (all []Object) {
+	list, nodes := objectOf(root), []*yaml.Node{root}
+	if items := valueOf(root, "items"); items != nil && items.Kind == yaml.SequenceNode {
+		nodes = items.Content
+	}
+	for _, n := range nodes {
+		o := objectOf(n)
+		if o.Kind == "" && o.APIVersion == "" {
+			o.Kind, o.APIVersion = strings.TrimSuffix(list.Kind, "List"), list.APIVersion
 		}
-		for _, root := range doc.Content {
-			nodes := []*yaml.Node{root}
-			if items := valueOf(root, "items"); items != nil && items.Kind == yaml.SequenceNode {
-				nodes = items.Content
-			}
-			for _, n := range nodes {
-				if o := objectOf(n); o.Kind != "" && o.Name != "" {
-					all = append(all, o)
-				}
-			}
+		if o.Kind != "" && o.Name != "" {
+			all = append(all, o)
 		}
 	}
+	return all
 }
 
 func objectOf(n *yaml.Node) Object {
-	var doc struct {
-		APIVersion string `yaml:"apiVersion"`
-		Kind       string
-		Metadata   struct {
-			Namespace, Name string
-			Labels          map[string]string
-		}
-	}
-	_ = n.Decode(&doc) // a mistyped field stays empty; k3s refuses such an object anyway
-	m := doc.Metadata
+	metadata := valueOf(n, "metadata")
+	labels := valueOf(metadata, "labels")
 	return Object{
-		APIVersion: doc.APIVersion, Kind: doc.Kind, Namespace: m.Namespace, Name: m.Name,
-		Stays: m.Labels[PruneLabel] == "false" && m.Labels[guardLabel] == "", metadata: valueOf(n, "metadata"),
+		APIVersion: textOf(n, "apiVersion"), Kind: textOf(n, "kind"), Namespace: textOf(metadata, "namespace"), Name: textOf(metadata, "name"),
+		Stays: textOf(labels, PruneLabel) == "false" && textOf(labels, guardLabel) == "", metadata: metadata,
 	}
-}
-
-// valueOf returns the value of a key in a mapping, or nil. It does not follow merge keys.
-func valueOf(n *yaml.Node, key string) *yaml.Node {
-	for i := 0; n != nil && n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
-		if n.Content[i].Value == key {
-			return n.Content[i+1]
-		}
-	}
-	return nil
 }
 
 // insertion is text to insert before the character at line and column, both counted from 1.
@@ -124,6 +107,9 @@ type insertion struct {
 // rest of the text is unchanged. Guarded skips objects whose labels are shared through an anchor,
 // or are not a mapping.
 func Guarded(text string) string {
+	if isJSON(text) {
+		text = plainSlashes(text) // the positions of the objects refer to this text
+	}
 	objects, err := ObjectsIn(text)
 	if err != nil {
 		return text
@@ -134,21 +120,38 @@ func Guarded(text string) string {
 			edits = append(edits, edit)
 		}
 	}
-	slices.SortFunc(edits, func(a, b insertion) int { return cmp.Or(b.line-a.line, b.column-a.column) })
-	lines := bytes.SplitAfter([]byte(text), []byte("\n"))
-	for _, e := range edits {
-		if e.line > len(lines) || e.column > len(bytes.Runes(lines[e.line-1])) {
-			return text // the text has line breaks other than \n, so positions differ
-		}
-		line := bytes.Runes(lines[e.line-1])
-		lines[e.line-1] = []byte(string(line[:e.column-1]) + e.text + string(line[e.column-1:]))
+	if len(edits) == 0 {
+		return text
 	}
-	guarded := string(bytes.Join(lines, nil))
+	guarded := insert(text, edits)
 	after, err := ObjectsIn(guarded)
 	if err != nil || !slices.EqualFunc(objects, after, func(a, b Object) bool { return a.ID() == b.ID() && a.Stays == b.Stays }) {
 		return text
 	}
 	return guarded
+}
+
+// insert makes the edits in one pass. It returns text unchanged if a position does not exist, as
+// with line breaks other than \n.
+func insert(text string, edits []insertion) string {
+	slices.SortFunc(edits, func(a, b insertion) int { return cmp.Or(a.line-b.line, a.column-b.column) })
+	edits = slices.Compact(edits) // an alias repeats an object
+	var b strings.Builder
+	line, column, copied := 1, 1, 0
+	for at, r := range text {
+		if len(edits) > 0 && edits[0].line == line && edits[0].column == column {
+			b.WriteString(text[copied:at])
+			b.WriteString(edits[0].text)
+			edits, copied = edits[1:], at
+		}
+		if column++; r == '\n' {
+			line, column = line+1, 1
+		}
+	}
+	if len(edits) > 0 {
+		return text
+	}
+	return b.String() + text[copied:]
 }
 
 // guard returns the insertion that adds PruneLabel and guardLabel to an object. It writes them as

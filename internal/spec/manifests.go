@@ -1,9 +1,10 @@
 package spec
 
 import (
+	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"path"
 	"regexp"
@@ -18,10 +19,14 @@ import (
 
 var manifestPattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,100}[a-z0-9])?$`)
 
+// vipManifest is the name of the manifest that k3s.endpoint.vip adds.
+const vipManifest = "kube-vip"
+
 // manifests reads the manifests that k3s deploys automatically. An entry is either a file or folder
 // that hlctl has not inlined yet, or a mapping from names to manifest texts.
 func (p *parser) manifests(n *yaml.Node, at string, c *K3s) {
 	c.Manifests = map[string]string{}
+	total := 0
 	for i, item := range p.list(n, at) {
 		here := index(at, i)
 		if item.Kind != yaml.MappingNode {
@@ -34,52 +39,24 @@ func (p *parser) manifests(n *yaml.Node, at string, c *K3s) {
 		for _, name := range m.order {
 			text, ok := p.scalar(m.by[name].value, m.at(name))
 			_, twice := c.Manifests[name]
-			switch err := checkManifest(text); {
+			manifest, err := k3s.ReadManifest(text)
+			switch total += manifest.Bytes; {
 			case !ok:
+			case total > k3s.MaxManifests || errors.Is(err, k3s.ErrManifestSize):
+				p.fault(m.by[name].key, m.at(name), "%s", k3s.ErrManifestSize)
+				return
 			case twice:
 				p.fault(m.by[name].key, m.at(name), "there are two manifests of that name")
-			case !manifestPattern.MatchString(name) || name == "kube-vip":
+			case !manifestPattern.MatchString(name):
 				p.fault(m.by[name].key, m.at(name), "is not a valid name for a manifest (e.g. cert-manager)")
-			case err != nil:
-				p.fault(m.by[name].value, m.at(name), "%s", err)
+			case name == vipManifest && c.VIP.IsValid():
+				p.fault(m.by[name].key, m.at(name), "k3s.endpoint.vip has a manifest of that name")
+			case err != nil || manifest.Incomplete != nil:
+				p.fault(m.by[name].value, m.at(name), "%s", cmp.Or(err, manifest.Incomplete))
 			}
 			c.Manifests[name] = text
 		}
 	}
-}
-
-// maxManifest bounds a manifest, in bytes.
-const maxManifest = 1 << 20
-
-// checkManifest validates a manifest as far as possible without a cluster.
-func checkManifest(text string) error {
-	if len(text) > maxManifest {
-		return fmt.Errorf("%d bytes are too much for a manifest (at most %d)", len(text), maxManifest)
-	}
-	objects := 0
-	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
-		var doc yaml.Node
-		err := decoder.Decode(&doc)
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return fmt.Errorf("is not YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
-		}
-		if len(doc.Content) == 0 || doc.Content[0].Tag == "!!null" {
-			continue
-		}
-		for _, key := range []string{"apiVersion", "kind"} {
-			if _, v := child(doc.Content[0], key); v == nil || v.Value == "" {
-				return fmt.Errorf("line %d: the object has no %s", doc.Content[0].Line, key)
-			}
-		}
-		objects++
-	}
-	if objects == 0 {
-		return errors.New("holds no object")
-	}
-	return nil
 }
 
 // manifestFile is one file that an entry of k3s.manifests refers to.
@@ -105,12 +82,19 @@ func (f manifestFile) fullName() string {
 	return strings.Trim(notInManifestNames.ReplaceAllString(strings.ToLower(name), "-"), "-")
 }
 
+// uniqueName returns a name for a file whose own name is taken, too long, or has no Latin letters.
+func (f manifestFile) uniqueName() string {
+	name, sum := f.fullName(), sha256.Sum256([]byte(f.path))
+	return strings.TrimLeft(fmt.Sprintf("%s-%x", name[max(0, len(name)-80):], sum[:4]), "-")
+}
+
 // manifestEntry is an entry of k3s.manifests that names a file or a folder.
 type manifestEntry struct {
-	node    *yaml.Node
-	at      Fault
-	files   []manifestFile
-	leftOut []string
+	node      *yaml.Node
+	at        Fault
+	files     []manifestFile
+	leftOut   []string
+	kustomize bool // it has a kustomization.yaml
 }
 
 // manifests replaces the file and folder names in k3s.manifests with the files' contents.
@@ -124,7 +108,13 @@ func (in *inliner) manifests(root *yaml.Node) {
 		return
 	}
 	var all []*manifestEntry
+	taken := map[string]bool{vipManifest: true}
 	for i, item := range list.Content {
+		if item.Kind == yaml.MappingNode {
+			for _, e := range entries(item) {
+				taken[e.key.Value] = true
+			}
+		}
 		if item.Kind != yaml.ScalarNode || item.Tag != "!!str" || in.done[item] {
 			continue
 		}
@@ -138,11 +128,24 @@ func (in *inliner) manifests(root *yaml.Node) {
 		default:
 			all = append(all, e)
 		}
-		if len(e.leftOut) > 0 {
-			in.warnings = append(in.warnings, e.newFault("not deployed, because they are hidden or no manifests: %s", strings.Join(e.leftOut, ", ")))
-		}
 	}
-	in.nameManifests(all)
+	for _, e := range all {
+		in.warnings = append(in.warnings, e.warnings()...)
+	}
+	in.nameManifests(all, taken)
+}
+
+// warnings says what k3s does not get from an entry.
+func (e *manifestEntry) warnings() (all []Fault) {
+	if len(e.leftOut) > 0 {
+		all = append(all, e.newFault("not deployed, because they are hidden or no manifests: %s", strings.Join(e.leftOut, ", ")))
+	} else if len(e.files) == 0 {
+		all = append(all, e.newFault("%s is empty", e.node.Value))
+	}
+	if e.kustomize {
+		all = append(all, e.newFault("k3s does not run kustomize, so each file is deployed as it is; for patches, name the output of: kubectl kustomize FOLDER"))
+	}
+	return all
 }
 
 func (e *manifestEntry) newFault(format string, args ...any) Fault {
@@ -153,7 +156,7 @@ func (e *manifestEntry) newFault(format string, args ...any) Fault {
 
 // nameManifests names each file and inlines it into its entry. A file outside any subfolder gets
 // its short name, if that name is unique.
-func (in *inliner) nameManifests(all []*manifestEntry) {
+func (in *inliner) nameManifests(all []*manifestEntry, taken map[string]bool) {
 	short := map[string]int{}
 	for _, e := range all {
 		for _, f := range e.files {
@@ -162,7 +165,7 @@ func (in *inliner) nameManifests(all []*manifestEntry) {
 			}
 		}
 	}
-	taken := map[string]string{}
+	named := map[string]bool{} // by path, because two entries may cover the same file
 	for _, e := range all {
 		var texts []string
 		for _, f := range e.files {
@@ -170,13 +173,12 @@ func (in *inliner) nameManifests(all []*manifestEntry) {
 			if len(f.folders) > 0 || short[name] > 1 || !manifestPattern.MatchString(name) {
 				name = f.fullName()
 			}
-			switch {
-			case !manifestPattern.MatchString(name):
-				in.faults = append(in.faults, e.newFault("%s: its name and its folders need between 1 and 102 letters and digits", f.path))
-			case taken[name] != "":
-				in.faults = append(in.faults, e.newFault("%s and %s would both be the manifest %s: rename one of them", taken[name], f.path, name))
-			default:
-				taken[name], texts = f.path, append(texts, name+": "+strconv.QuoteToGraphic(f.text))
+			if taken[name] || !manifestPattern.MatchString(name) {
+				name = f.uniqueName()
+			}
+			if !named[path.Clean(f.path)] {
+				named[path.Clean(f.path)], taken[name] = true, true
+				texts = append(texts, strconv.Quote(name)+": "+strconv.QuoteToGraphic(f.text))
 			}
 		}
 		in.edits = append(in.edits, edit{node: e.node, path: e.at.Path, text: "{" + strings.Join(texts, ", ") + "}"})
@@ -189,13 +191,7 @@ func (in *inliner) readEntry(e *manifestEntry) error {
 	if err != nil {
 		return in.readManifest(e, e.node.Value, nil)
 	}
-	if err := in.readFolder(e, names, nil); err != nil {
-		return err
-	}
-	if len(e.files) == 0 {
-		return fmt.Errorf("%s holds no .yaml file", e.node.Value)
-	}
-	return nil
+	return in.readFolder(e, names, nil)
 }
 
 // deepestFolder limits the recursion depth, to stop a symlink loop.
@@ -212,7 +208,7 @@ func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
 		case err == nil:
 			err = in.readFolder(e, inner, append(slices.Clone(folders), path.Base(name)))
 		case errors.Is(err, fs.ErrPermission): // may be an unreadable folder, so report the error
-		case slices.Contains([]string{".yaml", ".yml", ".json"}, path.Ext(name)):
+		case slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(path.Ext(name))):
 			err = in.readManifest(e, name, folders)
 		default:
 			e.leftOut, err = append(e.leftOut, name), nil
@@ -224,22 +220,30 @@ func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
 	return nil
 }
 
-// readManifest reads one file. In a subfolder it skips YAML without Kubernetes objects, such as a
-// chart's values.
+// readManifest reads one file. It skips YAML without Kubernetes objects, such as a chart's values or a
+// kustomization.yaml, unless the entry names that file and it looks like a mistake.
 func (in *inliner) readManifest(e *manifestEntry, name string, folders []string) error {
 	data, err := in.read(name)
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	if len(folders) > 0 {
-		if objects, err := k3s.ObjectsIn(string(data)); err == nil && len(objects) == 0 {
-			e.leftOut = append(e.leftOut, name)
-			return nil
-		}
-	}
-	if err := checkManifest(string(data)); err != nil {
+	text := string(data)
+	m, err := k3s.ReadManifest(text)
+	kustomize := strings.EqualFold(strings.TrimSuffix(path.Base(name), path.Ext(name)), "kustomization")
+	switch {
+	case err != nil:
 		return fmt.Errorf("%s: %w", name, err)
+	case len(m.Objects) == 0 && (name != e.node.Value || m.Incomplete == nil || kustomize), kustomize && isKustomize(m):
+		e.leftOut, e.kustomize = append(e.leftOut, name), e.kustomize || kustomize
+	case m.Incomplete != nil:
+		return fmt.Errorf("%s: %w", name, m.Incomplete)
+	default:
+		e.files = append(e.files, manifestFile{path: name, folders: folders, text: text})
 	}
-	e.files = append(e.files, manifestFile{path: name, folders: folders, text: string(data)})
 	return nil
+}
+
+// isKustomize reports whether a file is input for kustomize. Flux's objects of the same kind are not.
+func isKustomize(m k3s.Manifest) bool {
+	return len(m.Objects) == 1 && strings.HasPrefix(m.Objects[0].APIVersion, "kustomize.config.k8s.io/")
 }

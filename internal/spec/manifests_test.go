@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -54,6 +55,9 @@ func TestEveryManifestArrivesOrIsNamed(t *testing.T) {
 			if path.Base(p) == "values.yaml" {
 				text = "replicas: 2\n"
 			}
+			if path.Base(p) == "kustomization.yaml" {
+				text = "resources: [a.yaml]\n"
+			}
 			files[p] = &fstest.MapFile{Data: []byte(text)}
 		}
 		list := func(folder string) (inner []string, err error) {
@@ -76,11 +80,33 @@ func TestEveryManifestArrivesOrIsNamed(t *testing.T) {
 		{"app.deployment.yaml, app.service.yaml", "app.deployment.yaml app.service.yaml", "app-deployment app-service", ""},
 		{"m", "m/db.v2.yaml m/x/db.yaml", "db x--db", ""}, // the name that it always had
 		{"m", "m/a.yaml m/README.md m/.git/config m/chart/values.yaml", "a", "no manifests: m/.git, m/README.md, m/chart/values.yaml"},
-		{"m", "m/a.yaml m/a.yml", "a", "m/a.yaml and m/a.yml would both be the manifest a"},
+		{"m", "m/a.yaml m/a.yml", "a a-HASH", ""},
+		{"a, b", "a/namespace.yaml b/namespace.yaml", "namespace namespace-HASH", ""},
+		{"m, m/a.yaml", "m/a.yaml", "a", ""},
+		{"m", "m/Netz.YAML m/网.json m/kube-vip.yaml", "HASH kube-vip-HASH netz", ""},
+		{"m", "m/a.yaml m/values.yaml", "a", "no manifests: m/values.yaml"},
+		{"m", "m/a.yaml m/kustomization.yaml", "a", "does not run kustomize"},
+		{"values.yaml", "values.yaml", "", "values.yaml: line 1: the object has no apiVersion"},
 	} {
 		names, said := inline(tc.entries, strings.Fields(tc.files)...)
-		if names != tc.names || !strings.Contains(said, tc.said) || tc.said == "" && said != "" {
+		if names = regexp.MustCompile(`[0-9a-f]{8}`).ReplaceAllString(names, "HASH"); names != tc.names || !strings.Contains(said, tc.said) || tc.said == "" && said != "" {
 			t.Errorf("%s: manifests %q, and it says: %s", tc.files, names, said)
+		}
+	}
+}
+
+func TestManifestsPastTheLimitsAreRefused(t *testing.T) {
+	// Each of these has 10 KiB, and expands to 10 MiB.
+	wide := "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, x: &x " + strings.Repeat("x", 5<<10) + ", y: [" + strings.Repeat("*x,", 2<<10) + "]}"
+	for manifests, want := range map[string]string{
+		"{a: &m '" + wide + "'}":                         "",
+		"{a: &m '" + wide + "', b: *m}":                  "larger than the limit of 16 MiB",
+		"{a: \"" + wide + `\n---\n` + wide + "\"}":       "larger than the limit of 16 MiB",
+		"{a: '&a {apiVersion: v1, kind: List, <<: *a}'}": "larger than the limit of 16 MiB",
+	} {
+		_, faults := Parse("homelab.yaml", []byte("apiVersion: homelab/v1\nname: lab\nk3s: {version: v1.35.0+k3s1, manifests: ["+manifests+"]}\n"))
+		if got := faults.String(); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("want %q, got %q", want, got)
 		}
 	}
 }

@@ -4,6 +4,7 @@ package sshexec
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -145,11 +146,14 @@ func keepalive(client *ssh.Client, done <-chan struct{}) {
 	}
 }
 
-// Output keeps the first 4 MiB of a stream and drops the rest.
-type Output struct{ buf bytes.Buffer }
+// Output keeps the beginning of a stream and drops the rest.
+type Output struct {
+	Limit int // bytes; 0 means 4 MiB
+	buf   bytes.Buffer
+}
 
 func (o *Output) Write(p []byte) (int, error) {
-	room := outputLimit - o.buf.Len()
+	room := cmp.Or(o.Limit, outputLimit) - o.buf.Len()
 	o.buf.Write(p[:min(len(p), room)])
 	return len(p), nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // CheckSource refuses an image that could only come from files that the host's agent may not read. The
@@ -26,11 +27,20 @@ func CheckSource(st *State, h *inventory.Host, i *ImageChoice, f *block.Reasons)
 	}
 }
 
+// CheckManifests refuses manifests that are too large for the agent of a server's host.
+func CheckManifests(st *State, g *Guest) block.Reason {
+	if st.Spec.K3s == nil || !g.Want.IsServer() || g.Host.Obs.GetTakesLargeManifests() || !k3s.AreLarge(st.Spec.K3s.Manifests) {
+		return block.Reason{}
+	}
+	return block.Refused("the agent of " + g.Host.Name + " is too old for manifests of this size\nto upgrade it: hlctl hosts upgrade")
+}
+
 // CheckK3sFiles refuses files of k3s.source that the agent of the member's host may not read.
 func CheckK3sFiles(st *State, g *Guest, f *block.Reasons) {
 	if st.Spec.K3s == nil || !g.Want.IsMember() {
 		return
 	}
+	f.Add(CheckManifests(st, g))
 	from := st.Spec.K3s.Source
 	for _, one := range []struct{ key, address string }{{"script", from.Script}, {"binary", from.Binary}, {"images", from.Images}} {
 		if file := filePath(one.address); file != "" && !g.Host.Reads(file) {

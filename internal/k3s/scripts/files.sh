@@ -1,5 +1,7 @@
-# The arguments are the paths of the files that the Spec has now.
+# Standard input has the paths of the files that the Spec has now.
 export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+# shellcheck disable=SC2046 # the paths have no spaces
+set -- $(cat)
 list=/var/lib/hl/k3s-files kernel=/etc/sysctl.d/90-hl-k3s.conf
 old=$(cat $list 2>/dev/null) || :
 [ -n "$old$*" ] || exit 0

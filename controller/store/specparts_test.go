@@ -1,0 +1,54 @@
+package store
+
+import (
+	"bytes"
+	"crypto/rand"
+	"log/slog"
+	"testing"
+	"time"
+)
+
+// The embedded etcd has the default limit of 1.5 MiB for a request, like an external one.
+func TestALargeSpecIsStoredOnceAndLeavesNothingBehind(t *testing.T) {
+	ctx := t.Context()
+	s, err := Open(ctx, Config{Dir: t.TempDir(), Fleet: "f", Controller: "c", Log: slog.New(slog.DiscardHandler), NoSync: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	lock, err := s.RunLock.Acquire(ctx, "admin", time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Unlock()
+	put := func(text []byte) []value {
+		t.Helper()
+		if err := s.Specs.Put(ctx, lock, Spec{Name: "a.yaml", Text: text}); err != nil {
+			t.Fatal(err)
+		}
+		got, ok, err := s.Specs.Last(ctx)
+		if !ok || got.Name != "a.yaml" || !bytes.Equal(got.Text, text) {
+			t.Fatalf("read %d of %d bytes: %v", len(got.Text), len(text), err)
+		}
+		parts, _, err := s.db.list(ctx, partsPrefix)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return parts
+	}
+	text := make([]byte, 3<<20)
+	_, _ = rand.Read(text)
+	first := put(text)
+	if again := put(text); len(first) != 7 || again[0].rev != first[0].rev {
+		t.Errorf("%d parts, or the same text was written again", len(first))
+	}
+	if parts := put(text[:2<<20]); len(parts) != 5 {
+		t.Errorf("%d parts after a smaller Spec", len(parts))
+	}
+	if parts := put(text[:maxInline]); len(parts) != 0 {
+		t.Errorf("%d parts after a Spec that needs none", len(parts))
+	}
+	if old, _, err := getJSON[Spec](ctx, s.db, "spec"); err != nil || len(old.Text) != maxInline {
+		t.Errorf("an earlier release reads %d bytes: %v", len(old.Text), err)
+	}
+}

@@ -1,0 +1,129 @@
+package k3s
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// MaxManifests is the limit of a Spec's manifests in bytes, each and together, after their aliases are
+// expanded. k3s has none.
+const MaxManifests = 16 << 20
+
+// ErrManifestSize means that manifests are larger than MaxManifests.
+var ErrManifestSize = fmt.Errorf("manifests are larger than the limit of %d MiB, with their aliases expanded", MaxManifests>>20)
+
+// Manifest is what k3s finds in one file.
+type Manifest struct {
+	Objects []Object
+	Bytes   int // the size of the text, and of what its aliases repeat
+	// Incomplete names the first document that lacks apiVersion or kind, or is nil.
+	Incomplete error
+}
+
+// surrogate matches the escape with which JSON writes half of a character such as an emoji.
+var surrogate = regexp.MustCompile(`\\u[dD][89a-fA-F][0-9a-fA-F]{2}`)
+
+// isJSON decides as k3s does.
+func isJSON(text string) bool { return strings.HasPrefix(strings.TrimSpace(text), "{") }
+
+// plainSlashes removes the optional escape of a slash from JSON, because the YAML parser lacks it.
+var plainSlashes = strings.NewReplacer(`\\`, `\\`, `\/`, `/`).Replace
+
+// ReadManifest reads YAML documents or JSON. Its error may quote the text.
+func ReadManifest(text string) (Manifest, error) {
+	if isJSON(text) {
+		text = surrogate.ReplaceAllLiteralString(plainSlashes(text), `\ufffd`) // YAML has no such escape; the length stays the same
+	}
+	m, sizes := Manifest{Bytes: len(text)}, expansion{}
+	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
+		var doc yaml.Node
+		switch err := decoder.Decode(&doc); {
+		case errors.Is(err, io.EOF):
+			return m, nil
+		case err != nil:
+			return Manifest{}, fmt.Errorf("is not YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
+		case len(doc.Content) == 0 || doc.Content[0].Tag == "!!null":
+			continue
+		}
+		root := doc.Content[0]
+		_, repeated := sizes.of(root)
+		if m.Bytes += repeated; m.Bytes-len(text) > MaxManifests {
+			return Manifest{}, ErrManifestSize
+		}
+		m.Objects = append(m.Objects, objectsOf(root)...)
+		for _, key := range []string{"apiVersion", "kind"} {
+			if m.Incomplete == nil && textOf(root, key) == "" {
+				m.Incomplete = fmt.Errorf("line %d: the object has no %s", root.Line, key)
+			}
+		}
+	}
+}
+
+// expansion holds the expanded size of each node with an anchor.
+type expansion map[*yaml.Node]int
+
+// of returns a node's expanded size, and how much of that comes from aliases. Both stop above MaxManifests.
+func (e expansion) of(n *yaml.Node) (size, repeated int) {
+	const tooLarge = MaxManifests + 1
+	if n.Kind == yaml.AliasNode {
+		size, known := e[n.Alias]
+		if !known { // the alias is inside its own anchor
+			size = tooLarge
+		}
+		return size, size
+	}
+	size = len(n.Value) + 1
+	for _, child := range n.Content {
+		s, r := e.of(child)
+		size, repeated = min(size+s, tooLarge), min(repeated+r, tooLarge)
+	}
+	if n.Anchor != "" {
+		e[n] = size
+	}
+	return size, repeated
+}
+
+// valueOf returns the value of a key in a mapping, or nil. It follows aliases and merge keys. Of two
+// equal keys the last one counts, as in k3s: Helm charts produce such files.
+func valueOf(n *yaml.Node, key string) *yaml.Node {
+	if n = resolved(n); n == nil || n.Kind != yaml.MappingNode {
+		return nil
+	}
+	var merged []*yaml.Node
+	for i := len(n.Content) - 2; i >= 0; i -= 2 {
+		switch k, v := n.Content[i], resolved(n.Content[i+1]); {
+		case k.Value == key:
+			return v
+		case k.Tag == "!!merge" && v.Kind == yaml.SequenceNode:
+			merged = append(merged, v.Content...)
+		case k.Tag == "!!merge":
+			merged = append(merged, v)
+		}
+	}
+	for _, m := range merged {
+		if v := valueOf(m, key); v != nil {
+			return v
+		}
+	}
+	return nil
+}
+
+func resolved(n *yaml.Node) *yaml.Node {
+	if n != nil && n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
+}
+
+// textOf returns the text of a key in a mapping, or "".
+func textOf(n *yaml.Node, key string) string {
+	if v := valueOf(n, key); v != nil && v.Tag != "!!null" {
+		return v.Value
+	}
+	return ""
+}
