@@ -93,10 +93,13 @@ func (cl *Client) LoadContext() (Context, error) {
 // Beside returns the path of a file in the folder of the configuration.
 func (c Context) Beside(name string) string { return filepath.Join(filepath.Dir(c.Where), name) }
 
-// BesideFile resolves a path that appears in a file. ~ is the user's home, and a relative path starts at the file's
-// folder.
+// BesideFile resolves a path that appears in a file. ~ and $HOME are the user's home, and a relative path starts
+// at the file's folder.
 func BesideFile(file, path string) string {
-	if rest, ok := strings.CutPrefix(path, "~/"); ok {
+	if _, err := os.Stat(filepath.Join(filepath.Dir(file), path)); err != nil {
+		path = strings.ReplaceAll(path, `\`, "/") // written on Windows
+	}
+	if first, rest, ok := strings.Cut(path, "/"); ok && slices.Contains([]string{"~", "$HOME", "${HOME}"}, first) {
 		if home, err := os.UserHomeDir(); err == nil {
 			return filepath.Join(home, rest)
 		}

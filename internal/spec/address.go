@@ -17,16 +17,26 @@ func (p *parser) subnet(n *yaml.Node, path string) netip.Prefix {
 		p.fault(n, path, "%s is not a subnet (e.g. 192.0.2.0/24)", show(s))
 	case prefix.Addr().Is4In6():
 		p.fault(n, path, "%s is an IPv4 subnet written as IPv6", show(s))
-	case prefix.Masked() != prefix:
-		p.fault(n, path, "%s is an address, not a subnet (try %s)", show(s), prefix.Masked())
 	case prefix.Addr().IsMulticast():
 		p.fault(n, path, "%s is a multicast range: write the subnet of your network", show(s))
-	case prefix.Bits() == 0 || prefix.Addr().BitLen()-prefix.Bits() < 2:
-		p.fault(n, path, "%s is too small or too large for a network of guests", show(s))
+	case prefix.Bits() == 0:
+		p.fault(n, path, "%s is too large for a network of guests", show(s))
 	default:
-		return prefix
+		return prefix.Masked()
 	}
 	return netip.Prefix{}
+}
+
+// checkGateway only warns of a gateway outside of the subnet, which hosting providers use.
+// cloud-init marks it as on-link for netplan and networkd.
+func (p *parser) checkGateway(n *yaml.Node, path string, net *Network) {
+	switch a, reason := net.Gateway, unusable(net.Subnet, net.Gateway); {
+	case reason == "" || a.Is6() && net.Subnet.Addr().Is6() && a.IsLinkLocalUnicast():
+	case a.Is4() == net.Subnet.Addr().Is4() && !net.Subnet.Contains(a):
+		p.warn(n, path, "%s is outside of the subnet %s: guests reach it only if it is on the same link", a, net.Subnet)
+	default:
+		p.fault(n, path, "%s %s", a, reason)
+	}
 }
 
 // unusable returns the reason why a machine in the subnet cannot use the address, or "" if it can.
@@ -37,6 +47,8 @@ func unusable(subnet netip.Prefix, a netip.Addr) string {
 		return ""
 	case !subnet.Contains(a):
 		return "is outside of the subnet " + subnet.String() + ": correct the address or the subnet"
+	case a.BitLen()-subnet.Bits() < 2: // /31 and /32 reserve no address
+		return ""
 	case a == subnet.Addr():
 		return "is the network address of " + subnet.String()
 	case a.Is4() && a == broadcast(subnet):

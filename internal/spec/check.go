@@ -270,9 +270,10 @@ func (p *parser) checkPlace(e guestEntry) {
 		if disk.Storage == "" {
 			continue
 		}
-		if _, ok := h.Storage(disk.Storage); !ok {
+		if g.DataDisks[i].Storage = storageKind(h, disk.Storage); g.DataDisks[i].Storage == "" {
 			at := index("dataDisks", i) + ".storage"
-			p.fault(p.at(e, at), join(e.path, at), "%s is not a key of hosts.%s.storage%s", disk.Storage, h.Name, storageKey(h, disk.Storage))
+			p.fault(p.at(e, at), join(e.path, at), "%s is not a key of hosts.%s.storage%s", disk.Storage, h.Name,
+				cmp.Or(hint(disk.Storage, sortedKeys(h.Storages)), "; add it there, e.g. "+disk.Storage+": PROXMOX-STORAGE"))
 		}
 	}
 }
@@ -295,13 +296,18 @@ func (p *parser) checkStorages(h *Host) {
 	p.fault(&at, path, "names no storage for %s (e.g. storage: {disks: local-lvm, images: local, snippets: local})", either(lacks))
 }
 
-// storageKey returns a hint for a name that is not a key in the host's storage section.
-func storageKey(h *Host, name string) string {
-	kinds := sortedKeys(h.Storages)
-	if i := slices.IndexFunc(kinds, func(kind string) bool { return h.Storages[kind] == name }); i >= 0 {
-		return "; write storage: " + kinds[i]
+// storageKind returns the key in the host's storage section for a key, or for a storage's name in
+// Proxmox. It returns "" if the host has neither.
+func storageKind(h *Host, name string) string {
+	if _, ok := h.Storage(name); ok {
+		return name
 	}
-	return cmp.Or(hint(name, kinds), "; add it there, e.g. "+name+": PROXMOX-STORAGE")
+	for _, kind := range sortedKeys(h.Storages) {
+		if h.Storages[kind] == name {
+			return kind
+		}
+	}
+	return ""
 }
 
 // checkRoute warns if a member would have no default route, because k3s does not start without one.
@@ -333,11 +339,9 @@ func (p *parser) checkDevices(e guestEntry, devices map[string]owner) {
 		devices []string
 	}{{"pci", g.PCI}, {"usb", g.USB}} {
 		for _, device := range list.devices {
-			if mapped(device) {
-				continue // a mapping can stand for several devices
+			for _, a := range exclusive(device) {
+				claim(p, devices, g.Host+" "+list.key+" "+a, e, p.at(e, list.key), list.key, "%s is also passed to %s (line %d)", a)
 			}
-			what := g.Host + " " + list.key + " " + address(device)
-			claim(p, devices, what, e, p.at(e, list.key), list.key, "%s is also passed to %s (line %d)", address(device))
 		}
 	}
 }

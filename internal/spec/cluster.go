@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -24,8 +23,9 @@ func (p *parser) k3s(key, n *yaml.Node) {
 	c := &K3s{Source: Source{Script: DefaultScript}, Config: map[string]any{}, Snapshots: DefaultSnapshots}
 	p.spec.K3s = c
 	if v, ok := m.text("version"); ok {
-		c.Version = v
-		if _, err := k3s.ParseVersion(v); err != nil {
+		c.Version = "v" + strings.Replace(strings.TrimPrefix(v, "v"), "-k3s", "+k3s", 1) // the tag of its image has a hyphen
+		if _, err := k3s.ParseVersion(c.Version); err != nil {
+			_, err = k3s.ParseVersion(v) // quotes what was written
 			p.fault(m.by["version"].value, m.at("version"), "%s", err)
 		}
 	} else if !m.has("version") {
@@ -222,10 +222,9 @@ func (p *parser) k3sConfig(n *yaml.Node, path string, into map[string]any, one b
 			if !ok {
 				continue
 			}
-			if b, err := strconv.ParseBool(s); err == nil && value.Tag == "!!bool" {
+			into[key] = s
+			if b, isBool := k3sBool(key, value); isBool {
 				into[key] = b
-			} else {
-				into[key] = s
 			}
 		}
 	}

@@ -11,53 +11,10 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-var (
-	pciPattern  = regexp.MustCompile(`^(?:(?:[0-9a-f]{4}:)?[0-9a-f]{2}:[01][0-9a-f](?:\.[0-7])?|mapping=[A-Za-z][A-Za-z0-9_-]*)(?:,(?:pcie|x-vga|rombar|legacy-igd)=[01]|,mdev=[A-Za-z0-9_-]+|,romfile=[A-Za-z0-9_.-]+)*$`)
-	usbPattern  = regexp.MustCompile(`^(?:[0-9a-f]{4}:[0-9a-f]{4}|\d{1,3}-\d{1,3}(?:\.\d{1,3})*|mapping=[A-Za-z][A-Za-z0-9_-]*)(?:,usb3=[01])?$`)
-	slotPattern = regexp.MustCompile(`^scsi([1-9]\d?)$`)
-)
+var slotPattern = regexp.MustCompile(`^scsi([1-9]\d?)$`)
 
-// maxDevices is the most passthrough devices of one kind that Proxmox accepts. lastSlot is the last
-// data disk slot, because qm has no slot above scsi30.
-const (
-	maxDevices = 14
-	lastSlot   = 30
-)
-
-// devices reads a list of passthrough devices in qm's syntax.
-func (p *parser) devices(m *mapping, key string, pattern *regexp.Regexp, what string) []string {
-	all, nodes := m.texts(key)
-	var devices []string
-	for i, raw := range all {
-		device := strings.ToLower(raw)
-		if strings.HasPrefix(raw, "mapping=") || strings.Contains(raw, "romfile=") || strings.Contains(raw, "mdev=") {
-			device = raw // these names are case-sensitive
-		}
-		switch {
-		case !pattern.MatchString(device):
-			p.fault(nodes[i], m.at(key), "%s is not %s", show(raw), what)
-			continue
-		case !mapped(device) && slices.ContainsFunc(devices, func(d string) bool { return address(d) == address(device) }):
-			p.fault(nodes[i], m.at(key), "%s is there twice", show(raw))
-			continue
-		case len(devices) == maxDevices:
-			p.fault(nodes[i], m.at(key), "is one too many: Proxmox takes %d", maxDevices)
-			continue
-		}
-		devices = append(devices, device)
-	}
-	return devices
-}
-
-// address returns a device's address without its options. A short PCI address gets its domain
-// prefix.
-func address(device string) string {
-	a, _, _ := strings.Cut(device, ",")
-	if len(a) >= 5 && a[2] == ':' { // b3:00.0 is 0000:b3:00.0
-		return "0000:" + a
-	}
-	return a
-}
+// lastSlot is the last data disk slot, because qm has no slot above scsi30.
+const lastSlot = 30
 
 func (p *parser) dataDisks(m *mapping, g *Guest) {
 	n := m.value("dataDisks")
@@ -92,8 +49,8 @@ func (p *parser) dataDisks(m *mapping, g *Guest) {
 			disk.Storage = v
 			p.nodes[d.at("storage")] = d.by["storage"].value
 		}
-		disk.Size, _ = d.size("size", MiB)
-		disk.Options = p.options(d, ownDisk, true)
+		disk.Size, _ = d.size("size", parseDiskSize, MiB)
+		disk.Options = p.options(d, ownDisk, true).stated()
 		for _, need := range []string{"slot", "storage", "size"} {
 			if !d.has(need) {
 				d.missing(item, need, "")
@@ -140,13 +97,11 @@ func (p *parser) nodeSettings(m *mapping, one bool) NodeSettings {
 			if reason := badLabelKey(key); reason != "" {
 				p.fault(e.key, labels.at(key), "%s", reason)
 			}
-			value, ok := p.scalar(e.value, labels.at(key))
-			if !ok {
-				continue
+			var value string
+			if !isNull(e.value) {
+				value, _ = p.scalar(e.value, labels.at(key))
 			}
-			if e.value.Tag != "!!str" {
-				p.fault(e.value, labels.at(key), "%s", notText(e.value, value))
-			} else if value != "" && !labelName.MatchString(value) {
+			if value != "" && !labelName.MatchString(value) {
 				p.fault(e.value, labels.at(key), "%s is not a label's value", show(value))
 			}
 			s.Labels[key] = value
@@ -162,7 +117,9 @@ func (p *parser) nodeSettings(m *mapping, one bool) NodeSettings {
 	return s
 }
 
-// taints reads a list of key=value:effect or key:effect.
+var taintEffects = []string{"NoSchedule", "PreferNoSchedule", "NoExecute"}
+
+// taints reads a list of key=value:effect or key:effect. Kubernetes reserves no keys of taints.
 func (p *parser) taints(m *mapping) []string {
 	var all []string
 	texts, items := m.texts("taints")
@@ -170,13 +127,13 @@ func (p *parser) taints(m *mapping) []string {
 		item, path := items[i], m.at("taints")
 		rest, effect, _ := strings.Cut(text, ":")
 		key, value, _ := strings.Cut(rest, "=")
-		switch reason := badLabelKey(key); {
-		case reason != "" || value != "" && !labelName.MatchString(value):
+		switch effect = wordOf(effect, taintEffects); {
+		case !isLabelKey(key) || value != "" && !labelName.MatchString(value):
 			p.fault(item, path, "%s is not a taint (e.g. gpu=yes:NoSchedule)", show(text))
-		case !slices.Contains([]string{"NoSchedule", "PreferNoSchedule", "NoExecute"}, effect):
+		case effect == "":
 			p.fault(item, path, "%s does not end with its effect: NoSchedule, PreferNoSchedule or NoExecute", show(text))
 		default:
-			all = append(all, text)
+			all = append(all, rest+":"+effect)
 		}
 	}
 	slices.Sort(all)
@@ -187,11 +144,7 @@ func (p *parser) taints(m *mapping) []string {
 // most labels under kubernetes.io and k8s.io on itself. Role labels are allowed, because they are
 // set through the API.
 func badLabelKey(key string) string {
-	prefix, name, divided := strings.Cut(key, "/")
-	if !divided {
-		prefix, name = "", key
-	}
-	if !labelName.MatchString(name) || divided && (len(prefix) > 253 || !labelPrefix.MatchString(prefix)) {
+	if !isLabelKey(key) {
 		return "is not a label's key (e.g. gpu or example.org/gpu)"
 	}
 	if k3s.KubeletRefusesLabel(key) && !k3s.RoleLabel(key) {
@@ -200,11 +153,10 @@ func badLabelKey(key string) string {
 	return ""
 }
 
-// mapped reports whether a device is a Proxmox resource mapping, which can stand for several
-// devices.
-func mapped(device string) bool { return strings.HasPrefix(device, "mapping=") }
-
-func pcieFlag(device string) bool { return slices.Contains(strings.Split(device, ","), "pcie=1") }
-
-// q35 reports whether a machine type has PCI Express.
-func q35(machine string) bool { return strings.Contains(machine, "q35") }
+func isLabelKey(key string) bool {
+	prefix, name, divided := strings.Cut(key, "/")
+	if !divided {
+		return labelName.MatchString(key)
+	}
+	return labelName.MatchString(name) && len(prefix) <= 253 && labelPrefix.MatchString(prefix)
+}

@@ -1,10 +1,7 @@
 package spec
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,41 +11,38 @@ import (
 	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
-const (
-	maxBytes = 16 << 20 // maximum size of a Spec; 10,000 guests take about 3 MiB
-	maxNodes = 4 << 20  // maximum YAML nodes after aliases are expanded
-)
+// MaxBytes is the size of the largest Spec, with the files that it names. It applies to the text,
+// and again after aliases and defaults are expanded. 10,000 guests take about 3 MiB of text.
+const MaxBytes = 16 << 20
 
-// document parses data as one YAML mapping and resolves its aliases. root is nil only if there are
-// faults.
+// nodeBytes is what a YAML node counts besides its text. It also bounds the number of nodes.
+const nodeBytes = 4
+
+// tooLarge returns the fault of a Spec past MaxBytes. when says how its size was counted.
+func tooLarge(name, when string) Faults {
+	return Faults{{File: name, Message: fmt.Sprintf("is larger than the limit of %d MiB%s", MaxBytes/MiB, when)}}
+}
+
+// document parses data as one YAML mapping, resolves its aliases and respells it. root is nil only
+// if there are faults.
 func document(name string, data []byte) (root *yaml.Node, faults Faults) {
-	whole := func(format string, args ...any) (*yaml.Node, Faults) {
-		return nil, Faults{{File: name, Message: fmt.Sprintf(format, args...)}}
+	if len(data) > MaxBytes {
+		return nil, tooLarge(name, "")
 	}
-	if len(data) > maxBytes {
-		return whole("%d bytes are too much for a Spec (at most %d)", len(data), maxBytes)
-	}
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	var doc yaml.Node
-	if err := decoder.Decode(&doc); errors.Is(err, io.EOF) {
-		return whole("the file is empty: it must begin with apiVersion: %s", APIVersion)
-	} else if err != nil {
+	root, second, err := yamlsyntax.Document(data)
+	switch {
+	case err != nil:
 		return nil, syntaxFaults(name, data, err)
-	}
-	var next yaml.Node
-	if err := decoder.Decode(&next); err == nil {
-		return nil, Faults{{File: name, Line: next.Line, Column: next.Column,
+	case root == nil:
+		return nil, Faults{{File: name, Message: "the file is empty: it must begin with apiVersion: " + APIVersion}}
+	case second != nil:
+		return nil, Faults{{File: name, Line: second.Line, Column: second.Column,
 			Message: "a second YAML document begins here: remove the ---, since a Spec is only one"}}
-	} else if !errors.Is(err, io.EOF) {
-		return nil, syntaxFaults(name, data, err)
-	}
-	root = doc.Content[0]
-	if root.Kind == yaml.ScalarNode && root.Tag == "!!null" {
-		return whole("the file is empty: it must begin with apiVersion: %s", APIVersion)
 	}
 	r := resolver{file: name, size: map[*yaml.Node]int{}}
-	if r.resolve(root) > maxNodes && len(r.faults) == 0 {
-		return whole("its aliases expand to more than %d entries", maxNodes)
+	size := r.resolve(root)
+	if size > MaxBytes && len(r.faults) == 0 {
+		return nil, tooLarge(name, " once its aliases are expanded")
 	}
 	if len(r.faults) > 0 {
 		return nil, r.faults
@@ -57,7 +51,31 @@ func document(name string, data []byte) (root *yaml.Node, faults Faults) {
 		return nil, Faults{{File: name, Line: root.Line, Column: root.Column,
 			Message: fmt.Sprintf("%s is not a Spec: it must begin with apiVersion: %s", kind(root), APIVersion)}}
 	}
+	root = respellKeys(root, "")
+	if int64(size)+r.inherited(root) > MaxBytes {
+		return nil, tooLarge(name, " once each guest has its copy of defaults and of the settings of k3s")
+	}
 	return root, nil
+}
+
+// inherited returns the bytes of the copies that guests get of what the Spec states once.
+func (r *resolver) inherited(root *yaml.Node) int64 {
+	_, guests := child(root, "guests")
+	if guests == nil || guests.Kind != yaml.MappingNode {
+		return 0
+	}
+	var each int64
+	if _, defaults := child(root, "defaults"); defaults != nil {
+		each = int64(r.resolve(defaults))
+	}
+	if _, k := child(root, "k3s"); k != nil && k.Kind == yaml.MappingNode {
+		for _, e := range entries(k) {
+			if e.key.Value != "manifests" { // they are sent once
+				each += int64(r.resolve(e.value))
+			}
+		}
+	}
+	return each * int64(max(0, len(entries(guests))-1))
 }
 
 // resolver replaces aliases with their targets, so that no other code has to handle them. The
@@ -65,7 +83,7 @@ func document(name string, data []byte) (root *yaml.Node, faults Faults) {
 // few lines that expand to gigabytes.
 type resolver struct {
 	file   string
-	size   map[*yaml.Node]int // expanded size of each node; 0 while it is being counted
+	size   map[*yaml.Node]int // expanded bytes of each node; 0 while it is being counted
 	faults Faults
 }
 
@@ -74,7 +92,7 @@ func (r *resolver) resolve(n *yaml.Node) int {
 		return size
 	}
 	r.size[n] = 0
-	total := 1
+	total := nodeBytes + len(n.Value)
 	for i, child := range n.Content {
 		if child.Kind == yaml.AliasNode {
 			target := child.Alias
@@ -86,7 +104,7 @@ func (r *resolver) resolve(n *yaml.Node) int {
 			n.Content[i] = target
 			child = target
 		}
-		total = min(total+r.resolve(child), maxNodes+1)
+		total = min(total+r.resolve(child), MaxBytes+1)
 	}
 	r.size[n] = total
 	return total

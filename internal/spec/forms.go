@@ -3,6 +3,7 @@ package spec
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -23,52 +24,42 @@ type Form struct {
 // Forms that several keys share.
 var (
 	section   = Form{} // has only subkeys
-	yesNo     = Form{Types: []string{"boolean"}}
+	yesNo     = Form{Types: []string{"boolean", "string", "integer"}, Pattern: anySpelling(slices.Concat(trueWords, falseWords)...)}
 	anyKeys   = Form{Is: "mapping", Types: []string{"object"}}
-	vmidRange = Form{Is: "VMID or range", Types: []string{"string", "integer"}, Pattern: rangePattern.String(), Example: "200-299"}
-	ipAddress = text("address", "192.0.2.1", regexp.MustCompile(`^[0-9a-fA-F.:]+$`))
-	anyURL    = text("https, http or file address", "https://example.org/noble.img", regexp.MustCompile(`^[A-Za-z]+:/`))
+	vmidRange = Form{Is: "VMID or range", Types: []string{"string", "integer"}, Pattern: `^\d[-–., \d]*$`, Example: "200-299"}
+	ipAddress = text("address", "192.0.2.1", regexp.MustCompile(`^[0-9a-fA-F.:, ;]+$`))
+	anyURL    = text("https, http or file address", "https://example.org/noble.img", regexp.MustCompile(`^(/|[A-Za-z]+:/)`))
 	source    = text("address, or path on the hosts", "/srv/k3s", regexp.MustCompile(`^(/|[A-Za-z]+:/)`))
-	taint     = text("taint", "gpu=yes:NoSchedule", regexp.MustCompile(`:(NoSchedule|PreferNoSchedule|NoExecute)$`))
+	taint     = orKeys(text("taint", "gpu=yes:NoSchedule", regexp.MustCompile(":"+anySpelling(taintEffects...)[1:])))
+	nodeLabel = Form{Is: "text", Types: []string{"string", "number", "boolean", "null"}, Example: "ssd"}
 	setting   = Form{Is: "setting", Types: []string{"string", "number", "boolean", "array"}, Example: "disable: [servicelb]"}
 )
 
 // Patterns for the JSON Schema only. The parser reads these values without a pattern.
 var (
 	subnetForm  = regexp.MustCompile(`^[0-9a-fA-F.:]+/\d+$`)
-	nicForm     = regexp.MustCompile(`^(dhcp|[0-9a-fA-F.:]+(/\d+)?)$`)
-	loginForm   = regexp.MustCompile(`^[a-z_][a-z0-9_-]*@[0-9a-fA-F.:\[\]]+$`)
-	sizeForm    = regexp.MustCompile(`^\d+(\.\d+)?\s?[KMGT]iB$`)
-	memoryForm  = regexp.MustCompile(`^(\d+(\.\d+)?\s?[KMGT]iB|\d+%)$`)
-	rateForm    = regexp.MustCompile(`^\d+(\.\d+)?\s?[KMGT]iB */s$`)
-	periodForm  = regexp.MustCompile(`^(0|\+?\d+d|\+?(\d*\.?\d*(ns|us|µs|ms|s|m|h))+)$`)
-	versionForm = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z.]+)?\+k3s\d+$`)
+	nicForm     = regexp.MustCompile(`^(dhcp|DHCP|[0-9a-fA-F.:]+(/\d+)?)$`)
+	loginForm   = regexp.MustCompile(`^[a-z_][A-Za-z0-9_.-]*@[0-9a-fA-F.:\[\]]+$`)
+	memoryForm  = regexp.MustCompile(sizePattern.String() + "|" + percentPattern.String())
+	periodForm  = regexp.MustCompile(timeInWords.String() + `|^(\d+|\+?(\d*\.?\d*(ns|us|µs|ms|s|m|h))+)$`)
+	versionForm = regexp.MustCompile(`^v?\d+\.\d+\.\d+(-[0-9A-Za-z.]+)?[-+]k3s\d+$`)
 )
 
+// text returns the form of a string. It allows numbers, which the parser reads as they are written.
 func text(is, example string, pattern *regexp.Regexp) Form {
-	f := Form{Is: is, Types: []string{"string"}, Example: example}
+	f := Form{Is: is, Types: []string{"string", "number"}, Example: example}
 	if pattern != nil {
 		f.Pattern = pattern.String()
 	}
 	return f
 }
 
-func size(example string) Form { return text("size", example, sizeForm) }
+func size(example string) Form { return text("size", example, sizePattern) }
 
-// period returns the form of a duration. It allows integers, because an unquoted 0 is a valid
-// duration.
-func period(example string) Form {
-	f := text("time", example, periodForm)
-	f.Types = []string{"string", "integer"}
-	return f
-}
+func period(example string) Form { return text("time", example, periodForm) }
 
-// digest returns the form of a checksum. It allows numbers, because YAML reads a checksum without
-// letters as a number.
 func digest(digits int) Form {
-	f := text(fmt.Sprintf("%d hexadecimal digits", digits), "", regexp.MustCompile(fmt.Sprintf("^[0-9a-fA-F]{%d}$", digits)))
-	f.Types = []string{"string", "number"}
-	return f
+	return text(fmt.Sprintf("%d hexadecimal digits", digits), "", regexp.MustCompile(fmt.Sprintf(`^(sha\d+:)?[0-9a-fA-F]{%d}$`, digits)))
 }
 
 func oneOf[T ~string](words ...T) Form {
@@ -80,12 +71,15 @@ func oneOf[T ~string](words ...T) Form {
 }
 
 func number(least, most int) Form {
-	return Form{Types: []string{"integer"}, Least: least, Most: most}
+	return Form{Types: []string{"integer", "string"}, Pattern: wholeNumber.String(), Least: least, Most: most}
 }
 
 func anyValue(example string) Form {
 	return Form{Is: "setting", Types: []string{"string", "number", "boolean"}, Example: example}
 }
+
+// orNothing extends a form to accept a key without a value.
+func orNothing(f Form) Form { f.Types = append(slices.Clone(f.Types), "null"); return f }
 
 // orKeys extends a form to accept a mapping with arbitrary keys.
 func orKeys(f Form) Form { f.Types = append(f.Types, "object"); return f }

@@ -66,7 +66,7 @@ type Guest struct {
 // A NIC is one network interface of a guest.
 type NIC struct {
 	Network string
-	Address netip.Prefix // zero means DHCP; the prefix length is the subnet's
+	Address netip.Prefix // zero means DHCP
 	MAC     string       // upper case, with colons; "" if unset
 	Options Options
 }

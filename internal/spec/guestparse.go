@@ -2,6 +2,7 @@ package spec
 
 import (
 	"maps"
+	"net"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -88,8 +89,7 @@ func (p *parser) guest(e entry, path string, base guestEntry) {
 	p.shared(m, &one)
 	p.cloudInitOfUser(m, &one)
 	p.dataDisks(m, &g)
-	g.PCI = p.devices(m, "pci", pciPattern, "a PCI device (e.g. 0000:b3:00.0,pcie=1)")
-	g.USB = p.devices(m, "usb", usbPattern, "a USB device (e.g. 18d1:9302,usb3=1)")
+	g.PCI, g.USB = p.devices(m, pciBus), p.devices(m, usbBus)
 	if n := m.value("k3s"); n != nil {
 		g.K3s = p.member(n, m.at("k3s"))
 	}
@@ -114,10 +114,9 @@ func (p *parser) guest(e entry, path string, base guestEntry) {
 }
 
 var (
-	userPattern    = regexp.MustCompile(`^[a-z_][a-z0-9_-]{0,31}$`)
-	machinePattern = regexp.MustCompile(`^(pc|q35|pc-(i440fx|q35)-\d{1,2}\.\d{1,2}(\+pve\d{1,3})?)$`)
-	hookPattern    = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*[A-Za-z0-9]:snippets/[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
-	tagPattern     = regexp.MustCompile(`^[a-z0-9_][a-z0-9_+.-]*$`)
+	userPattern = regexp.MustCompile(`^[a-z_][A-Za-z0-9_.-]{0,31}$`)
+	hookPattern = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*[A-Za-z0-9]:snippets/[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
+	tagPattern  = regexp.MustCompile(`^[a-z0-9_][a-z0-9_+.-]*$`)
 )
 
 // shared reads the keys that both a guest and defaults can have. They override the entry's current
@@ -166,12 +165,7 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 	if v, ok := word[Firmware](m, "firmware"); ok {
 		g.Firmware = v
 	}
-	if v, ok := m.text("machine"); ok {
-		if !machinePattern.MatchString(v) {
-			p.fault(m.by["machine"].value, m.at("machine"), "%s is not a machine type (q35, pc or e.g. pc-q35-9.2)", show(v))
-		}
-		g.Machine = v
-	}
+	p.machine(m, g)
 	if v, ok := m.text("hookscript"); ok {
 		if !hookPattern.MatchString(v) {
 			p.fault(m.by["hookscript"].value, m.at("hookscript"), "%s is not a snippet (e.g. local:snippets/NAME)", show(v))
@@ -183,7 +177,7 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 		g.Tags = p.tags(m)
 	}
 	if o := p.options(m, ownVM, false); o != nil {
-		g.Options = over(g.Options, o)
+		g.Options = over(g.Options, o).stated()
 	}
 	if m.has("verify") {
 		g.Verify, _ = m.texts("verify")
@@ -224,18 +218,18 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 // systemDisk reads the disk key: either a size, or a mapping with size and options.
 func (p *parser) systemDisk(m *mapping, g *Guest) {
 	if n := m.value("disk"); n == nil || n.Kind != yaml.MappingNode {
-		if v, ok := m.size("disk", MinDisk); ok {
+		if v, ok := m.size("disk", parseDiskSize, MinDisk); ok {
 			g.Disk = v
 		}
 		return
 	}
 	d := p.mapping(m.by["disk"].value, m.at("disk"))
-	if v, ok := d.size("size", MinDisk); ok {
+	if v, ok := d.size("size", parseDiskSize, MinDisk); ok {
 		g.Disk = v
 	} else if !d.has("size") {
 		d.missing(d.node, "size", "")
 	}
-	g.DiskOptions = p.options(d, ownDisk, true)
+	g.DiskOptions = p.options(d, ownDisk, true).stated()
 	d.reportUnknownKeys()
 }
 
@@ -256,7 +250,9 @@ func (p *parser) startup(m *mapping, g *Guest) {
 	}
 	s := p.mapping(n, m.at("startup"))
 	read := func(key string, into **int) {
-		if v, ok := s.integer(key); ok {
+		if s.has(key) && isNull(s.by[key].value) {
+			*into = nil // not inherited
+		} else if v, ok := s.integer(key); ok {
 			*into = &v
 		}
 	}
@@ -271,17 +267,13 @@ func (p *parser) tags(m *mapping) []string {
 	var tags []string
 	for i, tag := range all {
 		lower := strings.ToLower(tag) // Proxmox compares tags case-insensitively
-		switch {
-		case !tagPattern.MatchString(lower):
+		if !tagPattern.MatchString(lower) {
 			p.fault(nodes[i], m.at("tags"), "%s is not a tag (letters, digits, _ + . and -)", show(tag))
-		case slices.Contains(tags, lower):
-			p.fault(nodes[i], m.at("tags"), "%s is there twice", show(tag))
-		default:
-			tags = append(tags, lower)
 		}
+		tags = append(tags, lower)
 	}
 	slices.Sort(tags)
-	return tags
+	return slices.Compact(tags)
 }
 
 // nics reads a guest's networks. Each entry is a network name or a mapping.
@@ -315,7 +307,7 @@ func (p *parser) nics(n *yaml.Node, path string, g *Guest, defaults bool) {
 			p.nodes[m.at("mac")] = n
 			nic.MAC = p.mac(n, m.at("mac"))
 		}
-		nic.Options = p.options(m, ownNIC, true)
+		nic.Options = p.options(m, ownNIC, true).stated()
 		for _, key := range []string{"ip", "mac"} {
 			if defaults && m.has(key) {
 				p.fault(m.by[key].key, m.at(key), "belongs under a guest, not under defaults")
@@ -326,11 +318,10 @@ func (p *parser) nics(n *yaml.Node, path string, g *Guest, defaults bool) {
 	}
 }
 
-// nicAddress reads 192.0.2.212/24, a bare address, or dhcp. The mask must match the subnet's, or
-// the guest would send traffic for its neighbours to the gateway.
+// nicAddress reads 192.0.2.212/24, a bare address, or dhcp.
 func (p *parser) nicAddress(n *yaml.Node, path, network string) netip.Prefix {
 	s, ok := p.scalar(n, path)
-	if !ok || s == "dhcp" {
+	if !ok || strings.EqualFold(s, "dhcp") {
 		return netip.Prefix{}
 	}
 	var subnet netip.Prefix
@@ -358,25 +349,26 @@ func (p *parser) nicAddress(n *yaml.Node, path, network string) netip.Prefix {
 		p.fault(n, path, "%s %s", prefix.Addr(), reason)
 	case prefix.Addr() == gateway:
 		p.fault(n, path, "%s is the gateway of %s: choose another address", prefix.Addr(), network)
-	case prefix.Bits() != subnet.Bits():
+	case prefix.Bits() != subnet.Bits() && prefix.Bits() < 8: // Proxmox refuses it
 		p.fault(n, path, "%s has another mask than the subnet %s", prefix, subnet)
+	case prefix.Bits() != subnet.Bits():
+		p.warn(n, path, "%s has another mask than the subnet %s, so the guest may not reach its neighbours", prefix, subnet)
+		return prefix
 	default:
 		return prefix
 	}
 	return netip.Prefix{}
 }
 
-var macPattern = regexp.MustCompile(`^[0-9A-F]{2}(:[0-9A-F]{2}){5}$`)
-
 func (p *parser) mac(n *yaml.Node, path string) string {
-	// Use scalar instead of text: YAML may read 52:54:00:12:34:56 as a number.
 	s, ok := p.scalar(n, path)
 	if !ok {
 		return ""
 	}
-	mac := strings.ToUpper(strings.ReplaceAll(s, "-", ":"))
+	bytes, err := net.ParseMAC(strings.ReplaceAll(s, "-", ":"))
+	mac := strings.ToUpper(bytes.String())
 	switch {
-	case !macPattern.MatchString(mac):
+	case err != nil || len(bytes) != 6:
 		p.fault(n, path, "%s is not a MAC (e.g. BC:24:11:00:00:01)", show(s))
 	case strings.IndexByte("13579BDF", mac[1]) >= 0:
 		p.fault(n, path, "%s is a multicast MAC: the second digit must be even", show(s))

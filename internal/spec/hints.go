@@ -8,41 +8,31 @@ import (
 	"strings"
 )
 
-// foreignKeyHints maps keys of Proxmox and other tools to the Spec's equivalent. A hint applies only in
-// a mapping where key is valid, so that a guest's memory hint does not appear under a host.
+// foreignKeyHints has hints for keys of other tools that belong elsewhere, or have several readings. A hint
+// applies only in a mapping where key is valid, so that a guest's memory hint does not appear under a host.
 var foreignKeyHints = []struct {
 	words *regexp.Regexp
 	key   string // must be valid in the same mapping
 	write string
 }{
 	{words("cpu"), "cpus", "cpus: NUMBER; for the type of the CPU, options: {cpu: host}"},
-	{words("cores|vcpus?|sockets|num_?cpus?|cpu_?count"), "cpus", "cpus: NUMBER"},
-	{words("ram|mem|memory_?(mb|size)"), "memory", "memory: SIZE, with a unit such as GiB"},
-	{words("target_?node|node|node_?name|pve_?node"), "host", "host: NAME, a key of hosts"},
-	{words("vm_?id"), "vmid", "vmid: NUMBER"},
-	{words("template|os|iso_?image|base_?image"), "image", "image: NAME, a key of images"},
-	{words("iso"), "cdrom", "cdrom: NAME, a key of images with type: iso"},
-	{words("bios|uefi|secure_?boot|efi_?disk0?"), "firmware", "firmware: ovmf"},
+	{words("sockets"), "cpus", "cpus: NUMBER"},
+	{words("memory_?(mb|gb)"), "memory", "memory: SIZE, with a unit such as GiB"},
+	{words("template|os|iso_?image"), "image", "image: NAME, a key of images"},
+	{words("uefi|secure_?boot|efi_?disk0?"), "firmware", "firmware: ovmf"},
 	{words("gpu|host_?pci[0-9]*|pcie?|passthrough"), "pci", `pci: ["0000:01:00.0"]`},
 	{words("usb[0-9]+"), "usb", `usb: ["18d1:9302"]`},
-	{words("(scsi|sata|ide|virtio)[0-9]+|extra_?disks|data_?disks?|volumes"), "dataDisks", "dataDisks: [{slot: scsi1, storage: disks, size: 100GiB}]"},
-	{words("ip|ips|ip_?address|address|dhcp|net[0-9]*|network|bridge|ip_?config[0-9]*|nics?|interfaces"), "dataDisks", "networks: [{network: lan, ip: 192.0.2.11/24}]; without ip it uses DHCP"},
+	{words("(scsi|sata|ide|virtio)[0-9]+|volumes"), "dataDisks", "dataDisks: [{slot: scsi1, storage: disks, size: 100GiB}]"},
+	{words("ip|ips|ip_?address|address|dhcp|net[0-9]*|bridge|ip_?config[0-9]*|nic"), "dataDisks", "networks: [{network: lan, ip: 192.0.2.11/24}]; without ip it uses DHCP"},
 	{words("role|server|agent|master|worker|control_?plane|labels|taints"), "dataDisks", "k3s: {role: server, labels: {KEY: VALUE}}"},
-	{words("ssh_?(public_?)?keys?|authorized_?keys|keys"), "sshKeys", "sshKeys: [ssh-ed25519 AAAA...]"},
-	{words("username|login|ci_?user"), "user", "user: ubuntu"},
-	{words("packages|run_?cmd|boot_?cmd|write_?files|mounts|users|ntp|timezone|locale|password|ci_?password|chpasswd|user_?data|ci_?custom|cloud_?config"), "cloudInit", "cloudInit: {packages: [nfs-common]}, with cloud-init's own keys"},
-	{words("on_?boot|auto_?start|start_?on_?boot"), "onboot", "onboot: true"},
+	{words("packages|run_?cmd|boot_?cmd|write_?files|mounts|users|ntp|timezone|locale|password|ci_?password|chpasswd|ci_?custom"), "cloudInit", "cloudInit: {packages: [nfs-common]}, with cloud-init's own keys"},
 	{words("started|running|power|enabled"), "state", "state: running"},
 	{words("disk_?(options|cache)|ssd|io_?thread|cache|discard"), "dataDisks", "disk: {size: 50GiB, options: {ssd: 1}}"},
 	{words("cpu_?type|balloon|numa|huge_?pages|vga|tpm|tpm_?state0?|pool|protection|description|os_?type|tablet|rng0|watchdog|affinity|cpu_?limit|cpu_?units"), "options", "options: {KEY: ...}, as qm set takes it"},
 	{words("firewall|trunks|rate|model|queues"), "network", "options: {KEY: ...}, as qm set takes it"},
 	{words("vlan|vlan_?tag|tag|mtu"), "network", "networks.NAME.vlan, at the top of the file"},
-	{words("name_?servers?|dns_?servers?|resolvers?"), "dns", "dns: [192.0.2.53]"},
-	{words("search_?domains?|domain"), "search", "search: [home.example.org]"},
-	{words("cidr|range"), "subnet", "subnet: 192.0.2.0/24"},
-	{words("node-?labels?|node_labels?"), "labels", "labels: {KEY: VALUE}"},
-	{words("node-?taints?|node_taints?"), "taints", "taints: [KEY=VALUE:NoSchedule]"},
-	{words("ip|host|ip_?address"), "bridges", "address: 192.0.2.11"},
+	{words("range"), "subnet", "subnet: 192.0.2.0/24"},
+	{words("host"), "bridges", "address: 192.0.2.11"},
 }
 
 func words(pattern string) *regexp.Regexp {
@@ -60,19 +50,9 @@ func otherWord(key string, known []string) string {
 	return ""
 }
 
-// otherValues maps values that other tools use to the Spec's values.
-var otherValues = map[string]string{
-	"master": "server", "control-plane": "server", "controlplane": "server", "control_plane": "server", "manager": "server",
-	"worker": "agent", "node": "agent", "minion": "agent",
-	"uefi": "ovmf", "efi": "ovmf", "bios": "seabios", "on": "running", "started": "running", "off": "stopped",
-}
-
 // hint returns a "did you mean" suffix for an error message, or "" if no known word is close.
 func hint(word string, known []string) string {
-	near := otherValues[strings.ToLower(word)]
-	if !slices.Contains(known, near) {
-		near = nearest(word, known)
-	}
+	near := nearest(word, known)
 	if near == "" {
 		return ""
 	}

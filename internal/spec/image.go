@@ -39,8 +39,8 @@ func (p *parser) image(e entry, path string) {
 		if n == nil {
 			continue
 		}
-		// Use scalar instead of text: YAML reads a digest without letters as a number.
 		s, ok := p.scalar(n, m.at(d.key))
+		s = strings.TrimPrefix(s, d.key+":")
 		if ok && !d.pattern.MatchString(s) {
 			p.fault(n, m.at(d.key), "%s is not a %s (%s hexadecimal digits)", show(s), d.name, d.digits)
 		}
@@ -83,22 +83,21 @@ func (p *parser) mirrors(n *yaml.Node, path string, image *Image) {
 	for i, item := range p.list(n, path) {
 		at := index(path, i)
 		mirror := p.url(item, at)
-		switch {
-		case mirror == "":
-		case mirror == image.URL || slices.Contains(image.Mirrors, mirror):
-			p.fault(item, at, "%s is there twice", showURL(mirror))
-		default:
+		if mirror != "" && mirror != image.URL && !slices.Contains(image.Mirrors, mirror) {
 			image.Mirrors = append(image.Mirrors, mirror)
 		}
 	}
 }
 
-// url reads an image's https, http or file URL. It may contain a user and password, because many
-// mirrors need them.
+// url reads an image's https, http or file URL, or its path on the hosts. It may contain a user and
+// password, because many mirrors need them.
 func (p *parser) url(n *yaml.Node, path string) string {
 	s, ok := p.text(n, path)
 	if !ok {
 		return ""
+	}
+	if strings.HasPrefix(s, "/") && !strings.HasPrefix(s, "//") {
+		s = (&url.URL{Scheme: "file", Path: s}).String()
 	}
 	if reason := badURL(s); reason != "" {
 		p.fault(n, path, "%s %s", showURL(s), reason)

@@ -2,6 +2,7 @@ package spec
 
 import (
 	"bytes"
+	"io/fs"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,8 +13,8 @@ import (
 )
 
 // InlineFiles replaces the file names in a Spec's text with the files' contents, without changing
-// any line number. It covers cloudInit, k3s.manifests, and sshKeys entries that begin with ~, /, ./
-// or ../. read receives each path as written, and must resolve ~ and relative paths. list returns
+// any line number. It covers cloudInit, k3s.manifests, and sshKeys entries that are
+// paths. read receives each path as written, and must resolve ~ and relative paths. list returns
 // the files in a folder, and must fail for a file.
 //
 // A file that does not exist is reported in missing, and its name stays in the text. validate
@@ -25,7 +26,16 @@ func InlineFiles(name string, data []byte, read func(path string) ([]byte, error
 	if len(bad) > 0 {
 		return data, nil, nil, nil
 	}
-	in := inliner{name: name, read: read, list: list, texts: map[string]string{}, errs: map[string]error{}, done: map[*yaml.Node]bool{}}
+	in := inliner{name: name, list: list, texts: map[string]string{}, errs: map[string]error{}, done: map[*yaml.Node]bool{}}
+	bytesRead := 0
+	in.read = func(path string) ([]byte, error) {
+		if bytesRead > MaxBytes {
+			return nil, fs.ErrClosed // never shown: the size is the only fault then
+		}
+		text, err := read(path)
+		bytesRead += len(text)
+		return text, err
+	}
 	if _, n := child(root, "defaults"); n != nil {
 		in.keysOf(n, "defaults")
 		in.cloudInit(n, "defaults")
@@ -37,6 +47,13 @@ func InlineFiles(name string, data []byte, read func(path string) ([]byte, error
 		}
 	}
 	in.manifests(root)
+	size := len(data)
+	for _, e := range in.edits {
+		size += len(e.text)
+	}
+	if max(size, bytesRead) > MaxBytes {
+		return data, nil, nil, tooLarge(name, " with the files that it names")
+	}
 	in.missing.sort()
 	in.faults.sort()
 	if len(in.edits) == 0 {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/homeiac/homelab/internal/cloudinit"
 )
 
 // everything has each key that a Spec can have at least once.
@@ -69,6 +71,34 @@ func TestEveryKeyHasItsRow(t *testing.T) {
 	}
 }
 
+// afterTheKeys is the end of docs/spec.md, with ' for backticks.
+const afterTheKeys = `
+## Other spellings
+
+What Proxmox, Kubernetes and Ansible write is accepted where it has only one reading.
+
+| of | also accepted |
+|---|---|
+| sizes | '4G', '4Gi', '4GB', '4096M'. All units are binary, as in Proxmox |
+| a size without a unit | memory: GiB below 128, MiB from 512. Disks: GiB below 1024 |
+| times | '90 sec', '2w'. Under 'timeouts', a number is seconds |
+| 'true' and 'false' | 'yes', 'no', 'on', 'off', '1', '0', also for the switches of k3s in 'config' |
+| roles | 'master' and 'control-plane' for 'server', 'worker' for 'agent' |
+| lists | one entry without brackets; 'tags: a;b'; labels as '[key=value]'; taints as '{key, value, effect}' |
+| keys | any case, with '_' or '-' ('ssh_keys'), and names such as 'cores', 'ram' and 'nameserver' |
+| paths | '~/', '$HOME/', backslashes. A relative path starts in the folder of the Spec |
+
+## Limits
+
+| what | at most |
+|---|---|
+| the Spec, with the files that it names | %d MiB |
+| the 'cloudInit' of one guest | %d KiB |
+| a file of SSH keys | %d KiB |
+
+An alias counts as often as it is used. 'defaults', and 'k3s' without its manifests, count once for each guest.
+`
+
 // TestTheReferenceIsCurrent: docs/spec.md is written from the table of keys.
 func TestTheReferenceIsCurrent(t *testing.T) {
 	const file = "../../docs/spec.md"
@@ -102,6 +132,7 @@ The last column says what ` + "`hlctl apply`" + ` does when you change the key o
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", k.Path, k.What, k.Form, unless, k.OnChange())
 	}
+	b.WriteString(strings.ReplaceAll(fmt.Sprintf(afterTheKeys, MaxBytes/MiB, cloudinit.MaxBytes/KiB, maxKeyFile/KiB), "'", "`"))
 	if *update {
 		if err := os.WriteFile(file, []byte(b.String()), 0o644); err != nil {
 			t.Fatal(err)

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"maps"
 	"regexp"
 	"strings"
 
@@ -19,7 +20,7 @@ type ownOption struct {
 }
 
 func own(name, instead string) ownOption {
-	return ownOption{regexp.MustCompile(`^(?:` + name + `)$`), instead}
+	return ownOption{whole(name), instead}
 }
 
 const noKey = "leave it out"
@@ -60,7 +61,18 @@ var (
 	}
 )
 
-// options reads qm settings. part is true for the options of a disk or NIC. Their values must not
+// ownValue matches the managed settings with the value that homelab gives them anyway.
+var ownValue = whole(`agent=(enabled=)?(1|yes|on)|scsihw=virtio-scsi-single|serial0=socket|boot=order=scsi0|model=virtio`)
+
+// stated returns the options without those that have no value. It returns nil for nil.
+func (o Options) stated() Options {
+	o = maps.Clone(o)
+	maps.DeleteFunc(o, func(_, value string) bool { return value == "" })
+	return o
+}
+
+// options reads qm settings. A setting without a value, which removes that of defaults, is "".
+// part is true for the options of a disk or NIC. Their values must not
 // contain a comma, which would start another setting.
 func (p *parser) options(m *mapping, owned []ownOption, part bool) Options {
 	n := m.value("options")
@@ -72,11 +84,17 @@ func (p *parser) options(m *mapping, owned []ownOption, part bool) Options {
 	for _, name := range list.order {
 		e, at := list.by[name], list.at(name)
 		if instead := managedOptionHint(name, owned); instead != "" {
-			p.fault(e.key, at, "is managed by homelab: %s", instead)
+			if !ownValue.MatchString(name + "=" + proxmoxValue(e.value, e.value.Value)) {
+				p.fault(e.key, at, "is managed by homelab: %s", instead)
+			}
 			continue
 		}
 		if !optionName.MatchString(name) {
 			p.fault(e.key, at, "%s is not a setting of qm", show(name))
+			continue
+		}
+		if isNull(e.value) {
+			all[name] = ""
 			continue
 		}
 		value, ok := p.scalar(e.value, at)
@@ -107,7 +125,11 @@ func proxmoxValue(n *yaml.Node, text string) string {
 	if n.Tag != "!!bool" {
 		return text
 	}
-	if strings.EqualFold(text, "true") {
+	return qmBool(strings.EqualFold(text, "true"))
+}
+
+func qmBool(b bool) string {
+	if b {
 		return "1"
 	}
 	return "0"

@@ -118,7 +118,7 @@ func (p *parser) each(m *mapping, section string, read func(entry, string)) {
 			}
 			continue
 		}
-		if e.value.Kind == yaml.ScalarNode && e.value.Tag == "!!null" {
+		if isNull(e.value) {
 			e.value = &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: e.key.Line, Column: e.key.Column}
 		}
 		read(e, path)
@@ -158,7 +158,7 @@ func (p *parser) protect(m *mapping) {
 	slices.SortFunc(p.spec.Protect, func(a, b VMIDRange) int { return a.First - b.First })
 }
 
-var rangePattern = regexp.MustCompile(`^([1-9]\d{0,9})(?:\s*-\s*([1-9]\d{0,9}))?$`)
+var rangePattern = regexp.MustCompile(`^([1-9]\d{0,9})(?:\s*(?:-|–|\.\.)\s*([1-9]\d{0,9}))?$`)
 
 // vmidRange reads a single VMID (116) or a range (100-103).
 func (p *parser) vmidRange(n *yaml.Node, path string) (VMIDRange, bool) {
@@ -207,9 +207,7 @@ func (p *parser) network(e entry, path string) {
 	}
 	if a, ok := m.address("gateway"); ok {
 		net.Gateway = a
-		if reason := unusable(net.Subnet, a); reason != "" {
-			p.fault(m.by["gateway"].value, m.at("gateway"), "%s %s", a, reason)
-		}
+		p.checkGateway(m.by["gateway"].value, m.at("gateway"), net)
 	}
 	if n := m.value("dns"); n != nil {
 		for i, item := range p.list(n, m.at("dns")) {
@@ -222,6 +220,7 @@ func (p *parser) network(e entry, path string) {
 		for i, item := range p.list(n, m.at("search")) {
 			path := index(m.at("search"), i)
 			domain, ok := p.text(item, path)
+			domain = strings.TrimSuffix(domain, ".")
 			switch {
 			case !ok:
 			case domainPattern.MatchString(domain):
@@ -236,7 +235,11 @@ func (p *parser) network(e entry, path string) {
 	}
 	if v, ok := m.integer("mtu"); ok {
 		net.MTU = v
-		if net.Subnet.IsValid() && net.Subnet.Addr().Is6() && v < 1280 {
+		switch {
+		case v == BridgeMTU:
+		case v < 576:
+			p.fault(m.by["mtu"].value, m.at("mtu"), "%d is less than IPv4 needs (576); 1 is the MTU of the bridge", v)
+		case net.Subnet.IsValid() && net.Subnet.Addr().Is6() && v < 1280:
 			p.fault(m.by["mtu"].value, m.at("mtu"), "%d is less than IPv6 needs (1280)", v)
 		}
 	}
@@ -291,7 +294,7 @@ func (p *parser) host(e entry, path string) {
 	}
 	if n := m.value("reserve"); n != nil {
 		r := p.mapping(n, m.at("reserve"))
-		h.Reserve.Memory, _ = r.size("memory", 0)
+		h.Reserve.Memory, _ = r.size("memory", parseMemorySize, 0)
 		h.Reserve.CPUs, _ = r.integer("cpus")
 		r.reportUnknownKeys()
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -142,7 +143,7 @@ func (m *mapping) value(key string) *yaml.Node {
 		return nil
 	}
 	e := m.by[key]
-	if e.value.Kind == yaml.ScalarNode && e.value.Tag == "!!null" {
+	if isNull(e.value) {
 		m.r.fault(e.key, m.at(key), "has no value%s", exampleAt(m.at(key)))
 		return nil
 	}
@@ -197,35 +198,13 @@ func (r *reader) scalar(n *yaml.Node, path string) (string, bool) {
 	return n.Value, true
 }
 
-// text reads a string. An unquoted true or 42 is a fault, because YAML reads it as another type.
+// text reads a scalar that is not empty as it is written, also if YAML would read true or 1.10 as another type.
 func (r *reader) text(n *yaml.Node, path string) (string, bool) {
 	s, ok := r.scalar(n, path)
-	if !ok {
-		return "", false
-	}
-	if n.Tag == "!!bool" || n.Tag == "!!int" || n.Tag == "!!float" {
-		r.fault(n, path, "%s", notText(n, s))
-		return "", false
-	}
-	if s == "" {
+	if ok && s == "" {
 		r.fault(n, path, "is empty")
-		return "", false
 	}
-	return s, true
-}
-
-// notText returns the advice to quote a value that YAML does not read as a string.
-func notText(n *yaml.Node, s string) string {
-	kind := "a number"
-	switch n.Tag {
-	case "!!bool":
-		kind = "true or false"
-	case "!!timestamp":
-		kind = "a date"
-	case "!!null":
-		kind = "nothing"
-	}
-	return fmt.Sprintf("YAML reads %s as %s: write %q in quotes", s, kind, s)
+	return s, s != ""
 }
 
 func (m *mapping) text(key string) (string, bool) {
@@ -244,11 +223,10 @@ func (m *mapping) boolean(key string) (value, ok bool) {
 	if !ok {
 		return false, false
 	}
-	if n.Tag == "!!bool" {
-		return strings.EqualFold(s, "true"), true
+	if value, ok = parseBool(s); !ok {
+		m.r.fault(n, m.at(key), "write true or false, not %s", show(s))
 	}
-	m.r.fault(n, m.at(key), "write true or false, not %s", show(s))
-	return false, false
+	return value, ok
 }
 
 // integer reads an integer, and checks it against the key's range.
@@ -262,34 +240,30 @@ func (m *mapping) integer(key string) (int, bool) {
 	if !ok {
 		return 0, false
 	}
-	if _, err := strconv.Atoi(s); err == nil && n.Tag == "!!str" {
-		r.fault(n, path, "must be a number: write %s without quotes", s)
-		return 0, false
-	}
-	if n.Tag != "!!int" {
+	digits := wholeNumber.FindStringSubmatch(s)
+	if digits == nil {
 		r.fault(n, path, "%s is not a whole number%s", show(s), exampleAt(path))
 		return 0, false
 	}
-	var v int64
-	if err := n.Decode(&v); err != nil {
+	v, err := strconv.Atoi(digits[1] + strings.ReplaceAll(digits[3], "_", ""))
+	switch {
+	case digits[2] != "" && v > 7: // YAML reads 010 as 8
+		r.fault(n, path, "%s begins with a zero, so it could be octal: write it without", s)
+	case err != nil || v < form.Least || v > form.Most:
 		r.fault(n, path, "%s is not between %d and %d", s, form.Least, form.Most)
-		return 0, false
+	default:
+		return v, true
 	}
-	if strings.HasPrefix(strings.TrimLeft(s, "+-"), "0") && v != 0 {
-		r.fault(n, path, "%s begins with a zero: write it without", s)
-		return 0, false
-	}
-	if v < int64(form.Least) || v > int64(form.Most) {
-		r.fault(n, path, "%s is not between %d and %d", s, form.Least, form.Most)
-		return 0, false
-	}
-	return int(v), true
+	return 0, false
 }
+
+// wholeNumber matches a sign, leading zeros and digits, as in 2, 02, 1_000 or 2.0.
+var wholeNumber = regexp.MustCompile(`^([-+]?)(0*)(\d[\d_]*)(?:\.0+)?$`)
 
 // form returns the key's Form from Keys.
 func (m *mapping) form(key string) Form { return byPath[keyPath(m.at(key))].Form }
 
-// word reads an enum value, which must be one of the key's Form.Words.
+// word reads an enum value, which must stand for one of the key's Form.Words.
 func word[T ~string](m *mapping, key string) (T, bool) {
 	n := m.value(key)
 	if n == nil {
@@ -300,8 +274,8 @@ func word[T ~string](m *mapping, key string) (T, bool) {
 		return "", false
 	}
 	names := m.form(key).Words
-	if slices.Contains(names, s) {
-		return T(s), true
+	if w := wordOf(s, names); w != "" {
+		return T(w), true
 	}
 	m.r.fault(n, m.at(key), "%s is not %s%s", show(s), either(names), hint(s, names))
 	return "", false
@@ -315,7 +289,7 @@ func either(names []string) string {
 	return strings.Join(names[:len(names)-1], ", ") + " or " + names[len(names)-1]
 }
 
-func (m *mapping) size(key string, least int64) (int64, bool) {
+func (m *mapping) size(key string, parse func(string) (int64, error), least int64) (int64, bool) {
 	n := m.value(key)
 	if n == nil {
 		return 0, false
@@ -324,16 +298,14 @@ func (m *mapping) size(key string, least int64) (int64, bool) {
 	if !ok {
 		return 0, false
 	}
-	bytes, err := ParseSize(s)
+	bytes, err := parse(s)
 	switch {
 	case err != nil:
 		m.r.fault(n, m.at(key), "%s", err)
-	case bytes%MiB != 0:
-		m.r.fault(n, m.at(key), "%s is not a whole number of MiB", show(s))
 	case bytes < least:
 		m.r.fault(n, m.at(key), "%s is too small (at least %s)", show(s), FormatSize(least))
 	default:
-		return bytes, true
+		return wholeMiB(bytes), true
 	}
 	return 0, false
 }

@@ -18,13 +18,13 @@ type schema = map[string]any
 func JSONSchema() []byte {
 	s := objectSchema("", false)
 	s["$schema"], s["title"] = "http://json-schema.org/draft-07/schema#", "Spec of a homelab"
-	s["patternProperties"] = schema{"^x-": schema{"description": "free for your own use, such as YAML anchors"}}
+	s["patternProperties"].(schema)["^x-"] = schema{"description": "free for your own use, such as YAML anchors"}
 	var here []schema
 	for _, k := range Keys {
 		if key, ok := strings.CutPrefix(k.Path, "guests.*."); ok && k.Form.Required && !strings.Contains(key, ".") && !ofOneGuest(k.Path) {
 			here = append(here, schema{
-				"if":   schema{"required": []string{"defaults"}, "properties": schema{"defaults": schema{"required": []string{key}}}},
-				"else": schema{"properties": schema{"guests": schema{"additionalProperties": schema{"required": []string{key}}}}},
+				"if":   schema{"required": []string{"defaults"}, "properties": schema{"defaults": requires(k.Path, key)}},
+				"else": schema{"properties": schema{"guests": schema{"additionalProperties": requires(k.Path, key)}}},
 			})
 		}
 	}
@@ -45,7 +45,9 @@ func ofOneGuest(path string) bool {
 // objectSchema returns the schema of the keys below a path, or nil if there are none. With defaults
 // set, it omits the keys that belong to a single guest.
 func objectSchema(above string, defaults bool) schema {
-	keys, required := schema{}, []string{}
+	keys := schema{}
+	var required []schema
+	var names []string
 	for _, k := range Keys {
 		key := k.Path
 		if above != "" {
@@ -58,18 +60,25 @@ func objectSchema(above string, defaults bool) schema {
 			continue
 		}
 		keys[key] = k.schema(defaults)
+		names = append(append(names, key), otherKeys[k.Path]...)
 		if k.Form.Required && (above != "guests.*" || ofOneGuest(k.Path)) {
-			required = append(required, key)
+			required = append(required, requires(k.Path, key))
 		}
 	}
 	if len(keys) == 0 {
 		return nil
 	}
-	s := schema{"type": "object", "properties": keys, "additionalProperties": false}
+	s := schema{"type": "object", "properties": keys, "patternProperties": schema{anySpelling(names...): true}, "additionalProperties": false}
 	if len(required) > 0 {
-		s["required"] = required
+		s["allOf"] = required
 	}
 	return s
+}
+
+// requires returns the schema of a mapping that has a key in any of its spellings.
+func requires(path, key string) schema {
+	spelled := schema{"pattern": anySpelling(append([]string{key}, otherKeys[path]...)...)}
+	return schema{"anyOf": []schema{{"required": []string{key}}, {"not": schema{"propertyNames": schema{"not": spelled}}}}}
 }
 
 func (k Key) schema(defaults bool) schema {
@@ -85,14 +94,17 @@ func (k Key) schema(defaults bool) schema {
 	}
 	switch k.Form.Each {
 	case "[]":
-		s = schema{"type": "array", "items": s}
+		s = schema{"anyOf": []schema{{"type": "array", "items": s}, s}}
 	case ".*":
 		all := schema{"type": "object", "additionalProperties": s}
 		if s["properties"] != nil {
 			all["propertyNames"] = schema{"pattern": labelPattern.String()}
-			if s["required"] == nil {
+			if s["allOf"] == nil {
 				s["type"] = []string{"object", "null"}
 			}
+		}
+		if strings.HasSuffix(k.Path, ".labels") {
+			all["type"], all["items"] = []string{"object", "array"}, schema{"type": "string", "pattern": "="}
 		}
 		s = all
 	}
@@ -117,10 +129,10 @@ func (f Form) schema() schema {
 	if f.Types == nil {
 		return nil
 	}
-	s := schema{"type": f.Types}
 	if f.Words != nil {
-		s["enum"] = f.Words
+		return enumSchema(f.Words)
 	}
+	s := schema{"type": f.Types}
 	if f.Pattern != "" {
 		s["pattern"] = f.Pattern
 	}
@@ -128,4 +140,16 @@ func (f Form) schema() schema {
 		s["minimum"], s["maximum"] = f.Least, f.Most
 	}
 	return s
+}
+
+// enumSchema returns a schema that proposes the words, and accepts their other spellings too.
+func enumSchema(words []string) schema {
+	all, types := slices.Clone(words), []string{"string"}
+	for _, w := range words {
+		all = append(all, otherValues[w]...)
+	}
+	if slices.Contains(all, "true") {
+		types = yesNo.Types
+	}
+	return schema{"anyOf": []schema{{"enum": words}, {"type": types, "pattern": anySpelling(all...)}}}
 }

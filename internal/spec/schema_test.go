@@ -14,6 +14,8 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/tools/txtar"
+
+	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
 func compiledSchema(t *testing.T) *jsonschema.Schema {
@@ -33,7 +35,13 @@ func compiledSchema(t *testing.T) *jsonschema.Schema {
 	return s
 }
 
-// plain is a node as editors see it.
+// asWritten is a valid Spec as editors see it: not respelled.
+func asWritten(data []byte) any {
+	root, _, _ := yamlsyntax.Document(data)
+	(&resolver{size: map[*yaml.Node]int{}}).resolve(root)
+	return plain(root)
+}
+
 func plain(n *yaml.Node) any {
 	switch n.Kind {
 	case yaml.MappingNode:
@@ -67,8 +75,7 @@ func TestTheSchemaAcceptsEveryValidSpec(t *testing.T) {
 			return
 		}
 		valid++
-		root, _ := document(name, data)
-		if err := s.Validate(plain(root)); err != nil {
+		if err := s.Validate(asWritten(data)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -102,7 +109,7 @@ func TestTheSchemaAcceptsEveryValidSpec(t *testing.T) {
 }
 
 // beyondASchema are the broken Specs whose faults lie between several items, or in YAML itself.
-var beyondASchema = []string{"clashes", "duplicate-keys", "no-cluster", "no-vmids", "references", "too-few-vmids"}
+var beyondASchema = []string{"aliases", "clashes", "duplicate-keys", "keys", "no-cluster", "no-vmids", "references", "too-few-vmids"}
 
 func TestTheSchemaRefusesBrokenSpecs(t *testing.T) {
 	s := compiledSchema(t)

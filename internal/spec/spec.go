@@ -63,8 +63,11 @@ type Network struct {
 	DNS     []netip.Addr
 	Search  []string // domains
 	VLAN    int      // tag 1-4094, 0 for none
-	MTU     int      // bytes, 0 if unset
+	MTU     int      // bytes, BridgeMTU, or 0 if unset
 }
+
+// BridgeMTU is the MTU by which Proxmox means that of the bridge.
+const BridgeMTU = 1
 
 // A Host is a Proxmox machine.
 type Host struct {

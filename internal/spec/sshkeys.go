@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,15 +13,11 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
+// keyFile matches what begins like a path, and the name of a public key's file.
+var keyFile = regexp.MustCompile(`^(~|\$HOME\b|\$\{HOME\}|\.{0,2}[/\\]|[A-Za-z]:[/\\]|\S+\.pub$)`)
+
 // isKeyFile reports whether an sshKeys entry is a path rather than a key.
-func isKeyFile(s string) bool {
-	for _, prefix := range []string{"~", "/", "./", "../"} {
-		if strings.HasPrefix(s, prefix) {
-			return true
-		}
-	}
-	return false
-}
+func isKeyFile(s string) bool { return keyFile.MatchString(s) }
 
 // checkKeys validates and returns public keys, one per line, and skips empty lines and comments.
 // Its errors never quote the text, which may be a private key given by mistake.

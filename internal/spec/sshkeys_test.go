@@ -111,7 +111,7 @@ func TestWhatCannotBeReplacedIsSaid(t *testing.T) {
 
 func TestTextThatIsNoYAMLIsLeftToParse(t *testing.T) {
 	read := func(string) ([]byte, error) { return nil, errors.New("nothing is to be read") }
-	for _, text := range []string{"", "{", "- a", "a: [", "guests: 3", "guests: {a: 3}", "defaults: {sshKeys: ~/x}", "guests: {a: {sshKeys: [{~/x: 1}, [~/x], 3, null]}}"} {
+	for _, text := range []string{"", "{", "- a", "a: [", "guests: 3", "guests: {a: 3}", "defaults: {sshKeys: {a: ~/x}}", "guests: {a: {sshKeys: [{~/x: 1}, [~/x], 3, null]}}"} {
 		got, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), read, noFolder)
 		if string(got) != text || len(missing) > 0 || len(faults) > 0 {
 			t.Errorf("%q: %q %v %v", text, got, missing, faults)

@@ -2,7 +2,7 @@ package spec
 
 import (
 	"fmt"
-	"math/big"
+	"math"
 	"regexp"
 	"strconv"
 	"strings"
@@ -18,64 +18,65 @@ const (
 )
 
 var (
-	sizeUnits   = map[string]int64{"KiB": KiB, "MiB": MiB, "GiB": GiB, "TiB": TiB}
-	sizePattern = regexp.MustCompile(`^(\d{1,18}(?:\.\d{1,6})?)\s?([A-Za-z]*)$`)
-	sizeNumber  = regexp.MustCompile(`^\d+(?:\.\d+)?`)
+	sizeUnits = map[string]int64{"KiB": KiB, "MiB": MiB, "GiB": GiB, "TiB": TiB}
+	// A comma before three digits could separate thousands, so it is not a decimal comma.
+	sizePattern = regexp.MustCompile(`^(\d{1,18}(?:\.\d{1,6}|,\d{1,2})?)\s?(?:([KMGTkmgt])[iI]?[bB]?)?$`)
 )
 
 // maxSize limits sizes, so that their sums cannot overflow.
 const maxSize = 1024 * 1024 * GiB
 
-// ParseSize parses 4GiB, 1.5TiB or 512MiB into bytes. It accepts only binary units, because GB is
-// decimal on a disk's label but binary to qm.
-func ParseSize(s string) (int64, error) {
-	m := sizePattern.FindStringSubmatch(s)
-	if m == nil || sizeUnits[m[2]] == 0 {
-		if m != nil && m[2] == "" && strings.Trim(m[1], "0.") != "" {
-			return 0, fmt.Errorf("%s has no unit (try %s)", show(s), suggestSize(s))
+// ParseSize parses 4GiB, 1.5T, 512Mi or 4GB into bytes. All units are binary, as in Proxmox.
+func ParseSize(s string) (int64, error) { return parseSize(s, func(float64) int64 { return 0 }) }
+
+// parseMemorySize is ParseSize for memory. A bare number is MiB as in Proxmox, or GiB where no
+// guest could run with that many MiB.
+func parseMemorySize(s string) (int64, error) {
+	return parseSize(s, func(n float64) int64 {
+		switch {
+		case n < float64(minMemory/MiB):
+			return GiB
+		case n >= 512 && n <= float64(TiB/MiB):
+			return MiB
 		}
-		return 0, fmt.Errorf("%s is not a size (try %s)", show(s), suggestSize(s))
-	}
-	number, ok := new(big.Rat).SetString(m[1])
-	if !ok {
-		return 0, fmt.Errorf("%s is not a size (try 4GiB)", show(s))
-	}
-	number.Mul(number, new(big.Rat).SetInt64(sizeUnits[m[2]]))
-	if !number.IsInt() {
-		return 0, fmt.Errorf("%s is not a whole number of bytes", show(s))
-	}
-	if number.Cmp(new(big.Rat).SetInt64(maxSize)) > 0 {
-		return 0, fmt.Errorf("%s is too large", show(s))
-	}
-	return number.Num().Int64(), nil
+		return 0
+	})
 }
 
-// suggestSize keeps the number and corrects the unit. A large number without a unit is taken as
-// MiB, Proxmox's unit for memory.
-func suggestSize(s string) string {
-	s = strings.Replace(s, ",", ".", 1)
-	number := sizeNumber.FindString(s)
-	if strings.Trim(number, "0.") == "" || len(number) > 12 {
-		return "4GiB"
-	}
-	unit := "GiB"
-	if whole, err := strconv.Atoi(number); err == nil && whole >= 512 {
-		unit = "MiB"
-	}
-	if rest := strings.TrimSpace(s[len(number):]); rest != "" {
-		switch rest[0] {
-		case 'g', 'G':
-			unit = "GiB"
-		case 'k', 'K':
-			unit = "KiB"
-		case 'm', 'M':
-			unit = "MiB"
-		case 't', 'T':
-			unit = "TiB"
+// parseDiskSize is ParseSize for disks. A bare number is GiB as in Proxmox, unless it is so large
+// that it could be MiB.
+func parseDiskSize(s string) (int64, error) {
+	return parseSize(s, func(n float64) int64 {
+		if n < 1024 {
+			return GiB
 		}
-	}
-	return number + unit
+		return 0
+	})
 }
+
+// parseSize parses a size. bareUnit returns the unit of a number without one, or 0 if that is ambiguous.
+func parseSize(s string, bareUnit func(float64) int64) (int64, error) {
+	m := sizePattern.FindStringSubmatch(s)
+	if m == nil {
+		return 0, fmt.Errorf("%s is not a size (e.g. 4GiB)", show(s))
+	}
+	number, _ := strconv.ParseFloat(strings.Replace(m[1], ",", ".", 1), 64) // the pattern allows only numbers
+	unit := sizeUnits[strings.ToUpper(m[2])+"iB"]
+	if unit == 0 {
+		unit = bareUnit(number)
+	}
+	switch bytes := math.Ceil(number * float64(unit)); {
+	case unit == 0:
+		return 0, fmt.Errorf("%s needs a unit (e.g. %[2]sMiB or %[2]sGiB)", show(s), m[1])
+	case bytes > float64(maxSize):
+		return 0, fmt.Errorf("%s is too large", show(s))
+	default:
+		return int64(bytes), nil
+	}
+}
+
+// wholeMiB rounds a size up to MiB, the smallest unit of memory and disks.
+func wholeMiB(bytes int64) int64 { return (bytes + MiB - 1) / MiB * MiB }
 
 // FormatSize formats a size in the Spec's syntax, in the largest unit that is exact.
 func FormatSize(bytes int64) string {
@@ -87,36 +88,26 @@ func FormatSize(bytes int64) string {
 	return strconv.FormatInt(bytes, 10) + "B"
 }
 
+// ratePattern matches bytes per second. It leaves out Mb and Mbit, which are bits.
+var ratePattern = regexp.MustCompile(`^([\d.,]+\s?[KMGTkmgt]i?B?) *(?:/s)?$`)
+
 // parseRate parses a rate such as 50MiB/s into bytes per second.
 func parseRate(s string) (int64, error) {
-	size, second := strings.CutSuffix(s, "/s")
-	size = strings.TrimRight(size, " ")
-	bytes, err := ParseSize(size)
+	m := ratePattern.FindStringSubmatch(s)
+	if m == nil {
+		return 0, fmt.Errorf("%s is not a rate in bytes (e.g. 50MiB/s)", show(s))
+	}
+	bytes, err := ParseSize(m[1])
 	switch {
-	case sizePattern.MatchString(size) && second && err != nil && sizeUnits[sizePattern.FindStringSubmatch(size)[2]] != 0:
-		return 0, fmt.Errorf("%s is not a rate: %w", show(s), err) // the unit is valid, but the number is not
-	case err != nil || !second:
-		return 0, fmt.Errorf("%s is not a rate (try %s/s)", show(s), suggestRate(s))
+	case err != nil:
+		return 0, fmt.Errorf("%s is not a rate: %w", show(s), err)
 	case bytes == 0:
 		return 0, fmt.Errorf("%s would stop all transfers (leave it out for no limit)", show(s))
 	}
 	return bytes, nil
 }
 
-// suggestRate keeps the number and corrects the unit, which defaults to MiB.
-func suggestRate(s string) string {
-	number := sizeNumber.FindString(s)
-	switch rest := strings.TrimSpace(s[len(number):]); {
-	case number == "" || len(number) > 12:
-		return "50MiB"
-	case rest == "" || rest == "/s":
-		return number + "MiB"
-	default:
-		return suggestSize(s)
-	}
-}
-
-var percentPattern = regexp.MustCompile(`^(\d{1,3})%$`)
+var percentPattern = regexp.MustCompile(`^(\d{1,3}) ?%$`)
 
 // parseMemory parses a size, or a percentage of the host's memory.
 func parseMemory(s string) (Memory, error) {
@@ -130,17 +121,14 @@ func parseMemory(s string) (Memory, error) {
 	if strings.HasSuffix(s, "%") {
 		return Memory{}, fmt.Errorf("%s is not a share (try 30%%)", show(s))
 	}
-	bytes, err := ParseSize(s)
+	bytes, err := parseMemorySize(s)
 	if err != nil {
 		return Memory{}, err
-	}
-	if bytes%MiB != 0 {
-		return Memory{}, fmt.Errorf("%s is not a whole number of MiB", show(s))
 	}
 	if bytes < minMemory {
 		return Memory{}, fmt.Errorf("%s is too little for a guest (at least %s)", show(s), FormatSize(minMemory))
 	}
-	return Memory{Bytes: bytes}, nil
+	return Memory{Bytes: wholeMiB(bytes)}, nil
 }
 
 // Sanity limits that every real guest meets.
@@ -151,8 +139,12 @@ const (
 	MinDisk = 1 * GiB
 )
 
+// parseWait parses a timeout. A bare number is seconds, as in Proxmox and Ansible.
 func parseWait(s string, zero bool) (time.Duration, error) {
-	d, err := time.ParseDuration(s)
+	d, err := parseDuration(s)
+	if err != nil && strings.Trim(s, "0123456789") == "" {
+		d, err = parseDuration(s + "s")
+	}
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("%s is not a time (try 5m or 60s)", show(s))
@@ -174,16 +166,25 @@ const (
 	mostDays = 365
 )
 
-// parseDaysOrDuration parses 7d, 12h or 0. It adds the unit d, which time.ParseDuration lacks.
-func parseDaysOrDuration(s string) (time.Duration, error) {
-	var d time.Duration
-	days, inDays := strings.CutSuffix(s, "d")
-	n, err := strconv.Atoi(days)
-	if inDays && err == nil {
-		d = time.Duration(max(-1, min(n, mostDays+1))) * day
-	} else {
-		d, err = time.ParseDuration(s)
+var (
+	timeInWords = regexp.MustCompile(`^([-+]?\d{1,9}) ?(s|secs?|seconds?|m|mins?|minutes?|h|hours?|d|days?|w|weeks?)$`)
+	timeUnits   = map[byte]time.Duration{'s': time.Second, 'm': time.Minute, 'h': time.Hour, 'd': day, 'w': 7 * day}
+)
+
+// parseDuration is time.ParseDuration with days and weeks, and with units as words.
+func parseDuration(s string) (time.Duration, error) {
+	m := timeInWords.FindStringSubmatch(s)
+	if m == nil {
+		return time.ParseDuration(s)
 	}
+	n, _ := strconv.Atoi(m[1]) // the pattern allows at most nine digits
+	unit := timeUnits[m[2][0]]
+	return max(-1, min(time.Duration(n), math.MaxInt64/unit)) * unit, nil
+}
+
+// parseDaysOrDuration parses 7d, 12h or 0. Any other bare number could be days or seconds.
+func parseDaysOrDuration(s string) (time.Duration, error) {
+	d, err := parseDuration(s)
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("%s is not a time (try 7d or 12h, or 0 to keep nothing)", show(s))

@@ -10,7 +10,7 @@ import (
 func TestSizes(t *testing.T) {
 	for text, want := range map[string]int64{
 		"4GiB": 4 * GiB, "1.5GiB": GiB + GiB/2, "512 MiB": 512 * MiB, "2TiB": 2 * TiB, "1KiB": KiB, "0GiB": 0, "0.001953125KiB": -1,
-		"": -1, "4": -1, "4GB": -1, "GiB": -1, "4gib": -1, "-4GiB": -1, "+4GiB": -1, "4e3GiB": -1, "1.GiB": -1, ".5GiB": -1,
+		"": -1, "4": -1, "4GB": 4 * GiB, "4,5G": 4*GiB + GiB/2, "4,096M": -1, "GiB": -1, "4gib": 4 * GiB, "-4GiB": -1, "+4GiB": -1, "4e3GiB": -1, "1.GiB": -1, ".5GiB": -1,
 		"1_000MiB": -1, "999999999999TiB": -1, "1048576GiB": maxSize, "1048577GiB": -1, "4GiB ": -1, "٤GiB": -1,
 	} {
 		got, err := ParseSize(text)
@@ -29,19 +29,18 @@ func TestSizes(t *testing.T) {
 }
 
 func TestRates(t *testing.T) {
-	for text, want := range map[string]int64{"50MiB/s": 50 * MiB, "1.5GiB/s": GiB + GiB/2, "512 KiB/s": 512 * KiB, "50MiB /s": 50 * MiB} {
+	for text, want := range map[string]int64{"50MiB/s": 50 * MiB, "1.5GiB/s": GiB + GiB/2, "512 KiB/s": 512 * KiB, "50MiB /s": 50 * MiB, "50MB/s": 50 * MiB, "50M": 50 * MiB} {
 		if got, err := parseRate(text); got != want || err != nil {
 			t.Errorf("%q: %d %v, want %d", text, got, err, want)
 		}
 	}
 	for text, want := range map[string]string{
-		"50MiB":        `"50MiB" is not a rate (try 50MiB/s)`,
-		"50":           `"50" is not a rate (try 50MiB/s)`,
-		"50MB/s":       `"50MB/s" is not a rate (try 50MiB/s)`,
-		"400 kbit/s":   `"400 kbit/s" is not a rate (try 400KiB/s)`,
-		"fast":         `"fast" is not a rate (try 50MiB/s)`,
-		"":             `"" is not a rate (try 50MiB/s)`,
-		"-1MiB/s":      `"-1MiB/s" is not a rate (try 50MiB/s)`,
+		"50":           `"50" is not a rate in bytes (e.g. 50MiB/s)`,
+		"400 kbit/s":   `"400 kbit/s" is not a rate in bytes (e.g. 50MiB/s)`,
+		"100Mb/s":      `"100Mb/s" is not a rate in bytes (e.g. 50MiB/s)`,
+		"fast":         `"fast" is not a rate in bytes (e.g. 50MiB/s)`,
+		"":             `"" is not a rate in bytes (e.g. 50MiB/s)`,
+		"-1MiB/s":      `"-1MiB/s" is not a rate in bytes (e.g. 50MiB/s)`,
 		"0MiB/s":       `"0MiB/s" would stop all transfers (leave it out for no limit)`,
 		"9999999TiB/s": `"9999999TiB/s" is not a rate: "9999999TiB" is too large`,
 	} {

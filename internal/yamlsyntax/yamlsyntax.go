@@ -4,7 +4,9 @@ package yamlsyntax
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"slices"
 	"sort"
@@ -161,4 +163,23 @@ func Lines(data []byte) [][]byte {
 		start = at
 	}
 	return append(lines, data[start:])
+}
+
+// Document parses a file that should hold one YAML document. It skips empty documents, as after a
+// closing ---. root is nil if all are empty. second is a further document that is not empty.
+func Document(data []byte) (root, second *yaml.Node, err error) {
+	for decoder := yaml.NewDecoder(bytes.NewReader(data)); ; {
+		doc := new(yaml.Node)
+		switch err := decoder.Decode(doc); {
+		case errors.Is(err, io.EOF):
+			return root, nil, nil
+		case err != nil:
+			return nil, nil, err
+		case doc.Content[0].Tag == "!!null":
+		case root != nil:
+			return root, doc, nil
+		default:
+			root = doc.Content[0]
+		}
+	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // CheckDevices adds the CPUs, passed-through devices and files that the guest needs and its host lacks.
@@ -24,19 +25,18 @@ func CheckDevices(st *State, g *Guest, f *block.Reasons) {
 		f.Refuse("%d CPUs needed, %s has %d and keeps %d for itself\n  %s", g.Want.CPUs, h.Name, h.Obs.GetCpus(), h.Want.Reserve.CPUs, st.CorrectAdvice(key+".cpus"))
 	}
 	for _, d := range g.Want.PCI {
-		if a := deviceAddress(d); a != "" && !slices.ContainsFunc(h.Obs.GetPciDevices(), func(there string) bool {
-			return there == a || strings.HasPrefix(there, a+".")
-		}) {
-			f.Refuse("PCI device %s does not exist on %s\n  %s", a, h.Name, st.CorrectAdvice(key+".pci"))
+		for _, a := range spec.DeviceAddresses(d) {
+			if !slices.ContainsFunc(h.Obs.GetPciDevices(), func(there string) bool { return there == a || strings.HasPrefix(there, a+".") }) {
+				f.Refuse("PCI device %s does not exist on %s\n  %s", a, h.Name, st.CorrectAdvice(key+".pci"))
+			}
 		}
 	}
 	for _, d := range g.Want.USB {
-		a := deviceAddress(d)
-		if strings.Contains(a, "-") {
-			a = "" // a port, which may be empty now
-		}
-		if a != "" && !slices.Contains(h.Obs.GetUsbDevices(), a) {
-			f.Refuse("USB device %s does not exist on %s\n  %s", a, h.Name, st.CorrectAdvice(key+".usb"))
+		for _, a := range spec.DeviceAddresses(d) {
+			isPort := strings.Contains(a, "-") // a port may be empty now
+			if !isPort && !slices.Contains(h.Obs.GetUsbDevices(), a) {
+				f.Refuse("USB device %s does not exist on %s\n  %s", a, h.Name, st.CorrectAdvice(key+".usb"))
+			}
 		}
 	}
 	for _, cd := range []bool{false, true} {
@@ -46,19 +46,6 @@ func CheckDevices(st *State, g *Guest, f *block.Reasons) {
 	}
 	CheckK3sFiles(st, g, f)
 	checkHookScript(st, g, f)
-}
-
-// deviceAddress returns the long form of the address in a passthrough option. It returns "" for a mapping of
-// the Proxmox cluster, which only Proxmox can resolve.
-func deviceAddress(option string) string {
-	a, _, _ := strings.Cut(option, ",")
-	switch {
-	case strings.HasPrefix(a, "mapping="):
-		return ""
-	case len(a) >= 5 && a[2] == ':': // b3:00.0 is 0000:b3:00.0
-		return "0000:" + a
-	}
-	return a
 }
 
 // checkCloudInit refuses a guest with its own user-data if the host's agent would ignore that.

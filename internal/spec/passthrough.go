@@ -1,0 +1,151 @@
+package spec
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A propertyFormat is one of Proxmox's lists such as q35,viommu=intel. The patterns follow
+// qemu-server (PCI.pm, USB.pm, Machine.pm), within the characters that agents accept.
+type propertyFormat struct {
+	first      string                    // the property that may be written without its name
+	properties map[string]*regexp.Regexp // nil for a boolean
+}
+
+// A bus is a kind of passthrough device.
+type bus struct {
+	propertyFormat
+	key, what string
+	most      int // devices of one VM
+}
+
+const pciAddress = `([0-9a-f]{4,}:)?[0-9a-f]{2}:[01][0-9a-f](\.[0-7])?`
+
+var (
+	mappingName = whole(`[A-Za-z][A-Za-z0-9_-]*`)
+	pciID       = whole(`0x[0-9a-fA-F]{4}`)
+
+	pciBus = bus{key: "pci", what: "a PCI device (e.g. 0000:b3:00.0,pcie=1)", most: 16, propertyFormat: propertyFormat{"host", map[string]*regexp.Regexp{
+		"host": whole(pciAddress + "(;" + pciAddress + ")*"), "mapping": mappingName,
+		"pcie": nil, "x-vga": nil, "rombar": nil, "legacy-igd": nil,
+		"mdev": whole(`[A-Za-z0-9_-]+`), "romfile": whole(`[A-Za-z0-9_.-]+`), "driver": whole(`vfio|keep`),
+		"vendor-id": pciID, "device-id": pciID, "sub-vendor-id": pciID, "sub-device-id": pciID,
+	}}}
+	usbBus = bus{key: "usb", what: "a USB device (e.g. 18d1:9302,usb3=1)", most: 14, propertyFormat: propertyFormat{"host", map[string]*regexp.Regexp{
+		"host": whole(`[0-9a-f]{4}:[0-9a-f]{4}|\d{1,3}-\d{1,3}(\.\d{1,3})*|spice`), "mapping": mappingName, "usb3": nil,
+	}}}
+	machineFormat = propertyFormat{"type", map[string]*regexp.Regexp{
+		"type":   whole(`pc|q35|pc(-i440fx|-q35)?-\d+(\.\d+)+(\+pve\d+)?(\.pxe)?`),
+		"viommu": whole(`intel|virtio`), "aw-bits": whole(`3[2-9]|[45]\d|6[0-4]`), "enable-s3": nil, "enable-s4": nil,
+	}}
+)
+
+func whole(pattern string) *regexp.Regexp { return regexp.MustCompile(`^(?:` + pattern + `)$`) }
+
+// canonical returns a value with its first property, or a mapping, in front, and with booleans as 1
+// and 0. It returns "" if the value is invalid.
+func (f propertyFormat) canonical(text string) string {
+	var first, rest []string
+	for part := range strings.SplitSeq(text, ",") {
+		name, value, named := strings.Cut(strings.TrimSpace(part), "=")
+		if !named {
+			name, value = f.first, name
+		}
+		if name == f.first {
+			value = strings.ReplaceAll(strings.ToLower(value), "0x", "")
+		}
+		pattern, known := f.properties[name]
+		on, isBool := parseBool(value)
+		switch {
+		case !known, pattern == nil && !isBool, pattern != nil && !pattern.MatchString(value):
+			return ""
+		case pattern == nil:
+			rest = append(rest, name+"="+qmBool(on))
+		case name == f.first:
+			first = append(first, value)
+		case name == "mapping":
+			first = append(first, name+"="+value)
+		default:
+			rest = append(rest, name+"="+value)
+		}
+	}
+	if len(first) != 1 {
+		return ""
+	}
+	return strings.Join(append(first, rest...), ",")
+}
+
+func (p *parser) machine(m *mapping, g *Guest) {
+	v, ok := m.text("machine")
+	if !ok {
+		return
+	}
+	switch g.Machine = machineFormat.canonical(strings.ToLower(v)); {
+	case g.Machine == "":
+		p.fault(m.by["machine"].value, m.at("machine"), "%s is not a machine type (q35, pc or e.g. pc-q35-9.2)", show(v))
+	case strings.Contains(g.Machine, "viommu=intel") && !q35(g.Machine):
+		p.fault(m.by["machine"].value, m.at("machine"), "viommu=intel needs the type q35")
+	}
+}
+
+// caseSensitive matches the properties of a device whose values are names.
+var caseSensitive = regexp.MustCompile(`(mapping|romfile|mdev)=`)
+
+// devices reads a list of passthrough devices in qm's syntax.
+func (p *parser) devices(m *mapping, b bus) []string {
+	all, nodes := m.texts(b.key)
+	var devices []string
+	for i, raw := range all {
+		device := raw
+		if !caseSensitive.MatchString(raw) {
+			device = strings.ToLower(raw)
+		}
+		device = b.canonical(device)
+		same := func(d string) bool {
+			return slices.ContainsFunc(exclusive(d), func(a string) bool { return slices.Contains(exclusive(device), a) })
+		}
+		switch {
+		case device == "":
+			p.fault(nodes[i], m.at(b.key), "%s is not %s", show(raw), b.what)
+		case slices.ContainsFunc(devices, same):
+			p.fault(nodes[i], m.at(b.key), "%s is there twice", show(raw))
+		case len(devices) == b.most:
+			p.fault(nodes[i], m.at(b.key), "is one too many: Proxmox takes %d", b.most)
+		default:
+			devices = append(devices, device)
+		}
+	}
+	return devices
+}
+
+// DeviceAddresses returns what an entry of Guest.PCI or Guest.USB takes from its host: PCI
+// addresses with their domain, a USB ID or a USB port. It returns none for a mapping, which only
+// Proxmox can resolve, and for SPICE.
+func DeviceAddresses(device string) []string {
+	first, _, _ := strings.Cut(device, ",")
+	if strings.HasPrefix(first, "mapping=") || first == "spice" {
+		return nil
+	}
+	all := strings.Split(first, ";")
+	for i, a := range all {
+		if len(a) >= 5 && a[2] == ':' { // b3:00.0 is 0000:b3:00.0
+			all[i] = "0000:" + a
+		}
+	}
+	return all
+}
+
+// exclusive returns the addresses of a device that nobody else can use. A mediated device, such as
+// a virtual GPU, shares its card.
+func exclusive(device string) []string {
+	if strings.Contains(device, ",mdev=") {
+		return nil
+	}
+	return DeviceAddresses(device)
+}
+
+func pcieFlag(device string) bool { return slices.Contains(strings.Split(device, ","), "pcie=1") }
+
+// q35 reports whether a machine type has PCI Express.
+func q35(machine string) bool { return strings.Contains(machine, "q35") }
