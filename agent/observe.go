@@ -30,6 +30,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	o.TakesLargeManifests = true
 	o.Paused, o.FileRoots, o.PortsOpen, o.TakesCloudInit, o.KeepsDisks = s.paused() != "", s.files, s.ports(), true, true
 	o.MovesUnusedDisks = true
+	o.TakesSshSettings = true
 	seen, err := s.driver.Observe(ctx, req.GetFresh())
 	if err != nil {
 		if ctx.Err() != nil {

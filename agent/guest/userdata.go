@@ -3,6 +3,7 @@ package guest
 import (
 	"bytes"
 	_ "embed"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -11,7 +12,9 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/cloudinit"
+	"github.com/homeiac/homelab/internal/cloudinit/yamlnode"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
 // UserData is the input for a guest's cloud-init user-data. It has no join token, because the
@@ -126,11 +129,16 @@ func (u UserData) Render() ([]byte, error) {
 	if u.Custom != nil {
 		u.Custom.Merge(&all, u.User)
 	}
-	var b bytes.Buffer
-	b.WriteString("#cloud-config\n")
-	enc := yaml.NewEncoder(&b)
+	return encode(&all)
+}
+
+const header = "#cloud-config\n"
+
+func encode(config *yaml.Node) ([]byte, error) {
+	b := bytes.NewBufferString(header)
+	enc := yaml.NewEncoder(b)
 	enc.SetIndent(2)
-	if err := enc.Encode(&all); err != nil {
+	if err := enc.Encode(config); err != nil {
 		return nil, fmt.Errorf("user-data: %w", err)
 	}
 	return b.Bytes(), enc.Close()
@@ -142,15 +150,19 @@ const heldFile = "/var/lib/hl/k3s-held"
 // HoldK3s adds a bootcmd to userData that stops and disables the k3s server at the next boot, once
 // for each id. Otherwise k3s would start with the stale etcd data on a restored disk. cloud-init
 // runs bootcmd at every boot, before network-online.target and so before k3s.
+//
+// It edits the YAML tree, because decoded values would lose what no and 0644 mean to cloud-init.
 func HoldK3s(userData []byte, id string) ([]byte, error) {
-	var config map[string]any
-	if err := yaml.Unmarshal(userData, &config); err != nil {
+	config, _, err := yamlsyntax.Document(bytes.TrimPrefix(userData, []byte(header)))
+	if err != nil {
 		return nil, fmt.Errorf("user-data: %w", err)
 	}
-	all, _ := config["bootcmd"].([]any)
-	all = slices.DeleteFunc(all, func(c any) bool { text, _ := c.(string); return strings.Contains(text, heldFile) })
-	config["bootcmd"] = append([]any{fmt.Sprintf(`if [ "$(cat %[1]s 2>/dev/null)" != %[2]s ]; then systemctl disable k3s; systemctl stop --no-block k3s; mkdir -p %[3]s; echo %[2]s >%[1]s; fi`,
-		heldFile, id, path.Dir(heldFile))}, all...)
-	text, err := yaml.Marshal(config)
-	return append([]byte("#cloud-config\n"), text...), err
+	if config == nil || config.Kind != yaml.MappingNode {
+		return nil, errors.New("user-data: it is not a #cloud-config")
+	}
+	others := slices.DeleteFunc(yamlnode.Items(yamlnode.Get(config, "bootcmd")), func(c *yaml.Node) bool { return strings.Contains(c.Value, heldFile) })
+	hold := yamlnode.NewText(fmt.Sprintf(`if [ "$(cat %[1]s 2>/dev/null)" != %[2]s ]; then systemctl disable k3s; systemctl stop --no-block k3s; mkdir -p %[3]s; echo %[2]s >%[1]s; fi`,
+		heldFile, id, path.Dir(heldFile)))
+	yamlnode.Set(config, "bootcmd", yamlnode.NewList(config, slices.Insert(others, 0, hold)...))
+	return encode(config)
 }

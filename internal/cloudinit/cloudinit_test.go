@@ -15,9 +15,23 @@ import (
 func said(found []cloudinit.Fault) string {
 	var b strings.Builder
 	for _, f := range found {
-		fmt.Fprintf(&b, "%d %s: %s\n", f.Node.Line, f.Path, f.Message)
+		fmt.Fprintf(&b, "%s%d %s: %s\n", []string{"", "warning ", "newer agent "}[f.Severity], f.Node.Line, f.Path, f.Message)
 	}
 	return b.String()
+}
+
+// forUbuntu returns the text that an agent gets for the login user ubuntu, and all faults.
+func forUbuntu(text string) (sent, faults string) {
+	c, found := cloudinit.ReadText(text, schema.Check)
+	if c != nil {
+		var more cloudinit.Faults
+		c, more = c.For("ubuntu")
+		found = append(found, more...)
+	}
+	if c == nil {
+		return "refused", said(found)
+	}
+	return c.Text(), said(found)
 }
 
 func must(t *testing.T, text string) *cloudinit.Config {
@@ -41,39 +55,89 @@ func TestUsualConfigurationsAreRead(t *testing.T) {
 		"disk_setup: {/dev/sdb: {table_type: gpt, layout: [50, 50], overwrite: no}}\n",
 		"chpasswd: {expire: false, users: [{name: me, password: hunter2, type: text}]}\nssh_pwauth: true\n",
 	} {
-		if c, found := cloudinit.ReadText(text, schema.Check); c == nil {
-			t.Errorf("%s\n%s", text, said(found))
-		} else if found := c.CheckLogin("ubuntu"); len(found) > 0 {
-			t.Errorf("%s\n%s", text, said(found))
+		// The text must stay as it is, because guests' records hold its digest.
+		if sent, faults := forUbuntu(text); sent != strings.TrimPrefix(text, "#cloud-config\n") || faults != "" {
+			t.Errorf("%s\n%s%s", text, sent, faults)
+		}
+	}
+}
+
+func TestWhatCloudInitAcceptsKeepsItsMeaning(t *testing.T) {
+	const changes = "cloud-init changes this value (0644 becomes 420, yes becomes True): write it in quotes\n"
+	const same = "unchanged"
+	for _, c := range []struct{ text, sent, faults string }{
+		{"#cloud-config\n", "", ""},
+		{"---\ntimezone: UTC\n---\n", "timezone: UTC\n", ""},
+		{"preserve_hostname: no\nssh_deletekeys: true\nssh_genkeytypes: [rsa]\nuser: ubuntu\nhostname: a\n", "", ""},
+		{"users: [{name: ubuntu, sudo: ['ALL=(ALL) NOPASSWD: ALL'], system: false, homedir: /home/ubuntu}]\n", "users: [{name: ubuntu}]\n", ""},
+		{"users: default, me\n", "users:\n  - default\n  - me\n", ""},
+		{"write_files: [{path: /a, permissions: 0644, content: 1}]\n", "write_files: [{path: /a, permissions: '0644', content: '1'}]\n", ""},
+		{"mounts: [[a, /b, ext4, nofail, 0, 2]]\n", "mounts: [[a, /b, ext4, nofail, '0', '2']]\n", ""},
+		{"runcmd: [[sleep, 5], [sleep, 0.5]]\n", "runcmd: [[sleep, '5'], [sleep, '0.5']]\n", ""},
+		{"packages: git\n", "packages:\n  - git\n", ""},
+		{"runcmd: []\n", same, ""},
+		{"password: 1234\nchpasswd: {expire: False}\n", "chpasswd: {expire: False}\nusers:\n  - name: default\n    plain_text_passwd: '1234'\n    lock_passwd: false\n", ""},
+		{"password: $6$a$b\nchpasswd: {expire: no}\n", "chpasswd: {expire: no}\nusers:\n  - name: default\n    hashed_passwd: $6$a$b\n    lock_passwd: false\n", ""},
+
+		{"runcmd: [[chmod, 0644, a]]\n", same, "warning 1 runcmd[0][1]: " + changes},
+		{"runcmd:\n  - - echo\n    - 22:22\n    - yes\n", same, "warning 3 runcmd[0][1]: " + changes + "warning 4 runcmd[0][2]: " + changes},
+		{"write_files: [{path: /a, permissions: 644}]\n", same,
+			"warning 1 write_files[0].permissions: cloud-init reads 644 as decimal, which is the mode 01204: write an octal mode in quotes\n"},
+		{"runcmds: [a]\n", same, "warning 1 runcmds: is not a key that cloud-init knows here\n"},
+		{"package_update: 'true'\n", same, "warning 1 package_update: must be true or false, not text\n"},
+		{"packages: [a]\npackages: [b]\n", "packages: [b]\n", "warning 2 packages: is there twice, and cloud-init reads only this one\n"},
+
+		{"users: [{name: ubuntu, sudo: 'ALL=(ALL:ALL) NOPASSWD:ALL'}]\n", same, "newer agent 1 users[0].sudo: \n"},
+		{"chpasswd: {users: [{name: me, password: b}]}\n", same, "newer agent 1 chpasswd: \n"},
+		{"write_files: [{path: /root/.ssh/config}]\n", same, "newer agent 1 write_files[0]: \n"},
+		{sshd("PermitRootLogin no\\nPort 2222\\nPort 22\\nAllowUsers me ubuntu"), same, "newer agent 1 write_files[0]: \n"},
+		{sshd("AllowGroups admins"), same, "newer agent 1 write_files[0]: \n" +
+			"warning 1 write_files[0]: /etc/ssh/sshd_config.d/a.conf could lock the agent out: the agent logs in as ubuntu, with a key, at port 22\n"},
+	} {
+		if c.sent == same {
+			c.sent = c.text
+		}
+		if sent, faults := forUbuntu(c.text); sent != c.sent || faults != c.faults {
+			t.Errorf("%s\n%s%s", c.text, sent, faults)
+		}
+		if again, err := cloudinit.ParseFromController(c.sent, "ubuntu"); err != nil || again.Text() != c.sent {
+			t.Errorf("the agent reads something else of %s: %v", c.sent, err)
+		}
+	}
+}
+
+func sshd(content string) string {
+	return `write_files: [{path: /etc/ssh/sshd_config.d/a.conf, content: "` + content + "\"}]\n"
+}
+
+func TestWhatLocksTheAgentOutIsRefused(t *testing.T) {
+	for _, text := range []string{
+		sshd("Port 2222"), sshd("AllowUsers me"), sshd("pubkeyauthentication no"),
+		"write_files: [{path: /home/ubuntu/.ssh/authorized_keys}]",
+		"write_files: [{path: //etc/ssh/../ssh/ssh_host_ed25519_key}]",
+		"password: a", "chpasswd: {users: [{name: ubuntu, password: b}]}", "chpasswd: {list: \"me:a\\nubuntu:b\"}",
+		"users: [{name: default, sudo: false}]", "users: [{name: ubuntu, shell: /bin/zsh}]", "user: {no-create-home: true}",
+		"users: [{name: ubuntu, sudo: ['ALL=(ALL) NOPASSWD:ALL', 'ALL=(ALL) ALL']}]",
+		"user: me", "preserve_hostname: true",
+	} {
+		if sent, faults := forUbuntu(text); sent != "refused" {
+			t.Errorf("%s\n%s", text, faults)
 		}
 	}
 }
 
 func TestEachFaultHasItsLineAndSaysWhatToWrite(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                           "1 : is empty\n",
-		"#!/bin/sh\necho\n":          "1 : is not a #cloud-config, and nothing else can be merged: write scripts under runcmd\n",
-		"- a\n":                      "1 : must be cloud-init keys, not a list (e.g. packages: [git])\n",
-		"a: b\n---\nc: d\n":          "1 : has a second YAML document, but cloud-init reads only one\n",
-		"packages: [a]\npackages:\n": "2 packages: is there twice\n",
+		"#!/bin/sh\necho\n": "1 : is not a #cloud-config, and nothing else can be merged: write scripts under runcmd\n",
+		"- a\n":             "1 : must be cloud-init keys, not a list (e.g. packages: [git])\n",
+		"a: b\n---\nc: d\n": "2 : has a second YAML document, but cloud-init reads only one\n",
 		// Of the schema.
-		"runcmds: [a]\n":                                      "1 runcmds: is not a key that cloud-init knows here\n",
-		"\npackages: git\n":                                   "2 packages: must be a list, not text\n",
-		"runcmd:\n  - {a: b}\n":                               "2 runcmd[0]: must be a list, text or nothing, not a mapping\n",
-		"runcmd:\n  - [a, 1]\n":                               "2 runcmd[0][1]: is text, but YAML reads it as another type: write it in quotes\n",
-		"write_files:\n  - {content: a}\n":                    "2 write_files[0]: has no path\n",
-		"write_files:\n  - path: /a\n    mode: '0644'\n":      "3 write_files[0].mode: is not a key that cloud-init knows here\n",
-		"write_files:\n  - path: /a\n    permissions: 0644\n": "3 write_files[0].permissions: is text, but YAML reads it as another type: write it in quotes\n",
-		"write_files: [{path: /a, encoding: rot13}]\n":        "1 write_files[0].encoding: is not gz, gzip, gz+base64, gzip+base64, gz+b64, gzip+b64, b64, base64 or text/plain\n",
-		"users:\n  - {gecos: me}\n":                           "2 users[0]: has no name\n",
-		"runcmd: []\n":                                        "1 runcmd: has 0 entries, and needs at least 1\n",
-		"package_update: maybe\n":                             "1 package_update: must be true or false, not text\n",
+		"runcmd:\n  - {a: b}\n":            "2 runcmd[0]: must be a list, text or nothing, not a mapping\n",
+		"write_files:\n  - {content: a}\n": "2 write_files[0]: has no path\n",
+		"users:\n  - {gecos: me}\n":        "2 users[0]: has no name\n",
 		// Of the merge.
-		"hostname: x\npassword: hunter2\n":                                     "1 hostname: " + cloudinit.WhyNoHostname + "\n2 password: write chpasswd: {expire: false, users: [{name: …, password: …}]}\n",
-		"chpasswd: {users: [{name: a, password: b}]}\n":                        "1 chpasswd: a password that has expired stops the agent's login too: write expire: false\n",
-		"write_files:\n  - {path: //etc/ssh/../ssh/sshd_config, content: a}\n": "2 write_files[0]: /etc/ssh/sshd_config: it could lock the agent out: write ssh_pwauth or disable_root, or change it in runcmd\n",
-		"write_files: [{path: /home/ubuntu/.ssh/authorized_keys}]\n":           "1 write_files[0]: /home/ubuntu/.ssh/authorized_keys: the agent's key is in such a file: write ssh_authorized_keys\n",
-		"mounts: [[sdb, /var/lib/rancher/k3s/]]\n":                             "1 mounts[0][1]: /var/lib/rancher/k3s: a recreated guest must not find the data of its earlier k3s: mount /var/lib/rancher/k3s/storage, which has the volumes of pods\n",
+		"preserve_hostname: true\n":                "1 preserve_hostname: " + cloudinit.WhyNoHostname + "\n",
+		"mounts: [[sdb, /var/lib/rancher/k3s/]]\n": "1 mounts[0][1]: /var/lib/rancher/k3s: a recreated guest must not find the data of its earlier k3s: mount /var/lib/rancher/k3s/storage, which has the volumes of pods\n",
 		"fs_setup:\n  - {device: /dev/sdb, filesystem: ext4, partition: none, overwrite: true}\n": "2 fs_setup[0].partition: " + cloudinit.WhyNotAgain + "write partition: auto, which takes the whole disk or its first partition without a file system\n" +
 			"2 fs_setup[0].overwrite: " + cloudinit.WhyNotAgain + "write overwrite: false\n",
 		"fs_setup: [{device: /dev/sdb.1, filesystem: ext4}]\n": "1 fs_setup[0].device: " + cloudinit.WhyNotAgain + "name the disk without a partition, and write partition: auto\n",
@@ -84,13 +148,6 @@ func TestEachFaultHasItsLineAndSaysWhatToWrite(t *testing.T) {
 			t.Errorf("%s\n%s", text, diff)
 		}
 	}
-	c := must(t, "users:\n  - name: default\n    sudo: false\n  - name: me\n    shell: /bin/zsh\n    sudo: null\n  - {name: me, no-create-home: true}\n")
-	if diff := cmp.Diff("3 users[0].sudo: the agent logs in as debian, and needs this as it is: leave it out\n", said(c.CheckLogin("debian"))); diff != "" {
-		t.Error(diff)
-	}
-	if got := said(c.CheckLogin("me")); strings.Count(got, "\n") != 4 {
-		t.Error(got)
-	}
 }
 
 // Aliases that write out to gigabytes, and one inside itself.
@@ -99,8 +156,8 @@ func TestABombIsAFault(t *testing.T) {
 	for c := 'b'; c < 'j'; c++ {
 		text += fmt.Sprintf("%c: &%c [%s*%c]\n", c, c, strings.Repeat(fmt.Sprintf("*%c, ", c-1), 8), c-1)
 	}
-	for _, text := range []string{text, "a: &a [*a]\n", "a: &a {<<: *a}\n"} {
-		if c, found := cloudinit.ReadText(text, schema.Check); c != nil || !strings.Contains(said(found), "has more than 100000 entries") {
+	for _, text := range []string{text, "a: [&a " + strings.Repeat("x", 100<<10) + strings.Repeat(", *a", 1000) + "]", "a: &a [*a]\n", "a: &a {<<: *a}\n"} {
+		if c, found := cloudinit.ReadText(text, schema.Check); c != nil || !strings.Contains(said(found), "is larger than the limit of 512 KiB") {
 			t.Errorf("%.40s: %v %s", text, c, said(found))
 		}
 	}

@@ -9,37 +9,41 @@
 //     the same key in defaults, and a key without a value removes it.
 //   - users, ssh_authorized_keys, ssh_import_id, write_files and runcmd are appended to homelab's
 //     entries. In users, "default" means the login user. Any other key replaces homelab's value.
-//   - A setting that could lock the agent out of the guest is refused, with the reason and an
+//   - A setting that repeats homelab's own is dropped.
+//   - A setting that locks the agent out of the guest is refused, with the reason and an
 //     alternative. A setting that would reformat a data disk is refused too, because cloud-init
 //     runs again when the guest is recreated.
 //
 // Commands in runcmd and bootcmd are not checked.
 //
 // Package schema checks keys and types.
+//
+// A guest's record holds the digest of its configuration's text. So only what no release accepted
+// may be rewritten: other text would ask users to recreate their guests.
 package cloudinit
 
 import (
 	"bytes"
-	"errors"
+	"cmp"
 	"fmt"
-	"io"
 	"regexp"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/cloudinit/yamlnode"
+	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
 // MaxBytes is the maximum size of a configuration. Proxmox reads snippets of at most 1 MiB, and
 // homelab's own settings share the file.
 const MaxBytes = 512 << 10
 
-// Limits on a configuration after its aliases are expanded.
-const (
-	maxNodes = 100_000
-	maxDepth = 100
-)
+// maxDepth limits the nesting of a configuration after its aliases are expanded.
+const maxDepth = 100
+
+var errTooLarge = fmt.Errorf("is larger than the limit of %d KiB", MaxBytes>>10)
 
 // A Config is a cloud-config: a mapping without aliases, anchors and merge keys.
 type Config struct {
@@ -47,43 +51,70 @@ type Config struct {
 	text string
 }
 
-// A Fault is one error in a configuration.
+// Severity is what follows from a Fault.
+type Severity int
+
+// The severities.
+const (
+	Error      Severity = iota // the configuration is refused
+	Warning                    // cloud-init accepts it, but may not do what was meant
+	NewerAgent                 // it is right, but older agents refuse it
+)
+
+// A Fault is one finding in a configuration.
 type Fault struct {
-	Node    *yaml.Node // gives the line and column
-	Path    string     // such as runcmd[0]; "" for the whole configuration
-	Message string     // never quotes values, which may be secret
-	Known   []string   // the valid keys, if the fault is an unknown key
+	Severity Severity
+	Node     *yaml.Node // gives the line and column
+	Path     string     // such as runcmd[0]; "" for the whole configuration
+	Message  string     // never quotes values, which may be secret
+	Known    []string   // the valid keys, if the fault is an unknown key
 }
 
-// Faults collects the errors in a configuration.
+// Faults collects the findings in a configuration.
 type Faults []Fault
 
-// Add adds a fault at a node.
+// Add adds an error at a node.
 func (f *Faults) Add(n *yaml.Node, path, format string, args ...any) {
 	*f = append(*f, Fault{Node: n, Path: path, Message: fmt.Sprintf(format, args...)})
 }
 
-// Read checks a configuration. It returns all faults at once, and a Config only if there
-// are none. checkSchema is schema.Check.
-func Read(n *yaml.Node, checkSchema func(*yaml.Node) []Fault) (*Config, []Fault) {
-	c := copier{left: maxNodes}
+// Warn adds a warning at a node.
+func (f *Faults) Warn(n *yaml.Node, path, format string, args ...any) {
+	*f = append(*f, Fault{Severity: Warning, Node: n, Path: path, Message: fmt.Sprintf(format, args...)})
+}
+
+func (f *Faults) needNewerAgent(n *yaml.Node, path string) {
+	*f = append(*f, Fault{Severity: NewerAgent, Node: n, Path: path})
+}
+
+// Of returns the faults of one severity.
+func (f *Faults) Of(s Severity) Faults {
+	return slices.DeleteFunc(slices.Clone(*f), func(one Fault) bool { return one.Severity != s })
+}
+
+// Read checks a configuration. It returns all faults at once, and a Config only if none is an
+// error. checkSchema is schema.Check.
+func Read(n *yaml.Node, checkSchema func(*yaml.Node) Faults) (*Config, Faults) {
+	c := copier{left: MaxBytes}
 	root := c.copy(n, "")
 	switch {
 	case c.left < 0:
 		c.faults = nil
-		c.faults.Add(n, "", "has more than %d entries, or one inside itself", maxNodes)
-	case len(c.faults) > 0:
+		c.faults.Add(n, "", "%v once its aliases are expanded, or has one inside itself", errTooLarge)
+	case len(c.faults.Of(Error)) > 0:
 	case root.Kind != yaml.MappingNode:
 		c.faults.Add(n, "", "must be cloud-init keys, not %s (e.g. packages: [git])", yamlnode.KindOf(n))
 	default:
-		c.faults = append(checkSchema(root), checkRules(root)...)
+		listUsers(root)
+		c.faults = slices.Concat(c.faults, checkSchema(root), checkRules(root))
 	}
-	if len(c.faults) > 0 {
+	if len(c.faults.Of(Error)) > 0 {
 		return nil, c.faults
 	}
 	config, err := newConfig(root)
 	if err != nil {
 		c.faults.Add(n, "", "%v", err)
+		return nil, c.faults
 	}
 	return config, c.faults
 }
@@ -95,44 +126,38 @@ var otherFormats = regexp.MustCompile(`^(#!|#include|#cloud-config-|#cloud-booth
 // agent out of the guest. It skips the schema check: the controller has done that, possibly with a
 // newer schema.
 func ParseFromController(text, login string) (*Config, error) {
-	c, found := ReadText(text, func(*yaml.Node) []Fault { return nil })
-	if len(found) == 0 {
-		found = c.CheckLogin(login)
+	c, found := ReadText(text, func(*yaml.Node) Faults { return nil })
+	if c != nil {
+		c, found = c.For(login)
 	}
-	if len(found) > 0 {
-		return nil, fmt.Errorf("cloudInit: %s: %s", found[0].Path, found[0].Message)
+	if errs := found.Of(Error); len(errs) > 0 {
+		return nil, fmt.Errorf("cloudInit: %s: %s", errs[0].Path, errs[0].Message)
 	}
 	return c, nil
 }
 
 // ReadText is like Read, but parses a file's content. Faults refer to the lines of that text.
-func ReadText(text string, checkSchema func(*yaml.Node) []Fault) (*Config, []Fault) {
-	at := &yaml.Node{Line: 1, Column: 1}
+func ReadText(text string, checkSchema func(*yaml.Node) Faults) (*Config, Faults) {
+	at := &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: 1, Column: 1}
 	var f Faults
 	text = strings.TrimPrefix(text, "\ufeff")
 	if len(text) > MaxBytes {
-		f.Add(at, "", "%d bytes are too much for a configuration (at most %d)", len(text), MaxBytes)
+		f.Add(at, "", "%v", errTooLarge)
 		return nil, f
 	}
 	if otherFormats.MatchString(text) {
 		f.Add(at, "", "is not a #cloud-config, and nothing else can be merged: write scripts under runcmd")
 		return nil, f
 	}
-	var doc, next yaml.Node
-	decoder := yaml.NewDecoder(strings.NewReader(text))
-	switch err := decoder.Decode(&doc); {
-	case errors.Is(err, io.EOF):
-		f.Add(at, "", "is empty")
-		return nil, f
+	switch root, second, err := yamlsyntax.Document([]byte(text)); {
 	case err != nil:
 		f.Add(at, "", "is not YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
-		return nil, f
+	case second != nil:
+		f.Add(second, "", "has a second YAML document, but cloud-init reads only one")
+	default:
+		return Read(cmp.Or(root, at), checkSchema)
 	}
-	if err := decoder.Decode(&next); !errors.Is(err, io.EOF) {
-		f.Add(at, "", "has a second YAML document, but cloud-init reads only one")
-		return nil, f
-	}
-	return Read(doc.Content[0], checkSchema)
+	return nil, f
 }
 
 func newConfig(root *yaml.Node) (*Config, error) {
@@ -142,7 +167,7 @@ func newConfig(root *yaml.Node) (*Config, error) {
 	}
 	text, err := encode(root)
 	if err == nil && len(text) > MaxBytes {
-		err = fmt.Errorf("%d bytes are too much for a configuration (at most %d)", len(text), MaxBytes)
+		err = errTooLarge
 	}
 	c.text = string(text)
 	return c, err
@@ -182,14 +207,14 @@ func (c *Config) Over(defaults *Config) (*Config, error) {
 // copier copies a YAML tree and expands its aliases and merge keys, so that no other code has to
 // handle them.
 type copier struct {
-	left   int // remaining node budget; negative once exceeded
+	left   int // remaining bytes; negative once exceeded
 	depth  int
 	faults Faults
 }
 
 // enter counts a node, and reports whether the tree is now too deep or too large.
-func (c *copier) enter() (tooMany bool) {
-	c.left--
+func (c *copier) enter(n *yaml.Node) (tooMany bool) {
+	c.left -= 1 + len(n.Value)
 	if c.depth++; c.depth > maxDepth {
 		c.left = -1
 	}
@@ -204,7 +229,7 @@ func (c *copier) copy(n *yaml.Node, path string) *yaml.Node {
 	}
 	out := &yaml.Node{Kind: n.Kind, Tag: n.Tag, Value: n.Value, Style: n.Style, Line: n.Line, Column: n.Column}
 	defer c.leave()
-	if c.enter() {
+	if c.enter(n) {
 		return out
 	}
 	switch n.Kind {
@@ -223,11 +248,11 @@ func (c *copier) copy(n *yaml.Node, path string) *yaml.Node {
 // therefore override merged keys.
 func (c *copier) entries(out, n *yaml.Node, path string, have map[string]bool) {
 	defer c.leave()
-	if c.enter() {
+	if c.enter(n) {
 		return
 	}
 	var merged []*yaml.Node
-	own := map[string]bool{}
+	own, added := map[string]bool{}, map[string]bool{}
 	for key, value := range yamlnode.Pairs(n) {
 		if key.Kind == yaml.AliasNode {
 			key = key.Alias
@@ -244,9 +269,12 @@ func (c *copier) entries(out, n *yaml.Node, path string, have map[string]bool) {
 		case key.Kind != yaml.ScalarNode || yamlnode.IsNull(key):
 			c.faults.Add(key, path, "%s cannot be a key", yamlnode.KindOf(key))
 		case own[key.Value]:
-			c.faults.Add(key, at, "is there twice")
+			c.faults.Warn(key, at, "is there twice, and cloud-init reads only this one")
+			if added[key.Value] {
+				yamlnode.Set(out, key.Value, c.copy(value, at))
+			}
 		case !have[key.Value]:
-			have[key.Value] = true
+			have[key.Value], added[key.Value] = true, true
 			out.Content = append(out.Content, c.copy(key, at), c.copy(value, at))
 		}
 		own[key.Value] = true

@@ -16,55 +16,84 @@ import (
 // isCloudInitFile reports whether a cloudInit value is a file name. A multi-line string is a file's
 // content instead.
 func isCloudInitFile(n *yaml.Node) bool {
-	return n.Kind == yaml.ScalarNode && n.Tag == "!!str" && n.Value != "" && !strings.Contains(n.Value, "\n")
+	return isText(n) && n.Value != "" && !strings.Contains(n.Value, "\n")
+}
+
+// userData is a guest's cloudInit, merged over that of defaults.
+type userData struct {
+	config *cloudinit.Config
+	node   *yaml.Node // the last value that was merged
+	path   string
+	login  string // set only in the keys of parser.fitted
 }
 
 // cloudInit reads a guest's cloudInit key, and merges it over the one in defaults.
 func (p *parser) cloudInit(m *mapping, e *guestEntry) {
-	n, g, at := m.value("cloudInit"), e.guest, m.at("cloudInit")
+	n, at := m.value("cloudInit"), m.at("cloudInit")
 	if n == nil {
 		return
 	}
 	if isCloudInitFile(n) {
-		g.CloudInitFile = n.Value
+		e.guest.CloudInitFile = n.Value
 		return
 	}
-	inText := n.Kind == yaml.ScalarNode && n.Tag == "!!str"
 	var c *cloudinit.Config
-	var faults []cloudinit.Fault
-	if inText {
+	var faults cloudinit.Faults
+	if isText(n) {
 		c, faults = cloudinit.ReadText(n.Value, cloudschema.Check)
 	} else {
 		c, faults = cloudinit.Read(n, cloudschema.Check)
 	}
-	if len(faults) == 0 {
-		faults = c.CheckLogin(g.User)
-	}
 	for _, f := range faults {
-		if inText {
-			p.fault(n, at, "%s", lineOf(f))
+		if isText(n) {
+			p.reportCloudInit(f, n, at, lineOf(f))
 		} else {
-			p.fault(f.Node, strings.TrimSuffix(join(at, f.Path), "."), "%s", f.Message+hint(f.Path, f.Known))
+			p.reportCloudInit(f, f.Node, strings.TrimSuffix(join(at, f.Path), "."), f.Message+hint(f.Path, f.Known))
 		}
 	}
-	if len(faults) > 0 {
+	if c == nil {
 		return
 	}
-	merged, err := c.Over(e.cloudInit)
+	merged, err := c.Over(e.cloudInit.config)
 	if err != nil {
 		p.fault(n, at, "%s", err)
 		return
 	}
-	e.cloudInit, g.CloudInit = merged, merged.Text()
+	e.cloudInit = userData{config: merged, node: n, path: at}
 }
 
-// cloudInitOfUser rechecks the inherited cloudInit for a guest that sets its own login user.
-func (p *parser) cloudInitOfUser(m *mapping, e *guestEntry) {
-	if !e.guest.Own["user"] || e.cloudInit == nil {
+func isText(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!str" }
+
+func (p *parser) reportCloudInit(f cloudinit.Fault, n *yaml.Node, path, message string) {
+	switch f.Severity {
+	case cloudinit.Error:
+		p.fault(n, path, "%s", message)
+	case cloudinit.Warning:
+		p.warn(n, path, "%s", message)
+	case cloudinit.NewerAgent:
+	}
+}
+
+// fitCloudInit makes the guest's CloudInit for its login user and hostname. Guests with the same
+// cloudInit and user share the result.
+func (p *parser) fitCloudInit(e guestEntry) {
+	g, data := e.guest, e.cloudInit
+	if data.config == nil {
 		return
 	}
-	for _, f := range e.cloudInit.CheckLogin(e.guest.User) {
-		p.fault(m.by["user"].value, m.at("user"), "cloudInit cannot be merged for this user: %s: %s", f.Path, f.Message)
+	data.login = g.User
+	faults := data.config.CheckHostname(g.NodeName())
+	if first := p.fitted[data]; first != nil {
+		g.CloudInit, g.CloudInitNeedsNewerAgent = first.CloudInit, first.CloudInitNeedsNewerAgent
+	} else {
+		c, more := data.config.For(g.User)
+		if c != nil {
+			g.CloudInit, g.CloudInitNeedsNewerAgent = c.Text(), len(more.Of(cloudinit.NewerAgent)) > 0
+		}
+		p.fitted[data], faults = g, append(faults, more...)
+	}
+	for _, f := range faults {
+		p.reportCloudInit(f, data.node, data.path, strings.TrimPrefix(f.Path+": "+f.Message, ": "))
 	}
 }
 
@@ -95,12 +124,12 @@ func (in *inliner) cloudInit(n *yaml.Node, path string) {
 		in.faults = append(in.faults, f)
 		return
 	}
-	_, faults := cloudinit.ReadText(string(data), cloudschema.Check)
-	for _, fault := range faults {
+	c, faults := cloudinit.ReadText(string(data), cloudschema.Check)
+	for _, fault := range faults.Of(cloudinit.Error) {
 		f.Message = masked(v.Value + ": " + lineOf(fault))
 		in.faults = append(in.faults, f)
 	}
-	if len(faults) == 0 {
+	if c != nil {
 		in.edits = append(in.edits, edit{node: v, path: f.Path, text: strconv.QuoteToGraphic(strings.TrimRight(string(data), "\n") + "\n")})
 	}
 }

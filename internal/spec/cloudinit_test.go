@@ -45,15 +45,14 @@ func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
 	if s, faults = Parse("homelab.yaml", inlined); s == nil || s.Guests["k3s-vm-pve"].CloudInit != "packages: [\"ñ\"]\n" {
 		t.Errorf("%v %s", faults, inlined)
 	}
-	files["common.yaml"] = "#cloud-config\n\npackages: git\nruncmds: [a]\n"
+	files["common.yaml"] = "#cloud-config\n\npackages: {a: b}\nruncmds: [a]\n"
 	_, _, _, faults = InlineFiles("homelab.yaml", []byte(text), disk(files), noFolder)
 	var got []string
 	for _, f := range faults {
 		got = append(got, f.Path+": "+f.Message)
 	}
 	if diff := cmp.Diff([]string{
-		"defaults.cloudInit: common.yaml: line 3: packages: must be a list, not text",
-		"defaults.cloudInit: common.yaml: line 4: runcmds: is not a key that cloud-init knows here (did you mean runcmd?)",
+		"defaults.cloudInit: common.yaml: line 3: packages: must be a list, not a mapping",
 	}, got); diff != "" {
 		t.Error(diff)
 	}
@@ -62,8 +61,17 @@ func TestAFileOfCloudInitIsSentWithTheSpec(t *testing.T) {
 // A login user of a guest's own may be one of the users that defaults describe.
 func TestAnotherLoginUserIsComparedWithDefaults(t *testing.T) {
 	_, faults := Parse("homelab.yaml", []byte(withCloudInit(t, "  cloudInit: {users: [{name: me, shell: /bin/zsh}]}\n", "    user: me\n")))
-	if len(faults) != 1 || faults[0].Path != "guests.k3s-vm-still-fawn.user" ||
-		faults[0].Message != "cloudInit cannot be merged for this user: users[0].shell: the agent logs in as me, and needs this as it is: leave it out" {
+	if len(faults) != 1 || faults[0].Path != "defaults.cloudInit" ||
+		faults[0].Message != "users[0].shell: the agent logs in as me, and needs this as it is: leave it out" {
+		t.Error(faults)
+	}
+}
+
+func TestAHostnameInCloudInitMustBeTheGuests(t *testing.T) {
+	if got := mustParse(t, smallWith("GUEST", "cloudInit: {hostname: one, timezone: UTC}")).Guests["one"].CloudInit; got != "timezone: UTC\n" {
+		t.Errorf("%q", got)
+	}
+	if _, faults := Parse("f", smallWith("DEFAULT", "cloudInit: {hostname: two}")); len(faults) != 1 || !strings.HasPrefix(faults[0].Message, "hostname: the guest's name") {
 		t.Error(faults)
 	}
 }

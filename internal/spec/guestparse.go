@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
-
-	"github.com/homeiac/homelab/internal/cloudinit"
 )
 
 // guestEntry is a parsed guest, plus the data that the checks across guests need.
@@ -21,7 +19,7 @@ type guestEntry struct {
 	path  string
 	have  map[string]bool // keys set on the guest or in defaults, valid or not
 
-	cloudInit *cloudinit.Config // nil for none
+	cloudInit userData
 }
 
 // origin returns the entry that sets a key: the guest itself, or defaults. A mistake in defaults is
@@ -87,12 +85,12 @@ func (p *parser) guest(e entry, path string, base guestEntry) {
 		g.VMID = v
 	}
 	p.shared(m, &one)
-	p.cloudInitOfUser(m, &one)
 	p.dataDisks(m, &g)
 	g.PCI, g.USB = p.devices(m, pciBus), p.devices(m, usbBus)
 	if n := m.value("k3s"); n != nil {
 		g.K3s = p.member(n, m.at("k3s"))
 	}
+	p.fitCloudInit(one)
 	m.reportUnknownKeys()
 	if g.K3s == nil && !g.Own["onUnhealthy"] && g.OnUnhealthy == PolicyRecreate {
 		g.OnUnhealthy = PolicyRestart // outside the cluster, its data has no other copy

@@ -88,6 +88,14 @@ What Proxmox, Kubernetes and Ansible write is accepted where it has only one rea
 | keys | any case, with '_' or '-' ('ssh_keys'), and names such as 'cores', 'ram' and 'nameserver' |
 | paths | '~/', '$HOME/', backslashes. A relative path starts in the folder of the Spec |
 
+## cloudInit
+
+It takes a '#cloud-config' as cloud-init reads it. Scripts, MIME archives and templates cannot be merged.
+
+- Refused is what would lock the agent out or erase a data disk: another hostname, host key or login user, a password
+  of the login user that expires, an sshd that does not let it in, 'power_state', 'overwrite: true'.
+- What cloud-init would ignore or misread is a warning: an unknown key, 'permissions: 644', '[chmod, 0644, FILE]'.
+
 ## Limits
 
 | what | at most |

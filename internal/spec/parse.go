@@ -32,7 +32,7 @@ func Parse(name string, data []byte) (*Spec, Faults) {
 		return nil, faults
 	}
 	p.warnings.sort()
-	p.spec.Warnings = p.warnings
+	p.spec.Warnings = slices.Compact(p.warnings)
 	return p.spec, nil
 }
 
@@ -44,7 +44,7 @@ func newParser(name string, root *yaml.Node) *parser {
 			Networks: map[string]*Network{}, Hosts: map[string]*Host{},
 			Images: map[string]*Image{}, Guests: map[string]*Guest{},
 		},
-		nodes: map[string]*yaml.Node{},
+		nodes: map[string]*yaml.Node{}, fitted: map[userData]*Guest{},
 	}
 }
 
@@ -55,6 +55,7 @@ type parser struct {
 	spec      *Spec
 	guests    []guestEntry          // in file order
 	nodes     map[string]*yaml.Node // YAML node by path, for the checks across items
+	fitted    map[userData]*Guest   // the first guest with each cloudInit and login user
 	templates *yaml.Node            // the templates range; nil if unset or invalid
 }
 

@@ -48,9 +48,9 @@ func CheckDevices(st *State, g *Guest, f *block.Reasons) {
 	checkHookScript(st, g, f)
 }
 
-// checkCloudInit refuses a guest with its own user-data if the host's agent would ignore that.
+// checkCloudInit refuses a guest with its own user-data if the host's agent would ignore or refuse that.
 func checkCloudInit(g *Guest, f *block.Reasons) {
-	if g.Want.CloudInit != "" && !g.Host.Obs.GetTakesCloudInit() {
+	if g.Want.CloudInit != "" && !g.Host.Obs.GetTakesCloudInit() || g.Want.CloudInitNeedsNewerAgent && !g.Host.Obs.GetTakesSshSettings() {
 		f.Refuse("the agent of %s is too old for cloudInit; hlctl hosts upgrade %s", g.Host.Name, g.Host.Name)
 	}
 }

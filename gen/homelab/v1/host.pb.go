@@ -1138,6 +1138,9 @@ type Observation struct {
 	FileRoots []string `protobuf:"bytes,38,rep,name=file_roots,json=fileRoots,proto3" json:"file_roots,omitempty"`
 	// Whether the agent adds GuestWant.cloud_init to the user-data of new guests. Older agents ignore that field.
 	TakesCloudInit bool `protobuf:"varint,39,opt,name=takes_cloud_init,json=takesCloudInit,proto3" json:"takes_cloud_init,omitempty"`
+	// Whether the agent accepts a cloud_init with harmless files of SSH, settings of the login user, and passwords of
+	// other users that expire. Older agents refuse them.
+	TakesSshSettings bool `protobuf:"varint,50,opt,name=takes_ssh_settings,json=takesSshSettings,proto3" json:"takes_ssh_settings,omitempty"`
 	// Whether the agent can write and read manifests of several MiB. Older agents take 1 MiB each, and read 4 MiB in all.
 	TakesLargeManifests bool `protobuf:"varint,90,opt,name=takes_large_manifests,json=takesLargeManifests,proto3" json:"takes_large_manifests,omitempty"`
 	// Whether the agent can keep the system disk of a guest that is destroyed. Older agents destroy it.
@@ -1449,6 +1452,13 @@ func (x *Observation) GetFileRoots() []string {
 func (x *Observation) GetTakesCloudInit() bool {
 	if x != nil {
 		return x.TakesCloudInit
+	}
+	return false
+}
+
+func (x *Observation) GetTakesSshSettings() bool {
+	if x != nil {
+		return x.TakesSshSettings
 	}
 	return false
 }
@@ -1983,7 +1993,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x04type\x18\b \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\"=\n" +
 	"\tProcessor\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x1a\n" +
-	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\xc7\x0e\n" +
+	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\xf5\x0e\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2031,7 +2041,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"ports_open\x18% \x01(\v2\x10.homelab.v1.FactR\tportsOpen\x12\x1d\n" +
 	"\n" +
 	"file_roots\x18& \x03(\tR\tfileRoots\x12(\n" +
-	"\x10takes_cloud_init\x18' \x01(\bR\x0etakesCloudInit\x122\n" +
+	"\x10takes_cloud_init\x18' \x01(\bR\x0etakesCloudInit\x12,\n" +
+	"\x12takes_ssh_settings\x182 \x01(\bR\x10takesSshSettings\x122\n" +
 	"\x15takes_large_manifests\x18Z \x01(\bR\x13takesLargeManifests\x12\x1f\n" +
 	"\vkeeps_disks\x18( \x01(\bR\n" +
 	"keepsDisks\x12,\n" +

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -49,27 +50,108 @@ var theSchema = sync.OnceValue(func() schema {
 
 // Check validates a configuration against cloud-init's schema. It skips keys without a value, which
 // only remove a default (see Config.Over).
-func Check(root *yaml.Node) []cloudinit.Fault {
-	doc := map[string]any{}
-	for key, v := range yamlnode.Pairs(root) {
-		if !yamlnode.IsNull(v) {
-			doc[key.Value] = yamlnode.Value(v)
+//
+// cloud-init itself only logs what its schema finds. So Check returns errors for what its modules
+// cannot read, and warnings for the rest. It corrects root where the schema's form means the same:
+// it quotes a number that stands for text, and makes a list of a single value.
+func Check(root *yaml.Node) cloudinit.Faults {
+	converted := checkConverted(root)
+	for {
+		doc := map[string]any{}
+		for key, v := range yamlnode.Pairs(root) {
+			if !yamlnode.IsNull(v) {
+				doc[key.Value] = yamlnode.Value(v)
+			}
+		}
+		r := report{root: root, warned: map[*yaml.Node]bool{}}
+		for _, f := range converted {
+			r.warned[f.Node] = true
+		}
+		var invalid *jsonschema.ValidationError
+		if err := theSchema().compiled.Validate(doc); errors.As(err, &invalid) {
+			r.add(invalid)
+		}
+		if len(r.corrections) == 0 {
+			return append(converted, r.faults...)
+		}
+		for n, corrected := range r.corrections {
+			*n = *corrected
 		}
 	}
-	var invalid *jsonschema.ValidationError
-	if err := theSchema().compiled.Validate(doc); !errors.As(err, &invalid) {
-		return nil
+}
+
+// octal matches a mode that cloud-init reads alike as a number and as text.
+var octal = regexp.MustCompile(`^0o?[0-7]*$`)
+
+// checkConverted warns of the values that cloud-init accepts in any type, and that do not mean what
+// they seem to. They reach the guest unchanged.
+func checkConverted(root *yaml.Node) cloudinit.Faults {
+	var f cloudinit.Faults
+	for _, key := range []string{"bootcmd", "runcmd", "mounts", "packages"} {
+		for i, words := range yamlnode.Items(yamlnode.Get(root, key)) {
+			for j, word := range yamlnode.Items(words) {
+				quotedByEncoder := words.Style&yaml.FlowStyle != 0 && strings.Contains(word.Value, ":")
+				if yamlnode.Rewritten(word) && !quotedByEncoder {
+					f.Warn(word, yamlnode.Index(yamlnode.Index(key, i), j), "cloud-init changes this value (0644 becomes 420, yes becomes True): write it in quotes")
+				}
+			}
+		}
 	}
-	r := report{root: root}
-	r.add(invalid)
-	return r.faults
+	for i, file := range yamlnode.Items(yamlnode.Get(root, "write_files")) {
+		if n := yamlnode.Get(file, "permissions"); n != nil && !octal.MatchString(n.Value) {
+			if mode, isNumber := yamlnode.Value(n).(int64); isNumber {
+				f.Warn(n, yamlnode.Index("write_files", i)+".permissions", "cloud-init reads %s as decimal, which is the mode %#o: write an octal mode in quotes", n.Value, mode)
+			}
+		}
+	}
+	return f
 }
 
 // report turns schema validation errors into readable faults.
 type report struct {
-	root   *yaml.Node
-	faults cloudinit.Faults
+	root        *yaml.Node
+	faults      cloudinit.Faults
+	warned      map[*yaml.Node]bool // by checkConverted
+	corrections map[*yaml.Node]*yaml.Node
 }
+
+// wrongType corrects or reports a node whose type is none of the wanted JSON types.
+func (r *report) wrongType(location []string, want []string) {
+	n, path, key := r.find(location)
+	_, isBool := yamlnode.Value(n).(bool)
+	wants := func(name string) bool { return slices.Contains(want, name) }
+	corrected := *n
+	switch {
+	case r.warned[n]:
+		return
+	case n.Kind != yaml.ScalarNode, len(want) == 1 && wants("object") && !yamlnode.IsNull(n):
+		r.faults.Add(n, path, "%s", mustBe(n, want))
+		return
+	case yamlnode.IsNull(n):
+		r.faults.Warn(key, path, "%s", mustBe(n, want))
+		return
+	case wants("string") && isBool && !argument.MatchString(path):
+		r.faults.Add(n, path, "is text, but YAML reads it as true or false: write it in quotes")
+		return
+	case wants("string"):
+		yamlnode.Quote(&corrected)
+	case wants("array") && key != n && !isBool:
+		item := *n
+		corrected = *yamlnode.NewList(n, &item)
+	default:
+		r.faults.Warn(n, path, "%s", mustBe(n, want))
+		return
+	}
+	if r.corrections == nil {
+		r.corrections = map[*yaml.Node]*yaml.Node{}
+	}
+	if n.Style != corrected.Style || n.Kind != corrected.Kind {
+		r.corrections[n] = &corrected
+	}
+}
+
+// argument matches the path of a word of a command.
+var argument = regexp.MustCompile(`^(run|boot)cmd\[\d+\]\[`)
 
 func (r *report) add(e *jsonschema.ValidationError) {
 	switch e.ErrorKind.(type) {
@@ -102,9 +184,9 @@ func (r *report) alternatives(e *jsonschema.ValidationError) {
 	case meant != nil:
 		r.add(meant)
 	case len(wanted) > 0:
-		r.faults.Add(node, path, "%s", wrongType(node, wanted))
+		r.wrongType(e.InstanceLocation, wanted)
 	default:
-		r.faults.Add(node, path, "does not have the form that cloud-init expects")
+		r.faults.Warn(node, path, "does not have the form that cloud-init expects")
 	}
 }
 
@@ -129,11 +211,11 @@ func (r *report) addLeaf(e *jsonschema.ValidationError) {
 	node, path, _ := r.find(e.InstanceLocation)
 	switch k := e.ErrorKind.(type) {
 	case *kind.Type:
-		r.faults.Add(node, path, "%s", wrongType(node, k.Want))
+		r.wrongType(e.InstanceLocation, k.Want)
 	case *kind.AdditionalProperties:
 		for _, name := range k.Properties {
 			_, at, key := r.find(append(slices.Clone(e.InstanceLocation), name))
-			r.faults.Add(key, at, "is not a key that cloud-init knows here")
+			r.faults.Warn(key, at, "is not a key that cloud-init knows here")
 			if len(e.InstanceLocation) == 0 {
 				r.faults[len(r.faults)-1].Known = theSchema().keys
 			}
@@ -145,17 +227,20 @@ func (r *report) addLeaf(e *jsonschema.ValidationError) {
 		for i, w := range k.Want {
 			words[i] = fmt.Sprint(w)
 		}
-		r.faults.Add(node, path, "is not %s", either(words))
+		r.faults.Warn(node, path, "is not %s", either(words))
 	case *kind.MinItems:
-		r.faults.Add(node, path, "has %d entries, and needs at least %d", k.Got, k.Want)
+		if k.Got > 0 { // an empty list does nothing
+			r.faults.Add(node, path, "has %d entries, and needs at least %d", k.Got, k.Want)
+		}
+	case *kind.UniqueItems, *kind.MinProperties: // harmless
 	case *kind.MaxItems:
-		r.faults.Add(node, path, "has %d entries, and may have at most %d", k.Got, k.Want)
+		r.faults.Warn(node, path, "has %d entries, and may have at most %d", k.Got, k.Want)
 	case *kind.Pattern:
-		r.faults.Add(node, path, "does not match %s", k.Want)
+		r.faults.Warn(node, path, "does not match %s", k.Want)
 	case *kind.Format:
-		r.faults.Add(node, path, "is not a valid %s", k.Want)
+		r.faults.Warn(node, path, "is not a valid %s", k.Want)
 	default:
-		r.faults.Add(node, path, "does not have the form that cloud-init expects")
+		r.faults.Warn(node, path, "does not have the form that cloud-init expects")
 	}
 }
 
@@ -185,10 +270,7 @@ var typeNames = map[string]string{
 	"boolean": "true or false", "null": "nothing",
 }
 
-func wrongType(n *yaml.Node, want []string) string {
-	if slices.Contains(want, "string") && n.Kind == yaml.ScalarNode && !yamlnode.IsNull(n) {
-		return "is text, but YAML reads it as another type: write it in quotes"
-	}
+func mustBe(n *yaml.Node, want []string) string {
 	var names []string
 	for _, w := range want {
 		if name := typeNames[w]; !slices.Contains(names, name) {

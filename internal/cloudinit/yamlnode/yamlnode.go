@@ -1,9 +1,10 @@
-// Package yamlnode reads a YAML tree as cloud-init does. It knows none of cloud-init's keys.
+// Package yamlnode reads and edits a YAML tree as cloud-init does. It knows none of cloud-init's keys.
 package yamlnode
 
 import (
 	"fmt"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -119,10 +120,59 @@ func Value(n *yaml.Node) any {
 			return f
 		}
 	case "!!str":
-		const quoted = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle | yaml.TaggedStyle
 		if b, old := oldBools[strings.ToLower(n.Value)]; old && n.Style&quoted == 0 {
 			return b
 		}
 	}
 	return n.Value
+}
+
+// quoted are the styles in which a scalar's type does not depend on its text.
+const quoted = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle | yaml.TaggedStyle
+
+// What YAML 1.1 reads as a boolean or a number, and the numbers that Python prints as they were written.
+var (
+	boolOrNumber = regexp.MustCompile(`^(yes|Yes|YES|no|No|NO|true|TRUE|false|FALSE|on|On|ON|off|Off|OFF|[-+]?(` +
+		`0b[01_]+|0x[\da-fA-F_]+|0[0-7_]*|[1-9][\d_]*(:[0-5]?\d)*|\d[\d_]*(:[0-5]?\d)+\.[\d_]*|\d[\d_]*\.[\d_]*([eE][-+]\d+)?)|\.\d[\d_]*)$`)
+	printedAlike = regexp.MustCompile(`^(0|-?[1-9]\d*|-?(0|[1-9]\d{0,8})\.(0|\d{0,3}[1-9]))$`)
+)
+
+// Rewritten reports whether a value changes when cloud-init converts it to text: 0644 becomes 420,
+// yes becomes True, 1.10 becomes 1.1, and 22:22 becomes 1342.
+func Rewritten(n *yaml.Node) bool {
+	return n.Kind == yaml.ScalarNode && n.Style&quoted == 0 && boolOrNumber.MatchString(n.Value) && !printedAlike.MatchString(n.Value)
+}
+
+// Quote makes a scalar the text that was written.
+func Quote(n *yaml.Node) { n.Tag, n.Style = "!!str", yaml.SingleQuotedStyle }
+
+// NewText returns a string without a position.
+func NewText(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s} }
+
+// NewList returns a list at the position of another node.
+func NewList(at *yaml.Node, items ...*yaml.Node) *yaml.Node {
+	return &yaml.Node{Kind: yaml.SequenceNode, Tag: "!!seq", Content: items, Line: at.Line, Column: at.Column}
+}
+
+// Set sets or replaces a key in a mapping.
+func Set(n *yaml.Node, name string, v *yaml.Node) {
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		if n.Content[i].Value == name {
+			n.Content[i+1] = v
+			return
+		}
+	}
+	n.Content = append(n.Content, NewText(name), v)
+}
+
+// Without returns a copy of a mapping that lacks the entries for which drop is true.
+func Without(n *yaml.Node, drop func(key, value *yaml.Node) bool) *yaml.Node {
+	out := *n
+	out.Content = nil
+	for key, value := range Pairs(n) {
+		if !drop(key, value) {
+			out.Content = append(out.Content, key, value)
+		}
+	}
+	return &out
 }

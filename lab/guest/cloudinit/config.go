@@ -255,7 +255,11 @@ func (c *Config) files(val *yaml.Node) error {
 			return fmt.Errorf("path %q is not absolute", i.Path)
 		}
 		if i.Permissions.Value != "" {
-			m, err := strconv.ParseUint(strings.TrimPrefix(i.Permissions.Value, "0o"), 8, 32)
+			base := 8
+			if i.Permissions.Tag == "!!int" && !strings.HasPrefix(i.Permissions.Value, "0") {
+				base = 10 // cloud-init takes a number as it is (cc_write_files.py)
+			}
+			m, err := strconv.ParseUint(strings.TrimPrefix(i.Permissions.Value, "0o"), base, 32)
 			if err != nil {
 				return fmt.Errorf("%s: permissions %q", i.Path, i.Permissions.Value)
 			}
