@@ -44,6 +44,7 @@ var shapes = map[protoreflect.FullName]shape{
 	// These are only displayed or compared, never used as a path or an argument.
 	"homelab.v1.Step.id":                line,
 	"homelab.v1.Step.after":             line,
+	"homelab.v1.Step.despite":           line,
 	"homelab.v1.Step.reason":            line,
 	"homelab.v1.Step.deletes":           line,
 	"homelab.v1.Step.quorum":            line,
@@ -66,6 +67,7 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Hardware.pci":        device,
 	"homelab.v1.Hardware.usb":        device,
 	"homelab.v1.Hardware.hookscript": snip,
+	"homelab.v1.Step.snippet":        snip,
 
 	"homelab.v1.ImageSource.url":           address,
 	"homelab.v1.ImageSource.mirrors":       address,

@@ -21,7 +21,7 @@ const (
 )
 
 // watch keeps the status and the history of hosts and guests up to date until ctx ends. It also lets the engine
-// heal guests and take periodic snapshots.
+// heal guests, place snippets and take periodic snapshots.
 func (c *Controller) watch(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return c.watchGossip(ctx) })
@@ -51,6 +51,7 @@ func (c *Controller) watchHosts(ctx context.Context) error {
 		if c.remember(ctx, sp, err) && sp != nil {
 			heals = sp.Heal == spec.HealAuto
 			c.engine.Heal(ctx, sp, w)
+			c.engine.PlaceSnippets(ctx, sp, w)
 			c.engine.SnapshotIfDue(ctx, sp, w)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -23,22 +24,20 @@ type Finder struct {
 }
 
 // Target returns a guest's SSH addresses and expected host keys. The keys are those that the
-// controller remembers, or else the key that this agent generated for the guest. told lists the
-// addresses from its guest agent.
+// controller remembers, and the key that this agent generated for the guest: a guest that has moved
+// takes that one if it first boots here. told lists the addresses from its guest agent.
 func (f *Finder) Target(want *homelabv1.GuestWant, told []string) (Target, error) {
 	t := Target{
 		User: want.GetUser(), Addresses: CandidateAddresses(want, told), Port: f.SSHPort,
 		HostKeys: want.GetHostKeys(), Key: f.Keys.Agent(),
 	}
-	if len(t.HostKeys) == 0 {
-		id := want.GetIdentity()
-		key, ok, err := f.Keys.HostKey(id.GetFleet(), id.GetGuest(), cmp.Or(want.GetDiskGeneration(), id.GetGeneration()))
-		if err != nil {
-			return t, err
-		}
-		if ok {
-			t.HostKeys = []string{key.Public}
-		}
+	id := want.GetIdentity()
+	key, ok, err := f.Keys.HostKey(id.GetFleet(), id.GetGuest(), cmp.Or(want.GetDiskGeneration(), id.GetGeneration()))
+	if err != nil && len(t.HostKeys) == 0 {
+		return t, err
+	}
+	if ok && !slices.Contains(t.HostKeys, key.Public) {
+		t.HostKeys = append(slices.Clone(t.HostKeys), key.Public)
 	}
 	return t, nil
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/mark"
 )
 
 // Keys manages the SSH keys in the agent's state folder: the agent's own key, and one host key for
@@ -82,8 +83,29 @@ func (k *Keys) HostKey(fleet, guest string, generation int32) (HostKey, bool, er
 	return key, err == nil, err
 }
 
+// HostKeyNames lists the host keys that this agent has generated, by mark.HostKeyName.
+func (k *Keys) HostKeyNames() (names []string) {
+	files, _ := os.ReadDir(filepath.Join(k.dir, "hostkeys")) // the folder comes with the first key
+	for _, f := range files {
+		names = append(names, f.Name())
+	}
+	return names
+}
+
+// RemoveHostKey deletes the host key for a guest's generation, if there is one.
+func (k *Keys) RemoveHostKey(fleet, guest string, generation int32) error {
+	path, err := k.hostKeyPath(fleet, guest, generation)
+	if err != nil {
+		return err
+	}
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return durable.Remove(path)
+}
+
 func (k *Keys) hostKeyPath(fleet, guest string, generation int32) (string, error) {
-	name := fmt.Sprintf("%s_%s_%d", fleet, guest, generation)
+	name := mark.HostKeyName(fleet, guest, generation)
 	if !filepath.IsLocal(name) || strings.ContainsRune(name, filepath.Separator) {
 		return "", errdefs.Errorf(errdefs.ErrInvalid, "fleet %q, guest %q", fleet, guest)
 	}

@@ -52,6 +52,7 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 	if n, ok := stat.nodes[o.NodeName]; ok && now.Sub(n.at) < statStale {
 		o.CpuLoad, o.MemoryUsedBytes = n.cpu, n.memoryUsed
 	}
+	o.Mappings = h.mappings(o.NodeName)
 	o.Bridges, o.BridgesKnown = h.bridges()
 	o.Storages, o.StoragesKnown = h.storages(o, stat, now)
 	return o

@@ -200,7 +200,7 @@ func TestAHostIsReadFromItsFiles(t *testing.T) {
 			{
 				Name: "local", Type: "dir", Provisioning: thin, Content: []string{"backup", "images", "iso", "snippets", "vztmpl"}, Active: fact(yes, ""),
 				TotalBytes: 300000000000, FreeBytes: 300000000000 - 27315736576, SpaceKnown: fact(yes, "7s old"), Path: "/var/lib/vz",
-				HookScripts: []string{"gpu.sh"}, HookScriptsKnown: fact(yes, ""),
+				HookScripts: []string{"gpu.sh"}, Snippets: []string{"user-data.yaml"}, HookScriptsKnown: fact(yes, ""),
 			},
 			{
 				Name: "local-zfs", Type: "zfspool", Provisioning: thin, Content: []string{"images", "rootdir"},

@@ -16,6 +16,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pveparse"
 )
 
 // memory returns MemTotal in bytes, or 0 if it cannot be read.
@@ -177,4 +178,16 @@ func (h *Host) usbDevices() []string {
 	}
 	slices.Sort(out)
 	return slices.Compact(out)
+}
+
+// mappings lists the PVE cluster's resource mappings that have a device or folder on the node.
+func (h *Host) mappings(node string) []string {
+	var all []string
+	for _, m := range []struct{ kind, file string }{{"dir", "directory.cfg"}, {"pci", "pci.cfg"}, {"usb", "usb.cfg"}} {
+		text, _ := os.ReadFile(h.Path("etc/pve/mapping", m.file)) // without the file there are none
+		for _, name := range pveparse.Mappings(text, node) {
+			all = append(all, m.kind+":"+name)
+		}
+	}
+	return all
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
 
@@ -38,6 +39,7 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 	for _, s := range pveparse.Storages(data) {
 		one := &homelabv1.Storage{
 			Name: s.Name, Type: s.Type, Content: slices.Sorted(slices.Values(s.Content)), Shared: s.Shared, Path: s.Path, Provisioning: space.Provisioning(s.Thin),
+			VolumeChain: s.VolumeChain,
 		}
 		for content := range s.Folders {
 			if one.Folders == nil {
@@ -59,30 +61,34 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 			one.SpaceKnown = fact.Yes(age.String() + " old")
 		}
 		one.Active = h.active(s, o.GetNodeName(), st, now)
-		one.HookScripts, one.HookScriptsKnown = h.hookScripts(s)
+		h.listSnippets(s, one)
 		out = append(out, one)
 	}
 	return out, fact.Yes("")
 }
 
-// hookScripts lists the executable files among a storage's snippets. It skips network file systems,
-// which may hang.
-func (h *Host) hookScripts(s pveparse.StorageConfig) ([]string, *homelabv1.Fact) {
+// listSnippets adds a storage's snippets to it: the executable ones as hook scripts, and the others. It skips
+// network file systems, which may hang.
+func (h *Host) listSnippets(s pveparse.StorageConfig, to *homelabv1.Storage) {
 	if !s.Holds("snippets") || s.Type != "dir" && s.Type != "btrfs" {
-		return nil, nil
+		return
 	}
 	files, err := os.ReadDir(h.Path(s.Folder("snippets")))
 	if err != nil && !os.IsNotExist(err) {
-		return nil, fact.Unknownf("%s", h.cause(err))
+		to.HookScriptsKnown = fact.Unknownf("%s", h.cause(err))
+		return
 	}
-	var scripts []string
+	to.HookScriptsKnown = fact.Yes("")
 	for _, f := range files {
 		// Follow symlinks, as Proxmox does.
-		if info, err := os.Stat(h.Path(s.Folder("snippets"), f.Name())); err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
-			scripts = append(scripts, f.Name())
+		switch info, err := os.Stat(h.Path(s.Folder("snippets"), f.Name())); {
+		case err != nil || !info.Mode().IsRegular() || !utf8.ValidString(f.Name()):
+		case info.Mode()&0o111 != 0:
+			to.HookScripts = append(to.HookScripts, f.Name())
+		default:
+			to.Snippets = append(to.Snippets, f.Name())
 		}
 	}
-	return scripts, fact.Yes("")
 }
 
 // reserved returns the bytes of a directory storage that are reserved for root. pvestatd does not

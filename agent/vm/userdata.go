@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/pveparse"
 )
 
 // snippet is the user-data file for one generation of a guest. The meta-data file is next to it.
@@ -55,7 +56,7 @@ func snippetsIn(st *homelabv1.Storage) string {
 }
 
 func snippetName(id *homelabv1.Identity) string {
-	return fmt.Sprintf("hl-%s-%s-%d.yaml", id.GetFleet(), id.GetGuest(), id.GetGeneration())
+	return mark.SnippetName(id.GetFleet(), id.GetGuest(), id.GetGeneration())
 }
 
 func (s *site) snippetOf(id *homelabv1.Identity, st *homelabv1.Storage) (snippet, error) {
@@ -71,6 +72,9 @@ func (s *site) snippetOn(st *homelabv1.Storage, name string) snippet {
 	return snippet{volume: st.GetName() + ":snippets/" + name, host: host, local: s.host.Path(host)}
 }
 
+// snippetVolume finds the snippets in the configuration of any driver.
+var snippetVolume = regexp.MustCompile(`[\w.-]+:snippets/[\w.-]+`)
+
 // snippetInUse returns our snippet that the VM's configuration references, or nil if there is none
 // on a usable storage. It can differ from snippetOf, because a VM keeps its snippet when the guest
 // is renamed or its host uses another snippets storage.
@@ -83,16 +87,15 @@ func (s *site) snippetInUse(ctx context.Context, o *homelabv1.Observation, want 
 	if err != nil {
 		return nil, err
 	}
-	ours := fmt.Sprintf(`([\w.-]+):snippets/(hl-%s-[a-z0-9-]+-%d\.yaml)`, regexp.QuoteMeta(id.GetFleet()), id.GetGeneration())
-	named := regexp.MustCompile(ours).FindStringSubmatch(string(config))
-	if named == nil {
+	storage, name := pveparse.Snippet(mark.OwnSnippet(snippetVolume.FindAllString(string(config), -1), id.GetFleet(), id.GetGeneration()))
+	if name == "" {
 		return nil, nil
 	}
-	st, err := host.UsableStorage(o, named[1], "snippets")
+	st, err := host.UsableStorage(o, storage, "snippets")
 	if err != nil {
 		return nil, nil //nolint:nilerr // the storage cannot hold a snippet of ours
 	}
-	snip := s.snippetOn(st, named[2])
+	snip := s.snippetOn(st, name)
 	return &snip, nil
 }
 
@@ -174,7 +177,7 @@ func holdK3s(snip snippet, id string, e step.Emit) error {
 
 // restoreUserData writes the missing user-data of a VM that Proxmox migrated here. Proxmox leaves
 // snippets on the old host, and the VM cannot start without them. The instance-id is unchanged, so
-// the guest ignores the new file and keeps its SSH host key.
+// a guest that has booted before ignores the new file and keeps its SSH host key.
 func (s *site) restoreUserData(ctx context.Context, o *homelabv1.Observation, want *homelabv1.GuestWant, e step.Emit) error {
 	id := want.GetIdentity()
 	snip, err := s.snippetInUse(ctx, o, want)

@@ -46,6 +46,7 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_ROLLBACK: open.rollback,
 		homelabv1.Action_ACTION_ADOPT:    (&adoption{open}).adopt,
 		homelabv1.Action_ACTION_MIGRATE:  (&migration{open}).migrate,
+		homelabv1.Action_ACTION_SNIPPET:  (&migration{open}).placeSnippet,
 		homelabv1.Action_ACTION_CHANGE:   (&settings{open}).change,
 		homelabv1.Action_ACTION_START:    power.start,
 		homelabv1.Action_ACTION_STOP:     power.stop,

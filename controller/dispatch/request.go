@@ -148,18 +148,11 @@ func forcesStop(s *homelabv1.Step, w fleet.State, op *assess.Operation) bool {
 	return !fact.IsYes(vm.GetGuestAgent()) && !fact.IsYes(look.GetGuestAgent()) && !fact.IsYes(look.GetSsh())
 }
 
-// destination returns the Proxmox node and the storages that a guest migrates to.
+// destination returns where a guest migrates to, and how.
 func destination(r *run, s *homelabv1.Step) (*homelabv1.Destination, error) {
-	from, to := r.sp.Hosts[s.GetHost()], r.sp.Hosts[s.GetTarget()]
 	node := r.state.Hosts[s.GetTarget()].Observation.GetNodeName()
-	if from == nil || to == nil || node == "" {
+	if node == "" {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "the Proxmox node name of host %q is unknown", s.GetTarget())
 	}
-	dest := &homelabv1.Destination{Node: node, Storages: make(map[string]string)}
-	for kind, name := range from.Storages {
-		if other, ok := to.Storage(kind); ok && other != name {
-			dest.Storages[name] = other
-		}
-	}
-	return dest, nil
+	return &homelabv1.Destination{Node: node, Storages: s.GetStorages(), Unlink: s.GetSlots()}, nil
 }

@@ -47,7 +47,8 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 	}
 	old, known := rs.guests.lookup(guest)
 	switch s.GetAction() {
-	case homelabv1.Action_ACTION_ROLLBACK, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM:
+	case homelabv1.Action_ACTION_ROLLBACK, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM,
+		homelabv1.Action_ACTION_SNIPPET:
 		return nil
 	case homelabv1.Action_ACTION_SOAK:
 		return rs.guests.updateManaged(ctx, guest, func(rec *records.Guest) { rec.BackAt = time.Time{} })

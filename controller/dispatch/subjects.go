@@ -33,6 +33,8 @@ func (su *subjects) of(ctx context.Context, s *homelabv1.Step, w fleet.State) (r
 		return su.existing(s)
 	case homelabv1.Action_ACTION_ROLLBACK:
 		return su.halfBuilt(s)
+	case homelabv1.Action_ACTION_SNIPPET: // the Spec need not give the step's host the guest's networks
+		return su.member(s)
 	case homelabv1.Action_ACTION_ADOPT:
 		if s.GetVmid() == 0 || s.GetUuid() == "" {
 			return records.Guest{}, errdefs.Errorf(errdefs.ErrRefused, "a VM without VMID and uuid cannot be adopted, because homelab could not recognise it later")
@@ -92,7 +94,7 @@ func (su *subjects) purged(s *homelabv1.Step, w fleet.State) (records.Guest, err
 	return rec, nil
 }
 
-// member returns the record of the guest that a cluster step is about. That guest may be on another host, or may no
+// member returns the record of the guest that a cluster step or a snippet is about. That guest may be on another host, or may no
 // longer exist. A snapshot may name no guest; then member returns the server that takes it.
 func (su *subjects) member(s *homelabv1.Step) (records.Guest, error) {
 	name := cmp.Or(s.GetGuest(), s.GetThrough())

@@ -52,7 +52,7 @@ func (e *Engine) Apply(ctx context.Context, req Request, send func(*controllerv1
 }
 
 // acquireLock takes the run lock. It waits for the lock of a dead controller, which expires within seconds, and for
-// the lock of a periodic snapshot. For any other holder it returns ErrBusy at once.
+// the lock of a periodic snapshot or of snippets. For any other holder it returns ErrBusy at once.
 func (e *Engine) acquireLock(ctx context.Context, by string) (*store.Lock, error) {
 	f := e.fleet
 	until := f.Now().Add(e.Timing.RunLock)
@@ -65,7 +65,7 @@ func (e *Engine) acquireLock(ctx context.Context, by string) (*store.Lock, error
 		if heldErr != nil {
 			return nil, heldErr
 		}
-		brief := holder.By == BySnapshots && by != BySnapshots
+		brief := (holder.By == BySnapshots || holder.By == BySnippets) && by != holder.By
 		if held && !brief && e.hooks.ControllerAlive(ctx, holder.Controller) || f.Now().After(until) || !sleep.For(ctx, e.Timing.Poll) {
 			return nil, err
 		}

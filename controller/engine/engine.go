@@ -1,6 +1,6 @@
 // Package engine runs plans. It takes the run lock, observes and plans again, checks the plan against what was
 // confirmed, sends the steps to the agents in their order, and records the results. It also starts the runs that no
-// person asks for: healing and periodic etcd snapshots.
+// person asks for: healing, placing snippets, and periodic etcd snapshots.
 //
 // A restore, a new cluster, a rename and recreate --outdated can need two plans, because the second depends on the
 // result of the first. The engine runs these parts under one lock and one confirmation (goal.go). It stores no goal:
@@ -55,8 +55,8 @@ type Engine struct {
 
 	goals        goals
 	idle         atomic.Pointer[idlePlan]
-	healing      atomic.Bool
-	healAfter    atomic.Int64 // Heal starts no run before this time, in Unix nanoseconds
+	healing      upkeep
+	placing      upkeep
 	snapshotting atomic.Bool
 }
 

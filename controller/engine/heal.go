@@ -2,30 +2,56 @@ package engine
 
 import (
 	"context"
+	"sync/atomic"
+	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// ByHeal is the requester of healing runs.
-const ByHeal = "heal"
+// The requesters of the runs that repair something.
+const (
+	ByHeal     = "heal"
+	BySnippets = "snippets"
+)
 
-// Heal starts a run in the background if the Spec says heal: auto and unhealthy guests need steps. The run has the same
-// rules and the same lock as any other, so of several controllers only one heals.
+// upkeep is the state of one kind of repair in the background.
+type upkeep struct {
+	running atomic.Bool
+	after   atomic.Int64 // no run starts before this time, in Unix nanoseconds
+}
+
+// Heal starts a run in the background if the Spec says heal: auto and unhealthy guests need steps.
 func (e *Engine) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	if sp.Heal != spec.HealAuto || w.Paused != "" || e.healing.Load() || e.fleet.Now().UnixNano() < e.healAfter.Load() || !e.lockIsFree(ctx) {
+	if sp.Heal == spec.HealAuto {
+		w.Request = fleet.Request{Heal: true}
+		e.repair(ctx, &e.healing, ByHeal, e.Timing.HealRetry, sp, w)
+	}
+}
+
+// PlaceSnippets starts a run in the background if Proxmox has moved a VM away from its cloud-init snippet. That needs
+// no heal: auto, because it changes no VM, and because the next boot of the host would leave the guest off.
+func (e *Engine) PlaceSnippets(ctx context.Context, sp *spec.Spec, w fleet.State) {
+	w.Request = fleet.Request{Op: &assess.Operation{Kind: assess.OpSnippets}}
+	e.repair(ctx, &e.placing, BySnippets, e.Timing.SnapshotRetry, sp, w)
+}
+
+// repair runs the plan for the request in w, if it has steps. The run has the same rules and the same lock as any other,
+// so of several controllers only one repairs. After a failure it pauses for retry.
+func (e *Engine) repair(ctx context.Context, u *upkeep, by string, retry time.Duration, sp *spec.Spec, w fleet.State) {
+	if w.Paused != "" || u.running.Load() || e.fleet.Now().UnixNano() < u.after.Load() {
 		return
 	}
-	w.Request = fleet.Request{Heal: true}
 	p := e.makePlan(sp, w)
-	if len(p.GetSteps()) == 0 || len(p.GetByName()) > 0 {
+	if len(p.GetSteps()) == 0 || len(p.GetByName()) > 0 || !e.lockIsFree(ctx) {
 		return
 	}
-	e.healing.Store(true)
+	u.running.Store(true)
 	e.runs.Go(func() {
-		defer e.healing.Store(false)
-		if e.runUnattended(ctx, ByHeal, "heal", sp, p, w.Request) != nil {
-			e.healAfter.Store(e.fleet.Now().Add(e.Timing.HealRetry).UnixNano())
+		defer u.running.Store(false)
+		if e.runUnattended(ctx, by, by, sp, p, w.Request) != nil {
+			u.after.Store(e.fleet.Now().Add(retry).UnixNano())
 		}
 	})
 }

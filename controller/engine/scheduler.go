@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -19,7 +20,7 @@ type outcome struct {
 
 // scheduler runs the steps of a plan. A step starts when all steps in its after list are done. Steps run in
 // parallel, but each guest has only one step at a time. When a step fails, the steps that depend on it are skipped,
-// and so are the remaining steps of a host that has stopped answering. When ctx ends, no new step starts, and run
+// unless they run despite it. So are the remaining steps of a host that has stopped answering. When ctx ends, no new step starts, and run
 // returns after the running steps.
 type scheduler struct {
 	do          func(*homelabv1.Step) outcome          // called on a new goroutine for each step
@@ -157,30 +158,47 @@ func (q *scheduler) finish(r ended) {
 	if errors.Is(r.err, errAbandoned) {
 		return // the remaining steps are skipped because of the interruption, not because of this step
 	}
+	if r.err != nil {
+		q.passOn(r.step, r.step.GetId(), fmt.Sprintf("%s did not succeed", action.Describe(r.step)))
+		return
+	}
 	for _, d := range q.dependents[r.step.GetId()] {
-		if !q.open(d) {
-			continue
-		}
-		if r.err != nil {
-			q.drop(d, fmt.Sprintf("%s did not succeed", action.Describe(r.step)))
-			continue
-		}
-		if q.missing[d.GetId()]--; q.missing[d.GetId()] == 0 {
-			q.ready = append(q.ready, d)
-		}
+		q.release(d)
 	}
 }
 
-// drop skips a step and all steps that depend on it. They all get the first reason, because that is the one that a
-// person can act on.
-func (q *scheduler) drop(s *homelabv1.Step, reason string) {
+// release notes that one of the steps that s waits for is out of its way.
+func (q *scheduler) release(s *homelabv1.Step) {
+	if !q.open(s) {
+		return
+	}
+	if q.missing[s.GetId()]--; q.missing[s.GetId()] == 0 {
+		q.ready = append(q.ready, s)
+	}
+}
+
+// drop skips a step and all steps that depend on it.
+func (q *scheduler) drop(s *homelabv1.Step, reason string) { q.dropAfter(s, s.GetId(), reason) }
+
+// dropAfter skips a step because of the step with the id cause.
+func (q *scheduler) dropAfter(s *homelabv1.Step, cause, reason string) {
 	if !q.open(s) {
 		return
 	}
 	delete(q.missing, s.GetId())
 	q.skip(s, reason)
 	q.ready = append(q.ready, q.limiter.release(s, false)...)
+	q.passOn(s, cause, reason)
+}
+
+// passOn skips the steps that depend on s, except those that run despite the cause. They all get the first reason,
+// because that is the one that a person can act on.
+func (q *scheduler) passOn(s *homelabv1.Step, cause, reason string) {
 	for _, d := range q.dependents[s.GetId()] {
-		q.drop(d, reason)
+		if slices.Contains(d.GetDespite(), cause) {
+			q.release(d)
+		} else {
+			q.dropAfter(d, cause, reason)
+		}
 	}
 }

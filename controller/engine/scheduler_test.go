@@ -218,3 +218,19 @@ func TestAStepIsNamedForPeople(t *testing.T) {
 		}
 	}
 }
+
+func TestAStepRunsDespiteTheFailureThatItNames(t *testing.T) {
+	for failing, want := range map[string][]string{"move-a": {"move-a +0", "move-b +1"}, "boot-a": {"boot-a +1", "move-a +0"}} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDiary()
+			d.fails[failing] = outcome{err: errors.New("no")}
+			got := d.run(t.Context(), []*homelabv1.Step{
+				{Id: "move-a", Guest: "a"}, {Id: "boot-a", Guest: "a", After: []string{"move-a"}},
+				{Id: "move-b", Guest: "b", After: []string{"boot-a"}, Despite: []string{"move-a"}},
+			})
+			if !slices.Equal(got, want) || len(d.skipped) != 1 {
+				t.Errorf("%s fails: %v, skipped %v", failing, got, d.skipped)
+			}
+		})
+	}
+}

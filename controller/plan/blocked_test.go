@@ -120,12 +120,22 @@ func TestAVMWithSnapshotsMigrates(t *testing.T) {
 	if i < 0 {
 		t.Fatalf("it is not migrated: %v", p)
 	}
+	if why := plan.Blocked(w.Want(), w.Seen(), p.GetSteps()[i], w.Now); !strings.Contains(why, "it has snapshots on local storage, so it must stop") {
+		t.Errorf("while it runs: %q", why)
+	}
+	stop(w, "pve2", 202)
 	if why := plan.Blocked(w.Want(), w.Seen(), p.GetSteps()[i], w.Now); why != "" {
 		t.Errorf("%q", why)
 	}
+}
+
+func TestAServerMigratesOnlyWhileTheOthersHaveAQuorum(t *testing.T) {
+	w := threeServers(t)
+	w.Spec.Guests["k3s-2"].Host = "pve1"
+	migration := w.Plan().GetSteps()[0]
 	stop(w, "pve3", 203)
-	if why := plan.Blocked(w.Want(), w.Seen(), p.GetSteps()[i], w.Now); !strings.Contains(why, "voters") {
-		t.Errorf("without a quorum if it fails: %q", why)
+	if why := plan.Blocked(w.Want(), w.Seen(), migration, w.Now); migration.GetAction() != homelabv1.Action_ACTION_MIGRATE || !strings.Contains(why, "voters") {
+		t.Errorf("%s: %q", migration.GetId(), why)
 	}
 }
 

@@ -31,11 +31,16 @@ func graph(p *homelabv1.Plan) string {
 		}
 		if s.GetHolderVmid() != 0 {
 			fmt.Fprintf(&b, "    %s, holder VM %d\n", strings.Join(s.GetSlots(), " "), s.GetHolderVmid())
+		} else if len(s.GetSlots()) > 0 && s.GetTarget() != "" {
+			fmt.Fprintf(&b, "    copies %s\n", strings.Join(s.GetSlots(), " "))
 		} else if len(s.GetSlots()) > 0 {
 			fmt.Fprintf(&b, "    but %s\n", strings.Join(s.GetSlots(), " "))
 		}
 		for _, after := range s.GetAfter() {
 			fmt.Fprintf(&b, "    after %s\n", after)
+		}
+		for _, failed := range s.GetDespite() {
+			fmt.Fprintf(&b, "    despite %s\n", failed)
 		}
 	}
 	if d := p.GetDrain(); d != nil {

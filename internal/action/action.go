@@ -194,6 +194,9 @@ var table = []struct {
 	{homelabv1.Action_ACTION_MIGRATE, Info{
 		Mark: "~", Sentence: "migrate %s", Phase: "migrating", Done: "migrated", Check: MayMigrate, Limit: 24 * time.Hour, // large disks, slow network
 	}},
+	{homelabv1.Action_ACTION_SNIPPET, Info{
+		Mark: "~", Minor: true, Sentence: "update the cloud-init snippet of %s", Phase: "snippet", Done: "snippet updated", Sum: "snippets to update for %s", Limit: Slack,
+	}},
 	{homelabv1.Action_ACTION_ADOPT, Info{Mark: "+", Sentence: "adopt %s", Phase: "adopting", Done: "adopted", Limit: Slack}},
 	{homelabv1.Action_ACTION_CREATE, Info{
 		Mark: "+", Sentence: "create %s", Load: LoadWhile, Phase: "creating", Done: "created",
@@ -262,7 +265,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM,
 	homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_DETACH,
 	homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_DRAIN,
-	homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
+	homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
 }
 
 // lockLimit is the time limit for quick steps that may have to wait for a Proxmox lock.

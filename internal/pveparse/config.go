@@ -9,6 +9,7 @@ package pveparse
 import (
 	"crypto/sha1"
 	"encoding/hex"
+	"maps"
 	"math"
 	"regexp"
 	"slices"
@@ -235,6 +236,10 @@ type Drive struct {
 	SizeBytes int64
 	// CDROM is true for media=cdrom: an ISO or the cloud-init volume.
 	CDROM bool
+	// Shared is true for shared=1: all nodes have the file or device.
+	Shared bool
+	// NotReplicated is true for replicate=0.
+	NotReplicated bool
 }
 
 // Volume reports whether the drive is a volume on a Proxmox storage.
@@ -263,7 +268,10 @@ func (s Section) Drives() []Drive {
 		}
 		o := Options(value, "file")
 		size, _ := Size(o["size"])
-		drives = append(drives, Drive{Slot: key, Volid: o["file"], SizeBytes: size, CDROM: o["media"] == "cdrom"})
+		drives = append(drives, Drive{
+			Slot: key, Volid: o["file"], SizeBytes: size, CDROM: o["media"] == "cdrom",
+			Shared: parseBool(o["shared"]), NotReplicated: o["replicate"] != "" && !parseBool(o["replicate"]),
+		})
 	}
 	sort.Slice(drives, func(i, j int) bool { return drives[i].Slot < drives[j].Slot })
 	return drives
@@ -314,6 +322,11 @@ func (c *Config) Volumes() []string {
 	}
 	slices.Sort(volumes)
 	return slices.Compact(volumes)
+}
+
+// Snippets returns the volumes of the VM's own cloud-init files (cicustom), sorted.
+func (c *Config) Snippets() []string {
+	return slices.Sorted(maps.Values(Options(c.AtNextStart().Main.Keys["cicustom"], "")))
 }
 
 // NIC is one network interface of a VM.

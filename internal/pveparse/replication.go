@@ -13,6 +13,8 @@ type ReplicationJob struct {
 	VMID int32
 	// Target is the node that gets the copies.
 	Target string
+	// Removing is true if the job is marked for removal.
+	Removing bool
 }
 
 var replicationHead = regexp.MustCompile(`^\S+:\s*((\d+)-\d+)\s*$`)
@@ -26,6 +28,8 @@ func ReplicationJobs(text []byte) []ReplicationJob {
 			jobs = append(jobs, ReplicationJob{ID: m[1], VMID: number(m[2], 0)})
 		} else if f := strings.Fields(line); len(jobs) > 0 && len(f) == 2 && f[0] == "target" {
 			jobs[len(jobs)-1].Target = f[1]
+		} else if len(jobs) > 0 && len(f) > 0 && f[0] == "remove_job" {
+			jobs[len(jobs)-1].Removing = true
 		}
 	}
 	return jobs

@@ -34,6 +34,8 @@ type StorageConfig struct {
 	MountPoint string
 	// Thin is true if disks are thin-provisioned.
 	Thin bool
+	// VolumeChain is true if snapshots are a chain of volumes (snapshot-as-volume-chain).
+	VolumeChain bool
 }
 
 var storageHead = regexp.MustCompile(`^(\S+):\s*(\S+)\s*$`)
@@ -127,6 +129,8 @@ func (s *StorageConfig) set(key, value string) {
 		s.Disabled = value == "" || parseBool(value)
 	case "shared":
 		s.Shared = s.Shared || value == "" || parseBool(value)
+	case "snapshot-as-volume-chain":
+		s.VolumeChain = value == "" || parseBool(value)
 	case "sparse":
 		s.Thin = value == "" || parseBool(value)
 	case "preallocation":

@@ -94,6 +94,20 @@ func ISO(volid string) bool {
 	return storage != "" && strings.HasPrefix(strings.TrimPrefix(volid, storage+":"), "iso/")
 }
 
+// Format returns the format of a disk image, by its name: qcow2, vmdk or raw.
+func Format(volid string) string {
+	if ext := path.Ext(volid); ext == ".qcow2" || ext == ".vmdk" {
+		return ext[1:]
+	}
+	return "raw"
+}
+
+// Snippet returns the storage and the file name of a snippet's volume.
+func Snippet(volid string) (storage, name string) {
+	storage, name, _ = strings.Cut(volid, ":snippets/")
+	return storage, name
+}
+
 // Size parses a size in Proxmox's format (98K, 64M, 1G, 2T, or bytes).
 func Size(s string) (bytes int64, ok bool) {
 	m := sizeText.FindStringSubmatch(s)

@@ -34,6 +34,16 @@ func Rollback(volume, name string) error {
 	return errors.Join(err, removeTree(Tree(volume)), Copy(kept, volume))
 }
 
+// CopySnapshots gives a volume the snapshots of another.
+func CopySnapshots(from, to string) error {
+	return eachSnapshot(from, func(dir, name string) error {
+		if err := os.Mkdir(snapshotDir(to, name), 0o750); err != nil {
+			return err
+		}
+		return Copy(filepath.Join(dir, filepath.Base(from)), filepath.Join(snapshotDir(to, name), filepath.Base(to)))
+	})
+}
+
 // DropSnapshot forgets a snapshot.
 func DropSnapshot(volume, name string) error { return removeTree(snapshotDir(volume, name)) }
 

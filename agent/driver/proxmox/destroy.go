@@ -161,7 +161,7 @@ func (s *session) expendable(c *pveparse.Config, req *driverv1.DestroyRequest) e
 		if err != nil {
 			return err
 		}
-		if why := replicated[vmid]; why != "" {
+		if why := bound(replicated[vmid]); why != "" {
 			return refuse("%s", why)
 		}
 	}

@@ -20,6 +20,11 @@ import (
 func (d *Driver) Migrate(ctx context.Context, req *driverv1.MigrateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	return d.change(ctx, "migrating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
+			for _, slot := range req.GetDestination().GetUnlink() {
+				if err := s.unlink(ctx, slot); err != nil {
+					return nil, fmt.Errorf("disk %s did not get a copy of its own: %w", slot, err)
+				}
+			}
 			if err := s.migrate(ctx, req.GetDestination()); err != nil {
 				return nil, err
 			}

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
@@ -22,6 +24,10 @@ func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 		t.Fatal(err)
 	}
 	req := &driverv1.MigrateRequest{Identity: id, Deadline: durationpb.New(30 * time.Second), Destination: &homelabv1.Destination{Node: "pve2", Storages: map[string]string{"local": "local-zfs"}}}
+	if _, err := d.Migrate(t.Context(), req, quiet); err == nil || !strings.Contains(err.Error(), "unsupported format 'qcow2' for storage type zfspool") {
+		t.Fatalf("with its cloud-init drive: %v", err)
+	}
+	h.qm("set", "201", "--scsi30", "none,media=cdrom")
 	for range 2 { // again, it is there already
 		if vm, err := d.Migrate(t.Context(), req, quiet); err != nil || vm.GetPower() != homelabv1.Power_POWER_ABSENT {
 			t.Fatalf("%v, %v", vm, err)
@@ -52,5 +58,71 @@ func TestAnErrorAfterTheConfigurationMovedIsReported(t *testing.T) {
 	wantRefused(t, err, "VM 201 is on pve2 now", "migration problems")
 	if conf := other.read(other.conf(201)); !strings.Contains(conf, "cpu: host") {
 		t.Errorf("its configuration there:\n%s", conf)
+	}
+}
+
+func TestALinkedCloneGetsACopyBeforeItMigrates(t *testing.T) {
+	for _, c := range []struct {
+		storage string
+		runs    bool
+		refusal string
+	}{{"local", true, ""}, {"local-zfs", false, ""}, {"local-zfs", true, "only while its VM is stopped"}} {
+		h := newHost(t, func(c *node.Config) { c.Cluster = "home" })
+		other := newHost(t, func(c *node.Config) { c.Cluster, c.LabDir, c.Name = "home", h.lab, "pve2" })
+		id := request(h).GetIdentity()
+		h.qm("create", "9000", "--scsi0", c.storage+":1,discard=on")
+		h.qm("template", "9000")
+		h.qm("clone", "9000", "201", "--description", id.GetMark())
+		h.qm("set", "201", "--smbios1", "uuid="+id.GetUuid())
+		if c.runs {
+			h.qm("start", "201")
+		}
+		d, req := h.driver(), &driverv1.MigrateRequest{Identity: id, Deadline: halfMinute, Destination: &homelabv1.Destination{Node: "pve2"}}
+		if _, err := d.Migrate(t.Context(), req, quiet); err == nil || !strings.Contains(err.Error(), "as it's a clone of 'base-9000-disk-0") {
+			t.Fatalf("%v, as it is: %v", c, err)
+		}
+		req.Destination.Unlink = []string{"scsi0"}
+		_, err := d.Migrate(t.Context(), req, quiet)
+		if c.refusal != "" {
+			wantRefused(t, err, c.refusal)
+			continue
+		}
+		if conf := other.read(other.conf(201)); err != nil || strings.Contains(conf, "base-") || strings.Contains(conf, "unused") || !strings.Contains(conf, "discard=on") {
+			t.Errorf("%v: %v\n%s", c, err, conf)
+		}
+		if left, err := d.Inspect(t.Context(), 201); err != nil || len(left.GetVolumes()) > 0 {
+			t.Errorf("%v: left %v, %v", c, left.GetVolumes(), err)
+		}
+	}
+}
+
+func TestAllThatAMigrationTakesIsObserved(t *testing.T) {
+	h := newHost(t)
+	h.write(h.conf(130), `cicustom: user=local:snippets/a.yaml,meta=local:snippets/a.meta
+ide0: none,media=cdrom
+ide2: local:iso/x.iso,media=cdrom
+sata0: /dev/sdb,shared=1
+scsi0: local-zfs:vm-130-disk-0,replicate=0,size=1G
+
+[PENDING]
+scsi1: local-zfs:vm-130-disk-1
+
+[before]
+scsi0: local-zfs:vm-130-disk-0,size=1G
+vmstate: local-zfs:vm-130-state-before
+`)
+	h.write("etc/pve/replication.cfg", "local: 130-0\n\ttarget pve2\n\tremove_job full\n")
+	vm := only(t, h.driver())
+	want := &homelabv1.VirtualMachine{
+		Snippets: []string{"local:snippets/a.meta", "local:snippets/a.yaml"}, Replications: []*homelabv1.Replication{{Node: "pve2", Removing: true}},
+		Drives: []*homelabv1.Drive{
+			{Slot: "ide2", Volid: "local:iso/x.iso", Cdrom: true}, {Slot: "sata0", Volid: "/dev/sdb", Shared: true},
+			{Slot: "scsi0", Volid: "local-zfs:vm-130-disk-0", SizeBytes: 1 << 30, InSnapshot: true, NotReplicated: true},
+			{Volid: "local-zfs:vm-130-disk-1"}, {Volid: "local-zfs:vm-130-state-before"},
+		},
+	}
+	got := &homelabv1.VirtualMachine{Snippets: vm.GetSnippets(), Replications: vm.GetReplications(), Drives: vm.GetDrives()}
+	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
+		t.Error(diff)
 	}
 }

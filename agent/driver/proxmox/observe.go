@@ -121,7 +121,8 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pv
 			if err != nil {
 				clones = []string{fmt.Sprintf("not known: %v", err)} // an empty list would mean that there are no clones
 			}
-			vms[i].LinkedClones, vms[i].Bound = clones, replicated[id]
+			vms[i].LinkedClones = clones
+			addReplication(vms[i], replicated[id])
 		})
 	}
 	asking.Wait()

@@ -3,6 +3,7 @@ package proxmox
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -36,7 +37,7 @@ func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha bool, tasks []str
 	if vm.GuestAgent == nil {
 		vm.GuestAgent = fact.Unknownf("no guest agent configured") // not the same as an agent that does not answer
 	}
-	vm.Volumes = dataVolumes(c)
+	vm.Volumes, vm.Drives, vm.Snippets = dataVolumes(c), allDrives(c), c.Snippets()
 	for _, drive := range c.Main.Drives() {
 		if ownDisk(vmid, drive) {
 			vm.Disks = append(vm.Disks, &homelabv1.Disk{Slot: drive.Slot, Storage: pveparse.Storage(drive.Volid), SizeBytes: drive.SizeBytes})
@@ -69,6 +70,50 @@ func dataVolumes(c *pveparse.Config) []*homelabv1.Volume {
 	return all
 }
 
+// allDrives returns every volume, CD and device that a section names, each once.
+func allDrives(c *pveparse.Config) []*homelabv1.Drive {
+	var all []*homelabv1.Drive
+	for n, section := range c.Sections() {
+		drives := section.Drives()
+		if state := section.Keys["vmstate"]; state != "" {
+			drives = append(drives, pveparse.Drive{Volid: state})
+		}
+		for _, d := range drives {
+			if d.Volid == "none" {
+				continue
+			}
+			i := slices.IndexFunc(all, func(listed *homelabv1.Drive) bool { return listed.GetVolid() == d.Volid })
+			if i < 0 {
+				i, all = len(all), append(all, &homelabv1.Drive{Volid: d.Volid, SizeBytes: d.SizeBytes, Cdrom: d.CDROM, Shared: d.Shared, NotReplicated: d.NotReplicated})
+			}
+			if n == 0 {
+				all[i].Slot = d.Slot
+			}
+			if section.Name != c.Main.Name && section.Name != c.Pending.Name && d.Slot != "" {
+				all[i].InSnapshot = true
+			}
+		}
+	}
+	return all
+}
+
+func addReplication(vm *homelabv1.VirtualMachine, jobs []pveparse.ReplicationJob) {
+	vm.Bound = bound(jobs)
+	for _, job := range jobs {
+		vm.Replications = append(vm.Replications, &homelabv1.Replication{Node: job.Target, Removing: job.Removing})
+	}
+}
+
+// bound says why Proxmox does not destroy a VM with these jobs, or returns "" if there are none.
+func bound(jobs []pveparse.ReplicationJob) string {
+	var why []string
+	for _, job := range jobs {
+		why = append(why, fmt.Sprintf("Proxmox replicates it to %[1]s and does not destroy it while it does; delete the job and wait a minute: pvesr delete %[2]s; create it again afterwards: pvesr create-local-job %[2]s %[1]s",
+			job.Target, job.ID))
+	}
+	return strings.Join(why, "; ")
+}
+
 // ownDisk reports whether a drive is one of the VM's own disks. Another VMID's volume counts only
 // if it is the system disk.
 func ownDisk(vmid int32, d pveparse.Drive) bool {
@@ -97,7 +142,7 @@ func (d *Driver) look(ctx context.Context, vmid int32) (*homelabv1.VirtualMachin
 		return nil, err
 	}
 	vm := describe(vmid, c, d.qemu.Probe(ctx, vmid, c, true), ha[vmid], atWork[vmid].Names)
-	vm.Bound = replicated[vmid]
+	addReplication(vm, replicated[vmid])
 	if vm.LinkedClones, err = d.host.LinkedClones(vmid, c, false); err != nil {
 		return nil, err
 	}

@@ -2,9 +2,11 @@ package assess
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/space"
 )
 
@@ -117,11 +119,40 @@ func (cp *Capacity) CheckRecreation(g *Guest, f *block.Reasons) int64 {
 	return cp.checkNewVM(g, cp.claimWithout(g), f)
 }
 
-// CheckMigration adds the storage and memory that a host lacks to receive the guest. g is the result of AtTarget.
-func (cp *Capacity) CheckMigration(g *Guest, f *block.Reasons) {
-	c := cp.claims[g.Host.Name]
-	cp.checkStorages(g, c, fullSizes(g), f)
-	cp.checkMemory(g, c, f)
+// CheckMigration adds what the two hosts lack for a guest's route.
+func (cp *Capacity) CheckMigration(r *Route, f *block.Reasons) {
+	g, next := r.g, cp.st.AtTarget(r.g)
+	CheckBridges(cp.st, next, f)
+	for _, nic := range g.VM.GetHardware().GetNics() {
+		if nic.GetBridge() != "" && next.Host.Bridges[nic.GetBridge()] == nil {
+			f.Refuse("it is on bridge %s, which %s does not have", nic.GetBridge(), next.Host.Name)
+		}
+	}
+	checkCPUs(cp.st, next, f)
+	checkHookScript(cp.st, next, f)
+	cp.checkMemory(next, cp.claims[next.Host.Name], f)
+	if !fact.IsYes(g.Host.Obs.GetStoragesKnown()) || !fact.IsYes(next.Host.Obs.GetStoragesKnown()) {
+		f.Unknown("the storages of %s or %s are unknown", g.Host.Name, next.Host.Name)
+		return
+	}
+	here, there := r.room()
+	for _, name := range slices.Sorted(maps.Keys(there)) {
+		checkStorage(cp.st, next.Host, name, kindOf(next.Host, name), f)
+	}
+	cp.checkRoom(g, cp.claims[g.Host.Name], here, f)
+	cp.checkRoom(next, cp.claims[next.Host.Name], there, f)
+}
+
+// ReserveMigration reserves what a guest needs on its Target.
+func (cp *Capacity) ReserveMigration(r *Route) {
+	c := cp.claims[r.g.Target.Name]
+	if r.g.NotStopped() || r.g.VM.GetOnboot() {
+		c.memory += r.g.VM.GetMemoryBytes()
+	}
+	_, there := r.room()
+	for name, bytes := range there {
+		c.storage[name] += bytes
+	}
 }
 
 // claimWithout returns the claim of the guest's host, less what the guest's VM would free.

@@ -15,15 +15,7 @@ import (
 func CheckDevices(st *State, g *Guest, f *block.Reasons) {
 	h := g.Host
 	key := "guests." + g.Name
-	if limit := h.Want.Limits.CPUs; limit > 0 && g.Want.CPUs > limit {
-		f.Refuse("%d CPUs needed, %s allows a guest %d (hosts.%s.limits.cpus)\n  %s", g.Want.CPUs, h.Name, limit, h.Name, st.CorrectAdvice(key+".cpus"))
-	}
-	switch there := int(h.Obs.GetCpus()) - h.Want.Reserve.CPUs; {
-	case h.Obs.GetCpus() == 0:
-		f.Unknown("the number of CPUs of %s is unknown", h.Name)
-	case g.Want.CPUs > there:
-		f.Refuse("%d CPUs needed, %s has %d and keeps %d for itself\n  %s", g.Want.CPUs, h.Name, h.Obs.GetCpus(), h.Want.Reserve.CPUs, st.CorrectAdvice(key+".cpus"))
-	}
+	checkCPUs(st, g, f)
 	for _, d := range g.Want.PCI {
 		for _, a := range spec.DeviceAddresses(d) {
 			if !slices.ContainsFunc(h.Obs.GetPciDevices(), func(there string) bool { return there == a || strings.HasPrefix(there, a+".") }) {
@@ -46,6 +38,19 @@ func CheckDevices(st *State, g *Guest, f *block.Reasons) {
 	}
 	CheckK3sFiles(st, g, f)
 	checkHookScript(st, g, f)
+}
+
+func checkCPUs(st *State, g *Guest, f *block.Reasons) {
+	h, key := g.Host, "guests."+g.Name
+	if limit := h.Want.Limits.CPUs; limit > 0 && g.Want.CPUs > limit {
+		f.Refuse("%d CPUs needed, %s allows a guest %d (hosts.%s.limits.cpus)\n  %s", g.Want.CPUs, h.Name, limit, h.Name, st.CorrectAdvice(key+".cpus"))
+	}
+	switch there := int(h.Obs.GetCpus()) - h.Want.Reserve.CPUs; {
+	case h.Obs.GetCpus() == 0:
+		f.Unknown("the number of CPUs of %s is unknown", h.Name)
+	case g.Want.CPUs > there:
+		f.Refuse("%d CPUs needed, %s has %d and keeps %d for itself\n  %s", g.Want.CPUs, h.Name, h.Obs.GetCpus(), h.Want.Reserve.CPUs, st.CorrectAdvice(key+".cpus"))
+	}
 }
 
 // checkCloudInit refuses a guest with its own user-data if the host's agent would ignore or refuse that.

@@ -53,9 +53,6 @@ func (cp *Capacity) CheckMoreMemory(g *Guest, f *block.Reasons) {
 // FreeMemory returns the memory that a host has left for more guests, in bytes.
 func (cp *Capacity) FreeMemory(h *inventory.Host) int64 { return freeMemory(h, cp.claims[h.Name]) }
 
-// ReserveMemory reserves memory on a host, for a guest that moves there.
-func (cp *Capacity) ReserveMemory(h *inventory.Host, bytes int64) { cp.claims[h.Name].memory += bytes }
-
 func freeMemory(h *inventory.Host, c *claim) int64 {
 	return h.Obs.GetMemoryBytes() - h.Want.Reserve.Memory - h.Obs.GetGuestsMemoryBytes() - c.memory
 }

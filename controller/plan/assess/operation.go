@@ -26,6 +26,8 @@ const (
 	OpFetchImages  OperationKind = "fetch-images"
 	OpPruneImages  OperationKind = "prune-images"
 	OpRestore      OperationKind = "restore"
+	// OpSnippets puts the cloud-init snippets where their VMs are. Only the controller asks for it.
+	OpSnippets OperationKind = "snippets"
 	// OpDefrag shrinks etcd's databases, and ends the alarm NOSPACE.
 	OpDefrag OperationKind = "defrag"
 	// OpRecreateOutdated recreates all guests whose image is outdated, or only the named one.

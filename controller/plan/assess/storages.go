@@ -47,20 +47,40 @@ func (cp *Capacity) checkStorages(g *Guest, c *claim, need map[string]int64, f *
 			f.Refuse("%s has no storage for %s\n  %s", h.Name, kind, cp.st.CorrectAdvice(key))
 			continue
 		}
-		s := h.Storages[name]
-		switch {
-		case s == nil:
-			f.Refuse("storage %s (%s) does not exist on %s; it has %s\n  %s", name, kind, h.Name, StorageList(h.Obs.GetStorages()), cp.st.CorrectAdvice(key))
-		case fact.IsNo(s.GetActive()):
-			f.Refuse("storage %s (%s) of %s is not active%s\n  %s", name, kind, h.Name, block.Because(s.GetActive()), ActivateAdvice(cp.st, h, key))
-		case !fact.IsYes(s.GetActive()):
-			f.Unknown("it is unknown whether storage %s (%s) of %s is active%s", name, kind, h.Name, block.Because(s.GetActive()))
-		default:
-			CheckContent(cp.st, h, s, kind, key, f)
-		}
+		checkStorage(cp.st, h, name, kind, f)
 	}
 	cp.checkClone(g, f)
 	checkImageFits(cp.st, g, f)
+	cp.checkRoom(g, c, need, f)
+}
+
+// checkStorage adds what is wrong with the storage that a host has for a kind.
+func checkStorage(st *State, h *inventory.Host, name, kind string, f *block.Reasons) {
+	switch s, key := h.Storages[name], "hosts."+h.Name+".storage."+kind; {
+	case s == nil:
+		f.Refuse("storage %s (%s) does not exist on %s; it has %s\n  %s", name, kind, h.Name, StorageList(h.Obs.GetStorages()), st.CorrectAdvice(key))
+	case fact.IsNo(s.GetActive()):
+		f.Refuse("storage %s (%s) of %s is not active%s\n  %s", name, kind, h.Name, block.Because(s.GetActive()), ActivateAdvice(st, h, key))
+	case !fact.IsYes(s.GetActive()):
+		f.Unknown("it is unknown whether storage %s (%s) of %s is active%s", name, kind, h.Name, block.Because(s.GetActive()))
+	default:
+		CheckContent(st, h, s, kind, key, f)
+	}
+}
+
+// kindOf returns the kind for which a host has a storage of disks.
+func kindOf(h *inventory.Host, storage string) string {
+	for _, kind := range slices.Sorted(maps.Keys(h.Want.Storages)) {
+		if h.Want.Storages[kind] == storage && !slices.Contains([]string{KindImages, KindSnippets, KindISO}, kind) {
+			return kind
+		}
+	}
+	return KindDisks
+}
+
+// checkRoom adds the storages of the guest's host that lack the bytes in need.
+func (cp *Capacity) checkRoom(g *Guest, c *claim, need map[string]int64, f *block.Reasons) {
+	h := g.Host
 	for _, name := range slices.Sorted(maps.Keys(need)) {
 		s := h.Storages[name]
 		if s == nil || !fact.IsYes(s.GetActive()) {

@@ -72,3 +72,10 @@ func DroppingDetachedDisks(g *Guest) *Guest {
 	next.dropsUnused = true
 	return &next
 }
+
+// AsFound returns the guest with the identity of its VM, which may be on another host than the Spec says.
+func AsFound(g *Guest, at inventory.Place) *Guest {
+	next := *g
+	next.VMID, next.UUID, next.Generation = at.VM.GetVmid(), at.VM.GetUuid(), at.Owner.Generation
+	return &next
+}

@@ -33,6 +33,7 @@ func apply(p *planner) {
 	uncordonNodes(p)
 	freeKeptDisks(p)
 	verifyGuests(p)
+	placeSnippets(p, assess.Operation{})
 	noteGuests(p)
 	noteHosts(p)
 	noteDropped(p)

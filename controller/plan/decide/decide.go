@@ -35,6 +35,7 @@ type Result struct {
 // operations has the rule of each operation that is not about single guests.
 var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 	assess.OpSnapshot:         snapshotCluster,
+	assess.OpSnippets:         placeSnippets,
 	assess.OpDefrag:           defragment,
 	assess.OpClearOrphans:     clearOrphans,
 	assess.OpFetchImages:      fetchImages,

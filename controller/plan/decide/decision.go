@@ -50,6 +50,7 @@ const (
 	Stop
 	Restart // restart the VM or its k3s with new settings
 	Migrate
+	PlaceSnippet // write or remove the cloud-init snippet of a VM that Proxmox has moved
 
 	// These change k3s or the cluster.
 	Init    // create the cluster on its first server

@@ -30,6 +30,8 @@ type Details struct {
 	Restarting  *Restarting
 	Joining     *Joining
 	Swap        *DiskSwap
+	Route       *assess.Route
+	Snippet     *SnippetWork
 	Image       *ImageWork
 	Pruning     *Pruning
 	Kept        *assess.KeptDisk
@@ -97,6 +99,12 @@ type DiskSwap struct {
 	Back   *assess.KeptDisk
 	Away   *homelabv1.KeptDisk // the present system disk; nil if the VM has none
 	Cleans bool                // the old disk has data of the cluster, which is removed before the join
+}
+
+// SnippetWork describes a cloud-init snippet that is written or removed on the decision's Host.
+type SnippetWork struct {
+	Volume string
+	VMHost *inventory.Host // where the VM is; if that is another host, the snippet is removed
 }
 
 // ImageWork describes a fetch or a template.

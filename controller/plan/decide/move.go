@@ -3,30 +3,46 @@ package decide
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/fact"
 )
 
-// A guest moves when the Spec gives it another host. Within a Proxmox cluster its VM is migrated. Otherwise a member
-// of the k3s cluster is recreated on the new host, if that loses nothing.
+// A guest moves when the Spec gives it another host. Its VM is migrated if Proxmox will do that (assess.Route).
+// Otherwise a member of the k3s cluster is recreated on the new host, if that loses nothing.
 
 // move returns what a healthy guest needs to get to its Target, or says why it stays.
 func move(p *planner, g *assess.Guest) need {
-	migrates := p.Fleet.SamePVE(g.Host, g.Target)
+	migrates := whyNoMigration(p, g) == ""
 	switch v := mayMove(p, g, migrates); {
 	case v.Blocks():
 		return stay(p, g, v)
 	case migrates:
+		p.capacity.ReserveMigration(p.RouteOf(g, false))
 		return need{migrate: true, restart: changeSettings(p, g)}
 	}
 	return need{recreate: true}
 }
 
+// whyNoMigration says why Proxmox cannot migrate a guest to its Target. It returns "" if nothing is known against it.
+func whyNoMigration(p *planner, g *assess.Guest) string {
+	switch {
+	case !p.Fleet.SamePVE(g.Host, g.Target):
+		return g.Target.Name + " is not in the same Proxmox cluster as " + g.Host.Name
+	case g.Target.Obs == nil || !fact.IsYes(g.Target.Obs.GetStoragesKnown()):
+		return ""
+	}
+	return strings.Join(p.RouteOf(g, false).Obstacles, "\n")
+}
+
 // stay says why a guest does not move. If the move is refused for good, the guest gets its other settings where it is.
 func stay(p *planner, g *assess.Guest, v block.Reason) need {
+	if why := whyNoMigration(p, g); why != "" && p.Fleet.SamePVE(g.Host, g.Target) {
+		v = v.After(why + "\n")
+	}
 	p.block(g, Migrate, v.After(fmt.Sprintf("it stays on %s, although the Spec has it on %s\n", g.Host.Name, g.Target.Name)))
 	if v.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED {
 		return need{}
@@ -44,9 +60,10 @@ func mayMove(p *planner, g *assess.Guest, migrates bool) block.Reason {
 	case g.Target.Obs == nil:
 		f.Add(block.Skipped(g.Target.Silence(p.Now)))
 	case migrates:
-		checkMigration(p, g, &f)
-		if why := otherCPU(g); why != "" {
-			stops.Reason = why + ", so it must stop for the move"
+		route := p.RouteOf(g, false)
+		checkMigration(p, g, route, &f)
+		if route.Stops != "" {
+			stops.Reason = route.Stops + ", so it must stop for the move"
 			return cmp.Or(p.policy.postpones(stops), f.Reason())
 		}
 	default:
@@ -57,29 +74,47 @@ func mayMove(p *planner, g *assess.Guest, migrates bool) block.Reason {
 	return f.Reason()
 }
 
-func checkMigration(p *planner, g *assess.Guest, f *block.Reasons) {
+func checkMigration(p *planner, g *assess.Guest, route *assess.Route, f *block.Reasons) {
 	if g.Situation != assess.Stopped { // a failed migration may cost a server
 		f.Add(mayInterrupt(p, g))
 	}
-	next := p.AtTarget(g)
-	assess.CheckBridges(p.State, next, f)
-	for _, nic := range g.VM.GetHardware().GetNics() {
-		if next.Host.Bridges[nic.GetBridge()] == nil {
-			f.Refuse("it is on bridge %s, which %s does not have", nic.GetBridge(), next.Host.Name)
+	f.Add(mayUseDisks(g))
+	p.capacity.CheckMigration(route, f)
+	if fact.IsYes(g.Target.Obs.GetStoragesKnown()) {
+		for _, why := range route.Obstacles {
+			f.Refuse("%s", why)
 		}
 	}
-	p.capacity.CheckMigration(next, f)
+}
+
+// recheckMigration returns why a migration that was planned must not begin now.
+func recheckMigration(p *planner, g *assess.Guest) block.Reason {
+	if v := mayMove(p, g, true); v.Blocks() {
+		return v
+	}
+	if why := p.RouteOf(g, false).Stops; why != "" {
+		return block.Refused(why + ", so it must stop for the move; for a new plan, run the same command again")
+	}
+	return block.Reason{}
 }
 
 func checkMoveByRecreation(p *planner, g *assess.Guest, f *block.Reasons) {
-	// A backup leaves out disks with backup=0 and still succeeds, so the advice keeps the old VM.
-	carry := fmt.Sprintf("to take its disks along: hlctl guests stop %[4]s; on %[1]s, set backup=1 on each of its disks, then: vzdump %[2]d\ncopy the file to %[3]s, and there: qmrestore FILE %[2]d\n%[5]s\nthen: hlctl apply",
-		g.Host.Name, g.VMID, g.Target.Name, g.Name, assess.RetireAdvice("the VM on "+g.Host.Name, fmt.Sprint(g.VMID), g.Name))
-	switch why := whyKeepDisk(p, g); {
-	case len(g.Disks().Data()) > 0:
-		f.Refuse("its data disks cannot move with it, because %s and %s are not in the same Proxmox cluster\n%s", g.Host.Name, g.Target.Name, carry)
-	case why != "" && !p.Want.Destroy[g.Name]:
-		f.Refuse("it would be recreated there, without its disk, and %s\n%s\nto recreate it with an empty disk: hlctl apply --destroy %s", why, carry, g.Name)
+	apart := !p.Fleet.SamePVE(g.Host, g.Target)
+	carry := ""
+	if apart { // A backup leaves out disks with backup=0 and still succeeds, so the advice keeps the old VM.
+		carry = fmt.Sprintf("\nto take its disks along: hlctl guests stop %[4]s; on %[1]s, set backup=1 on each of its disks, then: vzdump %[2]d\ncopy the file to %[3]s, and there: qmrestore FILE %[2]d\n%[5]s\nthen: hlctl apply",
+			g.Host.Name, g.VMID, g.Target.Name, g.Name, assess.RetireAdvice("the VM on "+g.Host.Name, fmt.Sprint(g.VMID), g.Name))
+	}
+	switch why, data := whyKeepDisk(p, g), len(g.Disks().Data()) > 0; {
+	case data && apart:
+		f.Refuse("its data disks cannot move with it, because %s and %s are not in the same Proxmox cluster%s", g.Host.Name, g.Target.Name, carry)
+	case data:
+		f.Refuse("it is not recreated there, because it has data disks")
+	case why == "" || p.Want.Destroy[g.Name]:
+	case apart:
+		f.Refuse("it would be recreated there, without its disk, and %s%s\nto recreate it with an empty disk: hlctl apply --destroy %s", why, carry, g.Name)
+	default:
+		f.Refuse("it is not recreated there, because %s\n  to recreate it with an empty disk: hlctl apply --destroy %s", why, g.Name)
 	}
 }
 
@@ -92,11 +127,17 @@ func migrateGuests(p *planner, needs needs) {
 	}
 }
 
-// migrate has Proxmox move the VM to its Target. A running VM stops for that if its CPU type or its settings require it.
+// migrate has Proxmox move the VM to its Target. A running VM stops for that if its route or its settings require it.
+// If only a running VM can move, such settings wait for the next apply.
 func migrate(p *planner, g *assess.Guest, cause Cause, why string, settings restartNeed) {
 	d := Decision{Guest: g, Kind: Migrate, Cause: cause, Disrupts: MovesVM, Reason: why, Becomes: assess.Migrated(g)}
-	if g.NotStopped() && (otherCPU(g) != "" || len(settings.offline) > 0) {
-		settings.reason = why + "; " + cmp.Or(otherCPU(g), settings.reason)
+	d.Route = p.RouteOf(g, false)
+	if len(d.Route.Foreign) > 0 {
+		p.note(g, block.Warning(fmt.Sprintf("Proxmox does not move %s, and the VM does not start without it\ncopy the file to %s", strings.Join(d.Route.Foreign, ", "), g.Target.Name)))
+	}
+	restarts := settings.reason != "" && len(p.RouteOf(g, true).Obstacles) == 0
+	if g.NotStopped() && (d.Route.Stops != "" || restarts) {
+		settings.reason = why + "; " + cmp.Or(d.Route.Stops, settings.reason)
 		restart(p, d, settings, k3sUpdate{})
 		return
 	}
@@ -105,19 +146,4 @@ func migrate(p *planner, g *assess.Guest, cause Cause, why string, settings rest
 		added.Starts, added.Boots = true, decideBoot(p, g)
 		added.Rejoin = rejoinReason(p, d.Becomes)
 	}
-}
-
-// otherCPU says why a running guest may crash on its Target, or returns "". That is a risk if it uses all features
-// of its host's CPU, and the Target may lack some.
-func otherCPU(g *assess.Guest) string {
-	cpu := pveparse.Options(g.VM.GetHardware().GetOptions()["cpu"], "cputype")["cputype"]
-	from, to := g.Host.Obs.GetProcessor(), g.Target.Obs.GetProcessor()
-	switch {
-	case !g.NotStopped(), cpu != "host" && cpu != "max" && !g.Pending("cpu"):
-	case from == nil || to == nil:
-		return fmt.Sprintf("it uses its host's CPU type, and it is unknown whether %s has the same", g.Target.Name)
-	case from.GetFeatures() != to.GetFeatures():
-		return fmt.Sprintf("it uses its host's CPU type (%s), and %s has another (%s)", from.GetModel(), g.Target.Name, to.GetModel())
-	}
-	return ""
 }

@@ -94,31 +94,46 @@ func runningOn(p *planner, h *inventory.Host) []*assess.Guest {
 	return run
 }
 
-// findOtherHosts gives each guest the host with the most free memory to which Proxmox can migrate it, preferably while
-// it runs. Guests without such a host stay.
+// findOtherHosts gives each guest another host. Guests without one stay.
 func findOtherHosts(p *planner, guests []*assess.Guest) (stay, move []*assess.Guest) {
 	for _, g := range guests {
-		var best *inventory.Host
-		bestLive := false
-		for _, h := range p.Fleet.Order {
-			moving := assess.MovingTo(g, h)
-			if h == g.Host || !p.Fleet.SamePVE(g.Host, h) || mayMove(p, moving, true).Blocks() {
-				continue
-			}
-			live := otherCPU(moving) == ""
-			if best == nil || live && !bestLive || live == bestLive && p.capacity.FreeMemory(h) > p.capacity.FreeMemory(best) {
-				best, bestLive = h, live
-			}
-		}
-		if hw := g.VM.GetHardware(); best == nil || g.Situation != assess.Booted || len(hw.GetPci())+len(hw.GetUsb()) > 0 {
-			p.note(g, block.Info("it is stopped, because no other host can take it while it runs"))
+		route, moving, why := bestRoute(p, g)
+		if route == nil {
+			p.note(g, block.Info("it is stopped, because no other host can take it"+why))
 			stay = append(stay, g)
 			continue
 		}
-		p.capacity.ReserveMemory(best, g.VM.GetMemoryBytes())
-		move = append(move, assess.MovingTo(g, best))
+		p.capacity.ReserveMigration(route)
+		move = append(move, moving)
 	}
 	return stay, move
+}
+
+// bestRoute chooses the host with the most free memory to which Proxmox can migrate a guest, preferably while it runs.
+// Without such a host, it returns the reasons of the first few hosts.
+func bestRoute(p *planner, g *assess.Guest) (best *assess.Route, moved *assess.Guest, why string) {
+	if g.Situation != assess.Booted {
+		return nil, nil, " before it has booted"
+	}
+	var reasons []string
+	for _, h := range p.Fleet.Order {
+		if h == g.Host || !p.Fleet.SamePVE(g.Host, h) || h.Drained {
+			continue
+		}
+		moving := assess.MovingTo(g, h)
+		if v := mayMove(p, moving, true); v.Blocks() {
+			if first, _, _ := strings.Cut(v.Text, "\n"); !slices.Contains(reasons, "\n"+first) {
+				reasons = append(reasons, "\n"+first)
+			}
+			continue
+		}
+		route := p.RouteOf(moving, false)
+		live := route.Stops == ""
+		if best == nil || live && best.Stops != "" || live == (best.Stops == "") && p.capacity.FreeMemory(h) > p.capacity.FreeMemory(moved.Target) {
+			best, moved = route, moving
+		}
+	}
+	return best, moved, strings.Join(reasons[:min(len(reasons), 3)], "")
 }
 
 // mayStopServers returns why the cluster cannot do without the servers that stop with a host.

@@ -25,7 +25,9 @@ func undrainHost(p *planner, op assess.Operation) {
 	for _, g := range p.guests {
 		switch {
 		case g.Target == h:
-			needs[g.Name] = move(p, g)
+			if needs[g.Name] = move(p, g); needs[g.Name].recreate {
+				stay(p, g, block.Info("to recreate it there: hlctl apply"))
+			}
 		case g.Host == h && slices.Contains(drain.Guests, g.Name) && bringBack(p, g):
 			returning = append(returning, g)
 		}

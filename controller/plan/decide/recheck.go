@@ -64,7 +64,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 		return mayChange(p, g)
 	case assess.OpDrain:
 		if target := p.Fleet.Hosts[s.GetTarget()]; target != nil {
-			return mayMove(p, assess.MovingTo(g, target), true)
+			return recheckMigration(p, assess.MovingTo(g, target))
 		}
 		return mayChange(p, g) // the agent asks etcd about the quorum
 	case assess.OpRestart:
@@ -83,7 +83,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	case check == action.MayChange, action.LiveOnly(s.GetChanges()), s.GetEtcdFull():
 		return mayChange(p, g)
 	case check == action.MayMigrate && g.Target != nil:
-		return mayMove(p, g, true) // a migration destroys nothing
+		return recheckMigration(p, g) // a migration destroys nothing
 	case s.GetRestarts() && action.Of(s.GetAction()).NeedsHolder: // its VM is stopped
 		return mayChange(p, g)
 	case s.GetRestarts():
@@ -103,7 +103,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 
 // stillNeedsRecreation reports whether the reason for a planned recreation still holds.
 func stillNeedsRecreation(p *planner, g *assess.Guest) bool {
-	return chooseRepair(p, g).kind == Recreate || g.Target != nil && !p.Fleet.SamePVE(g.Host, g.Target)
+	return chooseRepair(p, g).kind == Recreate || g.Target != nil && whyNoMigration(p, g) != ""
 }
 
 // recheckLeave returns why a guest must not leave the cluster now. The guest has no VM, or its VM or k3s is stopped.

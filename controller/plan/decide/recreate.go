@@ -47,7 +47,8 @@ func recreateReason(p *planner, g *assess.Guest) (Cause, string) {
 	case p.MissingSystemDisk(g) != nil:
 		return Interrupted, "its recreation was interrupted, and continues"
 	case g.Target != nil && g.Condition.Health != assess.Unwell:
-		return SpecChanged, fmt.Sprintf("the Spec has it on %s, which is not in the same Proxmox cluster as %s: it is recreated there", g.Target.Name, g.Host.Name)
+		why, _, _ := strings.Cut(cmp.Or(whyNoMigration(p, g), "you asked for it"), "\n")
+		return SpecChanged, fmt.Sprintf("the Spec has it on %s; it is recreated there, because %s", g.Target.Name, why)
 	case g.Off():
 		return Unhealthy, g.Condition.Text(p.Now) + "; to keep its disk and only start it: hlctl guests start " + g.Name
 	}

@@ -261,11 +261,7 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 		vm.Power, vm.QEMU, vm.Mute = homelabv1.Power_POWER_RUNNING, "", vm.Ruined
 		r.Attempts = append(r.Attempts, records.Attempt{Action: s.GetAction(), At: w.Now})
 	case homelabv1.Action_ACTION_MIGRATE:
-		if vm.Power == homelabv1.Power_POWER_RUNNING && vm.Hardware.GetOptions()["cpu"] == "host" && h.Processor != w.Hosts[s.GetTarget()].Processor {
-			w.violate("step %s moves VM %d to another kind of CPU while it runs", s.GetId(), vm.VMID)
-		}
-		delete(h.VMs, vm.VMID)
-		w.Hosts[s.GetTarget()].VMs[vm.VMID] = vm
+		w.migrate(h, s, vm)
 		r.MovedFrom, r.Host = h.Name, s.GetTarget()
 	case homelabv1.Action_ACTION_ADOPT:
 		r.MovedFrom = ""
@@ -330,6 +326,21 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 	}
 	w.Memory[vm.Guest] = r
 	return nil
+}
+
+// migrate moves a VM, and records a violation for what Proxmox would refuse or what would crash the guest.
+func (w *World) migrate(h *Host, s *homelabv1.Step, vm *VM) {
+	if len(s.GetSlots()) > 0 && len(vm.Snapshots) == 0 {
+		vm.Base = 0
+	}
+	switch runs := vm.Power == homelabv1.Power_POWER_RUNNING; {
+	case runs && vm.Hardware.GetOptions()["cpu"] == "host" && h.Processor != w.Hosts[s.GetTarget()].Processor:
+		w.violate("step %s moves VM %d to another kind of CPU while it runs", s.GetId(), vm.VMID)
+	case vm.Base != 0, len(vm.Plugged) > 0, runs && len(vm.Snapshots) > 0:
+		w.violate("step %s moves VM %d, whose disks Proxmox does not migrate", s.GetId(), vm.VMID)
+	}
+	delete(h.VMs, vm.VMID)
+	w.Hosts[s.GetTarget()].VMs[vm.VMID] = vm
 }
 
 func (w *World) k3s(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -132,7 +133,7 @@ func show(vm *VM) *homelabv1.VirtualMachine {
 	}
 	v.Disks = append(v.Disks, vm.Hardware.GetDataDisks()...)
 	for _, d := range v.GetDisks() {
-		v.Volumes = append(v.Volumes, &homelabv1.Volume{Volid: fmt.Sprintf("%s:%d/vm-%d-%s.raw", d.GetStorage(), vm.VMID, vm.VMID, d.GetSlot()), Slot: d.GetSlot(), SizeBytes: d.GetSizeBytes()})
+		v.Volumes = append(v.Volumes, &homelabv1.Volume{Volid: volumeOf(vm, d), Slot: d.GetSlot(), SizeBytes: d.GetSizeBytes()})
 	}
 	for _, slot := range slices.Sorted(maps.Keys(vm.Unused)) {
 		v.Volumes = append(v.Volumes, &homelabv1.Volume{Volid: fmt.Sprintf("local:%d/vm-%d-%s.raw", vm.VMID, vm.VMID, vm.Unused[slot]), Slot: slot})
@@ -140,7 +141,22 @@ func show(vm *VM) *homelabv1.VirtualMachine {
 	for _, slot := range vm.Plugged {
 		v.Volumes = append(v.Volumes, &homelabv1.Volume{Volid: "local:9999/vm-9999-pvc-" + slot + ".raw", Slot: slot})
 	}
+	for _, one := range v.GetVolumes() {
+		v.Drives = append(v.Drives, &homelabv1.Drive{Slot: one.GetSlot(), Volid: one.GetVolid(), SizeBytes: one.GetSizeBytes(), InSnapshot: len(vm.Snapshots) > 0})
+	}
 	return v
+}
+
+// volumeOf names a disk as a directory storage does. Only qcow2 files can be linked clones, or have snapshots.
+func volumeOf(vm *VM, d *homelabv1.Disk) string {
+	file := fmt.Sprintf("%d/vm-%[1]d-%s", vm.VMID, d.GetSlot())
+	switch {
+	case vm.Base != 0 && d.GetSlot() == change.SystemSlot:
+		return fmt.Sprintf("%s:%d/base-%[2]d-disk-0.raw/%s.qcow2", d.GetStorage(), vm.Base, file)
+	case len(vm.Snapshots) > 0:
+		return d.GetStorage() + ":" + file + ".qcow2"
+	}
+	return d.GetStorage() + ":" + file + ".raw"
 }
 
 // look returns the observation from inside a running guest.

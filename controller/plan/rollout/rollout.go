@@ -19,6 +19,8 @@ import (
 type Task struct {
 	*decide.Decision
 	After []Wait
+	// Despite are the earlier moves whose failure does not hold up this one.
+	Despite []*decide.Decision
 	// Behind names the guest that a new member joins after. It is empty for all other tasks.
 	Behind string
 	// SnapshotFirst is true for the restart that begins an upgrade of k3s.
@@ -104,6 +106,12 @@ func (q *queue) awaitPrerequisites(t *Task) {
 		}
 	}
 	switch t.Kind {
+	case decide.Migrate: // a step through a server runs on the host that the server is about to leave
+		for _, earlier := range q.tasks {
+			if earlier.Kind == decide.FinishRestart && earlier.Via.Name == t.Guest.Name {
+				t.await(earlier, Done)
+			}
+		}
 	case decide.Label:
 		t.await(q.last[t.Via.Name], Done)
 	case decide.Uncordon, decide.FinishRestart:

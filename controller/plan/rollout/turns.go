@@ -8,6 +8,7 @@ type turns struct {
 	last    *Task   // the latest interruption
 	server  bool    // some interruption so far takes a server away
 	soaking []*Task // the soaks of guests that an earlier run interrupted
+	moves   []*Task // the migrations so far
 }
 
 // takesTurn reports whether a decision is an interruption. Agents follow a new address together, and what a person
@@ -40,7 +41,20 @@ func (tu *turns) enter(q *queue, t *Task) {
 	for _, soak := range tu.soaking {
 		t.await(soak, Done)
 	}
-	*tu = turns{last: t, server: tu.server || t.Outcome().Want.IsServer()}
+	if t.Kind == decide.Migrate {
+		tu.enterMove(t)
+	}
+	tu.last, tu.soaking, tu.server = t, nil, tu.server || t.Outcome().Want.IsServer()
+}
+
+// enterMove lets a move go on after an earlier one has failed, unless that one may have left another member stopped.
+func (tu *turns) enterMove(t *Task) {
+	for _, earlier := range tu.moves {
+		if earlier.Disrupts != decide.StopsVM || !earlier.Guest.Want.IsMember() || !t.Guest.Want.IsMember() {
+			t.Despite = append(t.Despite, earlier.Decision)
+		}
+	}
+	tu.moves = append(tu.moves, t)
 }
 
 // serversBack returns the task after which no server is away, or nil if the plan interrupts none.

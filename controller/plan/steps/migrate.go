@@ -2,6 +2,9 @@ package steps
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -27,8 +30,32 @@ func migrate(c *chain) {
 
 // moveVM adds the migration. The guest's later steps run on its new host.
 func moveVM(c *chain, reason string) {
-	c.step(homelabv1.Action_ACTION_MIGRATE, reason).Target = c.guest.Target.Name
+	if slots := c.Route.Unlinks; len(slots) > 0 {
+		reason += fmt.Sprintf("; first a full, raw copy replaces the linked clone %s", strings.Join(slots, ", "))
+	}
+	for _, from := range slices.Sorted(maps.Keys(c.Route.Storages)) {
+		reason += fmt.Sprintf("; its disks on %s go to %s", from, c.Route.Storages[from])
+	}
+	s := c.step(homelabv1.Action_ACTION_MIGRATE, reason)
+	s.Target, s.Slots, s.Storages, s.Restarts = c.guest.Target.Name, c.Route.Unlinks, c.Route.Storages, c.Restarting != nil
 	c.guest = c.Becomes
+}
+
+// untilMoved returns the ids of the steps of a move, up to its migration.
+func (c *chain) untilMoved() (ids []string) {
+	for _, s := range c.steps {
+		if ids = append(ids, s.GetId()); s.GetAction() == homelabv1.Action_ACTION_MIGRATE {
+			break
+		}
+	}
+	return ids
+}
+
+func placeSnippet(c *chain) {
+	s := c.next(c.draft(c.Host, homelabv1.Action_ACTION_SNIPPET, c.Reason))
+	if s.Snippet = c.Snippet.Volume; c.Snippet.VMHost != c.Host {
+		s.Target = c.Snippet.VMHost.Name
+	}
 }
 
 func giveAccess(c *chain) {

@@ -24,6 +24,8 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Restart:  restart,
 	decide.Migrate:  migrate,
 
+	decide.PlaceSnippet: placeSnippet,
+
 	decide.Start:      wake(homelabv1.Action_ACTION_START),
 	decide.Resume:     wake(homelabv1.Action_ACTION_RESUME),
 	decide.Reset:      wake(homelabv1.Action_ACTION_RESET),
@@ -81,6 +83,9 @@ func Build(tasks []*rollout.Task) (steps []*homelabv1.Step, ok bool) {
 		first := chains[t.Decision].steps[0]
 		for _, w := range t.After {
 			first.After = append(first.After, chains[w.On].reached(w.Until))
+		}
+		for _, move := range t.Despite {
+			first.Despite = append(first.Despite, chains[move].untilMoved()...)
 		}
 		slices.Sort(first.After)
 		first.After = slices.Compact(first.After)

@@ -1521,7 +1521,10 @@ type Destination struct {
 	// The name of the node in Proxmox.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	// Storages that have another name there: from the name here to the name there.
-	Storages      map[string]string `protobuf:"bytes,2,rep,name=storages,proto3" json:"storages,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Storages map[string]string `protobuf:"bytes,2,rep,name=storages,proto3" json:"storages,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Slots of the linked clones that first get a full copy of their own on the same storage. Proxmox migrates no linked
+	// clone on local storage.
+	Unlink        []string `protobuf:"bytes,3,rep,name=unlink,proto3" json:"unlink,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1568,6 +1571,168 @@ func (x *Destination) GetStorages() map[string]string {
 		return x.Storages
 	}
 	return nil
+}
+
+func (x *Destination) GetUnlink() []string {
+	if x != nil {
+		return x.Unlink
+	}
+	return nil
+}
+
+// Drive is a volume, CD or device of the host that some section of a VM's configuration names.
+type Drive struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Where it is attached now (scsi0, ide2, unused0); empty when only a snapshot or a pending change names it.
+	Slot string `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	// Proxmox's volume id, a path on the host, or cdrom for the host's own CD drive.
+	Volid string `protobuf:"bytes,2,opt,name=volid,proto3" json:"volid,omitempty"`
+	// Size in bytes; 0 when not known.
+	SizeBytes int64 `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// Whether it is a CD. The cloud-init drive is one.
+	Cdrom bool `protobuf:"varint,4,opt,name=cdrom,proto3" json:"cdrom,omitempty"`
+	// Whether the configuration says that all nodes have it (shared=1).
+	Shared bool `protobuf:"varint,5,opt,name=shared,proto3" json:"shared,omitempty"`
+	// Whether a snapshot of the VM includes it.
+	InSnapshot bool `protobuf:"varint,6,opt,name=in_snapshot,json=inSnapshot,proto3" json:"in_snapshot,omitempty"`
+	// Whether replication leaves it out (replicate=0).
+	NotReplicated bool `protobuf:"varint,7,opt,name=not_replicated,json=notReplicated,proto3" json:"not_replicated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Drive) Reset() {
+	*x = Drive{}
+	mi := &file_homelab_v1_guest_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Drive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Drive) ProtoMessage() {}
+
+func (x *Drive) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_guest_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Drive.ProtoReflect.Descriptor instead.
+func (*Drive) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Drive) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *Drive) GetVolid() string {
+	if x != nil {
+		return x.Volid
+	}
+	return ""
+}
+
+func (x *Drive) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *Drive) GetCdrom() bool {
+	if x != nil {
+		return x.Cdrom
+	}
+	return false
+}
+
+func (x *Drive) GetShared() bool {
+	if x != nil {
+		return x.Shared
+	}
+	return false
+}
+
+func (x *Drive) GetInSnapshot() bool {
+	if x != nil {
+		return x.InSnapshot
+	}
+	return false
+}
+
+func (x *Drive) GetNotReplicated() bool {
+	if x != nil {
+		return x.NotReplicated
+	}
+	return false
+}
+
+// Replication is a job that copies the disks of a VM to another node.
+type Replication struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of that node in Proxmox.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Whether the job is being removed.
+	Removing      bool `protobuf:"varint,2,opt,name=removing,proto3" json:"removing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Replication) Reset() {
+	*x = Replication{}
+	mi := &file_homelab_v1_guest_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Replication) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Replication) ProtoMessage() {}
+
+func (x *Replication) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_guest_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Replication.ProtoReflect.Descriptor instead.
+func (*Replication) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Replication) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *Replication) GetRemoving() bool {
+	if x != nil {
+		return x.Removing
+	}
+	return false
 }
 
 // VirtualMachine is one VM on a host. It can be a VM that we did not create.
@@ -1648,14 +1813,20 @@ type VirtualMachine struct {
 	// configuration could not be read.
 	Hardware *Hardware `protobuf:"bytes,34,opt,name=hardware,proto3" json:"hardware,omitempty"`
 	// Names of the Proxmox settings that take effect at the next start (memory, net0).
-	Pending       []string `protobuf:"bytes,35,rep,name=pending,proto3" json:"pending,omitempty"`
+	Pending []string `protobuf:"bytes,35,rep,name=pending,proto3" json:"pending,omitempty"`
+	// All that a migration takes along or stops at; empty from older agents.
+	Drives []*Drive `protobuf:"bytes,100,rep,name=drives,proto3" json:"drives,omitempty"`
+	// Its replication jobs.
+	Replications []*Replication `protobuf:"bytes,101,rep,name=replications,proto3" json:"replications,omitempty"`
+	// The snippets that Proxmox reads for cloud-init when the VM starts (local:snippets/x.yaml); empty from older agents.
+	Snippets      []string `protobuf:"bytes,102,rep,name=snippets,proto3" json:"snippets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VirtualMachine) Reset() {
 	*x = VirtualMachine{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[11]
+	mi := &file_homelab_v1_guest_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1838,7 @@ func (x *VirtualMachine) String() string {
 func (*VirtualMachine) ProtoMessage() {}
 
 func (x *VirtualMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[11]
+	mi := &file_homelab_v1_guest_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1851,7 @@ func (x *VirtualMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VirtualMachine.ProtoReflect.Descriptor instead.
 func (*VirtualMachine) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{11}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *VirtualMachine) GetVmid() int32 {
@@ -1928,6 +2099,27 @@ func (x *VirtualMachine) GetPending() []string {
 	return nil
 }
 
+func (x *VirtualMachine) GetDrives() []*Drive {
+	if x != nil {
+		return x.Drives
+	}
+	return nil
+}
+
+func (x *VirtualMachine) GetReplications() []*Replication {
+	if x != nil {
+		return x.Replications
+	}
+	return nil
+}
+
+func (x *VirtualMachine) GetSnippets() []string {
+	if x != nil {
+		return x.Snippets
+	}
+	return nil
+}
+
 // GuestLook is the result of a check inside a guest.
 type GuestLook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1963,7 +2155,7 @@ type GuestLook struct {
 
 func (x *GuestLook) Reset() {
 	*x = GuestLook{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[12]
+	mi := &file_homelab_v1_guest_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2167,7 @@ func (x *GuestLook) String() string {
 func (*GuestLook) ProtoMessage() {}
 
 func (x *GuestLook) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[12]
+	mi := &file_homelab_v1_guest_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2180,7 @@ func (x *GuestLook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuestLook.ProtoReflect.Descriptor instead.
 func (*GuestLook) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{12}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GuestLook) GetIdentity() *Identity {
@@ -2116,7 +2308,7 @@ type K3SLook struct {
 
 func (x *K3SLook) Reset() {
 	*x = K3SLook{}
-	mi := &file_homelab_v1_guest_proto_msgTypes[13]
+	mi := &file_homelab_v1_guest_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2128,7 +2320,7 @@ func (x *K3SLook) String() string {
 func (*K3SLook) ProtoMessage() {}
 
 func (x *K3SLook) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_guest_proto_msgTypes[13]
+	mi := &file_homelab_v1_guest_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2141,7 +2333,7 @@ func (x *K3SLook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use K3SLook.ProtoReflect.Descriptor instead.
 func (*K3SLook) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{13}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *K3SLook) GetLooked() *Fact {
@@ -2380,13 +2572,28 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\avolumes\x18\x01 \x03(\v2\x12.homelab.v1.VolumeR\avolumes\x12,\n" +
 	"\bincoming\x18\x02 \x03(\v2\x10.homelab.v1.DiskR\bincoming\x12\x1c\n" +
 	"\tsnapshots\x18\x03 \x03(\tR\tsnapshots\x12\x16\n" +
-	"\x06claims\x18\x04 \x03(\tR\x06claims\"\xa1\x01\n" +
+	"\x06claims\x18\x04 \x03(\tR\x06claims\"\xb9\x01\n" +
 	"\vDestination\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12A\n" +
-	"\bstorages\x18\x02 \x03(\v2%.homelab.v1.Destination.StoragesEntryR\bstorages\x1a;\n" +
+	"\bstorages\x18\x02 \x03(\v2%.homelab.v1.Destination.StoragesEntryR\bstorages\x12\x16\n" +
+	"\x06unlink\x18\x03 \x03(\tR\x06unlink\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x80\t\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc6\x01\n" +
+	"\x05Drive\x12\x12\n" +
+	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x14\n" +
+	"\x05volid\x18\x02 \x01(\tR\x05volid\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\x12\x14\n" +
+	"\x05cdrom\x18\x04 \x01(\bR\x05cdrom\x12\x16\n" +
+	"\x06shared\x18\x05 \x01(\bR\x06shared\x12\x1f\n" +
+	"\vin_snapshot\x18\x06 \x01(\bR\n" +
+	"inSnapshot\x12%\n" +
+	"\x0enot_replicated\x18\a \x01(\bR\rnotReplicated\"=\n" +
+	"\vReplication\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\"\x84\n" +
+	"\n" +
 	"\x0eVirtualMachine\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2429,7 +2636,10 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\rlinked_clones\x18  \x03(\tR\flinkedClones\x12\x14\n" +
 	"\x05bound\x18! \x01(\tR\x05bound\x120\n" +
 	"\bhardware\x18\" \x01(\v2\x14.homelab.v1.HardwareR\bhardware\x12\x18\n" +
-	"\apending\x18# \x03(\tR\apending\"\xf7\x03\n" +
+	"\apending\x18# \x03(\tR\apending\x12)\n" +
+	"\x06drives\x18d \x03(\v2\x11.homelab.v1.DriveR\x06drives\x12;\n" +
+	"\freplications\x18e \x03(\v2\x17.homelab.v1.ReplicationR\freplications\x12\x1a\n" +
+	"\bsnippets\x18f \x03(\tR\bsnippets\"\xf7\x03\n" +
 	"\tGuestLook\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\"\n" +
@@ -2506,7 +2716,7 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
 	(ImageType)(0),                // 1: homelab.v1.ImageType
@@ -2524,76 +2734,80 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	(*Volume)(nil),                // 13: homelab.v1.Volume
 	(*Loss)(nil),                  // 14: homelab.v1.Loss
 	(*Destination)(nil),           // 15: homelab.v1.Destination
-	(*VirtualMachine)(nil),        // 16: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 17: homelab.v1.GuestLook
-	(*K3SLook)(nil),               // 18: homelab.v1.K3sLook
-	nil,                           // 19: homelab.v1.Disk.OptionsEntry
-	nil,                           // 20: homelab.v1.Nic.OptionsEntry
-	nil,                           // 21: homelab.v1.Hardware.OptionsEntry
-	nil,                           // 22: homelab.v1.Destination.StoragesEntry
-	(*durationpb.Duration)(nil),   // 23: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 25: homelab.v1.Fact
-	(*NodesView)(nil),             // 26: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 27: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 28: homelab.v1.ManifestsView
+	(*Drive)(nil),                 // 16: homelab.v1.Drive
+	(*Replication)(nil),           // 17: homelab.v1.Replication
+	(*VirtualMachine)(nil),        // 18: homelab.v1.VirtualMachine
+	(*GuestLook)(nil),             // 19: homelab.v1.GuestLook
+	(*K3SLook)(nil),               // 20: homelab.v1.K3sLook
+	nil,                           // 21: homelab.v1.Disk.OptionsEntry
+	nil,                           // 22: homelab.v1.Nic.OptionsEntry
+	nil,                           // 23: homelab.v1.Hardware.OptionsEntry
+	nil,                           // 24: homelab.v1.Destination.StoragesEntry
+	(*durationpb.Duration)(nil),   // 25: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 27: homelab.v1.Fact
+	(*NodesView)(nil),             // 28: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 29: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 30: homelab.v1.ManifestsView
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
-	19, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
-	20, // 1: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
+	21, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
+	22, // 1: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
 	0,  // 2: homelab.v1.Hardware.firmware:type_name -> homelab.v1.Firmware
 	6,  // 3: homelab.v1.Hardware.system_disk:type_name -> homelab.v1.Disk
 	6,  // 4: homelab.v1.Hardware.data_disks:type_name -> homelab.v1.Disk
 	7,  // 5: homelab.v1.Hardware.nics:type_name -> homelab.v1.Nic
 	8,  // 6: homelab.v1.Hardware.startup:type_name -> homelab.v1.Startup
-	21, // 7: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
+	23, // 7: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
 	1,  // 8: homelab.v1.ImageSource.type:type_name -> homelab.v1.ImageType
 	2,  // 9: homelab.v1.ImageSource.verification:type_name -> homelab.v1.Verification
 	5,  // 10: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
 	9,  // 11: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
 	10, // 12: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	23, // 13: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	23, // 14: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	23, // 15: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	25, // 13: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	25, // 14: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	25, // 15: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
 	3,  // 16: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
 	5,  // 17: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
 	10, // 18: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	24, // 19: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	26, // 19: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
 	13, // 20: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
 	6,  // 21: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
-	22, // 22: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
+	24, // 22: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
 	4,  // 23: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
 	13, // 24: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	25, // 25: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	25, // 26: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	27, // 25: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	27, // 26: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
 	6,  // 27: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	25, // 28: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	24, // 29: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	27, // 28: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	26, // 29: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
 	12, // 30: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
 	9,  // 31: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
-	5,  // 32: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	24, // 33: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	25, // 34: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	25, // 35: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	25, // 36: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	25, // 37: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
-	18, // 38: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	23, // 39: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
-	25, // 40: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	25, // 41: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	25, // 42: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	25, // 43: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	25, // 44: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	26, // 45: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	27, // 46: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	25, // 47: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	28, // 48: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	25, // 49: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	16, // 32: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
+	17, // 33: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
+	5,  // 34: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
+	26, // 35: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	27, // 36: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	27, // 37: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	27, // 38: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	27, // 39: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	20, // 40: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
+	25, // 41: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	27, // 42: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	27, // 43: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	27, // 44: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	27, // 45: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	27, // 46: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	28, // 47: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	29, // 48: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	27, // 49: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	30, // 50: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	27, // 51: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -2609,7 +2823,7 @@ func file_homelab_v1_guest_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

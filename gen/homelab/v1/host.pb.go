@@ -257,7 +257,12 @@ type Storage struct {
 	// Whether its snippets could be listed; unset for storages in the network, which may hang, and by older agents.
 	HookScriptsKnown *Fact `protobuf:"bytes,12,opt,name=hook_scripts_known,json=hookScriptsKnown,proto3" json:"hook_scripts_known,omitempty"`
 	// When a disk takes its space.
-	Provisioning  Provisioning `protobuf:"varint,13,opt,name=provisioning,proto3,enum=homelab.v1.Provisioning" json:"provisioning,omitempty"`
+	Provisioning Provisioning `protobuf:"varint,13,opt,name=provisioning,proto3,enum=homelab.v1.Provisioning" json:"provisioning,omitempty"`
+	// The other files among its snippets, by file name; complete only when hook_scripts_known is yes and the agent says
+	// places_snippets.
+	Snippets []string `protobuf:"bytes,100,rep,name=snippets,proto3" json:"snippets,omitempty"`
+	// Whether it keeps snapshots as a chain of volumes (snapshot-as-volume-chain).
+	VolumeChain   bool `protobuf:"varint,101,opt,name=volume_chain,json=volumeChain,proto3" json:"volume_chain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -381,6 +386,20 @@ func (x *Storage) GetProvisioning() Provisioning {
 		return x.Provisioning
 	}
 	return Provisioning_PROVISIONING_UNSPECIFIED
+}
+
+func (x *Storage) GetSnippets() []string {
+	if x != nil {
+		return x.Snippets
+	}
+	return nil
+}
+
+func (x *Storage) GetVolumeChain() bool {
+	if x != nil {
+		return x.VolumeChain
+	}
+	return false
 }
 
 // ClusterVmid is a VMID that is in use in the PVE cluster, from .vmlist.
@@ -1148,7 +1167,13 @@ type Observation struct {
 	// Whether the agent can move a detached disk (unused0) to a holder VM.
 	MovesUnusedDisks bool `protobuf:"varint,41,opt,name=moves_unused_disks,json=movesUnusedDisks,proto3" json:"moves_unused_disks,omitempty"`
 	// The host's processor; unset when not known.
-	Processor     *Processor `protobuf:"bytes,42,opt,name=processor,proto3" json:"processor,omitempty"`
+	Processor *Processor `protobuf:"bytes,42,opt,name=processor,proto3" json:"processor,omitempty"`
+	// Whether the agent lists snippets and mappings, and knows ACTION_SNIPPET.
+	PlacesSnippets bool `protobuf:"varint,100,opt,name=places_snippets,json=placesSnippets,proto3" json:"places_snippets,omitempty"`
+	// The resource mappings of the PVE cluster that have a device or folder on this node: pci:NAME, usb:NAME and dir:NAME.
+	Mappings []string `protobuf:"bytes,101,rep,name=mappings,proto3" json:"mappings,omitempty"`
+	// The guests for which the agent has written user-data, and still has the private host key: FLEET_GUEST_GENERATION.
+	HostKeys      []string `protobuf:"bytes,102,rep,name=host_keys,json=hostKeys,proto3" json:"host_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1487,6 +1512,27 @@ func (x *Observation) GetMovesUnusedDisks() bool {
 func (x *Observation) GetProcessor() *Processor {
 	if x != nil {
 		return x.Processor
+	}
+	return nil
+}
+
+func (x *Observation) GetPlacesSnippets() bool {
+	if x != nil {
+		return x.PlacesSnippets
+	}
+	return false
+}
+
+func (x *Observation) GetMappings() []string {
+	if x != nil {
+		return x.Mappings
+	}
+	return nil
+}
+
+func (x *Observation) GetHostKeys() []string {
+	if x != nil {
+		return x.HostKeys
 	}
 	return nil
 }
@@ -1915,7 +1961,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\acarrier\x18\x03 \x01(\v2\x10.homelab.v1.FactR\acarrier\x12/\n" +
 	"\n" +
 	"vlan_aware\x18\x04 \x01(\v2\x10.homelab.v1.FactR\tvlanAware\x12\x10\n" +
-	"\x03mtu\x18\x05 \x01(\x05R\x03mtu\"\xad\x04\n" +
+	"\x03mtu\x18\x05 \x01(\x05R\x03mtu\"\xec\x04\n" +
 	"\aStorage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x18\n" +
@@ -1933,7 +1979,9 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	" \x03(\v2 .homelab.v1.Storage.FoldersEntryR\afolders\x12!\n" +
 	"\fhook_scripts\x18\v \x03(\tR\vhookScripts\x12>\n" +
 	"\x12hook_scripts_known\x18\f \x01(\v2\x10.homelab.v1.FactR\x10hookScriptsKnown\x12<\n" +
-	"\fprovisioning\x18\r \x01(\x0e2\x18.homelab.v1.ProvisioningR\fprovisioning\x1a:\n" +
+	"\fprovisioning\x18\r \x01(\x0e2\x18.homelab.v1.ProvisioningR\fprovisioning\x12\x1a\n" +
+	"\bsnippets\x18d \x03(\tR\bsnippets\x12!\n" +
+	"\fvolume_chain\x18e \x01(\bR\vvolumeChain\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x01\n" +
@@ -1993,7 +2041,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x04type\x18\b \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\"=\n" +
 	"\tProcessor\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x1a\n" +
-	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\xf5\x0e\n" +
+	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\xd7\x0f\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2047,7 +2095,10 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\vkeeps_disks\x18( \x01(\bR\n" +
 	"keepsDisks\x12,\n" +
 	"\x12moves_unused_disks\x18) \x01(\bR\x10movesUnusedDisks\x123\n" +
-	"\tprocessor\x18* \x01(\v2\x15.homelab.v1.ProcessorR\tprocessor\"E\n" +
+	"\tprocessor\x18* \x01(\v2\x15.homelab.v1.ProcessorR\tprocessor\x12'\n" +
+	"\x0fplaces_snippets\x18d \x01(\bR\x0eplacesSnippets\x12\x1a\n" +
+	"\bmappings\x18e \x03(\tR\bmappings\x12\x1b\n" +
+	"\thost_keys\x18f \x03(\tR\bhostKeys\"E\n" +
 	"\x05Fence\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x10\n" +

@@ -103,47 +103,51 @@ const (
 	Action_ACTION_DEFRAG Action = 90
 	// End etcd's alarm NOSPACE through the guest, if all members that answer have room.
 	Action_ACTION_DISARM Action = 91
+	// Write the guest's cloud-init snippet on the host that has its VM. With a target: remove it from this host, which the
+	// VM has left.
+	Action_ACTION_SNIPPET Action = 100
 )
 
 // Enum value maps for Action.
 var (
 	Action_name = map[int32]string{
-		0:  "ACTION_UNSPECIFIED",
-		1:  "ACTION_FETCH",
-		2:  "ACTION_ROLLBACK",
-		3:  "ACTION_CREATE",
-		4:  "ACTION_START",
-		5:  "ACTION_BOOT",
-		6:  "ACTION_INIT",
-		7:  "ACTION_JOIN",
-		8:  "ACTION_VERIFY",
-		9:  "ACTION_SAVE",
-		10: "ACTION_SNAPSHOT",
-		11: "ACTION_DRAIN",
-		12: "ACTION_HALT",
-		13: "ACTION_STOP",
-		14: "ACTION_LEAVE",
-		15: "ACTION_CLEAN",
-		16: "ACTION_DETACH",
-		17: "ACTION_DESTROY",
-		18: "ACTION_ATTACH",
-		19: "ACTION_RESET",
-		20: "ACTION_RESUME",
-		21: "ACTION_SOAK",
-		22: "ACTION_ADOPT",
-		23: "ACTION_TEMPLATE",
-		24: "ACTION_PRUNE",
-		25: "ACTION_CHANGE",
-		26: "ACTION_UNCORDON",
-		27: "ACTION_FREE",
-		28: "ACTION_MIGRATE",
-		29: "ACTION_UPDATE",
-		30: "ACTION_LABEL",
-		31: "ACTION_RESTORE",
-		32: "ACTION_RESTART",
-		60: "ACTION_CHECK",
-		90: "ACTION_DEFRAG",
-		91: "ACTION_DISARM",
+		0:   "ACTION_UNSPECIFIED",
+		1:   "ACTION_FETCH",
+		2:   "ACTION_ROLLBACK",
+		3:   "ACTION_CREATE",
+		4:   "ACTION_START",
+		5:   "ACTION_BOOT",
+		6:   "ACTION_INIT",
+		7:   "ACTION_JOIN",
+		8:   "ACTION_VERIFY",
+		9:   "ACTION_SAVE",
+		10:  "ACTION_SNAPSHOT",
+		11:  "ACTION_DRAIN",
+		12:  "ACTION_HALT",
+		13:  "ACTION_STOP",
+		14:  "ACTION_LEAVE",
+		15:  "ACTION_CLEAN",
+		16:  "ACTION_DETACH",
+		17:  "ACTION_DESTROY",
+		18:  "ACTION_ATTACH",
+		19:  "ACTION_RESET",
+		20:  "ACTION_RESUME",
+		21:  "ACTION_SOAK",
+		22:  "ACTION_ADOPT",
+		23:  "ACTION_TEMPLATE",
+		24:  "ACTION_PRUNE",
+		25:  "ACTION_CHANGE",
+		26:  "ACTION_UNCORDON",
+		27:  "ACTION_FREE",
+		28:  "ACTION_MIGRATE",
+		29:  "ACTION_UPDATE",
+		30:  "ACTION_LABEL",
+		31:  "ACTION_RESTORE",
+		32:  "ACTION_RESTART",
+		60:  "ACTION_CHECK",
+		90:  "ACTION_DEFRAG",
+		91:  "ACTION_DISARM",
+		100: "ACTION_SNIPPET",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -182,6 +186,7 @@ var (
 		"ACTION_CHECK":       60,
 		"ACTION_DEFRAG":      90,
 		"ACTION_DISARM":      91,
+		"ACTION_SNIPPET":     100,
 	}
 )
 
@@ -561,7 +566,7 @@ type Step struct {
 	// The id of the etcd member to remove, in hex; for leave. Empty when there is none.
 	MemberId string `protobuf:"bytes,15,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// Slots of the data disks to move (scsi1); for detach and attach. For destroy: slots of the disks that must have
-	// been moved before.
+	// been moved before. For migrate: slots of the linked clones that are copied first.
 	Slots []string `protobuf:"bytes,16,rep,name=slots,proto3" json:"slots,omitempty"`
 	// SHA-256 of the image in hex; for fetch, template, prune and create. Empty when not known yet: the run resolves
 	// it.
@@ -584,12 +589,13 @@ type Step struct {
 	Missing bool `protobuf:"varint,25,opt,name=missing,proto3" json:"missing,omitempty"`
 	// The settings to change; for change.
 	Changes []*Change `protobuf:"bytes,26,rep,name=changes,proto3" json:"changes,omitempty"`
-	// Whether the VM only restarts, and is not destroyed afterwards; for drain, stop and detach.
+	// Whether the VM only restarts, and is not destroyed afterwards; for drain, stop and detach. For migrate: whether the
+	// VM was stopped for it.
 	Restarts bool `protobuf:"varint,27,opt,name=restarts,proto3" json:"restarts,omitempty"`
 	// The system disk that is kept when the VM is destroyed; for save and destroy. For detach, attach and free: the disk
 	// that is put away, brought back or freed.
 	Kept *KeptDisk `protobuf:"bytes,28,opt,name=kept,proto3" json:"kept,omitempty"`
-	// The host that the guest moves to; for migrate.
+	// The host that the guest moves to; for migrate. For snippet: the host that it has moved to.
 	Target string `protobuf:"bytes,29,opt,name=target,proto3" json:"target,omitempty"`
 	// The guest's earlier name; for adopt of a guest that is renamed.
 	Was string `protobuf:"bytes,30,opt,name=was,proto3" json:"was,omitempty"`
@@ -606,7 +612,13 @@ type Step struct {
 	// The Kubernetes objects that are deleted because no manifest holds them any more, named as in Manifest; for update.
 	Deletes []string `protobuf:"bytes,81,rep,name=deletes,proto3" json:"deletes,omitempty"`
 	// Whether etcd took no writes when the step was planned. The step may then pause the quorum, and waits for no Node.
-	EtcdFull      bool `protobuf:"varint,90,opt,name=etcd_full,json=etcdFull,proto3" json:"etcd_full,omitempty"`
+	EtcdFull bool `protobuf:"varint,90,opt,name=etcd_full,json=etcdFull,proto3" json:"etcd_full,omitempty"`
+	// Storages that have another name on the target: from the name here to the name there; for migrate.
+	Storages map[string]string `protobuf:"bytes,100,rep,name=storages,proto3" json:"storages,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Ids of steps whose failure does not skip this step. It still waits until all steps in after are done or skipped.
+	Despite []string `protobuf:"bytes,101,rep,name=despite,proto3" json:"despite,omitempty"`
+	// The snippet's volume (local:snippets/x.yaml); for snippet.
+	Snippet       string `protobuf:"bytes,102,opt,name=snippet,proto3" json:"snippet,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -891,6 +903,27 @@ func (x *Step) GetEtcdFull() bool {
 		return x.EtcdFull
 	}
 	return false
+}
+
+func (x *Step) GetStorages() map[string]string {
+	if x != nil {
+		return x.Storages
+	}
+	return nil
+}
+
+func (x *Step) GetDespite() []string {
+	if x != nil {
+		return x.Despite
+	}
+	return nil
+}
+
+func (x *Step) GetSnippet() string {
+	if x != nil {
+		return x.Snippet
+	}
+	return ""
 }
 
 // Note says what the plan leaves unchanged, and why.
@@ -1248,7 +1281,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\astorage\x18\x05 \x01(\tR\astorage\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
-	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xbd\b\n" +
+	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xea\t\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -1292,7 +1325,13 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"keeps_data\x18G \x01(\bR\tkeepsData\x12'\n" +
 	"\x0fignores_budgets\x18P \x01(\bR\x0eignoresBudgets\x12\x18\n" +
 	"\adeletes\x18Q \x03(\tR\adeletes\x12\x1b\n" +
-	"\tetcd_full\x18Z \x01(\bR\betcdFull\"\xc9\x01\n" +
+	"\tetcd_full\x18Z \x01(\bR\betcdFull\x12:\n" +
+	"\bstorages\x18d \x03(\v2\x1e.homelab.v1.Step.StoragesEntryR\bstorages\x12\x18\n" +
+	"\adespite\x18e \x03(\tR\adespite\x12\x18\n" +
+	"\asnippet\x18f \x01(\tR\asnippet\x1a;\n" +
+	"\rStoragesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x01\n" +
 	"\x04Note\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.homelab.v1.NoteKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -1318,7 +1357,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"SpecChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\breplaces\x18\x02 \x01(\tR\breplaces\x12\x18\n" +
-	"\amissing\x18\x03 \x03(\tR\amissing*\xab\x05\n" +
+	"\amissing\x18\x03 \x03(\tR\amissing*\xbf\x05\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -1356,7 +1395,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x0eACTION_RESTART\x10 \x12\x10\n" +
 	"\fACTION_CHECK\x10<\x12\x11\n" +
 	"\rACTION_DEFRAG\x10Z\x12\x11\n" +
-	"\rACTION_DISARM\x10[*\xa0\x01\n" +
+	"\rACTION_DISARM\x10[\x12\x12\n" +
+	"\x0eACTION_SNIPPET\x10d*\xa0\x01\n" +
 	"\n" +
 	"ChangeCost\x12\x1b\n" +
 	"\x17CHANGE_COST_UNSPECIFIED\x10\x00\x12\x14\n" +
@@ -1388,7 +1428,7 @@ func file_homelab_v1_plan_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_plan_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_homelab_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_homelab_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_homelab_v1_plan_proto_goTypes = []any{
 	(Action)(0),                   // 0: homelab.v1.Action
 	(ChangeCost)(0),               // 1: homelab.v1.ChangeCost
@@ -1400,36 +1440,38 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*Plan)(nil),                  // 7: homelab.v1.Plan
 	(*NextPart)(nil),              // 8: homelab.v1.NextPart
 	(*SpecChange)(nil),            // 9: homelab.v1.SpecChange
-	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
-	(CloneKind)(0),                // 11: homelab.v1.CloneKind
-	(ImageType)(0),                // 12: homelab.v1.ImageType
-	(*Loss)(nil),                  // 13: homelab.v1.Loss
-	(Cause)(0),                    // 14: homelab.v1.Cause
-	(*HostDrain)(nil),             // 15: homelab.v1.HostDrain
+	nil,                           // 10: homelab.v1.Step.StoragesEntry
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(CloneKind)(0),                // 12: homelab.v1.CloneKind
+	(ImageType)(0),                // 13: homelab.v1.ImageType
+	(*Loss)(nil),                  // 14: homelab.v1.Loss
+	(Cause)(0),                    // 15: homelab.v1.Cause
+	(*HostDrain)(nil),             // 16: homelab.v1.HostDrain
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
-	10, // 1: homelab.v1.KeptDisk.until:type_name -> google.protobuf.Timestamp
+	11, // 1: homelab.v1.KeptDisk.until:type_name -> google.protobuf.Timestamp
 	0,  // 2: homelab.v1.Step.action:type_name -> homelab.v1.Action
-	11, // 3: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
-	12, // 4: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
+	12, // 3: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
+	13, // 4: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
 	3,  // 5: homelab.v1.Step.changes:type_name -> homelab.v1.Change
 	4,  // 6: homelab.v1.Step.kept:type_name -> homelab.v1.KeptDisk
-	13, // 7: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
-	2,  // 8: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	10, // 9: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	14, // 10: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	5,  // 11: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	6,  // 12: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	9,  // 13: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	15, // 14: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	8,  // 15: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
-	7,  // 16: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	14, // 7: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
+	10, // 8: homelab.v1.Step.storages:type_name -> homelab.v1.Step.StoragesEntry
+	2,  // 9: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
+	11, // 10: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	15, // 11: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	5,  // 12: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	6,  // 13: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	9,  // 14: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	16, // 15: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	8,  // 16: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	7,  // 17: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }
@@ -1446,7 +1488,7 @@ func file_homelab_v1_plan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_plan_proto_rawDesc), len(file_homelab_v1_plan_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

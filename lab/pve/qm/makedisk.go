@@ -269,6 +269,11 @@ func (r *VMs) importFrom(vmid string, d *drive, m *made) error {
 	if err := r.CopyInto(v, path, srcFormat); err != nil {
 		return err
 	}
+	if fromVolume {
+		if err := disk.CopyTree(r.Path(path), r.Path(v.Path())); err != nil {
+			return err
+		}
+	}
 	d.file, d.opts["size"] = v.ID, schema.FormatSize(storage.RoundUp(size, 512))
 	delete(d.opts, "import-from")
 	delete(d.opts, "format")

@@ -1,12 +1,13 @@
 package qm
 
 import (
-	"maps"
+	"errors"
+	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/lab/disk"
+	"github.com/homeiac/homelab/lab/pve/cluster"
 	"github.com/homeiac/homelab/lab/pve/fail"
 	"github.com/homeiac/homelab/lab/pve/node"
 	"github.com/homeiac/homelab/lab/pve/schema"
@@ -33,9 +34,13 @@ func (r *VMs) migrate(p schema.Params) error {
 	if err := c.checkLock(); err != nil {
 		return err
 	}
+	targets := cluster.ReplicationTargets(r.Node, vmid)
+	_, replicated := targets[target]
 	switch running := r.Running(vmid) != 0; {
 	case running && !p.On("online"):
 		return fail.With(2, "can't migrate running VM without --online")
+	case running && len(targets) > 0 && !replicated && !p.On("force"):
+		return fail.With(2, "Cannot live-migrate replicated VM to node '%s' - not a replication target. Use 'force' to override.", target)
 	case !running && p.On("online"):
 		r.Warnf("VM isn't running. Doing offline migration instead.\n")
 	}
@@ -43,9 +48,15 @@ func (r *VMs) migrate(p schema.Params) error {
 	if err != nil {
 		return err
 	}
+	if err := New(other.NewCall(r.Context(), r.Stdin, r.Out, r.Out)).checkStorageMap(p["targetstorage"]); err != nil {
+		return err
+	}
 	return r.task("qmigrate", vmid, func(t *VMs) error {
-		there := New(other.NewCall(t.Context(), t.Stdin, t.Out, t.Out))
-		return t.WithLock(vmid, func() error { return t.moveTo(there, vmid, storageMap(p["targetstorage"])) })
+		m := &migration{
+			VMs: t, there: New(other.NewCall(t.Context(), t.Stdin, t.Out, t.Out)), vmid: vmid, params: p,
+			storeThere: storageMap(p["targetstorage"]), replicated: replicated, jobRemoved: targets[target],
+		}
+		return t.WithLock(vmid, m.run)
 	})
 }
 
@@ -83,102 +94,140 @@ func storageMap(text string) func(string) string {
 	}
 }
 
-// allocateAt makes the volume on the other node that src is copied to.
-func (r *VMs) allocateAt(there *VMs, store, vmid string, src *storage.Volume, d drive) (*storage.Volume, error) {
-	to, err := there.UsableStorage(store)
+// checkStorageMap refuses a storage of --targetstorage that cannot hold disks on this node.
+func (r *VMs) checkStorageMap(text string) error {
+	for pair := range strings.SplitSeq(text, ",") {
+		id := pair[strings.Index(pair, ":")+1:]
+		if id == "" || id == "1" {
+			continue
+		}
+		s, err := r.EnabledStorage(id)
+		if err != nil {
+			return err
+		}
+		if !s.Holds("images") {
+			return fail.With(255, "storage '%s' does not support vm images", id)
+		}
+	}
+	return nil
+}
+
+// migration is one task of qm migrate.
+type migration struct {
+	*VMs
+	there      *VMs
+	vmid       string
+	params     schema.Params
+	storeThere func(string) string
+	// replicated says that a job copies the VM to the other node, jobRemoved that it is marked for removal.
+	replicated, jobRemoved bool
+	running                bool
+}
+
+func (m *migration) run() error {
+	c, err := m.load(m.vmid)
+	if err != nil {
+		return err
+	}
+	m.running = m.Running(m.vmid) != 0
+	m.Printf("starting migration of VM %s to node '%s' (%s)\n", m.vmid, m.there.Config().NodeName, m.there.Config().Address)
+	local, err := m.check(c)
+	if err != nil {
+		m.Printf("ERROR: migration aborted (duration 00:00:00): %v\n", err)
+		return fail.With(255, "migration aborted")
+	}
+	if m.running {
+		if err := m.end(m.vmid, stopOptions{force: true, timeout: seconds("", m.Limits().QMPQuit)}); err != nil {
+			return err
+		}
+	}
+	moved, err := m.send(c, local)
+	if err != nil {
+		if m.running {
+			_ = m.boot(m.vmid, c.main)
+		}
+		m.Printf("ERROR: migration aborted (duration 00:00:00): %v\n", err)
+		return fail.With(255, "migration aborted")
+	}
+	if err := m.there.store(m.vmid, moved); err != nil {
+		return err
+	}
+	for _, v := range local {
+		if err := m.FreeVolume(v.ID); err != nil {
+			m.Warnf("%v\n", err)
+		}
+	}
+	if m.running && strings.Contains(moved.main["cpu"], "host") && m.Config().Trouble.OtherCPU != m.there.Config().Trouble.OtherCPU {
+		m.Printf("ERROR: tunnel replied 'ERR: resume failed - VM %s not running' to command 'resume %[1]s'\nERROR: migration finished with problems\n", m.vmid)
+		return fail.With(255, "migration problems")
+	}
+	if m.running {
+		if err := m.there.boot(m.vmid, moved.main); err != nil {
+			return err
+		}
+	}
+	m.Printf("migration finished successfully\n")
+	return nil
+}
+
+// send copies the local volumes, takes the configuration off this node, and returns it as the other node gets it.
+// After a failure it frees the copies.
+func (m *migration) send(c *conf, local []localVolume) (moved *conf, err error) {
+	var copies made
+	defer func() {
+		if err != nil {
+			m.there.freeAll(copies)
+		}
+	}()
+	var renames []string
+	for _, src := range local {
+		v, err := m.allocate(src)
+		if err != nil {
+			return nil, fmt.Errorf("storage migration for '%s' to storage '%s' failed - %w", src.ID, m.storeThere(src.Store.ID), err)
+		}
+		copies, renames = append(copies, v.ID), append(renames, src.ID, v.ID)
+		if err := m.there.CopyFile(v, m.Path(src.Path()), src.Path(), src.Format); err != nil {
+			return nil, err
+		}
+		if err := copyContents(src.drive, m.Path(src.Path()), m.there.Path(v.Path())); err != nil {
+			return nil, err
+		}
+	}
+	moved = parseConf(m.vmid, []byte(strings.NewReplacer(renames...).Replace(c.format())))
+	return moved, m.RemovePVE("nodes/" + m.Config().NodeName + "/qemu-server/" + m.vmid + ".conf")
+}
+
+// allocate makes the volume on the other node that src is copied to.
+func (m *migration) allocate(src localVolume) (*storage.Volume, error) {
+	to, err := m.there.UsableStorage(m.storeThere(src.Store.ID))
 	if err != nil {
 		return nil, err
 	}
 	format, name := src.Format, "" // the first name that is free
-	if !to.Files() {
-		format = "raw"
+	if m.running && src.attached {
+		if !to.Files() {
+			format = "raw"
+		}
+	} else if err := src.checkExchange(to); err != nil {
+		return nil, err
 	}
-	if d.cloudInit() {
-		name = "vm-" + vmid + "-cloudinit"
+	if src.drive.cloudInit() {
+		name = "vm-" + m.vmid + "-cloudinit"
 		if to.Files() {
 			name += "." + format
 		}
 	}
-	return there.AllocVolume(store, vmid, format, name, r.VolumeSize(src))
+	return m.there.AllocVolume(to.ID, m.vmid, format, name, m.VolumeSize(src.Volume))
 }
 
 // copyContents copies what the lab's guest reads from a volume.
 func copyContents(d drive, from, to string) error {
 	if !d.cloudInit() {
-		return disk.CopyTree(from, to)
+		return errors.Join(disk.CopyTree(from, to), disk.CopySnapshots(from, to))
 	}
 	ci, err := disk.ReadCloudInit(from)
 	if err != nil {
 		return nil //nolint:nilerr // it was never started
 	}
 	return disk.WriteCloudInit(to, ci)
-}
-
-func (r *VMs) moveTo(there *VMs, vmid string, storeThere func(string) string) error {
-	c, err := r.load(vmid)
-	if err != nil {
-		return err
-	}
-	r.Printf("starting migration of VM %s to node '%s' (%s)\n", vmid, there.Config().NodeName, there.Config().Address)
-	running := r.Running(vmid) != 0
-	if running {
-		if err := r.end(vmid, stopOptions{force: true, timeout: seconds("", r.Limits().QMPQuit)}); err != nil {
-			return err
-		}
-	}
-	var old, made []string
-	undo := func(err error) error {
-		for _, id := range made {
-			_ = there.FreeVolume(id)
-		}
-		if running {
-			_ = r.boot(vmid, c.main)
-		}
-		return fail.With(255, "migration aborted: %v", err)
-	}
-	moved := parseConf(vmid, []byte(c.format()))
-	for _, key := range slices.Sorted(maps.Keys(moved.main)) {
-		d := parseDrive(key, moved.main[key])
-		src, err := r.ExistingVolume(d.file)
-		if err != nil || src.VMID != vmid {
-			continue // no disk, or one on shared storage that somebody else has
-		}
-		r.Printf("found local disk '%s' (attached)\n", src.ID)
-		v, err := r.allocateAt(there, storeThere(src.Store.ID), vmid, src, d)
-		if err != nil {
-			return undo(err)
-		}
-		made = append(made, v.ID)
-		if err := there.CopyFile(v, r.Path(src.Path()), src.Path(), src.Format); err != nil {
-			return undo(err)
-		}
-		if err := copyContents(d, r.Path(src.Path()), there.Path(v.Path())); err != nil {
-			return undo(err)
-		}
-		old = append(old, src.ID)
-		d.file = v.ID
-		moved.main[key] = d.String()
-	}
-	if err := r.RemovePVE("nodes/" + r.Config().NodeName + "/qemu-server/" + vmid + ".conf"); err != nil {
-		return undo(err)
-	}
-	if err := there.store(vmid, moved); err != nil {
-		return err
-	}
-	for _, id := range old {
-		if err := r.FreeVolume(id); err != nil {
-			r.Warnf("%v\n", err)
-		}
-	}
-	if running && strings.Contains(moved.main["cpu"], "host") && r.Config().Trouble.OtherCPU != there.Config().Trouble.OtherCPU {
-		r.Printf("ERROR: tunnel replied 'ERR: resume failed - VM %s not running' to command 'resume %[1]s'\nERROR: migration finished with problems\n", vmid)
-		return fail.With(255, "migration problems")
-	}
-	if running {
-		if err := there.boot(vmid, moved.main); err != nil {
-			return err
-		}
-	}
-	r.Printf("migration finished successfully\n")
-	return nil
 }

@@ -1,6 +1,7 @@
 package qm
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -54,11 +55,24 @@ func (r *VMs) moveStorage(p schema.Params) error {
 	if target.ID == v.Store.ID && (p["format"] == "" || p["format"] == v.Format) {
 		return fail.With(255, "you can't move to the same storage with same format")
 	}
-	if r.Running(vmid) != 0 {
-		return fail.NotSimulated("moving the disk of a running VM")
+	if !target.Holds("images") {
+		return fail.BadParam(255, "storage", "storage '%s' does not support vm images", target.ID)
+	}
+	if p.On("delete") && slices.ContainsFunc(referenced(c), func(v localVolume) bool { return v.drive.file == d.file && v.snapshots }) {
+		return fail.With(255, "you can't move a disk with snapshots and delete the source")
 	}
 	return r.task("qmmove", vmid, func(t *VMs) error {
-		return t.WithLock(vmid, func() error { return t.moveLocked(c, d, v, p) })
+		return t.WithLock(vmid, func() error {
+			if t.Running(vmid) == 0 {
+				return t.moveLocked(c, d, v, p)
+			}
+			// The lab's guest starts again on the new disk, where the real one goes on.
+			if err := t.end(vmid, stopOptions{force: true, timeout: seconds("", t.Limits().QMPQuit)}); err != nil {
+				return err
+			}
+			err := t.moveLocked(c, d, v, p)
+			return errors.Join(err, t.boot(vmid, c.main))
+		})
 	})
 }
 

@@ -57,6 +57,15 @@ func (s *Storage) Kind() Type { return storageTypes[s.Type] }
 // Files says whether the storage's volumes are files.
 func (s *Storage) Files() bool { return s.Kind().files }
 
+// Shared says whether all nodes see the same volumes.
+func (s *Storage) Shared() bool {
+	on, _ := schema.ParseBool(s.get("shared"))
+	return on || slices.Contains([]string{"nfs", "cifs", "zfs"}, s.Type)
+}
+
+// Base is the name of the volume that a linked clone stands on, or "".
+func (v *Volume) Base() string { return v.base[strings.LastIndex(v.base, "/")+1:] }
+
 // Chained says whether snapshots are volumes that the present one stands on.
 func (s *Storage) Chained() bool {
 	on, _ := schema.ParseBool(s.get("snapshot-as-volume-chain"))

@@ -112,6 +112,26 @@ func Migrate(vmid int32, to *homelabv1.Destination) (Call, error) {
 	return qm(vmid, "migrate", argv...), nil
 }
 
+// MoveToRaw replaces a disk file with a raw copy on the same storage, also while the VM runs.
+func MoveToRaw(vmid int32, slot, storage, digest string) Call {
+	return qm(vmid, "disk move", slot, storage, "--format", "raw", "--delete", "1", "--digest", digest)
+}
+
+// CopyDisk replaces a disk of a stopped VM with a full copy on the same storage. Proxmox detaches the old volume.
+// options are the disk's settings without its volume and size.
+func CopyDisk(vmid int32, slot, storage, volid string, options map[string]string, digest string) Call {
+	value := storage + ":0,import-from=" + volid
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		value += "," + name + "=" + options[name]
+	}
+	return qm(vmid, "set", "--"+slot, value, "--digest", digest)
+}
+
+// FreeDetached frees the volume in a slot such as unused0.
+func FreeDetached(vmid int32, slot, digest string) Call {
+	return qm(vmid, "set", "--delete", slot, "--digest", digest)
+}
+
 // Describe sets the VM's description if the configuration still has the digest (Proxmox's
 // compare-and-swap). The driver claims a VM by rewriting its unchanged description.
 func Describe(vmid int32, description, digest string) Call {

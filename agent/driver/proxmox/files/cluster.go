@@ -70,9 +70,8 @@ func (h *Host) HAManaged() (map[int32]bool, error) {
 	return pveparse.HAManaged(text), nil
 }
 
-// Replicated maps each VM with a replication job to the reason why it cannot be recreated. Proxmox
-// destroys such a VM only after its job is deleted.
-func (h *Host) Replicated() (map[int32]string, error) {
+// Replicated returns the replication jobs, by VMID.
+func (h *Host) Replicated() (map[int32][]pveparse.ReplicationJob, error) {
 	text, err := os.ReadFile(h.PVE("replication.cfg"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -80,15 +79,11 @@ func (h *Host) Replicated() (map[int32]string, error) {
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "read /etc/pve/replication.cfg: %w", err)
 	}
-	why := map[int32]string{}
+	jobs := map[int32][]pveparse.ReplicationJob{}
 	for _, job := range pveparse.ReplicationJobs(text) {
-		if why[job.VMID] != "" {
-			why[job.VMID] += "; "
-		}
-		why[job.VMID] += fmt.Sprintf("Proxmox replicates it to %s and does not destroy it while it does; delete the job and wait a minute: pvesr delete %s; create it again afterwards: pvesr create-local-job %s %s",
-			job.Target, job.ID, job.ID, job.Target)
+		jobs[job.VMID] = append(jobs[job.VMID], job)
 	}
-	return why, nil
+	return jobs, nil
 }
 
 // VMIDs lists this host's VMs from their configuration files.

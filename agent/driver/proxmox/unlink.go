@@ -1,0 +1,86 @@
+package proxmox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	"github.com/homeiac/homelab/agent/driver/proxmox/programs"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/pveparse"
+)
+
+// unlink replaces the linked clone in a slot with a full copy on the same storage. qm disk move stays on a storage
+// only if the format changes, which works for files. Any other volume is imported again, while the VM is stopped.
+func (s *session) unlink(ctx context.Context, slot string) error {
+	vmid := s.id.GetVmid()
+	var clone pveparse.Drive
+	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+		c, err := s.changeable()
+		if errors.Is(err, errdefs.ErrNotFound) { // an earlier attempt has moved the VM
+			return args.Call{}, true, nil
+		}
+		if err != nil {
+			return args.Call{}, true, err
+		}
+		d, _ := c.Drive(slot)
+		if !d.Disk() || pveparse.Base(d.Volid) == "" {
+			return args.Call{}, true, nil
+		}
+		clone = d
+		s.report(programs.Progress(s.phase, fmt.Sprintf("copying disk %s (%s) of VM %d, so that it no longer needs its template", slot, human.Size(d.SizeBytes), vmid), remaining(ctx)))
+		call, err := s.copyCall(c, d)
+		return call, err != nil, err
+	})
+	if err != nil || clone.Volid == "" {
+		return err
+	}
+	return s.freeClone(ctx, clone)
+}
+
+// copyCall returns the call that copies a linked clone.
+func (s *session) copyCall(c *pveparse.Config, d pveparse.Drive) (args.Call, error) {
+	vmid, storage := s.id.GetVmid(), pveparse.Storage(d.Volid)
+	switch {
+	case pveparse.Foreign(d.Volid, vmid):
+		return args.Call{}, errdefs.Errorf(errdefs.ErrRefused, "%s belongs to another VMID", d.Volid)
+	case len(c.Snapshots) > 0:
+		return args.Call{}, errdefs.Errorf(errdefs.ErrRefused, "VM %d has snapshots (qm listsnapshot %[1]d)", vmid)
+	case pveparse.Format(d.Volid) != "raw":
+		return args.MoveToRaw(vmid, d.Slot, storage, c.Digest), nil
+	}
+	switch pid, _, err := s.d.qemu.AnyPID(vmid); {
+	case err != nil:
+		return args.Call{}, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %w", vmid, err)
+	case pid != 0:
+		return args.Call{}, errdefs.Errorf(errdefs.ErrRefused, "VM %d runs, and Proxmox copies a disk within storage %s only while its VM is stopped", vmid, storage)
+	}
+	options := pveparse.Options(c.Main.Keys[d.Slot], "file")
+	delete(options, "file")
+	delete(options, "size")
+	return args.CopyDisk(vmid, d.Slot, storage, d.Volid, options, c.Digest), nil
+}
+
+// freeClone checks that a copy has taken the place of a linked clone, and frees the clone if Proxmox has only
+// detached it.
+func (s *session) freeClone(ctx context.Context, clone pveparse.Drive) error {
+	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+		c, err := s.ownConfig()
+		if err != nil {
+			return args.Call{}, true, err
+		}
+		if d, _ := c.Drive(clone.Slot); !d.Disk() || pveparse.Base(d.Volid) != "" || d.SizeBytes < clone.SizeBytes {
+			return args.Call{}, true, errdefs.Errorf(errdefs.ErrRefused, "Proxmox reported success, but VM %d has %s there (qm config %[1]d)", s.id.GetVmid(), orNone(d.Volid))
+		}
+		drives := c.Main.Drives()
+		i := slices.IndexFunc(drives, func(d pveparse.Drive) bool { return d.Volid == clone.Volid && pveparse.Unused(d.Slot) })
+		if i < 0 {
+			return args.Call{}, true, nil
+		}
+		return args.FreeDetached(s.id.GetVmid(), drives[i].Slot, c.Digest), false, nil
+	})
+	return err
+}

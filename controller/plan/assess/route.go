@@ -1,0 +1,163 @@
+package assess
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/pveparse"
+)
+
+// Route says how Proxmox migrates a guest's VM to its Target. The rules are those of QemuMigrate.pm, and of the
+// storage plugins' export formats.
+type Route struct {
+	// Obstacles are the reasons for which Proxmox refuses, each with its way out.
+	Obstacles []string
+	// Stops says why a running VM must stop for the move, or is empty.
+	Stops string
+	// Unlinks are the slots of the linked clones that get a full copy first.
+	Unlinks []string
+	// Storages has the storages that have another name on the Target.
+	Storages map[string]string
+	// Foreign are the snippets of others that the VM needs at its next start, and that stay behind.
+	Foreign []string
+
+	g       *Guest
+	local   []*homelabv1.Drive // the volumes that are copied
+	planned map[string]string  // for each storage of those, where they go
+}
+
+// RouteOf returns the route of a guest whose Target answers. stopped is true if the VM stops for another reason.
+func (st *State) RouteOf(g *Guest, stopped bool) *Route {
+	r := &Route{g: g, planned: map[string]string{}}
+	stops := []string{otherCPU(g), r.checkDevices(), r.checkReplication()}
+	r.checkSnippets(st.Want.Fleet)
+	for _, d := range drivesOf(g) {
+		if r.isCopied(d) {
+			r.local = append(r.local, d)
+			stops = append(stops, r.checkClone(d), r.snapshotStops(d))
+		}
+	}
+	if g.NotStopped() {
+		r.Stops = cmp.Or(stops...)
+	}
+	r.mapStorages()
+	r.checkTransfers(g.NotStopped() && !stopped && r.Stops == "")
+	return r
+}
+
+func (r *Route) refuse(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(r.Obstacles, text) {
+		r.Obstacles = append(r.Obstacles, text)
+	}
+}
+
+// drivesOf returns the VM's drives, and the data disks that the Spec is about to add. An older agent reports only
+// the volumes.
+func drivesOf(g *Guest) []*homelabv1.Drive {
+	drives := slices.Clone(g.VM.GetDrives())
+	if len(drives) == 0 {
+		for _, v := range g.VM.GetVolumes() {
+			drives = append(drives, &homelabv1.Drive{Slot: v.GetSlot(), Volid: v.GetVolid(), SizeBytes: v.GetSizeBytes(), InSnapshot: len(g.VM.GetSnapshots()) > 0})
+		}
+	}
+	for _, d := range g.Want.DataDisks {
+		storage, ok := g.Host.Want.Storage(d.Storage)
+		if ok && !slices.ContainsFunc(drives, func(has *homelabv1.Drive) bool { return has.GetSlot() == d.Slot }) {
+			drives = append(drives, &homelabv1.Drive{Slot: d.Slot, Volid: fmt.Sprintf("%s:vm-%d-new", storage, g.VMID), SizeBytes: d.Size})
+		}
+	}
+	return drives
+}
+
+// otherCPU says why a running guest may crash on its Target, or returns "". That is a risk if it uses all features
+// of its host's CPU, and the Target may lack some.
+func otherCPU(g *Guest) string {
+	cpu := pveparse.Options(g.VM.GetHardware().GetOptions()["cpu"], "cputype")["cputype"]
+	from, to := g.Host.Obs.GetProcessor(), g.Target.Obs.GetProcessor()
+	switch {
+	case cpu != "host" && cpu != "max" && !g.Pending("cpu"):
+	case from == nil || to == nil:
+		return fmt.Sprintf("it uses its host's CPU type, and it is unknown whether %s has the same", g.Target.Name)
+	case from.GetFeatures() != to.GetFeatures():
+		return fmt.Sprintf("it uses its host's CPU type (%s), and %s has another (%s)", from.GetModel(), g.Target.Name, to.GetModel())
+	}
+	return ""
+}
+
+// hostPort matches the settings that give a VM a port or memory of its host.
+var hostPort = regexp.MustCompile(`^((serial|parallel)\d+|ivshmem)$`)
+
+// checkDevices adds the devices that tie the VM to its host, and says why others need a stop.
+func (r *Route) checkDevices() (stops string) {
+	hw := r.g.VM.GetHardware()
+	for _, d := range hw.GetPci() {
+		stops = r.checkDevice("pci", "PCI device", d, pveparse.Options(d, "host")["mapping"])
+	}
+	for _, d := range hw.GetUsb() {
+		if o := pveparse.Options(d, "host"); !strings.EqualFold(o["host"], "spice") {
+			stops = r.checkDevice("usb", "USB device", d, o["mapping"])
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(hw.GetOptions())) {
+		switch value := hw.GetOptions()[key]; {
+		case strings.HasPrefix(key, "virtiofs"):
+			stops = r.checkDevice("dir", "folder", value, pveparse.Options(value, "dirid")["dirid"])
+		case hostPort.MatchString(key) && value != "socket":
+			r.refuse("its setting %s ties it to %s\n  remove the setting for the move", key, r.g.Host.Name)
+		case key == "amd-sev", key == "intel-tdx", key == "vga" && pveparse.Options(value, "type")["clipboard"] == "vnc":
+			stops = "Proxmox does not move a running VM with its setting " + key
+		}
+	}
+	return stops
+}
+
+// checkDevice accepts a device that has a resource mapping on the Target. Such a device needs a stop.
+func (r *Route) checkDevice(kind, what, device, mapping string) (stops string) {
+	switch {
+	case mapping == "":
+		r.refuse("it has the %s %s of %s\n  remove the device for the move, or give it a resource mapping in Proxmox", what, device, r.g.Host.Name)
+	case !slices.Contains(r.g.Target.Obs.GetMappings(), kind+":"+mapping):
+		r.refuse("its %s %s has no known resource mapping on %s\n  add one in Proxmox, under Datacenter", what, mapping, r.g.Target.Name)
+	}
+	return fmt.Sprintf("it has the %s %s", what, mapping)
+}
+
+// replicated reports whether Proxmox replicates the VM to the Target.
+func (r *Route) replicated() bool {
+	return slices.ContainsFunc(r.g.VM.GetReplications(), func(job *homelabv1.Replication) bool { return job.GetNode() == r.g.Target.Obs.GetNodeName() })
+}
+
+func (r *Route) checkReplication() (stops string) {
+	for _, job := range r.g.VM.GetReplications() {
+		if job.GetRemoving() && job.GetNode() == r.g.Target.Obs.GetNodeName() {
+			r.refuse("Proxmox is removing its replication job\n  wait a minute, then hlctl apply")
+		}
+		if !r.replicated() {
+			stops = fmt.Sprintf("Proxmox replicates it to %s, and not to %s", job.GetNode(), r.g.Target.Name)
+		}
+	}
+	return stops
+}
+
+// checkSnippets makes sure that the Target can hold the files that the VM needs to start.
+func (r *Route) checkSnippets(fleet string) {
+	own := mark.OwnSnippet(r.g.VM.GetSnippets(), fleet, r.g.Generation)
+	for _, volid := range r.g.VM.GetSnippets() {
+		storage, name := pveparse.Snippet(volid)
+		there := r.g.Target.Storages[storage]
+		has := slices.Contains(there.GetSnippets(), name)
+		switch {
+		case there == nil || fact.IsNo(there.GetActive()):
+			r.refuse("its cloud-init snippet is on storage %s, which %s does not have\n  enable the storage there in Proxmox", storage, r.g.Target.Name)
+		case !there.GetShared() && !has && (own == "" || !strings.HasPrefix(volid, strings.TrimSuffix(own, "yaml"))):
+			r.Foreign = append(r.Foreign, volid)
+		}
+	}
+}

@@ -1,0 +1,237 @@
+package assess
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/change"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pveparse"
+)
+
+// isCopied reports whether Proxmox copies a drive to the Target. It adds an obstacle for one that it neither copies
+// nor finds there.
+func (r *Route) isCopied(d *homelabv1.Drive) bool {
+	g, volid := r.g, d.GetVolid()
+	storage := g.Host.Storages[pveparse.Storage(volid)]
+	switch there := g.Target.Storages[storage.GetName()]; {
+	case strings.HasPrefix(volid, "/") && d.GetShared():
+	case storage.GetShared() && (there == nil || fact.IsNo(there.GetActive())):
+		r.refuse("%s is on storage %s, which is not active on %s\n  enable the storage there in Proxmox", describeDrive(d), storage.GetName(), g.Target.Name)
+	case storage.GetShared():
+	case d.GetCdrom() && !isCloudInit(d):
+		r.refuse("its CD %s is only on %s\n  %s", volid, g.Host.Name, r.toRemove(d, "to eject it", "--"+d.GetSlot()+" none,media=cdrom"))
+	case strings.HasPrefix(volid, "/"):
+		r.refuse("%s is a device or file of %s\n  %s", describeDrive(d), g.Host.Name, r.toRemove(d, "to detach it", "--delete "+d.GetSlot()))
+	case storage == nil: // mayUseDisks refuses the guest
+	case pveparse.Foreign(volid, g.VMID):
+		r.refuse("%s belongs to VMID %d, and is on storage that only %s has\n  %s", describeDrive(d), pveparse.Owner(volid), g.Host.Name, r.toRemove(d, "to detach it", "--delete "+d.GetSlot()))
+	case !slices.Contains([]string{"dir", "btrfs", "zfspool", "lvmthin", "lvm"}, storage.GetType()):
+		r.refuse("Proxmox migrates nothing from storage %s (%s)\n  %s", storage.GetName(), storage.GetType(), r.toMove(d))
+	default:
+		return true
+	}
+	return false
+}
+
+func isCloudInit(d *homelabv1.Drive) bool {
+	return pveparse.Drive{Volid: d.GetVolid(), CDROM: d.GetCdrom()}.CloudInit()
+}
+
+// attached reports whether a drive is a disk that the guest uses now. Only those are mirrored while the VM runs.
+func attached(d *homelabv1.Drive) bool {
+	slot := d.GetSlot()
+	return slot != "" && slot != "tpmstate0" && !pveparse.Unused(slot) && !strings.HasPrefix(slot, "pending:") && !d.GetCdrom()
+}
+
+func describeDrive(d *homelabv1.Drive) string {
+	switch {
+	case isCloudInit(d):
+		return "its cloud-init drive"
+	case d.GetSlot() == "":
+		return "its volume " + d.GetVolid()
+	}
+	return fmt.Sprintf("its disk %s (%s)", d.GetSlot(), d.GetVolid())
+}
+
+// toRemove returns the way to take a drive out of the VM with qm set. A drive in a snapshot goes only with that.
+func (r *Route) toRemove(d *homelabv1.Drive, purpose, option string) string {
+	switch {
+	case d.GetInSnapshot():
+		return r.toDeleteSnapshots()
+	case d.GetSlot() == "":
+		return fmt.Sprintf("it waits for the next start; on %s, see: qm pending %d", r.g.Host.Name, r.g.VMID)
+	}
+	return fmt.Sprintf("%s, on %s: qm set %d %s", purpose, r.g.Host.Name, r.g.VMID, option)
+}
+
+func (r *Route) toMove(d *homelabv1.Drive) string {
+	if d.GetInSnapshot() && !isCloudInit(d) || d.GetSlot() == "" {
+		return r.toRemove(d, "", "")
+	}
+	return fmt.Sprintf("to move it to a storage that both hosts can use, on %s: qm disk move %d %s STORAGE --delete 1", r.g.Host.Name, r.g.VMID, d.GetSlot())
+}
+
+func (r *Route) toDeleteSnapshots() string {
+	return fmt.Sprintf("to delete its snapshots (%s), on %s: qm delsnapshot %d NAME", strings.Join(r.g.VM.GetSnapshots(), ", "), r.g.Host.Name, r.g.VMID)
+}
+
+// checkClone has a linked clone copied first, and says why that needs a stop.
+func (r *Route) checkClone(d *homelabv1.Drive) (stops string) {
+	g, linked := r.g, describeDrive(d)+" is a linked clone"
+	switch {
+	case pveparse.Base(d.GetVolid()) == "":
+	case len(g.VM.GetSnapshots()) > 0:
+		r.refuse("%s, and its snapshots need the template\n  %s", linked, r.toDeleteSnapshots())
+	case !attached(d):
+		r.refuse("%s, and is not attached\n  %s", linked, r.toRemove(d, "if you no longer need its data, to destroy it", "--delete "+d.GetSlot()))
+	case len(g.VM.GetDrives()) == 0:
+		r.refuse("%s, and the agent of %s is too old to copy it\n  hlctl hosts upgrade %[2]s", linked, g.Host.Name)
+	default:
+		r.Unlinks = append(r.Unlinks, d.GetSlot())
+		if pveparse.Format(d.GetVolid()) == "raw" {
+			return fmt.Sprintf("its disk %s is a linked clone, which Proxmox can copy on %s only while the VM is stopped", d.GetSlot(), pveparse.Storage(d.GetVolid()))
+		}
+	}
+	return ""
+}
+
+func (r *Route) snapshotStops(d *homelabv1.Drive) string {
+	if !d.GetInSnapshot() || d.GetCdrom() || r.replicates(d) {
+		return ""
+	}
+	return "it has snapshots on local storage"
+}
+
+// replicates reports whether the Target has a copy of a volume already.
+func (r *Route) replicates(d *homelabv1.Drive) bool {
+	return r.replicated() && !d.GetNotReplicated() && !d.GetCdrom() && r.g.Host.Storages[pveparse.Storage(d.GetVolid())].GetType() == "zfspool"
+}
+
+// mapStorages chooses a storage on the Target for each storage that is copied. Proxmox takes one for all disks of a
+// storage. A disk that is where the Spec has it goes where the Spec has it on the Target. Any other keeps the name of
+// its storage if it can.
+func (r *Route) mapStorages() {
+	g, chosenBy := r.g, map[string]*homelabv1.Drive{}
+	for _, d := range r.local {
+		from, kind := pveparse.Storage(d.GetVolid()), storageKind(g, d.GetSlot())
+		to, ok := g.Target.Want.Storage(kind)
+		if here, _ := g.Host.Want.Storage(kind); r.replicates(d) {
+			to = from
+		} else if here != from || kind == "" {
+			continue
+		} else if !ok {
+			r.refuse("%s has no storage for %s\n  add hosts.%[1]s.storage.%[2]s to the Spec", g.Target.Name, kind)
+			continue
+		}
+		if first := chosenBy[from]; first != nil && r.planned[from] != to {
+			r.refuse("its disks %s and %s are both on %s, and Proxmox cannot send one to %s and the other to %s\n  give both the same storage in hosts.%s.storage",
+				first.GetSlot(), d.GetSlot(), from, r.planned[from], to, g.Target.Name)
+			continue
+		}
+		r.planned[from], chosenBy[from] = to, d
+	}
+	for _, d := range r.local {
+		from := pveparse.Storage(d.GetVolid())
+		if same := g.Target.Storages[from]; r.planned[from] == "" && !fact.IsNo(same.GetActive()) && slices.Contains(same.GetContent(), contentImages) {
+			r.planned[from] = from
+		} else if r.planned[from] == "" {
+			r.planned[from], _ = g.Target.Want.Storage(KindDisks)
+		}
+	}
+	r.Storages = maps.Clone(r.planned)
+	maps.DeleteFunc(r.Storages, func(from, to string) bool { return from == to })
+}
+
+// storageKind returns the kind of storage that the Spec gives the disk in a slot, or "".
+func storageKind(g *Guest, slot string) string {
+	if slot == change.SystemSlot {
+		return KindDisks
+	}
+	for _, d := range g.Want.DataDisks {
+		if d.Slot == slot {
+			return d.Storage
+		}
+	}
+	return ""
+}
+
+// checkTransfers adds the volumes that their new storage cannot import. While the VM runs, its attached disks are
+// mirrored, which works between all types of storage.
+func (r *Route) checkTransfers(live bool) {
+	g := r.g
+	var refused []*homelabv1.Drive
+	for _, d := range r.local {
+		from, to := r.ends(d)
+		switch format := r.format(d); {
+		case to == nil || live && attached(d): // CheckMigration refuses a storage that does not exist
+		case d.GetInSnapshot() && !d.GetCdrom() && stream(from, format, true) == "":
+			r.refuse("Proxmox does not migrate snapshots on storage %s (%s)\n  %s", from.GetName(), from.GetType(), r.toDeleteSnapshots())
+		case stream(from, format, d.GetInSnapshot() && !d.GetCdrom()) != stream(to, format, d.GetInSnapshot() && !d.GetCdrom()):
+			refused = append(refused, d)
+		}
+	}
+	for _, d := range refused {
+		from, to := r.ends(d)
+		way := r.toMove(d)
+		switch {
+		case isCloudInit(d) && len(refused) > 1:
+			continue
+		case isCloudInit(d) && !d.GetInSnapshot():
+			way = fmt.Sprintf("to move without it, on %s: qm set %d --%s none,media=cdrom\n  then hlctl apply, and on %s: qm set %[2]d --%[3]s %[5]s:cloudinit", g.Host.Name, g.VMID, d.GetSlot(), g.Target.Name, to.GetName())
+		}
+		r.refuse("Proxmox cannot send %s from %s (%s) to %s (%s) of %s\n  %s", describeDrive(d), from.GetName(), from.GetType(), to.GetName(), to.GetType(), g.Target.Name, way)
+	}
+}
+
+// ends returns the storage of a volume that is copied, and its storage on the Target.
+func (r *Route) ends(d *homelabv1.Drive) (from, to *homelabv1.Storage) {
+	name := pveparse.Storage(d.GetVolid())
+	return r.g.Host.Storages[name], r.g.Target.Storages[r.planned[name]]
+}
+
+// format returns the format that a volume has when it is sent.
+func (r *Route) format(d *homelabv1.Drive) string {
+	if slices.Contains(r.Unlinks, d.GetSlot()) {
+		return "raw"
+	}
+	return pveparse.Format(d.GetVolid())
+}
+
+// stream returns the kind of stream in which a storage exports and imports a volume, or "" if it has none.
+func stream(s *homelabv1.Storage, format string, withSnapshots bool) string {
+	switch kind := s.GetType(); {
+	case kind == "zfspool" || kind == "zfs":
+		return kind
+	case kind == "btrfs" && format == "raw" && withSnapshots:
+		return kind
+	case format == "raw" && !withSnapshots:
+		return format
+	case s.GetPath() == "" || kind == "btrfs" || withSnapshots && (format != "qcow2" || s.GetVolumeChain()):
+		return ""
+	}
+	return format
+}
+
+// room returns the bytes that the route needs on each storage of the guest's host and of its Target. A mirror may
+// write the whole disk, also to thin storage. The copy of a thin clone cannot exceed what its storage holds.
+func (r *Route) room() (here, there map[string]int64) {
+	here, there = map[string]int64{}, map[string]int64{}
+	for _, d := range r.local {
+		from, _ := r.ends(d)
+		size := d.GetSizeBytes()
+		if !r.replicates(d) {
+			there[r.planned[from.GetName()]] += size
+		}
+		if from.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN {
+			size = min(size, from.GetTotalBytes()-from.GetFreeBytes())
+		}
+		if slices.Contains(r.Unlinks, d.GetSlot()) {
+			here[from.GetName()] += size
+		}
+	}
+	return here, there
+}

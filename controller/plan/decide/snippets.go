@@ -1,0 +1,86 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/pveparse"
+)
+
+// placeSnippets follows a migration by an administrator or by Proxmox HA, whatever host the Spec names. Proxmox leaves
+// the cloud-init snippet behind. The VM cannot start without it, and it holds a private host key.
+func placeSnippets(p *planner, _ assess.Operation) {
+	holders := snippetHolders(p)
+	for _, g := range p.State.Guests {
+		places := p.Fleet.Ours[g.Name]
+		if len(places) != 1 || places[0].VM.GetUuid() != g.Record.UUID || g.Situation == assess.InFlight || p.AwaitsRename(g) || p.Spec.Protected(int(g.Record.VMID)) {
+			continue
+		}
+		vm, h := places[0].VM, p.Fleet.Hosts[places[0].Host]
+		if volid := mark.OwnSnippet(vm.GetSnippets(), p.Want.Fleet, g.Record.Generation); volid != "" && vm.GetLock() != "migrate" && !h.Blocked.Blocks() {
+			placeSnippet(p, assess.AsFound(g, places[0]), SnippetWork{Volume: volid, VMHost: h}, holders[volid])
+		}
+	}
+}
+
+// snippetHolders returns the hosts that have each snippet on a storage of their own.
+func snippetHolders(p *planner) map[string][]*inventory.Host {
+	holders := map[string][]*inventory.Host{}
+	for _, h := range p.Fleet.Order {
+		for _, s := range h.Obs.GetStorages() {
+			for _, name := range s.GetSnippets() {
+				if volid := s.GetName() + ":snippets/" + name; !s.GetShared() {
+					holders[volid] = append(holders[volid], h)
+				}
+			}
+		}
+	}
+	return holders
+}
+
+// placeSnippet writes a missing snippet, and removes it from the hosts that the VM has left.
+func placeSnippet(p *planner, g *assess.Guest, work SnippetWork, holders []*inventory.Host) {
+	name, file := pveparse.Snippet(work.Volume)
+	s := work.VMHost.Storages[name]
+	has := slices.Contains(s.GetSnippets(), file)
+	add := func(h *inventory.Host, reason string) {
+		p.add(Decision{Guest: g, Kind: PlaceSnippet, Cause: Cleanup, Reason: reason, Details: Details{Host: h, Snippet: &work}})
+	}
+	switch {
+	case !fact.IsYes(work.VMHost.Obs.GetStoragesKnown()):
+		return
+	case s == nil || fact.IsNo(s.GetActive()):
+		p.noteOn(g.Name, work.VMHost.Name, block.Warning(fmt.Sprintf("it cannot start on %s, because storage %s with its cloud-init snippet is not active there\nenable the storage there in Proxmox", work.VMHost.Name, name)))
+		return
+	case s.GetShared() || !fact.IsYes(s.GetHookScriptsKnown()) || !work.VMHost.Obs.GetPlacesSnippets() || slices.Contains(s.GetHookScripts(), file):
+		return
+	case !has:
+		add(work.VMHost, "it is missing on "+work.VMHost.Name+", and the VM cannot start without it")
+	}
+	left := slices.DeleteFunc(slices.Clone(holders), func(h *inventory.Host) bool { return !hasLeft(p, g, h, work.Volume) })
+	for _, h := range left {
+		add(h, "it is removed from "+h.Name+", which the VM has left, because it holds a private host key")
+	}
+	if has && len(left) > 0 {
+		add(work.VMHost, "it is written again if the hosts share its folder")
+	}
+}
+
+// hasLeft reports whether a host's own agent wrote the snippet there, and no VM there uses it. A copy that a person
+// has made stays.
+func hasLeft(p *planner, g *assess.Guest, h *inventory.Host, volid string) bool {
+	was, _ := mark.SnippetGuest(volid, p.Want.Fleet, g.Generation)
+	wrote := func(guest string) bool {
+		return slices.Contains(h.Obs.GetHostKeys(), mark.HostKeyName(p.Want.Fleet, guest, g.Generation))
+	}
+	uses := func(vm *homelabv1.VirtualMachine) bool {
+		return !fact.IsYes(vm.GetReadable()) || slices.Contains(vm.GetSnippets(), volid)
+	}
+	return !h.Blocked.Blocks() && fact.IsYes(h.Obs.GetVmsKnown()) && !slices.ContainsFunc(h.Obs.GetVms(), uses) && (wrote(was) || wrote(g.Name))
+}

@@ -1,0 +1,246 @@
+package plan_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/txtar"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// mover is the story move-linked-clone, in which db moves from pve1 to pve2. Both have a storage of each type.
+type mover struct {
+	*story
+	vm       *homelabv1.VirtualMachine
+	from, to *homelabv1.Observation
+}
+
+func newMover(t *testing.T) *mover {
+	t.Helper()
+	archive, err := txtar.ParseFile("testdata/move-linked-clone.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &mover{story: tell(t, archive)}
+	m.want.Spec.Guests["web"].Host = "pve1"
+	m.from, m.to = m.seen.Hosts["pve1"].Observation, m.seen.Hosts["pve2"].Observation
+	m.vm = m.from.GetVms()[0]
+	for _, o := range []*homelabv1.Observation{m.from, m.to} {
+		for _, kind := range []string{"zfspool", "lvmthin", "lvm", "btrfs", "nfs"} {
+			s := &homelabv1.Storage{Name: kind, Type: kind, Content: []string{"images"}, Active: fact.Yes(""), SpaceKnown: fact.Yes(""), TotalBytes: 200 << 30, FreeBytes: 100 << 30, Shared: kind == "nfs"}
+			if kind == "btrfs" || kind == "nfs" {
+				s.Path = "/mnt/" + kind
+			}
+			o.Storages = append(o.Storages, s)
+		}
+	}
+	m.on("local", "local")
+	return m
+}
+
+// on gives the guest a full disk and a cloud-init drive on one storage, and has the Spec send it to another.
+func (m *mover) on(from, to string) {
+	m.want.Spec.Hosts["pve1"].Storages["disks"], m.want.Spec.Hosts["pve2"].Storages["disks"] = from, to
+	disk, cloudInit := from+":vm-201-disk-0", from+":vm-201-cloudinit"
+	if from == "local" || from == "nfs" {
+		disk, cloudInit = from+":201/vm-201-disk-0.raw", from+":201/vm-201-cloudinit.qcow2"
+	}
+	m.vm.Drives = []*homelabv1.Drive{{Slot: "scsi0", Volid: disk, SizeBytes: 20 << 30}, {Slot: "ide2", Volid: cloudInit, Cdrom: true}}
+}
+
+func (m *mover) add(d *homelabv1.Drive) { m.vm.Drives = append(m.vm.Drives, d) }
+
+func (m *mover) snapshot() { m.vm.Snapshots, m.vm.Drives[0].InSnapshot = []string{"before"}, true }
+
+func (m *mover) storage(o *homelabv1.Observation, name string) *homelabv1.Storage {
+	return o.GetStorages()[slices.IndexFunc(o.GetStorages(), func(s *homelabv1.Storage) bool { return s.GetName() == name })]
+}
+
+// outcome describes the plan for db: how it moves, or why it stays.
+func (m *mover) outcome() string {
+	p := plan.Make(m.want, m.seen, m.now)
+	text := "stays"
+	for _, s := range p.GetSteps() {
+		if s.GetAction() != homelabv1.Action_ACTION_MIGRATE {
+			continue
+		}
+		text = map[bool]string{false: "live", true: "stopped"}[s.GetRestarts()]
+		for _, slot := range s.GetSlots() {
+			text += ", unlinks " + slot
+		}
+		for _, from := range slices.Sorted(maps.Keys(s.GetStorages())) {
+			text += ", " + from + " to " + s.GetStorages()[from]
+		}
+	}
+	for _, n := range p.GetNotes() {
+		if n.GetGuest() == "db" && n.GetKind() != homelabv1.NoteKind_NOTE_KIND_INFO {
+			text += "\n" + n.GetText()
+		}
+	}
+	return text
+}
+
+// Each row is a rule of QemuMigrate.pm, or of a storage plugin.
+func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
+	const zfsClone = "zfspool:base-9000-disk-0/vm-201-disk-0"
+	otherCPU := func(m *mover) { m.vm.Hardware.Options, m.to.Processor = map[string]string{"cpu": "host"}, nil }
+	option := func(key, value string) func(*mover) {
+		return func(m *mover) { m.vm.Hardware.Options = map[string]string{key: value} }
+	}
+	for _, c := range []struct {
+		name   string
+		change func(*mover)
+		want   string // the outcome, or a part of the refusal
+	}{
+		{"a full disk", func(*mover) {}, "live"},
+		{"a linked clone in a file", func(m *mover) { m.vm.Drives[0].Volid = "local:9000/base-9000-disk-0.raw/201/vm-201-disk-0.qcow2" }, "live, unlinks scsi0"},
+		{"a linked clone on ZFS", func(m *mover) { m.on("zfspool", "zfspool"); m.vm.Drives[0].Volid = zfsClone }, "stopped, unlinks scsi0"},
+		{"a linked clone on shared storage", func(m *mover) {
+			m.on("nfs", "nfs")
+			m.vm.Drives[0].Volid = "nfs:9000/base-9000-disk-0.raw/201/vm-201-disk-0.qcow2"
+		}, "live"},
+		{"a linked clone without room for its copy", func(m *mover) {
+			m.on("zfspool", "zfspool")
+			m.vm.Drives[0].Volid, m.storage(m.from, "zfspool").FreeBytes = zfsClone, 5<<30
+		}, "storage zfspool of pve1: 20 GiB needed, 5 GiB free"},
+		{"a linked clone with a snapshot", func(m *mover) { m.on("zfspool", "zfspool"); m.vm.Drives[0].Volid = zfsClone; m.snapshot() }, "qm delsnapshot 201 NAME"},
+		{"a detached linked clone", func(m *mover) { m.add(&homelabv1.Drive{Slot: "unused0", Volid: zfsClone}) }, "qm set 201 --delete unused0"},
+		{"a linked clone and an older agent", func(m *mover) {
+			m.vm.Drives, m.vm.Volumes = nil, []*homelabv1.Volume{{Slot: "scsi0", Volid: zfsClone}}
+		}, "hlctl hosts upgrade pve1"},
+
+		{"from LVM-thin to a folder", func(m *mover) { m.on("lvmthin", "local") }, "live, lvmthin to local"},
+		{"from LVM-thin to LVM, stopped", func(m *mover) { m.on("lvmthin", "lvm"); otherCPU(m) }, "stopped, lvmthin to lvm"},
+		{"from LVM-thin to ZFS", func(m *mover) { m.on("lvmthin", "zfspool") }, "cannot send its cloud-init drive from lvmthin (lvmthin) to zfspool (zfspool) of pve2\n  to move without it, on pve1: qm set 201 --ide2 none,media=cdrom"},
+		{"the same without a cloud-init drive", func(m *mover) { m.on("lvmthin", "zfspool"); m.vm.Drives = m.vm.Drives[:1] }, "live, lvmthin to zfspool"},
+		{"the same, stopped", func(m *mover) { m.on("lvmthin", "zfspool"); otherCPU(m) }, "cannot send its disk scsi0 (lvmthin:vm-201-disk-0)"},
+		{"from ZFS to a folder", func(m *mover) { m.on("zfspool", "local") }, "cannot send its cloud-init drive"},
+		{"a qcow2 cloud-init drive to LVM-thin", func(m *mover) { m.on("local", "lvmthin") }, "cannot send its cloud-init drive"},
+		{"from a folder to shared storage", func(m *mover) { m.on("local", "nfs") }, "live, local to nfs"},
+		{"a storage of another type", func(m *mover) { m.on("lvm", "lvm"); m.storage(m.from, "lvm").Type = "drbd" }, "migrates nothing from storage lvm (drbd)"},
+
+		{"shared storage needs no room", func(m *mover) { m.on("nfs", "nfs"); m.storage(m.to, "nfs").FreeBytes = 1 << 20 }, "live"},
+		{"local storage needs room", func(m *mover) { m.on("lvm", "lvm"); m.storage(m.to, "lvm").FreeBytes = 1 << 30 }, "storage lvm of pve2: 20 GiB needed"},
+		{"shared storage that is off there", func(m *mover) { m.on("nfs", "nfs"); m.storage(m.to, "nfs").Active = fact.No("") }, "is not active on pve2"},
+		{"the storage of images does not count", func(m *mover) { m.want.Spec.Hosts["pve2"].Storages["images"] = "gone" }, "live"},
+		{"a disk that an administrator has moved", func(m *mover) { m.on("lvm", "local"); m.want.Spec.Hosts["pve1"].Storages["disks"] = "local" }, "live"},
+
+		{"a local CD", func(m *mover) { m.add(&homelabv1.Drive{Slot: "ide3", Volid: "local:iso/tools.iso", Cdrom: true}) }, "qm set 201 --ide3 none,media=cdrom"},
+		{"the host's CD drive", func(m *mover) { m.add(&homelabv1.Drive{Slot: "ide3", Volid: "cdrom", Cdrom: true}) }, "its CD cdrom is only on pve1"},
+		{"a shared CD", func(m *mover) { m.add(&homelabv1.Drive{Slot: "ide3", Volid: "nfs:iso/tools.iso", Cdrom: true}) }, "live"},
+		{"a whole disk", func(m *mover) { m.add(&homelabv1.Drive{Slot: "sata0", Volid: "/dev/disk/by-id/x"}) }, "is a device or file of pve1"},
+		{"a whole disk that all hosts have", func(m *mover) { m.add(&homelabv1.Drive{Slot: "sata0", Volid: "/dev/disk/by-id/x", Shared: true}) }, "live"},
+		{"a local volume of another VMID", func(m *mover) { m.add(&homelabv1.Drive{Slot: "scsi1", Volid: "lvm:vm-9999-pvc-1"}) }, "belongs to VMID 9999"},
+		{"a shared volume of another VMID", func(m *mover) { m.add(&homelabv1.Drive{Slot: "scsi1", Volid: "nfs:9999/vm-9999-pvc-1.raw"}) }, "live"},
+
+		{"a snapshot on ZFS", func(m *mover) { m.on("zfspool", "zfspool"); m.snapshot() }, "stopped"},
+		{"a snapshot in qcow2", func(m *mover) { m.vm.Drives[0].Volid = "local:201/vm-201-disk-0.qcow2"; m.snapshot() }, "stopped"},
+		{"a snapshot in a chain of volumes", func(m *mover) {
+			m.vm.Drives[0].Volid, m.storage(m.from, "local").VolumeChain = "local:201/vm-201-disk-0.qcow2", true
+			m.snapshot()
+		}, "does not migrate snapshots on storage local"},
+		{"a snapshot on LVM-thin", func(m *mover) { m.on("lvmthin", "lvmthin"); m.snapshot() }, "does not migrate snapshots on storage lvmthin"},
+		{"a snapshot on shared storage", func(m *mover) { m.on("nfs", "nfs"); m.snapshot() }, "live"},
+		{"a snapshot that is replicated", func(m *mover) {
+			m.on("zfspool", "zfspool")
+			m.snapshot()
+			m.vm.Replications, m.storage(m.to, "zfspool").FreeBytes = []*homelabv1.Replication{{Node: "pve2"}}, 1<<30
+		}, "live"},
+		{"replication to a third node", func(m *mover) { m.vm.Replications = []*homelabv1.Replication{{Node: "pve3"}} }, "stopped"},
+		{"replication that is being removed", func(m *mover) { m.vm.Replications = []*homelabv1.Replication{{Node: "pve2", Removing: true}} }, "removing its replication job"},
+
+		{"a PCI device", func(m *mover) { m.vm.Hardware.Pci = []string{"0000:01:00.0"} }, "it has the PCI device 0000:01:00.0 of pve1"},
+		{"a mapped device", func(m *mover) { m.vm.Hardware.Usb, m.to.Mappings = []string{"mapping=zigbee"}, []string{"usb:zigbee"} }, "stopped"},
+		{"a device that is not mapped there", func(m *mover) { m.vm.Hardware.Pci = []string{"mapping=gpu"} }, "no known resource mapping on pve2"},
+		{"USB through SPICE", func(m *mover) { m.vm.Hardware.Usb = []string{"spice"} }, "live"},
+		{"a serial port", option("serial1", "/dev/ttyS0"), "its setting serial1 ties it to pve1"},
+		{"a serial socket", option("serial1", "socket"), "live"},
+		{"a clipboard", option("vga", "std,clipboard=vnc"), "stopped"},
+		{"too few CPUs there", func(m *mover) { m.to.Cpus = 1 }, "2 CPUs needed, pve2 has 1"},
+		{"no storage for its snippet", func(m *mover) { m.vm.Snippets = []string{"own:snippets/hl-lab-db-1.yaml"} }, "storage own, which pve2 does not have"},
+		{"a snippet of others", func(m *mover) { m.vm.Snippets = []string{"local:snippets/vendor.yaml"} },
+			"live\nProxmox does not move local:snippets/vendor.yaml, and the VM does not start without it\ncopy the file to pve2"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			m := newMover(t)
+			c.change(m)
+			got := m.outcome()
+			if moves := strings.HasPrefix(c.want, "live") || strings.HasPrefix(c.want, "stopped"); moves && got != c.want || !moves && !(strings.HasPrefix(got, "stays") && strings.Contains(got, c.want)) {
+				t.Errorf("%s\nwant: %s", got, c.want)
+			}
+		})
+	}
+}
+
+// Several kinds name one storage, and the other host has another for each.
+func TestTheStoragesOfAMoveFollowItsDisks(t *testing.T) {
+	m := newMover(t)
+	m.on("lvm", "lvmthin")
+	maps.Copy(m.want.Spec.Hosts["pve1"].Storages, map[string]string{"bulk": "lvm", "fast": "lvm"})
+	maps.Copy(m.want.Spec.Hosts["pve2"].Storages, map[string]string{"bulk": "btrfs", "fast": "local"})
+	if got := m.outcome(); got != "live, lvm to lvmthin" {
+		t.Errorf("%s", got)
+	}
+	m.want.Spec.Guests["db"].DataDisks = []spec.DataDisk{{Slot: "scsi1", Storage: "bulk", Size: 1 << 30}}
+	if got := m.outcome(); !strings.Contains(got, "its disks scsi0 and scsi1 are both on lvm, and Proxmox cannot send one to lvmthin and the other to btrfs") {
+		t.Errorf("%s", got)
+	}
+}
+
+func TestTwoMovesDoNotTakeTheSameRoom(t *testing.T) {
+	m := newMover(t)
+	m.want.Spec.Guests["web"].Host, m.storage(m.to, "local").FreeBytes = "pve2", 30<<30
+	if text := prose(plan.Make(m.want, m.seen, m.now)); !strings.Contains(text, "migrate/pve1/db") || !strings.Contains(text, "20 GiB needed, 10 GiB free, 20 GiB for guests of this plan") {
+		t.Errorf("%s", text)
+	}
+}
+
+func TestASnippetFollowsAVMThatProxmoxHasMoved(t *testing.T) {
+	const file, volid = "hl-lab-db-1.yaml", "local:snippets/hl-lab-db-1.yaml"
+	for _, c := range []struct {
+		name   string
+		change func(*mover)
+		want   string
+	}{
+		{"left behind", func(*mover) {}, "write on pve2, remove on pve1"},
+		{"the old host is off", func(m *mover) { delete(m.seen.Hosts, "pve1") }, "write on pve2"},
+		{"both have it", func(m *mover) { m.storage(m.to, "local").Snippets = []string{file} }, "remove on pve1, write on pve2"},
+		{"a copy that a person has made", func(m *mover) { m.storage(m.to, "local").Snippets, m.from.HostKeys = []string{file}, nil }, ""},
+		{"a clone uses it", func(m *mover) { m.from.Vms[0].Snippets = []string{volid} }, "write on pve2"},
+		{"shared storage", func(m *mover) { m.storage(m.from, "local").Shared, m.storage(m.to, "local").Shared = true, true }, ""},
+		{"managed by HA", func(m *mover) { m.vm.HaManaged = true }, "write on pve2, remove on pve1"},
+		{"an older agent", func(m *mover) { m.to.PlacesSnippets = false }, ""},
+		{"a paused host", func(m *mover) { m.to.Paused = true }, ""},
+		{"the snippet of an adopted VM", func(m *mover) { m.vm.Snippets = []string{"local:snippets/mine.yaml"} }, ""},
+	} {
+		for _, op := range []*assess.Operation{nil, {Kind: assess.OpSnippets}} {
+			t.Run(fmt.Sprint(c.name, ", apply: ", op == nil), func(t *testing.T) {
+				m := newMover(t)
+				m.want.Spec.Guests["db"].Host, m.want.Operation = "pve1", op // the Spec does not know of the move
+				m.from.Vms, m.to.Vms, m.vm.Snippets = m.from.Vms[1:], m.from.Vms[:1], []string{volid}
+				m.from.HostKeys, m.storage(m.from, "local").Snippets = []string{"lab_db_1"}, []string{file}
+				m.to.PlacesSnippets, m.storage(m.to, "local").HookScriptsKnown = true, fact.Yes("")
+				c.change(m)
+				var got []string
+				for _, s := range plan.Make(m.want, m.seen, m.now).GetSteps() {
+					if s.GetAction() != homelabv1.Action_ACTION_SNIPPET || s.GetSnippet() != volid || s.GetVmid() != 201 {
+						t.Fatalf("%s: %v", action.Describe(s), s)
+					}
+					got = append(got, map[bool]string{true: "write", false: "remove"}[s.GetTarget() == ""]+" on "+s.GetHost())
+				}
+				if strings.Join(got, ", ") != c.want {
+					t.Errorf("%q, want %q", got, c.want)
+				}
+			})
+		}
+	}
+}
