@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -200,6 +201,27 @@ func OwnedKey(key string) (reason string, is bool) {
 	return reason, is
 }
 
+// usual maps owned keys to the value that our members have anyway.
+var usual = map[string]string{
+	"cluster-init": "true", "cluster-reset": "false", "with-node-id": "false", "disable-etcd": "false", "disable-apiserver": "false",
+	"data-dir": "/var/lib/rancher/k3s", "https-listen-port": "6443", "supervisor-port": "6443",
+}
+
+// Redundant reports whether an owned key has the value that our members have anyway. Such lines come
+// with a config.yaml that was copied from another cluster.
+func Redundant(key, value string) bool {
+	v, is := usual[key]
+	return is && v == strings.ToLower(strings.TrimSuffix(value, "/"))
+}
+
+// OwnedVariable is OwnedKey for a variable of the k3s process.
+func OwnedVariable(name string) (reason string, is bool) {
+	key, ofK3s := strings.CutPrefix(name, "K3S_")
+	key = strings.ToLower(strings.ReplaceAll(key, "_", "-"))
+	reason, is = OwnedKey(cmp.Or(map[string]string{"url": "server", "config-file": "config", "cluster-secret": "token"}[key], key))
+	return reason, is && ofK3s
+}
+
 // shared lists the settings that must be equal on all servers (CriticalControlArgs in k3s's
 // source). A server with different values cannot join. The text explains why the setting cannot
 // change in an existing cluster, and what to do instead. It is empty if the servers can be changed
@@ -269,11 +291,9 @@ var kubeletLabels = map[string]bool{
 	"failure-domain.beta.kubernetes.io/region": true, "failure-domain.beta.kubernetes.io/zone": true,
 }
 
-// RoleLabel reports whether key is a Node role label that users may set, such as
-// node-role.kubernetes.io/worker. The server roles are excluded, because k3s sets them.
-func RoleLabel(key string) bool {
-	role, ok := strings.CutPrefix(key, "node-role.kubernetes.io/")
-	return ok && role != "control-plane" && role != "etcd" && role != "master"
+// ServerLabel reports whether key is the label of a server's role. k3s sets those, and we read them.
+func ServerLabel(key string) bool {
+	return key == labelControlPlane || key == labelEtcd || key == labelMaster
 }
 
 // KubeletRefusesLabel reports whether a kubelet would refuse to start with this label. With some

@@ -28,6 +28,12 @@ func criticalValue(settings map[string]string, key string) string {
 	return strings.Join(slices.Compact(words), ",")
 }
 
+// SameInEffect reports whether a change of a critical setting only states or omits k3s's default.
+func (s Setting) SameInEffect() bool {
+	key := strings.TrimRight(s.Key, "+")
+	return criticalValue(map[string]string{key: s.From}, key) == criticalValue(map[string]string{key: s.To}, key)
+}
+
 // CriticalDiffer lists the critical settings that differ between have and want. k3s refuses to let
 // a server join if any of them differs. Both maps come from Comparable.
 func CriticalDiffer(have, want map[string]string) []Setting {

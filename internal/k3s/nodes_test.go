@@ -19,3 +19,11 @@ func TestAddressesOfACNIAreNotTheGuests(t *testing.T) {
 		}
 	}
 }
+
+func TestStatingADefaultChangesNothing(t *testing.T) {
+	for s, want := range map[Setting]bool{{"cluster-cidr", "", "10.42.0.0/16"}: true, {"secrets-encryption", "false", ""}: true, {"cluster-cidr", "", "10.52.0.0/16"}: false} {
+		if s.SameInEffect() != want {
+			t.Errorf("%v: %t", s, !want)
+		}
+	}
+}

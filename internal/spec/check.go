@@ -369,7 +369,7 @@ func (p *parser) checkCluster() {
 		}
 		return
 	}
-	p.checkPerNodeSettings(len(members))
+	p.checkPerNodeSettings(members)
 	p.checkVIP()
 	if p.spec.K3s.Existing != nil {
 		return // an existing cluster may have servers outside the Spec

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"maps"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -110,21 +111,51 @@ func (p *parser) inheritRoles() {
 		if e.guest.IsAgent() {
 			role = p.spec.K3s.Agents
 		}
-		m.Labels, m.Config = over(role.Labels, m.Labels), over(role.Config, m.Config)
+		m.Labels = over(over(labelsOf(p.spec.K3s.Config[k3s.NodeLabel]), role.allLabels()), m.allLabels())
+		m.Config = maps.Clone(over(role.Config, m.Config))
+		delete(m.Config, k3s.NodeLabel)
 		all := slices.Concat(role.Taints, m.Taints, k3s.SettingValues(p.spec.K3s.ConfigOf(m)["node-taint"]))
 		m.Taints = slices.Compact(slices.Sorted(slices.Values(all)))
 	}
+	delete(p.spec.K3s.Config, k3s.NodeLabel)
 }
 
-// checkPerNodeSettings refuses per-Node settings in a config section that applies to several members.
-func (p *parser) checkPerNodeSettings(members int) {
-	k := p.spec.K3s
-	if members < 2 {
-		return
+func (s NodeSettings) allLabels() map[string]string {
+	return over(labelsOf(s.Config[k3s.NodeLabel]), s.Labels)
+}
+
+// labelsOf reads the setting node-label. Its labels are managed like those of the key labels.
+func labelsOf(setting any) map[string]string {
+	labels := map[string]string{}
+	for _, l := range k3s.SettingValues(setting) {
+		key, value, _ := strings.Cut(strings.TrimSpace(l), "=")
+		labels[key] = value
 	}
-	for path, config := range map[string]map[string]any{"k3s.config": k.Config, "k3s.servers.config": k.Servers.Config, "k3s.agents.config": k.Agents.Config} {
-		for key := range config {
-			if n := p.nodes[join(path, key)]; n != nil && k3s.IsPerNode(key) {
+	return labels
+}
+
+// checkNodeLabels checks the labels of the setting node-label.
+func (p *parser) checkNodeLabels(n *yaml.Node, at string, setting any) {
+	for key, value := range labelsOf(setting) {
+		if badLabelKey(key) != "" || value != "" && !labelName.MatchString(value) {
+			p.fault(n, at, "%s is not a label that a Spec can set (e.g. disk=ssd)", show(key+"="+value))
+		}
+	}
+}
+
+// checkPerNodeSettings refuses per-Node settings in a config section that gives them to several members.
+func (p *parser) checkPerNodeSettings(members []guestEntry) {
+	k := p.spec.K3s
+	for path, section := range map[string]struct {
+		config map[string]any
+		role   Role // "" for both
+	}{"k3s.config": {k.Config, ""}, "k3s.servers.config": {k.Servers.Config, RoleServer}, "k3s.agents.config": {k.Agents.Config, RoleAgent}} {
+		for key := range section.config {
+			gets := slices.DeleteFunc(slices.Clone(members), func(e guestEntry) bool {
+				role := e.guest.K3s.Role
+				return section.role != "" && section.role != role || k3s.OfRole(role, section.config)[key] == nil
+			})
+			if n := p.nodes[join(path, key)]; n != nil && k3s.IsPerNode(key) && len(gets) > 1 {
 				p.fault(n, join(path, key), "belongs to one Node: guests.NAME.k3s.config")
 			}
 		}
@@ -181,7 +212,10 @@ func (p *parser) existing(n *yaml.Node, path string) *Existing {
 	}
 	if v, ok := m.text("hostKey"); ok {
 		x.HostKey = strings.TrimSpace(v)
-		if _, _, options, rest, err := ssh.ParseAuthorizedKey([]byte(v)); err != nil || len(options) > 0 || len(rest) > 0 {
+		if host, key, _ := strings.Cut(x.HostKey, " "); x.Address.IsValid() && strings.Contains(host, x.Address.String()) {
+			x.HostKey = key // ssh-keyscan prints the address first
+		}
+		if _, _, options, rest, err := ssh.ParseAuthorizedKey([]byte(x.HostKey)); err != nil || len(options) > 0 || len(rest) > 0 {
 			p.fault(m.by["hostKey"].value, m.at("hostKey"), "is not a public host key (e.g. ssh-ed25519 AAAA…)")
 		}
 	} else if !m.has("hostKey") {
@@ -197,7 +231,10 @@ func (p *parser) k3sConfig(n *yaml.Node, path string, into map[string]any, one b
 	m := p.mapping(n, path)
 	for _, key := range m.order {
 		value, at := m.by[key].value, m.at(key)
-		if reason, owned := k3s.OwnedKey(key); owned {
+		if k3s.Redundant(key, value.Value) {
+			continue
+		}
+		if reason, owned := k3s.OwnedKey(key); owned && key != k3s.NodeLabel {
 			p.fault(m.by[key].key, at, "%s", reason)
 			continue
 		}
@@ -228,4 +265,5 @@ func (p *parser) k3sConfig(n *yaml.Node, path string, into map[string]any, one b
 			}
 		}
 	}
+	p.checkNodeLabels(n, m.at(k3s.NodeLabel), into[k3s.NodeLabel])
 }

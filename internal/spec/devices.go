@@ -140,15 +140,14 @@ func (p *parser) taints(m *mapping) []string {
 	return slices.Compact(all)
 }
 
-// badLabelKey returns the reason why a Node cannot have the label, or "". A kubelet refuses to set
-// most labels under kubernetes.io and k8s.io on itself. Role labels are allowed, because they are
-// set through the API.
+// badLabelKey returns the reason why a Node cannot have the label, or "". Labels that a kubelet may
+// not set on itself are allowed, because they are set through the API.
 func badLabelKey(key string) string {
 	if !isLabelKey(key) {
 		return "is not a label's key (e.g. gpu or example.org/gpu)"
 	}
-	if k3s.KubeletRefusesLabel(key) && !k3s.RoleLabel(key) {
-		return "is reserved by Kubernetes, and the kubelet would not start with it"
+	if k3s.ServerLabel(key) {
+		return "is set by k3s on its servers"
 	}
 	return ""
 }

@@ -32,12 +32,13 @@ func (p *parser) k3sFiles(m *mapping, c *K3s) {
 		for _, key := range env.order {
 			at := env.by[key]
 			value, ok := p.scalar(at.value, env.at(key))
+			reason, owned := k3s.OwnedVariable(key)
 			switch u, err := url.Parse(value); {
 			case !ok:
 			case !envPattern.MatchString(key):
 				p.fault(at.key, env.at(key), "is not a valid variable name")
-			case strings.HasPrefix(key, "K3S_"):
-				p.fault(at.key, env.at(key), "is a setting of k3s: k3s.config has those")
+			case owned:
+				p.fault(at.key, env.at(key), "%s", reason)
 			case err == nil && u.User != nil:
 				p.fault(at.value, env.at(key), "contains a password, which others could read in the stored Spec")
 			case strings.ContainsAny(value, "\n\r"):
@@ -69,7 +70,7 @@ func (p *parser) k3sImages(n *yaml.Node, at string, c *K3s) {
 	}
 }
 
-var imagePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*\.tar(\.(gz|zst|bz2|lz4))?$`)
+var imagePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*\.(tar(\.(gz|zst|bz2|lz4))?|tgz|tbz|tzst)$`)
 
 // endpoint reads the API's address: either an external load balancer, or a virtual IP that the
 // servers share.
@@ -96,11 +97,25 @@ func (p *parser) endpoint(n *yaml.Node, at string, c *K3s) {
 		return
 	}
 	if s, ok := p.scalar(n, at); ok {
-		if _, err := netip.ParseAddr(s); err != nil && (!hostPattern.MatchString(s) || len(s) > 253) {
-			p.fault(n, at, "%s is neither an IP address nor a host name", show(s))
+		if c.Endpoint = s; isAddress(s) {
+			return
 		}
-		c.Endpoint = s
+		c.Endpoint = endpointHost(s)
+		if !isAddress(c.Endpoint) && (!hostPattern.MatchString(c.Endpoint) || len(c.Endpoint) > 253) {
+			p.fault(n, at, "%s is neither an IP address nor a host name; the port is always 6443", show(s))
+		}
 	}
+}
+
+func isAddress(s string) bool {
+	_, err := netip.ParseAddr(s)
+	return err == nil
+}
+
+// endpointHost returns the host of an address that is written as in a kubeconfig.
+func endpointHost(s string) string {
+	s = strings.TrimSuffix(strings.TrimPrefix(strings.ToLower(s), "https://"), "/")
+	return strings.TrimSuffix(strings.Trim(strings.TrimSuffix(s, ":6443"), "[]"), ".")
 }
 
 var interfacePattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,15}$`)

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // A cluster that was made elsewhere gets the guests of a Spec. Until its server lets the agent in, the plan
@@ -41,17 +42,21 @@ func TestGuestsJoinAnExistingCluster(t *testing.T) {
 		guests["new-1"] = guests["k3s-1"]
 		delete(guests, "k3s-1")
 	})
-	refused := l.mustApply(spec, 3)
+	refused := l.mustApply(spec, 1)
 	key := regexp.MustCompile(`ssh-ed25519 \S+ hl-agent`).FindString(refused.notes("skipped", "new-1"))
 	if key == "" {
 		t.Fatalf("no key to let in is told\n%s", refused)
 	}
 	inOld("echo '" + key + "' >>/home/ubuntu/.ssh/authorized_keys")
-	sqlite := l.mustApply(spec, 3).notes("refused", "new-1")
+	sqlite := l.mustApply(spec, 1).notes("refused", "new-1")
 	if !strings.Contains(sqlite, "SQLite") || strings.Contains(l.qm("pve1", "list"), "new-1") {
 		t.Fatalf("a cluster on SQLite is not refused before any change: %s", sqlite)
 	}
 	inOld("echo 'cluster-init: true' >>/etc/rancher/k3s/config.yaml && systemctl restart k3s")
+	l.eventually(10*time.Second, "its Node shows the etcd member", func() (bool, string) {
+		p, _ := l.plan(spec)
+		return len(p.Steps) > 0, ""
+	})
 	l.mustApply(spec, 0)
 	l.mustChangeNothing(spec)
 	if r := l.hlctl("k3s", "status"); strings.Contains(r.stdout, "ghost") || !strings.Contains(r.stdout, "2 voters, 2 healthy") {

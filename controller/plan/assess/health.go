@@ -205,6 +205,9 @@ func judgeSignal(st *State, g *Guest, s Sighting) Condition {
 			return Condition{Health: OnItsWay, Reason: waits, Until: until}
 		}
 		heard, lag := heardByCluster(st, g)
+		if st.CordonedByOthers(g) {
+			lag = max(lag, g.bootLimit()) // kured cordons a Node and then reboots it, which Proxmox does not show
+		}
 		c.DueAt = c.Since.Add(max(g.Want.Timeouts.UnwellAfter, lag))
 		c.Due = !st.Now.Before(c.DueAt)
 		if c.Due && heard != "" {

@@ -37,6 +37,9 @@ func (dr Drift) K3s() []*homelabv1.Change {
 	for _, s := range k3s.Differ(have, k3s.Comparable(k3s.OfRole(dr.g.Want.K3s.Role, config)), dr.g.Record.K3s) {
 		c := &homelabv1.Change{Setting: ConfigPrefix + s.Key, From: s.From, To: s.To, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}
 		if k3s.WhyFixed(s.Key) != "" {
+			if s.SameInEffect() {
+				continue
+			}
 			c.Cost = homelabv1.ChangeCost_CHANGE_COST_REFUSED
 		}
 		all = append(all, c)

@@ -156,6 +156,11 @@ func (st *State) OwnCordon(g *Guest) bool {
 	return node.GetCordoned() && (node.GetOwnCordon() || g.Record.Cordoned)
 }
 
+// CordonedByOthers reports whether a person or another program has cordoned a member's Node.
+func (st *State) CordonedByOthers(g *Guest) bool {
+	return g.Want.IsMember() && st.Node(g).GetCordoned() && !st.OwnCordon(g)
+}
+
 // OldToken reports whether a member's k3s starts with a token from before k3s token rotate.
 func (st *State) OldToken(g *Guest) bool {
 	return k3s.TokenOutdated(g.Look.GetK3S().GetTokenId(), st.Cluster.TokenID)

@@ -7,7 +7,8 @@
 // A guest is unhealthy when a signal (sense.go) has lasted long enough (health.go):
 //
 //   - stopped, paused, I/O error, QEMU error, kernel panic: one current observation is enough
-//   - neither guest agent nor SSH answers: timeouts.unwellAfter, and timeouts.boot after a start
+//   - neither guest agent nor SSH answers: timeouts.unwellAfter, and timeouts.boot after a start or while
+//     somebody else has cordoned the Node
 //   - k3s is not running or the Node is not Ready, while the k3s API answers: timeouts.join
 //   - k3s is stopped, keeps crashing, or has expired certificates: at once
 //   - SSH is refused, another machine answers, cloud-init failed, wrong address: only reported

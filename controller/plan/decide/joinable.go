@@ -45,7 +45,8 @@ func refuseOtherVersion(p *planner, g *assess.Guest) block.Reason {
 		if n.GetVersion() == "" || n.GetVersion() == p.Spec.K3s.Version {
 			continue
 		}
-		if other := p.GuestOfNode(n.GetName()); other != nil && (other.Name == g.Name || p.updatesK3s(other)) {
+		other := p.GuestOfNode(n.GetName())
+		if other != nil && (other.Name == g.Name || p.updatesK3s(other)) || foreignPatch(p, n) {
 			continue
 		}
 		next := "hlctl apply upgrades the cluster first; if the version is wrong, correct k3s.version in " + p.At("k3s.version")
@@ -56,6 +57,14 @@ func refuseOtherVersion(p *planner, g *assess.Guest) block.Reason {
 			n.GetName(), n.GetVersion(), p.Spec.K3s.Version, next))
 	}
 	return block.Reason{}
+}
+
+// foreignPatch reports whether a server of k3s.existing differs from the Spec only in its patch release. Kubernetes
+// allows that, and no apply could end it.
+func foreignPatch(p *planner, n *homelabv1.Node) bool {
+	want, err1 := k3s.ParseVersion(p.Spec.K3s.Version)
+	have, err2 := k3s.ParseVersion(n.GetVersion())
+	return p.Spec.K3s.Existing != nil && p.GuestOfNode(n.GetName()) == nil && err1 == nil && err2 == nil && want.SameData(have)
 }
 
 // upgradeHasBegun reports whether a server other than g has the Spec's version of k3s, and all others may get it.

@@ -136,7 +136,7 @@ func mayUpgrade(p *planner, from string) block.Reason {
 		case err != nil:
 		case want.Major != v.Major || want.Minor > v.Minor+1:
 			return block.Refused(fmt.Sprintf("server %s runs %s, and k3s cannot skip a minor version: first write a release of v%d.%d into k3s.version (%s)", n.GetName(), v, v.Major, v.Minor+1, at))
-		case p.GuestOfNode(n.GetName()) == nil && v.Compare(want) < 0:
+		case p.GuestOfNode(n.GetName()) == nil && v.Compare(want) < 0 && !foreignPatch(p, n):
 			return block.Refused(fmt.Sprintf("server %s runs %s and is not a guest of the Spec: upgrade it first, since no member may be newer than a server", n.GetName(), v))
 		case want.HasEtcd36() && !v.ReadyForEtcd36() && !early.Blocks():
 			early = block.Refused(fmt.Sprintf("%s has etcd 3.6, which needs etcd 3.5.26 first, or removed members can come back and cost the quorum; server %s runs %s\nfirst write a release from %s to %s into k3s.version (%s), and apply that",

@@ -98,6 +98,8 @@ func mayRepair(p *planner, g *assess.Guest) block.Reason {
 		return block.Skipped(fmt.Sprintf("%s; it may still start by itself until %s (timeouts.join); after that: hlctl apply", text, c.DueAt.Format("15:04:05")))
 	case c.DueAt.IsZero():
 		return block.Skipped(fmt.Sprintf("%s, so it is not restarted\ncheck its address, its firewall and the bridge of %s: hlctl why %s", text, g.Host.Name, g.Name))
+	case p.CordonedByOthers(g):
+		return block.Waiting(text + "; its Node is cordoned, so it may be rebooting (timeouts.boot)")
 	}
 	return block.Waiting(fmt.Sprintf("%s; nothing is done before this has lasted for %s (timeouts.unwellAfter)", text, g.Want.Timeouts.UnwellAfter))
 }
