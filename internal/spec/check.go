@@ -49,6 +49,7 @@ func (p *parser) check() {
 	}
 	p.checkFree(unnamed, vmids)
 	p.checkCluster()
+	p.warnOfSecrets()
 }
 
 // owner is the guest or host that first used a value that must be unique.

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/redact"
 )
 
 // digests lists the supported checksum keys, with their lengths in hex digits.
@@ -103,7 +105,7 @@ func (p *parser) url(n *yaml.Node, path string) string {
 		p.fault(n, path, "%s %s", showURL(s), reason)
 		return ""
 	}
-	if holdsUser(s) {
+	if redact.Value("url", s) != s {
 		p.warn(n, path, "holds a user or a password: the controller stores the Spec with it, and shows it nowhere")
 	}
 	// Agents expect a lower-case scheme.

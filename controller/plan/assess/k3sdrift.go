@@ -7,6 +7,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/redact"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -35,7 +36,10 @@ func (dr Drift) K3s() []*homelabv1.Change {
 	}
 	config := dr.st.Spec.K3s.ConfigOf(want.K3s)
 	for _, s := range k3s.Differ(have, k3s.Comparable(k3s.OfRole(dr.g.Want.K3s.Role, config)), dr.g.Record.K3s) {
-		c := &homelabv1.Change{Setting: ConfigPrefix + s.Key, From: s.From, To: s.To, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}
+		c := &homelabv1.Change{Setting: ConfigPrefix + s.Key, From: redact.Value(s.Key, s.From), To: redact.Value(s.Key, s.To), Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}
+		if c.GetFrom() == c.GetTo() {
+			c.To += " (another secret)"
+		}
 		if k3s.WhyFixed(s.Key) != "" {
 			if s.SameInEffect() {
 				continue

@@ -1,0 +1,65 @@
+// Package redact recognises secrets in settings that users wrote, so that they are not printed.
+// It knows them by their names, in any case and with any separators, and as logins in addresses.
+package redact
+
+import (
+	"regexp"
+	"strings"
+)
+
+// Hidden replaces a secret.
+const Hidden = "***"
+
+var (
+	// secretName matches how the names of secrets end. The name of a file, such as token-file, ends otherwise.
+	secretName = regexp.MustCompile(`(?i)(token|secret|passw(or)?d|passphrase|signature|vpn.?auth|(secret|access|api|private|join|auth).?key(.?id)?|(^|[-_.])(pass|pwd|sig))$`)
+	// assignment matches name=value in arguments, lists and queries.
+	assignment = regexp.MustCompile(`([\w.-]+)=([^\s,&"'\]]+)`)
+	// login matches the user of a URL, and user:password@ without a scheme, as proxies take it.
+	login = regexp.MustCompile(`(://)[^\s/]*@|(^|[\s=,\[])[^\s=,\[/:@]+:[^\s/]+@`)
+)
+
+// IsName reports whether a setting with that name holds a secret.
+func IsName(name string) bool {
+	name = strings.TrimRight(strings.TrimLeft(name, "-"), "+")
+	switch name {
+	case "t": // k3s's short flag for token
+		return true
+	case "etcd-s3-config-secret": // only the name of a Secret
+		return false
+	}
+	return secretName.MatchString(name)
+}
+
+// Value returns the value of a setting with its secrets replaced by Hidden.
+func Value(name, value string) string {
+	if IsName(name) && !isSwitch(value) {
+		return Hidden
+	}
+	if strings.Contains(value, "@") {
+		value = hideLogins(value)
+	}
+	var b strings.Builder
+	for {
+		at := assignment.FindStringSubmatchIndex(value)
+		switch {
+		case at == nil:
+			return b.String() + value
+		case at[3]-at[2] > 1 && IsName(value[at[2]:at[3]]) && !isSwitch(value[at[4]:at[5]]):
+			b.WriteString(value[:at[4]] + Hidden)
+			value = value[at[5]:]
+		default: // the value may hold further assignments
+			b.WriteString(value[:at[4]])
+			value = value[at[4]:]
+		}
+	}
+}
+
+func hideLogins(text string) string {
+	if strings.Contains(text, "@sha256:") && !strings.Contains(text, "://") {
+		return text // an image with a tag and a digest
+	}
+	return login.ReplaceAllString(text, "${1}${2}"+Hidden+"@")
+}
+
+func isSwitch(value string) bool { return value == "" || value == "true" || value == "false" }

@@ -1,0 +1,43 @@
+package spec
+
+import (
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/redact"
+)
+
+// warnOfSecrets warns of the secrets in the settings of k3s that are not refused. They cannot
+// become errors, because releases have accepted them. Manifests and cloudInit may hold secrets.
+func (p *parser) warnOfSecrets() {
+	if _, k := child(p.spec.root, "k3s"); k != nil && k.Kind == yaml.MappingNode {
+		for _, e := range entries(k) {
+			if slices.Contains([]string{"config", "servers", "agents", "env", "registries", "source"}, e.key.Value) {
+				p.secretsIn(e.value, e.key.Value, join("k3s", e.key.Value))
+			}
+		}
+	}
+	for _, e := range p.guests {
+		if n := p.nodes[join(e.path, "k3s")]; n != nil {
+			p.secretsIn(n, "k3s", join(e.path, "k3s"))
+		}
+	}
+}
+
+// secretsIn searches the value of the key name.
+func (p *parser) secretsIn(n *yaml.Node, name, path string) {
+	switch {
+	case name == "labels" || name == "taints": // every reader of the cluster sees them
+	case n.Kind == yaml.MappingNode:
+		for _, e := range entries(n) {
+			p.secretsIn(e.value, e.key.Value, join(path, e.key.Value))
+		}
+	case n.Kind == yaml.SequenceNode:
+		for i, item := range n.Content {
+			p.secretsIn(item, name, index(path, i))
+		}
+	case name == "auth" && isValue(n), redact.Value(name, n.Value) != n.Value: // a registry's auth is user:password in Base64
+		p.warn(n, path, "holds a secret, and the controller stores the Spec with it: keep it in a file on the hosts or guests")
+	}
+}
