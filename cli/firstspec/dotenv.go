@@ -13,6 +13,7 @@ type Dotenv struct {
 	// Unread are the numbers of the lines that are not KEY=VALUE. Their text is not kept, because it may be part of
 	// a secret.
 	Unread []int
+	used   map[string]bool // the keys whose values Make wrote into the Spec
 }
 
 var (
@@ -24,7 +25,7 @@ var (
 // key, spaces around =, comments, and quoted values over several lines. It does not expand ${NAME}. It also accepts
 // KEY: VALUE, which people know from YAML.
 func ParseDotenv(data []byte) *Dotenv {
-	d := &Dotenv{Values: map[string]string{}}
+	d := &Dotenv{Values: map[string]string{}, used: map[string]bool{}}
 	text, _ := textfile.Decode(data) // a Spec takes only ASCII values from the file
 	rest := strings.ReplaceAll(string(text), "\r\n", "\n")
 	for line := 1; rest != ""; {

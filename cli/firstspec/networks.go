@@ -185,12 +185,14 @@ func (w *specText) networks(d *Dotenv, hosts []EnvHost, f *Found) bool {
 	for _, h := range hosts {
 		nics = max(nics, len(h.bridges))
 	}
+	config := d.Values["CLOUD_IP_CONFIG"]
+	subnet, gateway := staticSubnet(config)
+	d.use("CLOUD_IP_CONFIG", strings.TrimPrefix(config, "ip=") == "dhcp" || subnet.IsValid() && gateway.IsValid() == strings.Contains(config, "gw="))
 	if f != nil {
 		f.arrange(d, hosts)
 		w.foundNetworks(f, nics)
 		return f.hasSubnet()
 	}
-	subnet, gateway := staticSubnet(d.Values["CLOUD_IP_CONFIG"])
 	w.commented = !subnet.IsValid()
 	w.put(0, true, "networks:", "")
 	switch {

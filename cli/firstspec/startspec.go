@@ -54,6 +54,20 @@ func (d *Dotenv) Unknown() int {
 	return n
 }
 
+// Dropped returns the known keys whose values Make did not use, or used only in part.
+func (d *Dotenv) Dropped() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.Values)), func(key string) bool {
+		return d.used[key] || d.Values[key] == "" || !EnvIndexed.MatchString(key) && !slices.Contains(EnvSingle, key)
+	})
+}
+
+// use records whether the value of a key is in the Spec.
+func (d *Dotenv) use(key string, used bool) {
+	if d.used != nil { // nil without a file
+		d.used[key] = used
+	}
+}
+
 // Understood reports whether the file has a value for any known key.
 func (d *Dotenv) Understood() bool {
 	for key, value := range d.Values {
@@ -73,6 +87,7 @@ func (d *Dotenv) get(key string, form *regexp.Regexp, fill string) (value, note 
 	case !form.MatchString(value):
 		return "", key + " has an unexpected form; fill in: " + fill
 	}
+	d.use(key, true)
 	return value, key
 }
 
@@ -146,6 +161,8 @@ func (d *Dotenv) Hosts() (hosts []EnvHost, odd []string) {
 				h.bridges = append(h.bridges, b)
 			}
 		}
+		d.use(key, true)
+		d.use(h.key("NETWORK_IFACES"), len(h.bridges) == len(strings.Fields(strings.ReplaceAll(d.Values[h.key("NETWORK_IFACES")], ",", " "))))
 		hosts = append(hosts, h)
 	}
 	slices.SortFunc(hosts, func(a, b EnvHost) int { return cmp.Compare(a.n, b.n) })
@@ -213,6 +230,8 @@ func (w *specText) images(d *Dotenv) string {
 	if !spec.IsName(name) || address == "" {
 		name, from = "noble", ""
 	}
+	d.use("ISO_URL", address != "")
+	d.use("ISO_NAME", from != "")
 	w.commented = address == ""
 	w.put(0, true, "images:", "")
 	w.put(1, true, yamlString(name)+":", "")
@@ -246,6 +265,7 @@ func (w *specText) defaults(d *Dotenv, image string) string {
 	if user == "root" {
 		user, note = "", "CLOUD_USER is root, who cannot log in on cloud images"
 	}
+	d.use("CLOUD_USER", user != "")
 	w.put(1, user != "", "user: "+yamlString(cmp.Or(user, "ubuntu")), note)
 	key, note := d.get("SSH_PUBKEY_PATH", envPath, "your public SSH key, a file on this machine")
 	if key != "" && !keyPath.MatchString(key) {
@@ -260,6 +280,7 @@ func (w *specText) defaults(d *Dotenv, image string) string {
 			size, note = "", "VM_DISK_SIZE is not the size of a system disk; fill in: the system disk"
 		}
 	}
+	d.use("VM_DISK_SIZE", size != "")
 	w.put(1, size != "", "disk: "+cmp.Or(size, "50GiB"), note)
 	w.put(1, true, "onUnhealthy: recreate", "replaces a member's VM; repair tries a start and a reset first")
 	w.WriteByte('\n')
@@ -292,6 +313,7 @@ func (w *specText) guests(d *Dotenv, hosts []EnvHost, f *Found) {
 		if !spec.IsName(name) || seen[name] {
 			name, note = strings.ReplaceAll(predecessorNames, "{node}", h.Name), "VM_NAME_TEMPLATE has an unexpected form; fill in: a name"
 		}
+		d.use("VM_NAME_TEMPLATE", note == "VM_NAME_TEMPLATE")
 		if there[name] {
 			continue // foundGuests lists the VM for adoption
 		}
@@ -313,12 +335,14 @@ func (w *specText) shares(d *Dotenv, e EnvHost, h *Host) {
 	if n := share.of(h.cpus()); n > 0 {
 		cpus, note = int(n), fmt.Sprintf("%s: %s of %d", e.key("CPU_RATIO"), share, h.cpus())
 	}
+	d.use(e.key("CPU_RATIO"), share.of(h.cpus()) > 0)
 	w.put(2, true, fmt.Sprintf("cpus: %d", cpus), note)
 	share, note = ratio(d, e.key("MEMORY_RATIO"), "of what the host has left")
 	memory := cmp.Or(share.String(), "4GiB")
 	if n := share.of(h.memory()/memoryStep) * memoryStep; n > 0 {
 		memory, note = spec.FormatSize(n), fmt.Sprintf("%s: %s of %s", e.key("MEMORY_RATIO"), share, human.Size(h.memory()))
 	}
+	d.use(e.key("MEMORY_RATIO"), share > 0)
 	w.put(2, true, "memory: "+memory, note)
 }
 
@@ -385,6 +409,7 @@ func (w *specText) cluster(fleet string, d *Dotenv, user string, f *Found) {
 		w.put(1, true, "existing: {}", "K3S_EXISTING_NODE_IP must be an IP address; fill in: a server of the cluster")
 		return
 	}
+	d.use("K3S_EXISTING_NODE_IP", true)
 	w.put(1, true, "existing:", "your existing cluster")
 	w.put(2, true, "server: "+existingServer(user, server), "K3S_EXISTING_NODE_IP")
 	w.put(2, true, `hostKey: "ssh-ed25519 AAAA…"`, "fill in: its /etc/ssh/ssh_host_ed25519_key.pub")

@@ -112,6 +112,7 @@ func (h *Host) choose(d *Dotenv, e *EnvHost, key string, rank func(discover.Stor
 			continue
 		}
 		if e != nil && d.Values[e.key(key)] == s.Name {
+			d.use(e.key(key), true)
 			return s.Name, e.key(key) + ": " + storageNote(s)
 		}
 		if best < 0 || cmp.Or(cmp.Compare(rank(s), rank(h.Storages[best])), cmp.Compare(s.Free, h.Storages[best].Free)) > 0 {

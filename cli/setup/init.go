@@ -160,7 +160,7 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 	}
 	doc := f.doc()
 	doc.Hosts = from.doc()
-	return env.Print(doc, func() { showFleetSetup(env, f, d, envFile, from) })
+	return env.Print(doc, func() { showFleetSetup(env, f, ignoredOf(d, envFile, f.spec, there), from) })
 }
 
 // notKeyValue names the first line of a .env file that could not be read.
@@ -196,7 +196,25 @@ func (f *fleetSetup) doc() fleetSetupDoc {
 	}
 }
 
-func showFleetSetup(env *command.Env, f *fleetSetup, d *firstspec.Dotenv, envFile string, from *fromHosts) {
+// ignoredOf says what of a .env file is not in the Spec. It shows no value and no unknown key: they may be secrets.
+func ignoredOf(d *firstspec.Dotenv, envFile, specFile string, specKept bool) []string {
+	if envFile != "" && specKept {
+		return []string{fmt.Sprintf("Ignored %s, because %s exists. To write another Spec, add --out FILE.", envFile, specFile)}
+	}
+	var lines []string
+	for _, line := range d.Unread {
+		lines = append(lines, fmt.Sprintf("%s:%d ignored: not KEY=VALUE", envFile, line))
+	}
+	if n := d.Unknown(); n > 0 {
+		lines = append(lines, fmt.Sprintf("Ignored %s in %s.", terminal.Plural(n, "unknown key", "unknown keys"), envFile))
+	}
+	if keys := d.Dropped(); len(keys) > 0 {
+		lines = append(lines, fmt.Sprintf("Not taken from %s, or only in part: %s.\nSee the comments in %s.", envFile, strings.Join(keys, ", "), specFile))
+	}
+	return lines
+}
+
+func showFleetSetup(env *command.Env, f *fleetSetup, ignored []string, from *fromHosts) {
 	showDiscovered(env, from, f.spec)
 	for _, list := range []struct {
 		title  string
@@ -211,14 +229,8 @@ func showFleetSetup(env *command.Env, f *fleetSetup, d *firstspec.Dotenv, envFil
 		}
 		fmt.Fprintln(env.Out)
 	}
-	if envFile != "" && len(d.Unread)+d.Unknown() > 0 {
-		for _, line := range d.Unread {
-			fmt.Fprintf(env.Out, "%s:%d ignored: not KEY=VALUE\n", envFile, line)
-		}
-		if n := d.Unknown(); n > 0 {
-			fmt.Fprintf(env.Out, "Ignored %s in %s.\n", terminal.Plural(n, "unknown key", "unknown keys"), envFile)
-		}
-		fmt.Fprintln(env.Out)
+	if len(ignored) > 0 {
+		fmt.Fprintf(env.Out, "%s\n\n", strings.Join(ignored, "\n"))
 	}
 	if f.rootThere {
 		with := "has no passphrase: anybody who reads the file can sign certificates for your hosts"

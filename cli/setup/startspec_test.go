@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -84,4 +85,16 @@ func FuzzDotenv(f *testing.F) {
 			t.Fatalf("it depends on a key that means nothing:\n%s", text)
 		}
 	})
+}
+
+func TestDroppedKeysOfADotenvAreNamed(t *testing.T) {
+	d := firstspec.ParseDotenv([]byte("NODE_1=pve1\nNODE_2=PVE 2\nSTORAGE_1=local\nSTORAGE_3=local\nNETWORK_IFACES_1=vmbr0,a/b\n" +
+		"CLOUD_USER=root\nVM_DISK_SIZE=50G\nMEMORY_RATIO_1=half\nCLOUD_IP_CONFIG=ip=dhcp\nAPI_TOKEN=hunter2\n"))
+	firstspec.Make("home", firstspec.Place{Name: "pve1", Address: netip.MustParseAddr("192.0.2.11")}, d, nil)
+	const want = `Ignored 1 unknown key in .env.
+Not taken from .env, or only in part: CLOUD_USER, MEMORY_RATIO_1, NETWORK_IFACES_1, NODE_2, STORAGE_3.
+See the comments in homelab.yaml.`
+	if got := strings.Join(ignoredOf(d, ".env", "homelab.yaml", false), "\n"); got != want {
+		t.Error(got)
+	}
 }
