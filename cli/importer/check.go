@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -33,7 +34,7 @@ func (im *Import) check() {
 		im.open = len(faults) > 0
 		if !im.open {
 			for _, g := range im.Guests {
-				changed = g.blockDefaults(sp.Guests[g.Name]) || changed
+				changed = g.matchVM(sp) || changed
 			}
 		}
 	}
@@ -88,22 +89,53 @@ func remove(n *yaml.Node, path []string) string {
 	return strings.TrimSpace(string(text))
 }
 
-// blockDefaults keeps the Spec's defaults from adding settings to the VM. Where it cannot, it notes that apply will
-// add them. It reports whether it changed the entry.
-func (g *Guest) blockDefaults(want *spec.Guest) bool {
-	hw := g.VM.GetHardware()
-	for name, value := range want.Options {
-		if _, has := hw.GetOptions()[name]; !has && get(g.entry, "options") != nil {
-			g.note("apply gives it options.%s: %s, which is under defaults", name, value)
+// matchVM compares the guest of a valid Spec with its VM, and corrects the entry where apply would change the VM.
+// It reports whether it changed the entry.
+func (g *Guest) matchVM(sp *spec.Spec) bool {
+	want, hw := sp.Guests[g.Name], g.VM.GetHardware()
+	changed := g.blockDefaults(want)
+	for _, one := range []struct {
+		key        string
+		want, have []string
+	}{{"machine", []string{want.Machine}, []string{hw.GetMachine()}}, {"pci", want.PCI, hw.GetPci()}, {"usb", want.USB, hw.GetUsb()}} {
+		if want.Own[one.key] && !slices.Equal(one.want, one.have) {
+			changed = g.refuse(one.key, "apply would write it in another spelling") || changed
+		}
+	}
+	for i, nic := range want.NICs {
+		if i >= len(hw.GetNics()) {
+			break
+		}
+		if gateway := hw.GetNics()[i].GetGateway(); gateway != "" && gateway != sp.Networks[nic.Network].Gateway.String() {
+			g.note("net%d has the gateway %s, and network %s does not", i, gateway, nic.Network)
 		}
 	}
 	slices.Sort(g.Notes)
-	disk := get(g.entry, "disk")
-	if len(want.DiskOptions) == 0 || disk.Kind != yaml.ScalarNode {
-		return false
+	return changed
+}
+
+// blockDefaults keeps the Spec's defaults from adding settings to the VM. apply changes only those keys of an
+// adopted guest that its entry has. It reports whether it changed the entry.
+func (g *Guest) blockDefaults(want *spec.Guest) (changed bool) {
+	inherited := map[string][]string{"options": slices.Sorted(maps.Keys(want.Options))}
+	for part := range strings.SplitSeq(want.Startup.String(), ",") {
+		if name, _, ok := strings.Cut(part, "="); ok {
+			inherited["startup"] = append(inherited["startup"], name)
+		}
 	}
-	alone := flow(block()) // a disk that is written as a mapping inherits no options
-	put(alone, "size", disk)
-	g.put("disk", alone)
-	return true
+	for key, names := range inherited {
+		for _, name := range names {
+			if own := get(g.entry, key); own != nil && get(own, name) == nil {
+				put(own, name, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null", Value: "null"})
+				changed = true
+			}
+		}
+	}
+	if disk := get(g.entry, "disk"); len(want.DiskOptions) > 0 && disk != nil && disk.Kind == yaml.ScalarNode {
+		alone := flow(block()) // a disk that is written as a mapping inherits no options
+		put(alone, "size", disk)
+		g.put("disk", alone)
+		changed = true
+	}
+	return changed
 }

@@ -63,6 +63,9 @@ func (g *Guest) write(n *names) {
 	if hw.GetExcludeFromBackup() {
 		g.put("backup", text("exclude"))
 	}
+	for _, line := range g.VM.GetOtherSettings() {
+		g.note("not managed, and lost if it is recreated: %s", line)
+	}
 	g.lifecycle()
 }
 
@@ -147,8 +150,11 @@ func (g *Guest) nics(n *names) {
 	all := list()
 	for i, nic := range g.VM.GetHardware().GetNics() {
 		if nic.GetBridge() == "" {
-			g.note("net%d has no bridge, so it is not managed", i)
-			continue
+			g.note("net%d has no bridge, so it and the interfaces after it are not managed", i)
+			break // the Spec's interfaces count by position
+		}
+		if nic.GetMtu() == spec.BridgeMTU {
+			g.note("net%d keeps mtu=1, the MTU of its bridge", i)
 		}
 		one := flow(block())
 		put(one, "network", text(n.network(g.VM, nic)))

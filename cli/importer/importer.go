@@ -9,6 +9,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/yamlsyntax"
 )
 
 // File is the Spec to which guests are added. Text is empty if there is no Spec yet.
@@ -57,12 +58,12 @@ func (g *Guest) Entry() any {
 func Make(file File, fleet, version string, vms []VM) (*Import, error) {
 	file.root = block()
 	if len(file.Text) > 0 {
-		var doc yaml.Node
-		if err := yaml.Unmarshal(file.Text, &doc); err != nil {
+		root, _, err := yamlsyntax.Document(file.Text)
+		if err != nil {
 			return nil, err
 		}
-		if len(doc.Content) > 0 && doc.Content[0].Kind == yaml.MappingNode {
-			file.root = doc.Content[0]
+		if root != nil && root.Kind == yaml.MappingNode {
+			file.root = root
 		}
 	}
 	im := &Import{file: file, adds: block()}

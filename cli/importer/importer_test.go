@@ -63,13 +63,13 @@ func media() *homelabv1.VirtualMachine {
 // box is a VM with much that the Spec has no key for.
 func box() *homelabv1.VirtualMachine {
 	return &homelabv1.VirtualMachine{
-		Vmid: 118, Name: "Old.Box", Uuid: "u-118", Readable: yes, Power: homelabv1.Power_POWER_STOPPED, Hardware: &homelabv1.Hardware{
+		Vmid: 118, Name: "Old.Box", Uuid: "u-118", Readable: yes, Power: homelabv1.Power_POWER_STOPPED, OtherSettings: []string{"sata0: /dev/sdb"}, Hardware: &homelabv1.Hardware{
 			Name: "Old.Box", Cpus: 1, MemoryBytes: 1000 << 20, Firmware: homelabv1.Firmware_FIRMWARE_SEABIOS,
 			DataDisks: []*homelabv1.Disk{
 				{Slot: "virtio0", Storage: "local-zfs", SizeBytes: 8 * gib, Options: map[string]string{"cache": "writeback"}}, {Slot: "sata3", SizeBytes: 2 * gib},
 			},
 			Nics: []*homelabv1.Nic{{Bridge: "vmbr0", Mac: "BC:24:11:00:00:02", Address: "198.51.100.9/24"}},
-			Usb:  []string{"spice"}, Options: map[string]string{"searchdomain": "home.arpa", "protection": "1"},
+			Usb:  []string{"spice,usb2=1"}, Options: map[string]string{"searchdomain": "home.arpa", "protection": "1"},
 		},
 	}
 }
@@ -117,8 +117,12 @@ func imported(t *testing.T, text string, vms ...*homelabv1.VirtualMachine) (*Imp
 // The Spec that is printed of a VM asks for nothing that the VM does not have, whatever defaults
 // say, and for all that it has.
 func TestTheSpecOfAVMChangesNothingOfIt(t *testing.T) {
-	for name, file := range map[string]string{"into a Spec": home, "a new Spec": ""} {
-		for _, vm := range []*homelabv1.VirtualMachine{media(), box()} {
+	withDefaults := strings.Replace(home, "  tags: [k8s]\n", "  options: {vga: std, numa: 0}\n  startup: {order: 3, up: 9}\n", 1)
+	closed, _, _ := strings.Cut(home, "\n# The cluster.")
+	odd := media()
+	odd.Hardware.Startup, odd.Hardware.Pci, odd.Hardware.Nics[0].Mtu = &homelabv1.Startup{DownSeconds: 5}, []string{"pcie=on,host=01:00.0"}, 1
+	for name, file := range map[string]string{"into a Spec": home, "a new Spec": "", "with defaults": withDefaults, "closed": "---\n" + closed + "---\n"} {
+		for _, vm := range []*homelabv1.VirtualMachine{media(), box(), odd} {
 			im, text, sp := imported(t, file, vm)
 			g := sp.Guests[im.Guests[0].Name]
 			want, err := change.Hardware(sp, sp.Hosts["pve1"], g, nil, 0)
@@ -177,7 +181,8 @@ func TestWhatTheSpecCannotSayIsACommentWithTheReason(t *testing.T) {
 		`# its name in Proxmox is "Old.Box"`,
 		"# its system disk stays at virtio0",
 		"# its disk at sata3 (2 GiB) is not managed",
-		"# left out: usb: [spice]: ",
+		"# left out: usb: ['spice,usb2=1']: ",
+		"# not managed, and lost if it is recreated: sata0: /dev/sdb",
 		"# left out: options.searchdomain: home.arpa: ",
 		"\n  old-box:\n",
 		"options: {protection: 1}",

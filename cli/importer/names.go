@@ -45,11 +45,15 @@ func newNames(sp *spec.Spec, networks, hosts *yaml.Node) *names {
 // which the VM has an address.
 func (n *names) network(vm VM, nic *homelabv1.Nic) string {
 	l := link{nic.GetBridge(), int(nic.GetVlan()), int(nic.GetMtu())}
+	exact := l
+	if l.mtu == spec.BridgeMTU {
+		l.mtu = 0 // a network without an MTU leaves that of the interface as it is
+	}
 	host := vm.Host.GetName()
 	var all []string
 	if h := n.spec.Hosts[host]; h != nil {
 		for _, name := range slices.Sorted(maps.Keys(h.Bridges)) {
-			if w := n.spec.Networks[name]; w != nil && (link{h.Bridges[name], w.VLAN, w.MTU}) == l {
+			if w := n.spec.Networks[name]; w != nil && slices.Contains([]link{l, exact}, link{h.Bridges[name], w.VLAN, w.MTU}) {
 				all = append(all, name)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -101,9 +102,14 @@ func (im *Import) Merged() (string, error) {
 	if old != "" && !strings.HasSuffix(old, "\n") {
 		old += "\n"
 	}
+	end := documentEnd.FindString(old)
+	old = strings.TrimSuffix(old, end)
 	if n := im.Line(); n > 0 {
 		lines := strings.SplitAfter(old, "\n")
-		return strings.Join(lines[:n], "") + guests + strings.Join(lines[n:], "") + rest, err
+		return strings.Join(lines[:n], "") + guests + strings.Join(lines[n:], "") + rest + end, err
 	}
-	return old + guests + rest, err
+	return old + guests + rest + end, err
 }
+
+// documentEnd matches a closing --- or ..., with the comments after it. Additions belong above it.
+var documentEnd = regexp.MustCompile(`(?m)^(---|\.\.\.)(\s|#.*|^---|^\.\.\.)*\z`)

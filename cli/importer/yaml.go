@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -47,7 +48,7 @@ func put(m *yaml.Node, key string, value *yaml.Node) {
 // keyIndex returns the index of a key in a mapping, or -1.
 func keyIndex(m *yaml.Node, key string) int {
 	for i := 0; i+1 < len(m.Content); i += 2 {
-		if m.Content[i].Value == key {
+		if strings.EqualFold(m.Content[i].Value, key) {
 			return i
 		}
 	}

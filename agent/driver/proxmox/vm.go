@@ -38,6 +38,7 @@ func describe(vmid int32, c *pveparse.Config, p qemu.Probe, ha bool, tasks []str
 		vm.GuestAgent = fact.Unknownf("no guest agent configured") // not the same as an agent that does not answer
 	}
 	vm.Volumes, vm.Drives, vm.Snippets = dataVolumes(c), allDrives(c), c.Snippets()
+	vm.OtherSettings = otherSettings(c, vm.GetHardware())
 	for _, drive := range c.Main.Drives() {
 		if ownDisk(vmid, drive) {
 			vm.Disks = append(vm.Disks, &homelabv1.Disk{Slot: drive.Slot, Storage: pveparse.Storage(drive.Volid), SizeBytes: drive.SizeBytes})

@@ -1819,7 +1819,10 @@ type VirtualMachine struct {
 	// Its replication jobs.
 	Replications []*Replication `protobuf:"bytes,101,rep,name=replications,proto3" json:"replications,omitempty"`
 	// The snippets that Proxmox reads for cloud-init when the VM starts (local:snippets/x.yaml); empty from older agents.
-	Snippets      []string `protobuf:"bytes,102,rep,name=snippets,proto3" json:"snippets,omitempty"`
+	Snippets []string `protobuf:"bytes,102,rep,name=snippets,proto3" json:"snippets,omitempty"`
+	// The settings that hardware does not express, as in the file of Proxmox (sata0: /dev/sdb,size=4T), without secrets.
+	// Empty from older agents.
+	OtherSettings []string `protobuf:"bytes,45,rep,name=other_settings,json=otherSettings,proto3" json:"other_settings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2116,6 +2119,13 @@ func (x *VirtualMachine) GetReplications() []*Replication {
 func (x *VirtualMachine) GetSnippets() []string {
 	if x != nil {
 		return x.Snippets
+	}
+	return nil
+}
+
+func (x *VirtualMachine) GetOtherSettings() []string {
+	if x != nil {
+		return x.OtherSettings
 	}
 	return nil
 }
@@ -2592,7 +2602,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x0enot_replicated\x18\a \x01(\bR\rnotReplicated\"=\n" +
 	"\vReplication\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bremoving\x18\x02 \x01(\bR\bremoving\"\x84\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xab\n" +
 	"\n" +
 	"\x0eVirtualMachine\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
@@ -2639,7 +2649,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\apending\x18# \x03(\tR\apending\x12)\n" +
 	"\x06drives\x18d \x03(\v2\x11.homelab.v1.DriveR\x06drives\x12;\n" +
 	"\freplications\x18e \x03(\v2\x17.homelab.v1.ReplicationR\freplications\x12\x1a\n" +
-	"\bsnippets\x18f \x03(\tR\bsnippets\"\xf7\x03\n" +
+	"\bsnippets\x18f \x03(\tR\bsnippets\x12%\n" +
+	"\x0eother_settings\x18- \x03(\tR\rotherSettings\"\xf7\x03\n" +
 	"\tGuestLook\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\"\n" +
