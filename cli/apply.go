@@ -66,7 +66,7 @@ or failed, and something else was done or is healthy, or the k3s API is silent.`
 			if !cmd.Flags().Changed("file") {
 				o.defaultFile = file
 			}
-			q, err := specOrLastRequest(cmd, file, o.destroy, noRestart)
+			q, err := specOrLastRequest(cmd, env.Terminal, file, o.destroy, noRestart)
 			if err != nil {
 				return err
 			}

@@ -436,3 +436,17 @@ func TestAMistypedCommandIsAMisuseInEveryGroup(t *testing.T) {
 		clitest.Succeeds(t, r.Run(args...), "Available Commands:")
 	}
 }
+
+func TestASpecIsReadFromStandardInput(t *testing.T) {
+	r := newRig(t)
+	from := func(text string, args ...string) clitest.Result {
+		return r.RunWith(t.Context(), strings.NewReader(text), func(*command.Env) {}, args...)
+	}
+	const valid = "apiVersion: homelab/v1\nname: home\n"
+	clitest.Wants(t, from(valid, "validate", "-f", "-"), 0, "<stdin> is valid")
+	clitest.Wants(t, from(valid+"nonsense: 1\n", "plan", "-f", "-"), 1, "<stdin>:3:1: nonsense")
+	clitest.Wants(t, from(valid, "import", "117", "-f", "-", "--write"), 1, "--write needs a file")
+	clitest.Wants(t, from(strings.Repeat("#", 17<<20), "validate", "-f", "-"), 1, "is larger than the limit of 16 MiB")
+	scenes["partial"](r.Fake)
+	clitest.Wants(t, from(valid, "apply", "-f", "-"), 1, "nothing was done", "--yes")
+}

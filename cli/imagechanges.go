@@ -36,12 +36,8 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			op.Images = names
 			q := operationRequest(op, o)
-			if file != "" {
-				f, err := specForController(file)
-				if err != nil {
-					return err
-				}
-				q.spec, q.specName = f.text, f.name
+			if err := q.useSpecFile(cmd.Context(), env.Terminal, file); err != nil {
+				return err
 			}
 			return execute(cmd.Context(), env, q, o)
 		},

@@ -1,13 +1,13 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,7 +15,6 @@ import (
 	"github.com/homeiac/homelab/cli/exit"
 	"github.com/homeiac/homelab/cli/importer"
 	"github.com/homeiac/homelab/cli/terminal"
-	"github.com/homeiac/homelab/internal/textfile"
 )
 
 // importDoc is one guest of an import in JSON.
@@ -80,7 +79,10 @@ Exit codes: 0 done, 1 failed, 3 some VMs could not be seen.`,
 }
 
 func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
-	file, err := specToAddTo(do.file)
+	if do.write && terminal.IsStream(do.file) {
+		return fmt.Errorf("--write needs a file, and %s is none; leave out --write to print the guests", do.file)
+	}
+	file, err := specToAddTo(cmd.Context(), env.Terminal, do.file)
 	if err != nil {
 		return err
 	}
@@ -107,24 +109,15 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 }
 
 // specToAddTo reads the Spec for an import. A missing or empty file counts as no Spec.
-func specToAddTo(name string) (importer.File, error) {
-	file := importer.File{Name: name}
-	text, err := textfile.Read(name)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && strings.TrimSpace(string(text)) == "" {
-		return file, nil
+func specToAddTo(ctx context.Context, term *terminal.Terminal, name string) (importer.File, error) {
+	read, err := readSpec(ctx, term, name)
+	switch {
+	case errors.As(err, new(missingSpecError)), err == nil && len(bytes.TrimSpace(read.written)) == 0:
+		return importer.File{Name: name}, nil
+	case err != nil:
+		return importer.File{}, err
 	}
-	if err != nil {
-		return file, err
-	}
-	read, err := readSpec(name)
-	if err == nil {
-		err = command.FaultsError(read.faults)
-	}
-	if err != nil {
-		return file, err
-	}
-	file.Text, file.Spec = text, read.spec
-	return file, nil
+	return importer.File{Name: read.name, Text: read.written, Spec: read.spec}, command.FaultsError(read.faults)
 }
 
 func printImport(term *terminal.Terminal, fleet, k3s string, file importer.File, vms []importer.VM, do importOptions) error {

@@ -53,7 +53,7 @@ func operationCommand(env *command.Env, kind controllerv1.OperationKind, text op
 			o = o.withConfirm()
 			q := operationRequest(op, o)
 			q.goal = outdated
-			if err := q.useSpecFile(file); err != nil {
+			if err := q.useSpecFile(cmd.Context(), env.Terminal, file); err != nil {
 				return err
 			}
 			return execute(cmd.Context(), env, q, o)

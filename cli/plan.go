@@ -34,7 +34,7 @@ Exit codes: 0 nothing to do, 2 there are steps, 3 something cannot be done now a
 rest is healthy, 1 failed.`,
 		Example: "  hlctl plan -f homelab.yaml\n  hlctl plan -f homelab.yaml -o json | jq -r '.steps[] | select(.destroys) | .id'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			q, err := specOrLastRequest(cmd, file, destroy, noRestart)
+			q, err := specOrLastRequest(cmd, env.Terminal, file, destroy, noRestart)
 			if err != nil {
 				return err
 			}

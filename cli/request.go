@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/show"
+	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -34,8 +35,8 @@ type request struct {
 	goal          bool                    // the run continues without hlctl, even if it has only one part
 }
 
-func specRequest(file string, destroy []string, noRestart bool) (*request, error) {
-	f, err := specForController(file)
+func specRequest(ctx context.Context, term *terminal.Terminal, file string, destroy []string, noRestart bool) (*request, error) {
+	f, err := specForController(ctx, term, file)
 	if err != nil {
 		return nil, err
 	}
@@ -48,9 +49,9 @@ func specRequest(file string, destroy []string, noRestart bool) (*request, error
 
 // specOrLastRequest is specRequest for the file of a command. If the user named none and the folder has no
 // homelab.yaml, it uses the Spec that was applied last. So a command that status prints works in any folder.
-func specOrLastRequest(cmd *cobra.Command, file string, destroy []string, noRestart bool) (*request, error) {
+func specOrLastRequest(cmd *cobra.Command, term *terminal.Terminal, file string, destroy []string, noRestart bool) (*request, error) {
 	if _, err := os.Stat(file); cmd.Flags().Changed("file") || file != defaultSpecFile || !errors.Is(err, fs.ErrNotExist) {
-		return specRequest(file, destroy, noRestart)
+		return specRequest(cmd.Context(), term, file, destroy, noRestart)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "There is no %s here, so this uses the Spec that was applied last.\n", file)
 	return &request{destroy: destroy, noRestart: noRestart, planCommand: sameWithoutYes}, nil
@@ -61,11 +62,11 @@ func operationRequest(op *controllerv1.Operation, o applyOptions) *request {
 }
 
 // useSpecFile makes an operation use the Spec in file. Without a file, it uses the Spec that was applied last.
-func (q *request) useSpecFile(file string) error {
+func (q *request) useSpecFile(ctx context.Context, term *terminal.Terminal, file string) error {
 	if file == "" {
 		return nil
 	}
-	f, err := specForController(file)
+	f, err := specForController(ctx, term, file)
 	if err == nil {
 		q.spec, q.specName = f.text, f.name
 	}

@@ -44,7 +44,7 @@ Exit codes: 0 done, 1 failed, 3 partial: a step failed, but something else was d
 is healthy.`,
 		Example: "  hlctl k3s snapshot ls\n  hlctl k3s restore before-cleanup\n  hlctl k3s restore before-cleanup -f homelab.yaml --yes --confirm homelab",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			q, err := specOrLastRequest(cmd, file, o.destroy, true)
+			q, err := specOrLastRequest(cmd, env.Terminal, file, o.destroy, true)
 			if err != nil {
 				return err
 			}

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,10 +26,18 @@ const defaultSpecFile = "homelab.yaml"
 // specFile is a Spec as read from disk, with the files it names inlined.
 type specFile struct {
 	name    string
+	written []byte // decoded, and not inlined
 	text    []byte
 	spec    *spec.Spec
 	missing spec.Faults // key files that do not exist
 	faults  spec.Faults // all other errors
+}
+
+// missingSpecError is the name of a Spec's file that does not exist.
+type missingSpecError string
+
+func (e missingSpecError) Error() string {
+	return fmt.Sprintf("there is no file %s; name your Spec with -f %s", string(e), specBeside(string(e)))
 }
 
 // specBeside suggests the Specs in the folder of a missing file. It returns FILE if there are none.
@@ -43,13 +52,23 @@ func specBeside(missing string) string {
 
 // readSpec reads and checks a Spec without a controller. It returns an error only if it cannot read the file. The
 // result holds all faults of the Spec.
-func readSpec(path string) (*specFile, error) {
-	f := &specFile{name: path}
-	data, err := textfile.Read(path)
+func readSpec(ctx context.Context, term *terminal.Terminal, path string) (*specFile, error) {
+	data, err := term.ReadFile(ctx, path, spec.MaxBytes)
+	if err == nil {
+		data, err = textfile.Decode(data)
+	}
+	beside := path // the file in whose folder relative paths start
+	if terminal.IsStream(path) {
+		beside = defaultSpecFile
+	}
+	if path == "-" {
+		path = "<stdin>"
+	}
+	f := &specFile{name: path, written: data}
 	var unknown *textfile.Error
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("there is no file %s; name your Spec with -f %s", path, specBeside(path))
+		return nil, missingSpecError(path)
 	case errors.As(err, &unknown):
 		f.faults = spec.Faults{{File: path, Line: unknown.Line, Column: unknown.Column, Message: textfile.HowToSave}}
 		return f, nil
@@ -57,9 +76,9 @@ func readSpec(path string) (*specFile, error) {
 		return nil, err
 	}
 	inlined, missing, leftOut, faults := spec.InlineFiles(path, data, func(name string) ([]byte, error) {
-		return textfile.Read(client.BesideFile(path, name))
+		return textfile.Read(client.BesideFile(beside, name))
 	}, func(name string) ([]string, error) {
-		entries, err := os.ReadDir(client.BesideFile(path, name))
+		entries, err := os.ReadDir(client.BesideFile(beside, name))
 		names := make([]string, len(entries))
 		for i, e := range entries {
 			names[i] = filepath.Join(name, e.Name())
@@ -94,8 +113,8 @@ func sortFaults(faults spec.Faults) spec.Faults {
 }
 
 // specForController reads a Spec that is to be sent to a controller. A missing key file is an error here.
-func specForController(path string) (*specFile, error) {
-	f, err := readSpec(path)
+func specForController(ctx context.Context, term *terminal.Terminal, path string) (*specFile, error) {
+	f, err := readSpec(ctx, term, path)
 	if err != nil {
 		return nil, err
 	}
@@ -103,8 +122,8 @@ func specForController(path string) (*specFile, error) {
 }
 
 // readForController returns the name and the text of specForController.
-func readForController(path string) (name string, text []byte, err error) {
-	f, err := specForController(path)
+func readForController(ctx context.Context, term *terminal.Terminal, path string) (name string, text []byte, err error) {
+	f, err := specForController(ctx, term, path)
 	if err != nil {
 		return "", nil, err
 	}
@@ -122,7 +141,7 @@ func specFlag(cmd *cobra.Command, file *string) {
 			return none(cmd, args)
 		}
 	}
-	cmd.Flags().StringVarP(file, "file", "f", defaultSpecFile, "the Spec")
+	cmd.Flags().StringVarP(file, "file", "f", defaultSpecFile, "the Spec; - is standard input")
 	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -47,14 +48,14 @@ controller. A missing key file is only a warning here, but an error for plan and
 
 Exit codes: 0 valid (perhaps with warnings), 1 errors.`,
 		Example: "  hlctl validate -f homelab.yaml\n  hlctl validate -f homelab.yaml -o json | jq '.faults[].message'",
-		RunE:    func(*cobra.Command, []string) error { return validate(env.Terminal, file) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return validate(cmd.Context(), env.Terminal, file) },
 	}
 	specFlag(cmd, &file)
 	return cmd
 }
 
-func validate(term *terminal.Terminal, file string) error {
-	f, err := readSpec(file)
+func validate(ctx context.Context, term *terminal.Terminal, file string) error {
+	f, err := readSpec(ctx, term, file)
 	if err != nil {
 		return err
 	}
@@ -70,9 +71,9 @@ func validate(term *terminal.Terminal, file string) error {
 		switch {
 		case len(f.faults) > 0:
 		case doc.Hosts+doc.Guests == 0:
-			fmt.Fprintf(term.Out, "%s is valid, but defines no hosts or guests.\n", file)
+			fmt.Fprintf(term.Out, "%s is valid, but defines no hosts or guests.\n", f.name)
 		default:
-			fmt.Fprintf(term.Out, "%s is valid: %s, %s.   hlctl plan -f %s\n", file, terminal.Plural(doc.Hosts, "host", "hosts"), terminal.Plural(doc.Guests, "guest", "guests"), file)
+			fmt.Fprintf(term.Out, "%s is valid: %s, %s.   hlctl plan -f %s\n", f.name, terminal.Plural(doc.Hosts, "host", "hosts"), terminal.Plural(doc.Guests, "guest", "guests"), file)
 		}
 	})
 	if err != nil {

@@ -17,13 +17,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/web"
 )
 
 // SpecReader reads a Spec in the form in which it is sent to a controller.
-type SpecReader func(file string) (name string, text []byte, err error)
+type SpecReader func(ctx context.Context, term *terminal.Terminal, file string) (name string, text []byte, err error)
 
 type options struct {
 	port      uint16
@@ -83,10 +84,10 @@ func serve(ctx context.Context, env *command.Env, o options) error {
 	defer calls.close()
 	pages := web.Options{Client: controllerv1.NewControllerServiceClient(calls), Who: creds.Identity().String(), Admin: creds.Identity().Role == pki.RoleAdmin}
 	if o.file != "" {
-		if _, _, err := o.readSpec(o.file); err != nil {
+		if _, _, err := o.readSpec(ctx, env.Terminal, o.file); err != nil {
 			return err
 		}
-		pages.Spec = func() (string, []byte, error) { return o.readSpec(o.file) }
+		pages.Spec = func() (string, []byte, error) { return o.readSpec(ctx, env.Terminal, o.file) }
 	}
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(o.port))))
 	if err != nil {

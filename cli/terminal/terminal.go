@@ -23,6 +23,9 @@ type Terminal struct {
 	colour    bool
 	Columns   int
 	lines     *bufio.Reader
+	// stream is what ReadFile read from the pipe streamName.
+	streamName string
+	stream     []byte
 }
 
 // OpenTerminal returns a Terminal for the files, and detects their capabilities.
