@@ -66,7 +66,7 @@ func TestWhatCloudInitAcceptsKeepsItsMeaning(t *testing.T) {
 	const changes = "cloud-init changes this value (0644 becomes 420, yes becomes True): write it in quotes\n"
 	const same = "unchanged"
 	for _, c := range []struct{ text, sent, faults string }{
-		{"#cloud-config\n", "", ""},
+		{"#cloud-config\n", "", "warning 1 : is empty\n"},
 		{"---\ntimezone: UTC\n---\n", "timezone: UTC\n", ""},
 		{"preserve_hostname: no\nssh_deletekeys: true\nssh_genkeytypes: [rsa]\nuser: ubuntu\nhostname: a\n", "", ""},
 		{"users: [{name: ubuntu, sudo: ['ALL=(ALL) NOPASSWD: ALL'], system: false, homedir: /home/ubuntu}]\n", "users: [{name: ubuntu}]\n", ""},
@@ -247,5 +247,15 @@ prefer_fqdn_over_hostname: false
 `
 	if diff := cmp.Diff(want, string(got)); diff != "" {
 		t.Error(diff)
+	}
+}
+
+func TestAFoldedTextKeepsItsLinesAndItsDigest(t *testing.T) {
+	c := must(t, "runcmd:\n  - >\n    a \\\n      b\n")
+	if want := "runcmd:\n  - |\n    a \\\n      b\n"; c.Text() != want {
+		t.Errorf("%q", c.Text())
+	}
+	if want := "0c621ab208730f97"; c.Digest() != want { // as releases have recorded it
+		t.Error(c.Digest())
 	}
 }

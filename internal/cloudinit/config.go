@@ -18,13 +18,14 @@
 //
 // Package schema checks keys and types.
 //
-// A guest's record holds the digest of its configuration's text. So only what no release accepted
-// may be rewritten: other text would ask users to recreate their guests.
+// A guest's record holds the Digest of its configuration. So only what no release accepted may be
+// rewritten: another digest would ask users to recreate their guests.
 package cloudinit
 
 import (
 	"bytes"
-	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"regexp"
 	"slices"
@@ -154,8 +155,11 @@ func ReadText(text string, checkSchema func(*yaml.Node) Faults) (*Config, Faults
 		f.Add(at, "", "is not YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
 	case second != nil:
 		f.Add(second, "", "has a second YAML document, but cloud-init reads only one")
+	case root == nil:
+		f.Warn(at, "", "is empty")
+		return &Config{root: at}, f
 	default:
-		return Read(cmp.Or(root, at), checkSchema)
+		return Read(root, checkSchema)
 	}
 	return nil, f
 }
@@ -165,12 +169,40 @@ func newConfig(root *yaml.Node) (*Config, error) {
 	if len(root.Content) == 0 {
 		return c, nil
 	}
-	text, err := encode(root)
+	text, err := encode(encodable(root))
 	if err == nil && len(text) > MaxBytes {
 		err = errTooLarge
 	}
 	c.text = string(text)
 	return c, err
+}
+
+// encodable returns a copy of a tree that the encoder writes without changing its values. The
+// encoder adds empty lines to a folded text (>) with indented lines, and writes {a: } as {a: ”}.
+func encodable(n *yaml.Node) *yaml.Node {
+	out := *n
+	if n.Style&yaml.FoldedStyle != 0 {
+		out.Style = n.Style&^yaml.FoldedStyle | yaml.LiteralStyle
+	}
+	out.Content = nil
+	for _, child := range n.Content {
+		child = encodable(child)
+		if n.Style&yaml.FlowStyle != 0 && yamlnode.IsNull(child) {
+			child.Value = "null"
+		}
+		out.Content = append(out.Content, child)
+	}
+	return &out
+}
+
+// Digest identifies the configuration in a guest's record. It is "" for an empty one.
+func (c *Config) Digest() string {
+	if c.text == "" {
+		return ""
+	}
+	text, _ := encode(c.root) // not encodable: records hold digests of this text; newConfig has seen any error
+	sum := sha256.Sum256(text)
+	return hex.EncodeToString(sum[:8])
 }
 
 func encode(root *yaml.Node) ([]byte, error) {

@@ -84,11 +84,11 @@ func (p *parser) fitCloudInit(e guestEntry) {
 	data.login = g.User
 	faults := data.config.CheckHostname(g.NodeName())
 	if first := p.fitted[data]; first != nil {
-		g.CloudInit, g.CloudInitNeedsNewerAgent = first.CloudInit, first.CloudInitNeedsNewerAgent
+		g.CloudInit, g.CloudInitDigest, g.CloudInitNeedsNewerAgent = first.CloudInit, first.CloudInitDigest, first.CloudInitNeedsNewerAgent
 	} else {
 		c, more := data.config.For(g.User)
 		if c != nil {
-			g.CloudInit, g.CloudInitNeedsNewerAgent = c.Text(), len(more.Of(cloudinit.NewerAgent)) > 0
+			g.CloudInit, g.CloudInitDigest, g.CloudInitNeedsNewerAgent = c.Text(), c.Digest(), len(more.Of(cloudinit.NewerAgent)) > 0
 		}
 		p.fitted[data], faults = g, append(faults, more...)
 	}

@@ -30,6 +30,8 @@ type Guest struct {
 
 	CloudInit     string // YAML to add to the user-data, with defaults merged in
 	CloudInitFile string // a cloudInit file that is not inlined yet: see InlineFiles
+	// CloudInitDigest stands for CloudInit in the guest's record.
+	CloudInitDigest string `json:"-"`
 	// CloudInitNeedsNewerAgent is set if CloudInit has settings that the first agents refuse.
 	CloudInitNeedsNewerAgent bool `json:"-"`
 

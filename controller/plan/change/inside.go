@@ -1,8 +1,6 @@
 package change
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"maps"
 	"slices"
 	"strings"
@@ -22,10 +20,7 @@ const (
 // guest's record stores what was applied. A value that may hold a secret is replaced by its digest.
 func Inside(sp *spec.Spec, g *spec.Guest) map[string]string {
 	all := map[string]string{SSHKeys: strings.Join(g.SSHKeys, "\n"), "image": g.Image, "user": g.User, "cdrom": g.CDROM, "k3s.name": g.NodeName()}
-	if g.CloudInit != "" {
-		sum := sha256.Sum256([]byte(g.CloudInit))
-		all["cloudInit"] = hex.EncodeToString(sum[:8])
-	}
+	all["cloudInit"] = g.CloudInitDigest
 	if g.K3s != nil {
 		all["k3s.role"], all["k3s.labels"] = string(g.K3s.Role), strings.Join(g.K3s.LabelList(), " ")
 	}
