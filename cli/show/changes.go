@@ -31,11 +31,19 @@ func (g *group) takeChanges() {
 func countChanged(all []*group) int {
 	n := 0
 	for _, g := range all {
-		if d := EffectOf(g.steps); len(g.changes) > 0 && d != updating || d == changing {
+		if d := EffectOf(g.steps); len(g.changes) > 0 && d != updating && !g.onlyLabelsNewNode() || d == changing {
 			n++
 		}
 	}
 	return n
+}
+
+// onlyLabelsNewNode reports whether the guest's changes are only the first labels of its Node, which belong to its join.
+func (g *group) onlyLabelsNewNode() bool {
+	joins := slices.ContainsFunc(g.steps, func(s *homelabv1.Step) bool {
+		return slices.Contains([]homelabv1.Action{homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN}, s.GetAction())
+	})
+	return joins && !slices.ContainsFunc(g.changes, func(c *homelabv1.Change) bool { return c.GetSetting() != "k3s.labels" || c.GetFrom() != "" })
 }
 
 // changeLines returns one line for each setting to change: the old and the new value, and what

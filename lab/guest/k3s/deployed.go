@@ -30,6 +30,14 @@ var deployedKinds = map[string]string{
 	"Namespace": "namespaces", "ConfigMap": "configmaps", "PersistentVolumeClaim": "persistentvolumeclaims", "DaemonSet": "daemonsets", "HelmChart": "helmcharts",
 }
 
+// startFlannel leaves the file by which a guest shows that flannel has run since its boot.
+func (s *server) startFlannel() error {
+	if s.cfg.get("flannel-backend") == "none" {
+		return nil
+	}
+	return s.v.Put("/run/flannel/subnet.env", []byte("FLANNEL_NETWORK=10.42.0.0/16\n"), 0o644)
+}
+
 // hasCNI reports whether pods get a network: from flannel, or from a deployed chart or DaemonSet of Cilium or Calico.
 func (s *server) hasCNI(ctx context.Context) bool {
 	if s.cfg.get("flannel-backend") != "none" {

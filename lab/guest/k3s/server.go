@@ -95,7 +95,7 @@ func (p *process) serve(ctx context.Context) error {
 	defer cancel()
 	wg.Go(func() { p.manageLearners(run, s.etcd.Etcd, s.client) })
 	wg.Go(func() { p.control(run, s.client) })
-	if err := errors.Join(s.kubeconfig(), unlessFull(s.store().found(ctx)), unlessFull(s.saveBootstrap(ctx)), s.afterReset(ctx)); err != nil {
+	if err := errors.Join(s.kubeconfig(), unlessFull(s.store().found(ctx)), unlessFull(s.saveBootstrap(ctx)), s.afterReset(ctx), s.startFlannel()); err != nil {
 		return err
 	}
 	s.setReady(true)
