@@ -76,9 +76,9 @@ func TestWhatACreateNeedsIsCheckedBeforeAnyChange(t *testing.T) {
 		turn func(*world, *homelabv1.GuestWant)
 	}{
 		{"no such bridge", "bridge vmbr25gbe does not exist; the host has vmbr0 (up)", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Nics[0].Bridge = "vmbr25gbe" }},
-		{"bridge down", "bridge vmbr0 is not up: vmbr0 is down", func(w *world, _ *homelabv1.GuestWant) { w.put("sys/class/net/vmbr0/operstate", "down\n") }},
-		{"no VLANs", "bridge vmbr0 is not VLAN-aware, network lan needs tag 30", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Nics[0].Vlan = 30 }},
-		{"MTU", "bridge vmbr0 has MTU 1500, network lan needs 9000", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Nics[0].Mtu = 9000 }},
+		{"bridge down", "bridge vmbr0 is down", func(w *world, _ *homelabv1.GuestWant) { w.put("sys/class/net/vmbr0/operstate", "down\n") }},
+		{"trunks", "bridge vmbr0 is not VLAN-aware", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Nics[0].Options = map[string]string{"trunks": "30"} }},
+		{"MTU", `bridge vmbr0 has MTU 1500, but network "lan" needs 9000`, func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Nics[0].Mtu = 9000 }},
 		{"memory", "memory: 4 GiB needed, 3 GiB available (16 GiB in all, 1 GiB reserved, 12 GiB for other guests)", func(w *world, _ *homelabv1.GuestWant) { w.hyp.guests = 12 << 30 }},
 		{"CPUs", "CPUs: 3 needed, the host has 2", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Cpus = 3 }},
 		{"no such storage", "storage tank does not exist; the host has local", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.SystemDisk.Storage = "tank" }},
@@ -86,7 +86,6 @@ func TestWhatACreateNeedsIsCheckedBeforeAnyChange(t *testing.T) {
 			w.put("etc/pve/storage.cfg", "dir: local\n\tpath /var/lib/vz\n\tcontent images\n")
 		}},
 		{"PCI", "PCI device 0000:b3:00.0 does not exist", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Pci = []string{"0000:b3:00.0,pcie=1"} }},
-		{"USB", "USB device 18d1:9302 does not exist", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Usb = []string{"18d1:9302,usb3=1"} }},
 		{"image", "image other is not on storage local", func(_ *world, g *homelabv1.GuestWant) { g.Image.Name = "other" }},
 		{"VMID of a container", "VMID 201 is in use on node pve2 (lxc)", func(w *world, _ *homelabv1.GuestWant) {
 			w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "lxc", Node: "pve2"}}

@@ -100,7 +100,7 @@ func (l *Lab) layHost(i int, name string, now time.Time) error {
 			Name: name, NodeName: name, LabDir: l.Dir, Address: l.hostAddress(i),
 			QMCost: l.QMCost, Binary: l.bin + "/hl-lab", Perl: havePerl(),
 			MemoryBytes: hostMemory, CPUs: hostCPUs, Boot: now.Add(-firstUptime),
-			Bridges: []node.BridgeConfig{{Name: "vmbr0", Ports: []string{"eno1"}, VLANAware: true}},
+			Bridges: []node.BridgeConfig{{Name: "vmbr0", Ports: []string{"eno1"}}},
 			Storages: []node.StorageConfig{
 				{Name: "local", Type: "dir", Path: "/var/lib/vz", TotalBytes: localBytes, ForeignBytes: foreignBytes},
 			},

@@ -180,8 +180,9 @@ func Addresses(want *homelabv1.GuestWant, all []k3s.Address) []string {
 }
 
 // CandidateAddresses returns the addresses to try for a guest, without prefix length. These are its static
-// addresses. If it has none, or they are changing, CandidateAddresses adds its last known addresses, and
-// those in told (from its guest agent) that are in its networks' subnets.
+// addresses. If its first interface has none, or they are changing, CandidateAddresses adds its last known addresses,
+// and those in told (from its guest agent) that are in its networks' subnets. The static addresses of further
+// interfaces then come last, because the host may have no route to them.
 func CandidateAddresses(want *homelabv1.GuestWant, told []string) []string {
 	var out []string
 	add := func(a string) {
@@ -202,6 +203,10 @@ func CandidateAddresses(want *homelabv1.GuestWant, told []string) []string {
 			subnets = append(subnets, p)
 		}
 	}
+	var further []string
+	if nics := want.GetHardware().GetNics(); len(nics) > 1 && nics[0].GetAddress() == "" && nics[0].GetNextAddress() == "" {
+		out, further = nil, out
+	}
 	if len(out) > 0 && !moves {
 		return out
 	}
@@ -216,6 +221,9 @@ func CandidateAddresses(want *homelabv1.GuestWant, told []string) []string {
 		if len(subnets) == 0 || slices.ContainsFunc(subnets, func(s netip.Prefix) bool { return s.Contains(addr) }) {
 			add(addr.String())
 		}
+	}
+	for _, a := range further {
+		add(a)
 	}
 	return out
 }

@@ -2,12 +2,14 @@ package host
 
 import (
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pveparse"
 )
 
 const netFolder = "sys/class/net"
@@ -16,26 +18,69 @@ const netFolder = "sys/class/net"
 // firewalls. Their carrier says nothing about the physical network.
 var guestPorts = []string{"tap", "veth", "fwpr", "fwln"}
 
-// bridges lists the Linux bridges. A bridge is an interface with a folder
-// named bridge.
+// bridges lists the bridges. A Linux bridge is an interface with a folder named bridge, and so is an SDN VNet.
 func (h *Host) bridges() ([]*homelabv1.Bridge, *homelabv1.Fact) {
 	entries, err := os.ReadDir(h.Path(netFolder))
 	if err != nil {
 		return nil, fact.Unknownf("%s", h.cause(err))
 	}
+	sdn, _ := os.ReadFile(h.Path(pveparse.VNetsFile)) // missing without SDN
+	vnets, ovs := pveparse.VNets(sdn), h.ovsBridges()
+	routes, routesErr := h.text("proc/net/route")
 	var out []*homelabv1.Bridge
 	for _, e := range entries {
-		if _, err := os.Stat(h.Path(netFolder, e.Name(), "bridge")); err == nil {
-			out = append(out, h.bridge(e.Name()))
+		var b *homelabv1.Bridge
+		switch _, err := os.Stat(h.Path(netFolder, e.Name(), "bridge")); {
+		case err == nil:
+			b = h.linuxBridge(e.Name())
+		case slices.Contains(ovs, e.Name()):
+			b = ovsBridge(e.Name())
+		default:
+			continue
 		}
+		if slices.Contains(vnets, e.Name()) {
+			b.Kind = homelabv1.BridgeKind_BRIDGE_KIND_VNET
+		}
+		if v, err := h.text(netFolder, e.Name(), "mtu"); err == nil {
+			n, _ := strconv.ParseInt(v, 10, 32) // 0 is unknown
+			b.Mtu = int32(n)
+		}
+		switch {
+		case routesErr != nil:
+		case strings.Contains(routes, "\n"+e.Name()+"\t"):
+			b.Routed = fact.Yes("")
+		default:
+			b.Routed = fact.Nof("no route")
+		}
+		out = append(out, b)
 	}
 	return out, fact.Yes("")
 }
 
-func (h *Host) bridge(name string) *homelabv1.Bridge {
+// ovsBridges names the Open vSwitch bridges in the host's network configuration. In sysfs, they look like any
+// other interface.
+func (h *Host) ovsBridges() []string {
+	files, _ := filepath.Glob(h.Path("etc/network/interfaces.d/*")) // the pattern is valid
+	var names []string
+	for _, file := range append(files, h.Path("etc/network/interfaces")) {
+		data, _ := os.ReadFile(file) // an unreadable file names none
+		names = append(names, pveparse.OVSBridges(data)...)
+	}
+	return names
+}
+
+// ovsBridge describes an Open vSwitch bridge. It forwards whatever the state of the interface with its name, which
+// is only the host's own port.
+func ovsBridge(name string) *homelabv1.Bridge {
+	return &homelabv1.Bridge{
+		Name: name, Kind: homelabv1.BridgeKind_BRIDGE_KIND_OVS, Up: fact.Yes(""), VlanAware: fact.Yes(""),
+		Carrier: fact.Unknownf("only Open vSwitch knows its ports"),
+	}
+}
+
+func (h *Host) linuxBridge(name string) *homelabv1.Bridge {
 	ports, portsErr := h.outerPorts(name)
-	b := &homelabv1.Bridge{Name: name}
-	b.Up = h.bridgeUp(name, len(ports) > 0)
+	b := &homelabv1.Bridge{Name: name, Kind: homelabv1.BridgeKind_BRIDGE_KIND_LINUX, Ports: ports, Up: h.bridgeUp(name)}
 	if portsErr != nil {
 		b.Carrier = fact.Unknownf("%s", h.cause(portsErr))
 	} else {
@@ -49,25 +94,20 @@ func (h *Host) bridge(name string) *homelabv1.Bridge {
 	default:
 		b.VlanAware = fact.Nof("vlan_filtering is %s", v)
 	}
-	if v, err := h.text(netFolder, name, "mtu"); err == nil {
-		if n, err := strconv.ParseInt(v, 10, 32); err == nil {
-			b.Mtu = int32(n)
-		}
-	}
 	return b
 }
 
-// bridgeUp reports whether a bridge is up. A configured bridge without ports has the operstate
+// bridgeUp reports whether a bridge is up. A configured bridge without a connected port has the operstate
 // "down" until its first guest starts; bridgeUp counts it as up.
-func (h *Host) bridgeUp(name string, outerPorts bool) *homelabv1.Fact {
+func (h *Host) bridgeUp(name string) *homelabv1.Fact {
 	state, err := h.text(netFolder, name, "operstate")
 	switch {
 	case err != nil:
 		return fact.Unknownf("%s", h.cause(err))
 	case state == "up" || state == "unknown": // the kernel's "unknown": up, without carrier detection
 		return fact.Yes("")
-	case !outerPorts && h.adminUp(name):
-		return fact.Yes("no port yet")
+	case h.adminUp(name):
+		return fact.Yes("no connected port yet")
 	}
 	return fact.Nof("%s is %s", name, state)
 }

@@ -102,6 +102,18 @@ down
 -- sys/class/net/vmbr2/bridge/vlan_filtering --
 0
 -- sys/class/net/vmbr2/brif/tap201i1 --
+-- sys/class/net/vmbr3/mtu --
+1500
+-- etc/network/interfaces --
+iface eno1 inet manual
+	ovs_type OVSPort
+iface vmbr3 inet manual
+	ovs_type OVSBridge
+-- etc/pve/sdn/.running-config --
+{"version":3,"zones":{"ids":{"nat":{"type":"simple"}}},"vnets":{"ids":{"vmbr2":{"type":"vnet","zone":"nat"}}}}
+-- proc/net/route --
+Iface	Destination	Gateway
+vmbr0	00000000	010200C0
 -- sys/class/net/eno1/carrier --
 1
 -- sys/class/net/eno2/carrier --
@@ -191,9 +203,10 @@ func TestAHostIsReadFromItsFiles(t *testing.T) {
 		UptimeSeconds: 7932, ShuttingDown: fact(no, "no shutdown is scheduled"),
 		MemoryBytes: 25276502016, Cpus: 2, CpuLoad: 0.229458917835671, MemoryUsedBytes: 834637824,
 		Bridges: []*homelabv1.Bridge{
-			{Name: "vmbr0", Up: fact(yes, ""), Carrier: fact(yes, "eno1"), VlanAware: fact(yes, ""), Mtu: 9000},
-			{Name: "vmbr1", Up: fact(no, "vmbr1 is down"), Carrier: fact(no, "no carrier on eno2"), VlanAware: fact(no, "vlan_filtering is 0"), Mtu: 1500},
-			{Name: "vmbr2", Up: fact(yes, "no port yet"), Carrier: fact(no, "no physical port"), VlanAware: fact(no, "vlan_filtering is 0"), Mtu: 1500},
+			{Name: "vmbr0", Kind: homelabv1.BridgeKind_BRIDGE_KIND_LINUX, Ports: []string{"eno1"}, Routed: fact(yes, ""), Up: fact(yes, ""), Carrier: fact(yes, "eno1"), VlanAware: fact(yes, ""), Mtu: 9000},
+			{Name: "vmbr1", Kind: homelabv1.BridgeKind_BRIDGE_KIND_LINUX, Ports: []string{"eno2"}, Routed: fact(no, "no route"), Up: fact(no, "vmbr1 is down"), Carrier: fact(no, "no carrier on eno2"), VlanAware: fact(no, "vlan_filtering is 0"), Mtu: 1500},
+			{Name: "vmbr2", Kind: homelabv1.BridgeKind_BRIDGE_KIND_VNET, Routed: fact(no, "no route"), Up: fact(yes, "no connected port yet"), Carrier: fact(no, "no physical port"), VlanAware: fact(no, "vlan_filtering is 0"), Mtu: 1500},
+			{Name: "vmbr3", Kind: homelabv1.BridgeKind_BRIDGE_KIND_OVS, Routed: fact(no, "no route"), Up: fact(yes, ""), Carrier: fact(homelabv1.Truth_TRUTH_UNKNOWN, "only Open vSwitch knows its ports"), VlanAware: fact(yes, ""), Mtu: 1500},
 		},
 		BridgesKnown: fact(yes, ""),
 		Storages: []*homelabv1.Storage{

@@ -252,7 +252,7 @@ func (s *destruction) checkCreatable(o *homelabv1.Observation, seen *driverv1.Ob
 		if vm.GetOnboot() || vm.GetPower() != homelabv1.Power_POWER_STOPPED {
 			others -= vm.GetMemoryBytes() // this VM's memory is freed by the destroy
 		}
-		return roomFor(o, want, others)
+		return roomFor(o, seen, want, others)
 	}()
 	if err != nil {
 		return fmt.Errorf("it is not destroyed, because it could not be created again: %w", err)

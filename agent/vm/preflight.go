@@ -10,6 +10,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/bridge"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
@@ -33,7 +34,7 @@ func checkCreate(o *homelabv1.Observation, seen *driverv1.ObserveResponse, want 
 	if there {
 		return there, nil // its memory is already counted
 	}
-	return there, roomFor(o, want, seen.GetGuestsMemoryBytes())
+	return there, roomFor(o, seen, want, seen.GetGuestsMemoryBytes())
 }
 
 // resources checks the bridges, storages and devices that a VM needs.
@@ -51,11 +52,12 @@ func resources(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 
 // roomFor checks that the host has enough CPUs and memory. others is the memory of the other
 // guests.
-func roomFor(o *homelabv1.Observation, want *homelabv1.GuestWant, others int64) error {
+func roomFor(o *homelabv1.Observation, seen *driverv1.ObserveResponse, want *homelabv1.GuestWant, others int64) error {
 	if n := want.GetHardware().GetCpus(); o.GetCpus() > 0 && n > o.GetCpus() {
 		return errdefs.Errorf(errdefs.ErrRefused, "CPUs: %d needed, the host has %d", n, o.GetCpus())
 	}
-	return memoryFor(o, want, others)
+	ballooned := space.Balloon(want.GetHardware()) + space.Balloons(seen.GetVms(), want.GetIdentity().GetVmid())
+	return memoryFor(o, want, max(others-ballooned, 0))
 }
 
 // spaceFor checks that there is space for the system disk of the VM that replaces vm. image is the
@@ -113,42 +115,21 @@ func orUnknown(node, self string) string {
 	return node
 }
 
-// networksReady checks that each NIC's bridge exists, is up, and supports the NIC's VLAN and MTU.
+// networksReady checks that each NIC's bridge exists, and that Proxmox will connect the NIC to it.
 func networksReady(o *homelabv1.Observation, nics []*homelabv1.Nic) error {
 	if !fact.IsYes(o.GetBridgesKnown()) {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the bridges of this host cannot be listed: %s", o.GetBridgesKnown().GetReason())
 	}
-	for _, n := range nics {
+	for position, n := range nics {
 		i := slices.IndexFunc(o.GetBridges(), func(b *homelabv1.Bridge) bool { return b.GetName() == n.GetBridge() })
 		if i < 0 {
-			return errdefs.Errorf(errdefs.ErrRefused, "bridge %s does not exist; the host has %s", n.GetBridge(), bridgeNames(o))
+			return errdefs.Errorf(errdefs.ErrRefused, "bridge %s does not exist; the host has %s", n.GetBridge(), bridge.List(o.GetBridges()))
 		}
-		b := o.GetBridges()[i]
-		switch {
-		case !fact.IsYes(b.GetUp()):
-			return errdefs.Errorf(errdefs.ErrRefused, "bridge %s is not up: %s", b.GetName(), b.GetUp().GetReason())
-		case n.GetVlan() != 0 && !fact.IsYes(b.GetVlanAware()):
-			return errdefs.Errorf(errdefs.ErrRefused, "bridge %s is not VLAN-aware, network %s needs tag %d", b.GetName(), n.GetNetwork(), n.GetVlan())
-		case n.GetMtu() > 1 && b.GetMtu() > 0 && n.GetMtu() > b.GetMtu():
-			return errdefs.Errorf(errdefs.ErrRefused, "bridge %s has MTU %d, network %s needs %d", b.GetName(), b.GetMtu(), n.GetNetwork(), n.GetMtu())
+		if why := bridge.Refusal(o.GetBridges()[i], n, position == 0); why != "" {
+			return errdefs.Errorf(errdefs.ErrRefused, "bridge %s %s", n.GetBridge(), why)
 		}
 	}
 	return nil
-}
-
-func bridgeNames(o *homelabv1.Observation) string {
-	var names []string
-	for _, b := range o.GetBridges() {
-		state := "down"
-		if fact.IsYes(b.GetUp()) {
-			state = "up"
-		}
-		names = append(names, b.GetName()+" ("+state+")")
-	}
-	if len(names) == 0 {
-		return "none"
-	}
-	return strings.Join(names, ", ")
 }
 
 // memoryFor checks that the wanted memory fits into the host's total, minus the reserve and the
@@ -165,13 +146,10 @@ func memoryFor(o *homelabv1.Observation, want *homelabv1.GuestWant, others int64
 	return nil
 }
 
-var (
-	pciAddress = regexp.MustCompile(`^(?:host=)?((?:[0-9a-fA-F]{4}:)?[0-9a-fA-F]{2}:[0-9a-fA-F]{2}(?:\.[0-7])?)$`)
-	usbID      = regexp.MustCompile(`^(?:host=)?(?:0x)?([0-9a-fA-F]{4}):(?:0x)?([0-9a-fA-F]{4})$`)
-)
+var pciAddress = regexp.MustCompile(`^(?:host=)?((?:[0-9a-fA-F]{4}:)?[0-9a-fA-F]{2}:[0-9a-fA-F]{2}(?:\.[0-7])?)$`)
 
-// devicesThere checks that the PCI and USB devices named by address or id exist. It leaves mappings
-// and USB ports to Proxmox.
+// devicesThere checks that the PCI devices named by address exist. It leaves mappings to Proxmox.
+// A VM starts without its USB devices, and gets them when they are plugged in.
 func devicesThere(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	for _, d := range hw.GetPci() {
 		first, _, _ := strings.Cut(d, ",")
@@ -190,17 +168,6 @@ func devicesThere(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 			}) {
 				return errdefs.Errorf(errdefs.ErrRefused, "PCI device %s does not exist (lspci -nn)", address)
 			}
-		}
-	}
-	for _, d := range hw.GetUsb() {
-		first, _, _ := strings.Cut(d, ",")
-		m := usbID.FindStringSubmatch(first)
-		if m == nil {
-			continue
-		}
-		id := strings.ToLower(m[1] + ":" + m[2])
-		if !slices.Contains(o.GetUsbDevices(), id) {
-			return errdefs.Errorf(errdefs.ErrRefused, "USB device %s does not exist (lsusb)", id)
 		}
 	}
 	return nil

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/homeiac/homelab/cli/remote"
+	"github.com/homeiac/homelab/internal/pveparse"
 )
 
 // Shell is a root shell on a host. Run returns a *remote.ExitError if the program failed. All other errors come
@@ -37,6 +38,7 @@ var (
 	addresses = []string{"ip", "-j", "addr"}
 	routes    = []string{"ip", "-j", "route", "show", "default"}
 	neighbors = []string{"ip", "-j", "neigh"}
+	vnets     = []string{"cat", pveparse.VNetsFile}
 )
 
 // guestFile returns the command that prints a guest's configuration on its host.
@@ -70,7 +72,7 @@ func Look(ctx context.Context, shell Shell) (*Host, error) {
 			return nil, err
 		}
 	}
-	for _, argv := range [][]string{addresses, routes, neighbors} {
+	for _, argv := range [][]string{addresses, routes, neighbors, vnets} {
 		if err := ask(ctx, shell, out, argv); err != nil && exitCode(err) < 0 {
 			return nil, err
 		}

@@ -19,7 +19,7 @@ type Host struct {
 	ClusterAddress netip.Addr
 	// Addresses are the host's IPv4 and IPv6 addresses, without loopback and link-local ones.
 	Addresses []netip.Addr
-	// Bridges are the Linux bridges, sorted by name.
+	// Bridges are the Linux bridges, Open vSwitch bridges and SDN VNets, sorted by name.
 	Bridges []Bridge
 	// Storages are the storages that are enabled on this host, sorted by name.
 	Storages []Storage
@@ -34,7 +34,7 @@ type Host struct {
 	Warnings []string
 }
 
-// Bridge is a Linux bridge.
+// Bridge is a bridge to which Proxmox can connect a VM.
 type Bridge struct {
 	Name      string // valid in a Spec
 	VLANAware bool

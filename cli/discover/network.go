@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/homeiac/homelab/internal/pveparse"
 )
 
 // link is one interface in the output of ip -j addr.
@@ -20,16 +22,36 @@ type link struct {
 	} `json:"addr_info"`
 }
 
+// iface is one interface in the host's network configuration.
+type iface struct {
+	Name      string `json:"iface"`
+	Type      string `json:"type"`
+	CIDR      string `json:"cidr"`
+	Gateway   string `json:"gateway"`
+	VLANAware number `json:"bridge_vlan_aware"`
+	OVSBridge string `json:"ovs_bridge"`
+	OVSTag    number `json:"ovs_tag"`
+}
+
+// vlanOf returns the VLAN of a bridge in which the host has the interface dev: vmbr0.30, or an internal port
+// of Open vSwitch.
+func vlanOf(dev, bridge string, configured []iface) (vlan int, ok bool) {
+	for _, c := range configured {
+		if c.Name == dev && c.Type == "OVSIntPort" {
+			return int(c.OVSTag.upTo(4094)), c.OVSBridge == bridge
+		}
+	}
+	if m := vlanForm.FindStringSubmatch(dev); m != nil && m[1] == bridge {
+		vlan, _ = strconv.Atoi(m[2])
+		return vlan, vlan <= 4094
+	}
+	return 0, false
+}
+
 // networks reads the bridges from the host's configuration, and their addresses from the kernel. The two differ
 // while changes are not applied, and only the kernel knows addresses from DHCP.
 func (o Outputs) networks(h *Host) error {
-	var configured []struct {
-		Name      string `json:"iface"`
-		Type      string `json:"type"`
-		CIDR      string `json:"cidr"`
-		Gateway   string `json:"gateway"`
-		VLANAware number `json:"bridge_vlan_aware"`
-	}
+	var configured []iface
 	if err := o.decode(network, &configured); err != nil {
 		return err
 	}
@@ -62,6 +84,11 @@ func (o Outputs) networks(h *Host) error {
 			gateways[d.Dev] = a
 		}
 	}
+	for _, name := range pveparse.VNets(o[line(vnets)]) {
+		if _, here := has[name]; here { // its zone may be limited to other nodes
+			configured = append(configured, iface{Name: name, Type: "bridge"})
+		}
+	}
 	seen := map[string]bool{}
 	for _, c := range configured {
 		_, there := has[c.Name]
@@ -71,22 +98,16 @@ func (o Outputs) networks(h *Host) error {
 		case !bridgeForm.MatchString(c.Name):
 			h.Warnings = append(h.Warnings, fmt.Sprintf("bridge %q has a name that the Spec does not allow", Plain(c.Name)))
 			continue
-		case c.Type == "OVSBridge":
-			h.Warnings = append(h.Warnings, "bridge "+c.Name+" is an Open vSwitch bridge, which homelab does not support")
-			continue
 		case kernel && !there:
 			h.Warnings = append(h.Warnings, "bridge "+c.Name+" is configured, but does not exist")
 			continue
 		}
 		seen[c.Name] = true
-		b := Bridge{Name: c.Name, VLANAware: c.VLANAware == 1}
+		b := Bridge{Name: c.Name, VLANAware: c.VLANAware == 1 || c.Type == "OVSBridge"}
 		b.Nets = appendNets(nil, 0, has[c.Name], gateways[c.Name])
 		for dev, prefixes := range has {
-			// vmbr0.30 is the host's own interface in VLAN 30 of vmbr0.
-			if m := vlanForm.FindStringSubmatch(dev); m != nil && m[1] == c.Name {
-				if vlan, _ := strconv.Atoi(m[2]); vlan <= 4094 {
-					b.Nets = appendNets(b.Nets, vlan, prefixes, gateways[dev])
-				}
+			if vlan, ok := vlanOf(dev, c.Name, configured); ok {
+				b.Nets = appendNets(b.Nets, vlan, prefixes, gateways[dev])
 			}
 		}
 		slices.SortFunc(b.Nets, func(x, y Net) int {

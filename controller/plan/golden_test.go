@@ -379,6 +379,7 @@ uptime_seconds: 86400
 memory_bytes: 32GiB
 cpus: 8
 root_used_percent: 30
+follows_qm_start: true
 bridges_known: "yes"
 bridges:
 - {name: vmbr0, up: "yes", carrier: "yes", vlan_aware: "yes", mtu: 1500}

@@ -1,4 +1,5 @@
-// Package space calculates how much storage a new disk needs, and how much an old disk frees. The
+// Package space calculates how much storage a new disk needs, how much an old disk frees, and how much
+// memory ballooning frees. The
 // planner, the agent and the driver share it, so that one of them never refuses to create a VM
 // after another has allowed its predecessor to be destroyed. The package is pure.
 package space

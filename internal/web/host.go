@@ -12,6 +12,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/bridge"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
@@ -148,7 +149,9 @@ func newStorageRow(r *report, h *homelabv1.HostStatus, s *homelabv1.Storage) sto
 
 func newBridgeRow(r *report, h *homelabv1.HostStatus, b *homelabv1.Bridge) bridgeRow {
 	var details []string
-	if fact.IsNo(b.GetCarrier()) {
+	if bridge.Isolated(b) {
+		details = append(details, "no port")
+	} else if fact.IsNo(b.GetCarrier()) {
 		details = append(details, "no carrier")
 	}
 	if fact.IsYes(b.GetVlanAware()) {

@@ -129,6 +129,9 @@ func (r *program) iface(b node.BridgeConfig) map[string]any {
 		m["active"], m["exists"] = 1, nil
 		delete(m, "exists")
 	}
+	if b.OVS {
+		m["type"] = "OVSBridge"
+	}
 	if b.VLANAware {
 		m["bridge_vlan_aware"] = 1
 	}
@@ -144,7 +147,7 @@ func (r *program) apiNetworks(p schema.Params) (any, error) {
 					"method": "manual", "method6": "manual", "priority": 3})
 			}
 		}
-		if p["type"] == "" || p["type"] == "bridge" || p["type"] == "any_bridge" {
+		if p["type"] == "any_bridge" || !b.VNet && (p["type"] == "" || p["type"] == "bridge") {
 			out = append(out, r.iface(b))
 		}
 	}

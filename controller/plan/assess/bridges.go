@@ -3,12 +3,12 @@ package assess
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/bridge"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // CheckBridges adds what is wrong with the bridges of the guest's interfaces. Proxmox notices a missing
@@ -19,73 +19,63 @@ func CheckBridges(st *State, g *Guest, f *block.Reasons) {
 		f.Unknown("the bridges of %s are unknown%s", h.Name, block.Because(h.Obs.GetBridgesKnown()))
 		return
 	}
-	done := map[string]bool{}
-	for _, nic := range g.Want.NICs {
-		if done[nic.Network] {
-			continue
-		}
-		done[nic.Network] = true
+	for i, nic := range g.Want.NICs {
 		key := "hosts." + h.Name + ".bridges." + nic.Network
 		name, ok := h.Want.Bridge(nic.Network)
 		if !ok {
 			f.Refuse("network %q is mapped to no bridge of %s\n%s", nic.Network, h.Name, st.CorrectAdvice(key))
 			continue
 		}
-		b := h.Bridges[name]
-		if b == nil {
-			f.Refuse("bridge %s does not exist\n  network %q of host %s is mapped to %s; the host has %s\n  %s",
-				name, nic.Network, h.Name, name, bridgeList(h.Obs.GetBridges()), st.CorrectAdvice(key))
+		var fault string
+		if b := h.Bridges[name]; b == nil {
+			fault = "does not exist"
+		} else if why := bridge.Refusal(b, wantedNIC(st, nic), i == 0); why != "" {
+			fault = "of " + h.Name + " " + why
+		} else {
 			continue
 		}
-		checkBridge(st, h, b, nic.Network, f)
-	}
-}
-
-func checkBridge(st *State, h *inventory.Host, b *homelabv1.Bridge, network string, f *block.Reasons) {
-	n := st.Spec.Networks[network]
-	mapped := fmt.Sprintf("network %q of host %s is mapped to %s; the host has %s\n  %s", network, h.Name, b.GetName(),
-		bridgeList(h.Obs.GetBridges()), st.CorrectAdvice("hosts."+h.Name+".bridges."+network))
-	judge := func(seen *homelabv1.Fact, what, not string) {
-		switch {
-		case fact.IsNo(seen):
-			f.Refuse("bridge %s of %s %s\n  %s", b.GetName(), h.Name, not, mapped)
-		case !fact.IsYes(seen):
-			f.Unknown("it is unknown whether bridge %s of %s %s%s", b.GetName(), h.Name, what, block.Because(seen))
+		r := block.Refused(fmt.Sprintf("bridge %s %s\n  network %q of host %s is mapped to %s; the host has %s\n  %s",
+			name, fault, nic.Network, h.Name, name, bridge.List(h.Obs.GetBridges()), st.CorrectAdvice(key)))
+		if !slices.Contains(*f, r) {
+			f.Add(r)
 		}
 	}
-	judge(b.GetUp(), "is up", "is down")
-	if fact.IsYes(b.GetUp()) {
-		judge(b.GetCarrier(), "has a carrier", "has no port with a carrier")
-	}
-	if n == nil {
-		return
-	}
-	if n.VLAN != 0 {
-		judge(b.GetVlanAware(), "is VLAN-aware", fmt.Sprintf("is not VLAN-aware, and network %q has tag %d", n.Name, n.VLAN))
-	}
-	switch {
-	case n.MTU == 0:
-	case b.GetMtu() == 0:
-		f.Unknown("the MTU of bridge %s of %s is unknown; network %q needs %d", b.GetName(), h.Name, n.Name, n.MTU)
-	case int(b.GetMtu()) < n.MTU:
-		f.Refuse("the MTU of bridge %s of %s is %d; network %q needs %d", b.GetName(), h.Name, b.GetMtu(), n.Name, n.MTU)
-	}
 }
 
-func bridgeList(bridges []*homelabv1.Bridge) string {
-	if len(bridges) == 0 {
-		return "none"
+func wantedNIC(st *State, nic spec.NIC) *homelabv1.Nic {
+	want := &homelabv1.Nic{Network: nic.Network, Options: nic.Options}
+	if n := st.Spec.Networks[nic.Network]; n != nil {
+		want.Vlan, want.Mtu = int32(n.VLAN), int32(n.MTU) //nolint:gosec // checked by the Spec
 	}
-	words := make([]string, len(bridges))
-	for i, b := range bridges {
-		words[i] = b.GetName()
-		switch {
-		case fact.IsYes(b.GetUp()):
-			words[i] += " (up)"
+	return want
+}
+
+// BridgeWarnings names the bridges on which the guest starts, but may not be reached. They are no refusals, because
+// a cable can be plugged in, and a router can be a VM.
+func BridgeWarnings(st *State, g *Guest) (warnings []string) {
+	for i, nic := range g.Want.NICs {
+		name, _ := g.Host.Want.Bridge(nic.Network)
+		var text string
+		switch b := g.Host.Bridges[name]; {
 		case fact.IsNo(b.GetUp()):
-			words[i] += " (down)"
+			text = "is down\nto bring it up, on " + g.Host.Name + ": ifup " + name
+		case !bridge.Isolated(b) && fact.IsNo(b.GetCarrier()):
+			text = "has no connected port"
+		case !bridge.Isolated(b) || i > 0:
+		case fact.IsNo(b.GetRouted()):
+			text = "has no port, and the host has no address on it\nits agent reaches the guest only if a router leads there"
+		case g.Want.IsMember() && spansHosts(st, g):
+			text = "has no port\nmembers on other hosts need a route to this one, without NAT"
+		}
+		if text != "" {
+			warnings = append(warnings, fmt.Sprintf("bridge %s of %s %s", name, g.Host.Name, text))
 		}
 	}
-	slices.Sort(words)
-	return strings.Join(words, ", ")
+	return slices.Compact(warnings)
+}
+
+// spansHosts reports whether the cluster may have a member on another host than the guest's.
+func spansHosts(st *State, g *Guest) bool {
+	return st.Spec.K3s != nil && st.Spec.K3s.Existing != nil ||
+		slices.ContainsFunc(st.Guests, func(other *Guest) bool { return other.Want.IsMember() && other.Want.Host != g.Host.Name })
 }

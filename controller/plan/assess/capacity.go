@@ -21,13 +21,14 @@ type Capacity struct {
 
 // claim is what a plan reserves on one host, beyond what the host reports as used.
 type claim struct {
-	memory  int64
-	storage map[string]int64
-	images  map[string]bool // images and templates that storage already includes
+	memory   int64
+	balloons int64 // the part of memory that ballooning can take back
+	storage  map[string]int64
+	images   map[string]bool // images and templates that storage already includes
 }
 
 func (c *claim) clone() *claim {
-	return &claim{memory: c.memory, storage: maps.Clone(c.storage), images: maps.Clone(c.images)}
+	return &claim{memory: c.memory, balloons: c.balloons, storage: maps.Clone(c.storage), images: maps.Clone(c.images)}
 }
 
 // Capacity returns a copy of the State's reservations, which the caller may add to.
@@ -101,6 +102,7 @@ func (cp *Capacity) claimFor(g *Guest) {
 	}
 	if starts || g.Want.OnBoot {
 		c.memory += memory
+		c.balloons += ownBalloon(g, memory)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pveparse"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -23,14 +24,13 @@ func CheckDevices(st *State, g *Guest, f *block.Reasons) {
 			}
 		}
 	}
-	for _, d := range g.Want.USB {
-		for _, a := range spec.DeviceAddresses(d) {
-			isPort := strings.Contains(a, "-") // a port may be empty now
-			if !isPort && !slices.Contains(h.Obs.GetUsbDevices(), a) {
-				f.Refuse("USB device %s does not exist on %s\n  %s", a, h.Name, st.CorrectAdvice(key+".usb"))
-			}
+	if !h.Obs.GetFollowsQmStart() {
+		for _, id := range UnpluggedUSB(g) {
+			f.Refuse("USB device %s is not plugged into %s, and its agent is too old for that\n  plug it in, or: hlctl hosts upgrade %[2]s", id, h.Name)
 		}
 	}
+	checkMappings(g, "pci", g.Want.PCI, f)
+	checkMappings(g, "usb", g.Want.USB, f)
 	for _, cd := range []bool{false, true} {
 		if i := st.Images.For(g, cd); i != nil && (cd || st.Images.Template(g, i.SHA256) == nil) {
 			CheckSource(st, h, i, f)
@@ -74,5 +74,36 @@ func checkHookScript(st *State, g *Guest, f *block.Reasons) {
 		file := path.Join(cmp.Or(s.GetFolders()["snippets"], path.Join(s.GetPath(), "snippets")), name)
 		f.Refuse("hook script %s is not in storage %s of %s, or is not executable\n  copy it to %s on %s, and run there: chmod +x %s\n  or correct guests.%s.hookscript in %s, then hlctl plan",
 			name, storage, h.Name, file, h.Name, file, g.Name, st.At("guests."+g.Name+".hookscript"))
+	}
+}
+
+// UnpluggedUSB returns the ids of the guest's USB devices that its host lacks now. The VM starts without them.
+func UnpluggedUSB(g *Guest) (ids []string) {
+	for _, d := range g.Want.USB {
+		for _, a := range spec.DeviceAddresses(d) {
+			if isPort := strings.Contains(a, "-"); !isPort && !slices.Contains(g.Host.Obs.GetUsbDevices(), a) {
+				ids = append(ids, a)
+			}
+		}
+	}
+	return ids
+}
+
+// checkMappings refuses a resource mapping that has no device on the guest's host: the VM would not start.
+func checkMappings(g *Guest, kind string, devices []string, f *block.Reasons) {
+	if !g.Host.Obs.GetPlacesSnippets() { // older agents list no mappings
+		return
+	}
+	for _, d := range devices {
+		if name := pveparse.Options(d, "host")["mapping"]; name != "" && !slices.Contains(g.Host.Obs.GetMappings(), kind+":"+name) {
+			f.Refuse("%s mapping %s has no device on %s\n  add one in Proxmox, under Datacenter > Resource Mappings, then hlctl plan", strings.ToUpper(kind), name, g.Host.Name)
+		}
+	}
+}
+
+// CheckHostCPUs refuses more CPUs than the host has: Proxmox accepts the setting, and then does not start the VM.
+func CheckHostCPUs(st *State, g *Guest, f *block.Reasons) {
+	if has := int(g.Host.Obs.GetCpus()); has > 0 && g.Want.CPUs > has {
+		f.Refuse("%s has only %d CPUs\n  %s", g.Host.Name, has, st.CorrectAdvice("guests."+g.Name+".cpus"))
 	}
 }

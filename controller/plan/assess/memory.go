@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/space"
 )
 
 const (
@@ -67,10 +68,22 @@ func checkMemoryFits(st *State, g *Guest, c *claim, memory int64, f *block.Reaso
 	if planned < 0 { // the guest's present memory is free for it
 		others, planned = max(others+planned, 0), 0
 	}
-	if there := freeMemory(h, c); memory > there {
+	if there := freeMemory(h, c); memory > there && memory > min(there+ballooned(g, c, memory), h.Obs.GetMemoryBytes()-h.Want.Reserve.Memory) {
 		f.Refuse("memory: %s needed, %s has %s free (of %s%s)\n  %s", human.Size(memory), h.Name, human.Less(there, memory), human.Size(h.Obs.GetMemoryBytes()),
 			usedFor("reserve", h.Want.Reserve.Memory)+usedFor("other guests", others)+usedFor("guests of this plan", planned), st.CorrectAdvice("guests."+g.Name+".memory"))
 	}
+}
+
+// ballooned returns the memory that Proxmox can take back from the guest, the host's other VMs and the plan's guests.
+func ballooned(g *Guest, c *claim, memory int64) int64 {
+	if !g.Host.Obs.GetFollowsQmStart() {
+		return 0
+	}
+	return ownBalloon(g, memory) + space.Balloons(g.Host.Obs.GetVms(), g.VMID) + c.balloons
+}
+
+func ownBalloon(g *Guest, memory int64) int64 {
+	return space.Balloon(&homelabv1.Hardware{MemoryBytes: memory, Options: g.Want.Options, Pci: g.Want.PCI})
 }
 
 // usedFor returns ", 2 GiB for reserve", or nothing for zero bytes.

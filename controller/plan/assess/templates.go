@@ -13,7 +13,7 @@ import (
 // A template is a VM of ours from whose disk guests are cloned. Its mark names the image's digest
 // (mark.TemplateName), so it needs no record.
 
-// linkingStorages are the types of storage that support linked clones.
+// linkingStorages are the types of storage on which clone: auto makes linked clones.
 var linkingStorages = []string{"dir", "nfs", "cifs", "btrfs", "zfspool", "lvmthin", "rbd"}
 
 // Template returns the complete template of an image on the guest's host and storage, or nil.
@@ -128,7 +128,7 @@ func (cp *Capacity) reserveTemplates() {
 // checkClone refuses a kind of clone that the guest's storage cannot hold, or that has no VMID for its template.
 func (cp *Capacity) checkClone(g *Guest, f *block.Reasons) {
 	disks, _ := g.Host.Want.Storage(KindDisks)
-	if g.Want.Clone == spec.CloneLinked && g.Host.Storages[disks] != nil && !canLink(g) {
+	if g.Want.Clone == spec.CloneLinked && WithoutTemplates(g) != "" {
 		f.Refuse("storage %s of %s (%s) cannot hold linked clones\n  %s", disks, g.Host.Name, g.Host.Storages[disks].GetType(), cp.st.CorrectAdvice("guests."+g.Name+".clone"))
 	}
 	if g.Want.Clone != spec.CloneLinked && (g.Want.Clone != spec.CloneFull || WithoutTemplates(g) != "") {

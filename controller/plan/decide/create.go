@@ -33,6 +33,8 @@ func create(p *planner, g *assess.Guest) {
 	c, needs := provideImages(p, g, reason)
 	c.Slots = g.Disks().Waiting()
 	noteNewDisks(p, g)
+	warnOfBridges(p, g)
+	warnOfUSB(p, g)
 	d := p.add(Decision{Guest: g, Kind: Create, Cause: cause, Details: Details{Needs: needs, Creation: c, Return: diskReturn(p, g, c.Slots)}})
 	if !g.Want.Standby() {
 		d.Starts, d.Boots = g.VM.GetPower() != homelabv1.Power_POWER_RUNNING, decideBoot(p, g)
@@ -62,6 +64,18 @@ func noteNewDisks(p *planner, g *assess.Guest) {
 	if kind := assess.WithoutTemplates(g); g.Want.Clone == spec.CloneFull && kind != "" {
 		storage, _ := g.Host.Want.Storage(assess.KindDisks)
 		p.note(g, block.Info(fmt.Sprintf("its disk is imported from the image and not cloned: storage %s (%s) has no templates", storage, kind)))
+	}
+}
+
+func warnOfBridges(p *planner, g *assess.Guest) {
+	for _, text := range assess.BridgeWarnings(p.State, g) {
+		p.note(g, block.Warning(text))
+	}
+}
+
+func warnOfUSB(p *planner, g *assess.Guest) {
+	for _, id := range assess.UnpluggedUSB(g) {
+		p.note(g, block.Warning(fmt.Sprintf("USB device %s is not plugged into %s; the guest gets it once it is", id, g.Host.Name)))
 	}
 }
 

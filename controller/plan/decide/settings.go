@@ -35,6 +35,7 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 		p.note(g, v.After(ChangeTexts(append(now, offline...))+" is left for later: "))
 		return restartNeed{reason: pending}
 	}
+	warnOfChanges(p, g, slices.Concat(now, offline))
 	d := Decision{Guest: g, Kind: Change, Cause: SpecChanged, Details: Details{Changes: now}}
 	if !g.NotStopped() {
 		d.Offline = offlineChanges(p, g, offline)
@@ -45,6 +46,19 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 		p.add(d)
 	}
 	return restartNeed{reason: joinNonEmpty(append(restarts, pending)...), offline: offline}
+}
+
+// warnOfChanges warns of the bridges and USB devices that the changes are about.
+func warnOfChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) {
+	sets := func(key string) bool {
+		return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return change.Key(c.GetSetting()) == key && c.GetTo() != "" })
+	}
+	if sets("networks") {
+		warnOfBridges(p, g)
+	}
+	if sets("usb") {
+		warnOfUSB(p, g)
+	}
 }
 
 func joinNonEmpty(texts ...string) string {
@@ -160,6 +174,8 @@ func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reas
 			return addressTaken(p, g, c.GetTo())
 		}
 		assess.CheckBridges(p.State, g, &all)
+	case "cpus":
+		assess.CheckHostCPUs(p.State, g, &all)
 	case "memory":
 		if g.Want.Memory.Bytes > g.VM.GetMemoryBytes() {
 			p.capacity.CheckMoreMemory(g, &all)

@@ -24,6 +24,63 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// BridgeKind is what provides a bridge.
+type BridgeKind int32
+
+const (
+	// A Linux bridge or an SDN VNet: the agent is older than this field.
+	BridgeKind_BRIDGE_KIND_UNSPECIFIED BridgeKind = 0
+	// A Linux bridge.
+	BridgeKind_BRIDGE_KIND_LINUX BridgeKind = 1
+	// An Open vSwitch bridge.
+	BridgeKind_BRIDGE_KIND_OVS BridgeKind = 2
+	// A VNet of Proxmox's SDN, in a zone of any type.
+	BridgeKind_BRIDGE_KIND_VNET BridgeKind = 3
+)
+
+// Enum value maps for BridgeKind.
+var (
+	BridgeKind_name = map[int32]string{
+		0: "BRIDGE_KIND_UNSPECIFIED",
+		1: "BRIDGE_KIND_LINUX",
+		2: "BRIDGE_KIND_OVS",
+		3: "BRIDGE_KIND_VNET",
+	}
+	BridgeKind_value = map[string]int32{
+		"BRIDGE_KIND_UNSPECIFIED": 0,
+		"BRIDGE_KIND_LINUX":       1,
+		"BRIDGE_KIND_OVS":         2,
+		"BRIDGE_KIND_VNET":        3,
+	}
+)
+
+func (x BridgeKind) Enum() *BridgeKind {
+	p := new(BridgeKind)
+	*p = x
+	return p
+}
+
+func (x BridgeKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (BridgeKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_host_proto_enumTypes[0].Descriptor()
+}
+
+func (BridgeKind) Type() protoreflect.EnumType {
+	return &file_homelab_v1_host_proto_enumTypes[0]
+}
+
+func (x BridgeKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use BridgeKind.Descriptor instead.
+func (BridgeKind) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{0}
+}
+
 // Provisioning is when a disk takes its space on a storage.
 type Provisioning int32
 
@@ -61,11 +118,11 @@ func (x Provisioning) String() string {
 }
 
 func (Provisioning) Descriptor() protoreflect.EnumDescriptor {
-	return file_homelab_v1_host_proto_enumTypes[0].Descriptor()
+	return file_homelab_v1_host_proto_enumTypes[1].Descriptor()
 }
 
 func (Provisioning) Type() protoreflect.EnumType {
-	return &file_homelab_v1_host_proto_enumTypes[0]
+	return &file_homelab_v1_host_proto_enumTypes[1]
 }
 
 func (x Provisioning) Number() protoreflect.EnumNumber {
@@ -74,7 +131,7 @@ func (x Provisioning) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Provisioning.Descriptor instead.
 func (Provisioning) EnumDescriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{0}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{1}
 }
 
 // HostState is the state of a host, for people.
@@ -130,11 +187,11 @@ func (x HostState) String() string {
 }
 
 func (HostState) Descriptor() protoreflect.EnumDescriptor {
-	return file_homelab_v1_host_proto_enumTypes[1].Descriptor()
+	return file_homelab_v1_host_proto_enumTypes[2].Descriptor()
 }
 
 func (HostState) Type() protoreflect.EnumType {
-	return &file_homelab_v1_host_proto_enumTypes[1]
+	return &file_homelab_v1_host_proto_enumTypes[2]
 }
 
 func (x HostState) Number() protoreflect.EnumNumber {
@@ -143,10 +200,10 @@ func (x HostState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HostState.Descriptor instead.
 func (HostState) EnumDescriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{1}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{2}
 }
 
-// Bridge is one Linux bridge of a host.
+// Bridge is one bridge of a host, to which Proxmox can connect a VM.
 type Bridge struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its name.
@@ -158,7 +215,13 @@ type Bridge struct {
 	// Whether it filters VLANs.
 	VlanAware *Fact `protobuf:"bytes,4,opt,name=vlan_aware,json=vlanAware,proto3" json:"vlan_aware,omitempty"`
 	// Its MTU in bytes; 0 when not known.
-	Mtu           int32 `protobuf:"varint,5,opt,name=mtu,proto3" json:"mtu,omitempty"`
+	Mtu int32 `protobuf:"varint,5,opt,name=mtu,proto3" json:"mtu,omitempty"`
+	// What provides it.
+	Kind BridgeKind `protobuf:"varint,6,opt,name=kind,proto3,enum=homelab.v1.BridgeKind" json:"kind,omitempty"`
+	// Its ports, without those of guests. Empty for Open vSwitch, and from older agents.
+	Ports []string `protobuf:"bytes,7,rep,name=ports,proto3" json:"ports,omitempty"`
+	// Whether the host has an IPv4 route through it, as it has with an address on it. Unset from older agents.
+	Routed        *Fact `protobuf:"bytes,8,opt,name=routed,proto3" json:"routed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -226,6 +289,27 @@ func (x *Bridge) GetMtu() int32 {
 		return x.Mtu
 	}
 	return 0
+}
+
+func (x *Bridge) GetKind() BridgeKind {
+	if x != nil {
+		return x.Kind
+	}
+	return BridgeKind_BRIDGE_KIND_UNSPECIFIED
+}
+
+func (x *Bridge) GetPorts() []string {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
+}
+
+func (x *Bridge) GetRouted() *Fact {
+	if x != nil {
+		return x.Routed
+	}
+	return nil
 }
 
 // Storage is one Proxmox storage of a host.
@@ -1168,6 +1252,9 @@ type Observation struct {
 	MovesUnusedDisks bool `protobuf:"varint,41,opt,name=moves_unused_disks,json=movesUnusedDisks,proto3" json:"moves_unused_disks,omitempty"`
 	// The host's processor; unset when not known.
 	Processor *Processor `protobuf:"bytes,42,opt,name=processor,proto3" json:"processor,omitempty"`
+	// Whether the agent creates what qm starts: a VLAN tag on a bridge that is not VLAN-aware, a USB device that is
+	// unplugged, and memory that is free only through ballooning. Older agents refuse these.
+	FollowsQmStart bool `protobuf:"varint,120,opt,name=follows_qm_start,json=followsQmStart,proto3" json:"follows_qm_start,omitempty"`
 	// Whether the agent lists snippets and mappings, and knows ACTION_SNIPPET.
 	PlacesSnippets bool `protobuf:"varint,100,opt,name=places_snippets,json=placesSnippets,proto3" json:"places_snippets,omitempty"`
 	// The resource mappings of the PVE cluster that have a device or folder on this node: pci:NAME, usb:NAME and dir:NAME.
@@ -1514,6 +1601,13 @@ func (x *Observation) GetProcessor() *Processor {
 		return x.Processor
 	}
 	return nil
+}
+
+func (x *Observation) GetFollowsQmStart() bool {
+	if x != nil {
+		return x.FollowsQmStart
+	}
+	return false
 }
 
 func (x *Observation) GetPlacesSnippets() bool {
@@ -1954,14 +2048,17 @@ var File_homelab_v1_host_proto protoreflect.FileDescriptor
 const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"\x15homelab/v1/host.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\"\xad\x01\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\"\x99\x02\n" +
 	"\x06Bridge\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\x02up\x18\x02 \x01(\v2\x10.homelab.v1.FactR\x02up\x12*\n" +
 	"\acarrier\x18\x03 \x01(\v2\x10.homelab.v1.FactR\acarrier\x12/\n" +
 	"\n" +
 	"vlan_aware\x18\x04 \x01(\v2\x10.homelab.v1.FactR\tvlanAware\x12\x10\n" +
-	"\x03mtu\x18\x05 \x01(\x05R\x03mtu\"\xec\x04\n" +
+	"\x03mtu\x18\x05 \x01(\x05R\x03mtu\x12*\n" +
+	"\x04kind\x18\x06 \x01(\x0e2\x16.homelab.v1.BridgeKindR\x04kind\x12\x14\n" +
+	"\x05ports\x18\a \x03(\tR\x05ports\x12(\n" +
+	"\x06routed\x18\b \x01(\v2\x10.homelab.v1.FactR\x06routed\"\xec\x04\n" +
 	"\aStorage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x18\n" +
@@ -2041,7 +2138,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x04type\x18\b \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\"=\n" +
 	"\tProcessor\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x1a\n" +
-	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\xd7\x0f\n" +
+	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\x81\x10\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2095,7 +2192,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\vkeeps_disks\x18( \x01(\bR\n" +
 	"keepsDisks\x12,\n" +
 	"\x12moves_unused_disks\x18) \x01(\bR\x10movesUnusedDisks\x123\n" +
-	"\tprocessor\x18* \x01(\v2\x15.homelab.v1.ProcessorR\tprocessor\x12'\n" +
+	"\tprocessor\x18* \x01(\v2\x15.homelab.v1.ProcessorR\tprocessor\x12(\n" +
+	"\x10follows_qm_start\x18x \x01(\bR\x0efollowsQmStart\x12'\n" +
 	"\x0fplaces_snippets\x18d \x01(\bR\x0eplacesSnippets\x12\x1a\n" +
 	"\bmappings\x18e \x03(\tR\bmappings\x12\x1b\n" +
 	"\thost_keys\x18f \x03(\tR\bhostKeys\"E\n" +
@@ -2138,7 +2236,13 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"size_bytes\x18\x05 \x01(\x03R\tsizeBytes\x12$\n" +
 	"\x04ours\x18\x06 \x01(\v2\x10.homelab.v1.FactR\x04ours\x12\x14\n" +
-	"\x05guest\x18\a \x01(\tR\x05guest*[\n" +
+	"\x05guest\x18\a \x01(\tR\x05guest*k\n" +
+	"\n" +
+	"BridgeKind\x12\x1b\n" +
+	"\x17BRIDGE_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11BRIDGE_KIND_LINUX\x10\x01\x12\x13\n" +
+	"\x0fBRIDGE_KIND_OVS\x10\x02\x12\x14\n" +
+	"\x10BRIDGE_KIND_VNET\x10\x03*[\n" +
 	"\fProvisioning\x12\x1c\n" +
 	"\x18PROVISIONING_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12PROVISIONING_THICK\x10\x01\x12\x15\n" +
@@ -2164,87 +2268,90 @@ func file_homelab_v1_host_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_host_proto_rawDescData
 }
 
-var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_homelab_v1_host_proto_goTypes = []any{
-	(Provisioning)(0),             // 0: homelab.v1.Provisioning
-	(HostState)(0),                // 1: homelab.v1.HostState
-	(*Bridge)(nil),                // 2: homelab.v1.Bridge
-	(*Storage)(nil),               // 3: homelab.v1.Storage
-	(*ClusterVmid)(nil),           // 4: homelab.v1.ClusterVmid
-	(*PveNode)(nil),               // 5: homelab.v1.PveNode
-	(*Intent)(nil),                // 6: homelab.v1.Intent
-	(*StepInFlight)(nil),          // 7: homelab.v1.StepInFlight
-	(*ImageCopy)(nil),             // 8: homelab.v1.ImageCopy
-	(*ImagePart)(nil),             // 9: homelab.v1.ImagePart
-	(*Processor)(nil),             // 10: homelab.v1.Processor
-	(*Observation)(nil),           // 11: homelab.v1.Observation
-	(*Fence)(nil),                 // 12: homelab.v1.Fence
-	(*HostStatus)(nil),            // 13: homelab.v1.HostStatus
-	(*HostDrain)(nil),             // 14: homelab.v1.HostDrain
-	(*Orphan)(nil),                // 15: homelab.v1.Orphan
-	nil,                           // 16: homelab.v1.Storage.FoldersEntry
-	nil,                           // 17: homelab.v1.HostStatus.StorageGrowthEntry
-	(*Fact)(nil),                  // 18: homelab.v1.Fact
-	(*Identity)(nil),              // 19: homelab.v1.Identity
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
-	(Verification)(0),             // 21: homelab.v1.Verification
-	(ImageType)(0),                // 22: homelab.v1.ImageType
-	(*VirtualMachine)(nil),        // 23: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 24: homelab.v1.GuestLook
+	(BridgeKind)(0),               // 0: homelab.v1.BridgeKind
+	(Provisioning)(0),             // 1: homelab.v1.Provisioning
+	(HostState)(0),                // 2: homelab.v1.HostState
+	(*Bridge)(nil),                // 3: homelab.v1.Bridge
+	(*Storage)(nil),               // 4: homelab.v1.Storage
+	(*ClusterVmid)(nil),           // 5: homelab.v1.ClusterVmid
+	(*PveNode)(nil),               // 6: homelab.v1.PveNode
+	(*Intent)(nil),                // 7: homelab.v1.Intent
+	(*StepInFlight)(nil),          // 8: homelab.v1.StepInFlight
+	(*ImageCopy)(nil),             // 9: homelab.v1.ImageCopy
+	(*ImagePart)(nil),             // 10: homelab.v1.ImagePart
+	(*Processor)(nil),             // 11: homelab.v1.Processor
+	(*Observation)(nil),           // 12: homelab.v1.Observation
+	(*Fence)(nil),                 // 13: homelab.v1.Fence
+	(*HostStatus)(nil),            // 14: homelab.v1.HostStatus
+	(*HostDrain)(nil),             // 15: homelab.v1.HostDrain
+	(*Orphan)(nil),                // 16: homelab.v1.Orphan
+	nil,                           // 17: homelab.v1.Storage.FoldersEntry
+	nil,                           // 18: homelab.v1.HostStatus.StorageGrowthEntry
+	(*Fact)(nil),                  // 19: homelab.v1.Fact
+	(*Identity)(nil),              // 20: homelab.v1.Identity
+	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
+	(Verification)(0),             // 22: homelab.v1.Verification
+	(ImageType)(0),                // 23: homelab.v1.ImageType
+	(*VirtualMachine)(nil),        // 24: homelab.v1.VirtualMachine
+	(*GuestLook)(nil),             // 25: homelab.v1.GuestLook
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
-	18, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
-	18, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
-	18, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
-	18, // 3: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
-	18, // 4: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
-	16, // 5: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
-	18, // 6: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
-	0,  // 7: homelab.v1.Storage.provisioning:type_name -> homelab.v1.Provisioning
-	19, // 8: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
-	18, // 9: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
-	20, // 10: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
-	19, // 11: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
-	20, // 12: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
-	21, // 13: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
-	22, // 14: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
-	22, // 15: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
-	20, // 16: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
-	18, // 17: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
-	18, // 18: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
-	5,  // 19: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
-	18, // 20: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
-	2,  // 21: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
-	18, // 22: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
-	3,  // 23: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
-	18, // 24: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
-	23, // 25: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
-	18, // 26: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
-	4,  // 27: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	18, // 28: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
-	6,  // 29: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
-	7,  // 30: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
-	8,  // 31: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
-	24, // 32: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
-	18, // 33: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
-	12, // 34: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
-	9,  // 35: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
-	18, // 36: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
-	10, // 37: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
-	1,  // 38: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	20, // 39: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
-	11, // 40: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	20, // 41: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
-	14, // 42: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	17, // 43: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	20, // 44: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	18, // 45: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	46, // [46:46] is the sub-list for method output_type
-	46, // [46:46] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	19, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
+	19, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
+	19, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
+	0,  // 3: homelab.v1.Bridge.kind:type_name -> homelab.v1.BridgeKind
+	19, // 4: homelab.v1.Bridge.routed:type_name -> homelab.v1.Fact
+	19, // 5: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
+	19, // 6: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
+	17, // 7: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
+	19, // 8: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
+	1,  // 9: homelab.v1.Storage.provisioning:type_name -> homelab.v1.Provisioning
+	20, // 10: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
+	19, // 11: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
+	21, // 12: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
+	20, // 13: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
+	21, // 14: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
+	22, // 15: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
+	23, // 16: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
+	23, // 17: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
+	21, // 18: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
+	19, // 19: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
+	19, // 20: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
+	6,  // 21: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
+	19, // 22: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
+	3,  // 23: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
+	19, // 24: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
+	4,  // 25: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
+	19, // 26: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
+	24, // 27: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
+	19, // 28: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
+	5,  // 29: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	19, // 30: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
+	7,  // 31: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
+	8,  // 32: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
+	9,  // 33: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
+	25, // 34: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
+	19, // 35: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
+	13, // 36: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
+	10, // 37: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
+	19, // 38: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
+	11, // 39: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
+	2,  // 40: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
+	21, // 41: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	12, // 42: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
+	21, // 43: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	15, // 44: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
+	18, // 45: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
+	21, // 46: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	19, // 47: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	48, // [48:48] is the sub-list for method output_type
+	48, // [48:48] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }
@@ -2259,7 +2366,7 @@ func file_homelab_v1_host_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_host_proto_rawDesc), len(file_homelab_v1_host_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,

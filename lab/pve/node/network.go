@@ -32,9 +32,25 @@ func (h *Node) BridgeMTU(name string) int {
 	return n
 }
 
-// VLANAware says whether a bridge filters VLANs.
-func (h *Node) VLANAware(bridge string) bool {
-	return h.linkFile(bridge, "bridge/vlan_filtering") == "1"
+// PlugRefusal is what Proxmox's network script says against a NIC with a VLAN tag or trunks, or "".
+func (h *Node) PlugRefusal(bridge, tag, trunks string) string {
+	ports := h.PhysicalPorts(bridge)
+	switch {
+	case tag+trunks == "" || h.linkFile(bridge, "bridge/vlan_filtering") != "0": // Open vSwitch has no such file
+		return ""
+	case slices.ContainsFunc(h.cfg.Bridges, func(b BridgeConfig) bool { return b.Name == bridge && b.VNet }):
+		return "vm vlans are not allowed on vnet " + bridge
+	case trunks != "":
+		return "vlan aware feature need to be enabled to use trunks"
+	case len(ports) == 0:
+		return fmt.Sprintf("no physical interface on bridge '%s'", bridge)
+	}
+	for _, port := range ports {
+		if len(port+"."+tag) > 15 {
+			return fmt.Sprintf("can't add vlan tag %s to interface %s", tag, port)
+		}
+	}
+	return ""
 }
 
 // PhysicalPorts are a bridge's ports that are no guest's.
@@ -77,7 +93,7 @@ func (h *Node) writeBridges() error {
 	}
 	var interfaces strings.Builder
 	interfaces.WriteString("auto lo\niface lo inet loopback\n")
-	keep := []string{"lo"}
+	keep, vnets := []string{"lo"}, []string{}
 	if err := h.writeLink("lo", 65536, true); err != nil {
 		return err
 	}
@@ -93,8 +109,17 @@ func (h *Node) writeBridges() error {
 		for _, p := range b.Ports {
 			fmt.Fprintf(&interfaces, "\niface %s inet manual\n", p)
 		}
-		fmt.Fprintf(&interfaces, "\nauto %s\niface %s inet manual\n\tbridge-ports %s\n\tbridge-stp off\n\tbridge-fd 0\n",
-			b.Name, b.Name, strings.Join(b.Ports, " "))
+		switch ports := strings.Join(b.Ports, " "); {
+		case b.VNet:
+			vnets = append(vnets, fmt.Sprintf(`%q:{"type":"vnet","zone":"lab"}`, b.Name))
+		case b.OVS:
+			fmt.Fprintf(&interfaces, "\nauto %s\niface %[1]s inet manual\n\tovs_type OVSBridge\n\tovs_ports %s\n", b.Name, ports)
+		default:
+			fmt.Fprintf(&interfaces, "\nauto %s\niface %[1]s inet manual\n\tbridge-ports %s\n\tbridge-stp off\n\tbridge-fd 0\n", b.Name, ports)
+		}
+	}
+	if err := h.writeVNets(vnets); err != nil {
+		return err
 	}
 	entries, err := os.ReadDir(h.Path("sys/class/net"))
 	if err != nil {
@@ -110,8 +135,26 @@ func (h *Node) writeBridges() error {
 	return os.WriteFile(h.Path("etc/network/interfaces"), []byte(interfaces.String()), 0o644)
 }
 
+// writeVNets writes the applied SDN configuration. vnets are the members of its JSON object.
+func (h *Node) writeVNets(vnets []string) error {
+	if len(vnets) == 0 {
+		return nil
+	}
+	if err := os.MkdirAll(h.Path("etc/pve/sdn"), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(h.Path("etc/pve/sdn/.running-config"), []byte(`{"vnets":{"ids":{`+strings.Join(vnets, ",")+"}}}"), 0o644)
+}
+
 func (h *Node) writeBridge(b BridgeConfig, mtu int) error {
-	if err := h.writeLink(b.Name, mtu, !b.Down && len(b.Ports) > 0); err != nil {
+	if err := h.writeLink(b.Name, mtu, !b.Down && len(b.Ports) > 0); err != nil || b.OVS {
+		return err
+	}
+	flags := "0x1003" // IFF_UP is set although a bridge without ports has the operstate down
+	if b.Down {
+		flags = "0x1002"
+	}
+	if err := os.WriteFile(h.link(b.Name, "flags"), []byte(flags+"\n"), 0o644); err != nil {
 		return err
 	}
 	for _, d := range []string{"bridge", "brif"} {
@@ -204,6 +247,9 @@ func (h *Node) PlugTap(tap, bridge string, up bool) error {
 	}
 	if err := os.WriteFile(h.link(tap, "operstate"), []byte("unknown\n"), 0o644); err != nil {
 		return err
+	}
+	if h.linkFile(bridge, "bridge/vlan_filtering") == "" {
+		return nil // sysfs does not list the ports of Open vSwitch
 	}
 	return link(filepath.Join("../..", tap), h.link(bridge, "brif", tap))
 }

@@ -75,7 +75,7 @@ type StorageConfig struct {
 	ReservedBytes int64 `json:"reservedBytes,omitempty"`
 }
 
-// BridgeConfig is one Linux bridge of a host.
+// BridgeConfig is one bridge of a host.
 type BridgeConfig struct {
 	Name string `json:"name"`
 	// Ports are its physical interfaces.
@@ -83,6 +83,9 @@ type BridgeConfig struct {
 	VLANAware bool     `json:"vlanAware,omitempty"`
 	MTU       int      `json:"mtu,omitempty"` // 1500 when 0
 	Down      bool     `json:"down,omitempty"`
+	// OVS makes it an Open vSwitch bridge, and VNet a VNet of the SDN.
+	OVS  bool `json:"ovs,omitempty"`
+	VNet bool `json:"vnet,omitempty"`
 }
 
 // Config returns the host's settings.

@@ -158,6 +158,9 @@ func sameAgent(old, now string) bool {
 func (r *VMs) hotSetNIC(vmid string, c *conf, opt, value string) (bool, error) {
 	now := nics(section{opt: value})[0]
 	bridge := now.opts["bridge"]
+	if why := r.PlugRefusal(bridge, now.opts["tag"], now.opts["trunks"]); why != "" && c.hotFeature("network") {
+		return false, errors.New(why)
+	}
 	if old := parseNIC(c.main[opt]); c.main[opt] != "" {
 		other := slices.ContainsFunc([]string{"model", "macaddr", "queues", "mtu"}, func(k string) bool { return old[k] != now.opts[k] })
 		switch {

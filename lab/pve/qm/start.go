@@ -149,9 +149,8 @@ func (r *VMs) kvmRefusal(vmid string, s section) string {
 		if r.TapOwner(tap, vmid) != 0 {
 			return netdev + fmt.Sprintf("could not configure /dev/net/tun (%s): Device or resource busy", tap)
 		}
-		b := nic.opts["bridge"]
-		if nic.opts["tag"] != "" && !r.VLANAware(b) && len(r.PhysicalPorts(b)) == 0 {
-			return fmt.Sprintf("no physical interface on bridge '%s'\n%snetwork script /usr/libexec/qemu-server/pve-bridge failed with status 65280", b, netdev)
+		if why := r.PlugRefusal(nic.opts["bridge"], nic.opts["tag"], nic.opts["trunks"]); why != "" {
+			return why + "\n" + netdev + "network script /usr/libexec/qemu-server/pve-bridge failed with status 65280"
 		}
 	}
 	return ""
