@@ -93,7 +93,7 @@ func remove(n *yaml.Node, path []string) string {
 // It reports whether it changed the entry.
 func (g *Guest) matchVM(sp *spec.Spec) bool {
 	want, hw := sp.Guests[g.Name], g.VM.GetHardware()
-	changed := g.blockDefaults(want)
+	changed := false
 	for _, one := range []struct {
 		key        string
 		want, have []string
@@ -115,10 +115,10 @@ func (g *Guest) matchVM(sp *spec.Spec) bool {
 }
 
 // blockDefaults keeps the Spec's defaults from adding settings to the VM. apply changes only those keys of an
-// adopted guest that its entry has. It reports whether it changed the entry.
-func (g *Guest) blockDefaults(want *spec.Guest) (changed bool) {
-	inherited := map[string][]string{"options": slices.Sorted(maps.Keys(want.Options))}
-	for part := range strings.SplitSeq(want.Startup.String(), ",") {
+// adopted guest that its entry has.
+func (g *Guest) blockDefaults(defaults *spec.Guest) {
+	inherited := map[string][]string{"options": slices.Sorted(maps.Keys(defaults.Options))}
+	for part := range strings.SplitSeq(defaults.Startup.String(), ",") {
 		if name, _, ok := strings.Cut(part, "="); ok {
 			inherited["startup"] = append(inherited["startup"], name)
 		}
@@ -127,15 +127,12 @@ func (g *Guest) blockDefaults(want *spec.Guest) (changed bool) {
 		for _, name := range names {
 			if own := get(g.entry, key); own != nil && get(own, name) == nil {
 				put(own, name, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null", Value: "null"})
-				changed = true
 			}
 		}
 	}
-	if disk := get(g.entry, "disk"); len(want.DiskOptions) > 0 && disk != nil && disk.Kind == yaml.ScalarNode {
+	if disk := get(g.entry, "disk"); len(defaults.DiskOptions) > 0 && disk != nil && disk.Kind == yaml.ScalarNode {
 		alone := flow(block()) // a disk that is written as a mapping inherits no options
 		put(alone, "size", disk)
 		g.put("disk", alone)
-		changed = true
 	}
-	return changed
 }

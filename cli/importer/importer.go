@@ -64,6 +64,7 @@ func Make(file File, fleet, version string, vms []VM) (*Import, error) {
 		}
 		if root != nil && root.Kind == yaml.MappingNode {
 			file.root = root
+			spellOutNulls(root)
 		}
 	}
 	im := &Import{file: file, adds: block()}
@@ -80,6 +81,9 @@ func Make(file File, fleet, version string, vms []VM) (*Import, error) {
 	for _, vm := range vms {
 		g := &Guest{Name: nameOf(vm, taken), VM: vm, entry: block()}
 		g.write(names)
+		if file.Spec != nil {
+			g.blockDefaults(file.Spec.Defaults)
+		}
 		put(guests, g.Name, g.entry)
 		im.Guests = append(im.Guests, g)
 	}

@@ -118,12 +118,16 @@ func imported(t *testing.T, text string, vms ...*homelabv1.VirtualMachine) (*Imp
 // say, and for all that it has.
 func TestTheSpecOfAVMChangesNothingOfIt(t *testing.T) {
 	withDefaults := strings.Replace(home, "  tags: [k8s]\n", "  options: {vga: std, numa: 0}\n  startup: {order: 3, up: 9}\n", 1)
+	withDefaults = strings.Replace(withDefaults, "vmid: 201,", "vmid: 201, options: {vga: },", 1)
 	closed, _, _ := strings.Cut(home, "\n# The cluster.")
 	odd := media()
 	odd.Hardware.Startup, odd.Hardware.Pci, odd.Hardware.Nics[0].Mtu = &homelabv1.Startup{DownSeconds: 5}, []string{"pcie=on,host=01:00.0"}, 1
 	for name, file := range map[string]string{"into a Spec": home, "a new Spec": "", "with defaults": withDefaults, "closed": "---\n" + closed + "---\n"} {
 		for _, vm := range []*homelabv1.VirtualMachine{media(), box(), odd} {
 			im, text, sp := imported(t, file, vm)
+			if im.Open() {
+				t.Errorf("%s: a valid Spec is said to have faults", name)
+			}
 			g := sp.Guests[im.Guests[0].Name]
 			want, err := change.Hardware(sp, sp.Hosts["pve1"], g, nil, 0)
 			if err != nil {

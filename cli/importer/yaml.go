@@ -98,3 +98,13 @@ func merged(into, from *yaml.Node) *yaml.Node {
 	}
 	return &all
 }
+
+// spellOutNulls keeps the encoder from writing {a: } as {a: ”}.
+func spellOutNulls(n *yaml.Node) {
+	if n.Tag == "!!null" {
+		n.Value = "null"
+	}
+	for _, child := range n.Content {
+		spellOutNulls(child)
+	}
+}

@@ -91,6 +91,7 @@ func (p *parser) top(root *yaml.Node) {
 	p.each(m, "hosts", p.host)
 	p.each(m, "images", p.image)
 	base := p.defaults(m)
+	p.spec.Defaults = base.guest
 	p.each(m, "guests", func(e entry, path string) { p.guest(e, path, base) })
 	if n := m.value("k3s"); n != nil {
 		p.k3s(m.by["k3s"].key, n)

@@ -35,7 +35,8 @@ type Spec struct {
 	Hosts      map[string]*Host
 	Images     map[string]*Image
 	Guests     map[string]*Guest
-	K3s        *K3s // nil when the file has no k3s section
+	Defaults   *Guest `json:"-"` // what each guest inherits; it has no name and no host
+	K3s        *K3s   // nil when the file has no k3s section
 
 	// Warnings are problems that do not make the Spec invalid, such as an even number of servers.
 	Warnings Faults
