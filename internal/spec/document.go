@@ -18,6 +18,27 @@ const MaxBytes = 16 << 20
 // nodeBytes is what a YAML node counts besides its text. It also bounds the number of nodes.
 const nodeBytes = 4
 
+// maxEntries bounds the memory of the YAML parser, which takes 2 GiB for MaxBytes of [a,a,…].
+const maxEntries = 1_000_000
+
+// roughEntries counts lines and commas without parsing. It skips double quotes, which hold the inlined files.
+func roughEntries(data []byte) (n int) {
+	quoted := false
+	for i := 0; i < len(data); i++ {
+		switch c := data[i]; {
+		case c == '\n':
+			n, quoted = n+1, false
+		case c == '"':
+			quoted = !quoted
+		case c == '\\' && quoted:
+			i++
+		case c == ',' && !quoted:
+			n++
+		}
+	}
+	return n
+}
+
 // tooLarge returns the fault of a Spec past MaxBytes. when says how its size was counted.
 func tooLarge(name, when string) Faults {
 	return Faults{{File: name, Message: fmt.Sprintf("is larger than the limit of %d MiB%s", MaxBytes/MiB, when)}}
@@ -28,6 +49,9 @@ func tooLarge(name, when string) Faults {
 func document(name string, data []byte) (root *yaml.Node, faults Faults) {
 	if len(data) > MaxBytes {
 		return nil, tooLarge(name, "")
+	}
+	if roughEntries(data) > maxEntries {
+		return nil, Faults{{File: name, Message: fmt.Sprintf("has more than %d lines and entries of lists", maxEntries)}}
 	}
 	root, second, err := yamlsyntax.Document(data)
 	switch {

@@ -100,7 +100,7 @@ It takes a '#cloud-config' as cloud-init reads it. Scripts, MIME archives and te
 
 | what | at most |
 |---|---|
-| the Spec, with the files that it names | %d MiB |
+| the Spec, with the files that it names | %d MiB, in a million lines and entries |
 | the 'cloudInit' of one guest | %d KiB |
 | a file of SSH keys | %d KiB |
 

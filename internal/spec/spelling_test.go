@@ -164,6 +164,7 @@ func TestBytesAreCountedAfterExpansion(t *testing.T) {
 	}
 	for want, text := range map[string][]byte{
 		"once its aliases":    smallWith("GUEST", "verify: [&s "+long+strings.Repeat(", *s", 200)+"]"),
+		"entries of lists":    smallWith("GUEST", "verify: ["+strings.Repeat("a,", maxEntries)+"]"),
 		"copy of defaults":    many(smallWith("DEFAULT", "verify: ["+long+"]")),
 		"the settings of k3s": many(smallWith("CLUSTER", "config: {kubelet-arg: "+long+"}")),
 	} {
