@@ -84,7 +84,7 @@ func Parse(name string, data []byte, v any) *File {
 		f.broken = true
 		return f
 	}
-	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
+	if _, second, err := yamlsyntax.Document(data); second != nil || err != nil {
 		f.add(0, "it has a second YAML document: remove the ---")
 	}
 	return f

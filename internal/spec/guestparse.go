@@ -2,7 +2,6 @@ package spec
 
 import (
 	"maps"
-	"net"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -358,15 +357,19 @@ func (p *parser) nicAddress(n *yaml.Node, path, network string) netip.Prefix {
 	return netip.Prefix{}
 }
 
+var macPattern = whole(strings.Repeat(`([0-9A-F]{2})[-:.]?`, 5) + `([0-9A-F]{2})`)
+
 func (p *parser) mac(n *yaml.Node, path string) string {
 	s, ok := p.scalar(n, path)
 	if !ok {
 		return ""
 	}
-	bytes, err := net.ParseMAC(strings.ReplaceAll(s, "-", ":"))
-	mac := strings.ToUpper(bytes.String())
+	var mac string
+	if pairs := macPattern.FindStringSubmatch(strings.ToUpper(s)); pairs != nil {
+		mac = strings.Join(pairs[1:], ":")
+	}
 	switch {
-	case err != nil || len(bytes) != 6:
+	case mac == "":
 		p.fault(n, path, "%s is not a MAC (e.g. BC:24:11:00:00:01)", show(s))
 	case strings.IndexByte("13579BDF", mac[1]) >= 0:
 		p.fault(n, path, "%s is a multicast MAC: the second digit must be even", show(s))
