@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/homeiac/homelab/internal/cloudinit"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // everything has each key that a Spec can have at least once.
@@ -101,6 +102,7 @@ It takes a '#cloud-config' as cloud-init reads it. Scripts, MIME archives and te
 | what | at most |
 |---|---|
 | the Spec, with the files that it names | %d MiB, in a million lines and entries |
+| one manifest, and all of them together | %d MiB, within that of the Spec |
 | the 'cloudInit' of one guest | %d KiB |
 | a file of SSH keys | %d KiB |
 
@@ -140,7 +142,7 @@ The last column says what ` + "`hlctl apply`" + ` does when you change the key o
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", k.Path, k.What, k.Form, unless, k.OnChange())
 	}
-	b.WriteString(strings.ReplaceAll(fmt.Sprintf(afterTheKeys, MaxBytes/MiB, cloudinit.MaxBytes/KiB, maxKeyFile/KiB), "'", "`"))
+	b.WriteString(strings.ReplaceAll(fmt.Sprintf(afterTheKeys, MaxBytes/MiB, k3s.MaxManifests/MiB, cloudinit.MaxBytes/KiB, maxKeyFile/KiB), "'", "`"))
 	if *update {
 		if err := os.WriteFile(file, []byte(b.String()), 0o644); err != nil {
 			t.Fatal(err)
