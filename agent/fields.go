@@ -67,6 +67,7 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Hardware.pci":        device,
 	"homelab.v1.Hardware.usb":        device,
 	"homelab.v1.Hardware.hookscript": snip,
+	"homelab.v1.Step.swept_snippets": snip,
 	"homelab.v1.Step.snippet":        snip,
 
 	"homelab.v1.ImageSource.url":           address,

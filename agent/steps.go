@@ -63,6 +63,8 @@ func stepKey(req *agentv1.RunRequest) string {
 	case removesLearner(req):
 		// This step changes the cluster through a server; its guest is on another host.
 		return "etcd through " + req.GetWant().GetIdentity().GetGuest()
+	case action.Of(req.GetStep().GetAction()).Subject == action.Host:
+		return "host"
 	case req.GetStep().GetGuest() == "":
 		return "snapshot"
 	}
@@ -99,6 +101,8 @@ func (s *Service) checkRun(req *agentv1.RunRequest) error {
 		return errdefs.Errorf(errdefs.ErrRefused, "step %s is of fleet %q, this host belongs to %s", step.GetId(), req.GetFence().GetFleet(), s.fleet)
 	case isImageWork(req):
 		return s.checkImageWork(req)
+	case action.Of(step.GetAction()).Subject == action.Host:
+		return nil
 	case throughServer(req):
 		return s.checkThrough(req)
 	case action.Of(step.GetAction()).Subject == action.OldDisk:

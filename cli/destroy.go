@@ -19,6 +19,9 @@ What is kept:
   images, templates  for the next apply
   adopted VMs        unless --destroy GUEST names them
 
+--all keeps only adopted VMs and the etcd snapshots, and lists all that goes. There is
+no undo after it. It leaves alone what belongs to other Specs.
+
 hlctl apply creates everything again, with the same VMIDs and MACs, and attaches the
 data disks. It starts a new, empty cluster.
 
@@ -26,6 +29,6 @@ A disk that somebody attached by hand stops it, unless --destroy GUEST names its
 
 You must type the name of the Spec, or give it with --confirm NAME; --yes is not enough.
 If destroy is interrupted, run the same command again.`,
-		"  hlctl destroy\n  hlctl destroy --yes --confirm homelab\n  hlctl destroy --data-disks",
+		"  hlctl destroy\n  hlctl destroy --yes --confirm homelab\n  hlctl destroy --data-disks\n  hlctl destroy --all",
 	}, cobra.NoArgs)
 }

@@ -21,7 +21,7 @@ func drainCommand(env *command.Env) *cobra.Command {
 		Long: `drain prepares a host for a reboot, a new kernel or new hardware. It moves the pods away
 from the host's cluster members, then stops its guests in the reverse of their start
 order. With --migrate, guests move to other hosts of the same Proxmox cluster where that
-is possible, while they run.
+is possible. The plan says which of them must stop for the move.
 
 The guests stay off, whatever command runs meanwhile. When the host has booted again,
 hlctl apply starts them, or the controller does if the Spec says heal: auto. If you do

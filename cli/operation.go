@@ -36,7 +36,7 @@ var needEmptyNode = []controllerv1.OperationKind{
 // operationCommand returns the command of an operation. Its arguments are the names of guests.
 func operationCommand(env *command.Env, kind controllerv1.OperationKind, text operationText, args cobra.PositionalArgs) *cobra.Command {
 	var o applyOptions
-	var outdated bool
+	var outdated, all bool
 	var file string
 	op := &controllerv1.Operation{Kind: kind}
 	cmd := &cobra.Command{
@@ -44,6 +44,9 @@ func operationCommand(env *command.Env, kind controllerv1.OperationKind, text op
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if outdated {
 				op.Kind = controllerv1.OperationKind_OPERATION_KIND_RECREATE_OUTDATED
+			}
+			if all {
+				op.Kind = controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL
 			}
 			if len(args) == 1 {
 				op.Guest = args[0]
@@ -84,7 +87,8 @@ func operationCommand(env *command.Env, kind controllerv1.OperationKind, text op
 		_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 	case controllerv1.OperationKind_OPERATION_KIND_DESTROY:
 		o.consequence, o.nameFlag = "destroy all guests of the Spec", "--confirm"
-		cmd.Flags().BoolVar(&op.DataDisks, "data-disks", false, "delete data disks too, also those of guests that were deleted earlier")
+		cmd.Flags().BoolVar(&op.DataDisks, "data-disks", false, "delete data disks too, also those of guests that left the Spec")
+		cmd.Flags().BoolVar(&all, "all", false, "keep nothing: delete all disks, templates, images and snippets too")
 	}
 	return cmd
 }

@@ -3,6 +3,8 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +20,7 @@ import (
 type orphansDoc struct {
 	Orphans []orphanDoc  `json:"orphans"`
 	Holders []holderDoc  `json:"holders"`
+	Kept    []keptDoc    `json:"kept"`
 	Unknown []unknownDoc `json:"unknown"`
 }
 
@@ -41,7 +44,7 @@ type holderDoc struct {
 }
 
 func orphansJSON(resp *controllerv1.OrphansResponse) orphansDoc {
-	doc := orphansDoc{Orphans: []orphanDoc{}, Holders: []holderDoc{}, Unknown: unknownJSON(resp.GetUnknown())}
+	doc := orphansDoc{Orphans: []orphanDoc{}, Holders: []holderDoc{}, Kept: []keptDoc{}, Unknown: unknownJSON(resp.GetUnknown())}
 	for _, o := range resp.GetOrphans() {
 		doc.Orphans = append(doc.Orphans, orphanDoc{
 			Host: o.GetHost(), Volume: o.GetVolid(), VMID: numberOrNull(o.GetVmid()), Storage: o.GetStorage(), Bytes: numberOrNull(o.GetSizeBytes()),
@@ -55,31 +58,46 @@ func orphansJSON(resp *controllerv1.OrphansResponse) orphansDoc {
 		}
 		doc.Holders = append(doc.Holders, holder)
 	}
+	for _, k := range resp.GetKept() {
+		doc.Kept = append(doc.Kept, keptJSON(k))
+	}
 	return doc
 }
 
 func orphansCommand(env *command.Env) *cobra.Command {
 	var remove bool
 	var o applyOptions
+	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_CLEAR_ORPHANS}
 	cmd := &cobra.Command{
-		Use: "orphans [--delete]", Short: "Show volumes without a VM, and data disks of deleted guests", Args: cobra.NoArgs,
+		Use: "orphans [--delete [VMID]]", Short: "Show volumes without a VM, and the disks that are kept", Args: cobra.MaximumNArgs(1),
 		Long: `orphans lists the volumes on all hosts that answer which belong to no VM or container.
 It says which of them are certainly homelab's, from an interrupted creation or deletion.
-Below them, it lists the VMs that keep data disks of deleted guests, and data disks that
-left the Spec (holders).
+Below them, it lists the VMs that keep disks: data disks of deleted guests or that left
+the Spec (holders), and old system disks.
 
 --delete deletes the volumes that are certainly homelab's, and empty holders. It shows
 the plan and asks first. It never deletes the others: they may be somebody's data.
 
+--delete VMID deletes one VM that keeps disks, with those disks. You must type the name
+of their guest, or give it with --destroy GUEST.
+
 Exit code 0, whatever it shows; with --delete those of apply.`,
-		Example: "  hlctl orphans\n  hlctl orphans -o json | jq '[.orphans[].bytes] | add'\n  hlctl orphans --delete",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if remove {
-				op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_CLEAR_ORPHANS}
-				return execute(cmd.Context(), env, operationRequest(op, o), o)
-			}
-			if o.yes || len(o.destroy) > 0 {
+		Example: "  hlctl orphans\n  hlctl orphans -o json | jq '[.orphans[].bytes] | add'\n  hlctl orphans --delete\n  hlctl orphans --delete 299",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case !remove && (o.yes || len(o.destroy) > 0):
 				return errors.New("nothing was done: --yes and --destroy are for hlctl orphans --delete")
+			case !remove && len(args) > 0, len(args) == 0 && op.GetHost() != "":
+				return errors.New("nothing was done: to delete a VM that keeps disks: hlctl orphans --delete VMID")
+			case len(args) > 0:
+				vmid, err := strconv.ParseInt(args[0], 10, 32)
+				if err != nil {
+					return fmt.Errorf("nothing was done: %q is not a VMID; to see the VMIDs: hlctl orphans", args[0])
+				}
+				op.Kind, op.Vmid, o.consequence = controllerv1.OperationKind_OPERATION_KIND_FREE, int32(vmid), "destroy these disks of it"
+			}
+			if remove {
+				return execute(cmd.Context(), env, operationRequest(op, o), o)
 			}
 			c, err := env.Connect(cmd.Context())
 			if err != nil {
@@ -94,6 +112,7 @@ Exit code 0, whatever it shows; with --delete those of apply.`,
 		},
 	}
 	cmd.Flags().BoolVar(&remove, "delete", false, "delete those that are certainly homelab's, and empty holders")
+	cmd.Flags().StringVar(&op.Host, "host", "", "the host of the VM, if several hosts have its VMID")
 	applyFlags(cmd, &o)
 	return cmd
 }
@@ -105,12 +124,33 @@ func showOrphans(term *terminal.Terminal, resp *controllerv1.OrphansResponse) {
 	} else {
 		showVolumes(term, resp.GetOrphans())
 	}
-	if len(resp.GetHolders()) == 0 {
-		return
+	if len(resp.GetHolders()) > 0 {
+		showHolders(term, resp.GetHolders())
 	}
+	if len(resp.GetKept()) > 0 {
+		showKept(term, resp.GetKept())
+	}
+	if len(resp.GetHolders())+len(resp.GetKept()) > 0 {
+		fmt.Fprintln(term.Out, "\nTo delete one of these VMs with its disks: hlctl orphans --delete VMID")
+	}
+}
+
+func showKept(term *terminal.Terminal, kept []*homelabv1.KeptDisk) {
 	fmt.Fprintln(term.Out)
 	var rows [][]terminal.Cell
-	for _, h := range resp.GetHolders() {
+	for _, k := range kept {
+		rows = append(rows, []terminal.Cell{
+			terminal.Plain(k.GetGuest()), terminal.Plain(k.GetHost()), terminal.Plain(fmt.Sprint(k.GetVmid())),
+			terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), terminal.Plain(k.GetUntil().AsTime().Format(time.DateOnly)),
+		})
+	}
+	term.Table([]string{"OLD SYSTEM DISK OF", "HOST", "VMID", "SIZE", "KEPT UNTIL"}, rows)
+}
+
+func showHolders(term *terminal.Terminal, holders []*controllerv1.HolderStatus) {
+	fmt.Fprintln(term.Out)
+	var rows [][]terminal.Cell
+	for _, h := range holders {
 		text := "nothing; to delete it: hlctl orphans --delete"
 		for i, d := range h.GetDisks() {
 			if i == 0 {

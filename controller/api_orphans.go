@@ -8,16 +8,16 @@ import (
 	"sync"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/spec"
 )
 
-// Orphans lists volumes that no configuration names, and holder VMs of ours.
+// Orphans lists volumes that no configuration names, and the VMs of ours that keep disks.
 func (s *service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (*controllerv1.OrphansResponse, error) {
 	c, resp := s.c, new(controllerv1.OrphansResponse)
 	sp, err := c.LastSpec(ctx)
@@ -54,7 +54,8 @@ func (s *service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (
 	}
 	markPossibleDataDisks(resp.GetOrphans(), mem.Guests)
 	if sp != nil {
-		resp.Holders = c.holders(sp, fleet.State{Stored: mem, Hosts: hosts})
+		st := c.Assess(sp, fleet.State{Stored: mem, Hosts: hosts})
+		resp.Holders, resp.Kept = holders(st), st.KeptDisks()
 	}
 	return resp, nil
 }
@@ -75,9 +76,9 @@ func markPossibleDataDisks(orphans []*homelabv1.Orphan, guests map[string]record
 	}
 }
 
-func (c *Controller) holders(sp *spec.Spec, w fleet.State) []*controllerv1.HolderStatus {
+func holders(st *assess.State) []*controllerv1.HolderStatus {
 	var list []*controllerv1.HolderStatus
-	for _, h := range c.Assess(sp, w).Holders() {
+	for _, h := range st.Holders() {
 		s := &controllerv1.HolderStatus{Host: h.Host, Vmid: h.VM.GetVmid(), Guest: h.Guest, Disks: h.Disks()}
 		list = append(list, s)
 	}

@@ -38,6 +38,8 @@ var operations = map[controllerv1.OperationKind]assess.OperationKind{
 	controllerv1.OperationKind_OPERATION_KIND_UNDRAIN:           assess.OpUndrain,
 
 	controllerv1.OperationKind_OPERATION_KIND_DESTROY:        assess.OpDestroy,
+	controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL:    assess.OpDestroy,
+	controllerv1.OperationKind_OPERATION_KIND_FREE:           assess.OpFree,
 	controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER: assess.OpForgetCluster,
 }
 
@@ -52,7 +54,7 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	}
 	ofFleet := []assess.OperationKind{
 		assess.OpSnapshot, assess.OpRestore, assess.OpClearOrphans, assess.OpFetchImages, assess.OpPruneImages, assess.OpRecreateOutdated, assess.OpUpgrade, assess.OpDestroy, assess.OpForgetCluster,
-		assess.OpDefrag,
+		assess.OpDefrag, assess.OpFree,
 	}
 	host := kind == assess.OpDrain || kind == assess.OpUndrain
 	if host && op.GetHost() == "" {
@@ -67,8 +69,9 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	out := &assess.Operation{
 		Kind: kind, Guest: op.GetGuest(), Guests: op.GetGuests(), Host: op.GetHost(), VMID: op.GetVmid(), Images: op.GetImages(), Newest: op.GetNewest(),
 		Version: op.GetK3SVersion(), Back: op.GetBack(), Migrate: op.GetMigrate(), WithoutQuorum: op.GetWithoutQuorum(),
-		DataDisks: op.GetDataDisks(),
+		All: op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL,
 	}
+	out.DataDisks = op.GetDataDisks() || out.All
 	if op.GetSnapshot() != "" {
 		out.Snapshot = &homelabv1.Snapshot{Name: op.GetSnapshot()}
 	}

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/crypto/ssh"
@@ -92,16 +93,17 @@ func (k *Keys) HostKeyNames() (names []string) {
 	return names
 }
 
-// RemoveHostKey deletes the host key for a guest's generation, if there is one.
-func (k *Keys) RemoveHostKey(fleet, guest string, generation int32) error {
-	path, err := k.hostKeyPath(fleet, guest, generation)
-	if err != nil {
-		return err
+// RemoveHostKeys deletes those of the named host keys that exist.
+func (k *Keys) RemoveHostKeys(names ...string) error {
+	for _, name := range k.HostKeyNames() {
+		if !slices.Contains(names, name) {
+			continue
+		}
+		if err := durable.Remove(filepath.Join(k.dir, "hostkeys", name)); err != nil {
+			return err
+		}
 	}
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return durable.Remove(path)
+	return nil
 }
 
 func (k *Keys) hostKeyPath(fleet, guest string, generation int32) (string, error) {

@@ -309,13 +309,13 @@ func (s *holders) attach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 }
 
 // free deletes a guest's kept system disk together with its holder VM. The expiry time in the
-// holder's mark must have passed, and the driver verifies that mark right before the destroy. A
-// holder with data disks is deleted only if the user asked for it by name.
+// holder's mark must have passed, and the driver verifies that mark right before the destroy. Before
+// that time, and for a holder with data disks, the user must have asked for it.
 func (s *holders) free(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetHolder()
 	kept, ok := mark.KeptOf(id.GetGuest())
 	data := !ok && req.GetNamed()
-	if !data && (!ok || kept.Until.After(s.now())) {
+	if !req.GetNamed() && (!ok || kept.Until.After(s.now())) {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d keeps a disk until %s, so it is not freed", id.GetVmid(), kept.Until.Format(time.DateTime))
 	}
 	return s.removeVM(ctx, req.GetStep().GetId(), "VM", &driverv1.DestroyRequest{Identity: id, Purge: true, Named: data, Loss: req.GetStep().GetLoss()}, e)

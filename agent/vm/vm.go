@@ -46,7 +46,7 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_ROLLBACK: open.rollback,
 		homelabv1.Action_ACTION_ADOPT:    (&adoption{open}).adopt,
 		homelabv1.Action_ACTION_MIGRATE:  (&migration{open}).migrate,
-		homelabv1.Action_ACTION_SNIPPET:  (&migration{open}).placeSnippet,
+		homelabv1.Action_ACTION_SNIPPET:  open.placeSnippet,
 		homelabv1.Action_ACTION_CHANGE:   (&settings{open}).change,
 		homelabv1.Action_ACTION_START:    power.start,
 		homelabv1.Action_ACTION_STOP:     power.stop,
@@ -56,6 +56,7 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_DETACH:   holders.detach,
 		homelabv1.Action_ACTION_DESTROY:  destruction.destroy,
 		homelabv1.Action_ACTION_ATTACH:   holders.attach,
+		homelabv1.Action_ACTION_SWEEP:    open.sweep,
 		homelabv1.Action_ACTION_FREE:     holders.free,
 	}
 }

@@ -50,7 +50,7 @@ func groups(p *homelabv1.Plan) []*group {
 	homes := homesOf(p)
 	of := func(s *homelabv1.Step) *group {
 		if s.GetGuest() == "" {
-			return at("", s.GetHost())
+			return at("", placeOf(s))
 		}
 		return at(s.GetGuest(), homes[s.GetGuest()])
 	}
@@ -79,6 +79,14 @@ func groups(p *homelabv1.Plan) []*group {
 		g.byName = g.guest != "" && slices.Contains(p.GetByName(), g.guest)
 	}
 	return order
+}
+
+// placeOf returns the heading for a step without a guest. The files of a host get their own, apart from a snapshot there.
+func placeOf(s *homelabv1.Step) string {
+	if action.Of(s.GetAction()).Subject == action.Host {
+		return "files on " + s.GetHost()
+	}
+	return s.GetHost()
 }
 
 // subjectName names what steps are about: their guest, else etcd, their host or the cluster.

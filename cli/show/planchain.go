@@ -29,6 +29,9 @@ func chainLines(g *group, d *Effect) []chainLine {
 					continue
 				}
 				text := phrase(s, d == deletion && !losesData(g.steps))
+				if do == homelabv1.Action_ACTION_CREATE && s.GetHost() != g.host {
+					text = "create it on " + s.GetHost() + " with the same VMID and MAC"
+				}
 				if len(texts) > 0 && d != undoing && attaches(s) && slices.Equal(s.GetSlots(), stepOf(g.steps, homelabv1.Action_ACTION_DETACH).GetSlots()) {
 					text = "and back to the new VM"
 				}

@@ -97,7 +97,7 @@ func NewStory(p *homelabv1.Plan) *Story {
 		}
 		host := homes[step.GetGuest()]
 		if step.GetGuest() == "" {
-			host = step.GetHost()
+			host = placeOf(step)
 		}
 		g := s.at(step.GetGuest(), host)
 		g.Steps = append(g.Steps, step)
@@ -199,7 +199,7 @@ func (s *Story) concerned(e *homelabv1.Event) *Progress {
 	case OnImage(step):
 		return s.imageAt(imageName(step), step.GetHost())
 	}
-	return s.at("", step.GetHost())
+	return s.at("", placeOf(step))
 }
 
 // Event records an event, and reports whether anything visible changed.

@@ -26,7 +26,10 @@ func (d *Dispatcher) Request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 			req.Named = true
 			return req, d.disks.fillHolder(ctx, s, req)
 		}
+		req.Named = d.run.state.Request.Op != nil // an apply frees only disks whose time is over
 		return req, d.disks.fillKeeper(ctx, s, req)
+	case action.Host:
+		return req, nil
 	case action.VM, action.Cluster, action.Etcd:
 	}
 	w, err := d.preflight.check(ctx, s)

@@ -39,10 +39,9 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 	case action.Image:
 		return rs.fetches.record(ctx, s, l)
 	case action.OldDisk:
-		if s.GetKept() != nil {
-			return nil
-		}
-		return rs.guests.update(ctx, guest, func(rec *records.Guest) { rec.DataDisks, rec.Holder = nil, records.Holder{} })
+		return rs.recordFreed(ctx, s)
+	case action.Host:
+		return nil
 	case action.VM, action.Cluster:
 	}
 	old, known := rs.guests.lookup(guest)
@@ -96,6 +95,21 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 	default:
 	}
 	return rs.recordGuest(ctx, s, l, old)
+}
+
+// recordFreed notes that a guest's holder is gone. If the guest is deleted, so are all its data disks.
+func (rs *Results) recordFreed(ctx context.Context, s *homelabv1.Step) error {
+	if rec, known := rs.guests.lookup(s.GetGuest()); !known || rec.UUID == "" || s.GetKept() != nil {
+		return nil
+	}
+	return rs.guests.update(ctx, s.GetGuest(), func(rec *records.Guest) {
+		if rec.Holder.VMID == s.GetHolderVmid() {
+			rec.Holder = records.Holder{}
+		}
+		if rec.Deleted || rs.run.isOperation(assess.OpDestroy) {
+			rec.DataDisks = nil
+		}
+	})
 }
 
 // recordDeletion notes that a person had a guest destroyed for good, whose record was old until now.

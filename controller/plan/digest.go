@@ -29,6 +29,9 @@ func digest(steps []*homelabv1.Step, specDigest string) string {
 		for _, object := range s.GetDeletes() {
 			lines = append(lines, s.GetId()+"\x00deletes\x00"+object)
 		}
+		for _, file := range slices.Concat(s.GetSweptSnippets(), s.GetSweptKeys()) {
+			lines = append(lines, s.GetId()+"\x00removes\x00"+file)
+		}
 	}
 	slices.Sort(lines)
 	h := sha256.New()

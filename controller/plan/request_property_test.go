@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-
 	"google.golang.org/protobuf/types/known/timestamppb"
 	"pgregory.net/rapid"
 
@@ -16,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -93,7 +92,7 @@ func drawEdits(t *rapid.T, want *assess.Want, now time.Time) {
 var operationKinds = []assess.OperationKind{
 	assess.OpRecreate, assess.OpDelete, assess.OpAdopt, assess.OpStart, assess.OpStop, assess.OpRestart, assess.OpJoin, assess.OpRemove, assess.OpRejoin,
 	assess.OpUndo, assess.OpSnapshot, assess.OpClearOrphans, assess.OpFetchImages, assess.OpPruneImages, assess.OpRestore, assess.OpRecreateOutdated,
-	assess.OpUpgrade, assess.OpDrain, assess.OpUndrain, assess.OpDestroy, assess.OpForgetCluster, assess.OpDefrag,
+	assess.OpUpgrade, assess.OpDrain, assess.OpUndrain, assess.OpDestroy, assess.OpForgetCluster, assess.OpDefrag, assess.OpFree, assess.OpSnippets,
 }
 
 // drawRequest draws an apply, a run of heal or an operation, with any flags.
@@ -119,9 +118,14 @@ func drawRequest(t *rapid.T, want *assess.Want, now time.Time) {
 		op.Guests = rapid.SliceOfNDistinct(guest, 1, len(want.Spec.Guests), rapid.ID).Draw(t, "guests")
 	case assess.OpRestore:
 		op.Snapshot = &homelabv1.Snapshot{Name: "daily", At: timestamppb.New(now.Add(-time.Hour))}
+	case assess.OpFree:
+		op.VMID = rapid.Int32Range(200, 210).Draw(t, "vmid")
+	case assess.OpDestroy:
+		op.All = flag("--all")
+		op.DataDisks = op.All || flag("--data-disks")
 	case assess.OpRecreateOutdated:
 	default:
-		op.Guest, op.DataDisks, op.Newest = guest.Draw(t, "guest"), flag("--data-disks"), flag("--newest")
+		op.Guest, op.Newest = guest.Draw(t, "guest"), flag("--newest")
 	}
 	want.Operation = op
 }

@@ -27,6 +27,8 @@ const (
 	Cluster
 	// Etcd steps read the cluster's data through a server. They may have no guest.
 	Etcd
+	// Host steps act on files of a host. They have no guest.
+	Host
 )
 
 // Check is the precondition that the controller verifies against a fresh observation right before a
@@ -252,6 +254,10 @@ var table = []struct {
 	{homelabv1.Action_ACTION_PRUNE, Info{
 		Subject: Image, Mark: "!", Sentence: "remove %s", Phase: "removing", PlanName: "remove", Done: "removed", AlwaysDestroys: true, Limit: lockLimit,
 	}},
+	{homelabv1.Action_ACTION_SWEEP, Info{
+		Subject: Host, Mark: "!", Sentence: "remove snippets and host keys%s", Phase: "removing", PlanName: "remove", Done: "snippets removed", Sum: "to clear of snippets and keys",
+		Limit: Slack,
+	}},
 }
 
 // ByWeight ranks the actions by how well they summarize what happens to a guest. Destructive
@@ -265,7 +271,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM,
 	homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_DETACH,
 	homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_DRAIN,
-	homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
+	homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_SWEEP, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
 }
 
 // lockLimit is the time limit for quick steps that may have to wait for a Proxmox lock.

@@ -17,6 +17,14 @@ func HostKeyName(fleet, guest string, generation int32) string {
 	return fmt.Sprintf("%s_%s_%d", fleet, guest, generation)
 }
 
+// HostKeyOf reverses HostKeyName.
+func HostKeyOf(name, fleet string) (guest string, generation int32, ok bool) {
+	rest, ours := strings.CutPrefix(name, fleet+"_")
+	guest, number, _ := strings.Cut(rest, "_")
+	n, err := strconv.ParseInt(number, 10, 32)
+	return guest, int32(n), ours && err == nil
+}
+
 var snippetVolume = regexp.MustCompile(`^[\w.-]+:snippets/hl-([\w.-]+)-(\d+)\.yaml$`)
 
 // SnippetGuest returns the guest's name in the volume of a snippet of that fleet and generation. A renamed guest

@@ -36,7 +36,11 @@ var noiseLines = []*regexp.Regexp{
 	regexp.MustCompile(`^\s+(LANGUAGE|LC_ALL|LANG) =`),
 	regexp.MustCompile(`^\s+are supported and installed`),
 	regexp.MustCompile(`^Task finished with \d+ warning`),
+	regexp.MustCompile(`^(starting migration of VM|found [a-z, ]+ disk '|conntrack state migration not|aborting phase \d|migration aborted$)`),
 }
+
+// logDecoration matches what a migration's log adds to a message: its time, its level, and its place in the source.
+var logDecoration = regexp.MustCompile(`^(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d )(ERROR: )?(migration aborted \(duration [\d:]+\): )?| at /usr/share/perl5/PVE/QemuMigrate\.pm line \d+\.$`)
 
 // Reason condenses a failed program's output into one line. It reads stdout too, because a task
 // prints its reason there (QEMU's own messages) and only the last line on stderr.
@@ -44,7 +48,7 @@ func Reason(stdout, stderr string) string {
 	var lines []string
 	for _, text := range []string{stdout, stderr} {
 		for line := range strings.Lines(text) {
-			line = strings.TrimRight(line, " \t\r\n")
+			line = logDecoration.ReplaceAllString(strings.TrimRight(line, " \t\r\n"), "")
 			trimmed := strings.TrimSpace(line)
 			if trimmed == "" || slices.Contains(lines, trimmed) ||
 				slices.ContainsFunc(noiseLines, func(r *regexp.Regexp) bool { return r.MatchString(line) || r.MatchString(trimmed) }) {

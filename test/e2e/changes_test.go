@@ -98,7 +98,7 @@ func TestAChangedSpecIsCarriedOut(t *testing.T) {
 	}
 	l.mustBeHealthy(names(3)...)
 
-	l.qm("pve1", "migrate", "201", "pve3", "--online")
+	l.qm("pve1", "migrate", "201", "pve3", "--online", "--with-local-disks")
 	p, _ := l.plan(spec)
 	if text := fmt.Sprint(p.Notes); !strings.Contains(text, "set guests.k3s-1.host to pve3") {
 		t.Errorf("it is not said what to do about the migrated VM: %s", text)

@@ -39,7 +39,7 @@ func TestAnotherCPUAndANodeWithoutCorosync(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{})
 	l.fault("other-cpu", "pve1")
-	spec := l.hasty(l.impatient(), oneServer)
+	spec := l.hasty(l.impatient(), oneServer, sameStorage)
 	l.mustApply(spec, 0)
 	moved := l.edited(spec, func(d doc) { at(d, "guests", "k3s-2")["host"] = "pve1" })
 	if steps := strings.Join(l.mustApply(moved, 0).steps(), " "); !strings.Contains(steps, "stop/pve2/k3s-2 migrate/pve2/k3s-2 start/pve1/k3s-2") {

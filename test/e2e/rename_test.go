@@ -40,7 +40,7 @@ func TestAGuestWithoutK3sIsRenamed(t *testing.T) {
 func TestARenamedGuestMovesAndStartsAgain(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 2})
-	spec := l.hasty(l.spec, func(d doc) { delete(at(d, "guests", "k3s-2"), "k3s") })
+	spec := l.hasty(l.spec, sameStorage, func(d doc) { delete(at(d, "guests", "k3s-2"), "k3s") })
 	l.mustApply(spec, 0)
 	on := func(host string) string {
 		return l.edited(spec, func(d doc) {

@@ -39,6 +39,8 @@ const (
 	OpUndrain OperationKind = "undrain"
 	// OpDestroy destroys all guests of the Spec, and their cluster.
 	OpDestroy OperationKind = "destroy"
+	// OpFree destroys one VM that keeps disks.
+	OpFree OperationKind = "free"
 	// OpForgetCluster gives up a cluster in which no server answers.
 	OpForgetCluster OperationKind = "forget-cluster"
 )
@@ -52,7 +54,7 @@ type Operation struct {
 	// Host is the host to drain, to fetch images to, or to adopt a VM on. For the last two, empty means
 	// the hosts in the Spec.
 	Host   string
-	VMID   int32    // the VM to adopt; 0 means the VMID in the Spec
+	VMID   int32    // the VM to free, or to adopt; for that, 0 means the VMID in the Spec
 	Images []string // the images to fetch; empty means all
 	Newest bool     // read the images' sources again
 	// Version is the k3s version that a person named, and Pinned the version in the Spec's file. Back
@@ -68,6 +70,8 @@ type Operation struct {
 	Migrate, WithoutQuorum bool
 	// DataDisks makes OpDestroy destroy data disks too.
 	DataDisks bool
+	// All makes OpDestroy keep nothing: no system disk, template, image or snippet.
+	All bool
 }
 
 // Is reports whether the operation has one of the kinds. It is false for an apply.
@@ -77,6 +81,9 @@ func (op *Operation) Is(kinds ...OperationKind) bool {
 
 // Deletes reports whether the operation destroys guests without creating them again.
 func (op *Operation) Deletes() bool { return op.Is(OpDelete, OpDestroy) }
+
+// KeepsNothing reports whether the operation is a teardown.
+func (op *Operation) KeepsNothing() bool { return op != nil && op.All }
 
 // On returns the guests that the operation names.
 func (op *Operation) On() []string {

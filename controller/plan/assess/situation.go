@@ -69,7 +69,7 @@ func situationOf(st *State, g *Guest) (Situation, block.Reason) {
 	case len(ours) > 1:
 		return Twice, block.Refused(fmt.Sprintf("there are %d VMs of it: %s; none is changed\n%s", len(ours), Places(ours), RetireAdvice("the one that it shall not use", "VMID", g.Name)))
 	case len(ours) == 1 && g.VM == nil:
-		return Elsewhere, block.Refused(fmt.Sprintf("it already exists on %s as VM %d, so it is not created again: set guests.%s.host to %s", ours[0].Host, ours[0].VM.GetVmid(), g.Name, ours[0].Host))
+		return Elsewhere, block.Refused(fmt.Sprintf("its VM %d is on %s, and not where the Spec has it\nset guests.%s.host to %[2]s, then hlctl apply", ours[0].VM.GetVmid(), ours[0].Host, g.Name))
 	}
 	switch {
 	case !fact.IsYes(h.Obs.GetVmsKnown()) && h.Blocked.Blocks():

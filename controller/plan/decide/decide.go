@@ -46,6 +46,7 @@ var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 	assess.OpDrain:            drainHost,
 	assess.OpUndrain:          undrainHost,
 	assess.OpDestroy:          destroyAll,
+	assess.OpFree:             freeNamed,
 	assess.OpForgetCluster:    forgetCluster,
 }
 

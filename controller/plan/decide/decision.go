@@ -81,7 +81,9 @@ const (
 	Template
 	Prune
 	FreeKept
-	FreeData
+	FreeData   // destroy the holder that gets the data disks of a guest that is destroyed
+	FreeHolder // destroy any other holder
+	Sweep
 )
 
 // Cause says why a decision is made. The policies depend on it.

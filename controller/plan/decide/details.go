@@ -36,6 +36,8 @@ type Details struct {
 	Pruning     *Pruning
 	Kept        *assess.KeptDisk
 	Freeing     *Freeing
+	Held        *assess.HolderState
+	Sweeping    *Sweeping
 }
 
 // Creation describes a new VM.
@@ -129,3 +131,6 @@ type Freeing struct {
 	Holder records.Holder
 	Loss   *homelabv1.Loss
 }
+
+// Sweeping names the files of deleted guests on a host.
+type Sweeping struct{ Snippets, Keys []string }

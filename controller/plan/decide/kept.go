@@ -18,7 +18,7 @@ import (
 // While an older disk is still kept, two kinds are not: the disk of a guest that was never healthy, which has no
 // data, and a disk that heal replaces, which could fill the storage while nobody watches.
 func keepSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.KeptDisk, keeperUUID string) {
-	if g.Want.Keep == 0 || !g.Host.Obs.GetKeepsDisks() || g.NeverBooted() {
+	if g.Want.Keep == 0 || !g.Host.Obs.GetKeepsDisks() || g.NeverBooted() || p.Want.Operation.KeepsNothing() {
 		return nil, ""
 	}
 	if k := p.MissingSystemDisk(g); k != nil {

@@ -153,6 +153,11 @@ func (l *ledger) updatesK3s(g *assess.Guest) bool {
 	return l.last(g, func(d *Decision) bool { return d.Restarting != nil && d.Restarting.K3s != "" }) != nil
 }
 
+// frees reports whether the plan destroys a holder that belongs to no guest of the Spec.
+func (l *ledger) frees(holder *homelabv1.VirtualMachine) bool {
+	return slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool { return d.Kind == FreeHolder && d.Held.VM == holder })
+}
+
 // leftAlone reports whether any decision for the guest is blocked.
 func (l *ledger) leftAlone(g *assess.Guest) bool {
 	return slices.ContainsFunc(l.byGuest[g.Name], func(d *Decision) bool { return d.Blocked.Blocks() })

@@ -81,19 +81,23 @@ func noteHosts(p *planner) {
 // noteDropped notes our VMs that are no longer in the Spec.
 func noteDropped(p *planner) {
 	for name, there := range p.Fleet.Ours {
-		if guest, holder := assess.HeldGuest(name); holder && p.Spec.Guests[guest] == nil {
+		if guest, holder := assess.HeldGuest(name); holder && p.Spec.Guests[guest] == nil && !p.frees(there[0].VM) {
 			p.noteOn(guest, there[0].Host, block.Info(fmt.Sprintf("holder VM %d keeps data disks of it (%s)", there[0].VM.GetVmid(), strings.Join(assess.SlotsOf(assess.HolderState{VM: there[0].VM}.Disks()), ", "))))
 		}
 	}
 	for name, open := range p.Work.Intents {
-		if p.DroppedHalfBuilt(name) {
+		if p.DroppedHalfBuilt(name) && !p.Want.Operation.KeepsNothing() {
 			id := open[0].Intent.GetIdentity()
 			p.noteOn(name, open[0].Host.Name, block.Info(fmt.Sprintf("no longer in the Spec; its creation as VM %d was interrupted; to delete the rest: hlctl orphans --delete", id.GetVmid())))
 		}
 	}
 	for name, host := range p.DroppedHosts() {
 		if !slices.ContainsFunc(p.Quorum.Voters, func(g *assess.Guest) bool { return g.Name == name && p.started(g) }) {
-			p.noteOn(name, host, block.Info(p.DroppedText(name)))
+			v := block.Info(p.DroppedText(name))
+			if p.Want.Operation.KeepsNothing() && !p.Want.OfOthers[name] { // the teardown is incomplete
+				v = block.Refused(v.Text)
+			}
+			p.noteOn(name, host, v)
 		}
 	}
 }

@@ -8,8 +8,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/controller/plan/inventory"
-	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/loss"
 )
@@ -26,14 +24,23 @@ func destroyAll(p *planner, op assess.Operation) {
 		return
 	}
 	forgets := p.Want.Cluster != nil
+	t := &teardown{planner: p, gone: map[string]bool{}, removes: map[*homelabv1.VirtualMachine]*Decision{}}
 	for _, g := range p.guests {
-		if v := destroyOne(p, g, op.DataDisks); v.Blocks() {
+		v := destroyOne(p, g, op.DataDisks)
+		if v.Blocks() {
 			p.block(g, Delete, v)
 		}
+		t.noteOutcome(g, v)
 		forgets = forgets && (g.Want.K3s == nil || p.acts(g) || g.Situation == assess.Absent)
 	}
 	if server, _ := serverFor(p, nil, ""); server != nil && p.Spec.K3s != nil && !p.idle() {
 		snapshot(p, "")
+	}
+	if op.DataDisks {
+		t.freeHolders()
+	}
+	if op.All {
+		t.removeTheRest()
 	}
 	if p.result.ForgetsCluster = forgets; forgets || !p.idle() {
 		p.confirm(p.Spec.Name)
@@ -109,11 +116,8 @@ func destroyOne(p *planner, g *assess.Guest, data bool) block.Reason {
 	return block.Reason{}
 }
 
-// freeDataDisks destroys the guest's holder VMs, with the data disks in them.
+// freeDataDisks destroys the guest's holder on its host, with the data disks that are or will be in it.
 func freeDataDisks(p *planner, g *assess.Guest) {
-	destroy := func(h *inventory.Host, holder records.Holder, lost *homelabv1.Loss) {
-		p.add(Decision{Guest: g, Kind: FreeData, Cause: Requested, Details: Details{Host: h, Freeing: &Freeing{Holder: holder, Loss: lost}}})
-	}
 	lost := &homelabv1.Loss{}
 	if len(g.Holders) > 0 {
 		lost = loss.Of(g.Holders[0].VM)
@@ -123,13 +127,6 @@ func freeDataDisks(p *planner, g *assess.Guest) {
 		lost.Incoming = append(lost.Incoming, &homelabv1.Disk{Slot: slot, Storage: d.GetStorage(), SizeBytes: d.GetSizeBytes()})
 	}
 	if len(g.Holders)+len(lost.GetIncoming()) > 0 {
-		destroy(g.Host, p.capacity.VMIDs.Holder(g), lost)
-	}
-	for _, place := range g.OtherHolders {
-		if h := p.Fleet.Hosts[place.Host]; h != nil && h != g.Host && h.Obs != nil && !h.Blocked.Blocks() && place.Guest == assess.HolderName(g.Name) {
-			destroy(h, records.Holder{VMID: place.VM.GetVmid(), UUID: place.VM.GetUuid()}, loss.Of(place.VM))
-		} else {
-			p.note(g, block.Info(fmt.Sprintf("holder VM %d on %s stays, with older data disks of it; to see them: hlctl orphans", place.VM.GetVmid(), place.Host)))
-		}
+		p.add(Decision{Guest: g, Kind: FreeData, Cause: Requested, Details: Details{Host: g.Host, Freeing: &Freeing{Holder: p.capacity.VMIDs.Holder(g), Loss: lost}}})
 	}
 }

@@ -10,10 +10,23 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// clearOrphans rolls back interrupted creations and destructions, also of guests that left the Spec. Their intents
-// prove that what they left is ours.
+// clearOrphans removes what interrupted work has left, and empty holders.
 func clearOrphans(p *planner, _ assess.Operation) {
+	rollBackLeftovers(p, func(string) bool { return true })
+	for _, h := range p.Holders() {
+		if fact.IsYes(h.VM.GetReadable()) && len(h.VM.GetVolumes())+len(h.Disks()) == 0 && len(p.Work.Intents[assess.HolderName(h.Guest)]) == 0 {
+			freeHolder(p, h)
+		}
+	}
+}
+
+// rollBackLeftovers rolls back interrupted creations and destructions, also of guests that left the Spec. Their intents
+// prove that what they left is ours.
+func rollBackLeftovers(p *planner, covers func(name string) bool) {
 	for _, name := range slices.Sorted(maps.Keys(p.Work.Intents)) {
+		if !covers(name) {
+			continue
+		}
 		for _, open := range p.Work.Intents[name] {
 			vmid := open.Intent.GetIdentity().GetVmid()
 			v := mayRollBack(p, &open)

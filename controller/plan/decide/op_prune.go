@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -19,7 +20,22 @@ import (
 // pruneImages removes the image files that no guest uses and the Spec does not name, and their templates if those have
 // no clones.
 func pruneImages(p *planner, _ assess.Operation) {
-	needed := neededImagesOf(p)
+	needed := imagesOfGuests(p, nil)
+	needed.why = "no guest uses it, and it is not in the Spec"
+	for _, name := range p.Spec.ImageNames() {
+		current := p.Images.Current(p.Spec.Images[name])
+		if needed.add(current.SHA256); current.SHA256 == "" {
+			needed.names[name] = true
+		}
+	}
+	for _, h := range prunableHosts(p) {
+		pruneFiles(p, h, needed)
+		pruneTemplates(p, h, needed)
+	}
+}
+
+// prunableHosts returns the hosts whose VMs are known and that take steps, and says why the others are left out.
+func prunableHosts(p *planner) (hosts []*inventory.Host) {
 	for _, h := range p.Fleet.Order {
 		switch {
 		case !h.Want.Enabled:
@@ -30,14 +46,14 @@ func pruneImages(p *planner, _ assess.Operation) {
 		case !fact.IsYes(h.Obs.GetVmsKnown()):
 			p.noteHost(h.Name, block.Skipped("the VMs on "+h.Name+" could not be listed"+block.Because(h.Obs.GetVmsKnown())))
 		default:
-			pruneFiles(p, h, needed)
-			pruneTemplates(p, h, needed)
+			hosts = append(hosts, h)
 		}
 	}
+	return hosts
 }
 
-func prune(p *planner, h *inventory.Host, what Pruning, reason string) {
-	p.add(Decision{Kind: Prune, Cause: Requested, Reason: reason, Details: Details{Host: h, Pruning: &what}})
+func prune(p *planner, h *inventory.Host, what Pruning, reason string, first []*Decision) {
+	p.add(Decision{Kind: Prune, Cause: Requested, Reason: reason, Details: Details{Host: h, Pruning: &what, Needs: first}})
 }
 
 // pruneFiles removes a host's unneeded image files and incomplete downloads. An incomplete download beside a complete
@@ -51,7 +67,7 @@ func pruneFiles(p *planner, h *inventory.Host, needed *neededImages) {
 			continue
 		}
 		prune(p, h, Pruning{Name: c.GetName(), SHA256: c.GetSha256(), Storage: c.GetStorage(), Type: c.GetType(), SecondCopy: seen[image]},
-			fmt.Sprintf("%s on %s: no guest uses it, and it is not in the Spec", human.Size(c.GetBytes()), c.GetStorage()))
+			fmt.Sprintf("%s on %s: %s", human.Size(c.GetBytes()), c.GetStorage(), needed.why), onHost(h, needed.goesWith))
 		seen[image], seen[here] = true, true
 	}
 	for _, part := range h.Obs.GetImageParts() {
@@ -64,7 +80,7 @@ func pruneFiles(p *planner, h *inventory.Host, needed *neededImages) {
 		}
 		seen[here] = true
 		prune(p, h, Pruning{Name: part.GetName(), SHA256: part.GetSha256(), Storage: part.GetStorage(), Type: part.GetType(), Partial: true},
-			fmt.Sprintf("an incomplete download on %s, %s: no guest uses it, and it is not in the Spec", part.GetStorage(), human.Size(part.GetDoneBytes())))
+			fmt.Sprintf("an incomplete download on %s, %s: %s", part.GetStorage(), human.Size(part.GetDoneBytes()), needed.why), nil)
 	}
 }
 
@@ -75,24 +91,41 @@ func pruneTemplates(p *planner, h *inventory.Host, needed *neededImages) {
 			continue
 		}
 		for _, place := range p.Fleet.Ours[name] {
-			switch vm, why := place.VM, whyKeepTemplate(p, place.VM); {
+			first, clones := clonesOf(p, place, needed.goesWith)
+			switch vm, why := place.VM, whyKeepTemplate(p, place.VM, clones); {
 			case place.Host != h.Name:
 			case why != "":
 				p.noteHost(h.Name, block.Info(fmt.Sprintf("template %d%s is kept: %s", vm.GetVmid(), assess.InBrackets(vm.GetName()), why)))
 			default:
-				prune(p, h, Pruning{Name: strings.TrimPrefix(vm.GetName(), "hl-template-"), SHA256: digits, Template: &place},
-					fmt.Sprintf("template %d: it has no clones, no guest uses its image, and the image is not in the Spec", vm.GetVmid()))
+				prune(p, h, Pruning{Name: strings.TrimPrefix(vm.GetName(), "hl-template-"), SHA256: digits, Template: &place}, needed.why, first)
 			}
 		}
 	}
 }
 
+// clonesOf returns the decisions that destroy linked clones of a template, and the clones that stay.
+func clonesOf(p *planner, template inventory.Place, removes map[*homelabv1.VirtualMachine]*Decision) (first []*Decision, stay []string) {
+	for _, clone := range template.VM.GetLinkedClones() {
+		number, _, _ := strings.Cut(clone, " ")
+		vmid, _ := strconv.ParseInt(number, 10, 32) // a text without a VMID matches no VM
+		places := p.Fleet.Used[int32(vmid)]
+		if i := slices.IndexFunc(places, func(at inventory.Place) bool {
+			return removes[at.VM] != nil && (at.Host == template.Host || p.Fleet.SamePVE(p.Fleet.Hosts[at.Host], p.Fleet.Hosts[template.Host]))
+		}); i >= 0 {
+			first = append(first, removes[places[i].VM])
+		} else {
+			stay = append(stay, clone)
+		}
+	}
+	return first, stay
+}
+
 // whyKeepTemplate says why a template of ours is not removed now, or returns "". The agent looks for clones again
 // before it removes one.
-func whyKeepTemplate(p *planner, vm *homelabv1.VirtualMachine) string {
+func whyKeepTemplate(p *planner, vm *homelabv1.VirtualMachine, clones []string) string {
 	switch {
-	case len(vm.GetLinkedClones()) > 0:
-		return "VMs are linked clones of it: " + strings.Join(vm.GetLinkedClones(), ", ")
+	case len(clones) > 0:
+		return "VMs are linked clones of it: " + strings.Join(clones, ", ")
 	case !fact.IsYes(vm.GetReadable()):
 		return "its configuration cannot be read" + block.Because(vm.GetReadable())
 	case besideSystemDisk(vm) != "":
@@ -120,6 +153,9 @@ func whyKeepTemplate(p *planner, vm *homelabv1.VirtualMachine) string {
 type neededImages struct {
 	digits map[string]bool // the first twelve digits of their digests, which is all that a template's mark has
 	names  map[string]bool // names whose digest is unknown, so that all their images stay
+	why    string          // the reason for which any other image goes
+	// goesWith has the VMs that the same plan destroys. An image goes after them.
+	goesWith map[*homelabv1.VirtualMachine]*Decision
 }
 
 func (n *neededImages) has(sha256, name string) bool {
@@ -132,23 +168,18 @@ func (n *neededImages) add(sha256 string) {
 	}
 }
 
-// neededImagesOf collects the images that the Spec names, that guests were created from, and that are being fetched.
-func neededImagesOf(p *planner) *neededImages {
+// imagesOfGuests collects the images that guests were created from, and those that are being fetched. Guests in gone
+// do not count.
+func imagesOfGuests(p *planner, gone map[string]bool) *neededImages {
 	n := &neededImages{digits: map[string]bool{}, names: map[string]bool{}}
-	for _, name := range p.Spec.ImageNames() {
-		current := p.Images.Current(p.Spec.Images[name])
-		if n.add(current.SHA256); current.SHA256 == "" {
-			n.names[name] = true
-		}
-	}
 	for _, r := range p.Want.Guests {
-		if !onlyRecorded(p, r) {
+		if !gone[r.Name] && !onlyRecorded(p, r) {
 			n.add(r.ImageSHA256)
 			n.add(r.CDROMSHA256)
 		}
 	}
 	for _, g := range p.guests {
-		if there := len(p.Fleet.Ours[g.Name]) > 0 || g.Record.UUID != ""; !there {
+		if there := len(p.Fleet.Ours[g.Name]) > 0 || g.Record.UUID != ""; !there || gone[g.Name] {
 			continue
 		}
 		if g.Record.ImageSHA256 == "" && g.Record.Generation > 0 {

@@ -76,7 +76,7 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 		o.Vms = append(o.Vms, show(vm))
 		for _, id := range slices.Sorted(maps.Keys(h.VMs)) {
 			if h.VMs[id].Base == vmid {
-				o.Vms[len(o.Vms)-1].LinkedClones = append(o.Vms[len(o.Vms)-1].LinkedClones, fmt.Sprintf("VM %d", id))
+				o.Vms[len(o.Vms)-1].LinkedClones = append(o.Vms[len(o.Vms)-1].LinkedClones, fmt.Sprintf("%d (%s)", id, h.VMs[id].Name))
 			}
 		}
 		if vm.Power == homelabv1.Power_POWER_RUNNING || vm.OnBoot {

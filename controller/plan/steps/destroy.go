@@ -46,14 +46,38 @@ func destroyReason(c *chain) string {
 	return reason
 }
 
-// freeKept destroys the VM that keeps an old system disk. It waits for no step of the guest.
+// freeKept destroys the VM that keeps an old system disk.
 func freeKept(c *chain) {
 	k := c.Kept
-	vm := k.VM
-	c.add(&homelabv1.Step{
-		Id: fmt.Sprintf("free/%s/%s/%d", k.Host, k.Kept.Guest, vm.GetVmid()), Action: homelabv1.Action_ACTION_FREE, Guest: k.Kept.Guest, Host: k.Host, Reason: c.Reason,
-		Vmid: vm.GetVmid(), Uuid: vm.GetUuid(), Generation: k.Owner.Generation, HolderVmid: vm.GetVmid(), HolderUuid: vm.GetUuid(), Kept: k.Describe(), Destroys: true, Loss: loss.Of(vm),
+	s := free(c, k.Host, k.Kept.Guest, k.VM, c.Reason)
+	s.Generation, s.Kept = k.Owner.Generation, k.Describe()
+}
+
+// freeHolder destroys a holder whose guest has no other step for it.
+func freeHolder(c *chain) {
+	h := c.Held
+	reason := fmt.Sprintf("its data disks are destroyed with VM %d, for good", h.VM.GetVmid())
+	if len(h.Disks()) == 0 {
+		reason = fmt.Sprintf("VM %d, which kept its data disks, is empty", h.VM.GetVmid())
+	}
+	free(c, h.Host, h.Guest, h.VM, reason)
+}
+
+// free adds the destruction of a VM that keeps disks of a guest. It waits for no step of the guest.
+func free(c *chain, host, guest string, vm *homelabv1.VirtualMachine, reason string) *homelabv1.Step {
+	return c.add(&homelabv1.Step{
+		Id: fmt.Sprintf("free/%s/%s/%d", host, guest, vm.GetVmid()), Action: homelabv1.Action_ACTION_FREE, Guest: guest, Host: host, Reason: reason,
+		Vmid: vm.GetVmid(), Uuid: vm.GetUuid(), HolderVmid: vm.GetVmid(), HolderUuid: vm.GetUuid(), Destroys: true, Loss: loss.Of(vm),
 	})
+}
+
+func sweep(c *chain) {
+	files := c.Sweeping
+	reason := "the private host keys of deleted guests"
+	if len(files.Snippets) > 0 {
+		reason += ", and their snippets: " + strings.Join(files.Snippets, ", ")
+	}
+	c.add(&homelabv1.Step{Id: "sweep/" + c.Host.Name, Action: homelabv1.Action_ACTION_SWEEP, Host: c.Host.Name, Reason: reason, SweptSnippets: files.Snippets, SweptKeys: files.Keys})
 }
 
 // freeData destroys a holder VM with the guest's data disks.

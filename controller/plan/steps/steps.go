@@ -45,11 +45,13 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Soak:          soak,
 	decide.Verify:        verify,
 
-	decide.Fetch:    fetch,
-	decide.Template: template,
-	decide.Prune:    prune,
-	decide.FreeKept: freeKept,
-	decide.FreeData: freeData,
+	decide.Fetch:      fetch,
+	decide.Template:   template,
+	decide.Prune:      prune,
+	decide.FreeKept:   freeKept,
+	decide.FreeData:   freeData,
+	decide.FreeHolder: freeHolder,
+	decide.Sweep:      sweep,
 
 	decide.Forget:     oneStep(homelabv1.Action_ACTION_DESTROY),
 	decide.Adopt:      oneStep(homelabv1.Action_ACTION_ADOPT),

@@ -1260,7 +1260,9 @@ type Observation struct {
 	// The resource mappings of the PVE cluster that have a device or folder on this node: pci:NAME, usb:NAME and dir:NAME.
 	Mappings []string `protobuf:"bytes,101,rep,name=mappings,proto3" json:"mappings,omitempty"`
 	// The guests for which the agent has written user-data, and still has the private host key: FLEET_GUEST_GENERATION.
-	HostKeys      []string `protobuf:"bytes,102,rep,name=host_keys,json=hostKeys,proto3" json:"host_keys,omitempty"`
+	HostKeys []string `protobuf:"bytes,102,rep,name=host_keys,json=hostKeys,proto3" json:"host_keys,omitempty"`
+	// Whether the agent knows ACTION_SWEEP, and frees a kept disk before its time when a person asks for that.
+	Sweeps        bool `protobuf:"varint,103,opt,name=sweeps,proto3" json:"sweeps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1629,6 +1631,13 @@ func (x *Observation) GetHostKeys() []string {
 		return x.HostKeys
 	}
 	return nil
+}
+
+func (x *Observation) GetSweeps() bool {
+	if x != nil {
+		return x.Sweeps
+	}
+	return false
 }
 
 // Fence orders runs. An agent refuses steps with an older fence, so that the run of a killed controller never
@@ -2138,7 +2147,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x04type\x18\b \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\"=\n" +
 	"\tProcessor\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x1a\n" +
-	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\x81\x10\n" +
+	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\x99\x10\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2196,7 +2205,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x10follows_qm_start\x18x \x01(\bR\x0efollowsQmStart\x12'\n" +
 	"\x0fplaces_snippets\x18d \x01(\bR\x0eplacesSnippets\x12\x1a\n" +
 	"\bmappings\x18e \x03(\tR\bmappings\x12\x1b\n" +
-	"\thost_keys\x18f \x03(\tR\bhostKeys\"E\n" +
+	"\thost_keys\x18f \x03(\tR\bhostKeys\x12\x16\n" +
+	"\x06sweeps\x18g \x01(\bR\x06sweeps\"E\n" +
 	"\x05Fence\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x10\n" +

@@ -106,6 +106,8 @@ const (
 	// Write the guest's cloud-init snippet on the host that has its VM. With a target: remove it from this host, which the
 	// VM has left.
 	Action_ACTION_SNIPPET Action = 100
+	// Remove the snippets and private host keys of guests that no longer exist from a host.
+	Action_ACTION_SWEEP Action = 101
 )
 
 // Enum value maps for Action.
@@ -148,6 +150,7 @@ var (
 		90:  "ACTION_DEFRAG",
 		91:  "ACTION_DISARM",
 		100: "ACTION_SNIPPET",
+		101: "ACTION_SWEEP",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -187,6 +190,7 @@ var (
 		"ACTION_DEFRAG":      90,
 		"ACTION_DISARM":      91,
 		"ACTION_SNIPPET":     100,
+		"ACTION_SWEEP":       101,
 	}
 )
 
@@ -618,7 +622,11 @@ type Step struct {
 	// Ids of steps whose failure does not skip this step. It still waits until all steps in after are done or skipped.
 	Despite []string `protobuf:"bytes,101,rep,name=despite,proto3" json:"despite,omitempty"`
 	// The snippet's volume (local:snippets/x.yaml); for snippet.
-	Snippet       string `protobuf:"bytes,102,opt,name=snippet,proto3" json:"snippet,omitempty"`
+	Snippet string `protobuf:"bytes,102,opt,name=snippet,proto3" json:"snippet,omitempty"`
+	// The volumes of the snippets to remove, and the host keys as in Observation.host_keys; for sweep.
+	SweptSnippets []string `protobuf:"bytes,103,rep,name=swept_snippets,json=sweptSnippets,proto3" json:"swept_snippets,omitempty"`
+	// See swept_snippets.
+	SweptKeys     []string `protobuf:"bytes,104,rep,name=swept_keys,json=sweptKeys,proto3" json:"swept_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -924,6 +932,20 @@ func (x *Step) GetSnippet() string {
 		return x.Snippet
 	}
 	return ""
+}
+
+func (x *Step) GetSweptSnippets() []string {
+	if x != nil {
+		return x.SweptSnippets
+	}
+	return nil
+}
+
+func (x *Step) GetSweptKeys() []string {
+	if x != nil {
+		return x.SweptKeys
+	}
+	return nil
 }
 
 // Note says what the plan leaves unchanged, and why.
@@ -1281,7 +1303,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\astorage\x18\x05 \x01(\tR\astorage\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
-	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xea\t\n" +
+	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xb0\n" +
+	"\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -1328,7 +1351,10 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\tetcd_full\x18Z \x01(\bR\betcdFull\x12:\n" +
 	"\bstorages\x18d \x03(\v2\x1e.homelab.v1.Step.StoragesEntryR\bstorages\x12\x18\n" +
 	"\adespite\x18e \x03(\tR\adespite\x12\x18\n" +
-	"\asnippet\x18f \x01(\tR\asnippet\x1a;\n" +
+	"\asnippet\x18f \x01(\tR\asnippet\x12%\n" +
+	"\x0eswept_snippets\x18g \x03(\tR\rsweptSnippets\x12\x1d\n" +
+	"\n" +
+	"swept_keys\x18h \x03(\tR\tsweptKeys\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x01\n" +
@@ -1357,7 +1383,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"SpecChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\breplaces\x18\x02 \x01(\tR\breplaces\x12\x18\n" +
-	"\amissing\x18\x03 \x03(\tR\amissing*\xbf\x05\n" +
+	"\amissing\x18\x03 \x03(\tR\amissing*\xd1\x05\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -1396,7 +1422,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\fACTION_CHECK\x10<\x12\x11\n" +
 	"\rACTION_DEFRAG\x10Z\x12\x11\n" +
 	"\rACTION_DISARM\x10[\x12\x12\n" +
-	"\x0eACTION_SNIPPET\x10d*\xa0\x01\n" +
+	"\x0eACTION_SNIPPET\x10d\x12\x10\n" +
+	"\fACTION_SWEEP\x10e*\xa0\x01\n" +
 	"\n" +
 	"ChangeCost\x12\x1b\n" +
 	"\x17CHANGE_COST_UNSPECIFIED\x10\x00\x12\x14\n" +

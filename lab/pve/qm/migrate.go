@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/homeiac/homelab/lab/disk"
 	"github.com/homeiac/homelab/lab/pve/cluster"
@@ -133,8 +134,7 @@ func (m *migration) run() error {
 	m.Printf("starting migration of VM %s to node '%s' (%s)\n", m.vmid, m.there.Config().NodeName, m.there.Config().Address)
 	local, err := m.check(c)
 	if err != nil {
-		m.Printf("ERROR: migration aborted (duration 00:00:00): %v\n", err)
-		return fail.With(255, "migration aborted")
+		return m.abort(err)
 	}
 	if m.running {
 		if err := m.end(m.vmid, stopOptions{force: true, timeout: seconds("", m.Limits().QMPQuit)}); err != nil {
@@ -146,8 +146,7 @@ func (m *migration) run() error {
 		if m.running {
 			_ = m.boot(m.vmid, c.main)
 		}
-		m.Printf("ERROR: migration aborted (duration 00:00:00): %v\n", err)
-		return fail.With(255, "migration aborted")
+		return m.abort(err)
 	}
 	if err := m.there.store(m.vmid, moved); err != nil {
 		return err
@@ -168,6 +167,11 @@ func (m *migration) run() error {
 	}
 	m.Printf("migration finished successfully\n")
 	return nil
+}
+
+func (m *migration) abort(err error) error {
+	m.Printf("%s ERROR: migration aborted (duration 00:00:00): %v\n", time.Now().Format(time.DateTime), err)
+	return fail.With(255, "migration aborted")
 }
 
 // send copies the local volumes, takes the configuration off this node, and returns it as the other node gets it.

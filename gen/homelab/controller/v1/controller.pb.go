@@ -78,34 +78,40 @@ const (
 	OperationKind_OPERATION_KIND_FORGET_CLUSTER OperationKind = 61
 	// Shrink etcd's databases, and end the alarm NOSPACE.
 	OperationKind_OPERATION_KIND_DEFRAG OperationKind = 90
+	// Like DESTROY with data_disks, but keep no system disk, and remove kept disks, templates, images and snippets too.
+	OperationKind_OPERATION_KIND_DESTROY_ALL OperationKind = 100
+	// Destroy the VM with the given vmid that keeps an old system disk, or data disks.
+	OperationKind_OPERATION_KIND_FREE OperationKind = 101
 )
 
 // Enum value maps for OperationKind.
 var (
 	OperationKind_name = map[int32]string{
-		0:  "OPERATION_KIND_UNSPECIFIED",
-		1:  "OPERATION_KIND_RECREATE",
-		2:  "OPERATION_KIND_DELETE",
-		3:  "OPERATION_KIND_ADOPT",
-		4:  "OPERATION_KIND_START",
-		5:  "OPERATION_KIND_STOP",
-		6:  "OPERATION_KIND_RESTART",
-		7:  "OPERATION_KIND_JOIN",
-		8:  "OPERATION_KIND_REMOVE",
-		9:  "OPERATION_KIND_REJOIN",
-		10: "OPERATION_KIND_SNAPSHOT",
-		11: "OPERATION_KIND_CLEAR_ORPHANS",
-		12: "OPERATION_KIND_FETCH_IMAGES",
-		13: "OPERATION_KIND_PRUNE_IMAGES",
-		14: "OPERATION_KIND_RECREATE_OUTDATED",
-		15: "OPERATION_KIND_UNDO",
-		16: "OPERATION_KIND_UPGRADE",
-		50: "OPERATION_KIND_RESTORE",
-		17: "OPERATION_KIND_DRAIN",
-		18: "OPERATION_KIND_UNDRAIN",
-		60: "OPERATION_KIND_DESTROY",
-		61: "OPERATION_KIND_FORGET_CLUSTER",
-		90: "OPERATION_KIND_DEFRAG",
+		0:   "OPERATION_KIND_UNSPECIFIED",
+		1:   "OPERATION_KIND_RECREATE",
+		2:   "OPERATION_KIND_DELETE",
+		3:   "OPERATION_KIND_ADOPT",
+		4:   "OPERATION_KIND_START",
+		5:   "OPERATION_KIND_STOP",
+		6:   "OPERATION_KIND_RESTART",
+		7:   "OPERATION_KIND_JOIN",
+		8:   "OPERATION_KIND_REMOVE",
+		9:   "OPERATION_KIND_REJOIN",
+		10:  "OPERATION_KIND_SNAPSHOT",
+		11:  "OPERATION_KIND_CLEAR_ORPHANS",
+		12:  "OPERATION_KIND_FETCH_IMAGES",
+		13:  "OPERATION_KIND_PRUNE_IMAGES",
+		14:  "OPERATION_KIND_RECREATE_OUTDATED",
+		15:  "OPERATION_KIND_UNDO",
+		16:  "OPERATION_KIND_UPGRADE",
+		50:  "OPERATION_KIND_RESTORE",
+		17:  "OPERATION_KIND_DRAIN",
+		18:  "OPERATION_KIND_UNDRAIN",
+		60:  "OPERATION_KIND_DESTROY",
+		61:  "OPERATION_KIND_FORGET_CLUSTER",
+		90:  "OPERATION_KIND_DEFRAG",
+		100: "OPERATION_KIND_DESTROY_ALL",
+		101: "OPERATION_KIND_FREE",
 	}
 	OperationKind_value = map[string]int32{
 		"OPERATION_KIND_UNSPECIFIED":       0,
@@ -131,6 +137,8 @@ var (
 		"OPERATION_KIND_DESTROY":           60,
 		"OPERATION_KIND_FORGET_CLUSTER":    61,
 		"OPERATION_KIND_DEFRAG":            90,
+		"OPERATION_KIND_DESTROY_ALL":       100,
+		"OPERATION_KIND_FREE":              101,
 	}
 )
 
@@ -295,9 +303,10 @@ type Operation struct {
 	// The guest; empty for snapshot, clear-orphans and images, and for all outdated guests.
 	Guest string `protobuf:"bytes,2,opt,name=guest,proto3" json:"guest,omitempty"`
 	// The host of the VM to adopt; empty is the guest's host in the Spec. For fetch-images: the host that gets the
-	// images; empty is every host that has a guest of the image in the Spec. For drain and undrain: the host.
+	// images; empty is every host that has a guest of the image in the Spec. For drain and undrain: the host. For free:
+	// the host of the VM, if several hosts have that VMID.
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	// The VMID of the VM to adopt; 0 is the guest's VMID in the Spec.
+	// The VMID of the VM to adopt; 0 is the guest's VMID in the Spec. For free: the VM to destroy.
 	Vmid int32 `protobuf:"varint,4,opt,name=vmid,proto3" json:"vmid,omitempty"`
 	// The images; for fetch-images. Empty is all images of the Spec.
 	Images []string `protobuf:"bytes,5,rep,name=images,proto3" json:"images,omitempty"`
@@ -3187,7 +3196,9 @@ type OrphansResponse struct {
 	// Hosts that did not answer, with the reason.
 	Unknown []*v1.Note `protobuf:"bytes,2,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	// Holder VMs of ours and their disks.
-	Holders       []*HolderStatus `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`
+	Holders []*HolderStatus `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`
+	// Old system disks that are kept.
+	Kept          []*v1.KeptDisk `protobuf:"bytes,4,rep,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3239,6 +3250,13 @@ func (x *OrphansResponse) GetUnknown() []*v1.Note {
 func (x *OrphansResponse) GetHolders() []*HolderStatus {
 	if x != nil {
 		return x.Holders
+	}
+	return nil
+}
+
+func (x *OrphansResponse) GetKept() []*v1.KeptDisk {
+	if x != nil {
+		return x.Kept
 	}
 	return nil
 }
@@ -5734,11 +5752,12 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\"$\n" +
 	"\x0eResumeResponse\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\"\x10\n" +
-	"\x0eOrphansRequest\"\xaa\x01\n" +
+	"\x0eOrphansRequest\"\xd4\x01\n" +
 	"\x0fOrphansResponse\x12,\n" +
 	"\aorphans\x18\x01 \x03(\v2\x12.homelab.v1.OrphanR\aorphans\x12*\n" +
 	"\aunknown\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\aunknown\x12=\n" +
-	"\aholders\x18\x03 \x03(\v2#.homelab.controller.v1.HolderStatusR\aholders\"t\n" +
+	"\aholders\x18\x03 \x03(\v2#.homelab.controller.v1.HolderStatusR\aholders\x12(\n" +
+	"\x04kept\x18\x04 \x03(\v2\x14.homelab.v1.KeptDiskR\x04kept\"t\n" +
 	"\fHolderStatus\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\x12\x14\n" +
@@ -5878,7 +5897,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2).homelab.controller.v1.NotificationResultR\aresults\"D\n" +
 	"\x12NotificationResult\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error*\xa7\x05\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error*\xe0\x05\n" +
 	"\rOperationKind\x12\x1e\n" +
 	"\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17OPERATION_KIND_RECREATE\x10\x01\x12\x19\n" +
@@ -5903,7 +5922,9 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x16OPERATION_KIND_UNDRAIN\x10\x12\x12\x1a\n" +
 	"\x16OPERATION_KIND_DESTROY\x10<\x12!\n" +
 	"\x1dOPERATION_KIND_FORGET_CLUSTER\x10=\x12\x19\n" +
-	"\x15OPERATION_KIND_DEFRAG\x10Z*\x83\x01\n" +
+	"\x15OPERATION_KIND_DEFRAG\x10Z\x12\x1e\n" +
+	"\x1aOPERATION_KIND_DESTROY_ALL\x10d\x12\x17\n" +
+	"\x13OPERATION_KIND_FREE\x10e*\x83\x01\n" +
 	"\x06Health\x12\x16\n" +
 	"\x12HEALTH_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eHEALTH_HEALTHY\x10\x01\x12\x12\n" +
@@ -6115,99 +6136,100 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	93,  // 47: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
 	94,  // 48: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
 	37,  // 49: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	95,  // 50: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	96,  // 51: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	94,  // 52: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	84,  // 53: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	42,  // 54: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	84,  // 55: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	84,  // 56: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	97,  // 57: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	47,  // 58: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	84,  // 59: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	84,  // 60: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	84,  // 61: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	47,  // 62: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	54,  // 63: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	84,  // 64: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	84,  // 65: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	84,  // 66: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	54,  // 67: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	61,  // 68: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	61,  // 69: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	84,  // 70: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	84,  // 71: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	84,  // 72: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	66,  // 73: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	66,  // 74: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	69,  // 75: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 76: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	84,  // 77: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	69,  // 78: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	74,  // 79: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	84,  // 80: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	84,  // 81: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	4,   // 82: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	6,   // 83: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	7,   // 84: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	14,  // 85: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	18,  // 86: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	20,  // 87: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	22,  // 88: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	24,  // 89: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	26,  // 90: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	28,  // 91: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	31,  // 92: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	33,  // 93: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	35,  // 94: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	38,  // 95: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	40,  // 96: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	43,  // 97: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	45,  // 98: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	48,  // 99: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	50,  // 100: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	52,  // 101: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	55,  // 102: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	57,  // 103: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	59,  // 104: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	62,  // 105: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	64,  // 106: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	67,  // 107: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	70,  // 108: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	72,  // 109: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	5,   // 110: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	9,   // 111: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	8,   // 112: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	15,  // 113: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	19,  // 114: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	21,  // 115: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	23,  // 116: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	25,  // 117: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	27,  // 118: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	30,  // 119: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	32,  // 120: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	34,  // 121: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	36,  // 122: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	39,  // 123: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	41,  // 124: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	44,  // 125: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	46,  // 126: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	49,  // 127: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	51,  // 128: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	53,  // 129: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	56,  // 130: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	58,  // 131: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	60,  // 132: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	63,  // 133: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	65,  // 134: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	68,  // 135: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	71,  // 136: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	73,  // 137: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	110, // [110:138] is the sub-list for method output_type
-	82,  // [82:110] is the sub-list for method input_type
-	82,  // [82:82] is the sub-list for extension type_name
-	82,  // [82:82] is the sub-list for extension extendee
-	0,   // [0:82] is the sub-list for field type_name
+	90,  // 50: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	95,  // 51: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	96,  // 52: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	94,  // 53: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	84,  // 54: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	42,  // 55: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	84,  // 56: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	84,  // 57: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	97,  // 58: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	47,  // 59: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	84,  // 60: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	84,  // 61: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	84,  // 62: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	47,  // 63: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	54,  // 64: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	84,  // 65: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	84,  // 66: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	84,  // 67: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	54,  // 68: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	61,  // 69: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	61,  // 70: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	84,  // 71: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	84,  // 72: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	84,  // 73: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	66,  // 74: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	66,  // 75: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	69,  // 76: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 77: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	84,  // 78: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	69,  // 79: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	74,  // 80: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	84,  // 81: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	84,  // 82: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	4,   // 83: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	6,   // 84: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	7,   // 85: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	14,  // 86: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	18,  // 87: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	20,  // 88: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	22,  // 89: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	24,  // 90: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	26,  // 91: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	28,  // 92: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	31,  // 93: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	33,  // 94: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	35,  // 95: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	38,  // 96: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	40,  // 97: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	43,  // 98: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	45,  // 99: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	48,  // 100: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	50,  // 101: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	52,  // 102: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	55,  // 103: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	57,  // 104: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	59,  // 105: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	62,  // 106: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	64,  // 107: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	67,  // 108: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	70,  // 109: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	72,  // 110: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	5,   // 111: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	9,   // 112: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	8,   // 113: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	15,  // 114: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	19,  // 115: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	21,  // 116: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	23,  // 117: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	25,  // 118: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	27,  // 119: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	30,  // 120: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	32,  // 121: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	34,  // 122: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	36,  // 123: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	39,  // 124: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	41,  // 125: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	44,  // 126: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	46,  // 127: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	49,  // 128: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	51,  // 129: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	53,  // 130: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	56,  // 131: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	58,  // 132: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	60,  // 133: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	63,  // 134: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	65,  // 135: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	68,  // 136: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	71,  // 137: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	73,  // 138: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	111, // [111:139] is the sub-list for method output_type
+	83,  // [83:111] is the sub-list for method input_type
+	83,  // [83:83] is the sub-list for extension type_name
+	83,  // [83:83] is the sub-list for extension extendee
+	0,   // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }

@@ -1,0 +1,79 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// freeNamed destroys the one VM with kept disks that a person names by its VMID.
+func freeNamed(p *planner, op assess.Operation) {
+	named := func(host string, vm *homelabv1.VirtualMachine) bool {
+		return vm.GetVmid() == op.VMID && (op.Host == "" || op.Host == host)
+	}
+	kept := slices.DeleteFunc(slices.Clone(p.Kept), func(k assess.KeptDisk) bool { return !named(k.Host, k.VM) })
+	holders := slices.DeleteFunc(p.Holders(), func(h assess.HolderState) bool { return !named(h.Host, h.VM) })
+	switch {
+	case len(kept)+len(holders) == 0:
+		p.noteFleet(block.Refused(fmt.Sprintf("VM %d keeps no disk of homelab on a host that answers\nto see those that do: hlctl orphans", op.VMID)))
+	case len(kept)+len(holders) > 1:
+		p.noteFleet(block.Refused(fmt.Sprintf("several hosts have a VM %d that keeps disks; name one with --host", op.VMID)))
+	case len(kept) == 1:
+		k := kept[0]
+		if g := p.Guest(k.Kept.Guest); g != nil && p.MissingSystemDisk(g) != nil {
+			p.noteOn(g.Name, k.Host, block.Refused("its VM has no system disk, because a command was interrupted\nto bring the disk back: hlctl guests undo "+g.Name))
+		} else if freeKeptNow(p, k) != nil {
+			p.confirm(k.Kept.Guest)
+		}
+	default:
+		h := holders[0]
+		if g := p.Guest(h.Guest); g != nil && slices.ContainsFunc(g.Disks().Wanted(), func(slot string) bool { return assess.DiskIn(h.Disks(), slot) && !g.Disks().Has(slot) }) {
+			p.noteOn(g.Name, h.Host, block.Refused(fmt.Sprintf("VM %d keeps a data disk that the Spec gives it\nto destroy the disk, first remove it from guests.%s.dataDisks, then hlctl apply", op.VMID, g.Name)))
+		} else if freeHolder(p, h) != nil {
+			p.confirm(h.Guest)
+		}
+	}
+}
+
+// mayFree returns why a VM that keeps disks must not be destroyed now.
+func mayFree(p *planner, h *inventory.Host, vm *homelabv1.VirtualMachine) block.Reason {
+	switch {
+	case !fact.IsYes(vm.GetReadable()):
+		return block.Skipped(fmt.Sprintf("the configuration of VM %d cannot be read%s", vm.GetVmid(), block.Because(vm.GetReadable())))
+	case vm.GetPower() != homelabv1.Power_POWER_STOPPED:
+		return block.Refused(fmt.Sprintf("somebody has started VM %d; to stop it, on %s: qm stop %[1]d", vm.GetVmid(), h.Name))
+	}
+	return mayChange(p, &assess.Guest{Host: h, VM: vm})
+}
+
+// freeKeptNow destroys a kept system disk before its time. It returns nil, with a note, if it does not.
+func freeKeptNow(p *planner, k assess.KeptDisk) *Decision {
+	h := p.Fleet.Hosts[k.Host]
+	v := mayFree(p, h, k.VM)
+	switch more := besideSystemDisk(k.VM); {
+	case more != "":
+		v = cmp.Or(v, block.Refused(fmt.Sprintf("VM %d also holds %s\nmove that to another VM in Proxmox", k.VM.GetVmid(), more)))
+	case !h.Obs.GetSweeps() && k.Until.After(p.Now):
+		v = cmp.Or(v, block.Refused("the agent of "+h.Name+" is too old to free it early: hlctl hosts upgrade "+h.Name))
+	}
+	if v.Blocks() {
+		p.noteOn(k.Kept.Guest, k.Host, v.After("its old system disk stays: "))
+		return nil
+	}
+	return p.add(Decision{Kind: FreeKept, Cause: Requested, Reason: "its old system disk is destroyed; it was to be kept in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})
+}
+
+// freeHolder destroys a holder with its data disks. It returns nil, with a note, if it does not.
+func freeHolder(p *planner, h assess.HolderState) *Decision {
+	if v := mayFree(p, p.Fleet.Hosts[h.Host], h.VM); v.Blocks() {
+		p.noteOn(h.Guest, h.Host, v.After("its holder stays: "))
+		return nil
+	}
+	return p.add(Decision{Kind: FreeHolder, Cause: Requested, Details: Details{Held: &h}})
+}

@@ -1,0 +1,128 @@
+package decide
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/mark"
+)
+
+// teardown removes what the guests of hlctl destroy leave behind. It removes nothing of a guest of the Spec that
+// stays, or of another Spec.
+type teardown struct {
+	*planner
+	gone    map[string]bool                         // the Spec's guests that have no VM afterwards
+	removes map[*homelabv1.VirtualMachine]*Decision // the VMs that go, with the decision that destroys each
+}
+
+// noteOutcome records what destroyOne has decided for a guest. v is its result.
+func (t *teardown) noteOutcome(g *assess.Guest, v block.Reason) {
+	t.gone[g.Name] = v.Kind == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || !t.leftAlone(g)
+	for _, d := range t.byGuest[g.Name] {
+		switch {
+		case d.Blocked.Blocks():
+		case d.Kind == Delete:
+			t.removes[g.VM] = d
+		case d.Kind == FreeData && len(g.Holders) > 0:
+			t.removes[g.Holders[0].VM] = d
+		}
+	}
+}
+
+// mayClear reports whether the disks under a guest's name may go, and returns the decision that must come first.
+func (t *teardown) mayClear(name string) (first []*Decision, may bool) {
+	for _, g := range t.guests {
+		if g.Name != name && (g.Want.Was != name || t.Spec.Guests[name] != nil) {
+			continue
+		}
+		if d := t.removes[g.VM]; d != nil {
+			first = append(first, d)
+		}
+		return first, t.gone[g.Name] && !t.AwaitsRename(g)
+	}
+	return nil, !t.Want.OfOthers[name]
+}
+
+// freeHolders destroys the holders that remain: on other hosts, under earlier names, and of guests that left the Spec.
+func (t *teardown) freeHolders() {
+	for _, h := range t.Holders() {
+		if first, may := t.mayClear(h.Guest); may && t.removes[h.VM] == nil {
+			t.goes(h.VM, first, freeHolder(t.planner, h))
+		}
+	}
+}
+
+// goes notes that d destroys a VM after the decisions in first. d is nil if the VM stays.
+func (t *teardown) goes(vm *homelabv1.VirtualMachine, first []*Decision, d *Decision) {
+	if d != nil {
+		d.Needs, t.removes[vm] = first, d
+	}
+}
+
+// removeTheRest removes kept disks, half-built VMs, templates, images and snippets.
+func (t *teardown) removeTheRest() {
+	for _, k := range t.Kept {
+		if first, may := t.mayClear(k.Kept.Guest); may {
+			t.goes(k.VM, first, freeKeptNow(t.planner, k))
+		}
+	}
+	rollBackLeftovers(t.planner, func(name string) bool { return t.Spec.Guests[name] == nil && !t.Want.OfOthers[name] })
+	needed := imagesOfGuests(t.planner, t.gone)
+	needed.why, needed.goesWith = "no guest is left that uses it", t.removes
+	for _, h := range prunableHosts(t.planner) {
+		pruneFiles(t.planner, h, needed)
+		pruneTemplates(t.planner, h, needed)
+		t.sweep(h)
+	}
+}
+
+// onHost returns the decisions that destroy VMs of a host.
+func onHost(h *inventory.Host, removes map[*homelabv1.VirtualMachine]*Decision) (all []*Decision) {
+	for _, vm := range h.Obs.GetVms() {
+		if d := removes[vm]; d != nil {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// sweep removes the host keys that a host's agent generated for guests that are gone, and the snippets with those keys.
+func (t *teardown) sweep(h *inventory.Host) {
+	var files Sweeping
+	for _, key := range h.Obs.GetHostKeys() {
+		guest, generation, ours := mark.HostKeyOf(key, t.Want.Fleet)
+		if _, may := t.mayClear(guest); !ours || !may || t.Spec.Guests[guest] == nil && len(t.Fleet.Ours[guest]) > 0 {
+			continue
+		}
+		if snippets, used := t.snippetsNamed(h, mark.SnippetName(t.Want.Fleet, guest, generation)); !used {
+			files.Snippets, files.Keys = append(files.Snippets, snippets...), append(files.Keys, key)
+		}
+	}
+	if len(files.Keys) > 0 && h.Obs.GetSweeps() {
+		t.add(Decision{Kind: Sweep, Cause: Requested, Details: Details{Host: h, Sweeping: &files, Needs: onHost(h, t.removes)}})
+	}
+}
+
+// snippetsNamed returns a host's snippets with a file name, and whether a VM that stays may use one of them.
+func (t *teardown) snippetsNamed(h *inventory.Host, file string) (volids []string, used bool) {
+	for _, s := range h.Obs.GetStorages() {
+		if !slices.Contains(s.GetSnippets(), file) {
+			continue
+		}
+		volid, users := s.GetName()+":snippets/"+file, []*inventory.Host{h}
+		if s.GetShared() {
+			users, used = t.Fleet.Order, used || len(t.Fleet.Unseen) > 0
+		}
+		for _, user := range users {
+			used = used || slices.ContainsFunc(user.Obs.GetVms(), func(vm *homelabv1.VirtualMachine) bool {
+				return t.removes[vm] == nil && (!fact.IsYes(vm.GetReadable()) || slices.Contains(vm.GetSnippets(), volid))
+			})
+		}
+		volids = append(volids, volid)
+	}
+	return volids, used
+}

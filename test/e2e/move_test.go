@@ -1,0 +1,92 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// sameStorage gives all hosts one type of storage for disks, so that Proxmox can migrate between them.
+func sameStorage(d doc) {
+	for name := range at(d, "hosts") {
+		at(d, "hosts", name, "storage")["disks"] = "local"
+	}
+}
+
+// secretsOf returns the hosts that have a snippet or a private host key of a guest.
+func (l *lab) secretsOf(guest string) (hosts []string) {
+	for _, pattern := range []string{"root/var/lib/vz/snippets/hl-homelab-" + guest + "-*", "agent/state/hostkeys/homelab_" + guest + "_*"} {
+		found, _ := filepath.Glob(l.path("hosts", "*", pattern))
+		for _, file := range found {
+			host, _, _ := strings.Cut(strings.TrimPrefix(file, l.path("hosts")+"/"), "/")
+			hosts = append(hosts, host)
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
+}
+
+// Linked clones move with their data. A move that fails holds up no other, and leaves its guest running. Then an
+// administrator moves a VM, and at last nothing is left.
+func TestLinkedClonesMoveAndATeardownLeavesNothing(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 2})
+	l.fault("other-cpu", "pve2")
+	on := func(host string) string {
+		return l.hasty(l.spec, sameStorage, func(d doc) {
+			delete(d, "k3s")
+			d["guests"] = doc{
+				"db":  doc{"host": host, "vmid": 201, "networks": []string{"lan"}, "dataDisks": []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}},
+				"web": doc{"host": host, "vmid": 202, "networks": []string{"lan"}, "options": doc{"cpu": "x86-64-v2-AES"}},
+			}
+		})
+	}
+	l.mustApply(on("pve1"), 0)
+	l.mustHave("db", "base-9000")
+	l.hlctl("exec", "db", "--", "sh", "-c", "echo photos >/root/marker")
+
+	// A file of that name on the other node makes Proxmox give up.
+	blocker := l.host("pve2", "var/lib/vz/images/201/vm-201-cloudinit.qcow2")
+	if err := errors.Join(os.MkdirAll(filepath.Dir(blocker), 0o750), os.WriteFile(blocker, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	l.mustTell(l.mustApply(on("pve2"), 3), "VM 201 was started here again")
+	if db, web := l.confOf("db").host, l.confOf("web").host; db != "pve1" || web != "pve2" {
+		t.Fatalf("db is on %s, web on %s", db, web)
+	}
+	l.mustBeHealthy("db", "web")
+	if err := os.Remove(blocker); err != nil {
+		t.Fatal(err)
+	}
+	l.mustApply(on("pve2"), 0)
+	l.mustChangeNothing(on("pve2"))
+	if r := l.hlctl("exec", "db", "--", "cat", "/root/marker"); r.stdout != "photos\n" || !slices.Equal(l.secretsOf("db"), []string{"pve2"}) {
+		t.Errorf("%s; its secrets are on %v", r, l.secretsOf("db"))
+	}
+
+	l.qm("pve2", "migrate", "202", "pve1", "--online", "--with-local-disks")
+	l.eventually(time.Minute, "the snippet follows the VM", func() (bool, string) {
+		return slices.Equal(l.secretsOf("web"), []string{"pve1"}), strings.Join(l.secretsOf("web"), ", ")
+	})
+	l.qm("pve1", "stop", "202")
+	l.qm("pve1", "start", "202")
+	apart := l.edited(on("pve2"), func(d doc) { at(d, "guests", "web")["host"] = "pve1" })
+	l.convergeWithin(apart, time.Minute, "the Spec follows the VM")
+
+	l.mustDo(0, "guests", "recreate", "web", "--destroy", "web")
+	l.mustApply(l.edited(apart, func(d doc) { delete(at(d, "guests"), "db") }), 0)
+	l.mustDo(0, "guests", "delete", "db", "--confirm", "db")
+	l.mustDo(0, "destroy", "--all", "--confirm", "homelab")
+	files, _ := filepath.Glob(l.path("hosts", "*", "root/var/lib/vz/*/*/*"))
+	if left := slices.Concat(l.secretsOf("db"), l.secretsOf("web"), files); len(left)+len(l.confs()) > 0 {
+		t.Errorf("left: %v, %v", left, l.confs())
+	}
+	l.mustApply(apart, 0)
+	l.mustBeHealthy("db", "web")
+}
