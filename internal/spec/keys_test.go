@@ -72,8 +72,17 @@ func TestEveryKeyHasItsRow(t *testing.T) {
 	}
 }
 
-// afterTheKeys is the end of docs/spec.md, with ' for backticks.
+// afterTheKeys is the end of docs/spec.md, with ' for backticks and ’ for apostrophes.
 const afterTheKeys = `
+## Networks
+
+A bridge of the Spec is a Linux bridge, an Open vSwitch bridge or an SDN VNet.
+
+- Refused is what Proxmox would not start: an MTU above the bridge’s, and, on a bridge that is not VLAN-aware, 'trunks',
+  or a tag if the bridge is a VNet or has no port. The bridge of a guest’s first interface must also be up.
+- The agent of a guest’s host must reach the guest by SSH. In a VLAN, or on a bridge where the host has no address,
+  that takes a router. Members must also reach each other without NAT. The plan warns where it sees a gap.
+
 ## Other spellings
 
 What Proxmox, Kubernetes and Ansible write is accepted where it has only one reading.
@@ -142,7 +151,7 @@ The last column says what ` + "`hlctl apply`" + ` does when you change the key o
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", k.Path, k.What, k.Form, unless, k.OnChange())
 	}
-	b.WriteString(strings.ReplaceAll(fmt.Sprintf(afterTheKeys, MaxBytes/MiB, k3s.MaxManifests/MiB, cloudinit.MaxBytes/KiB, maxKeyFile/KiB), "'", "`"))
+	b.WriteString(strings.NewReplacer("'", "`", "’", "'").Replace(fmt.Sprintf(afterTheKeys, MaxBytes/MiB, k3s.MaxManifests/MiB, cloudinit.MaxBytes/KiB, maxKeyFile/KiB)))
 	if *update {
 		if err := os.WriteFile(file, []byte(b.String()), 0o644); err != nil {
 			t.Fatal(err)
