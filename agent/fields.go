@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strings"
@@ -15,10 +16,10 @@ import (
 
 // shape is the allowed format of a string field.
 type shape struct {
-	ok   *regexp.Regexp // nil allows any line
-	what string         // describes the format in error messages
-	text bool           // allows several lines
-	file bool           // allows any character, and the size of a manifest
+	ok      *regexp.Regexp // nil allows any line
+	what    string         // describes the format in error messages
+	text    bool           // allows several lines
+	longest int            // bytes; 0 for the usual limit
 }
 
 // Request fields end up in file names, qm arguments, comma-separated properties and scripts. Each
@@ -28,7 +29,7 @@ var (
 	word     = shape{ok: regexp.MustCompile(`^[A-Za-z0-9_:.@*+=][A-Za-z0-9_:.@*+=-]*$`), what: "a name"}
 	line     = shape{what: "one line"}
 	text     = shape{what: "text", text: true}
-	content  = shape{what: "the content of a file", file: true}
+	content  = shape{what: "text", text: true, longest: k3s.MaxManifests}
 	address  = shape{ok: regexp.MustCompile(`^[^-\s][^\s]*$`), what: "an address"}
 	prefix   = shape{ok: regexp.MustCompile(`^[0-9A-Fa-f:.]+/[0-9]{1,3}$`), what: "an address with its prefix length"}
 	next     = shape{ok: regexp.MustCompile(`^(dhcp|[0-9A-Fa-f:.]+/[0-9]{1,3})$`), what: "an address with its prefix length, or dhcp"}
@@ -167,9 +168,7 @@ func (w shape) fits(s string) bool {
 		longest = longestText
 	}
 	switch {
-	case w.file:
-		return len(s) <= k3s.MaxManifests
-	case len(s) > longest:
+	case len(s) > cmp.Or(w.longest, longest):
 		return false
 	case strings.IndexFunc(s, func(r rune) bool { return unicode.IsControl(r) && !(w.text && (r == '\n' || r == '\t')) }) >= 0:
 		return false

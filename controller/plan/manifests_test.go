@@ -43,3 +43,22 @@ func TestManifestsThroughAnOlderAgentAreJudgedByTheLastSpec(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeManifestsWaitForANewerAgent(t *testing.T) {
+	archive, err := txtar.ParseFile("testdata/k3s-files.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, takes := range []bool{false, true} {
+		s := tell(t, archive)
+		s.want.Spec.K3s.Manifests["large"] = "#" + strings.Repeat("x", 1<<20)
+		r := s.want.Guests["k3s-1"]
+		r.K3sFiles = nil
+		s.want.Guests["k3s-1"] = r
+		s.seen.Hosts["pve1"].Observation.TakesLargeManifests = takes
+		got := render(plan.Make(s.want, s.seen, s.now))
+		if strings.Contains(got, "update/pve1/k3s-1") != takes || strings.Contains(got, "too old for manifests") == takes {
+			t.Errorf("the agent takes them: %t\n%s", takes, got)
+		}
+	}
+}

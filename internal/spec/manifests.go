@@ -227,7 +227,7 @@ func (in *inliner) readManifest(e *manifestEntry, name string, folders []string)
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	text := string(data)
+	text := strings.ReplaceAll(string(data), "\r\n", "\n") // the same to YAML, and agents refuse a carriage return
 	m, err := k3s.ReadManifest(text)
 	kustomize := strings.EqualFold(strings.TrimSuffix(path.Base(name), path.Ext(name)), "kustomization")
 	switch {

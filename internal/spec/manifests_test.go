@@ -13,7 +13,7 @@ import (
 
 func TestManifestsAreReadWithTheSpec(t *testing.T) {
 	const space = "apiVersion: v1\nkind: Namespace\nmetadata: {name: db}\n"
-	files := map[string]string{"./db.yaml": space, "apps/a.yaml": space, "apps/b.yml": space, "apps/README.md": "no manifest", "sick.yaml": "kind: Namespace"}
+	files := map[string]string{"./db.yaml": space, "apps/a.yaml": strings.ReplaceAll(space, "\n", "\r\n"), "apps/b.yml": space, "apps/README.md": "no manifest", "sick.yaml": "kind: Namespace"}
 	list := func(folder string) ([]string, error) {
 		var names []string
 		for _, name := range slices.Sorted(maps.Keys(files)) {
