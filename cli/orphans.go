@@ -69,7 +69,13 @@ func orphansCommand(env *command.Env) *cobra.Command {
 	var o applyOptions
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_CLEAR_ORPHANS}
 	cmd := &cobra.Command{
-		Use: "orphans [--delete [VMID]]", Short: "Show volumes without a VM, and the disks that are kept", Args: cobra.MaximumNArgs(1),
+		Use: "orphans [--delete [VMID]]", Short: "Show volumes without a VM, and the disks that are kept",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if remove {
+				return cobra.MaximumNArgs(1)(cmd, args)
+			}
+			return cobra.NoArgs(cmd, args)
+		},
 		Long: `orphans lists the volumes on all hosts that answer which belong to no VM or container.
 It says which of them are certainly homelab's, from an interrupted creation or deletion.
 Below them, it lists the VMs that keep disks: data disks of deleted guests or that left
@@ -87,8 +93,8 @@ Exit code 0, whatever it shows; with --delete those of apply.`,
 			switch {
 			case !remove && (o.yes || len(o.destroy) > 0):
 				return errors.New("nothing was done: --yes and --destroy are for hlctl orphans --delete")
-			case !remove && len(args) > 0, len(args) == 0 && op.GetHost() != "":
-				return errors.New("nothing was done: to delete a VM that keeps disks: hlctl orphans --delete VMID")
+			case len(args) == 0 && op.GetHost() != "":
+				return errors.New("nothing was done: --host is for hlctl orphans --delete VMID")
 			case len(args) > 0:
 				vmid, err := strconv.ParseInt(args[0], 10, 32)
 				if err != nil {
