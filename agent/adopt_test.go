@@ -42,7 +42,7 @@ func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
 		case script == w.svc.guests.Keys.AuthorizeScript("ubuntu"):
 			if !deaf {
 				srv.Lock()
-				srv.Authorized = mine
+				srv.Authorized, srv.Drops = mine, 1 // the failed login has earned a penalty
 				srv.Unlock()
 			}
 			return &driverv1.ExecResponse{Stdout: []byte("ubuntu\n")}, nil

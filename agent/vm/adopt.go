@@ -3,6 +3,7 @@ package vm
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -128,10 +129,28 @@ func (s *adoption) learn(ctx context.Context, vm *homelabv1.VirtualMachine, want
 	if user := strings.TrimSpace(string(res.Stdout)); err == nil && res.Exit == 0 && user != "" {
 		l.User, reached.User = user, user
 	}
-	if err := s.logsIn(ctx, vm, reached); err != nil {
+	if err := s.awaitLogin(ctx, vm, reached, e); err != nil {
 		return fmt.Sprintf("this agent cannot log in over SSH (%v); add this line to ~%s/.ssh/authorized_keys in the guest: %s", err, reached.GetUser(), s.guests.Keys.AgentLine())
 	}
 	return "this agent's key was added to ~" + reached.GetUser() + "/.ssh/authorized_keys in it"
+}
+
+// penaltyLimit is how long sshd may drop the connections of a host whose logins have failed. OpenSSH does that since
+// version 9.8 (PerSourcePenalties), for 15 s or more.
+const penaltyLimit = time.Minute
+
+// awaitLogin is logsIn, but waits while the guest drops the connection.
+func (s *adoption) awaitLogin(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
+	return e.Wait(ctx, step.Waiting{
+		Phase: "adopting", Limit: penaltyLimit, Overdue: errors.New,
+		Check: func(ctx context.Context) (bool, string, error) {
+			err := s.logsIn(ctx, vm, want)
+			if failure, ok := errors.AsType[*guest.SSHError](err); ok && failure.Why == guest.Broken {
+				return false, "its sshd drops connections after the logins without a key", nil
+			}
+			return true, "", err
+		},
+	})
 }
 
 // logsIn returns nil if this agent can log in to the guest and become root, and the reason

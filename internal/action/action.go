@@ -255,7 +255,7 @@ var table = []struct {
 		Subject: Image, Mark: "!", Sentence: "remove %s", Phase: "removing", PlanName: "remove", Done: "removed", AlwaysDestroys: true, Limit: lockLimit,
 	}},
 	{homelabv1.Action_ACTION_SWEEP, Info{
-		Subject: Host, Mark: "!", Sentence: "remove snippets and host keys%s", Phase: "removing", PlanName: "remove", Done: "snippets removed", Sum: "to clear of snippets and keys",
+		Subject: Host, Mark: "!", Sentence: "remove snippets and host keys%s", Phase: "removing snippets", ShortPhase: "removing", PlanName: "remove", Done: "snippets removed", Sum: "to clear of snippets and keys",
 		Limit: Slack,
 	}},
 }

@@ -43,6 +43,8 @@ type Server struct {
 	Mute bool
 	// Hung makes the server stop answering on open connections, like a hung machine.
 	Hung bool
+	// Drops is how many further connections are closed at once, as sshd does after failed logins.
+	Drops int
 	// Logins records the user name of each login attempt.
 	Logins []string
 
@@ -178,6 +180,10 @@ func (s *Server) config() *ssh.ServerConfig {
 
 // Serve serves one connection until it closes, as if the listener had accepted it.
 func (s *Server) Serve(c net.Conn) {
+	if s.drops() {
+		c.Close()
+		return
+	}
 	defer func() { _ = c.Close() }()
 	conn, chans, reqs, err := ssh.NewServerConn(c, s.config())
 	if err != nil {
@@ -204,6 +210,16 @@ func (s *Server) Serve(c net.Conn) {
 			_ = ch.Reject(ssh.UnknownChannelType, "")
 		}
 	}
+}
+
+func (s *Server) drops() bool {
+	s.Lock()
+	defer s.Unlock()
+	if s.Drops == 0 {
+		return false
+	}
+	s.Drops--
+	return true
 }
 
 func (s *Server) deaf() bool {
