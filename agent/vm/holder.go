@@ -153,6 +153,7 @@ func (s *holders) detach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	r := step.Done(len(disks) > 0, "the data disks are with holder VM %d: %s", req.GetHolder().GetVmid(), strings.Join(slots(req.GetDataDisks()), ", "))
 	if req.GetStep().GetKept() != nil {
 		r.Text = fmt.Sprintf("the system disk is kept in VM %d", req.GetHolder().GetVmid())
+		r.Text += s.setBackup(ctx, req.GetHolder(), p.holder, &homelabv1.Hardware{ExcludeFromBackup: true}, e)
 	}
 	for _, d := range req.GetDataDisks() {
 		if pveparse.Unused(d.GetSlot()) {
@@ -165,6 +166,21 @@ func (s *holders) detach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		r.Learned.Held = append(r.Learned.Held, &homelabv1.Disk{Slot: d.GetSlot(), Storage: storageOf(volid), SizeBytes: sizeOf(p.holder, d)})
 	}
 	return r, nil
+}
+
+// setBackup puts a VM's system disk into backups, or leaves it out, as want says. A failure is only a remark for the
+// step's result: the disk has moved, and the next plan shows a guest's wrong setting.
+func (s *holders) setBackup(ctx context.Context, id *homelabv1.Identity, vm *homelabv1.VirtualMachine, want *homelabv1.Hardware, e step.Emit) (remark string) {
+	slot := vm.GetHardware().GetSystemDisk().GetSlot()
+	if slot == "" {
+		return ""
+	}
+	hw := &homelabv1.Hardware{ExcludeFromBackup: want.GetExcludeFromBackup(), SystemDisk: &homelabv1.Disk{Slot: slot, Backup: want.GetSystemDisk().GetBackup()}}
+	request := &driverv1.UpdateRequest{Identity: id, Hardware: hw, Settings: []string{slot + ".backup"}, Deadline: step.Remaining(ctx)}
+	if _, err := step.ChangeVM(ctx, s.driver.Update, request, e); err != nil {
+		return fmt.Sprintf("; its backup setting is unchanged: %v", err)
+	}
+	return ""
 }
 
 func slots(disks []*homelabv1.Disk) []string {
@@ -303,6 +319,7 @@ func (s *holders) attach(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	r := step.Done(len(disks) > 0 || removed, "VM %d has its data disks: %s%s", p.vm.GetVmid(), strings.Join(slots(req.GetDataDisks()), ", "), left)
 	if req.GetStep().GetKept() != nil {
 		r.Text = fmt.Sprintf("VM %d has its earlier system disk%s", p.vm.GetVmid(), left)
+		r.Text += s.setBackup(ctx, req.GetWant().GetIdentity(), p.vm, req.GetWant().GetHardware(), e)
 	}
 	r.Learned.Volumes = p.vm.GetVolumes()
 	return r, nil

@@ -1,8 +1,10 @@
 package vm
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -19,7 +21,8 @@ import (
 )
 
 // change applies the settings that the step names to a VM. A setting that needs no restart must
-// take effect at once. The others stay pending until the VM's next start.
+// take effect at once. The others stay pending until the VM's next start. A setting that fails
+// does not hold up the others.
 func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	vm, seen, err := s.guests.At(ctx, id.GetVmid())
@@ -35,61 +38,96 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 	if err := s.ready(); err != nil {
 		return nil, err
 	}
-	var now, later []string
-	inside := map[string]bool{}
-	var removed []string // SSH keys
-	var addresses []*homelabv1.Change
-	for _, c := range req.GetStep().GetChanges() {
-		if s := c.GetSetting(); s == "sshKeys" || s == "dns" || s == "search" {
-			inside[s] = true
-			if s == "sshKeys" && c.GetTo() == "" {
-				removed = append(removed, c.GetFrom())
-			}
-			continue
-		}
-		if c.GetSetting() == "gateway" || strings.HasSuffix(c.GetSetting(), ".ip") {
-			addresses = append(addresses, c)
-			continue
-		}
-		if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART {
-			later = append(later, c.GetSetting())
-		} else {
-			now = append(now, c.GetSetting())
-		}
-	}
-	if len(addresses) > 0 {
+	c := sortChanges(req.GetStep().GetChanges())
+	var failures []error
+	if len(c.addresses) > 0 {
 		// Prepare the guest first, because it may refuse. It would then keep booting with its old
 		// address.
 		if err := s.changeInside(ctx, req.GetWant(), map[string]bool{addressesInside: true}, nil, e); err != nil {
-			return nil, err
+			failures = append(failures, err)
+		} else {
+			c.later = append(c.later, addressSettings(c.addresses, req.GetWant().GetHardware())...)
 		}
-		later = append(later, addressSettings(addresses, req.GetWant().GetHardware())...)
 	}
+	runs := vm.GetPower() != homelabv1.Power_POWER_STOPPED
 	for _, part := range []struct {
 		settings []string
 		atOnce   bool
-	}{{now, vm.GetPower() != homelabv1.Power_POWER_STOPPED}, {later, false}} {
-		if len(part.settings) == 0 {
-			continue
-		}
+	}{{c.now, runs}, {c.later, false}} {
 		slices.Sort(part.settings)
-		if vm, err = step.ChangeVM(ctx, s.driver.Update, &driverv1.UpdateRequest{
-			Identity: id, Hardware: req.GetWant().GetHardware(), Settings: slices.Compact(part.settings), AtOnce: part.atOnce, Deadline: step.Remaining(ctx),
-		}, e); err != nil {
-			return nil, err
-		}
+		changed, err := s.update(ctx, req.GetWant(), slices.Compact(part.settings), part.atOnce, e)
+		vm, failures = cmp.Or(changed, vm), append(failures, err)
 	}
-	if err := s.changeInside(ctx, req.GetWant(), inside, removed, e); err != nil {
-		return nil, err
-	}
-	changed := slices.Concat(now, later, slices.Sorted(maps.Keys(inside)))
+	failures = append(failures, s.changeInside(ctx, req.GetWant(), c.inside, c.removedKeys, e))
+	changed := slices.Concat(c.now, c.later, slices.Sorted(maps.Keys(c.inside)))
 	text := fmt.Sprintf("changed %s of VM %d", strings.Join(changed, ", "), id.GetVmid())
 	if why := s.growFileSystems(ctx, req, vm, e); why != "" {
 		text += "; " + why
 	}
+	if c.unplugs && runs && id.GetGeneration() > 0 {
+		if err := s.changeInside(ctx, req.GetWant(), map[string]bool{addressesInside: true}, nil, e); err != nil {
+			text += fmt.Sprintf("; the guest may wait for the removed interface when it boots: %v", err)
+		}
+	}
+	if err := errors.Join(failures...); err != nil {
+		return nil, err
+	}
 	result := step.Done(true, "%s", text)
 	result.Learned = &agentv1.Learned{Macs: vm.GetMacs()}
 	return result, nil
+}
+
+// sortedChanges are the changes of a step, by how they are made.
+type sortedChanges struct {
+	now, later  []string // settings of the VM that take effect at once, and at its next start
+	inside      map[string]bool
+	removedKeys []string // SSH keys
+	addresses   []*homelabv1.Change
+	unplugs     bool // an interface is removed
+}
+
+func sortChanges(changes []*homelabv1.Change) sortedChanges {
+	all := sortedChanges{inside: map[string]bool{}}
+	for _, c := range changes {
+		switch s := c.GetSetting(); {
+		case s == "sshKeys" || s == "dns" || s == "search":
+			all.inside[s] = true
+			if s == "sshKeys" && c.GetTo() == "" {
+				all.removedKeys = append(all.removedKeys, c.GetFrom())
+			}
+		case s == "gateway" || strings.HasSuffix(s, ".ip"):
+			all.addresses = append(all.addresses, c)
+		case c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART:
+			all.later = append(all.later, s)
+		default:
+			all.now = append(all.now, s)
+			all.unplugs = all.unplugs || strings.HasPrefix(s, "net") && !strings.Contains(s, ".") && c.GetTo() == ""
+		}
+	}
+	return all
+}
+
+// update changes settings of the VM, and returns it if any has changed. Proxmox rejects a whole call for one bad
+// value, so update then tries each setting alone.
+func (s *settings) update(ctx context.Context, want *homelabv1.GuestWant, settings []string, atOnce bool, e step.Emit) (*homelabv1.VirtualMachine, error) {
+	if len(settings) == 0 {
+		return nil, nil //nolint:nilnil // nothing has changed
+	}
+	vm, err := step.ChangeVM(ctx, s.driver.Update, &driverv1.UpdateRequest{
+		Identity: want.GetIdentity(), Hardware: want.GetHardware(), Settings: settings, AtOnce: atOnce, Deadline: step.Remaining(ctx),
+	}, e)
+	if err == nil || len(settings) == 1 || ctx.Err() != nil || errors.Is(err, errdefs.ErrBusy) {
+		return vm, err
+	}
+	var failures []error
+	for _, setting := range settings {
+		changed, err := s.update(ctx, want, []string{setting}, atOnce, e)
+		if err != nil {
+			failures = append(failures, fmt.Errorf("%s: %w", setting, err))
+		}
+		vm = cmp.Or(changed, vm)
+	}
+	return vm, errors.Join(failures...)
 }
 
 // addressesInside names the change inside the guest that a new address requires.
@@ -135,8 +173,8 @@ func (s *settings) changeInside(ctx context.Context, want *homelabv1.GuestWant, 
 		if settings[addressesInside] {
 			err = guest.TakeAddresses(ctx, sh)
 		}
-		if err == nil && (settings["dns"] || settings["search"]) {
-			err = guest.SetResolvers(ctx, sh, want.GetHardware().GetDns(), want.GetHardware().GetSearch())
+		if settings["dns"] || settings["search"] {
+			err = errors.Join(err, guest.SetResolvers(ctx, sh, want.GetHardware().GetDns(), want.GetHardware().GetSearch()))
 		}
 		return 0, err
 	})

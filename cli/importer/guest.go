@@ -124,6 +124,12 @@ func (g *Guest) disks(n *names) {
 		if o := options(d.GetOptions()); o != nil {
 			put(disk, "options", o)
 		}
+		switch excluded := hw.GetExcludeFromBackup(); {
+		case d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE && !excluded:
+			put(disk, "backup", text(string(spec.BackupExclude)))
+		case d.GetBackup() == homelabv1.Backup_BACKUP_INCLUDE && excluded:
+			put(disk, "backup", text(string(spec.BackupInclude)))
+		}
 		all.Content = append(all.Content, disk)
 	}
 	if len(all.Content) > 0 {

@@ -34,6 +34,9 @@ func (st *settings) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.Ru
 	}
 	_, err := st.guests.change(ctx, s.GetGuest(), func(rec *records.Guest) error {
 		applied := rec.LastApplied()
+		if have != nil {
+			rec.Inside = change.Unplugged(rec.Inside, len(have.GetNics()))
+		}
 		g = rec.AsCreated(g)
 		rec.MACs = st.macs.assign(g, *rec)
 		want, err := change.Hardware(sp, sp.Hosts[s.GetHost()], g, rec.MACs, rec.MemoryBytes)
@@ -48,7 +51,7 @@ func (st *settings) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.Ru
 		}
 		// Until the result arrives, the VM may have the old settings or the new ones. Recording both ensures that
 		// either is removed when it leaves the Spec.
-		rec.Applied = change.Target(want, applied, nil)
+		rec.Applied = change.Both(want, applied)
 		inside := change.Inside(sp, sp.Guests[s.GetGuest()])
 		for _, c := range s.GetChanges() {
 			if setting := c.GetSetting(); change.InGuest(setting) && rec.Inside != nil {
@@ -68,11 +71,13 @@ func setAddresses(sp *spec.Spec, s *homelabv1.Step, rec records.Guest, h *homela
 		return err
 	}
 	for i, nic := range want.GetNics() {
-		if rec.Unused(i) || i >= len(h.GetNics()) {
+		if i >= len(h.GetNics()) {
 			continue
 		}
 		now := h.GetNics()[i]
-		if nic.GetAddress() != now.GetAddress() {
+		if rec.Unused(i) {
+			now.NextAddress = "dhcp" // older agents would look for a guest with DHCP only at the new address
+		} else if nic.GetAddress() != now.GetAddress() {
 			now.NextAddress = cmp.Or(now.GetAddress(), "dhcp")
 		}
 		now.Address, now.Gateway = nic.GetAddress(), nic.GetGateway()

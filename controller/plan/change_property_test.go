@@ -147,7 +147,7 @@ func (w *written) unlike(g *spec.Guest, vm *plantest.VM) []string {
 	tags := slices.Sorted(slices.Values(g.Tags))
 	differs("tags", hw.GetTags(), tags)
 	differs("onboot", hw.GetOnboot(), g.OnBoot)
-	differs("backup", hw.GetExcludeFromBackup(), !g.Backup)
+	differs("backup", plantest.WithBackups(hw).GetExcludeFromBackup(), g.DiskBackup == spec.BackupExclude || g.DiskBackup == "" && !g.Backup)
 	differs("machine", hw.GetMachine(), g.Machine)
 	differs("hookscript", hw.GetHookscript(), g.HookScript)
 	differs("pci", hw.GetPci(), g.PCI)
@@ -157,8 +157,12 @@ func (w *written) unlike(g *spec.Guest, vm *plantest.VM) []string {
 	differs("image", vm.Inside["image"], g.Image)
 	differs("user", vm.Inside["user"], g.User)
 	differs("SSH key", vm.Inside["sshKeys"], strings.Join(g.SSHKeys, "\n"))
-	differs("address", vm.Network[change.AddressOf(0)], change.Inside(w.Spec, g)[change.AddressOf(0)])
-	differs("gateway", vm.Network[change.Gateway], change.Inside(w.Spec, g)[change.Gateway])
+	network := vm.Network
+	if vm.Power == homelabv1.Power_POWER_STOPPED { // it gets them when it starts
+		network = vm.Inside
+	}
+	differs("address", network[change.AddressOf(0)], change.Inside(w.Spec, g)[change.AddressOf(0)])
+	differs("gateway", network[change.Gateway], change.Inside(w.Spec, g)[change.Gateway])
 	differs("dns", vm.Inside["dns"], change.Inside(w.Spec, g)["dns"])
 	for _, m := range w.Members {
 		if m.VM == vm && g.K3s != nil && !g.Standby() {

@@ -85,6 +85,8 @@ var changedKeys = map[string]string{
 	"networks[].options": "networks: [{network: lan, ip: 192.0.2.12/24, options: {firewall: 1}}]",
 	"cpus":               "cpus: 3", "memory": "memory: 5GiB",
 	"disk": "disk: 30GiB", "disk.size": "disk: {size: 30GiB}", "disk.options": "disk: {size: 20GiB, options: {ssd: 1}}",
+	"disk.backup":         "disk: {size: 20GiB, backup: exclude}",
+	"dataDisks[].backup":  "dataDisks: [{slot: scsi1, storage: disks, size: 10GiB, backup: exclude}]",
 	"dataDisks":           "dataDisks: []",
 	"dataDisks[].slot":    "dataDisks: [{slot: scsi2, storage: disks, size: 10GiB}]",
 	"dataDisks[].storage": "dataDisks: [{slot: scsi1, storage: bulk, size: 10GiB}]",

@@ -27,6 +27,8 @@ func ChangeText(c *homelabv1.Change) string {
 	case strings.HasSuffix(name, ".ip") && c.GetFrom() != "" && c.GetTo() != "":
 		which := " on " + strings.TrimSuffix(name, ".ip")
 		return fmt.Sprintf("its address%s differs from the Spec: %s -> %s", strings.TrimSuffix(which, " on net0"), c.GetFrom(), c.GetTo())
+	case strings.HasSuffix(name, ".ip") && c.GetTo() != "":
+		return fmt.Sprintf("bring up %s with %s", strings.TrimSuffix(name, ".ip"), c.GetTo())
 	case name == k3s.TokenSetting:
 		return "the cluster's new token"
 	case name == "cloudInit":

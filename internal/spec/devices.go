@@ -51,6 +51,7 @@ func (p *parser) dataDisks(m *mapping, g *Guest) {
 		}
 		disk.Size, _ = d.size("size", parseDiskSize, MiB)
 		disk.Options = p.options(d, ownDisk, true).stated()
+		disk.Backup, _ = word[Backup](d, "backup")
 		for _, need := range []string{"slot", "storage", "size"} {
 			if !d.has(need) {
 				d.missing(item, need, "")

@@ -41,6 +41,7 @@ type Guest struct {
 	Memory      Memory
 	Disk        int64   // system disk, bytes, whole MiB
 	DiskOptions Options // qm options of the system disk
+	DiskBackup  Backup  `json:",omitempty"` // of the system disk
 	DataDisks   []DataDisk
 	Firmware    Firmware
 	Machine     string   // in qm's syntax: q35, pc, pc-q35-9.0; "" for Proxmox's default
@@ -87,7 +88,17 @@ type DataDisk struct {
 	Storage string // a key of Host.Storages
 	Size    int64  // bytes, whole MiB
 	Options Options
+	Backup  Backup `json:",omitempty"`
 }
+
+// Backup is whether backups have one disk. It is empty if the guest's Backup applies.
+type Backup string
+
+// The values of backup.
+const (
+	BackupInclude Backup = "include"
+	BackupExclude Backup = "exclude"
+)
 
 // Startup is a guest's position in its host's start order. Nil fields are unset.
 type Startup struct {

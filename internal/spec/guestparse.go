@@ -182,8 +182,8 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 	if v, ok := m.boolean("onboot"); ok {
 		g.OnBoot = v
 	}
-	if v, ok := word[string](m, "backup"); ok {
-		g.Backup = v == "include"
+	if v, ok := word[Backup](m, "backup"); ok {
+		g.Backup = v == BackupInclude
 	}
 	if v, ok := word[State](m, "state"); ok {
 		g.State = v
@@ -212,7 +212,7 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 	}
 }
 
-// systemDisk reads the disk key: either a size, or a mapping with size and options.
+// systemDisk reads the disk key: either a size, or a mapping with size, options and backup.
 func (p *parser) systemDisk(m *mapping, g *Guest) {
 	if n := m.value("disk"); n == nil || n.Kind != yaml.MappingNode {
 		if v, ok := m.size("disk", parseDiskSize, MinDisk); ok {
@@ -227,6 +227,7 @@ func (p *parser) systemDisk(m *mapping, g *Guest) {
 		d.missing(d.node, "size", "")
 	}
 	g.DiskOptions = p.options(d, ownDisk, true).stated()
+	g.DiskBackup, _ = word[Backup](d, "backup")
 	d.reportUnknownKeys()
 }
 

@@ -49,7 +49,7 @@ var (
 	}
 	ownDisk = []ownOption{
 		own("size", "write size"),
-		own("backup", "write backup"),
+		own("backup", "write backup: exclude beside size"),
 		own("file|volume|media|import-from|format", noKey),
 	}
 	ownNIC = []ownOption{

@@ -5,6 +5,8 @@ package e2e
 import (
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -155,5 +157,61 @@ func TestWhatTheSpecDoesNotNameIsKept(t *testing.T) {
 	l.mustDo(0, "guests", "restart", "k3s-2")
 	l.mustDo(0, "guests", "recreate", "k3s-2", "--destroy", "k3s-2")
 	l.mustHave("k3s-2", "cpu: x86-64-v2-AES\n", "numa: 1\n", "balloon: 2048\n", "searchdomain: home.lan\n", "bridge=vmbr0,tag=20", "firewall=1", "ssd=1", "iothread=1")
+	l.mustChangeNothing(spec)
+}
+
+// A guest gets a second interface, loses its balloon and has a disk left out of backups, although Proxmox rejects
+// another of its changes. Templates and kept disks are in no backup; clones and a disk that comes back are.
+func TestChangesEndAsThePlanSaid(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 1})
+	first := doc{"network": "lan", "ip": l.net + ".120/24"}
+	spec := l.edited(l.hasty(l.spec), func(d doc) {
+		delete(d, "k3s")
+		at(d, "networks")["servers"], at(d, "hosts", "pve1", "bridges")["servers"] = doc{"subnet": "127.99.0.0/24", "vlan": 20}, "vmbr0"
+		d["guests"] = doc{"web": doc{"host": "pve1", "clone": "linked", "networks": []doc{first}}}
+	})
+	set := func(keys doc) { spec = l.edited(spec, func(d doc) { maps.Copy(at(d, "guests", "web"), keys) }) }
+	mustLeaveOut := func(want int) {
+		t.Helper()
+		files, _ := filepath.Glob(filepath.Join(l.dir, "hosts/pve1/root/etc/pve/qemu-server/*.conf"))
+		var all []byte
+		for _, file := range files {
+			text, _ := os.ReadFile(file)
+			all = append(all, text...)
+		}
+		if strings.Count(string(all), "backup=0") != want {
+			t.Errorf("backups are to leave out %d disks:\n%s", want, all)
+		}
+	}
+	l.mustApply(spec, 0)
+	mustLeaveOut(1)
+
+	set(doc{"options": doc{"cpulimit": "much", "cpuunits": 50}, "cpus": 1, "tags": []string{"web"}})
+	l.mustApply(spec, 3)
+	l.mustHave("web", "cpuunits: 50\n", "tags: web\n", "[PENDING]")
+	if l.mustApply(spec, 3); strings.Contains(l.confOf("web").text, "[PENDING]") {
+		t.Errorf("the failed change holds up the restart:\n%s", l.confOf("web").text)
+	}
+
+	set(doc{
+		"options": doc{"balloon": 0}, "networks": []doc{first, {"network": "servers", "ip": "127.99.0.10/24"}},
+		"dataDisks": []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB", "backup": "exclude"}},
+	})
+	l.mustApply(spec, 0)
+	l.mustHave("web", "balloon: 0\n", "tag=20")
+	if r := l.hlctl("exec", "web", "--", "ip", "-j", "addr"); !strings.Contains(r.stdout, "127.99.0.10") {
+		t.Errorf("the new interface has no address: %s", r)
+	}
+	mustLeaveOut(2)
+	l.mustChangeNothing(spec)
+
+	set(doc{"networks": []doc{first}})
+	if a := l.mustApply(spec, 0); len(a.steps()) != 1 {
+		t.Errorf("an interface is removed without a restart:\n%s", a)
+	}
+	l.mustDo(0, "guests", "recreate", "web", "--destroy", "web")
+	mustLeaveOut(3)
+	l.mustDo(0, "guests", "undo", "web")
 	l.mustChangeNothing(spec)
 }

@@ -38,11 +38,14 @@ func hardware(vmid int32, c *pveparse.Config) *homelabv1.Hardware {
 			continue
 		}
 		options := pveparse.Options(keys[d.Slot], "file")
-		excluded := options["backup"] == "0"
-		for _, own := range []string{"file", "size", "backup"} {
+		excluded := pveparse.Same("backup", options["backup"], "0")
+		for _, own := range []string{"file", "size", "format", "backup"} { // a migration adds the format
 			delete(options, own)
 		}
-		disk := &homelabv1.Disk{Slot: d.Slot, Storage: pveparse.Storage(d.Volid), SizeBytes: d.SizeBytes, Options: options}
+		disk := &homelabv1.Disk{Slot: d.Slot, Storage: pveparse.Storage(d.Volid), SizeBytes: d.SizeBytes, Options: options, Backup: homelabv1.Backup_BACKUP_INCLUDE}
+		if excluded {
+			disk.Backup = homelabv1.Backup_BACKUP_EXCLUDE
+		}
 		if d.Slot == systemSlot {
 			hw.SystemDisk, hw.ExcludeFromBackup = disk, excluded
 		} else {

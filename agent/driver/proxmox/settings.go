@@ -19,7 +19,7 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 	set := func(c *pveparse.Config) (args.Call, error) {
 		return args.Change(vmid, hw, req.GetSettings(), c.AtNextStart().Main.Keys, c.Digest)
 	}
-	var keys []string // the keys that the call changed
+	var keys, waited []string // the keys that the call changed, and those that were pending before it
 	out, err := s.attempt(ctx, func() (args.Call, bool, error) {
 		c, err := s.changeable()
 		if err != nil {
@@ -32,7 +32,7 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 			}
 		}
 		call, err := set(c)
-		keys = call.Keys()
+		keys, waited = call.Keys(), waiting(c)
 		return call, len(call.Args) == 0, err
 	})
 	if err != nil {
@@ -43,7 +43,9 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 		return err
 	}
 	why := pveparse.Reason(out.Stdout, out.Stderr)
-	if stuck := slices.DeleteFunc(waiting(c), func(key string) bool { return !slices.Contains(keys, key) }); req.GetAtOnce() && len(stuck) > 0 {
+	// A key that already waits for the next start takes a further change along. A revert would discard both.
+	stuck := slices.DeleteFunc(waiting(c), func(key string) bool { return !slices.Contains(keys, key) || slices.Contains(waited, key) })
+	if req.GetAtOnce() && len(stuck) > 0 {
 		if _, err := s.d.programs.Run(ctx, args.Revert(vmid, stuck, c.Digest), nil, s.report); err != nil {
 			return err
 		}
@@ -53,8 +55,12 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 	if err != nil {
 		return err
 	}
-	if len(left.Args) > 0 {
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s", vmid, strings.Join(left.Keys(), ", "), why)
+	has, wanted := c.AtNextStart().Main.Keys, left.Values()
+	if missing := slices.DeleteFunc(left.Keys(), func(key string) bool { return pveparse.Same(key, has[key], wanted[key]) }); len(missing) > 0 {
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s", vmid, strings.Join(missing, ", "), why)
+	}
+	if req.GetAtOnce() && slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(key, "ipconfig") && has[key] == "" }) {
+		s.renewCloudInit(ctx, c)
 	}
 	for _, disk := range append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...) {
 		if slices.Contains(req.GetSettings(), disk.GetSlot()) {
@@ -64,4 +70,15 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 		}
 	}
 	return nil
+}
+
+// renewCloudInit takes a removed interface off the cloud-init drive. After a reboot from inside the guest,
+// cloud-init would fail on that interface.
+func (s *session) renewCloudInit(ctx context.Context, c *pveparse.Config) {
+	if !strings.Contains(c.Main.Keys["cicustom"], "meta=") { // cloud-init would take the VM for a new one, and run again
+		return
+	}
+	if _, err := s.d.programs.Run(ctx, args.RenewCloudInit(s.id.GetVmid()), nil, s.report); err != nil {
+		s.tell("the cloud-init drive of VM %d names the removed interface until its next start: %v", s.id.GetVmid(), err)
+	}
 }

@@ -102,3 +102,21 @@ func TestSettingsThatShareAKey(t *testing.T) {
 	count("queues=2", 0)
 	count(second+":", 0)
 }
+
+func TestALiveChangeJoinsAPendingOneOfItsDisk(t *testing.T) {
+	h := newHost(t)
+	d := h.driver()
+	create(t, h, d)
+	h.qm("start", "201")
+	hw := request(h).GetHardware()
+	hw.SystemDisk.Options = map[string]string{"ssd": "1", "mbps": "50"}
+	for i, setting := range []string{"scsi0.ssd", "scsi0.mbps"} {
+		req := &driverv1.UpdateRequest{Identity: request(h).GetIdentity(), Hardware: hw, Settings: []string{setting}, AtOnce: i > 0}
+		if _, err := d.Update(t.Context(), req, quiet); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, pending, _ := strings.Cut(h.read(h.conf(201)), "[PENDING]"); !strings.Contains(pending, "ssd=1") || !strings.Contains(pending, "mbps=50") {
+		t.Errorf("pending: %s", pending)
+	}
+}

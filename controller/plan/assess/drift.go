@@ -46,7 +46,11 @@ func (dr Drift) Inside() []*homelabv1.Change {
 	if want == nil || dr.g.VM == nil || dr.g.VM.GetHalfBuilt() || dr.g.Record.UUID != dr.g.VM.GetUuid() {
 		return nil
 	}
-	all := change.DiffInside(change.Inside(dr.st.Spec, want), dr.g.Record.Inside)
+	got := dr.g.Record.Inside
+	if hw := dr.g.VM.GetHardware(); hw != nil {
+		got = change.Unplugged(got, len(hw.GetNics()))
+	}
+	all := change.DiffInside(change.Inside(dr.st.Spec, want), got)
 	for i, nic := range want.NICs {
 		if mac := dr.g.Want.NICs[i].MAC; nic.MAC != "" && mac != nic.MAC { // cloud-init finds the interface by its MAC
 			all = append(all, &homelabv1.Change{Setting: fmt.Sprintf("net%d.mac", i), From: mac, To: nic.MAC, Cost: homelabv1.ChangeCost_CHANGE_COST_RECREATE})

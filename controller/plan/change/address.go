@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -26,6 +27,21 @@ const dhcp = "DHCP"
 
 // AddressOf returns the name of the address setting of an interface, counted from 0.
 func AddressOf(nic int) string { return fmt.Sprintf("net%d.ip", nic) }
+
+// Unplugged returns the recorded settings (Inside) without the addresses of the interfaces from position nics on,
+// unless they are changing. An interface that is added there later is new to the guest.
+func Unplugged(got map[string]string, nics int) map[string]string {
+	got = maps.Clone(got)
+	maps.DeleteFunc(got, func(setting, text string) bool {
+		number, ok := strings.CutSuffix(strings.TrimPrefix(setting, "net"), ".ip")
+		if !ok {
+			return false
+		}
+		nic, _ := strconv.Atoi(number) // AddressOf wrote it
+		return nic >= max(nics, 1) && !addressIn(text).changes()
+	})
+	return got
+}
 
 // IsAddress reports whether a setting is an address or the gateway.
 func IsAddress(setting string) bool { return setting == Gateway || strings.HasSuffix(setting, ".ip") }
@@ -127,6 +143,9 @@ func Seen(got map[string]string, addresses []string, restarted bool) map[string]
 				return slices.Contains(addresses, address)
 			}
 			taken = at(a.next) || a.next == dhcp && !at(a.has)
+			if a.has == "" && a.next == dhcp { // a new interface
+				taken = started && enoughAddresses(got, addresses)
+			}
 		}
 		if !taken && !started {
 			continue
@@ -146,6 +165,15 @@ func Seen(got map[string]string, addresses []string, restarted bool) map[string]
 	}
 	return settled
 }
+
+// enoughAddresses reports whether a guest has as many IPv4 addresses as interfaces.
+func enoughAddresses(got map[string]string, addresses []string) bool {
+	ipv4 := slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return strings.Contains(a, ":") })
+	return got[AddressOf(len(ipv4))] == ""
+}
+
+// HasAddress reports whether the recorded settings (Inside) show an address or DHCP on an interface.
+func HasAddress(got map[string]string, nic int) bool { return addressIn(got[AddressOf(nic)]).has != "" }
 
 // address adds a difference of an address or the gateway.
 func (l *list) address(setting, got, to string) {

@@ -13,6 +13,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/pveparse"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -22,7 +23,7 @@ func Diff(target, have *homelabv1.Hardware) []*homelabv1.Change {
 	if have == nil {
 		return nil
 	}
-	var l list
+	l := list{vm: plugs{have, target}}
 	l.differ("cpus", "cpus", fmt.Sprint(have.GetCpus()), fmt.Sprint(target.GetCpus()))
 	if target.GetMemoryBytes() != 0 { // 0 is an unresolved percentage
 		l.differ("memory", "memory", human.Size(have.GetMemoryBytes()), human.Size(target.GetMemoryBytes()))
@@ -37,13 +38,17 @@ func Diff(target, have *homelabv1.Hardware) []*homelabv1.Change {
 	l.differ("hookscript", "hookscript", have.GetHookscript(), target.GetHookscript())
 	l.differ("startup", "startup", startup(have.GetStartup()), startup(target.GetStartup()))
 	l.differ("tags", "tags", words(have.GetTags()), words(target.GetTags()))
-	l.options("options", "options.", target.GetOptions(), have.GetOptions(), liveOptions)
+	l.options("options", "options.", target.GetOptions(), have.GetOptions())
 	l.differ("onboot", "onboot", fmt.Sprint(have.GetOnboot()), fmt.Sprint(target.GetOnboot()))
-	l.differ("backup", "backup", backup(have), backup(target))
-	return l
+	l.backups(target, have)
+	return l.changes
 }
 
-type list []*homelabv1.Change
+// list collects the changes of one VM.
+type list struct {
+	vm      plugs
+	changes []*homelabv1.Change
+}
 
 // costs maps the change classes of the Spec's reference to costs.
 var costs = map[spec.Class]homelabv1.ChangeCost{
@@ -51,15 +56,15 @@ var costs = map[spec.Class]homelabv1.ChangeCost{
 	spec.Recreate: homelabv1.ChangeCost_CHANGE_COST_RECREATE, spec.Fixed: homelabv1.ChangeCost_CHANGE_COST_REFUSED,
 }
 
-// differ adds a change if the values differ. The class of the Spec key determines the cost.
+// differ adds a change if the values differ. hotplugRules or the class of the Spec key determine the cost.
 func (l *list) differ(setting, key, from, to string) {
 	if from != to {
-		l.add(setting, from, to, costs[spec.GuestKey(key).Change])
+		l.add(setting, from, to, l.vm.cost(&homelabv1.Change{Setting: setting, From: from, To: to}, costs[spec.GuestKey(key).Change]))
 	}
 }
 
 func (l *list) add(setting, from, to string, cost homelabv1.ChangeCost) {
-	*l = append(*l, &homelabv1.Change{Setting: setting, From: from, To: to, Cost: cost})
+	l.changes = append(l.changes, &homelabv1.Change{Setting: setting, From: from, To: to, Cost: cost})
 }
 
 // nics compares interfaces by position. It ignores addresses, which cloud-init sets.
@@ -77,15 +82,9 @@ func (l *list) nics(target, have []*homelabv1.Nic) {
 			} else {
 				l.differ(setting, "networks", nic(have[i]), nic(target[i]))
 			}
-			l.options("networks[].options", setting+".", target[i].GetOptions(), have[i].GetOptions(), liveNIC)
+			l.options("networks[].options", setting+".", target[i].GetOptions(), have[i].GetOptions())
 		}
 	}
-}
-
-// Replugs reports whether Proxmox would unplug an interface for a change, such as a new MTU or number of
-// queues (vmconfig_update_net). The guest's routes through the interface, and flannel, would stay broken.
-func Replugs(c *homelabv1.Change) bool {
-	return Key(c.GetSetting()) == "networks" && !IsAddress(c.GetSetting()) && c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART
 }
 
 // Releases reports whether a change removes a data disk from its guest.
@@ -134,7 +133,7 @@ func (l *list) disk(key string, want, have *homelabv1.Disk) {
 			l.add(want.GetSlot(), from, to, homelabv1.ChangeCost_CHANGE_COST_REFUSED)
 		}
 	}
-	l.options(key+".options", want.GetSlot()+".", want.GetOptions(), have.GetOptions(), liveDisk)
+	l.options(key+".options", want.GetSlot()+".", want.GetOptions(), have.GetOptions())
 }
 
 // DiskSizes formats the sizes of a disk before and after a change. It uses GiB if rounding would hide the difference.
@@ -149,68 +148,17 @@ func disk(d *homelabv1.Disk) string { return human.Size(d.GetSizeBytes()) + " on
 
 func gib(bytes int64) int64 { return (bytes + 1<<30 - 1) >> 30 }
 
-// Settings of qm that a running VM takes at once.
-var (
-	liveOptions = []string{"balloon", "migrate_downtime", "migrate_speed", "protection", "shares"}
-	liveNIC     = []string{"firewall", "link_down", "rate", "trunks"}
-	liveDisk    = []string{"iops", "iops_max", "iops_rd", "iops_wr", "mbps", "mbps_max", "mbps_rd", "mbps_wr", "replicate"}
-)
-
-func (l *list) options(key, prefix string, target, have map[string]string, live []string) {
+func (l *list) options(key, prefix string, target, have map[string]string) {
 	all := maps.Clone(have)
 	if all == nil {
 		all = map[string]string{}
 	}
 	maps.Copy(all, target)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if same(target[name], have[name]) {
-			continue
-		}
-		cost := costs[spec.GuestKey(key).Change]
-		if slices.Contains(live, name) {
-			cost = homelabv1.ChangeCost_CHANGE_COST_LIVE
-		}
-		l.add(prefix+name, have[name], target[name], cost)
-	}
-}
-
-// same compares two qm values. The order of properties does not matter, on and off equal 1 and 0, and a
-// request to allocate a volume (local-lvm:1) matches any existing volume.
-func same(want, have string) bool {
-	if want == have {
-		return true
-	}
-	w, h := parts(want), parts(have)
-	for name, value := range w {
-		if h[name] != value && !(allocates(value) && h[name] != "") {
-			return false
+		if !pveparse.Same(name, have[name], target[name]) {
+			l.differ(prefix+name, key, have[name], target[name])
 		}
 	}
-	return len(w) > 0 && have != "" && (strings.Contains(want, ",") || strings.Contains(have, ",") || len(w) == len(h))
-}
-
-func allocates(value string) bool {
-	storage, size, ok := strings.Cut(value, ":")
-	return ok && storage != "" && size != "" && strings.Trim(size, "0123456789") == ""
-}
-
-// parts splits a qm value into its properties. The first may have no name.
-func parts(value string) map[string]string {
-	all := map[string]string{}
-	for _, part := range strings.Split(value, ",") {
-		name, v, named := strings.Cut(part, "=")
-		if !named {
-			name, v = "", part
-		}
-		switch v {
-		case "on", "yes", "true":
-			v = "1"
-		case "off", "no", "false":
-			v = "0"
-		}
-		all[name] = v
-	}
-	return all
 }
 
 func firmware(h *homelabv1.Hardware) string {
@@ -218,13 +166,6 @@ func firmware(h *homelabv1.Hardware) string {
 		return string(spec.FirmwareOVMF)
 	}
 	return string(spec.FirmwareSeaBIOS)
-}
-
-func backup(h *homelabv1.Hardware) string {
-	if h.GetExcludeFromBackup() {
-		return "exclude"
-	}
-	return "include"
 }
 
 func startup(s *homelabv1.Startup) string {

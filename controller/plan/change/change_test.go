@@ -54,7 +54,7 @@ func TestDiff(t *testing.T) {
 		}, func(h *homelabv1.Hardware) {
 			h.Options["tpmstate0"] = "local:vm-201-disk-3,size=4M,version=v2.0"
 			h.SystemDisk.Options = map[string]string{"ssd": "1"}
-		}, []string{"options.balloon  -> 0 LIVE", "options.cpu host -> x86-64-v3 RESTART"}},
+		}, []string{"options.balloon  -> 0 RESTART", "options.cpu host -> x86-64-v3 RESTART"}},
 		{"firmware", func(h *homelabv1.Hardware) { h.Firmware = homelabv1.Firmware_FIRMWARE_OVMF }, nil, []string{"firmware seabios -> ovmf RECREATE"}},
 		{"what the Spec wanted before", func(h *homelabv1.Hardware) { h.Tags, h.Pci, h.Hookscript = nil, nil, "" },
 			func(h *homelabv1.Hardware) { h.Hookscript = "local:snippets/x.sh" },
@@ -134,6 +134,106 @@ func TestALargeDiskChangesByLessThanItsSizeIsRounded(t *testing.T) {
 		have.SystemDisk.SizeBytes, want.SystemDisk.SizeBytes = c[0]<<30, c[1]<<30
 		if got := change.Diff(want, have); len(got) != 1 || got[0].GetFrom() != fmt.Sprint(c[0], " GiB") || got[0].GetTo() != fmt.Sprint(c[1], " GiB") {
 			t.Errorf("from %d GiB to %d GiB: %v", c[0], c[1], got)
+		}
+	}
+}
+
+func changeTexts(changes []*homelabv1.Change) string {
+	var all []string
+	for _, c := range changes {
+		all = append(all, c.GetSetting()+" "+strings.TrimPrefix(c.GetCost().String(), "CHANGE_COST_"))
+	}
+	return strings.Join(all, ", ")
+}
+
+func TestAnOptionCostsWhatItCostsInProxmox(t *testing.T) {
+	for _, c := range []struct{ name, applied, have, want, cost string }{
+		{"balloon", "", "", "2048", "LIVE"},
+		{"balloon", "2048", "2048", "", "LIVE"},
+		{"balloon", "2048", "2048", "0", "RESTART"},
+		{"balloon", "0", "0", "2048", "RESTART"},
+		{"balloon", "0", "0", "", "RESTART"},
+		{"cpulimit", "", "", "2", "LIVE"},
+		{"tablet", "", "", "0", "LIVE"},
+		{"hotplug", "disk,usb", "disk,usb", "network,usb", "LIVE"},
+		{"hotplug", "", "", "disk,memory", "RESTART"},
+		{"hotplug", "disk,usb", "disk,usb", "usb,disk", ""},
+		{"numa", "", "", "0", ""},
+		{"cpu", "host,flags=+aes", "host,flags=+aes", "host", "RESTART"},
+		{"cpu", "host", "host,flags=+aes", "host", ""}, // somebody added the flag in Proxmox
+	} {
+		with := func(value string) *homelabv1.Hardware {
+			h := hardware()
+			if value != "" {
+				h.Options[c.name] = value
+			}
+			return h
+		}
+		got := changeTexts(change.Diff(change.Target(with(c.want), with(c.have), with(c.applied)), with(c.have)))
+		if strings.TrimPrefix(got, "options."+c.name+" ") != c.cost {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+}
+
+func TestNewDevicesFollowTheSettingHotplug(t *testing.T) {
+	for hotplug, want := range map[string]string{
+		"1":    "net1 LIVE, scsi0 LIVE, scsi2 LIVE, usb LIVE",
+		"disk": "net1 RESTART, scsi0 LIVE, scsi2 LIVE, usb RESTART",
+		"0":    "net1 RESTART, scsi0 LIVE, scsi2 RESTART, usb RESTART",
+	} {
+		have := hardware()
+		have.Options["hotplug"], have.Options["ostype"] = hotplug, "l26"
+		target := proto.CloneOf(have)
+		target.Nics, target.Usb = append(target.Nics, &homelabv1.Nic{Bridge: "vmbr1"}), []string{"18d1:9302"}
+		target.DataDisks = append(target.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "bulk", SizeBytes: gib})
+		target.SystemDisk.SizeBytes += gib
+		if got := changeTexts(change.Diff(target, have)); got != want {
+			t.Errorf("hotplug %s: %s", hotplug, got)
+		}
+	}
+}
+
+func TestOneDiskIsLeftOutOfBackups(t *testing.T) {
+	const none, in, out = homelabv1.Backup_BACKUP_UNSPECIFIED, homelabv1.Backup_BACKUP_INCLUDE, homelabv1.Backup_BACKUP_EXCLUDE
+	with := func(data homelabv1.Backup) *homelabv1.Hardware {
+		h := hardware()
+		h.SystemDisk.Backup, h.DataDisks[0].Backup = min(data, in), data
+		return h
+	}
+	for _, c := range []struct {
+		name                string
+		applied, have, want *homelabv1.Hardware
+		changes             string
+	}{
+		{"the key is added", with(none), with(in), with(out), "scsi1.backup LIVE"},
+		{"the key is removed", with(out), with(out), with(none), "scsi1.backup LIVE"},
+		{"its removal was interrupted", change.Both(with(none), with(out)), with(out), with(none), "scsi1.backup LIVE"},
+		{"somebody did it in Proxmox", with(none), with(out), with(none), ""},
+		{"an older agent", with(none), with(none), with(out), "scsi1.backup REFUSED"},
+	} {
+		if got := changeTexts(change.Diff(change.Target(c.want, c.have, c.applied), c.have)); got != c.changes {
+			t.Errorf("%s: %q", c.name, got)
+		}
+	}
+}
+
+func TestANewInterfaceComesUpAtTheNextStart(t *testing.T) {
+	for _, address := range []string{"198.51.100.5/24", "DHCP"} {
+		want := map[string]string{"net0.ip": "DHCP", "net1.ip": address}
+		got := change.Unplugged(want, 1) // an earlier net1 was removed
+		if changes := changeTexts(change.DiffInside(want, got)); changes != "net1.ip RESTART" {
+			t.Errorf("%s: %q", address, changes)
+		}
+		got["net1.ip"] = change.Arrived(change.Sent("net1.ip", "", address))
+		if early := change.Seen(got, []string{"192.0.2.5"}, false); early != nil || len(change.Waiting(want, got)) != 1 {
+			t.Errorf("%s before the start: %v", address, early)
+		}
+		if changes := changeTexts(change.DiffInside(want, change.Seen(got, []string{"192.0.2.5"}, true))); changes != "net1.ip RECREATE" {
+			t.Errorf("%s did not come up: %q", address, changes)
+		}
+		if got = change.Seen(got, []string{"192.0.2.5", "198.51.100.5"}, true); !maps.Equal(got, want) {
+			t.Errorf("%s after the start: %v", address, got)
 		}
 	}
 }

@@ -35,6 +35,7 @@ func Hardware(sp *spec.Spec, host *spec.Host, g *spec.Guest, macs []string, memo
 		}
 		h.DataDisks = append(h.DataDisks, &homelabv1.Disk{Slot: d.Slot, Storage: storage, SizeBytes: d.Size, Options: d.Options})
 	}
+	setBackups(h, g)
 	gateway := false
 	for i, n := range g.NICs {
 		network := sp.Networks[n.Network]

@@ -80,7 +80,7 @@ func DiffInside(want, got map[string]string) []*homelabv1.Change {
 		case setting == "k3s.labels": // compared with the Node instead
 		case setting == SSHKeys:
 			l.keys(lines(from), lines(to))
-		case setting == Gateway, IsAddress(setting) && from != "":
+		case setting == Gateway, IsAddress(setting) && got[AddressOf(0)] != "": // from is empty for a new interface
 			l.address(setting, from, to)
 		case setting == DNS && to != "", setting == Search:
 			l.add(setting, strings.TrimPrefix(from, "?"), to, homelabv1.ChangeCost_CHANGE_COST_LIVE)
@@ -88,7 +88,7 @@ func DiffInside(want, got map[string]string) []*homelabv1.Change {
 			l.add(setting, strings.TrimPrefix(from, "?"), to, homelabv1.ChangeCost_CHANGE_COST_RECREATE)
 		}
 	}
-	return l
+	return l.changes
 }
 
 // Sent returns the value to record for an in-guest setting while the result of its change is unknown. A

@@ -2,11 +2,14 @@ package change
 
 import (
 	"maps"
+	"regexp"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pveparse"
 )
 
 // productOptions are the qm settings that every new guest gets. An option that is removed from the Spec falls
@@ -60,6 +63,7 @@ func Target(want, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	if want.GetStartup() == nil && !proto.Equal(have.GetStartup(), applied.GetStartup()) {
 		t.Startup = have.GetStartup()
 	}
+	resetBackups(t, applied)
 	t.Options = merge(want.GetOptions(), have.GetOptions(), applied.GetOptions())
 	for name, value := range productOptions {
 		if _, ok := t.Options[name]; !ok && have.GetOptions()[name] != "" {
@@ -69,15 +73,30 @@ func Target(want, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	return t
 }
 
-// merge returns want, plus the entries of have whose keys are not in applied.
+// Both returns what to record as applied while a VM may have the settings of want or those of applied.
+func Both(want, applied *homelabv1.Hardware) *homelabv1.Hardware {
+	both := Target(want, applied, nil)
+	resetBackups(both, applied)
+	return both
+}
+
+// allocates matches a value that makes Proxmox create a volume, such as local-lvm:1,version=v2.0.
+var allocates = regexp.MustCompile(`^(file=)?[^:,=]+:\d+(,|$)`)
+
+// merge returns want, plus the entries of have whose keys are not in applied. A value of have stays if it only
+// adds properties to the wanted one, unless the Spec has changed that value. So does a volume that exists.
 func merge(want, have, applied map[string]string) map[string]string {
 	all := map[string]string{}
+	maps.Copy(all, want)
 	for name, value := range have {
-		if _, ours := applied[name]; !ours {
+		before, ours := applied[name]
+		switch wanted, ok := want[name]; {
+		case !ok && ours:
+		case !ok, strings.HasPrefix(name, "tpmstate") && allocates.MatchString(wanted),
+			pveparse.Includes(name, value, wanted) && (!ours || pveparse.Same(name, before, wanted)):
 			all[name] = value
 		}
 	}
-	maps.Copy(all, want)
 	return all
 }
 

@@ -58,6 +58,9 @@ func WhyNot(c *homelabv1.Change) string {
 	if strings.HasSuffix(c.GetSetting(), ".storage") {
 		return "a data disk stays on its storage\nmove it in Proxmox, then change the Spec"
 	}
+	if strings.HasSuffix(c.GetSetting(), ".backup") {
+		return "the agent of its host is too old\nto upgrade it: hlctl hosts upgrade"
+	}
 	return "a disk cannot shrink\nwrite its size into the Spec: " + strings.ReplaceAll(c.GetFrom(), " ", "")
 }
 
@@ -71,6 +74,8 @@ func OfSpec(key string, g *spec.Guest) string {
 		return key
 	case bare == "hostpci" && number < len(g.PCI):
 		return "pci"
+	case bare == "usb" && number < len(g.USB):
+		return bare
 	case g.Options[key] != "", slices.ContainsFunc(g.DataDisks, func(d spec.DataDisk) bool { return d.Slot == key }):
 		return key
 	}

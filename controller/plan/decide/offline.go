@@ -15,7 +15,7 @@ import (
 
 // needsStop reports whether a change must be made while the VM is stopped.
 func needsStop(g *assess.Guest, c *homelabv1.Change) bool {
-	return change.Releases(c) || assess.DiskIn(g.Disks().InHolder(), c.GetSetting()) || change.Replugs(c) && g.NotStopped()
+	return change.Releases(c) || assess.DiskIn(g.Disks().InHolder(), c.GetSetting()) || change.NeedsStop(c, g.VM.GetHardware()) && g.NotStopped()
 }
 
 // mayRelease returns why a data disk that left the Spec cannot go to the guest's holder.

@@ -171,9 +171,11 @@ func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reas
 	switch change.Key(c.GetSetting()) {
 	case "networks":
 		if change.IsAddress(c.GetSetting()) {
-			return addressTaken(p, g, c.GetTo())
+			all.Add(addressTaken(p, g, c.GetTo()))
 		}
-		assess.CheckBridges(p.State, g, &all)
+		if !change.IsAddress(c.GetSetting()) || c.GetFrom() == "" { // the address of a new interface needs the interface
+			assess.CheckBridges(p.State, g, &all)
+		}
 	case "cpus":
 		assess.CheckHostCPUs(p.State, g, &all)
 	case "memory":

@@ -117,7 +117,7 @@ func show(vm *VM) *homelabv1.VirtualMachine {
 		HaManaged: vm.HA, MemoryBytes: vm.Memory, Cpus: vm.Hardware.GetCpus(), HalfBuilt: vm.Half, Onboot: vm.OnBoot, Readable: Yes(),
 		Template: vm.Template, LinkedClone: vm.Base != 0,
 		GuestAgent: fact(vm.Booted && !vm.Mute, "mute"), Snapshots: slices.Clone(vm.Snapshots), Tags: slices.Clone(vm.Hardware.GetTags()),
-		Hardware: vm.Hardware, Pending: slices.Clone(vm.Pending), PendingChanges: len(vm.Pending) > 0,
+		Hardware: WithBackups(vm.Hardware), Pending: slices.Clone(vm.Pending), PendingChanges: len(vm.Pending) > 0,
 	}
 	for _, n := range vm.Hardware.GetNics() {
 		v.Bridges = append(v.Bridges, n.GetBridge())

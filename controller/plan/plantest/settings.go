@@ -1,8 +1,8 @@
 package plantest
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -65,8 +65,8 @@ func (w *World) settings(h *Host, s *homelabv1.Step, vm *VM, r *records.Guest, h
 	w.draw(r, g)
 	now, applied, inside := w.hardware(g, h.Name, *r), r.LastApplied(), change.Inside(w.Spec, wanted)
 	target, before := change.Target(now, vm.Hardware, applied), proto.CloneOf(vm.Hardware)
-	r.Applied = change.Target(now, applied, nil)
-	r.Inside = maps.Clone(r.Inside)
+	r.Applied = change.Both(now, applied)
+	r.Inside = change.Unplugged(r.Inside, len(vm.Hardware.GetNics()))
 	for _, c := range s.GetChanges() {
 		if change.InGuest(c.GetSetting()) {
 			r.Inside[c.GetSetting()] = change.Sent(c.GetSetting(), r.Inside[c.GetSetting()], inside[c.GetSetting()])
@@ -108,10 +108,14 @@ func (w *World) set(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *home
 	hw, setting := vm.Hardware, c.GetSetting()
 	name, part, _ := strings.Cut(setting, ".")
 	switch {
-	case strings.HasPrefix(name, "scsi") && part != "":
-		disks := func(h *homelabv1.Hardware) []*homelabv1.Disk {
-			return append([]*homelabv1.Disk{h.GetSystemDisk()}, h.GetDataDisks()...)
+	case setting == "backup", part == "backup":
+		vm.Hardware = WithBackups(hw)
+		for _, d := range disks(WithBackups(target)) {
+			if i := diskAt(disks(vm.Hardware), d.GetSlot()); i >= 0 && (part == "" || d.GetSlot() == name) {
+				disks(vm.Hardware)[i].Backup = d.GetBackup()
+			}
 		}
+	case strings.HasPrefix(name, "scsi") && part != "":
 		disks(hw)[diskAt(disks(hw), name)].Options = disks(target)[diskAt(disks(target), name)].GetOptions()
 	case strings.HasPrefix(name, "scsi"):
 		w.setDisk(s, vm, name, target)
@@ -138,8 +142,6 @@ func (w *World) set(s *homelabv1.Step, vm *VM, c *homelabv1.Change, target *home
 		hw.Tags = target.GetTags()
 	case setting == "onboot":
 		hw.Onboot, vm.OnBoot = target.GetOnboot(), target.GetOnboot()
-	case setting == "backup":
-		hw.ExcludeFromBackup = target.GetExcludeFromBackup()
 	default:
 		w.violate("step %s changes %s, which no VM has", s.GetId(), setting)
 	}
@@ -169,6 +171,27 @@ func (w *World) setNIC(s *homelabv1.Step, vm *VM, name string, target *homelabv1
 	}
 }
 
+// WithBackups returns a copy of the hardware as an agent reports it: each disk says whether backups have it.
+func WithBackups(hw *homelabv1.Hardware) *homelabv1.Hardware {
+	if hw.GetSystemDisk() == nil {
+		return hw
+	}
+	hw = proto.CloneOf(hw)
+	usual := homelabv1.Backup_BACKUP_INCLUDE
+	if hw.GetExcludeFromBackup() {
+		usual = homelabv1.Backup_BACKUP_EXCLUDE
+	}
+	for _, d := range disks(hw) {
+		d.Backup = cmp.Or(d.GetBackup(), usual)
+	}
+	hw.ExcludeFromBackup = hw.GetSystemDisk().GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE
+	return hw
+}
+
+func disks(h *homelabv1.Hardware) []*homelabv1.Disk {
+	return append([]*homelabv1.Disk{h.GetSystemDisk()}, h.GetDataDisks()...)
+}
+
 func diskAt(disks []*homelabv1.Disk, slot string) int {
 	return slices.IndexFunc(disks, func(d *homelabv1.Disk) bool { return d.GetSlot() == slot })
 }
@@ -179,7 +202,7 @@ func (w *World) setDisk(s *homelabv1.Step, vm *VM, slot string, target *homelabv
 		if target.GetSystemDisk().GetSizeBytes() < vm.Hardware.GetSystemDisk().GetSizeBytes() {
 			w.violate("step %s shrinks the disk of VM %d", s.GetId(), vm.VMID)
 		}
-		vm.Hardware.SystemDisk = target.GetSystemDisk()
+		vm.Hardware.SystemDisk.SizeBytes = target.GetSystemDisk().GetSizeBytes()
 		return
 	}
 	have, want := diskAt(vm.Hardware.GetDataDisks(), slot), diskAt(target.GetDataDisks(), slot)

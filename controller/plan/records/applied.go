@@ -37,7 +37,7 @@ func (r *Guest) Changed(want, had *homelabv1.Hardware, done []*homelabv1.Change)
 	applied := r.LastApplied()
 	r.Applied = want
 	if slices.ContainsFunc(change.Diff(change.Target(want, had, applied), had), func(c *homelabv1.Change) bool { return !made(c.GetSetting()) }) {
-		r.Applied = change.Target(want, applied, nil)
+		r.Applied = change.Both(want, applied)
 	}
 	r.DataDisks = slices.Clone(r.DataDisks)
 	for _, d := range want.GetDataDisks() {

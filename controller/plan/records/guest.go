@@ -143,10 +143,9 @@ func (r Guest) AsCreated(g *spec.Guest) *spec.Guest {
 	return &c
 }
 
-// Unused reports whether an interface was added after the guest's creation. The guest does not use such an
-// interface until it is recreated.
+// Unused reports whether an interface was added after the guest's creation, and has not come up yet.
 func (r Guest) Unused(nic int) bool {
-	return r.Inside[change.AddressOf(0)] != "" && r.Inside[change.AddressOf(nic)] == ""
+	return r.Inside[change.AddressOf(0)] != "" && !change.HasAddress(r.Inside, nic)
 }
 
 // Disk is a disk that outlives its guest.

@@ -4,12 +4,14 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/decide"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 )
 
 // restart drains a member, updates its k3s, restarts its VM, and lets pods onto it again. Each part is optional.
 // A guest that moves is migrated between its stop and its start.
 func restart(c *chain) {
 	r := c.Restarting
+	defer despiteLiveChanges(c)
 	if c.SnapshotFirst {
 		snapshot(c, r.SnapshotVia)
 	}
@@ -34,6 +36,15 @@ func restart(c *chain) {
 	}
 	if r.Uncordons {
 		uncordon(c, r.DrainVia)
+	}
+}
+
+// despiteLiveChanges lets a restart begin although the guest's live changes have failed: it does not need them.
+func despiteLiveChanges(c *chain) {
+	for _, e := range c.builder.entries {
+		if s := e.step; e.task.Kind == decide.Change && s.GetGuest() == c.guest.Name && action.LiveOnly(s.GetChanges()) && c.Kind == decide.Restart {
+			c.steps[0].Despite = append(c.steps[0].Despite, s.GetId())
+		}
 	}
 }
 

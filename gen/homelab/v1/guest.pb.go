@@ -78,6 +78,59 @@ func (Firmware) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{0}
 }
 
+// Backup is whether Proxmox's backups of a VM have a disk.
+type Backup int32
+
+const (
+	// As Hardware.exclude_from_backup says. Older agents report nothing else.
+	Backup_BACKUP_UNSPECIFIED Backup = 0
+	// They have it.
+	Backup_BACKUP_INCLUDE Backup = 1
+	// They leave it out.
+	Backup_BACKUP_EXCLUDE Backup = 2
+)
+
+// Enum value maps for Backup.
+var (
+	Backup_name = map[int32]string{
+		0: "BACKUP_UNSPECIFIED",
+		1: "BACKUP_INCLUDE",
+		2: "BACKUP_EXCLUDE",
+	}
+	Backup_value = map[string]int32{
+		"BACKUP_UNSPECIFIED": 0,
+		"BACKUP_INCLUDE":     1,
+		"BACKUP_EXCLUDE":     2,
+	}
+)
+
+func (x Backup) Enum() *Backup {
+	p := new(Backup)
+	*p = x
+	return p
+}
+
+func (x Backup) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Backup) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_guest_proto_enumTypes[1].Descriptor()
+}
+
+func (Backup) Type() protoreflect.EnumType {
+	return &file_homelab_v1_guest_proto_enumTypes[1]
+}
+
+func (x Backup) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Backup.Descriptor instead.
+func (Backup) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{1}
+}
+
 // ImageType is what an image is for.
 type ImageType int32
 
@@ -115,11 +168,11 @@ func (x ImageType) String() string {
 }
 
 func (ImageType) Descriptor() protoreflect.EnumDescriptor {
-	return file_homelab_v1_guest_proto_enumTypes[1].Descriptor()
+	return file_homelab_v1_guest_proto_enumTypes[2].Descriptor()
 }
 
 func (ImageType) Type() protoreflect.EnumType {
-	return &file_homelab_v1_guest_proto_enumTypes[1]
+	return &file_homelab_v1_guest_proto_enumTypes[2]
 }
 
 func (x ImageType) Number() protoreflect.EnumNumber {
@@ -128,7 +181,7 @@ func (x ImageType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ImageType.Descriptor instead.
 func (ImageType) EnumDescriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{1}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{2}
 }
 
 // Verification is what the digest of a file was compared with.
@@ -172,11 +225,11 @@ func (x Verification) String() string {
 }
 
 func (Verification) Descriptor() protoreflect.EnumDescriptor {
-	return file_homelab_v1_guest_proto_enumTypes[2].Descriptor()
+	return file_homelab_v1_guest_proto_enumTypes[3].Descriptor()
 }
 
 func (Verification) Type() protoreflect.EnumType {
-	return &file_homelab_v1_guest_proto_enumTypes[2]
+	return &file_homelab_v1_guest_proto_enumTypes[3]
 }
 
 func (x Verification) Number() protoreflect.EnumNumber {
@@ -185,7 +238,7 @@ func (x Verification) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Verification.Descriptor instead.
 func (Verification) EnumDescriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{2}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{3}
 }
 
 // CloneKind is how the system disk of a guest is created.
@@ -229,11 +282,11 @@ func (x CloneKind) String() string {
 }
 
 func (CloneKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_homelab_v1_guest_proto_enumTypes[3].Descriptor()
+	return file_homelab_v1_guest_proto_enumTypes[4].Descriptor()
 }
 
 func (CloneKind) Type() protoreflect.EnumType {
-	return &file_homelab_v1_guest_proto_enumTypes[3]
+	return &file_homelab_v1_guest_proto_enumTypes[4]
 }
 
 func (x CloneKind) Number() protoreflect.EnumNumber {
@@ -242,7 +295,7 @@ func (x CloneKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CloneKind.Descriptor instead.
 func (CloneKind) EnumDescriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{3}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{4}
 }
 
 // Power is the state of a VM's process.
@@ -290,11 +343,11 @@ func (x Power) String() string {
 }
 
 func (Power) Descriptor() protoreflect.EnumDescriptor {
-	return file_homelab_v1_guest_proto_enumTypes[4].Descriptor()
+	return file_homelab_v1_guest_proto_enumTypes[5].Descriptor()
 }
 
 func (Power) Type() protoreflect.EnumType {
-	return &file_homelab_v1_guest_proto_enumTypes[4]
+	return &file_homelab_v1_guest_proto_enumTypes[5]
 }
 
 func (x Power) Number() protoreflect.EnumNumber {
@@ -303,7 +356,7 @@ func (x Power) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Power.Descriptor instead.
 func (Power) EnumDescriptor() ([]byte, []int) {
-	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{4}
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{5}
 }
 
 // Identity identifies a VM. Each call that changes a VM contains it. Before the change, the receiver compares all its
@@ -408,7 +461,9 @@ type Disk struct {
 	// Its size in bytes.
 	SizeBytes int64 `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// Other Proxmox settings of the disk, by name (ssd: 1).
-	Options       map[string]string `protobuf:"bytes,4,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Options map[string]string `protobuf:"bytes,4,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Whether backups have it; only in a Hardware.
+	Backup        Backup `protobuf:"varint,5,opt,name=backup,proto3,enum=homelab.v1.Backup" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -469,6 +524,13 @@ func (x *Disk) GetOptions() map[string]string {
 		return x.Options
 	}
 	return nil
+}
+
+func (x *Disk) GetBackup() Backup {
+	if x != nil {
+		return x.Backup
+	}
+	return Backup_BACKUP_UNSPECIFIED
 }
 
 // Nic is one network interface of a VM.
@@ -2465,13 +2527,14 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"generation\x12\x12\n" +
 	"\x04vmid\x18\x04 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04uuid\x18\x05 \x01(\tR\x04uuid\x12\x12\n" +
-	"\x04mark\x18\x06 \x01(\tR\x04mark\"\xc8\x01\n" +
+	"\x04mark\x18\x06 \x01(\tR\x04mark\"\xf4\x01\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x18\n" +
 	"\astorage\x18\x02 \x01(\tR\astorage\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x03 \x01(\x03R\tsizeBytes\x127\n" +
-	"\aoptions\x18\x04 \x03(\v2\x1d.homelab.v1.Disk.OptionsEntryR\aoptions\x1a:\n" +
+	"\aoptions\x18\x04 \x03(\v2\x1d.homelab.v1.Disk.OptionsEntryR\aoptions\x12*\n" +
+	"\x06backup\x18\x05 \x01(\x0e2\x12.homelab.v1.BackupR\x06backup\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x03\n" +
@@ -2692,7 +2755,11 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\bFirmware\x12\x18\n" +
 	"\x14FIRMWARE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FIRMWARE_SEABIOS\x10\x01\x12\x11\n" +
-	"\rFIRMWARE_OVMF\x10\x02*P\n" +
+	"\rFIRMWARE_OVMF\x10\x02*H\n" +
+	"\x06Backup\x12\x16\n" +
+	"\x12BACKUP_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eBACKUP_INCLUDE\x10\x01\x12\x12\n" +
+	"\x0eBACKUP_EXCLUDE\x10\x02*P\n" +
 	"\tImageType\x12\x1a\n" +
 	"\x16IMAGE_TYPE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fIMAGE_TYPE_DISK\x10\x01\x12\x12\n" +
@@ -2726,99 +2793,101 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_guest_proto_rawDescData
 }
 
-var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
 var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
-	(ImageType)(0),                // 1: homelab.v1.ImageType
-	(Verification)(0),             // 2: homelab.v1.Verification
-	(CloneKind)(0),                // 3: homelab.v1.CloneKind
-	(Power)(0),                    // 4: homelab.v1.Power
-	(*Identity)(nil),              // 5: homelab.v1.Identity
-	(*Disk)(nil),                  // 6: homelab.v1.Disk
-	(*Nic)(nil),                   // 7: homelab.v1.Nic
-	(*Startup)(nil),               // 8: homelab.v1.Startup
-	(*Hardware)(nil),              // 9: homelab.v1.Hardware
-	(*ImageSource)(nil),           // 10: homelab.v1.ImageSource
-	(*GuestWant)(nil),             // 11: homelab.v1.GuestWant
-	(*Task)(nil),                  // 12: homelab.v1.Task
-	(*Volume)(nil),                // 13: homelab.v1.Volume
-	(*Loss)(nil),                  // 14: homelab.v1.Loss
-	(*Destination)(nil),           // 15: homelab.v1.Destination
-	(*Drive)(nil),                 // 16: homelab.v1.Drive
-	(*Replication)(nil),           // 17: homelab.v1.Replication
-	(*VirtualMachine)(nil),        // 18: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 19: homelab.v1.GuestLook
-	(*K3SLook)(nil),               // 20: homelab.v1.K3sLook
-	nil,                           // 21: homelab.v1.Disk.OptionsEntry
-	nil,                           // 22: homelab.v1.Nic.OptionsEntry
-	nil,                           // 23: homelab.v1.Hardware.OptionsEntry
-	nil,                           // 24: homelab.v1.Destination.StoragesEntry
-	(*durationpb.Duration)(nil),   // 25: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 27: homelab.v1.Fact
-	(*NodesView)(nil),             // 28: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 29: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 30: homelab.v1.ManifestsView
+	(Backup)(0),                   // 1: homelab.v1.Backup
+	(ImageType)(0),                // 2: homelab.v1.ImageType
+	(Verification)(0),             // 3: homelab.v1.Verification
+	(CloneKind)(0),                // 4: homelab.v1.CloneKind
+	(Power)(0),                    // 5: homelab.v1.Power
+	(*Identity)(nil),              // 6: homelab.v1.Identity
+	(*Disk)(nil),                  // 7: homelab.v1.Disk
+	(*Nic)(nil),                   // 8: homelab.v1.Nic
+	(*Startup)(nil),               // 9: homelab.v1.Startup
+	(*Hardware)(nil),              // 10: homelab.v1.Hardware
+	(*ImageSource)(nil),           // 11: homelab.v1.ImageSource
+	(*GuestWant)(nil),             // 12: homelab.v1.GuestWant
+	(*Task)(nil),                  // 13: homelab.v1.Task
+	(*Volume)(nil),                // 14: homelab.v1.Volume
+	(*Loss)(nil),                  // 15: homelab.v1.Loss
+	(*Destination)(nil),           // 16: homelab.v1.Destination
+	(*Drive)(nil),                 // 17: homelab.v1.Drive
+	(*Replication)(nil),           // 18: homelab.v1.Replication
+	(*VirtualMachine)(nil),        // 19: homelab.v1.VirtualMachine
+	(*GuestLook)(nil),             // 20: homelab.v1.GuestLook
+	(*K3SLook)(nil),               // 21: homelab.v1.K3sLook
+	nil,                           // 22: homelab.v1.Disk.OptionsEntry
+	nil,                           // 23: homelab.v1.Nic.OptionsEntry
+	nil,                           // 24: homelab.v1.Hardware.OptionsEntry
+	nil,                           // 25: homelab.v1.Destination.StoragesEntry
+	(*durationpb.Duration)(nil),   // 26: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 28: homelab.v1.Fact
+	(*NodesView)(nil),             // 29: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 30: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 31: homelab.v1.ManifestsView
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
-	21, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
-	22, // 1: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
-	0,  // 2: homelab.v1.Hardware.firmware:type_name -> homelab.v1.Firmware
-	6,  // 3: homelab.v1.Hardware.system_disk:type_name -> homelab.v1.Disk
-	6,  // 4: homelab.v1.Hardware.data_disks:type_name -> homelab.v1.Disk
-	7,  // 5: homelab.v1.Hardware.nics:type_name -> homelab.v1.Nic
-	8,  // 6: homelab.v1.Hardware.startup:type_name -> homelab.v1.Startup
-	23, // 7: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
-	1,  // 8: homelab.v1.ImageSource.type:type_name -> homelab.v1.ImageType
-	2,  // 9: homelab.v1.ImageSource.verification:type_name -> homelab.v1.Verification
-	5,  // 10: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
-	9,  // 11: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
-	10, // 12: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	25, // 13: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	25, // 14: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	25, // 15: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
-	3,  // 16: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
-	5,  // 17: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
-	10, // 18: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	26, // 19: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
-	13, // 20: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
-	6,  // 21: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
-	24, // 22: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
-	4,  // 23: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
-	13, // 24: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	27, // 25: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	27, // 26: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
-	6,  // 27: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	27, // 28: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	26, // 29: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
-	12, // 30: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
-	9,  // 31: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
-	16, // 32: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
-	17, // 33: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
-	5,  // 34: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	26, // 35: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	27, // 36: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	27, // 37: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	27, // 38: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	27, // 39: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
-	20, // 40: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	25, // 41: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
-	27, // 42: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	27, // 43: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	27, // 44: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	27, // 45: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	27, // 46: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	28, // 47: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	29, // 48: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	27, // 49: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	30, // 50: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	27, // 51: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	22, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
+	1,  // 1: homelab.v1.Disk.backup:type_name -> homelab.v1.Backup
+	23, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
+	0,  // 3: homelab.v1.Hardware.firmware:type_name -> homelab.v1.Firmware
+	7,  // 4: homelab.v1.Hardware.system_disk:type_name -> homelab.v1.Disk
+	7,  // 5: homelab.v1.Hardware.data_disks:type_name -> homelab.v1.Disk
+	8,  // 6: homelab.v1.Hardware.nics:type_name -> homelab.v1.Nic
+	9,  // 7: homelab.v1.Hardware.startup:type_name -> homelab.v1.Startup
+	24, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
+	2,  // 9: homelab.v1.ImageSource.type:type_name -> homelab.v1.ImageType
+	3,  // 10: homelab.v1.ImageSource.verification:type_name -> homelab.v1.Verification
+	6,  // 11: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
+	10, // 12: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
+	11, // 13: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
+	26, // 14: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	26, // 15: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	26, // 16: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	4,  // 17: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
+	6,  // 18: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
+	11, // 19: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
+	27, // 20: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	14, // 21: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
+	7,  // 22: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
+	25, // 23: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
+	5,  // 24: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
+	14, // 25: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
+	28, // 26: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	28, // 27: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	7,  // 28: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
+	28, // 29: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	27, // 30: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	13, // 31: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
+	10, // 32: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
+	17, // 33: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
+	18, // 34: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
+	6,  // 35: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
+	27, // 36: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	28, // 37: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	28, // 38: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	28, // 39: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	28, // 40: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	21, // 41: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
+	26, // 42: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	28, // 43: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	28, // 44: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	28, // 45: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	28, // 46: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	28, // 47: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	29, // 48: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	30, // 49: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	28, // 50: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	31, // 51: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	28, // 52: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -2833,7 +2902,7 @@ func file_homelab_v1_guest_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
-			NumEnums:      5,
+			NumEnums:      6,
 			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,

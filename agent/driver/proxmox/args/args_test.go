@@ -275,7 +275,7 @@ func TestATemplateHasOneDiskAndNoNetwork(t *testing.T) {
 	}
 	got := strings.Join(call.Args, " ")
 	want := "create 9000 --name hl-template-noble --description hl1:home:template@0011:1:00ff --smbios1 uuid=" + id.GetUuid() +
-		" --ostype l26 --cores 1 --memory 512 --scsihw virtio-scsi-single --scsi0 local:0,import-from=/i.img,discard=on" +
+		" --ostype l26 --cores 1 --memory 512 --scsihw virtio-scsi-single --scsi0 local:0,import-from=/i.img,discard=on,backup=0" +
 		" --boot order=scsi0 --serial0 socket --agent enabled=1 --onboot 0"
 	if got != want || !args.Template(9000).Mutating() {
 		t.Errorf("%s\nwant\n%s", got, want)

@@ -55,19 +55,27 @@ func Revert(vmid int32, keys []string, digest string) Call {
 	return qm(vmid, "set", "--revert", strings.Join(keys, ","), "--digest", digest)
 }
 
+// RenewCloudInit writes a running VM's cloud-init drive again. Proxmox does that by itself only at a start.
+func RenewCloudInit(vmid int32) Call { return qm(vmid, "cloudinit update") }
+
 // Keys returns the settings that a qm set call changes or removes.
-func (c Call) Keys() []string {
-	var keys []string
+func (c Call) Keys() []string { return slices.Sorted(maps.Keys(c.Values())) }
+
+// Values returns what a qm set call sets, by key. A key that it removes has the value "".
+func (c Call) Values() map[string]string {
+	values := map[string]string{}
 	for i := 2; i+1 < len(c.Args); i += 2 {
 		switch name := strings.TrimPrefix(c.Args[i], "--"); name {
 		case "digest":
 		case "delete":
-			keys = append(keys, strings.Split(c.Args[i+1], ",")...)
+			for key := range strings.SplitSeq(c.Args[i+1], ",") {
+				values[key] = ""
+			}
 		default:
-			keys = append(keys, name)
+			values[name] = c.Args[i+1]
 		}
 	}
-	return keys
+	return values
 }
 
 func (c *change) add(setting string) error {
@@ -220,14 +228,14 @@ func (c *change) disk(slot, part string) error {
 		if !storageID.MatchString(want.GetStorage()) || want.GetSizeBytes() <= 0 {
 			return errdefs.Errorf(errdefs.ErrInvalid, "disk %s of %d bytes on %q", slot, want.GetSizeBytes(), want.GetStorage())
 		}
-		have = fmt.Sprintf("%s:%d%s", want.GetStorage(), gibibytes(want.GetSizeBytes()), drive(want, ""))
+		have = fmt.Sprintf("%s:%d%s", want.GetStorage(), gibibytes(want.GetSizeBytes()), drive(c.hw, want))
 	}
 	value := newProperties(have)
 	switch {
-	case part == "backup" && there, part == "" && !there:
-		value.put("backup", map[bool]string{true: "0"}[c.hw.GetExcludeFromBackup()])
-	case !there:
+	case part != "" && !there:
 		return nil // changing an option never adds a disk
+	case part == "backup":
+		value.put("backup", backup(c.hw, want))
 	case part != "":
 		value.put(part, want.GetOptions()[part])
 	}

@@ -15,7 +15,8 @@ import (
 const SystemSlot = "scsi0"
 
 // CreateTemplate creates the VM that will become a template, with the image imported as its only
-// disk. Clones get all other settings from Configure.
+// disk. Backups leave that disk out, because the image can be fetched again. Clones get all settings, also those of
+// the disk, from Configure.
 func CreateTemplate(req *driverv1.CreateTemplateRequest) (Call, error) {
 	id := req.GetIdentity()
 	faults := identityFaults(id)
@@ -39,7 +40,7 @@ func CreateTemplate(req *driverv1.CreateTemplateRequest) (Call, error) {
 		"--cores", "1",
 		"--memory", "512",
 		"--scsihw", controller,
-		"--"+SystemSlot, fmt.Sprintf("%s:0,import-from=%s,discard=on", req.GetStorage(), req.GetImagePath()),
+		"--"+SystemSlot, fmt.Sprintf("%s:0,import-from=%s,discard=on,backup=0", req.GetStorage(), req.GetImagePath()),
 		"--boot", "order="+SystemSlot,
 		"--serial0", "socket",
 		"--agent", "enabled=1",

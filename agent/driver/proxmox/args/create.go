@@ -73,10 +73,6 @@ func Create(req *driverv1.CreateRequest) (Call, error) {
 // import source of its system disk.
 func settings(req *driverv1.CreateRequest, system string) []string {
 	id, hw := req.GetIdentity(), req.GetHardware()
-	backup := ""
-	if hw.GetExcludeFromBackup() {
-		backup = ",backup=0"
-	}
 	slot, storage := hw.GetSystemDisk().GetSlot(), hw.GetSystemDisk().GetStorage()
 	argv := []string{
 		"--smbios1", "uuid=" + id.GetUuid(),
@@ -87,10 +83,10 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 		"--cores", strconv.Itoa(int(hw.GetCpus())),
 		"--memory", strconv.FormatInt(mebibytes(hw.GetMemoryBytes()), 10),
 		"--scsihw", controller,
-		"--" + slot, system + drive(hw.GetSystemDisk(), backup),
+		"--" + slot, system + drive(hw, hw.GetSystemDisk()),
 	}
 	for _, d := range hw.GetDataDisks() {
-		argv = append(argv, "--"+d.GetSlot(), fmt.Sprintf("%s:%d%s", d.GetStorage(), gibibytes(d.GetSizeBytes()), drive(d, backup)))
+		argv = append(argv, "--"+d.GetSlot(), fmt.Sprintf("%s:%d%s", d.GetStorage(), gibibytes(d.GetSizeBytes()), drive(hw, d)))
 	}
 	argv = append(argv, "--"+CloudInitSlot(hw), storage+":cloudinit")
 	if req.GetCdrom() != "" {
@@ -148,12 +144,21 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 }
 
 // drive returns the properties that follow the volume of a new disk.
-func drive(d *homelabv1.Disk, backup string) string {
-	p := newProperties("discard=on" + backup)
+func drive(hw *homelabv1.Hardware, d *homelabv1.Disk) string {
+	p := newProperties("discard=on")
+	p.put("backup", backup(hw, d))
 	for _, name := range slices.Sorted(maps.Keys(d.GetOptions())) {
 		p.put(name, d.GetOptions()[name])
 	}
 	return "," + p.String()
+}
+
+// backup returns a disk's property backup: 0, or nothing for a disk that backups have.
+func backup(hw *homelabv1.Hardware, d *homelabv1.Disk) string {
+	if d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE || d.GetBackup() == homelabv1.Backup_BACKUP_UNSPECIFIED && hw.GetExcludeFromBackup() {
+		return "0"
+	}
+	return ""
 }
 
 func tags(list []string) string {

@@ -1,0 +1,75 @@
+package change
+
+import (
+	"slices"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// A guest's backup key is compared with its system disk only, so a data disk that somebody left out in Proxmox
+// stays out. Once one disk has a backup key of its own, all disks of the Spec are compared.
+
+// disks returns the system disk, if there is one, and the data disks.
+func disks(h *homelabv1.Hardware) []*homelabv1.Disk {
+	if h.GetSystemDisk() == nil {
+		return h.GetDataDisks()
+	}
+	return append([]*homelabv1.Disk{h.GetSystemDisk()}, h.GetDataDisks()...)
+}
+
+// setBackups sets Backup of all disks if any of them has the key in the Spec.
+func setBackups(h *homelabv1.Hardware, g *spec.Guest) {
+	keys := []spec.Backup{g.DiskBackup}
+	for _, d := range g.DataDisks {
+		keys = append(keys, d.Backup)
+	}
+	if !slices.ContainsFunc(keys, func(key spec.Backup) bool { return key != "" }) {
+		return
+	}
+	for i, d := range disks(h) {
+		d.Backup = backupOf(keys[i] == spec.BackupExclude || keys[i] == "" && !g.Backup)
+	}
+}
+
+// resetBackups gives the guest's value to the disks that had their own in applied.
+func resetBackups(t, applied *homelabv1.Hardware) {
+	for _, d := range disks(t) {
+		if !hasBackup(d) && hasBackup(find(disks(applied), d.GetSlot())) {
+			d.Backup = backupOf(t.GetExcludeFromBackup())
+		}
+	}
+}
+
+func hasBackup(d *homelabv1.Disk) bool { return d.GetBackup() != homelabv1.Backup_BACKUP_UNSPECIFIED }
+
+func backupOf(exclude bool) homelabv1.Backup {
+	if exclude {
+		return homelabv1.Backup_BACKUP_EXCLUDE
+	}
+	return homelabv1.Backup_BACKUP_INCLUDE
+}
+
+// backups compares what backups include. An agent that reports no Backup of a disk cannot set it either.
+func (l *list) backups(target, have *homelabv1.Hardware) {
+	if !hasBackup(target.GetSystemDisk()) {
+		l.differ("backup", "backup", backup(have, nil), backup(target, nil))
+	}
+	for _, d := range disks(target) {
+		h := find(disks(have), d.GetSlot())
+		switch from, to := backup(have, h), backup(target, d); {
+		case h == nil || !hasBackup(d) || from == to:
+		case hasBackup(h):
+			l.differ(d.GetSlot()+".backup", "backup", from, to)
+		default:
+			l.add(d.GetSlot()+".backup", from, to, homelabv1.ChangeCost_CHANGE_COST_REFUSED)
+		}
+	}
+}
+
+func backup(h *homelabv1.Hardware, d *homelabv1.Disk) string {
+	if d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE || !hasBackup(d) && h.GetExcludeFromBackup() {
+		return string(spec.BackupExclude)
+	}
+	return string(spec.BackupInclude)
+}

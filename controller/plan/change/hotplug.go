@@ -1,0 +1,91 @@
+package change
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pveparse"
+)
+
+// A hotplugRule says when a running VM takes a change at once.
+type hotplugRule struct {
+	settings *regexp.Regexp
+	live     func(vm plugs, c *homelabv1.Change) bool
+}
+
+func rule(settings string, live func(plugs, *homelabv1.Change) bool) hotplugRule {
+	return hotplugRule{regexp.MustCompile("^(" + settings + ")$"), live}
+}
+
+// hotplugRules follow vmconfig_hotplug_pending, vmconfig_update_net and vmconfig_update_disk in PVE::QemuServer. A
+// setting without a rule costs what the Spec's reference says.
+var hotplugRules = []hotplugRule{
+	rule(`options\.(cpulimit|cpuunits|migrate_downtime|migrate_speed|protection|shares|vmstatestorage)`, always),
+	rule(`net\d+\.(firewall|link_down|rate|trunks)`, always),
+	rule(`scsi\d+\.((iops|m?bps)(_\w+)?|backup|replicate|shared)`, always),
+	// With 0, the VM has no balloon device.
+	rule(`options\.balloon`, func(_ plugs, c *homelabv1.Change) bool { return c.GetFrom() != "0" && c.GetTo() != "0" }),
+	rule(`options\.hotplug`, func(_ plugs, c *homelabv1.Change) bool {
+		both := c.GetFrom() + c.GetTo()
+		return !strings.Contains(both, "cpu") && !strings.Contains(both, "memory")
+	}),
+	rule(`options\.tablet`, func(vm plugs, _ *homelabv1.Change) bool { return vm.takes("usb") }),
+	rule(`usb`, func(vm plugs, _ *homelabv1.Change) bool {
+		return vm.takes("usb") && usbSystems.MatchString(vm.have.GetOptions()["ostype"]) && !withoutXHCI.MatchString(vm.have.GetMachine())
+	}),
+	// Another bridge or VLAN, and a larger disk, need no new device.
+	rule(`net\d+`, func(vm plugs, c *homelabv1.Change) bool {
+		return c.GetFrom() != "" && c.GetTo() != "" || vm.takes("network")
+	}),
+	rule(`scsi\d+`, func(vm plugs, c *homelabv1.Change) bool { return c.GetFrom() != "" || vm.takes("disk") }),
+}
+
+var (
+	usbSystems  = regexp.MustCompile(`^(l26|win(8|10|11))$`)
+	withoutXHCI = regexp.MustCompile(`-([2-6]\.\d+|7\.0)\b`) // machine versions before 7.1
+)
+
+func always(plugs, *homelabv1.Change) bool { return true }
+
+// plugs is a VM before and after a change.
+type plugs struct{ have, target *homelabv1.Hardware }
+
+// takes reports whether the VM's setting hotplug has a kind of device, whenever that setting itself changes.
+func (vm plugs) takes(kind string) bool { return hotPlugs(vm.have, kind) && hotPlugs(vm.target, kind) }
+
+func hotPlugs(hw *homelabv1.Hardware, kind string) bool {
+	return slices.Contains(pveparse.HotPlugged(hw.GetOptions()["hotplug"]), kind)
+}
+
+// cost returns the cost of a change that has the given cost in the Spec's reference.
+func (vm plugs) cost(c *homelabv1.Change, usual homelabv1.ChangeCost) homelabv1.ChangeCost {
+	switch i := slices.IndexFunc(hotplugRules, func(r hotplugRule) bool { return r.settings.MatchString(c.GetSetting()) }); {
+	case i < 0:
+		return usual
+	case hotplugRules[i].live(vm, c):
+		return homelabv1.ChangeCost_CHANGE_COST_LIVE
+	}
+	return homelabv1.ChangeCost_CHANGE_COST_RESTART
+}
+
+// NeedsStop reports whether a change that costs a restart cannot wait in Proxmox for the next start. Proxmox unplugs
+// an interface for a new MTU or number of queues, which breaks the guest's routes and flannel. With CPU or memory
+// hotplug it tries at once, and fails unless the guest cooperates.
+func NeedsStop(c *homelabv1.Change, have *homelabv1.Hardware) bool {
+	if c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RESTART {
+		return false
+	}
+	switch Key(c.GetSetting()) {
+	case "networks":
+		return !IsAddress(c.GetSetting())
+	case "dataDisks":
+		return !strings.Contains(c.GetSetting(), ".")
+	case "cpus":
+		return hotPlugs(have, "cpu")
+	case "memory":
+		return hotPlugs(have, "memory")
+	}
+	return false
+}
