@@ -3,11 +3,14 @@ package controller
 import (
 	"cmp"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/records"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/redact"
 )
 
 // guestStatuses returns the status of each guest of the Spec, sorted by name.
@@ -23,7 +26,7 @@ func guestStatuses(st *assess.State, w fleet.State) []*controllerv1.GuestStatus 
 func guestStatus(g assess.GuestState, rec records.Guest) *controllerv1.GuestStatus {
 	s := &controllerv1.GuestStatus{
 		Name: g.Name, Host: g.Want.Host, Vmid: rec.VMID, Uuid: rec.UUID, Generation: g.Generation,
-		Health: healths[g.Health], Reason: g.Reason, Role: fleet.ProtoRole(g.Want), Look: g.Look,
+		Health: healths[g.Health], Reason: g.Reason, Role: fleet.ProtoRole(g.Want), Look: withoutSecrets(g.Look),
 		Addresses: statusAddresses(g),
 		Since:     stamp(g.Since), Signal: string(g.Signal), Until: stamp(g.Until),
 		Parked: g.Parked, Policy: string(g.Policy), Adopted: g.Adopted, Outdated: g.Outdated,
@@ -63,4 +66,15 @@ func statusAddresses(g assess.GuestState) []string {
 		return list
 	}
 	return g.VM.GetAddresses()
+}
+
+// withoutSecrets returns a look that viewers may see. An agent removes only the usual secrets from k3s's settings,
+// because the planner compares the others.
+func withoutSecrets(look *homelabv1.GuestLook) *homelabv1.GuestLook {
+	config := look.GetK3S().GetConfigYaml()
+	if hidden := redact.Settings(config); hidden != config {
+		look = proto.CloneOf(look)
+		look.K3S.ConfigYaml = hidden
+	}
+	return look
 }

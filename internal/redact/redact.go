@@ -55,6 +55,20 @@ func Value(name, value string) string {
 	}
 }
 
+// Settings applies Value to each line of a flat YAML mapping, such as k3s's config.yaml.
+func Settings(text string) string {
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		name, value, ok := strings.Cut(strings.TrimSuffix(line, "\n"), ": ")
+		if !ok {
+			b.WriteString(Value("", line))
+			continue
+		}
+		b.WriteString(name + ": " + Value(strings.TrimSpace(name), value) + "\n")
+	}
+	return b.String()
+}
+
 func hideLogins(text string) string {
 	if strings.Contains(text, "@sha256:") && !strings.Contains(text, "://") {
 		return text // an image with a tag and a digest

@@ -30,3 +30,10 @@ func TestOtherSettingsAreShown(t *testing.T) {
 		}
 	}
 }
+
+func TestSecretsInAConfigurationAreHidden(t *testing.T) {
+	const text = "kube-apiserver-arg:\n    - oidc-client-secret=one\nnode-ip: 192.0.2.1\nt: two\n"
+	if got := Settings(text); got != "kube-apiserver-arg:\n    - oidc-client-secret=***\nnode-ip: 192.0.2.1\nt: ***\n" {
+		t.Errorf("%q", got)
+	}
+}
