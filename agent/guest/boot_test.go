@@ -96,4 +96,8 @@ func TestWhereToLook(t *testing.T) {
 	if got := guest.CandidateAddresses(want, told); !slices.Equal(got, []string{"192.168.4.3", "192.168.4.9"}) {
 		t.Errorf("DHCP: %v", got)
 	}
+	want.Hardware.Nics = append(want.Hardware.Nics, &homelabv1.Nic{Address: "198.51.100.5/24"})
+	if got := guest.CandidateAddresses(want, told); !slices.Equal(got, []string{"192.168.4.3", "192.168.4.9", "198.51.100.5"}) {
+		t.Errorf("DHCP, and a static address on a second interface: %v", got)
+	}
 }

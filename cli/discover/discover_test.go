@@ -253,3 +253,20 @@ func TestAnAnswerIsSeenByAHelloOnly(t *testing.T) {
 		}
 	})
 }
+
+func TestOpenVSwitchAndVNetsAreBridges(t *testing.T) {
+	out := Outputs{
+		line(network): []byte(`[{"iface":"vmbr0","type":"OVSBridge"},{"iface":"mgmt","type":"OVSIntPort","ovs_bridge":"vmbr0","ovs_tag":50}]`),
+		line(vnets):   []byte(`{"vnets":{"ids":{"nat":{"zone":"simple"},"elsewhere":{"zone":"other"}}}}`),
+		line(addresses): []byte(`[{"ifname":"vmbr0"},{"ifname":"mgmt","addr_info":[{"local":"192.0.2.5","prefixlen":24}]},` +
+			`{"ifname":"nat","addr_info":[{"local":"198.51.100.1","prefixlen":24}]}]`),
+	}
+	var h Host
+	want := []Bridge{
+		{Name: "nat", Nets: []Net{{Subnet: netip.MustParsePrefix("198.51.100.0/24")}}},
+		{Name: "vmbr0", VLANAware: true, Nets: []Net{{VLAN: 50, Subnet: netip.MustParsePrefix("192.0.2.0/24")}}},
+	}
+	if err := out.networks(&h); err != nil || !reflect.DeepEqual(h.Bridges, want) {
+		t.Errorf("%+v, %v", h.Bridges, err)
+	}
+}

@@ -102,3 +102,21 @@ func TestRevertAndDetachOnARunningVM(t *testing.T) {
 		t.Errorf("after a start, the disk to be freed is there:\n%s", c)
 	}
 }
+
+func TestATagStartsWhereProxmoxCanCarryIt(t *testing.T) {
+	w := newWorld(t, func(c *node.Config) {
+		c.Bridges = append(c.Bridges, node.BridgeConfig{Name: "ovs", OVS: true}, node.BridgeConfig{Name: "vnet1", VNet: true}, node.BridgeConfig{Name: "vmbr1"})
+	})
+	w.must("qm", "create", "201", "--memory", "64")
+	for _, c := range []struct{ nic, refusal string }{
+		{"bridge=vmbr1,tag=30", "no physical interface on bridge 'vmbr1'"},
+		{"bridge=vnet1,tag=30", "vm vlans are not allowed on vnet vnet1"},
+		{"bridge=vmbr1,trunks=10", "vlan aware feature"},
+		{"bridge=ovs,tag=30", ""},
+	} {
+		w.must("qm", "set", "201", "--net0", "virtio,"+c.nic)
+		if r := w.try("qm", "start", "201"); !strings.Contains(r.out, c.refusal) || (r.code == 0) != (c.refusal == "") {
+			t.Errorf("%s: %+v", c.nic, r)
+		}
+	}
+}
