@@ -92,7 +92,7 @@ func (g *group) reason(d *Effect) string {
 	if action.Upgrades(first.GetChanges()) {
 		return "installs the new version"
 	}
-	if first.GetRestarts() && slices.ContainsFunc(g.changes, func(c *homelabv1.Change) bool {
+	if first.GetRestarts() && first.GetTarget() == "" && slices.ContainsFunc(g.changes, func(c *homelabv1.Change) bool {
 		return c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_K3S
 	}) {
 		return "for its new settings"

@@ -56,7 +56,11 @@ func (d *Dispatcher) Request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 		d.tokens.addTo(ctx, req)
 		return req, d.delegates.fill(s, w, req)
 	}
-	return req, d.fillGuestStep(ctx, s, w, rec, req)
+	err = d.fillGuestStep(ctx, s, w, rec, req)
+	if op := d.run.state.Request.Op; op != nil && op.DataDisks && d.run.stepOf(s.GetGuest(), homelabv1.Action_ACTION_DETACH) == nil {
+		req.DataDisks, req.Want.Hardware.DataDisks = nil, nil // they go with the VM, as the step's loss says
+	}
+	return req, err
 }
 
 // fillGuestStep adds what the step's action needs besides the guest.

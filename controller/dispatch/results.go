@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
@@ -97,12 +98,17 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 	return rs.recordGuest(ctx, s, l, old)
 }
 
-// recordFreed notes that a guest's holder is gone. If the guest is deleted, so are all its data disks.
+// recordFreed notes that a guest's kept disk or holder is gone. With the holder of a deleted guest go all its data disks.
 func (rs *Results) recordFreed(ctx context.Context, s *homelabv1.Step) error {
-	if rec, known := rs.guests.lookup(s.GetGuest()); !known || rec.UUID == "" || s.GetKept() != nil {
+	if rec, known := rs.guests.lookup(s.GetGuest()); !known || rec.UUID == "" {
 		return nil
 	}
 	return rs.guests.update(ctx, s.GetGuest(), func(rec *records.Guest) {
+		if s.GetKept() != nil {
+			rec.KeptHostKeys = maps.Clone(rec.KeptHostKeys) // other steps read the cached record
+			delete(rec.KeptHostKeys, s.GetGeneration())
+			return
+		}
 		if rec.Holder.VMID == s.GetHolderVmid() {
 			rec.Holder = records.Holder{}
 		}

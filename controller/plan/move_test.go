@@ -59,6 +59,13 @@ func (m *mover) on(from, to string) {
 
 func (m *mover) add(d *homelabv1.Drive) { m.vm.Drives = append(m.vm.Drives, d) }
 
+// drop gives the VM devices that an earlier Spec had.
+func (m *mover) drop(devices *homelabv1.Hardware) {
+	r := m.want.Guests["db"]
+	r.Applied, m.vm.Hardware.Pci, m.vm.Hardware.Usb = devices, devices.GetPci(), devices.GetUsb()
+	m.want.Guests["db"], m.vm.Hardware.Options = r, map[string]string{"ostype": "l26"}
+}
+
 func (m *mover) snapshot() { m.vm.Snapshots, m.vm.Drives[0].InSnapshot = []string{"before"}, true }
 
 func (m *mover) storage(o *homelabv1.Observation, name string) *homelabv1.Storage {
@@ -70,6 +77,9 @@ func (m *mover) outcome() string {
 	p := plan.Make(m.want, m.seen, m.now)
 	text := "stays"
 	for _, s := range p.GetSteps() {
+		if slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool { return c.GetSetting() == "usb" && c.GetTo() != "" }) {
+			return "gets a device of the host that it leaves"
+		}
 		if s.GetAction() != homelabv1.Action_ACTION_MIGRATE {
 			continue
 		}
@@ -161,6 +171,16 @@ func TestThePlanKnowsWhatProxmoxMigrates(t *testing.T) {
 		{"a PCI device", func(m *mover) { m.vm.Hardware.Pci = []string{"0000:01:00.0"} }, "it has the PCI device 0000:01:00.0 of pve1"},
 		{"a mapped device", func(m *mover) { m.vm.Hardware.Usb, m.to.Mappings = []string{"mapping=zigbee"}, []string{"usb:zigbee"} }, "stopped"},
 		{"a device that is not mapped there", func(m *mover) { m.vm.Hardware.Pci = []string{"mapping=gpu"} }, "no known resource mapping on pve2"},
+		{"a USB device that has left the Spec", func(m *mover) { m.drop(&homelabv1.Hardware{Usb: []string{"18d1:9302"}}) }, "live"},
+		{"a PCI device that has left the Spec", func(m *mover) { m.drop(&homelabv1.Hardware{Pci: []string{"0000:01:00.0"}}) }, "stopped"},
+		{"a USB device that is new in the Spec", func(m *mover) {
+			m.want.Spec.Guests["db"].USB, m.from.UsbDevices = []string{"18d1:9302"}, []string{"18d1:9302"}
+		}, "live"},
+		{"a guest that hlctl has stopped", func(m *mover) {
+			r := m.want.Guests["db"]
+			r.Resting, m.vm.Power = true, homelabv1.Power_POWER_STOPPED
+			m.want.Guests["db"] = r
+		}, "stopped"},
 		{"USB through SPICE", func(m *mover) { m.vm.Hardware.Usb = []string{"spice"} }, "live"},
 		{"a serial port", option("serial1", "/dev/ttyS0"), "its setting serial1 ties it to pve1"},
 		{"a serial socket", option("serial1", "socket"), "live"},

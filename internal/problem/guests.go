@@ -52,7 +52,7 @@ func (j *judge) guestState(g *controllerv1.GuestStatus) *Problem {
 	case g.GetHealth() == controllerv1.Health_HEALTH_BOOTING:
 		return add(GuestStarting, act("to wait for the boot", Apply), "%s is starting")
 	case g.GetConflict():
-		return add(GuestConflict, hlctl("to see your choices", "plan"), "%s conflicts with another VM")
+		return add(GuestConflict, hlctl("to see your choices", "plan"), "%s conflicts with another VM, or is on another host")
 	case g.GetPower() == homelabv1.Power_POWER_ABSENT:
 		return absent(add(GuestAbsent, act("to create what is missing", Apply), "%s has no VM"), g)
 	case g.GetHealth() != controllerv1.Health_HEALTH_UNWELL && g.GetLook() != nil && g.GetNodeName() != "" && uncreated(j.status.GetCluster()):

@@ -64,6 +64,7 @@ func TestLinkedClonesMoveAndATeardownLeavesNothing(t *testing.T) {
 	if err := os.Remove(blocker); err != nil {
 		t.Fatal(err)
 	}
+	l.mustDo(0, "guests", "stop", "db") // it moves first, and is then started
 	l.mustApply(on("pve2"), 0)
 	l.mustChangeNothing(on("pve2"))
 	if r := l.hlctl("exec", "db", "--", "cat", "/root/marker"); r.stdout != "photos\n" || !slices.Equal(l.secretsOf("db"), []string{"pve2"}) {
@@ -80,13 +81,27 @@ func TestLinkedClonesMoveAndATeardownLeavesNothing(t *testing.T) {
 	l.convergeWithin(apart, time.Minute, "the Spec follows the VM")
 
 	l.mustDo(0, "guests", "recreate", "web", "--destroy", "web")
+	l.mustDo(0, "guests", "undo", "web") // its old disk has a host key from another host
+	l.mustChangeNothing(apart)
 	l.mustApply(l.edited(apart, func(d doc) { delete(at(d, "guests"), "db") }), 0)
 	l.mustDo(0, "guests", "delete", "db", "--confirm", "db")
+	l.qm("pve1", "migrate", "202", "pve2", "--online", "--with-local-disks")
+	l.mustTearDown()
+
+	l.mustApply(apart, 0)
+	l.qm("pve2", "stop", "201")
+	for _, slot := range []string{"scsi0", "scsi1"} { // only qcow2 has snapshots
+		l.qm("pve2", "disk", "move", "201", slot, "local", "--format", "qcow2", "--delete", "1")
+	}
+	l.qm("pve2", "snapshot", "201", "before")
+	l.mustTearDown()
+}
+
+func (l *lab) mustTearDown() {
+	l.t.Helper()
 	l.mustDo(0, "destroy", "--all", "--confirm", "homelab")
 	files, _ := filepath.Glob(l.path("hosts", "*", "root/var/lib/vz/*/*/*"))
 	if left := slices.Concat(l.secretsOf("db"), l.secretsOf("web"), files); len(left)+len(l.confs()) > 0 {
-		t.Errorf("left: %v, %v", left, l.confs())
+		l.t.Errorf("left: %v, %v", left, l.confs())
 	}
-	l.mustApply(apart, 0)
-	l.mustBeHealthy("db", "web")
 }

@@ -83,8 +83,11 @@ func (ds Disks) Has(slot string) bool {
 // Outgoing returns the slots of the disks that go to the holder before the VM is destroyed: data disks, and
 // detached disks that Proxmox can reassign.
 func (ds Disks) Outgoing() []string {
+	if ds.GoWithVM() {
+		return nil
+	}
 	slots := slices.DeleteFunc(ds.Data(), func(slot string) bool { return !ds.Has(slot) })
-	if ds.g.dropsUnused || !ds.g.Host.Obs.GetMovesUnusedDisks() || len(ds.g.VM.GetSnapshots()) > 0 {
+	if ds.g.dropsData || !ds.g.Host.Obs.GetMovesUnusedDisks() || len(ds.g.VM.GetSnapshots()) > 0 {
 		return slots
 	}
 	for _, v := range loss.Of(ds.g.VM).GetVolumes() {
@@ -94,6 +97,10 @@ func (ds Disks) Outgoing() []string {
 	}
 	return slots
 }
+
+// GoWithVM reports whether the data disks are destroyed with the VM, without a holder. Proxmox gives no disk that a
+// snapshot uses to another VM.
+func (ds Disks) GoWithVM() bool { return ds.g.dropsData && len(ds.g.VM.GetSnapshots()) > 0 }
 
 // CanReassign reports whether a storage of the guest's host can give a disk to another VM.
 func (ds Disks) CanReassign(storage string) bool {
@@ -145,6 +152,7 @@ func (ds Disks) Unknown() []string {
 		switch {
 		case pveparse.Unused(v.GetSlot()):
 			all = append(all, fmt.Sprintf("it holds disk %s (%s), which was detached", v.GetVolid(), v.GetSlot()))
+		case ds.GoWithVM() && slices.Contains(ds.Data(), v.GetSlot()):
 		case ds.g.Adopted() && (v.GetSlot() == ds.adoptedSystemSlot() || pveparse.Owner(v.GetVolid()) == 0 && !DiskIn(ds.g.VM.GetDisks(), v.GetSlot())):
 		default:
 			all = append(all, fmt.Sprintf("it holds volume %s (%s), which the Spec does not know", v.GetVolid(), v.GetSlot()))

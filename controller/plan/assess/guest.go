@@ -1,6 +1,7 @@
 package assess
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -44,7 +45,7 @@ type Guest struct {
 	Holder       records.Holder    // the VM that holds its data disks; zero if there is none
 	Holders      []inventory.Place // its holder VMs on its host
 	OtherHolders []inventory.Place // its holder VMs on other hosts, or with its earlier name
-	dropsUnused  bool              // its detached disks are destroyed with its VM
+	dropsData    bool              // a person wants its data disks and detached disks destroyed
 }
 
 // specGuest builds a guest of the Spec. If the Spec gives it another host, it stays on the old one and
@@ -59,6 +60,11 @@ func specGuest(st *State, name string) *Guest {
 		if g.Target != nil && g.Target.Drained {
 			g.Target = nil // it moves when that host is back
 		}
+	}
+	if there := st.Fleet.Ours[name]; st.Want.Operation.Deletes() && len(there) == 1 && there[0].VM.GetUuid() == g.Record.UUID && there[0].Host != g.Want.Host {
+		here := *g.Want // Proxmox has moved the VM, and it is destroyed where it is
+		here.Host = there[0].Host
+		g.Want, g.Host = &here, cmp.Or(st.Fleet.Hosts[here.Host], g.Host)
 	}
 	findHolder(st, g)
 	classify(st, g)

@@ -94,9 +94,14 @@ func otherCPU(g *Guest) string {
 // hostPort matches the settings that give a VM a port or memory of its host.
 var hostPort = regexp.MustCompile(`^((serial|parallel)\d+|ivshmem)$`)
 
+var deviceKey = regexp.MustCompile(`^(hostpci|usb)\d+$`)
+
 // checkDevices adds the devices that tie the VM to its host, and says why others need a stop.
 func (r *Route) checkDevices() (stops string) {
 	hw := r.g.VM.GetHardware()
+	if slices.ContainsFunc(r.g.VM.GetPending(), deviceKey.MatchString) {
+		stops = "a device of its host leaves it only when it stops"
+	}
 	for _, d := range hw.GetPci() {
 		stops = r.checkDevice("pci", "PCI device", d, pveparse.Options(d, "host")["mapping"])
 	}
@@ -122,7 +127,7 @@ func (r *Route) checkDevices() (stops string) {
 func (r *Route) checkDevice(kind, what, device, mapping string) (stops string) {
 	switch {
 	case mapping == "":
-		r.refuse("it has the %s %s of %s\n  remove the device for the move, or give it a resource mapping in Proxmox", what, device, r.g.Host.Name)
+		r.refuse("it has the %s %s of %s\n  remove the device from the Spec or in Proxmox, or give it a resource mapping there", what, device, r.g.Host.Name)
 	case !slices.Contains(r.g.Target.Obs.GetMappings(), kind+":"+mapping):
 		r.refuse("its %s %s has no known resource mapping on %s\n  add one in Proxmox, under Datacenter", what, mapping, r.g.Target.Name)
 	}

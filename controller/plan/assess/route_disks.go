@@ -178,10 +178,14 @@ func (r *Route) checkTransfers(live bool) {
 		from, to := r.ends(d)
 		way := r.toMove(d)
 		switch {
-		case isCloudInit(d) && len(refused) > 1:
-			continue
 		case isCloudInit(d) && !d.GetInSnapshot():
-			way = fmt.Sprintf("to move without it, on %s: qm set %d --%s none,media=cdrom\n  then hlctl apply, and on %s: qm set %[2]d --%[3]s %[5]s:cloudinit", g.Host.Name, g.VMID, d.GetSlot(), g.Target.Name, to.GetName())
+			out := "--delete " + d.GetSlot()
+			if !strings.HasPrefix(d.GetSlot(), "scsi") { // other buses cannot unplug a drive
+				out = "--" + d.GetSlot() + " none,media=cdrom"
+			}
+			way = fmt.Sprintf("to move without it, on %s: qm set %d %s\n  then hlctl apply, and on %s: qm set %[2]d --%[5]s %[6]s:cloudinit", g.Host.Name, g.VMID, out, g.Target.Name, d.GetSlot(), to.GetName())
+		case !live && attached(d) && r.Stops != "":
+			way = "it could while the VM runs, but " + r.Stops + "\n  " + way
 		}
 		r.refuse("Proxmox cannot send %s from %s (%s) to %s (%s) of %s\n  %s", describeDrive(d), from.GetName(), from.GetType(), to.GetName(), to.GetType(), g.Target.Name, way)
 	}

@@ -3,6 +3,8 @@ package assess
 import (
 	"cmp"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -66,10 +68,10 @@ func AdoptedFrom(g *Guest, h *inventory.Host, vm *homelabv1.VirtualMachine) *Gue
 	return &next
 }
 
-// DroppingDetachedDisks returns the guest with detached disks that are destroyed with its VM.
-func DroppingDetachedDisks(g *Guest) *Guest {
+// DroppingDataDisks returns the guest with data disks and detached disks that are destroyed too.
+func DroppingDataDisks(g *Guest) *Guest {
 	next := *g
-	next.dropsUnused = true
+	next.dropsData = true
 	return &next
 }
 
@@ -77,5 +79,25 @@ func DroppingDetachedDisks(g *Guest) *Guest {
 func AsFound(g *Guest, at inventory.Place) *Guest {
 	next := *g
 	next.VMID, next.UUID, next.Generation = at.VM.GetVmid(), at.VM.GetUuid(), at.Owner.Generation
+	return &next
+}
+
+// WithoutDroppedDevices returns the guest after it has lost the PCI and USB devices that the Spec no longer gives it.
+func (st *State) WithoutDroppedDevices(g *Guest) *Guest {
+	next := *g
+	for _, c := range st.Drift(g).Hardware() {
+		if c.GetTo() != "" || c.GetSetting() != "pci" && c.GetSetting() != "usb" {
+			continue
+		}
+		next.VM = proto.CloneOf(next.VM)
+		if c.GetSetting() == "pci" {
+			next.VM.Hardware.Pci = nil
+		} else {
+			next.VM.Hardware.Usb = nil
+		}
+		if c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_LIVE {
+			next.VM.Pending = append(next.VM.Pending, map[string]string{"pci": "hostpci0", "usb": "usb0"}[c.GetSetting()])
+		}
+	}
 	return &next
 }

@@ -111,6 +111,12 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 		return need{}
 	case g.Target != nil && r.kind == Nothing && (g.Situation == assess.Booted || g.Situation == assess.Stopped):
 		return move(p, g)
+	case g.Target != nil && r.kind == Start && startsOnTarget(p, g):
+		n := move(p, g)
+		n.restart.start = true
+		return n
+	case g.Target != nil:
+		p.note(g, block.Info("it moves to "+g.Target.Name+" once it is healthy; then: hlctl apply"))
 	}
 	n := need{restart: changeSettings(p, g)}
 	switch {

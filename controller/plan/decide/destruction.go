@@ -126,6 +126,11 @@ func checkContents(g *assess.Guest, named bool, f *block.Reasons) {
 			f.Unknown("it is unknown whether its storage %s is active%s", name, block.Because(s.GetActive()))
 		}
 	}
+	for _, d := range vm.GetDrives() {
+		if d.GetInSnapshot() && slices.Contains(g.Disks().Outgoing(), d.GetSlot()) {
+			f.Refuse("its data disk %s cannot be kept, because its snapshots (%s) use it\nto delete them, on %s: qm delsnapshot %d NAME", d.GetSlot(), strings.Join(vm.GetSnapshots(), ", "), g.Host.Name, g.VMID)
+		}
+	}
 	if named {
 		return
 	}

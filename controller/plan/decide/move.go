@@ -21,10 +21,24 @@ func move(p *planner, g *assess.Guest) need {
 	case v.Blocks():
 		return stay(p, g, v)
 	case migrates:
-		p.capacity.ReserveMigration(p.RouteOf(g, false))
+		p.capacity.ReserveMigration(routeOf(p, g, false))
 		return need{migrate: true, restart: changeSettings(p, g)}
 	}
 	return need{recreate: true}
+}
+
+// routeOf returns how Proxmox migrates a guest. An apply first removes the devices that have left the Spec.
+func routeOf(p *planner, g *assess.Guest, stopped bool) *assess.Route {
+	if p.Want.Operation == nil {
+		g = p.WithoutDroppedDevices(g)
+	}
+	return p.RouteOf(g, stopped)
+}
+
+// startsOnTarget reports whether a guest that homelab has stopped can move first, and be started on its Target.
+func startsOnTarget(p *planner, g *assess.Guest) bool {
+	urgent := p.Quorum.TooFewRun && g.HoldsCluster()
+	return g.Record.Resting && !urgent && removedFromCluster(p, g) == "" && whyNoMigration(p, g) == "" && !mayMove(p, g, true).Blocks()
 }
 
 // whyNoMigration says why Proxmox cannot migrate a guest to its Target. It returns "" if nothing is known against it.
@@ -35,7 +49,7 @@ func whyNoMigration(p *planner, g *assess.Guest) string {
 	case g.Target.Obs == nil || !fact.IsYes(g.Target.Obs.GetStoragesKnown()):
 		return ""
 	}
-	return strings.Join(p.RouteOf(g, false).Obstacles, "\n")
+	return strings.Join(routeOf(p, g, false).Obstacles, "\n")
 }
 
 // stay says why a guest does not move. If the move is refused for good, the guest gets its other settings where it is.
@@ -60,7 +74,7 @@ func mayMove(p *planner, g *assess.Guest, migrates bool) block.Reason {
 	case g.Target.Obs == nil:
 		f.Add(block.Skipped(g.Target.Silence(p.Now)))
 	case migrates:
-		route := p.RouteOf(g, false)
+		route := routeOf(p, g, false)
 		checkMigration(p, g, route, &f)
 		if route.Stops != "" {
 			stops.Reason = route.Stops + ", so it must stop for the move"
@@ -92,7 +106,7 @@ func recheckMigration(p *planner, g *assess.Guest) block.Reason {
 	if v := mayMove(p, g, true); v.Blocks() {
 		return v
 	}
-	if why := p.RouteOf(g, false).Stops; why != "" {
+	if why := routeOf(p, g, false).Stops; why != "" {
 		return block.Refused(why + ", so it must stop for the move; for a new plan, run the same command again")
 	}
 	return block.Reason{}
@@ -131,13 +145,13 @@ func migrateGuests(p *planner, needs needs) {
 // If only a running VM can move, such settings wait for the next apply.
 func migrate(p *planner, g *assess.Guest, cause Cause, why string, settings restartNeed) {
 	d := Decision{Guest: g, Kind: Migrate, Cause: cause, Disrupts: MovesVM, Reason: why, Becomes: assess.Migrated(g)}
-	d.Route = p.RouteOf(g, false)
+	d.Route = routeOf(p, g, false)
 	if len(d.Route.Foreign) > 0 {
 		p.note(g, block.Warning(fmt.Sprintf("Proxmox does not move %s, and the VM does not start without it\ncopy the file to %s", strings.Join(d.Route.Foreign, ", "), g.Target.Name)))
 	}
-	restarts := settings.reason != "" && len(p.RouteOf(g, true).Obstacles) == 0
-	if g.NotStopped() && (d.Route.Stops != "" || restarts) {
-		settings.reason = why + "; " + cmp.Or(d.Route.Stops, settings.reason)
+	restarts := settings.reason != "" && len(routeOf(p, g, true).Obstacles) == 0
+	if g.NotStopped() && (d.Route.Stops != "" || restarts) || settings.start {
+		settings.reason = why + "; " + cmp.Or(d.Route.Stops, settings.reason, "it is stopped")
 		restart(p, d, settings, k3sUpdate{})
 		return
 	}

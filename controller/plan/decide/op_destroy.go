@@ -99,7 +99,7 @@ func destroyOne(p *planner, g *assess.Guest, data bool) block.Reason {
 	case staysAdopted(p, g):
 		return block.Info("it was adopted, so it is kept; to destroy it too: hlctl destroy --destroy " + g.Name)
 	case data:
-		g = assess.DroppingDetachedDisks(g)
+		g = assess.DroppingDataDisks(g)
 	}
 	if g.VM != nil {
 		if _, v := mayDestroy(p, g, withCluster, true); v.Blocks() {

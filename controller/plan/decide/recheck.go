@@ -49,6 +49,9 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	}
 	switch op {
 	case assess.OpDestroy:
+		if p.Want.Operation.DataDisks {
+			g = assess.DroppingDataDisks(g)
+		}
 		_, v := mayDestroy(p, g, withCluster, true)
 		return v
 	case assess.OpForgetCluster, assess.OpRestore:

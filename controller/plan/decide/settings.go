@@ -18,6 +18,7 @@ import (
 type restartNeed struct {
 	reason  string              // empty if it needs none
 	offline []*homelabv1.Change // the changes to make while it is stopped
+	start   bool                // it is stopped, and is started after its move
 }
 
 // changeSettings gives a guest the Spec's settings, and returns the restart that they need. It precedes a start, so
@@ -80,6 +81,10 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 				continue // attachHeld attaches it
 			}
 			c.Cost = homelabv1.ChangeCost_CHANGE_COST_RESTART
+		}
+		if key := c.GetSetting(); g.Target != nil && c.GetTo() != "" && (key == "pci" || key == "usb") {
+			p.note(g, block.Info(text+" is left until it is on "+g.Target.Name+"; then: hlctl apply"))
+			continue
 		}
 		if v := mayApplyChange(p, g, c); v.Blocks() {
 			v.Text = text + ": " + strings.TrimPrefix(v.Text, c.GetSetting()+": ")

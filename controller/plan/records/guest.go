@@ -70,6 +70,8 @@ type Guest struct {
 	Holder Holder `json:"holder,omitzero"`
 	// Keeper is the VM that was last chosen to keep the system disk. It is recorded before the move.
 	Keeper Keeper `json:"keeper,omitzero"`
+	// KeptHostKeys are the public SSH host keys of the system disks that are kept, by the disk's generation.
+	KeptHostKeys map[int32][]string `json:"keptHostKeys,omitempty"`
 	// Disk names the earlier VM whose system disk an undo restored. It is zero if the VM has its own disk.
 	Disk DiskOf `json:"disk,omitzero"`
 	// Began is when the creation of this generation started, and ReadyAt is when it was first healthy. Each is

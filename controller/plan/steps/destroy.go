@@ -27,7 +27,9 @@ func destroy(c *chain) {
 		moveDisks(c, homelabv1.Action_ACTION_DETACH, d.Holder, slots, fmt.Sprintf("its data disks (%s) are kept in VM %d", strings.Join(slots, ", "), d.Holder.VMID))
 	}
 	s := c.step(homelabv1.Action_ACTION_DESTROY, destroyReason(c))
-	s.Destroys, s.Loss, s.Slots = true, d.Loss, g.Disks().Data()
+	if s.Destroys, s.Loss = true, d.Loss; !g.Disks().GoWithVM() {
+		s.Slots = g.Disks().Data()
+	}
 	s.Kept, s.HolderVmid, s.HolderUuid = d.Kept, d.Kept.GetVmid(), d.KeeperUUID
 }
 

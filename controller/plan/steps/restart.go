@@ -23,7 +23,9 @@ func restart(c *chain) {
 		s.Changes, s.Deletes, s.Restarts, s.EtcdFull = c.Changes, c.Deletes, true, c.EtcdFull
 	}
 	if r.VM != "" {
-		c.step(homelabv1.Action_ACTION_STOP, r.VM).Restarts = true
+		if c.guest.NotStopped() || c.Kind != decide.Migrate {
+			c.step(homelabv1.Action_ACTION_STOP, r.VM).Restarts = true
+		}
 		changeOffline(c)
 		if c.Kind == decide.Migrate {
 			moveVM(c, "Proxmox moves it to "+c.guest.Target.Name+" while it is stopped")

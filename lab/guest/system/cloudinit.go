@@ -82,6 +82,11 @@ func (o *OS) cloudInit() *ciRun {
 	if doc == nil {
 		r.none = true
 		r.check("init-local", o.FS().Put("/run/cloud-init/disabled", nil, 0o644)) // by its generator
+		// What an earlier boot wrote for the network stays in force.
+		if text, err := o.FS().ReadFile(networkFile); err == nil {
+			r.nets, err = cloudinit.ParseNetwork(string(text))
+			r.check("init-local", err)
+		}
 		return r
 	}
 	o.mu.Lock()
