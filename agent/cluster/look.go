@@ -265,7 +265,7 @@ func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
 		}
 	}
 	// Until cloud-init has finished, a guest has the image's hostname.
-	if finished && p.Hostname.Known && want.GetNodeName() != "" && p.Hostname.Value != want.GetNodeName() {
+	if name := guest.Hostname(want); finished && p.Hostname.Known && name != "" && p.Hostname.Value != name {
 		l.SshWhy = anotherMachine
 	}
 	v := guest.Judge(want, p)

@@ -32,6 +32,15 @@ func Finished(want *homelabv1.GuestWant, p k3s.Probe) bool {
 		id != nil && id.GetGeneration() == 0
 }
 
+// Hostname returns the hostname that a guest must have. It returns "" for the system disk of an adopted VM, which
+// keeps its own.
+func Hostname(want *homelabv1.GuestWant) string {
+	if id := want.GetIdentity(); id != nil && id.GetGeneration() == 0 || want.GetDiskUuid() != "" && want.GetDiskGeneration() == 0 {
+		return ""
+	}
+	return want.GetNodeName()
+}
+
 // Judge decides from a probe whether a guest has booted: cloud-init has finished, the hostname is
 // the node name, and the addresses are as expected. cloud-init sets the hostname and addresses, so
 // they count only after it has finished.
@@ -55,7 +64,7 @@ func Judge(want *homelabv1.GuestWant, p k3s.Probe) Verdict {
 	switch {
 	case !p.Hostname.Known:
 		return Verdict{Waiting: "its hostname is unknown: " + p.Hostname.Reason}
-	case want.GetNodeName() != "" && p.Hostname.Value != want.GetNodeName():
+	case Hostname(want) != "" && p.Hostname.Value != Hostname(want):
 		text := fmt.Sprintf("its hostname is %s and should be %s", p.Hostname.Value, want.GetNodeName())
 		if p.CloudInit.Value.Status == "disabled" {
 			text += ": cloud-init is disabled in it"

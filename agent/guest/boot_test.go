@@ -84,6 +84,22 @@ func TestJudge(t *testing.T) {
 	}
 }
 
+func TestAnAdoptedVMKeepsItsHostname(t *testing.T) {
+	p := booted()
+	p.Hostname = reading("Media")
+	for _, c := range []struct {
+		generation int32
+		disk       string // the uuid of the adopted VM whose disk an undo brought back
+		booted     bool
+	}{{0, "", true}, {1, "", false}, {1, "u-0", true}} {
+		want := wanting(&homelabv1.Nic{Subnet: "192.168.4.0/24"})
+		want.Identity, want.DiskUuid = &homelabv1.Identity{Generation: c.generation}, c.disk
+		if v := guest.Judge(want, p); v.Booted != c.booted {
+			t.Errorf("%+v: %+v", c, v)
+		}
+	}
+}
+
 func TestWhereToLook(t *testing.T) {
 	told := []string{"10.42.0.1", "fe80::1", "192.168.4.9"}
 	want := wanting(&homelabv1.Nic{Address: "192.168.4.212/24", Subnet: "192.168.4.0/24"})

@@ -100,7 +100,7 @@ func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, e
 	if err != nil {
 		return nil, err
 	}
-	sh, err := Open(ctx, t, f.Agent(vm), want.GetIdentity(), Who{Hostname: want.GetNodeName(), MachineID: want.GetMachineId()})
+	sh, err := Open(ctx, t, f.Agent(vm), want.GetIdentity(), Who{Hostname: Hostname(want), MachineID: want.GetMachineId()})
 	if err != nil {
 		return nil, fmt.Errorf("guest %s: %w", want.GetIdentity().GetGuest(), err)
 	}
