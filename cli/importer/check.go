@@ -130,7 +130,16 @@ func (g *Guest) blockDefaults(defaults *spec.Guest) {
 			}
 		}
 	}
-	if disk := get(g.entry, "disk"); len(defaults.DiskOptions) > 0 && disk != nil && disk.Kind == yaml.ScalarNode {
+	if !defaults.Backup && get(g.entry, "backup") == nil {
+		g.put("backup", text(string(spec.BackupInclude)))
+	}
+	if defaults.State == spec.StateStopped && get(g.entry, "state") == nil {
+		g.put("state", text(string(spec.StateRunning)))
+	}
+	if len(defaults.Verify) > 0 {
+		g.put("verify", flow(list()))
+	}
+	if disk := get(g.entry, "disk"); (len(defaults.DiskOptions) > 0 || defaults.DiskBackup != "") && disk != nil && disk.Kind == yaml.ScalarNode {
 		alone := flow(block()) // a disk that is written as a mapping inherits no options
 		put(alone, "size", disk)
 		g.put("disk", alone)

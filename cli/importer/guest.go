@@ -9,15 +9,11 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/spec"
 )
-
-// systemSlot is the slot of a guest's system disk in a Spec.
-const systemSlot = "scsi0"
-
-var dataSlot = regexp.MustCompile(`^scsi([1-9]|[12][0-9]|30)$`)
 
 func (g *Guest) put(key string, value *yaml.Node) { put(g.entry, key, value) }
 
@@ -92,29 +88,17 @@ func (g *Guest) lifecycle() {
 // disks writes the system disk and the data disks. A Spec allows only SCSI slots.
 func (g *Guest) disks(n *names) {
 	hw := g.VM.GetHardware()
-	system, data := hw.GetSystemDisk(), slices.Clone(hw.GetDataDisks())
+	system := change.SystemDiskOf(hw)
 	if system == nil {
-		i := slices.IndexFunc(data, func(d *homelabv1.Disk) bool { return !dataSlot.MatchString(d.GetSlot()) })
-		if i < 0 {
-			g.note("fill in disk: its system disk is unknown")
-			return
-		}
-		system = data[i]
-		data = slices.Delete(data, i, i+1)
-		g.note("its system disk stays at %s; if the guest is recreated, it gets one at %s", system.GetSlot(), systemSlot)
+		g.note("fill in disk: its system disk is unknown")
+		return
 	}
-	size := text(spec.FormatSize(max(spec.MinDisk, specSize(system.GetSizeBytes()))))
-	if o := options(system.GetOptions()); o != nil && system.GetSlot() == systemSlot {
-		both := flow(block())
-		put(both, "size", size)
-		put(both, "options", o)
-		size = both
-	}
-	g.put("disk", size)
+	g.systemDisk(system)
+	data := slices.DeleteFunc(slices.Clone(hw.GetDataDisks()), func(d *homelabv1.Disk) bool { return d == system })
 	all := list()
 	for _, d := range data {
-		if !dataSlot.MatchString(d.GetSlot()) || d.GetStorage() == "" || d.GetSizeBytes() == 0 {
-			g.note("its disk at %s (%s%s) is not managed: data disks of the Spec are at scsi1 to scsi30", d.GetSlot(), human.Size(d.GetSizeBytes()), on(d.GetStorage()))
+		if !change.IsDataSlot(d.GetSlot()) || d.GetStorage() == "" || d.GetSizeBytes() == 0 {
+			g.note("its disk at %s (%s) is not managed: data disks of the Spec are at scsi1 to scsi30", d.GetSlot(), describe(d))
 			continue
 		}
 		disk := flow(block())
@@ -137,11 +121,33 @@ func (g *Guest) disks(n *names) {
 	}
 }
 
-func on(storage string) string {
-	if storage == "" {
-		return ""
+func (g *Guest) systemDisk(d *homelabv1.Disk) {
+	size, disk := text(spec.FormatSize(max(spec.MinDisk, specSize(d.GetSizeBytes())))), flow(block())
+	put(disk, "size", size)
+	if o := options(d.GetOptions()); o != nil {
+		put(disk, "options", o)
 	}
-	return " on " + storage
+	if d.GetSlot() != change.SystemSlot {
+		g.note("its system disk stays at %s; if the guest is recreated, it gets one at %s", d.GetSlot(), change.SystemSlot)
+		if d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE { // at scsi0, the guest's key backup says so
+			put(disk, "backup", text(string(spec.BackupExclude)))
+		}
+	}
+	if len(disk.Content) == 2 {
+		disk = size
+	}
+	g.put("disk", disk)
+}
+
+func describe(d *homelabv1.Disk) string {
+	text := human.Size(d.GetSizeBytes())
+	if d.GetStorage() != "" {
+		text += " on " + d.GetStorage()
+	}
+	if d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE {
+		text += ", backup=0"
+	}
+	return text
 }
 
 // specSize returns a size that a Spec accepts: unchanged if it is whole MiB, else rounded up to GiB as in Proxmox.

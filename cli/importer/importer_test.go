@@ -66,7 +66,8 @@ func box() *homelabv1.VirtualMachine {
 		Vmid: 118, Name: "Old.Box", Uuid: "u-118", Readable: yes, Power: homelabv1.Power_POWER_STOPPED, OtherSettings: []string{"sata0: /dev/sdb"}, Hardware: &homelabv1.Hardware{
 			Name: "Old.Box", Cpus: 1, MemoryBytes: 1000 << 20, Firmware: homelabv1.Firmware_FIRMWARE_SEABIOS,
 			DataDisks: []*homelabv1.Disk{
-				{Slot: "virtio0", Storage: "local-zfs", SizeBytes: 8 * gib, Options: map[string]string{"cache": "writeback"}}, {Slot: "sata3", SizeBytes: 2 * gib},
+				{Slot: "virtio0", Storage: "local-zfs", SizeBytes: 8 * gib, Options: map[string]string{"cache": "writeback"}, Backup: homelabv1.Backup_BACKUP_EXCLUDE},
+				{Slot: "sata3", SizeBytes: 2 * gib, Backup: homelabv1.Backup_BACKUP_EXCLUDE},
 			},
 			Nics: []*homelabv1.Nic{{Bridge: "vmbr0", Mac: "BC:24:11:00:00:02", Address: "198.51.100.9/24"}},
 			Usb:  []string{"spice,usb2=1"}, Options: map[string]string{"searchdomain": "home.arpa", "protection": "1"},
@@ -120,9 +121,11 @@ func TestTheSpecOfAVMChangesNothingOfIt(t *testing.T) {
 	withDefaults := strings.Replace(home, "  tags: [k8s]\n", "  options: {vga: std, numa: 0}\n  startup: {order: 3, up: 9}\n", 1)
 	withDefaults = strings.Replace(withDefaults, "vmid: 201,", "vmid: 201, options: {vga: },", 1)
 	closed, _, _ := strings.Cut(home, "\n# The cluster.")
+	noBackups := strings.Replace(home, "  tags: [k8s]\n", "  backup: exclude\n  state: stopped\n  verify: [test -e /dev/dri]\n", 1)
 	odd := media()
+	odd.Hardware.ExcludeFromBackup, odd.Hardware.DataDisks[0].Backup = false, homelabv1.Backup_BACKUP_EXCLUDE
 	odd.Hardware.Startup, odd.Hardware.Pci, odd.Hardware.Nics[0].Mtu = &homelabv1.Startup{DownSeconds: 5}, []string{"pcie=on,host=01:00.0"}, 1
-	for name, file := range map[string]string{"into a Spec": home, "a new Spec": "", "with defaults": withDefaults, "closed": "---\n" + closed + "---\n"} {
+	for name, file := range map[string]string{"into a Spec": home, "a new Spec": "", "with defaults": withDefaults, "no backups": noBackups, "closed": "---\n" + closed + "---\n"} {
 		for _, vm := range []*homelabv1.VirtualMachine{media(), box(), odd} {
 			im, text, sp := imported(t, file, vm)
 			if im.Open() {
@@ -133,12 +136,18 @@ func TestTheSpecOfAVMChangesNothingOfIt(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, c := range change.Diff(change.Target(want, vm.GetHardware(), nil), vm.GetHardware()) {
+			have := proto.CloneOf(vm.GetHardware())
+			if have.SystemDisk = change.SystemDiskOf(have); have.GetSystemDisk().GetSlot() != change.SystemSlot {
+				if all := change.DiffSystemDisk(want, have.GetSystemDisk()); len(all) > 0 {
+					t.Errorf("%s: %v\n%s", name, all, text)
+				}
+			}
+			for _, c := range change.Diff(change.Target(want, have, nil), have) {
 				if g.Own[change.Key(c.GetSetting())] { // all that is changed of an adopted guest
 					t.Errorf("%s: %s %s: %q -> %q\n%s", name, vm.GetName(), c.GetSetting(), c.GetFrom(), c.GetTo(), text)
 				}
 			}
-			if g.Standby() != (vm.GetPower() == homelabv1.Power_POWER_STOPPED) {
+			if g.Standby() != (vm.GetPower() == homelabv1.Power_POWER_STOPPED) || len(g.Verify) > 0 {
 				t.Errorf("%s: %s is not as it is:\n%s", name, vm.GetName(), text)
 			}
 		}
@@ -184,7 +193,8 @@ func TestWhatTheSpecCannotSayIsACommentWithTheReason(t *testing.T) {
 	for _, part := range []string{
 		`# its name in Proxmox is "Old.Box"`,
 		"# its system disk stays at virtio0",
-		"# its disk at sata3 (2 GiB) is not managed",
+		"disk: {size: 8GiB, options: {cache: writeback}, backup: exclude}",
+		"# its disk at sata3 (2 GiB, backup=0) is not managed",
 		"# left out: usb: ['spice,usb2=1']: ",
 		"# not managed, and lost if it is recreated: sata0: /dev/sdb",
 		"# left out: options.searchdomain: home.arpa: ",

@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -84,6 +85,10 @@ func (c *creator) fill(s *homelabv1.Step, rec records.Guest, want *homelabv1.Gue
 		target.DataDisks = h.GetDataDisks()
 		proto.Reset(h)
 		proto.Merge(h, target)
+	}
+	if change.Protects(h.GetOptions()) { // the flag would stop the steps that follow, so a later plan sets it
+		h.Options = maps.Clone(h.GetOptions())
+		delete(h.Options, change.Protection)
 	}
 	return c.images.fillGuest(s, rec, want)
 }

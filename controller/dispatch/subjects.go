@@ -159,7 +159,7 @@ func adoptedRecord(r *run, s *homelabv1.Step, old records.Guest) records.Guest {
 	if g == nil {
 		return rec
 	}
-	rec.NodeName, rec.Role = g.NodeName(), fleet.RoleOf(g)
+	rec.NodeName, rec.Role, rec.AtAdoption = g.NodeName(), fleet.RoleOf(g), change.Digests(r.sp, g)
 	if vm := fleet.VMOf(r.state.Hosts[s.GetHost()], rec); vm != nil {
 		rec.MACs, rec.MemoryBytes, rec.Addresses = vm.GetMacs(), vm.GetMemoryBytes(), vm.GetAddresses()
 		rec.DataDisks = fleet.AttachedDisks(fleet.DataDisks(r.sp, g), vm)

@@ -65,7 +65,7 @@ func checkNames(sp *spec.Spec, w fleet.State) error {
 	}
 	slices.Sort(names)
 	if op != nil && op.Kind == assess.OpAdopt {
-		return errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no guest %s; to add the VM to it: hlctl import VMID -f homelab.yaml --write, then the same command with -f homelab.yaml", named[i])
+		return errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no guest %s; if your file has it, add -f homelab.yaml; to add the VM to the file first: hlctl import VMID -f homelab.yaml --write", named[i])
 	}
 	return errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s (there are %s); see: hlctl guests", named[i], strings.Join(names, ", "))
 }

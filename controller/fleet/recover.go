@@ -112,6 +112,9 @@ func correctedRecords(sp *spec.Spec, w State) map[string]records.Guest {
 				rec.DataDisks = AttachedDisks(DataDisks(sp, g), vm)
 			}
 		}
+		if rec.Generation == 0 && rec.UUID != "" && rec.AtAdoption == nil { // the record is older, or was lost
+			rec.AtAdoption, changed = change.Digests(sp, sp.Guests[name]), true
+		}
 		switch {
 		case rec.UUID == "" || !Answers(w.Hosts[rec.Host]):
 		case rec.Resting && vm.GetPower() == homelabv1.Power_POWER_RUNNING:

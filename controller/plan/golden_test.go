@@ -205,6 +205,7 @@ func (s *story) remember(t *testing.T, text []byte) {
 			Node       string
 			Role       string
 			Image      string            // NAME or NAME DIGEST
+			AtAdoption map[string]string `yaml:"atAdoption"` // the digests that were not those of the Spec
 			Inside     map[string]string // where it has other settings than the Spec says; unset is unknown
 		}
 		Images  map[string]string // the digest that a name stands for
@@ -239,6 +240,10 @@ func (s *story) remember(t *testing.T, text []byte) {
 		if g.Inside != nil {
 			r.Inside = change.Inside(s.want.Spec, s.want.Spec.Guests[name])
 			maps.Copy(r.Inside, g.Inside)
+		}
+		if g.AtAdoption != nil {
+			r.AtAdoption = change.Digests(s.want.Spec, s.want.Spec.Guests[name])
+			maps.Copy(r.AtAdoption, g.AtAdoption)
 		}
 		r.Image, r.ImageSHA256, _ = strings.Cut(g.Image, " ")
 		if g.Generation == 0 && g.VMID != 0 && g.Adopted {

@@ -12,7 +12,7 @@ import (
 
 // byHand is the user-data that an administrator gives a VM: a login and the guest agent.
 const byHand = `#cloud-config
-hostname: media
+hostname: Jellyfin
 packages: [qemu-guest-agent]
 runcmd:
 - [systemctl, start, qemu-guest-agent]
@@ -62,7 +62,7 @@ func TestAnImportedVMIsLikeOneOfOurs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	edited := strings.NewReplacer("cpus: 3", "cpus: 4", "tags: [prod, web]", "tags: [prod]", "balloon: 1024, ", "").Replace(string(text))
+	edited := strings.NewReplacer("cpus: 3", "cpus: 4", "tags: [prod, web]", "tags: [prod]", "balloon: 1024, ", "protection: 1, ").Replace(string(text))
 	if err := os.WriteFile(l.spec, []byte(edited), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -71,11 +71,17 @@ func TestAnImportedVMIsLikeOneOfOurs(t *testing.T) {
 	if !strings.Contains(conf.text, "cores: 4") || !strings.Contains(conf.text, "tags: prod\n") || strings.Contains(conf.text, "balloon") {
 		t.Errorf("the Spec is not followed:\n%s", conf.text)
 	}
+	l.mustApply(l.spec, 0)
+	if conf = l.confOf("media"); !strings.Contains(conf.text, "protection: 1") {
+		t.Errorf("it is not protected:\n%s", conf.text)
+	}
+	l.qm("pve1", "set", "117", "--protection", "0")
 	l.mustDo(0, "guests", "stop", "media")
 	l.mustDo(0, "guests", "start", "media")
 	l.mustDo(0, "guests", "recreate", "media", "--destroy", "media")
 	if now := l.guests()["media"]; now.Health != "healthy" || len(now.Addresses) != 1 || now.Addresses[0] != address {
 		t.Errorf("%+v", now)
 	}
+	l.mustApply(l.spec, 0) // protects the new VM
 	l.mustChangeNothing(l.spec)
 }

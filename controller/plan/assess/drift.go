@@ -22,6 +22,10 @@ func (st *State) Drift(g *Guest) Drift { return Drift{st, g} }
 
 // Hardware returns the VM settings that differ.
 func (dr Drift) Hardware() []*homelabv1.Change {
+	return slices.DeleteFunc(dr.differences(), func(c *homelabv1.Change) bool { return dr.g.Adopted() && !dr.carriesOut(c) })
+}
+
+func (dr Drift) differences() []*homelabv1.Change {
 	if dr.g.VM == nil || dr.g.VM.GetHardware() == nil || dr.g.VM.GetHalfBuilt() || !fact.IsYes(dr.g.VM.GetReadable()) || dr.st.Spec.Guests[dr.g.Name] == nil {
 		return nil
 	}
@@ -30,14 +34,9 @@ func (dr Drift) Hardware() []*homelabv1.Change {
 		return nil // the host lacks a storage or bridge, which another note reports
 	}
 	all := change.Diff(change.Target(want, dr.g.VM.GetHardware(), dr.g.Record.LastApplied()), dr.g.VM.GetHardware())
-	all = slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
+	return slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
 		return change.Releases(c) && dr.g.Disks().ForeignAt(c.GetSetting()) != nil
 	})
-	if dr.g.Adopted() {
-		// In an adopted VM, only the keys in the guest's own entry count.
-		all = slices.DeleteFunc(all, func(c *homelabv1.Change) bool { return !dr.g.Want.Own[change.Key(c.GetSetting())] })
-	}
-	return all
 }
 
 // Inside returns the settings inside the guest that differ, as far as the record shows them.
@@ -126,7 +125,9 @@ func (dr Drift) Unmanaged() []string {
 	has, wanted := slices.Clone(vm.GetTags()), slices.Clone(w.Tags)
 	slices.Sort(has)
 	slices.Sort(wanted)
-	differs("tags", List(has), List(slices.Compact(wanted)))
+	if !dr.g.Adopted() || w.Own["tags"] {
+		differs("tags", List(has), List(slices.Compact(wanted)))
+	}
 	if vm.GetOnboot() != w.OnBoot {
 		differs("onboot", fmt.Sprint(vm.GetOnboot()), fmt.Sprint(w.OnBoot))
 	}

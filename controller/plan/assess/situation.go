@@ -169,7 +169,7 @@ func (st *State) Conflict(g *Guest) block.Reason {
 	}
 	if named := st.Fleet.Named[g.Name]; len(named) > 0 {
 		p := named[0]
-		return block.Refused(fmt.Sprintf("VM %d on %s has its name, but is another VM: %s\nit is not changed; to manage it: hlctl guests adopt %s --vmid %[1]d; otherwise rename one of them", p.VM.GetVmid(), p.Host, p.WhyNot(), g.Name))
+		return block.Refused(fmt.Sprintf("VM %d on %s has its name, but is another VM: %s\nit is not changed; to manage it: hlctl guests adopt %s --vmid %[1]d -f %[5]s; otherwise rename one of them", p.VM.GetVmid(), p.Host, p.WhyNot(), g.Name, st.file()))
 	}
 	vm := g.Host.VMs[int32(g.Want.VMID)]
 	switch {
@@ -190,7 +190,7 @@ func (st *State) Conflict(g *Guest) block.Reason {
 	if p.Guest != "" {
 		return block.Refused(fmt.Sprintf("VM %d%s on %s is another guest of homelab: %s\nit is not changed; change guests.%s.vmid (%s)", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.Guest, g.Name, st.At("guests."+g.Name+".vmid")))
 	}
-	return block.Refused(fmt.Sprintf("VM %d%s on %s belongs to somebody else: %s\nit is not changed; to manage it: hlctl guests adopt %[5]s; otherwise change guests.%[5]s.vmid (%[6]s)", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.WhyNot(), g.Name, st.At("guests."+g.Name+".vmid")))
+	return block.Refused(fmt.Sprintf("VM %d%s on %s belongs to somebody else: %s\nit is not changed; to manage it: hlctl guests adopt %[5]s -f %[7]s; otherwise change guests.%[5]s.vmid (%[6]s)", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.WhyNot(), g.Name, st.At("guests."+g.Name+".vmid"), st.file()))
 }
 
 // situationByPower classifies a VM of ours by its process.

@@ -21,6 +21,7 @@
 package assess
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -121,15 +122,14 @@ func (st *State) GuestOfNode(node string) *Guest { return st.byNode[node] }
 // At returns the place of a key in the Spec, such as homelab.yaml:14. If the line is unknown, it returns
 // the file name alone.
 func (st *State) At(path string) string {
-	file := st.Spec.File
-	if file == "" {
-		file = "homelab.yaml"
-	}
+	file := st.file()
 	if line, _ := st.Spec.Line(path); line > 0 {
 		return fmt.Sprintf("%s:%d", file, line)
 	}
 	return file
 }
+
+func (st *State) file() string { return cmp.Or(st.Spec.File, "homelab.yaml") }
 
 // CorrectAdvice returns the last line of a refusal that an edit of the Spec resolves.
 func (st *State) CorrectAdvice(path string) string {

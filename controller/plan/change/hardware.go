@@ -3,6 +3,7 @@ package change
 import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pveparse"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -79,4 +80,17 @@ func Memory(g *spec.Guest, remembered int64) int64 {
 		return remembered
 	}
 	return g.Memory.Bytes
+}
+
+// Protection is the option for Proxmox's protection flag.
+const Protection = "protection"
+
+// Protects reports whether options switch the protection flag on.
+func Protects(options map[string]string) bool {
+	return pveparse.Same(Protection, options[Protection], "1")
+}
+
+// SetsProtection reports whether a change switches the protection flag on.
+func SetsProtection(c *homelabv1.Change) bool {
+	return c.GetSetting() == "options."+Protection && pveparse.Same(Protection, c.GetTo(), "1")
 }

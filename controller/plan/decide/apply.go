@@ -34,6 +34,7 @@ func apply(p *planner) {
 	freeKeptDisks(p)
 	verifyGuests(p)
 	placeSnippets(p, assess.Operation{})
+	protectGuests(p)
 	noteGuests(p)
 	noteHosts(p)
 	noteDropped(p)

@@ -43,6 +43,9 @@ func noteDrift(p *planner, g *assess.Guest) {
 	if d := p.Drift(g).Unmanaged(); len(d) > 0 {
 		p.note(g, block.Info("differs from the Spec: "+strings.Join(d, ", ")))
 	}
+	for _, text := range p.Drift(g).LeftOut() {
+		p.note(g, block.Info(text))
+	}
 }
 
 // noteLookalikes warns of other VMs that have the guest's mark or name.

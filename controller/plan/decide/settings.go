@@ -70,7 +70,7 @@ func joinNonEmpty(texts ...string) string {
 // why the others stay. restarts describes the changes that take effect only at the next start.
 func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change, restarts []string) {
 	var atRecreation []*homelabv1.Change
-	for _, c := range append(p.Drift(g).Hardware(), p.Drift(g).Inside()...) {
+	for _, c := range append(slices.DeleteFunc(p.Drift(g).Hardware(), change.SetsProtection), p.Drift(g).Inside()...) {
 		text := action.ChangeText(c)
 		if change.InGuest(c.GetSetting()) && c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RECREATE && !reachable(p, g) {
 			p.note(g, block.Info(text+" is left for later: it has not booted"))

@@ -63,6 +63,8 @@ type Guest struct {
 	Found   *homelabv1.Hardware `json:"found,omitempty"`
 	// Inside holds the in-guest settings (change.Inside) applied at creation or later; nil if unknown.
 	Inside map[string]string `json:"inside,omitempty"`
+	// AtAdoption holds the digests of the Spec's settings (change.Digests) when the VM was adopted; nil if unknown.
+	AtAdoption map[string]string `json:"atAdoption,omitempty"`
 	// DataDisks are the disks of the Spec that its VM got, until they are released.
 	DataDisks []Disk `json:"dataDisks,omitempty"`
 	// Holder is the VM that receives the data disks. It is recorded before the move, and cleared when the disks

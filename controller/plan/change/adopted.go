@@ -1,0 +1,71 @@
+package change
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+var dataSlot = regexp.MustCompile(`^scsi([1-9]|[12][0-9]|30)$`)
+
+// IsDataSlot reports whether a Spec can have a data disk in a slot.
+func IsDataSlot(slot string) bool { return dataSlot.MatchString(slot) }
+
+// SystemDiskOf returns the disk that the Spec's key disk stands for, or nil. In a VM without scsi0, that is the
+// first disk that cannot be a data disk.
+func SystemDiskOf(h *homelabv1.Hardware) *homelabv1.Disk {
+	if i := slices.IndexFunc(h.GetDataDisks(), func(d *homelabv1.Disk) bool { return !IsDataSlot(d.GetSlot()) }); i >= 0 && h.GetSystemDisk() == nil {
+		return h.GetDataDisks()[i]
+	}
+	return h.GetSystemDisk()
+}
+
+// DiffSystemDisk compares the wanted system disk with one in another slot than scsi0.
+func DiffSystemDisk(want *homelabv1.Hardware, have *homelabv1.Disk) []*homelabv1.Change {
+	var l list
+	d := want.GetSystemDisk()
+	l.disk("disk", &homelabv1.Disk{Slot: have.GetSlot(), SizeBytes: d.GetSizeBytes(), Options: merge(d.GetOptions(), have.GetOptions(), nil)}, have)
+	if hasBackup(have) {
+		l.differ(have.GetSlot()+".backup", "backup", backup(nil, have), backup(want, d))
+	}
+	return l.changes
+}
+
+// Digests returns a digest for each setting of a guest that apply may leave out of an adopted VM. Those of the
+// adoption show which settings the Spec has changed since.
+func Digests(sp *spec.Spec, g *spec.Guest) map[string]string {
+	all, inside := map[string]string{}, Inside(sp, g)
+	put := func(setting string, value any) {
+		text, _ := json.Marshal(value) // cannot fail for values of a Spec
+		all[setting] = fmt.Sprintf("%.8x", sha256.Sum256(text))
+	}
+	for _, setting := range []string{SSHKeys, DNS, Search, Gateway, "image", "user", "cdrom", "cloudInit"} {
+		put(setting, inside[setting])
+	}
+	for i := range g.NICs {
+		put(AddressOf(i), inside[AddressOf(i)])
+	}
+	put("firmware", g.Firmware)
+	put("machine", g.Machine)
+	put("hookscript", g.HookScript)
+	put("startup", g.Startup.String())
+	put("tags", words(g.Tags))
+	put("options", fmt.Sprint(g.Options))
+	put("backup", g.Backup)
+	if g.K3s != nil && sp.K3s != nil {
+		put("k3s.role", g.K3s.Role)
+		put("k3s.version", sp.K3s.Version)
+		put("k3s.config", sp.K3s.ConfigOf(g.K3s))
+		files := map[string]string{}
+		for _, f := range sp.K3s.FilesOf(g.K3s) {
+			files[f.Setting] = f.Sum()
+		}
+		put("files of k3s", files)
+	}
+	return all
+}
