@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"cmp"
 	"crypto/sha256"
 	_ "embed"
 	"encoding/hex"
@@ -24,20 +25,21 @@ type File struct {
 	stated string
 }
 
-// Sum returns a short digest of Text and From, for detecting changes.
+// Sum returns a short digest of what the Spec states, for detecting changes. It omits our additions, because
+// they alone are no reason to restart k3s.
 func (f File) Sum() string {
 	h := sha256.New()
 	_, _ = io.WriteString(h, f.From+"\x00")
-	for text := f.Text; text != ""; text = text[min(len(text), 1<<16):] { // in pieces, because a manifest can be large
+	for text := cmp.Or(f.stated, f.Text); text != ""; text = text[min(len(text), 1<<16):] { // in pieces, because a manifest can be large
 		_, _ = io.WriteString(h, text[:min(len(text), 1<<16)])
 	}
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// Is reports whether a member that got a file with the digest sum needs no update. Earlier releases
-// wrote only what the Spec stated, and our additions alone are no reason to restart k3s.
+// Is reports whether a member that got a file with the digest sum needs no update. Some releases
+// recorded the digest with our additions.
 func (f File) Is(sum string) bool {
-	return sum == f.Sum() || f.stated != "" && sum == File{Text: f.stated}.Sum()
+	return sum == f.Sum() || f.stated != "" && sum == File{Text: f.Text}.Sum()
 }
 
 // IsFile reports whether a Spec key, including its "k3s." prefix, is written to a separate file.

@@ -27,6 +27,13 @@ func TestAProxyIsBypassedForTheSpecsAddresses(t *testing.T) {
 	if !file.Is(earlier) || file.Is("") {
 		t.Error("a member of an earlier release would restart, or one without the file would not")
 	}
+	more := Extras{Env: x.Env, Direct: []string{"198.51.100.0/24"}}.Files(Agent)[0]
+	if !more.Is(file.Sum()) || !file.Is(File{Text: file.Text}.Sum()) {
+		t.Error("our own additions restart k3s")
+	}
+	if (Extras{Env: map[string]string{"https_proxy": "other.lan:3128"}}).Files(Agent)[0].Is(file.Sum()) {
+		t.Error("another proxy does not restart k3s")
+	}
 	if none := (Extras{Env: map[string]string{"NO_PROXY": "nas"}, Direct: x.Direct}); none.Proxy() != nil || none.Files(Agent)[0].Text != "NO_PROXY=\"nas\"\n" {
 		t.Error("NO_PROXY alone counts as a proxy")
 	}
