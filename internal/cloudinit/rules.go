@@ -3,6 +3,7 @@ package cloudinit
 import (
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -95,6 +96,7 @@ func checkRules(root *yaml.Node) Faults {
 		case isSwitch:
 			f.Warn(key, name, "is ignored: the agent creates the host key, and recognises the guest by it")
 		}
+		f.checkFilled(name, v)
 		switch name {
 		case "users":
 			if v.Kind != yaml.SequenceNode {
@@ -127,6 +129,26 @@ func checkRules(root *yaml.Node) Faults {
 		}
 	}
 	return f
+}
+
+// plainKeys hold neither scripts nor templates of cloud-init's own, so ${x} means nothing in them.
+var plainKeys = strings.Fields("fqdn timezone locale keyboard packages users groups ssh_authorized_keys ssh_import_id mounts resolv_conf")
+
+func (f *Faults) checkFilled(key string, v *yaml.Node) {
+	if !slices.Contains(plainKeys, key) {
+		return
+	}
+	if n := yamlnode.Placeholder(v); n != nil {
+		f.Warn(n, key, yamlnode.Unfilled)
+	}
+}
+
+// Files returns the paths in write_files.
+func (c *Config) Files() (paths []string) {
+	for _, file := range yamlnode.Items(yamlnode.Get(c.root, "write_files")) {
+		paths = append(paths, path.Clean(yamlnode.Text(file, "path")))
+	}
+	return paths
 }
 
 // listUsers gives each name in users an entry of its own. cloud-init also takes names with commas

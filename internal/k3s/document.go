@@ -23,6 +23,8 @@ type Manifest struct {
 	Bytes   int // the size of the text, and of what its aliases repeat
 	// Incomplete names the first document that lacks apiVersion or kind, or is nil.
 	Incomplete error
+	// Doubt names the first object that will not do what its author meant, or is nil.
+	Doubt error
 }
 
 // surrogate matches the escape with which JSON writes half of a character such as an emoji.
@@ -55,7 +57,14 @@ func ReadManifest(text string) (Manifest, error) {
 		if m.Bytes += repeated; m.Bytes-len(text) > MaxManifests {
 			return Manifest{}, ErrManifestSize
 		}
-		m.Objects = append(m.Objects, objectsOf(root)...)
+		for _, o := range objectsOf(root) {
+			if m.Doubt == nil {
+				m.Doubt = o.doubt()
+			}
+			if o.Name != "" {
+				m.Objects = append(m.Objects, o)
+			}
+		}
 		for _, key := range []string{"apiVersion", "kind"} {
 			if m.Incomplete == nil && textOf(root, key) == "" {
 				m.Incomplete = fmt.Errorf("line %d: the object has no %s", root.Line, key)

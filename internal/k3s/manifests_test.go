@@ -11,9 +11,12 @@ func TestObjectsThatHoldDataAreGuarded(t *testing.T) {
 	const flow = `"objectset.rio.cattle.io/prune": "false", "homelab/guarded": "true"`
 	const head = "apiVersion: v1\nkind: Namespace\n"
 	for name, tc := range map[string]struct{ text, want string }{
-		"no labels":    {head + "metadata:\n  name: db\n", head + "metadata:\n  \"labels\": {" + flow + "}\n  name: db\n"},
-		"labels":       {head + "metadata:\n  labels:\n    a: b\n  name: db\n", head + "metadata:\n  labels:\n    " + strings.Replace(flow, ", ", "\n    ", 1) + "\n    a: b\n  name: db\n"},
-		"empty labels": {head + "metadata: {name: ä, labels: {}}", head + "metadata: {name: ä, labels: {" + flow + "}}"},
+		"no labels":              {head + "metadata:\n  name: db\n", head + "metadata:\n  \"labels\": {" + flow + "}\n  name: db\n"},
+		"labels":                 {head + "metadata:\n  labels:\n    a: b\n  name: db\n", head + "metadata:\n  labels:\n    " + strings.Replace(flow, ", ", "\n    ", 1) + "\n    a: b\n  name: db\n"},
+		"empty labels":           {head + "metadata: {name: ä, labels: {}}", head + "metadata: {name: ä, labels: {" + flow + "}}"},
+		"labels without a value": {head + "metadata:\n  labels: # none\n  name: db\n", head + "metadata:\n  labels: {" + flow + "} # none\n  name: db\n"},
+		"the same at the end":    {head + "metadata:\n  name: db\n  labels:", head + "metadata:\n  name: db\n  labels: {" + flow + "}"},
+		"null labels":            {head + "metadata: {labels: null, name: db}", head + "metadata: {labels:  {" + flow + "}, name: db}"},
 		"a list in JSON": {
 			`{"kind":"List","items":[{"kind":"PersistentVolumeClaim","metadata":{"name":"a"}},{"kind":"Namespace","metadata":{"name":"b"}}]}`,
 			`{"kind":"List","items":[{"kind":"PersistentVolumeClaim","metadata":{"labels": {` + flow + `}, "name":"a"}},{"kind":"Namespace","metadata":{"labels": {` + flow + `}, "name":"b"}}]}`,

@@ -25,7 +25,7 @@ type Object struct {
 	// Stays is true if the manifest's author set PruneLabel, so that k3s never deletes the object.
 	Stays bool
 
-	metadata *yaml.Node
+	node, metadata *yaml.Node
 }
 
 // ObjectID identifies an object across API versions: KIND[.GROUP]/[NAMESPACE/]NAME, in lower case.
@@ -69,7 +69,7 @@ func ObjectsIn(text string) ([]Object, error) {
 }
 
 // objectsOf returns a document's object, or its items. The items of a ConfigMapList and the like may
-// omit their apiVersion and kind.
+// omit their apiVersion and kind. An object may lack its name.
 func objectsOf(root *yaml.Node) (all []Object) {
 	list, nodes := objectOf(root), []*yaml.Node{root}
 	if items := valueOf(root, "items"); items != nil && items.Kind == yaml.SequenceNode {
@@ -80,7 +80,7 @@ func objectsOf(root *yaml.Node) (all []Object) {
 		if o.Kind == "" && o.APIVersion == "" {
 			o.Kind, o.APIVersion = strings.TrimSuffix(list.Kind, "List"), list.APIVersion
 		}
-		if o.Kind != "" && o.Name != "" {
+		if o.Kind != "" {
 			all = append(all, o)
 		}
 	}
@@ -92,7 +92,7 @@ func objectOf(n *yaml.Node) Object {
 	labels := valueOf(metadata, "labels")
 	return Object{
 		APIVersion: textOf(n, "apiVersion"), Kind: textOf(n, "kind"), Namespace: textOf(metadata, "namespace"), Name: textOf(metadata, "name"),
-		Stays: textOf(labels, PruneLabel) == "false" && textOf(labels, guardLabel) == "", metadata: metadata,
+		Stays: textOf(labels, PruneLabel) == "false" && textOf(labels, guardLabel) == "", node: n, metadata: metadata,
 	}
 }
 
@@ -100,12 +100,13 @@ func objectOf(n *yaml.Node) Object {
 type insertion struct {
 	line, column int
 	text         string
+	replaces     int // the bytes at that position that are removed
 }
 
 // Guarded returns the manifest with PruneLabel added to each object that holds data. k3s then never
 // deletes such an object, even if a server that was off deploys its older copy of the file. The
 // rest of the text is unchanged. Guarded skips objects whose labels are shared through an anchor,
-// or are not a mapping.
+// or are neither a mapping nor empty.
 func Guarded(text string) string {
 	if isJSON(text) {
 		text = plainSlashes(text) // the positions of the objects refer to this text
@@ -138,11 +139,11 @@ func insert(text string, edits []insertion) string {
 	edits = slices.Compact(edits) // an alias repeats an object
 	var b strings.Builder
 	line, column, copied := 1, 1, 0
-	for at, r := range text {
+	for at, r := range text + "\n" { // an edit may be at the very end
 		if len(edits) > 0 && edits[0].line == line && edits[0].column == column {
 			b.WriteString(text[copied:at])
 			b.WriteString(edits[0].text)
-			edits, copied = edits[1:], at
+			edits, copied = edits[1:], min(at+edits[0].replaces, len(text))
 		}
 		if column++; r == '\n' {
 			line, column = line+1, 1
@@ -166,14 +167,16 @@ func guard(o Object) (edit insertion, ok bool) {
 		into, entries = o.metadata, []string{`"labels": {` + strings.Join(entries, ", ") + `}`}
 	}
 	switch {
+	case into.Tag == "!!null" && into.Anchor == "" && into.Style == 0:
+		return insertion{into.Line, into.Column, " {" + strings.Join(entries, ", ") + "}", len(into.Value)}, true
 	case into.Kind != yaml.MappingNode || into.Anchor != "" || valueOf(into, PruneLabel) != nil:
 		return edit, false
 	case len(into.Content) == 0:
-		return insertion{into.Line, into.Column + 1, strings.Join(entries, ", ")}, true
+		return insertion{into.Line, into.Column + 1, strings.Join(entries, ", "), 0}, true
 	}
 	first, between := into.Content[0], ", "
 	if into.Style&yaml.FlowStyle == 0 {
 		between = "\n" + strings.Repeat(" ", first.Column-1)
 	}
-	return insertion{first.Line, first.Column, strings.Join(entries, between) + between}, true
+	return insertion{first.Line, first.Column, strings.Join(entries, between) + between, 0}, true
 }

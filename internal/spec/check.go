@@ -39,6 +39,8 @@ func (p *parser) check() {
 		p.checkPlace(e)
 		p.checkDevices(e, devices)
 		p.checkRoute(e)
+		p.checkBalloon(e)
+		p.warnOfOverwritten(e)
 		if g.K3s != nil {
 			at := p.at(e, "k3s.name", "k3s")
 			claim(p, nodes, g.NodeName(), e, at, "k3s", "the node name %s is already used by %s (line %d): choose another", g.NodeName())

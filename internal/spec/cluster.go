@@ -243,6 +243,8 @@ func (p *parser) k3sConfig(n *yaml.Node, path string, into map[string]any, one b
 			continue
 		}
 		p.nodes[at] = m.by[key].key
+		p.warnOfFlag(m.by[key].key, at)
+		p.warnOfPlaceholder(value, at)
 		switch value.Kind {
 		case yaml.SequenceNode:
 			list := []string{}

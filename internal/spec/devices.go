@@ -50,7 +50,7 @@ func (p *parser) dataDisks(m *mapping, g *Guest) {
 			p.nodes[d.at("storage")] = d.by["storage"].value
 		}
 		disk.Size, _ = d.size("size", parseDiskSize, MiB)
-		disk.Options = p.options(d, ownDisk, true).stated()
+		disk.Options = p.options(d, diskOptions).stated()
 		disk.Backup, _ = word[Backup](d, "backup")
 		for _, need := range []string{"slot", "storage", "size"} {
 			if !d.has(need) {

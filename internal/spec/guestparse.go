@@ -173,7 +173,7 @@ func (p *parser) shared(m *mapping, e *guestEntry) {
 	if m.has("tags") {
 		g.Tags = p.tags(m)
 	}
-	if o := p.options(m, ownVM, false); o != nil {
+	if o := p.options(m, vmOptions); o != nil {
 		g.Options = over(g.Options, o).stated()
 	}
 	if m.has("verify") {
@@ -226,7 +226,7 @@ func (p *parser) systemDisk(m *mapping, g *Guest) {
 	} else if !d.has("size") {
 		d.missing(d.node, "size", "")
 	}
-	g.DiskOptions = p.options(d, ownDisk, true).stated()
+	g.DiskOptions = p.options(d, diskOptions).stated()
 	g.DiskBackup, _ = word[Backup](d, "backup")
 	d.reportUnknownKeys()
 }
@@ -305,7 +305,7 @@ func (p *parser) nics(n *yaml.Node, path string, g *Guest, defaults bool) {
 			p.nodes[m.at("mac")] = n
 			nic.MAC = p.mac(n, m.at("mac"))
 		}
-		nic.Options = p.options(m, ownNIC, true).stated()
+		nic.Options = p.options(m, nicOptions).stated()
 		for _, key := range []string{"ip", "mac"} {
 			if defaults && m.has(key) {
 				p.fault(m.by[key].key, m.at(key), "belongs under a guest, not under defaults")

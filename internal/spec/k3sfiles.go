@@ -44,6 +44,7 @@ func (p *parser) k3sFiles(m *mapping, c *K3s) {
 			case strings.ContainsAny(value, "\n\r"):
 				p.fault(at.value, env.at(key), "has several lines")
 			}
+			p.warnOfPlaceholder(at.value, env.at(key))
 			c.Env[key] = value
 		}
 	}

@@ -92,10 +92,10 @@ What Proxmox, Kubernetes and Ansible write is accepted where it has only one rea
 | sizes | '4G', '4Gi', '4GB', '4096M'. All units are binary, as in Proxmox |
 | a size without a unit | memory: GiB below 128, MiB from 512. Disks: GiB below 1024 |
 | times | '90 sec', '2w'. Under 'timeouts', a number is seconds |
-| 'true' and 'false' | 'yes', 'no', 'on', 'off', '1', '0', also for the switches of k3s in 'config' |
+| 'true' and 'false' | 'yes', 'no', 'on', 'off', '1', '0', also for the switches of k3s in 'config' and for 'discard' |
 | roles | 'master' and 'control-plane' for 'server', 'worker' for 'agent' |
 | lists | one entry without brackets; 'tags: a;b'; labels as '[key=value]'; taints as '{key, value, effect}' |
-| keys | any case, with '_' or '-' ('ssh_keys'), and names such as 'cores', 'ram' and 'nameserver' |
+| keys | any case, with '_' or '-' ('ssh_keys'), and names such as 'cores', 'ram' and 'nameserver'. Keys in 'config' and 'options' are passed on as written, with a warning for unknown ones |
 | paths | '~/', '$HOME/', backslashes. A relative path starts in the folder of the Spec |
 
 ## cloudInit

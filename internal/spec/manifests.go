@@ -26,7 +26,7 @@ const vipManifest = "kube-vip"
 // that hlctl has not inlined yet, or a mapping from names to manifest texts.
 func (p *parser) manifests(n *yaml.Node, at string, c *K3s) {
 	c.Manifests = map[string]string{}
-	total := 0
+	total, objects := 0, map[k3s.ObjectID]firstObject{}
 	for i, item := range p.list(n, at) {
 		here := index(at, i)
 		if item.Kind != yaml.MappingNode {
@@ -53,10 +53,33 @@ func (p *parser) manifests(n *yaml.Node, at string, c *K3s) {
 				p.fault(m.by[name].key, m.at(name), "k3s.endpoint.vip has a manifest of that name")
 			case err != nil || manifest.Incomplete != nil:
 				p.fault(m.by[name].value, m.at(name), "%s", cmp.Or(err, manifest.Incomplete))
+			default:
+				if doubt := cmp.Or(manifest.Doubt, conflict(objects, name, manifest)); doubt != nil {
+					p.warn(m.by[name].key, m.at(name), "%s", doubt)
+				}
 			}
 			c.Manifests[name] = text
 		}
 	}
+}
+
+// firstObject is the first definition of an object in the manifests.
+type firstObject struct {
+	manifest string
+	digest   uint64
+}
+
+// conflict adds a manifest's objects to seen. It names one that was seen with other content, or returns nil.
+func conflict(seen map[k3s.ObjectID]firstObject, name string, m k3s.Manifest) (err error) {
+	for _, o := range m.Objects {
+		switch first, twice := seen[o.ID()]; {
+		case !twice:
+			seen[o.ID()] = firstObject{name, o.Digest()}
+		case err == nil && first.digest != o.Digest():
+			err = fmt.Errorf("%s is also in the manifest %s with other content, and one overwrites the other: keep one", o.ID(), first.manifest)
+		}
+	}
+	return err
 }
 
 // manifestFile is one file that an entry of k3s.manifests refers to.
@@ -230,7 +253,12 @@ func (in *inliner) readManifest(e *manifestEntry, name string, folders []string)
 	text := strings.ReplaceAll(string(data), "\r\n", "\n") // the same to YAML, and agents refuse a carriage return
 	m, err := k3s.ReadManifest(text)
 	kustomize := strings.EqualFold(strings.TrimSuffix(path.Base(name), path.Ext(name)), "kustomization")
+	template := err != nil && !errors.Is(err, k3s.ErrManifestSize) && strings.Contains(text, "{{")
 	switch {
+	case template && name != e.node.Value && !strings.Contains(text, "apiVersion"):
+		e.leftOut = append(e.leftOut, name)
+	case template:
+		return fmt.Errorf("%s: %w; if it is a template, name the output of: helm template", name, err)
 	case err != nil:
 		return fmt.Errorf("%s: %w", name, err)
 	case len(m.Objects) == 0 && (name != e.node.Value || m.Incomplete == nil || kustomize), kustomize && isKustomize(m):

@@ -72,9 +72,7 @@ func (o Options) stated() Options {
 }
 
 // options reads qm settings. A setting without a value, which removes that of defaults, is "".
-// part is true for the options of a disk or NIC. Their values must not
-// contain a comma, which would start another setting.
-func (p *parser) options(m *mapping, owned []ownOption, part bool) Options {
+func (p *parser) options(m *mapping, set optionSet) Options {
 	n := m.value("options")
 	if n == nil {
 		return nil
@@ -83,7 +81,7 @@ func (p *parser) options(m *mapping, owned []ownOption, part bool) Options {
 	all := Options{}
 	for _, name := range list.order {
 		e, at := list.by[name], list.at(name)
-		if instead := managedOptionHint(name, owned); instead != "" {
+		if instead := managedOptionHint(name, set.owned); instead != "" {
 			if !ownValue.MatchString(name + "=" + proxmoxValue(e.value, e.value.Value)) {
 				p.fault(e.key, at, "is managed by homelab: %s", instead)
 			}
@@ -102,10 +100,10 @@ func (p *parser) options(m *mapping, owned []ownOption, part bool) Options {
 		case !ok:
 		case value == "":
 			p.fault(e.value, at, "is empty")
-		case strings.ContainsAny(value, "\r\n") || part && strings.Contains(value, ","):
+		case strings.ContainsAny(value, "\r\n") || set.part && strings.Contains(value, ","):
 			p.fault(e.value, at, "%s cannot be a value of %s", show(value), name)
 		default:
-			all[name] = proxmoxValue(e.value, value)
+			all[name] = p.qmValue(set, e.key, e.value, at)
 		}
 	}
 	return all

@@ -176,3 +176,21 @@ func Without(n *yaml.Node, drop func(key, value *yaml.Node) bool) *yaml.Node {
 	}
 	return &out
 }
+
+var placeholder = regexp.MustCompile(`\{\{.*\}\}|\$\{[A-Za-z_][^}]*\}`)
+
+// Unfilled is the warning for the result of Placeholder.
+const Unfilled = "has a placeholder of a template, and nothing fills it in: write the value"
+
+// Placeholder returns the first text in n that has a variable of Ansible or Terraform, or nil.
+func Placeholder(n *yaml.Node) *yaml.Node {
+	if placeholder.MatchString(n.Value) {
+		return n
+	}
+	for _, child := range n.Content {
+		if found := Placeholder(child); found != nil {
+			return found
+		}
+	}
+	return nil
+}

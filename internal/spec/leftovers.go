@@ -1,0 +1,59 @@
+package spec
+
+import (
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/cloudinit/yamlnode"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// This file warns of k3s settings that will have no effect. Releases have accepted them, and correcting one
+// would change a running cluster.
+
+var k3sFlags = k3s.Flags()
+
+// packaged are the components that k3s's setting disable takes.
+var packaged = []string{"coredns", "servicelb", "traefik", "local-storage", "metrics-server", "runtimes"}
+
+// warnOfFlag warns of a key in config that k3s does not know.
+func (p *parser) warnOfFlag(key *yaml.Node, at string) {
+	name := strings.TrimSuffix(key.Value, "+")
+	if slices.Contains(k3sFlags, name) {
+		return
+	}
+	name = strings.ReplaceAll(strings.TrimLeft(name, "-"), "_", "-")
+	advice := hint(name, slices.DeleteFunc(slices.Clone(k3sFlags), func(flag string) bool { return len(flag) == 1 }))
+	if component := strings.TrimPrefix(name, "disable-"); slices.Contains(packaged, component) {
+		advice = " (did you mean disable: [" + component + "]?)"
+	} else if name == "no-deploy" {
+		advice = " (did you mean disable?)"
+	}
+	p.warn(key, at, "is no known setting of k3s, which skips those that it lacks%s", advice)
+}
+
+func (p *parser) warnOfPlaceholder(value *yaml.Node, at string) {
+	if n := yamlnode.Placeholder(value); n != nil {
+		p.warn(n, at, yamlnode.Unfilled)
+	}
+}
+
+// warnOfOverwritten warns of the files in a member's cloudInit that a key of k3s writes too.
+func (p *parser) warnOfOverwritten(e guestEntry) {
+	data := e.cloudInit
+	if data.config == nil || e.guest.K3s == nil || p.spec.K3s == nil {
+		return
+	}
+	paths := data.config.Files()
+	for _, f := range p.spec.K3s.FilesOf(e.guest.K3s) {
+		if slices.Contains(paths, f.Path) {
+			key := strings.Replace(f.Setting, "images.", "source.images.", 1)
+			if key == "kernel" {
+				key = "config.protect-kernel-defaults"
+			}
+			p.warn(data.node, data.path, "write_files: %s is overwritten by k3s.%s: keep one of them", f.Path, key)
+		}
+	}
+}
