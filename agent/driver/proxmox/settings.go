@@ -1,8 +1,10 @@
 package proxmox
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
@@ -57,7 +59,8 @@ func (s *session) settings(ctx context.Context, req *driverv1.UpdateRequest) err
 	}
 	has, wanted := c.AtNextStart().Main.Keys, left.Values()
 	if missing := slices.DeleteFunc(left.Keys(), func(key string) bool { return pveparse.Same(key, has[key], wanted[key]) }); len(missing) > 0 {
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s", vmid, strings.Join(missing, ", "), why)
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s", vmid, strings.Join(missing, ", "),
+			cmp.Or(why, "qm reported no error, but stored another name or value; compare the Spec with: qm config "+strconv.Itoa(int(vmid))))
 	}
 	if req.GetAtOnce() && slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(key, "ipconfig") && has[key] == "" }) {
 		s.renewCloudInit(ctx, c)
