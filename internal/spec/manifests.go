@@ -55,7 +55,7 @@ func (p *parser) manifests(n *yaml.Node, at string, c *K3s) {
 				p.fault(m.by[name].value, m.at(name), "%s", cmp.Or(err, manifest.Incomplete))
 			default:
 				if doubt := cmp.Or(manifest.Doubt, conflict(objects, name, manifest)); doubt != nil {
-					p.warn(m.by[name].key, m.at(name), "%s", doubt)
+					p.warn(&yaml.Node{Line: m.by[name].key.Line, Column: n.Column}, m.at(name), "%s", doubt) // inlining moves the key's column
 				}
 			}
 			c.Manifests[name] = text
