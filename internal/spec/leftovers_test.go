@@ -45,7 +45,7 @@ func TestWhatWillNotWorkIsAWarning(t *testing.T) {
 		{manifests(object, "# the same\n"+object), ""},
 		{manifests("apiVersion: v1\nkind: Namespace\nmetadata: {name: a, labels: &l {a: b}}\n", ""), "namespace/a gets no label"},
 	} {
-		if got := Faults(mustParse(t, smallWith(c.lines...)).Warnings).String(); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := mustParse(t, smallWith(c.lines...)).Warnings.String(); !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: want %q, got %q", c.lines, c.want, got)
 		}
 	}
