@@ -68,7 +68,7 @@ func TestAnUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	c.operate(t, undo, "k3s-1").did(t)
 	holds("the photos", "of generation 2")
 	boot := f.agents["pve1"].asked["boot/pve1/k3s-1"].GetWant()
-	if boot.GetDiskGeneration() != 1 || boot.GetDiskUuid() != before.UUID || len(boot.GetHostKeys()) != 0 || boot.GetMachineId() != "" {
+	if boot.GetDiskGeneration() != 1 || boot.GetDiskUuid() != before.UUID || !slices.Equal(boot.GetHostKeys(), before.HostKeys) || boot.GetMachineId() != "" {
 		t.Errorf("it was to boot as %v", boot)
 	}
 	if r := c.guest(t, "k3s-1"); r.Generation != 2 || r.Disk != (records.DiskOf{UUID: before.UUID, Generation: 1}) || r.MachineID == "" || r.ReadyAt.IsZero() {

@@ -256,7 +256,7 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_SWEEP, Info{
 		Subject: Host, Mark: "!", Sentence: "remove snippets and host keys%s", Phase: "removing snippets", ShortPhase: "removing", PlanName: "remove", Done: "snippets removed", Sum: "to clear of snippets and keys",
-		Limit: Slack,
+		Limit: 5 * Slack,
 	}},
 }
 
