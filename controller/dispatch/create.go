@@ -86,7 +86,7 @@ func (c *creator) fill(s *homelabv1.Step, rec records.Guest, want *homelabv1.Gue
 		proto.Reset(h)
 		proto.Merge(h, target)
 	}
-	if change.Protects(h.GetOptions()) { // the flag would stop the steps that follow, so a later plan sets it
+	if change.Protects(h.GetOptions()) { // the flag would stop the steps that follow, so the last step sets it
 		h.Options = maps.Clone(h.GetOptions())
 		delete(h.Options, change.Protection)
 	}

@@ -71,8 +71,7 @@ func TestAnImportedVMIsLikeOneOfOurs(t *testing.T) {
 	if !strings.Contains(conf.text, "cores: 4") || !strings.Contains(conf.text, "tags: prod\n") || strings.Contains(conf.text, "balloon") {
 		t.Errorf("the Spec is not followed:\n%s", conf.text)
 	}
-	l.mustApply(l.spec, 0)
-	if conf = l.confOf("media"); !strings.Contains(conf.text, "protection: 1") {
+	if !strings.Contains(conf.text, "protection: 1") {
 		t.Errorf("it is not protected:\n%s", conf.text)
 	}
 	l.qm("pve1", "set", "117", "--protection", "0")
@@ -82,6 +81,6 @@ func TestAnImportedVMIsLikeOneOfOurs(t *testing.T) {
 	if now := l.guests()["media"]; now.Health != "healthy" || len(now.Addresses) != 1 || now.Addresses[0] != address {
 		t.Errorf("%+v", now)
 	}
-	l.mustApply(l.spec, 0) // protects the new VM
+	l.mustApply(l.spec, 0) // protects the recreated VM
 	l.mustChangeNothing(l.spec)
 }

@@ -90,6 +90,11 @@ func Protects(options map[string]string) bool {
 	return pveparse.Same(Protection, options[Protection], "1")
 }
 
+// Protect returns the change that switches the protection flag on.
+func Protect() *homelabv1.Change {
+	return &homelabv1.Change{Setting: "options." + Protection, To: "1", Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE}
+}
+
 // SetsProtection reports whether a change switches the protection flag on.
 func SetsProtection(c *homelabv1.Change) bool {
 	return c.GetSetting() == "options."+Protection && pveparse.Same(Protection, c.GetTo(), "1")

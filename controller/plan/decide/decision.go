@@ -50,6 +50,7 @@ const (
 	Stop
 	Restart // restart the VM or its k3s with new settings
 	Migrate
+	Protect      // set Proxmox's protection flag, after all other work on the VM
 	PlaceSnippet // write or remove the cloud-init snippet of a VM that Proxmox has moved
 
 	// These change k3s or the cluster.

@@ -34,6 +34,7 @@ const (
 	label
 	uncordon
 	finish
+	protection
 )
 
 // phases has the phase of each kind that does not belong to prepare.
@@ -52,6 +53,7 @@ var phases = map[decide.Kind]phase{
 	decide.Label:    label,
 	decide.Uncordon: uncordon,
 	decide.Verify:   finish, decide.FreeData: finish,
+	decide.Protect: protection,
 }
 
 func phaseOf(d *decide.Decision) phase {
@@ -78,7 +80,7 @@ func phaseOf(d *decide.Decision) phase {
 
 // byPhase returns the decisions that are not blocked, sorted by phase and otherwise in their order.
 func byPhase(decisions []*decide.Decision) []*decide.Decision {
-	var sorted [finish + 1][]*decide.Decision
+	var sorted [protection + 1][]*decide.Decision
 	for _, d := range decisions {
 		if !d.Blocked.Blocks() {
 			sorted[phaseOf(d)] = append(sorted[phaseOf(d)], d)

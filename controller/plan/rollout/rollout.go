@@ -11,6 +11,9 @@
 package rollout
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/decide"
 )
@@ -110,6 +113,12 @@ func (q *queue) awaitPrerequisites(t *Task) {
 		for _, earlier := range q.tasks {
 			if earlier.Kind == decide.FinishRestart && earlier.Via.Name == t.Guest.Name {
 				t.await(earlier, Done)
+			}
+		}
+	case decide.Protect: // steps for other members may run through a server
+		for _, name := range slices.Sorted(maps.Keys(q.last)) {
+			if t.Guest.Want.IsServer() && q.last[name].Guest.Want.IsMember() && q.last[name].Kind != decide.Protect {
+				t.await(q.last[name], Done)
 			}
 		}
 	case decide.Label:

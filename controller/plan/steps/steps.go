@@ -20,6 +20,7 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Undo:     undo,
 	decide.Rename:   rename,
 	decide.Change:   changeSettings,
+	decide.Protect:  changeSettings,
 	decide.Attach:   returnDisks,
 	decide.Restart:  restart,
 	decide.Migrate:  migrate,
