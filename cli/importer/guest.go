@@ -9,8 +9,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -88,7 +88,7 @@ func (g *Guest) lifecycle() {
 // disks writes the system disk and the data disks. A Spec allows only SCSI slots.
 func (g *Guest) disks(n *names) {
 	hw := g.VM.GetHardware()
-	system := change.SystemDiskOf(hw)
+	system := diskslot.SystemDiskOf(hw)
 	if system == nil {
 		g.note("fill in disk: its system disk is unknown")
 		return
@@ -97,7 +97,7 @@ func (g *Guest) disks(n *names) {
 	data := slices.DeleteFunc(slices.Clone(hw.GetDataDisks()), func(d *homelabv1.Disk) bool { return d == system })
 	all := list()
 	for _, d := range data {
-		if !change.IsDataSlot(d.GetSlot()) || d.GetStorage() == "" || d.GetSizeBytes() == 0 {
+		if !diskslot.IsData(d.GetSlot()) || d.GetStorage() == "" || d.GetSizeBytes() == 0 {
 			g.note("its disk at %s (%s) is not managed: data disks of the Spec are at scsi1 to scsi30", d.GetSlot(), describe(d))
 			continue
 		}
@@ -127,8 +127,8 @@ func (g *Guest) systemDisk(d *homelabv1.Disk) {
 	if o := options(d.GetOptions()); o != nil {
 		put(disk, "options", o)
 	}
-	if d.GetSlot() != change.SystemSlot {
-		g.note("its system disk stays at %s; if the guest is recreated, it gets one at %s", d.GetSlot(), change.SystemSlot)
+	if d.GetSlot() != diskslot.System {
+		g.note("its system disk stays at %s; if the guest is recreated, it gets one at %s", d.GetSlot(), diskslot.System)
 		if d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE { // at scsi0, the guest's key backup says so
 			put(disk, "backup", text(string(spec.BackupExclude)))
 		}

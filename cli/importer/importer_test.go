@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/change"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -137,7 +138,7 @@ func TestTheSpecOfAVMChangesNothingOfIt(t *testing.T) {
 				t.Fatal(err)
 			}
 			have := proto.CloneOf(vm.GetHardware())
-			if have.SystemDisk = change.SystemDiskOf(have); have.GetSystemDisk().GetSlot() != change.SystemSlot {
+			if have.SystemDisk = diskslot.SystemDiskOf(have); have.GetSystemDisk().GetSlot() != diskslot.System {
 				if all := change.DiffSystemDisk(want, have.GetSystemDisk()); len(all) > 0 {
 					t.Errorf("%s: %v\n%s", name, all, text)
 				}

@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -60,7 +61,7 @@ func (dr Drift) adoptAgain() string {
 // systemDiskLeftOut describes the differences of a system disk that is not at scsi0.
 func (dr Drift) systemDiskLeftOut() []string {
 	g, hw := dr.g, dr.g.VM.GetHardware()
-	have := change.SystemDiskOf(hw)
+	have := diskslot.SystemDiskOf(hw)
 	want, err := change.Hardware(dr.st.Spec, g.Host.Want, g.Want, g.Record.MACs, g.Record.MemoryBytes)
 	if err != nil || have == nil || hw.GetSystemDisk() != nil {
 		return nil

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/loss"
 	"github.com/homeiac/homelab/internal/pveparse"
 )
@@ -18,14 +18,14 @@ func (g *Guest) Disks() Disks { return Disks{g} }
 
 // StandardSlots are the slots that any VM of ours may use beside its data disks: the system disk, the
 // cloud-init drive, and the EFI and TPM state.
-var StandardSlots = []string{change.SystemSlot, "ide2", "efidisk0", "tpmstate0"}
+var StandardSlots = []string{diskslot.System, "ide2", "efidisk0", "tpmstate0"}
 
 // System returns the VM's own system disk, or nil.
 func (ds Disks) System() *homelabv1.Disk {
-	if ds.ForeignAt(change.SystemSlot) != nil {
+	if ds.ForeignAt(diskslot.System) != nil {
 		return nil
 	}
-	return DiskAt(ds.g.VM.GetDisks(), change.SystemSlot)
+	return DiskAt(ds.g.VM.GetDisks(), diskslot.System)
 }
 
 // InHolder returns the disks that were seen in the guest's holder.
@@ -48,7 +48,7 @@ func (ds Disks) Wanted() []string {
 
 // WantedSize returns the size that the Spec gives the disk in a slot, or 0.
 func (ds Disks) WantedSize(slot string) int64 {
-	if slot == change.SystemSlot {
+	if slot == diskslot.System {
 		return ds.g.Want.Disk
 	}
 	for _, d := range ds.g.Want.DataDisks {
@@ -173,7 +173,7 @@ func (ds Disks) adoptedSystemSlot() string {
 	if len(slots) == 1 {
 		return slots[0]
 	}
-	return change.SystemSlot
+	return diskslot.System
 }
 
 // DiskAt returns the disk in a slot, or nil.

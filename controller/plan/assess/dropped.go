@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -37,7 +37,7 @@ func droppedGuest(st *State, name string) *Guest {
 	if !r.Made && !g.Adopted() { // nothing says which disks hold data, so all but the system disk count
 		g.Record.DataDisks = nil
 		for _, d := range g.VM.GetDisks() {
-			if strings.HasPrefix(d.GetSlot(), "scsi") && d.GetSlot() != change.SystemSlot {
+			if strings.HasPrefix(d.GetSlot(), "scsi") && d.GetSlot() != diskslot.System {
 				g.Record.DataDisks = append(g.Record.DataDisks, records.Disk{Slot: d.GetSlot()})
 			}
 		}

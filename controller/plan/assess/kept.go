@@ -9,9 +9,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/mark"
@@ -59,9 +59,9 @@ func (st *State) KeptOf(guest string) (all []KeptDisk) {
 
 // Describe returns the disk as a message. Its size is 0 if the VM no longer holds it.
 func (k KeptDisk) Describe() *homelabv1.KeptDisk {
-	d := &homelabv1.KeptDisk{Guest: k.Kept.Guest, Host: k.Host, Vmid: k.VM.GetVmid(), Slot: change.SystemSlot, Until: timestamppb.New(k.Until)}
+	d := &homelabv1.KeptDisk{Guest: k.Kept.Guest, Host: k.Host, Vmid: k.VM.GetVmid(), Slot: diskslot.System, Until: timestamppb.New(k.Until)}
 	for _, have := range k.VM.GetDisks() {
-		if have.GetSlot() == change.SystemSlot {
+		if have.GetSlot() == diskslot.System {
 			d.Storage, d.SizeBytes = have.GetStorage(), have.GetSizeBytes()
 		}
 	}
@@ -82,8 +82,8 @@ func (st *State) KeptDisks() []*homelabv1.KeptDisk {
 // DiskForUndo returns the system disk that an undo gives back, or nil. That is the newest kept disk, except
 // for the one that an interrupted undo has just put away.
 func (st *State) DiskForUndo(g *Guest) *KeptDisk {
-	all := slices.DeleteFunc(st.KeptOf(g.Name), func(k KeptDisk) bool { return !DiskIn(k.VM.GetDisks(), change.SystemSlot) })
-	if n := len(all); n > 1 && g.VM != nil && !g.Record.Recreating && !DiskIn(g.VM.GetDisks(), change.SystemSlot) && all[n-1].VM.GetUuid() == g.Record.Keeper.UUID {
+	all := slices.DeleteFunc(st.KeptOf(g.Name), func(k KeptDisk) bool { return !DiskIn(k.VM.GetDisks(), diskslot.System) })
+	if n := len(all); n > 1 && g.VM != nil && !g.Record.Recreating && !DiskIn(g.VM.GetDisks(), diskslot.System) && all[n-1].VM.GetUuid() == g.Record.Keeper.UUID {
 		all = all[:n-1]
 	}
 	if len(all) == 0 {
@@ -95,7 +95,7 @@ func (st *State) DiskForUndo(g *Guest) *KeptDisk {
 // MissingSystemDisk returns the kept disk of a VM that has no system disk, because a destruction or an undo
 // was interrupted. It returns nil if the VM has its disk.
 func (st *State) MissingSystemDisk(g *Guest) *KeptDisk {
-	if g.VM == nil || !fact.IsYes(g.VM.GetReadable()) || DiskIn(g.VM.GetDisks(), change.SystemSlot) {
+	if g.VM == nil || !fact.IsYes(g.VM.GetReadable()) || DiskIn(g.VM.GetDisks(), diskslot.System) {
 		return nil
 	}
 	return st.DiskForUndo(g)

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pveparse"
 )
@@ -148,7 +148,7 @@ func (r *Route) mapStorages() {
 
 // storageKind returns the kind of storage that the Spec gives the disk in a slot, or "".
 func storageKind(g *Guest, slot string) string {
-	if slot == change.SystemSlot {
+	if slot == diskslot.System {
 		return KindDisks
 	}
 	for _, d := range g.Want.DataDisks {

@@ -4,26 +4,10 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"regexp"
-	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
-
-var dataSlot = regexp.MustCompile(`^scsi([1-9]|[12][0-9]|30)$`)
-
-// IsDataSlot reports whether a Spec can have a data disk in a slot.
-func IsDataSlot(slot string) bool { return dataSlot.MatchString(slot) }
-
-// SystemDiskOf returns the disk that the Spec's key disk stands for, or nil. In a VM without scsi0, that is the
-// first disk that cannot be a data disk.
-func SystemDiskOf(h *homelabv1.Hardware) *homelabv1.Disk {
-	if i := slices.IndexFunc(h.GetDataDisks(), func(d *homelabv1.Disk) bool { return !IsDataSlot(d.GetSlot()) }); i >= 0 && h.GetSystemDisk() == nil {
-		return h.GetDataDisks()[i]
-	}
-	return h.GetSystemDisk()
-}
 
 // DiffSystemDisk compares the wanted system disk with one in another slot than scsi0.
 func DiffSystemDisk(want *homelabv1.Hardware, have *homelabv1.Disk) []*homelabv1.Change {

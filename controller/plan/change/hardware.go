@@ -2,13 +2,11 @@ package change
 
 import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pveparse"
 	"github.com/homeiac/homelab/internal/spec"
 )
-
-// SystemSlot is the slot of a guest's system disk.
-const SystemSlot = "scsi0"
 
 // Hardware returns the VM that the Spec wants for a guest on a host. macs and memory are the recorded MAC
 // addresses and bytes. They apply where the Spec gives no fixed value.
@@ -19,7 +17,7 @@ func Hardware(sp *spec.Spec, host *spec.Host, g *spec.Guest, macs []string, memo
 	}
 	h := &homelabv1.Hardware{
 		Name: g.Name, Cpus: int32(g.CPUs), MemoryBytes: Memory(g, memory), Machine: g.Machine, //nolint:gosec // checked by the Spec
-		SystemDisk: &homelabv1.Disk{Slot: SystemSlot, Storage: disks, SizeBytes: g.Disk, Options: g.DiskOptions},
+		SystemDisk: &homelabv1.Disk{Slot: diskslot.System, Storage: disks, SizeBytes: g.Disk, Options: g.DiskOptions},
 		Pci:        g.PCI, Usb: g.USB, Hookscript: g.HookScript, Tags: g.Tags,
 		Onboot: g.OnBoot, ExcludeFromBackup: !g.Backup, Options: g.Options, Firmware: homelabv1.Firmware_FIRMWARE_SEABIOS,
 	}

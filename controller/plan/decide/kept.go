@@ -8,8 +8,8 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -44,7 +44,7 @@ func olderDiskKept(p *planner, g *assess.Guest) string {
 	}
 	present := g.Record.SystemDiskOf(g.VM.GetUuid(), g.Owner.Generation)
 	for _, k := range p.KeptOf(g.Name) {
-		if k.Until.After(p.Now) && k.Owner.Generation < present.Generation && assess.DiskIn(k.VM.GetDisks(), change.SystemSlot) {
+		if k.Until.After(p.Now) && k.Owner.Generation < present.Generation && assess.DiskIn(k.VM.GetDisks(), diskslot.System) {
 			return "an older one is kept in " + assess.KeptText(k.Describe())
 		}
 	}
@@ -55,7 +55,7 @@ func olderDiskKept(p *planner, g *assess.Guest) string {
 func whyImmovable(g *assess.Guest) string {
 	switch disk := g.Disks().System(); {
 	case disk == nil:
-		return "it has no disk of its own at " + change.SystemSlot
+		return "it has no disk of its own at " + diskslot.System
 	case len(g.VM.GetSnapshots()) > 0:
 		return "the VM has snapshots"
 	case g.VM.GetPendingChanges():
@@ -73,7 +73,7 @@ func chooseKeeper(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk, why st
 		return nil, p.NoFreeVMID()
 	}
 	return &homelabv1.KeptDisk{
-		Guest: g.Name, Host: g.Host.Name, Vmid: vmid, Slot: change.SystemSlot, Storage: disk.GetStorage(), SizeBytes: disk.GetSizeBytes(),
+		Guest: g.Name, Host: g.Host.Name, Vmid: vmid, Slot: diskslot.System, Storage: disk.GetStorage(), SizeBytes: disk.GetSizeBytes(),
 		Until: timestamppb.New(p.Now.Add(cmp.Or(g.Want.Keep, spec.DefaultKeep))),
 	}, ""
 }

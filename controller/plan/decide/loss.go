@@ -7,8 +7,8 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/loss"
 	"github.com/homeiac/homelab/internal/pveparse"
 )
@@ -73,5 +73,5 @@ func foreignText(v *homelabv1.Volume) string {
 // besideSystemDisk describes what a template, or a VM that keeps an old system disk, holds beside that disk.
 // Somebody else put it there, so the VM is not destroyed.
 func besideSystemDisk(vm *homelabv1.VirtualMachine) string {
-	return strings.Join(loss.Lines(loss.Of(vm, change.SystemSlot)), ", ")
+	return strings.Join(loss.Lines(loss.Of(vm, diskslot.System)), ", ")
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/block"
-	"github.com/homeiac/homelab/controller/plan/change"
+	"github.com/homeiac/homelab/internal/diskslot"
 )
 
 // undoRecreation gives a guest the system disk that it had before it was recreated or deleted. The present disk is
@@ -97,5 +97,5 @@ func mayUndoMember(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.
 // readAdvice says how to get at the files on a disk that its guest does not get back.
 func readAdvice(k *assess.KeptDisk) string {
 	return fmt.Sprintf("the disk is in VM %d on %s; to read its files, give it to another VM: qm disk move %[1]d %[3]s --target-vmid VMID --target-disk scsi9",
-		k.VM.GetVmid(), k.Host, change.SystemSlot)
+		k.VM.GetVmid(), k.Host, diskslot.System)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/pveparse"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -163,7 +164,7 @@ func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reas
 	var all block.Reasons
 	slot, _, _ := strings.Cut(c.GetSetting(), ".")
 	switch v := g.Disks().ForeignAt(slot); {
-	case v != nil && slot == change.SystemSlot:
+	case v != nil && slot == diskslot.System:
 		return block.Refused(foreignText(v) + ", so it is not changed")
 	case v != nil:
 		return block.Refused(fmt.Sprintf("%s, so it is not changed\nchoose another slot in guests.%s.dataDisks (%s)", foreignText(v), g.Name, p.At("guests."+g.Name+".dataDisks")))

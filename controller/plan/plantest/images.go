@@ -3,8 +3,8 @@ package plantest
 import (
 	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/mark"
 )
 
@@ -48,7 +48,7 @@ func (w *World) template(h *Host, s *homelabv1.Step, how Outcome) error {
 	if vm == nil {
 		vm = &VM{
 			VMID: s.GetVmid(), Name: "hl-template-" + s.GetImage(), UUID: uuid, Mark: w.Mark(name, s.GetVmid(), uuid, 1), Ours: true,
-			Power: homelabv1.Power_POWER_STOPPED, Hardware: &homelabv1.Hardware{SystemDisk: &homelabv1.Disk{Slot: change.SystemSlot, Storage: "local", SizeBytes: 1 << 30}},
+			Power: homelabv1.Power_POWER_STOPPED, Hardware: &homelabv1.Hardware{SystemDisk: &homelabv1.Disk{Slot: diskslot.System, Storage: "local", SizeBytes: 1 << 30}},
 		}
 	}
 	intent := &homelabv1.Intent{

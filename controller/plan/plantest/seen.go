@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 )
 
 // Seen returns the world as agents and gossip would report it now.
@@ -151,7 +151,7 @@ func show(vm *VM) *homelabv1.VirtualMachine {
 func volumeOf(vm *VM, d *homelabv1.Disk) string {
 	file := fmt.Sprintf("%d/vm-%[1]d-%s", vm.VMID, d.GetSlot())
 	switch {
-	case vm.Base != 0 && d.GetSlot() == change.SystemSlot:
+	case vm.Base != 0 && d.GetSlot() == diskslot.System:
 		return fmt.Sprintf("%s:%d/base-%[2]d-disk-0.raw/%s.qcow2", d.GetStorage(), vm.Base, file)
 	case len(vm.Snapshots) > 0:
 		return d.GetStorage() + ":" + file + ".qcow2"

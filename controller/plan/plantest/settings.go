@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -198,7 +199,7 @@ func diskAt(disks []*homelabv1.Disk, slot string) int {
 
 // setDisk adds or grows a disk.
 func (w *World) setDisk(s *homelabv1.Step, vm *VM, slot string, target *homelabv1.Hardware) {
-	if slot == change.SystemSlot {
+	if slot == diskslot.System {
 		if target.GetSystemDisk().GetSizeBytes() < vm.Hardware.GetSystemDisk().GetSizeBytes() {
 			w.violate("step %s shrinks the disk of VM %d", s.GetId(), vm.VMID)
 		}

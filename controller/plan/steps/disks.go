@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
 )
 
 // moveDisks adds a step that detaches disks into another VM, or attaches them from it.
@@ -40,10 +40,10 @@ func undo(c *chain) {
 		}
 	})
 	if away != nil {
-		moveDisks(c, homelabv1.Action_ACTION_DETACH, records.Holder{VMID: away.GetVmid()}, []string{change.SystemSlot},
+		moveDisks(c, homelabv1.Action_ACTION_DETACH, records.Holder{VMID: away.GetVmid()}, []string{diskslot.System},
 			"its present system disk is kept in "+assess.KeptText(away)).Kept = away
 	}
-	moveDisks(c, homelabv1.Action_ACTION_ATTACH, records.Holder{VMID: back.VM.GetVmid(), UUID: back.VM.GetUuid()}, []string{change.SystemSlot},
+	moveDisks(c, homelabv1.Action_ACTION_ATTACH, records.Holder{VMID: back.VM.GetVmid(), UUID: back.VM.GetUuid()}, []string{diskslot.System},
 		fmt.Sprintf("its system disk of generation %d comes back from VM %d", back.Owner.Generation, back.VM.GetVmid())).Kept = back.Describe()
 	start(c, "with its old system disk")
 	if c.Swap.Cleans {
