@@ -305,7 +305,7 @@ func (s *site) removes() {
 		t.Errorf("kept\n%s\nwas\n%s", now, files)
 	}
 	// The Spec names it still, and then not.
-	if r := s.hlctl("hosts"); !strings.Contains(strings.Join(strings.Fields(r.stdout), " "), "removed: its certificate is revoked; remove it from the Spec, or add it again: hlctl hosts add") {
+	if r := s.hlctl("hosts"); !strings.Contains(r.stdout, m.name+" was removed from the fleet, but is still in the Spec") || !strings.Contains(r.stdout, "hlctl hosts add root@") {
 		t.Error(r)
 	}
 	s.mustChangeNothing(s.without(m.name))
