@@ -103,6 +103,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		return err
 	}
 	trust.setRing(peers.SetKeys)
+	service.neighbours = neighbours{net.JoinHostPort(a.cfg.Advertise, strconv.Itoa(a.cfg.GossipPort)), peers.Peers}
 	life, whole := daemon.RecordStart(a.cfg.State, a.log), ctx
 	defer func() { life.RecordExit(whole, err) }()
 	a.log.Info("agent starts", "name", a.cfg.Name, "fleet", id.Fleet, "address", address, "version", version.String(), "because", life.StartReason)

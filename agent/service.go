@@ -32,18 +32,19 @@ type Service struct {
 	name, fleet, pauseFile string
 	ports                  func() *homelabv1.Fact // reports whether the firewall lets other hosts reach the agent
 
-	driver   driver.Full
-	host     *host.Host
-	files    image.Roots
-	images   *vm.Images
-	guests   *guest.Finder
-	cluster  *cluster.Steps
-	handlers map[homelabv1.Action]step.Handler
-	trust    *trust // nil in tests
-	fence    *fence
-	intents  *step.Intents
-	running  *runningSteps
-	now      func() time.Time
+	driver     driver.Full
+	host       *host.Host
+	files      image.Roots
+	images     *vm.Images
+	guests     *guest.Finder
+	cluster    *cluster.Steps
+	handlers   map[homelabv1.Action]step.Handler
+	trust      *trust // nil in tests
+	neighbours neighbours
+	fence      *fence
+	intents    *step.Intents
+	running    *runningSteps
+	now        func() time.Time
 }
 
 // NewService opens the agent's state (SSH key, fence and intents), and creates it at the first

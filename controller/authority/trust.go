@@ -65,6 +65,9 @@ func (a *Authority) checkOwn(revoked func(serial string) bool) error {
 	own := []*x509.Certificate{a.creds.Leaf()}
 	if ca := a.issuing.current(); ca != nil {
 		own = append(own, ca.Certificate())
+		if revoked(pki.Retirement(ca.Certificate())) {
+			return errdefs.Errorf(errdefs.ErrInvalid, "%s was replaced by hlctl recover, so it does not start; on this host: systemctl disable --now hl-controller", a.creds.Identity())
+		}
 	}
 	for _, cert := range own {
 		if revoked(pki.Serial(cert)) {

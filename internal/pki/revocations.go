@@ -3,6 +3,7 @@ package pki
 import (
 	"bytes"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
@@ -44,6 +45,14 @@ func NormalizeSerial(typed string) string {
 	return strings.TrimLeft(strings.ToLower(strings.ReplaceAll(typed, ":", "")), "0")
 }
 
+// Retirement returns the entry of a revocation list that retires an issuing CA. The controller that has the CA's key
+// is locked out, whatever certificate it signs for itself. The CA's certificates of agents and people stay valid,
+// which they would not if the CA were revoked. Versions that do not know such entries ignore them.
+func Retirement(ca *x509.Certificate) string {
+	sum := sha256.Sum256(append([]byte("retired\x00"), ca.RawSubjectPublicKeyInfo...))
+	return new(big.Int).SetBytes(sum[:16]).Text(16)
+}
+
 // Number returns the CRL number. A higher number is newer.
 func (r *Revocations) Number() int64 {
 	if r == nil {
@@ -75,6 +84,14 @@ func (r *Revocations) Has(serial string) bool {
 	}
 	_, ok := r.revoked[serial]
 	return ok
+}
+
+// Signers returns the certificates of the CA that signed the list.
+func (r *Revocations) Signers() []*x509.Certificate {
+	if r == nil {
+		return nil
+	}
+	return r.signers
 }
 
 // SignRevocations creates a revocation list. number must be higher than that of every earlier list.
@@ -158,7 +175,7 @@ func (r *Revocations) verifyBy(signer *x509.Certificate, roots *x509.CertPool, f
 		switch {
 		case len(ca.Subject.Organization) != 1 || ca.Subject.Organization[0] != fleet:
 			return errdefs.Errorf(errdefs.ErrDenied, "list of revoked certificates: signed by %q, which is not a CA of fleet %s", ca.Subject.CommonName, fleet)
-		case r.Has(Serial(ca)) || inForce.Has(Serial(ca)):
+		case r.Has(Serial(ca)) || inForce.Has(Serial(ca)) || inForce.Has(Retirement(ca)):
 			return errdefs.Errorf(errdefs.ErrDenied, "list of revoked certificates: signed by %q, which is revoked", ca.Subject.CommonName)
 		}
 	}
@@ -184,12 +201,17 @@ func (r *Revocations) Replaces(inForce *Revocations) (bool, error) {
 
 // RevokedError is the error for a revoked certificate.
 type RevokedError struct {
-	ID     Identity
-	serial string
-	ca     string // the CA's name, if a CA in the chain is revoked rather than the leaf
+	ID Identity
+	// Replaced is true for a controller whose issuing CA is retired.
+	Replaced bool
+	serial   string
+	ca       string // the CA's name, if a CA in the chain is revoked rather than the leaf
 }
 
 func (e *RevokedError) Error() string {
+	if e.Replaced {
+		return fmt.Sprintf("%s was replaced by hlctl recover", e.ID)
+	}
 	if e.ca != "" {
 		return fmt.Sprintf("certificate of %s was issued by %q, whose own (%s) was revoked", e.ID, e.ca, e.serial)
 	}
@@ -198,13 +220,19 @@ func (e *RevokedError) Error() string {
 
 // ChainError returns an error when a certificate in a verified chain is revoked.
 func (r *Revocations) ChainError(chain []*x509.Certificate) error {
+	if r == nil {
+		return nil
+	}
 	for i, cert := range chain {
 		serial := Serial(cert)
-		if !r.Has(serial) {
+		if !r.Has(serial) && !r.Has(Retirement(cert)) {
 			continue
 		}
 		id, _ := IdentityOf(chain[0]) // the caller has verified the chain
-		e := &RevokedError{ID: id, serial: serial}
+		if !r.Has(serial) && id.Role != RoleController {
+			continue
+		}
+		e := &RevokedError{ID: id, serial: serial, Replaced: !r.Has(serial)}
 		if i > 0 {
 			e.ca = cert.Subject.CommonName
 		}

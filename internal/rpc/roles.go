@@ -71,6 +71,7 @@ var Rules = map[string]Rule{
 	agentv1.AgentService_Exec_FullMethodName:          controllerChanges,
 	agentv1.AgentService_Credentials_FullMethodName:   controllerChanges,
 	agentv1.AgentService_SetTrust_FullMethodName:      controllerChanges,
+	agentv1.AgentService_Handover_FullMethodName:      controllerChanges,
 	agentv1.PeerService_Pull_FullMethodName:           agentsOnly,
 }
 

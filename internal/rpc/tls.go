@@ -399,6 +399,8 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return errdefs.Errorf(errdefs.ErrDenied, "%s has a certificate that is not valid now (%s to %s): give %s a new one, or set the clock; %s",
 			at, invalid.Cert.NotBefore.UTC().Format(time.RFC3339), invalid.Cert.NotAfter.UTC().Format(time.RFC3339), want, look)
+	case errors.As(err, &revoked) && revoked.Replaced:
+		return errdefs.Errorf(errdefs.ErrDenied, "%s is not trusted: %w; on its host: systemctl disable --now hl-controller", at, revoked)
 	case errors.As(err, &revoked):
 		return errdefs.Errorf(errdefs.ErrDenied, "%s is not trusted: %w; give it a new certificate with: hlctl token create %s --replace", at, revoked, revoked.ID.Name)
 	case errors.As(err, &wrong):

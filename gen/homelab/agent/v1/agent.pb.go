@@ -1722,6 +1722,116 @@ func (x *ListSnapshotsResponse) GetUnusable() string {
 	return ""
 }
 
+// HandoverRequest asks what the agent knows of its fleet.
+type HandoverRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandoverRequest) Reset() {
+	*x = HandoverRequest{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandoverRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandoverRequest) ProtoMessage() {}
+
+func (x *HandoverRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandoverRequest.ProtoReflect.Descriptor instead.
+func (*HandoverRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{21}
+}
+
+// HandoverResponse is what the agent knows of its fleet.
+type HandoverResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The agent's roots, revoked certificates and gossip keys.
+	Trust *v11.Trust `protobuf:"bytes,1,opt,name=trust,proto3" json:"trust,omitempty"`
+	// The agent's own gossip address, as IP:PORT.
+	Gossip string `protobuf:"bytes,2,opt,name=gossip,proto3" json:"gossip,omitempty"`
+	// The addresses of the other agents that it has seen since its start, as IP:PORT, by host.
+	Agents map[string]string `protobuf:"bytes,3,rep,name=agents,proto3" json:"agents,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The controllers that it has seen.
+	Controllers   []*v11.ControllerAddress `protobuf:"bytes,4,rep,name=controllers,proto3" json:"controllers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandoverResponse) Reset() {
+	*x = HandoverResponse{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandoverResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandoverResponse) ProtoMessage() {}
+
+func (x *HandoverResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandoverResponse.ProtoReflect.Descriptor instead.
+func (*HandoverResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *HandoverResponse) GetTrust() *v11.Trust {
+	if x != nil {
+		return x.Trust
+	}
+	return nil
+}
+
+func (x *HandoverResponse) GetGossip() string {
+	if x != nil {
+		return x.Gossip
+	}
+	return ""
+}
+
+func (x *HandoverResponse) GetAgents() map[string]string {
+	if x != nil {
+		return x.Agents
+	}
+	return nil
+}
+
+func (x *HandoverResponse) GetControllers() []*v11.ControllerAddress {
+	if x != nil {
+		return x.Controllers
+	}
+	return nil
+}
+
 // SetTrustRequest sets the trust of this agent.
 type SetTrustRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1733,7 +1843,7 @@ type SetTrustRequest struct {
 
 func (x *SetTrustRequest) Reset() {
 	*x = SetTrustRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1855,7 @@ func (x *SetTrustRequest) String() string {
 func (*SetTrustRequest) ProtoMessage() {}
 
 func (x *SetTrustRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1868,7 @@ func (x *SetTrustRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrustRequest.ProtoReflect.Descriptor instead.
 func (*SetTrustRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{21}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SetTrustRequest) GetTrust() *v11.Trust {
@@ -1779,7 +1889,7 @@ type SetTrustResponse struct {
 
 func (x *SetTrustResponse) Reset() {
 	*x = SetTrustResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1791,7 +1901,7 @@ func (x *SetTrustResponse) String() string {
 func (*SetTrustResponse) ProtoMessage() {}
 
 func (x *SetTrustResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1804,7 +1914,7 @@ func (x *SetTrustResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrustResponse.ProtoReflect.Descriptor instead.
 func (*SetTrustResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{22}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SetTrustResponse) GetRevocations() []byte {
@@ -1939,7 +2049,16 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x06verify\x182 \x01(\tR\x06verify\"g\n" +
 	"\x15ListSnapshotsResponse\x122\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x14.homelab.v1.SnapshotR\tsnapshots\x12\x1a\n" +
-	"\bunusable\x182 \x01(\tR\bunusable\"@\n" +
+	"\bunusable\x182 \x01(\tR\bunusable\"\x11\n" +
+	"\x0fHandoverRequest\"\xa3\x02\n" +
+	"\x10HandoverResponse\x12-\n" +
+	"\x05trust\x18\x01 \x01(\v2\x17.homelab.trust.v1.TrustR\x05trust\x12\x16\n" +
+	"\x06gossip\x18\x02 \x01(\tR\x06gossip\x12F\n" +
+	"\x06agents\x18\x03 \x03(\v2..homelab.agent.v1.HandoverResponse.AgentsEntryR\x06agents\x12E\n" +
+	"\vcontrollers\x18\x04 \x03(\v2#.homelab.trust.v1.ControllerAddressR\vcontrollers\x1a9\n" +
+	"\vAgentsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"@\n" +
 	"\x0fSetTrustRequest\x12-\n" +
 	"\x05trust\x18\x01 \x01(\v2\x17.homelab.trust.v1.TrustR\x05trust\"4\n" +
 	"\x10SetTrustResponse\x12 \n" +
@@ -1947,7 +2066,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
-	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x022\x80\x06\n" +
+	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x022\xd3\x06\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12G\n" +
@@ -1957,7 +2076,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\aOrphans\x12 .homelab.agent.v1.OrphansRequest\x1a!.homelab.agent.v1.OrphansResponse\x12`\n" +
 	"\rListSnapshots\x12&.homelab.agent.v1.ListSnapshotsRequest\x1a'.homelab.agent.v1.ListSnapshotsResponse\x12]\n" +
 	"\fResolveImage\x12%.homelab.agent.v1.ResolveImageRequest\x1a&.homelab.agent.v1.ResolveImageResponse\x12Q\n" +
-	"\bSetTrust\x12!.homelab.agent.v1.SetTrustRequest\x1a\".homelab.agent.v1.SetTrustResponseB9Z7github.com/homeiac/homelab/gen/homelab/agent/v1;agentv1b\x06proto3"
+	"\bSetTrust\x12!.homelab.agent.v1.SetTrustRequest\x1a\".homelab.agent.v1.SetTrustResponse\x12Q\n" +
+	"\bHandover\x12!.homelab.agent.v1.HandoverRequest\x1a\".homelab.agent.v1.HandoverResponseB9Z7github.com/homeiac/homelab/gen/homelab/agent/v1;agentv1b\x06proto3"
 
 var (
 	file_homelab_agent_v1_agent_proto_rawDescOnce sync.Once
@@ -1972,7 +2092,7 @@ func file_homelab_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(CredentialsKind)(0),          // 0: homelab.agent.v1.CredentialsKind
 	(*LookRequest)(nil),           // 1: homelab.agent.v1.LookRequest
@@ -1996,93 +2116,102 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*ResolveImageResponse)(nil),  // 19: homelab.agent.v1.ResolveImageResponse
 	(*ListSnapshotsRequest)(nil),  // 20: homelab.agent.v1.ListSnapshotsRequest
 	(*ListSnapshotsResponse)(nil), // 21: homelab.agent.v1.ListSnapshotsResponse
-	(*SetTrustRequest)(nil),       // 22: homelab.agent.v1.SetTrustRequest
-	(*SetTrustResponse)(nil),      // 23: homelab.agent.v1.SetTrustResponse
-	(*v1.GuestWant)(nil),          // 24: homelab.v1.GuestWant
-	(*v1.Observation)(nil),        // 25: homelab.v1.Observation
-	(*v1.Fence)(nil),              // 26: homelab.v1.Fence
-	(*v1.Step)(nil),               // 27: homelab.v1.Step
-	(*v1.ImageSource)(nil),        // 28: homelab.v1.ImageSource
-	(*v1.K3SWant)(nil),            // 29: homelab.v1.K3sWant
-	(*v1.MemberRef)(nil),          // 30: homelab.v1.MemberRef
-	(*v1.Identity)(nil),           // 31: homelab.v1.Identity
-	(*v1.Disk)(nil),               // 32: homelab.v1.Disk
-	(*durationpb.Duration)(nil),   // 33: google.protobuf.Duration
-	(*v1.Destination)(nil),        // 34: homelab.v1.Destination
-	(*v1.Snapshot)(nil),           // 35: homelab.v1.Snapshot
-	(*v1.Volume)(nil),             // 36: homelab.v1.Volume
-	(*v1.ImageCopy)(nil),          // 37: homelab.v1.ImageCopy
-	(*v1.Event)(nil),              // 38: homelab.v1.Event
-	(*timestamppb.Timestamp)(nil), // 39: google.protobuf.Timestamp
-	(*v1.NodesView)(nil),          // 40: homelab.v1.NodesView
-	(*v1.Fact)(nil),               // 41: homelab.v1.Fact
-	(*v1.Orphan)(nil),             // 42: homelab.v1.Orphan
-	(*v11.Trust)(nil),             // 43: homelab.trust.v1.Trust
+	(*HandoverRequest)(nil),       // 22: homelab.agent.v1.HandoverRequest
+	(*HandoverResponse)(nil),      // 23: homelab.agent.v1.HandoverResponse
+	(*SetTrustRequest)(nil),       // 24: homelab.agent.v1.SetTrustRequest
+	(*SetTrustResponse)(nil),      // 25: homelab.agent.v1.SetTrustResponse
+	nil,                           // 26: homelab.agent.v1.HandoverResponse.AgentsEntry
+	(*v1.GuestWant)(nil),          // 27: homelab.v1.GuestWant
+	(*v1.Observation)(nil),        // 28: homelab.v1.Observation
+	(*v1.Fence)(nil),              // 29: homelab.v1.Fence
+	(*v1.Step)(nil),               // 30: homelab.v1.Step
+	(*v1.ImageSource)(nil),        // 31: homelab.v1.ImageSource
+	(*v1.K3SWant)(nil),            // 32: homelab.v1.K3sWant
+	(*v1.MemberRef)(nil),          // 33: homelab.v1.MemberRef
+	(*v1.Identity)(nil),           // 34: homelab.v1.Identity
+	(*v1.Disk)(nil),               // 35: homelab.v1.Disk
+	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
+	(*v1.Destination)(nil),        // 37: homelab.v1.Destination
+	(*v1.Snapshot)(nil),           // 38: homelab.v1.Snapshot
+	(*v1.Volume)(nil),             // 39: homelab.v1.Volume
+	(*v1.ImageCopy)(nil),          // 40: homelab.v1.ImageCopy
+	(*v1.Event)(nil),              // 41: homelab.v1.Event
+	(*timestamppb.Timestamp)(nil), // 42: google.protobuf.Timestamp
+	(*v1.NodesView)(nil),          // 43: homelab.v1.NodesView
+	(*v1.Fact)(nil),               // 44: homelab.v1.Fact
+	(*v1.Orphan)(nil),             // 45: homelab.v1.Orphan
+	(*v11.Trust)(nil),             // 46: homelab.trust.v1.Trust
+	(*v11.ControllerAddress)(nil), // 47: homelab.trust.v1.ControllerAddress
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
-	24, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
+	27, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
 	1,  // 1: homelab.agent.v1.ObserveRequest.looks:type_name -> homelab.agent.v1.LookRequest
-	25, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
-	26, // 3: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
-	27, // 4: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
-	24, // 5: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
-	28, // 6: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
-	29, // 7: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
-	24, // 8: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
-	30, // 9: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
-	31, // 10: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
-	32, // 11: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
-	33, // 12: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
+	28, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
+	29, // 3: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
+	30, // 4: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
+	27, // 5: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
+	31, // 6: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
+	32, // 7: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
+	27, // 8: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
+	33, // 9: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
+	34, // 10: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
+	35, // 11: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
+	36, // 12: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
 	5,  // 13: homelab.agent.v1.RunRequest.image_peers:type_name -> homelab.agent.v1.ImagePeer
 	6,  // 14: homelab.agent.v1.RunRequest.needs:type_name -> homelab.agent.v1.StorageNeed
-	31, // 15: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
-	34, // 16: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
-	31, // 17: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
-	35, // 18: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
-	33, // 19: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
-	36, // 20: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
-	35, // 21: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
-	32, // 22: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
-	37, // 23: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
+	34, // 15: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
+	37, // 16: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
+	34, // 17: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
+	38, // 18: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
+	36, // 19: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
+	39, // 20: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
+	38, // 21: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
+	35, // 22: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
+	40, // 23: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
 	7,  // 24: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
-	38, // 25: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
+	41, // 25: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
 	8,  // 26: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
-	24, // 27: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
-	24, // 28: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
+	27, // 27: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
+	27, // 28: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
 	0,  // 29: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
-	39, // 30: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
-	40, // 31: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
-	24, // 32: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
-	30, // 33: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
-	41, // 34: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
-	42, // 35: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	41, // 36: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	28, // 37: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
-	35, // 38: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	43, // 39: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
-	2,  // 40: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	4,  // 41: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	10, // 42: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	12, // 43: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	14, // 44: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	16, // 45: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	20, // 46: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	18, // 47: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	22, // 48: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	3,  // 49: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	9,  // 50: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	11, // 51: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	13, // 52: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	15, // 53: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	17, // 54: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	21, // 55: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	19, // 56: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	23, // 57: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	49, // [49:58] is the sub-list for method output_type
-	40, // [40:49] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	42, // 30: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
+	43, // 31: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
+	27, // 32: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
+	33, // 33: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
+	44, // 34: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
+	45, // 35: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	44, // 36: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	31, // 37: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
+	38, // 38: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	46, // 39: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
+	26, // 40: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
+	47, // 41: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
+	46, // 42: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
+	2,  // 43: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	4,  // 44: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	10, // 45: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	12, // 46: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	14, // 47: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	16, // 48: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	20, // 49: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	18, // 50: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	24, // 51: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	22, // 52: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,  // 53: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	9,  // 54: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	11, // 55: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	13, // 56: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	15, // 57: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	17, // 58: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	21, // 59: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	19, // 60: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	25, // 61: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	23, // 62: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	53, // [53:63] is the sub-list for method output_type
+	43, // [43:53] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }
@@ -2105,7 +2234,7 @@ func file_homelab_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_agent_v1_agent_proto_rawDesc), len(file_homelab_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

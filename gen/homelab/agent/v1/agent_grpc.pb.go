@@ -30,6 +30,7 @@ const (
 	AgentService_ListSnapshots_FullMethodName = "/homelab.agent.v1.AgentService/ListSnapshots"
 	AgentService_ResolveImage_FullMethodName  = "/homelab.agent.v1.AgentService/ResolveImage"
 	AgentService_SetTrust_FullMethodName      = "/homelab.agent.v1.AgentService/SetTrust"
+	AgentService_Handover_FullMethodName      = "/homelab.agent.v1.AgentService/Handover"
 )
 
 // AgentServiceClient is the client API for AgentService service.
@@ -61,6 +62,8 @@ type AgentServiceClient interface {
 	// SetTrust sets the trusted roots, the revoked certificates and the gossip keys. The agent stores them, and then
 	// applies them to open connections too.
 	SetTrust(ctx context.Context, in *SetTrustRequest, opts ...grpc.CallOption) (*SetTrustResponse, error)
+	// Handover returns what a new controller needs to take the place of a lost one. It changes nothing.
+	Handover(ctx context.Context, in *HandoverRequest, opts ...grpc.CallOption) (*HandoverResponse, error)
 }
 
 type agentServiceClient struct {
@@ -179,6 +182,16 @@ func (c *agentServiceClient) SetTrust(ctx context.Context, in *SetTrustRequest, 
 	return out, nil
 }
 
+func (c *agentServiceClient) Handover(ctx context.Context, in *HandoverRequest, opts ...grpc.CallOption) (*HandoverResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HandoverResponse)
+	err := c.cc.Invoke(ctx, AgentService_Handover_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AgentServiceServer is the server API for AgentService service.
 // All implementations must embed UnimplementedAgentServiceServer
 // for forward compatibility.
@@ -208,6 +221,8 @@ type AgentServiceServer interface {
 	// SetTrust sets the trusted roots, the revoked certificates and the gossip keys. The agent stores them, and then
 	// applies them to open connections too.
 	SetTrust(context.Context, *SetTrustRequest) (*SetTrustResponse, error)
+	// Handover returns what a new controller needs to take the place of a lost one. It changes nothing.
+	Handover(context.Context, *HandoverRequest) (*HandoverResponse, error)
 	mustEmbedUnimplementedAgentServiceServer()
 }
 
@@ -244,6 +259,9 @@ func (UnimplementedAgentServiceServer) ResolveImage(context.Context, *ResolveIma
 }
 func (UnimplementedAgentServiceServer) SetTrust(context.Context, *SetTrustRequest) (*SetTrustResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetTrust not implemented")
+}
+func (UnimplementedAgentServiceServer) Handover(context.Context, *HandoverRequest) (*HandoverResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Handover not implemented")
 }
 func (UnimplementedAgentServiceServer) mustEmbedUnimplementedAgentServiceServer() {}
 func (UnimplementedAgentServiceServer) testEmbeddedByValue()                      {}
@@ -414,6 +432,24 @@ func _AgentService_SetTrust_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AgentService_Handover_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HandoverRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).Handover(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_Handover_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).Handover(ctx, req.(*HandoverRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // AgentService_ServiceDesc is the grpc.ServiceDesc for AgentService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -448,6 +484,10 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetTrust",
 			Handler:    _AgentService_SetTrust_Handler,
+		},
+		{
+			MethodName: "Handover",
+			Handler:    _AgentService_Handover_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

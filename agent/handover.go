@@ -1,0 +1,46 @@
+package agent
+
+import (
+	"context"
+
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/gossip"
+	"github.com/homeiac/homelab/internal/pki"
+)
+
+// neighbours is the agent's place in the gossip.
+type neighbours struct {
+	address string // IP:PORT
+	peers   func() []gossip.Peer
+}
+
+// Handover returns the agent's trust, and the agents and controllers that it knows.
+func (s *Service) Handover(context.Context, *agentv1.HandoverRequest) (*agentv1.HandoverResponse, error) {
+	if s.trust == nil {
+		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this agent keeps no trust")
+	}
+	roots, err := s.trust.creds.Roots()
+	if err != nil {
+		return nil, err
+	}
+	keys, err := gossip.ReadKeys(s.trust.gossipKeys)
+	if err != nil {
+		return nil, err
+	}
+	resp := &agentv1.HandoverResponse{
+		Trust:  &trustv1.Trust{Roots: roots, Revocations: s.trust.creds.Revocations().PEM(), GossipKeys: keys},
+		Gossip: s.neighbours.address, Agents: map[string]string{},
+	}
+	for _, p := range s.neighbours.peers() {
+		if p.Role == pki.RoleAgent && p.Address != "" {
+			resp.Agents[p.Name] = p.Address
+		}
+	}
+	known, _ := s.trust.remembered() // a damaged list must not prevent a recovery
+	for _, c := range known {
+		resp.Controllers = append(resp.Controllers, &trustv1.ControllerAddress{Name: c.Name, Address: c.Address})
+	}
+	return resp, nil
+}
