@@ -1139,7 +1139,10 @@ type GuestWant struct {
 	// agent waits for Ready.
 	OwnCni bool `protobuf:"varint,60,opt,name=own_cni,json=ownCni,proto3" json:"own_cni,omitempty"`
 	// The proxy variables for downloads in the guest, as NAME=value, sorted. An older agent ignores them.
-	Proxy         []string `protobuf:"bytes,61,rep,name=proxy,proto3" json:"proxy,omitempty"`
+	Proxy []string `protobuf:"bytes,61,rep,name=proxy,proto3" json:"proxy,omitempty"`
+	// Whether the system disk may have booted before. The agent may then ask the guest agent for the host keys, the
+	// machine-id and the hostname, if they differ from those here. Unset from older controllers.
+	TakesBack     bool `protobuf:"varint,62,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1354,6 +1357,13 @@ func (x *GuestWant) GetProxy() []string {
 		return x.Proxy
 	}
 	return nil
+}
+
+func (x *GuestWant) GetTakesBack() bool {
+	if x != nil {
+		return x.TakesBack
+	}
+	return false
 }
 
 // Task is a Proxmox task that has ended.
@@ -2221,6 +2231,9 @@ type GuestLook struct {
 	// How much longer than its boot timeout the agent waits for the guest to boot, because the host is busy or an
 	// earlier boot was slow. Unset is no extra time.
 	ExtraBootTime *durationpb.Duration `protobuf:"bytes,12,opt,name=extra_boot_time,json=extraBootTime,proto3" json:"extra_boot_time,omitempty"`
+	// What the guest agent reports differently from the GuestWant (SSH host key, machine-id, hostname). It is asked only
+	// if SSH shows another machine, or no host key is known. Empty from older agents.
+	Differs       []string `protobuf:"bytes,13,rep,name=differs,proto3" json:"differs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2335,6 +2348,13 @@ func (x *GuestLook) GetSshWhy() string {
 func (x *GuestLook) GetExtraBootTime() *durationpb.Duration {
 	if x != nil {
 		return x.ExtraBootTime
+	}
+	return nil
+}
+
+func (x *GuestLook) GetDiffers() []string {
+	if x != nil {
+		return x.Differs
 	}
 	return nil
 }
@@ -2598,7 +2618,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\amirrors\x18\x06 \x03(\tR\amirrors\x12)\n" +
 	"\x04type\x18\a \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\x12<\n" +
 	"\fverification\x18\b \x01(\x0e2\x18.homelab.v1.VerificationR\fverification\x12\x14\n" +
-	"\x05bytes\x18\t \x01(\x03R\x05bytes\"\x93\b\n" +
+	"\x05bytes\x18\t \x01(\x03R\x05bytes\"\xb2\b\n" +
 	"\tGuestWant\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x120\n" +
 	"\bhardware\x18\x02 \x01(\v2\x14.homelab.v1.HardwareR\bhardware\x12-\n" +
@@ -2629,7 +2649,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\tdisk_uuid\x18\x17 \x01(\tR\bdiskUuid\x12'\n" +
 	"\x0fdisk_generation\x18\x18 \x01(\x05R\x0ediskGeneration\x12\x17\n" +
 	"\aown_cni\x18< \x01(\bR\x06ownCni\x12\x14\n" +
-	"\x05proxy\x18= \x03(\tR\x05proxy\"\x8c\x01\n" +
+	"\x05proxy\x18= \x03(\tR\x05proxy\x12\x1d\n" +
+	"\n" +
+	"takes_back\x18> \x01(\bR\ttakesBack\"\x8c\x01\n" +
 	"\x04Task\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +
@@ -2713,7 +2735,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x06drives\x18d \x03(\v2\x11.homelab.v1.DriveR\x06drives\x12;\n" +
 	"\freplications\x18e \x03(\v2\x17.homelab.v1.ReplicationR\freplications\x12\x1a\n" +
 	"\bsnippets\x18f \x03(\tR\bsnippets\x12%\n" +
-	"\x0eother_settings\x18- \x03(\tR\rotherSettings\"\xf7\x03\n" +
+	"\x0eother_settings\x18- \x03(\tR\rotherSettings\"\x91\x04\n" +
 	"\tGuestLook\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\"\n" +
@@ -2730,7 +2752,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x03k3s\x18\n" +
 	" \x01(\v2\x13.homelab.v1.K3sLookR\x03k3s\x12\x17\n" +
 	"\assh_why\x18\v \x01(\tR\x06sshWhy\x12A\n" +
-	"\x0fextra_boot_time\x18\f \x01(\v2\x19.google.protobuf.DurationR\rextraBootTime\"\x8c\x05\n" +
+	"\x0fextra_boot_time\x18\f \x01(\v2\x19.google.protobuf.DurationR\rextraBootTime\x12\x18\n" +
+	"\adiffers\x18\r \x03(\tR\adiffers\"\x8c\x05\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +

@@ -1262,7 +1262,9 @@ type Observation struct {
 	// The guests for which the agent has written user-data, and still has the private host key: FLEET_GUEST_GENERATION.
 	HostKeys []string `protobuf:"bytes,102,rep,name=host_keys,json=hostKeys,proto3" json:"host_keys,omitempty"`
 	// Whether the agent knows ACTION_SWEEP, and frees a kept disk before its time when a person asks for that.
-	Sweeps        bool `protobuf:"varint,103,opt,name=sweeps,proto3" json:"sweeps,omitempty"`
+	Sweeps bool `protobuf:"varint,103,opt,name=sweeps,proto3" json:"sweeps,omitempty"`
+	// Whether the agent takes older copies of guests back, and renames the VMs that keep disks.
+	TakesBack     bool `protobuf:"varint,104,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1636,6 +1638,13 @@ func (x *Observation) GetHostKeys() []string {
 func (x *Observation) GetSweeps() bool {
 	if x != nil {
 		return x.Sweeps
+	}
+	return false
+}
+
+func (x *Observation) GetTakesBack() bool {
+	if x != nil {
+		return x.TakesBack
 	}
 	return false
 }
@@ -2147,7 +2156,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x04type\x18\b \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\"=\n" +
 	"\tProcessor\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x1a\n" +
-	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\x99\x10\n" +
+	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\xb8\x10\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2206,7 +2215,9 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x0fplaces_snippets\x18d \x01(\bR\x0eplacesSnippets\x12\x1a\n" +
 	"\bmappings\x18e \x03(\tR\bmappings\x12\x1b\n" +
 	"\thost_keys\x18f \x03(\tR\bhostKeys\x12\x16\n" +
-	"\x06sweeps\x18g \x01(\bR\x06sweeps\"E\n" +
+	"\x06sweeps\x18g \x01(\bR\x06sweeps\x12\x1d\n" +
+	"\n" +
+	"takes_back\x18h \x01(\bR\ttakesBack\"E\n" +
 	"\x05Fence\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x10\n" +

@@ -601,7 +601,7 @@ type Step struct {
 	Kept *KeptDisk `protobuf:"bytes,28,opt,name=kept,proto3" json:"kept,omitempty"`
 	// The host that the guest moves to; for migrate. For snippet: the host that it has moved to.
 	Target string `protobuf:"bytes,29,opt,name=target,proto3" json:"target,omitempty"`
-	// The guest's earlier name; for adopt of a guest that is renamed.
+	// The guest's earlier name; for adopt of a guest that is renamed. With holder_vmid, that VM is renamed.
 	Was string `protobuf:"bytes,30,opt,name=was,proto3" json:"was,omitempty"`
 	// What the step destroys; for destroy, free and prune of a template. For save: what the destroy after it destroys.
 	// Unset from older controllers.
@@ -626,7 +626,9 @@ type Step struct {
 	// The volumes of the snippets to remove, and the host keys as in Observation.host_keys; for sweep.
 	SweptSnippets []string `protobuf:"bytes,103,rep,name=swept_snippets,json=sweptSnippets,proto3" json:"swept_snippets,omitempty"`
 	// See swept_snippets.
-	SweptKeys     []string `protobuf:"bytes,104,rep,name=swept_keys,json=sweptKeys,proto3" json:"swept_keys,omitempty"`
+	SweptKeys []string `protobuf:"bytes,104,rep,name=swept_keys,json=sweptKeys,proto3" json:"swept_keys,omitempty"`
+	// Whether the VM is ours already, and only the access to it or its record is repaired; for adopt.
+	TakesBack     bool `protobuf:"varint,105,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -946,6 +948,13 @@ func (x *Step) GetSweptKeys() []string {
 		return x.SweptKeys
 	}
 	return nil
+}
+
+func (x *Step) GetTakesBack() bool {
+	if x != nil {
+		return x.TakesBack
+	}
+	return false
 }
 
 // Note says what the plan leaves unchanged, and why.
@@ -1303,7 +1312,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\astorage\x18\x05 \x01(\tR\astorage\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
-	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xb0\n" +
+	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xcf\n" +
 	"\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
@@ -1354,7 +1363,9 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\asnippet\x18f \x01(\tR\asnippet\x12%\n" +
 	"\x0eswept_snippets\x18g \x03(\tR\rsweptSnippets\x12\x1d\n" +
 	"\n" +
-	"swept_keys\x18h \x03(\tR\tsweptKeys\x1a;\n" +
+	"swept_keys\x18h \x03(\tR\tsweptKeys\x12\x1d\n" +
+	"\n" +
+	"takes_back\x18i \x01(\bR\ttakesBack\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x01\n" +

@@ -317,7 +317,8 @@ type RunRequest struct {
 	DisksStorage string `protobuf:"bytes,21,opt,name=disks_storage,json=disksStorage,proto3" json:"disks_storage,omitempty"`
 	// Where the VM goes; for migrate.
 	Destination *v1.Destination `protobuf:"bytes,22,opt,name=destination,proto3" json:"destination,omitempty"`
-	// The identity that the guest had under its earlier name; for adopt of a guest that is renamed.
+	// The identity that the VM has until now; for adopt of a guest that is renamed, or is an older copy. With holder: the
+	// identity of that VM.
 	Renamed *v1.Identity `protobuf:"bytes,23,opt,name=renamed,proto3" json:"renamed,omitempty"`
 	// For snapshot: one that another host has, to be copied from there (image_peers); with only a name, the name that the
 	// new snapshot gets. For restore and the check before it: the snapshot;
@@ -731,9 +732,16 @@ type Learned struct {
 	// Whether the agent is one that refuses a blocked drain, and whose cordons the Node tells from others; set by drain.
 	DrainJudged bool `protobuf:"varint,80,opt,name=drain_judged,json=drainJudged,proto3" json:"drain_judged,omitempty"`
 	// Whether the guest has stayed healthy for the request's soak time; set by update.
-	Soaked        bool `protobuf:"varint,50,opt,name=soaked,proto3" json:"soaked,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Soaked bool `protobuf:"varint,50,opt,name=soaked,proto3" json:"soaked,omitempty"`
+	// The hostname and Node name that the guest agent reports; empty when not known.
+	NodeName string `protobuf:"bytes,14,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`
+	// The uuid and the generation of the VM that the system disk was made for, from its cloud-init instance-id; empty when
+	// not known.
+	DiskUuid string `protobuf:"bytes,15,opt,name=disk_uuid,json=diskUuid,proto3" json:"disk_uuid,omitempty"`
+	// See disk_uuid.
+	DiskGeneration int32 `protobuf:"varint,16,opt,name=disk_generation,json=diskGeneration,proto3" json:"disk_generation,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Learned) Reset() {
@@ -869,6 +877,27 @@ func (x *Learned) GetSoaked() bool {
 		return x.Soaked
 	}
 	return false
+}
+
+func (x *Learned) GetNodeName() string {
+	if x != nil {
+		return x.NodeName
+	}
+	return ""
+}
+
+func (x *Learned) GetDiskUuid() string {
+	if x != nil {
+		return x.DiskUuid
+	}
+	return ""
+}
+
+func (x *Learned) GetDiskGeneration() int32 {
+	if x != nil {
+		return x.DiskGeneration
+	}
+	return 0
 }
 
 // StepResult is the result of a successful step. When a step fails, the call returns an error.
@@ -1985,7 +2014,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\vStorageNeed\x12\x18\n" +
 	"\astorage\x18\x01 \x01(\tR\astorage\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04what\x18\x03 \x01(\tR\x04what\"\xf0\x03\n" +
+	"\x04what\x18\x03 \x01(\tR\x04what\"\xd3\x04\n" +
 	"\aLearned\x12\x12\n" +
 	"\x04macs\x18\x01 \x03(\tR\x04macs\x12\x1b\n" +
 	"\thost_keys\x18\x02 \x03(\tR\bhostKeys\x12\x1d\n" +
@@ -2003,7 +2032,10 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x05image\x18\f \x01(\v2\x15.homelab.v1.ImageCopyR\x05image\x12!\n" +
 	"\fcdrom_sha256\x18\r \x01(\tR\vcdromSha256\x12!\n" +
 	"\fdrain_judged\x18P \x01(\bR\vdrainJudged\x12\x16\n" +
-	"\x06soaked\x182 \x01(\bR\x06soaked\"o\n" +
+	"\x06soaked\x182 \x01(\bR\x06soaked\x12\x1b\n" +
+	"\tnode_name\x18\x0e \x01(\tR\bnodeName\x12\x1b\n" +
+	"\tdisk_uuid\x18\x0f \x01(\tR\bdiskUuid\x12'\n" +
+	"\x0fdisk_generation\x18\x10 \x01(\x05R\x0ediskGeneration\"o\n" +
 	"\n" +
 	"StepResult\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x12\n" +
