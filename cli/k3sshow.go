@@ -71,6 +71,9 @@ func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 
 // votersText summarises the state of etcd, such as "3 voters (1 may fail)".
 func votersText(c *controllerv1.ClusterStatus) string {
+	if c.GetSplit() != "" {
+		return "several etcd clusters"
+	}
 	if c.GetVoters() == 0 {
 		return "voters unknown"
 	}

@@ -21,6 +21,11 @@ func (c *Controller) clusterStatus(st *assess.State, w fleet.State) *controllerv
 	if sp.K3s == nil {
 		return nil
 	}
+	if cluster.Split != "" { // no count, Node or member is true of all the clusters
+		return &controllerv1.ClusterStatus{
+			Api: cluster.API, Etcd: cluster.Etcd, Version: sp.K3s.Version, Split: cluster.Split, SplitServers: cluster.SplitServers, Findings: findings(st),
+		}
+	}
 	s := &controllerv1.ClusterStatus{
 		Api: cluster.API, Etcd: cluster.Etcd, Nodes: cluster.Reported, Version: sp.K3s.Version, Lost: cluster.Lost,
 		Voters: int32(cluster.Voters), HealthyVoters: int32(cluster.Healthy), Quorum: int32(cluster.Tally().Needed()), //nolint:gosec // counts of members
@@ -30,13 +35,10 @@ func (c *Controller) clusterStatus(st *assess.State, w fleet.State) *controllerv
 	if sp.K3s.VIP.IsValid() {
 		s.Vip, s.VipAnswers, s.VipHolder = sp.K3s.VIP.String(), cluster.VIPAnswers, cluster.VIPHolder
 	}
-	s.Split = cluster.Split
 	if t := st.Quorum.Running(nil); sp.K3s.Existing == nil {
 		s.VoterGuests, s.VoterGuestsNeeded = int32(t.Voters), int32(t.Needed()) //nolint:gosec // counts of guests
 	}
-	for _, f := range st.Findings() {
-		s.Findings = append(s.Findings, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad})
-	}
+	s.Findings = findings(st)
 	for _, m := range cluster.Members {
 		s.Members = append(s.Members, c.member(sp, w, cluster, m))
 	}
@@ -44,6 +46,13 @@ func (c *Controller) clusterStatus(st *assess.State, w fleet.State) *controllerv
 		return cmp.Or(cmp.Compare(a.GetMember().GetName(), b.GetMember().GetName()), cmp.Compare(a.GetMember().GetId(), b.GetMember().GetId()))
 	})
 	return s
+}
+
+func findings(st *assess.State) (all []*controllerv1.ClusterFinding) {
+	for _, f := range st.Findings() {
+		all = append(all, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad})
+	}
+	return all
 }
 
 // member finds the guest and the Node of an etcd member. A member without a guest is a ghost.

@@ -293,6 +293,7 @@ func etcdView(ctx context.Context, sh *guest.Shell) *homelabv1.EtcdView {
 	}
 	defer m.close()
 	v := m.view(ctx)
+	v.SelfName = m.name
 	if fact.IsYes(v.GetKnown()) {
 		v.TokenId = m.tokenID(ctx)
 	}

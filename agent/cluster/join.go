@@ -53,6 +53,8 @@ type joining struct {
 	lacksCNI, hadCNI bool
 	// peer is the address that etcd should have for this server. It is zero for a new member.
 	peer netip.Addr
+	// etcdName is the name of the server's etcd member at the last check.
+	etcdName string
 	// restartedAt is the guest's time of a restart of k3s while etcd is full. No Node can report then, so a new
 	// process whose etcd member votes counts as healthy.
 	restartedAt time.Time
@@ -141,6 +143,7 @@ func (j *joining) enter(ctx context.Context) (_ *agentv1.StepResult, err error) 
 	}
 	r := step.Done(!in || j.moved, "%s", text)
 	r.Learned.Addresses, r.Learned.MachineId = guest.Addresses(j.want, p.Addresses.Value), p.MachineID.Value
+	r.Learned.EtcdMember = j.etcdName
 	if r.Learned.CaHash, err = j.caHash(ctx); err != nil {
 		return nil, err
 	}

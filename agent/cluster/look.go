@@ -291,6 +291,7 @@ func fillLook(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Probe) {
 		TokenId:      p.TokenID,
 		Provided:     needsFact(p.Needs, l.GetAt().AsTime()),
 	}
+	l.K3S.EtcdLogLost = p.Needs.Stopped && k3s.LostEtcdLog(p.Needs.Log)
 	if !p.Version.Known {
 		l.K3S.Looked = fact.Unknown(p.Version.Reason)
 	}

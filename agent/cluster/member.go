@@ -35,6 +35,7 @@ func (j *joining) member(ctx context.Context, wait bool) (missing string, err er
 		return err.Error(), nil
 	}
 	defer m.close()
+	j.etcdName = m.name
 	voter, err := m.self(ctx)
 	switch {
 	case err != nil:

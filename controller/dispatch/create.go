@@ -114,7 +114,7 @@ func recordForCreate(rec records.Guest, s *homelabv1.Step, newUUID string, now t
 	// The MACs stay, because DHCP leases and reservations depend on them.
 	return records.Guest{
 		Name: rec.Name, Host: s.GetHost(), VMID: s.GetVmid(), UUID: uuid.NewString(), Generation: generation,
-		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, Holder: rec.Holder, Keeper: rec.Keeper, KeptHostKeys: rec.KeptHostKeys, Began: now, CDROM: rec.CDROM, CDROMSHA256: rec.CDROMSHA256,
+		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, Holder: rec.Holder, Keeper: rec.Keeper, KeptHostKeys: rec.KeptHostKeys, EtcdMembers: rec.EtcdMembers, Began: now, CDROM: rec.CDROM, CDROMSHA256: rec.CDROMSHA256,
 	}, nil
 }
 
@@ -124,7 +124,7 @@ func nextGeneration(old records.Guest, now time.Time) records.Guest {
 	next := records.Guest{
 		Name: old.Name, Host: old.Host, VMID: old.VMID, UUID: old.UUID, Generation: old.Generation + 1,
 		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, Holder: old.Holder, Keeper: old.Keeper, KeptHostKeys: old.KeptHostKeys,
-		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256,
+		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256, EtcdMembers: old.EtcdMembers,
 		Applied: old.Applied, Found: old.Found, SavedConfig: old.SavedConfig, SavedAt: old.SavedAt, Volumes: old.Volumes, Began: now, Recreating: old.Recreating,
 	}
 	if old.ReadyAt.IsZero() && old.Generation > 1 {

@@ -196,6 +196,8 @@ func (rs *Results) recordEffect(rec *records.Guest, s *homelabv1.Step) {
 		}
 	case homelabv1.Action_ACTION_LEAVE:
 		rec.Removed = r.isOperation(assess.OpRemove)
+	case homelabv1.Action_ACTION_CLEAN:
+		rec.Joined = rec.Joined && r.stepOf(guest, homelabv1.Action_ACTION_JOIN) == nil // it joins as a new member
 	default:
 	}
 }
@@ -242,8 +244,11 @@ func recordLearned(rec *records.Guest, a homelabv1.Action, l *agentv1.Learned, m
 		rec.CDROMSHA256 = l.GetCdromSha256()
 	}
 	ready := action.Of(a).Joins
-	rec.Joined = rec.Joined || ready
+	rec.Joined, rec.GivenUp = rec.Joined || ready, rec.GivenUp && !ready
+	rec.SetEtcdMember(l.GetEtcdMember())
 	switch a {
+	case homelabv1.Action_ACTION_CLEAN:
+		rec.GivenUp = false
 	case homelabv1.Action_ACTION_BOOT:
 		ready = !member
 	case homelabv1.Action_ACTION_START:

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -99,7 +100,7 @@ func (f *Fleet) recoverDropped(sp *spec.Spec, w *State) {
 // was killed before a step's result arrived.
 func correctedRecords(sp *spec.Spec, w State) map[string]records.Guest {
 	learned := make(map[string]records.Guest)
-	cluster := assess.ClusterOf(assess.Want{Spec: sp}, Seen(sp, w))
+	cluster := assess.ClusterOf(assess.Want{Spec: sp, Guests: w.Guests}, Seen(sp, w))
 	for name, rec := range w.Guests {
 		g := rec.AsCreated(sp.Guests[name])
 		if g == nil {
@@ -139,16 +140,31 @@ func correctedRecords(sp *spec.Spec, w State) map[string]records.Guest {
 			if inside := change.Seen(rec.Inside, rec.Addresses, false); inside != nil {
 				rec.Inside, changed = inside, true
 			}
-			node := cluster.Node(g.NodeName())
-			if role := runningRole(look); g.IsMember() && !rec.Joined && fact.IsYes(node.GetReady()) && role != "" {
-				rec.Joined, rec.Role, changed = true, role, true
-			}
+			changed = correctMembership(&rec, g, look, cluster) || changed
 		}
 		if changed {
 			learned[name] = rec
 		}
 	}
 	return learned
+}
+
+// correctMembership records that a guest is a member, and under which name in etcd. It reports whether rec changed.
+// A Ready Node alone proves nothing for a guest with old data, because a snapshot brings back the Nodes of its time.
+func correctMembership(rec *records.Guest, g *spec.Guest, look *homelabv1.GuestLook, c *cluster.State) (changed bool) {
+	k := look.GetK3S()
+	name := cluster.SelfName(k)
+	listed := c.Lists(name)
+	if rec.GivenUp && (listed || fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData())) {
+		rec.GivenUp, changed = false, true
+	}
+	if c.Split != "" || rec.GivenUp || name != "" && !listed {
+		return changed
+	}
+	if role := runningRole(look); g.IsMember() && !rec.Joined && fact.IsYes(c.Node(g.NodeName()).GetReady()) && role != "" {
+		rec.Joined, rec.Role, changed = true, role, true
+	}
+	return rec.SetEtcdMember(name) || changed
 }
 
 // hasDisksBack reports whether a guest's VM has all its data disks again, and its holder is gone.

@@ -186,6 +186,9 @@ func (s *story) remember(t *testing.T, text []byte) {
 			Generation int32
 			Machine    string
 			Joined     bool
+			GivenUp    bool `yaml:"givenUp"`
+			Removed    bool
+			Etcd       []string // the names of its etcd members, the latest last
 			Made       bool
 			Adopted    bool
 			Unverified bool
@@ -234,7 +237,7 @@ func (s *story) remember(t *testing.T, text []byte) {
 			Name: name, Host: g.Host, VMID: g.VMID, UUID: uuidOf(g.VMID), Generation: max(g.Generation, 1), MachineID: g.Machine,
 			Joined: g.Joined, Made: g.Made, Unverified: g.Unverified, MemoryBytes: g.Memory,
 			ReadyAt: s.at(t, g.Ready), Began: s.at(t, g.Began), Failures: g.Failures, Resting: g.Resting, Recreating: g.Recreating, Cordoned: g.Cordoned,
-			BackAt: s.at(t, g.Back), NodeName: g.Node, Role: spec.Role(g.Role),
+			BackAt: s.at(t, g.Back), NodeName: g.Node, Role: spec.Role(g.Role), GivenUp: g.GivenUp, Removed: g.Removed, EtcdMembers: g.Etcd,
 		}
 		r := s.want.Guests[name]
 		if g.Inside != nil {

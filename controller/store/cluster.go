@@ -29,7 +29,7 @@ func (t ClusterTable) Put(ctx context.Context, lock *Lock, record *homelabv1.Clu
 }
 
 // Forget replaces the record with next, or removes it if next is nil. It also records that the guests are no longer
-// members.
+// members, and that their k3s belongs to a cluster that was given up.
 func (t ClusterTable) Forget(ctx context.Context, lock *Lock, guests []string, next *homelabv1.ClusterRecord) error {
 	known, err := GuestTable(t).All(ctx)
 	if err != nil {
@@ -40,7 +40,7 @@ func (t ClusterTable) Forget(ctx context.Context, lock *Lock, guests []string, n
 			continue
 		}
 		if _, err := GuestTable(t).Change(ctx, lock, name, func(g *records.Guest) error {
-			g.Joined = false
+			g.Joined, g.GivenUp = false, true
 			return nil
 		}); err != nil {
 			return err

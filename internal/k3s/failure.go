@@ -18,6 +18,7 @@ const (
 	FailureLearners      FailureKind = "learners"       // another server is joining
 	FailureUnhealthy     FailureKind = "unhealthy"      // the cluster's etcd has no quorum
 	FailureRemoved       FailureKind = "removed"        // the server's own etcd member was removed
+	FailureLogLost       FailureKind = "log-lost"       // etcd's data is older than the cluster knows it to be
 	FailureConfig        FailureKind = "config"         // the settings are invalid, or differ from the other servers'
 	FailurePeers         FailureKind = "peers"          // the other servers' etcd does not answer
 	FailureUnreachable   FailureKind = "unreachable"    // the server does not answer
@@ -68,6 +69,8 @@ const (
 // rules are ordered from specific to general, because k3s often prints the specific reason after a
 // general one on the same line ("server is not ready: not authorized").
 var rules = []rule{
+	{[]string{"was the raft log corrupted, truncated, or lost"}, FailureLogLost,
+		"its etcd data is older than the cluster expects, as after a restore of its VM", "hlctl apply"},
 	{[]string{"critical configuration mismatched"}, FailureConfig,
 		"a setting differs from the other servers': all of them need the same (k3s.config in the Spec)", nextStatus},
 	{[]string{"critical configuration value mismatch"}, FailureConfig,
@@ -146,6 +149,14 @@ func ClassifyJournal(journal string, w FailureContext) (f Failure, ok bool) {
 		return f, ok
 	}
 	return explain(all[len(all)-1], w, false)
+}
+
+// LostEtcdLog reports whether one of the last two starts in the journal ended because etcd's log was too short. The
+// latest start may not have got that far yet.
+func LostEtcdLog(journal string) bool {
+	all := starts(journal)
+	f, _ := explain(slices.Concat(all[max(0, len(all)-2):]...), FailureContext{}, true)
+	return f.Kind == FailureLogLost
 }
 
 // starts splits a journal into one list of lines per start, at systemd's "Starting k3s.service -

@@ -151,6 +151,10 @@ func symptomOf(g *controllerv1.GuestStatus) symptom {
 		return symptom{CloudInitFailed, "cloud-init failed in %s", []string{"cloud-init failed"}, hlctl("to see its log", "why", name), act("after you corrected the cause", Recreate, name)}
 	case "membership":
 		return symptom{NotMember, "%s is no working member of the cluster", []string{"not a member of the cluster"}, act("to repair it", Apply), hlctl("if that does not help", "k3s logs", name)}
+	case "old-cluster-data":
+		return symptom{kind: OldClusterData, title: "%s has old data of the cluster", fix: act("to set that aside, and join it", Apply)}
+	case "other-cluster-data":
+		return symptom{kind: OldClusterData, title: "%s has data of another cluster", fix: hlctl("to set that aside, and join it", "k3s rejoin", name)}
 	case "k3s-not-running":
 		return symptom{K3sDown, "k3s does not run in %s", []string{"k3s does not run"}, repair, afterRepair}
 	case "node-not-ready":

@@ -48,6 +48,7 @@ const (
 	CloudInitFailed Kind = "cloud-init-failed"
 	K3sDown         Kind = "k3s-down"
 	NotMember       Kind = "not-member"
+	OldClusterData  Kind = "old-cluster-data"
 	PartlySilent    Kind = "guest-partly-silent"
 	K3sAtRisk       Kind = "k3s-at-risk"
 	ImagesOutdated  Kind = "images-outdated"
@@ -162,13 +163,14 @@ var Kinds = []KindInfo{
 	{CloudInitFailed, CheckGuests, TopicGuest, Critical, 0, "The first boot had an error", "`hlctl why NAME` shows its log; correct it, then `hlctl guests recreate NAME`"},
 	{K3sDown, CheckGuests, TopicGuest, Critical, 0, "k3s does not run in the guest, or its Node is not Ready", "`hlctl apply`"},
 	{NotMember, CheckGuests, TopicGuest, Critical, 0, "The guest has not joined the cluster, or its etcd member is unhealthy. Intended after `hlctl k3s remove`", "`hlctl apply`"},
+	{OldClusterData, CheckGuests, TopicGuest, Critical, 0, "The guest missed a restore, was removed from the cluster while it was off, or came back from an older backup. A server's data is moved to `/var/lib/rancher/hl-old-server`", "`hlctl apply`; if no record proves that the data is old, `hlctl k3s rejoin NAME`"},
 	{PartlySilent, CheckGuests, "", Warning, later, "The guest works, but its SSH, its guest agent or its Kubernetes API does not answer", "`hlctl guests restart NAME`, or check its firewall"},
 	{K3sAtRisk, CheckGuests, "", Warning, later, "k3s works, but its disk is nearly full, its clock is wrong, or its certificates expire soon", "the command in the message"},
 	{ImagesOutdated, CheckGuests, "", Info, 0, "Guests were created from an older file than their image names now", "`hlctl guests recreate --outdated`"},
 
 	{ClusterDown, CheckCluster, TopicQuorum, Critical, 0, "etcd has no quorum. Running pods continue, but nothing can change", "`hlctl guests start` with all stopped servers, or switch on their hosts"},
 	{ClusterLost, CheckCluster, TopicQuorum, Critical, 0, "Too few servers exist for the cluster to ever answer again", "[restore a snapshot](tasks.md), or `hlctl apply --new-cluster` for an empty cluster"},
-	{ClusterSplit, CheckCluster, TopicQuorum, Critical, 0, "The servers belong to different etcd clusters", "`hlctl k3s members`"},
+	{ClusterSplit, CheckCluster, TopicQuorum, Critical, 0, "The servers belong to different etcd clusters, and no record says which one counts. Look into each with `hlctl exec NAME -- sudo k3s kubectl get all -A`", "`hlctl k3s rejoin NAME` gives up the cluster of that server"},
 	{ClusterSilent, CheckCluster, TopicQuorum, Critical, shortly, "Enough servers run, but the API or etcd does not answer", "`hlctl k3s logs`"},
 	{ClusterUnknown, CheckCluster, TopicQuorum, Warning, later, "No server can be checked", "that of its cause"},
 	{QuorumAtRisk, CheckCluster, "", Warning, later, "Kubernetes stops if one more server fails. Only a remark with two servers", "that of its cause, or add a server"},

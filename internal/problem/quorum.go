@@ -42,7 +42,7 @@ func (j *judge) voters() (v voters) {
 		case off, g.GetPower() == homelabv1.Power_POWER_ABSENT:
 			v.down++
 			v.stopped++
-		case p != nil && (p.Kind == GuestHangs || p.Kind == K3sDown):
+		case p != nil && (p.Kind == GuestHangs || p.Kind == K3sDown || p.Kind == OldClusterData):
 			v.down++
 		}
 		if off && !g.GetBusy() && (p == nil || p.Cause == "") && Answers(j.hosts[g.GetHost()]) && (host == nil || host.Kind != HostDrained) {
@@ -87,6 +87,12 @@ func (j *judge) outage(c *controllerv1.ClusterStatus, v voters) *Problem {
 	case c.GetSplit() != "":
 		p = j.add(ClusterSplit, wholeCluster, hlctl("to see them", "k3s members"), "The cluster is split")
 		p.Detail = c.GetSplit()
+		switch s := c.GetSplitServers(); {
+		case len(s) == 2:
+			p.Fix, p.Else = hlctl("to keep that of "+s[0], "k3s rejoin", s[1]), hlctl("to keep that of "+s[1], "k3s rejoin", s[0])
+		case len(s) > 2:
+			p.Fix = hlctl("to see how to choose one", "k3s status")
+		}
 	case int(c.GetVoters()) == v.all && v.all-v.stopped < needed, // the power of VMs is known before etcd is asked again
 		fact.IsNo(c.GetEtcd()), c.GetVoters() > 0 && c.GetMayFail() < 0, silent && !api && v.all-v.down < needed:
 		p = j.noQuorum(c, v)

@@ -35,6 +35,10 @@ func (st *State) Findings() []Finding {
 	if name := st.Want.Cluster.GetRestoring(); name != "" {
 		f.add("restore", "", name, true, "the restore of snapshot %s has not finished; if it was interrupted: hlctl k3s restore %[1]s", name)
 	}
+	if st.Cluster.Split != "" { // all other findings would describe only one of the clusters
+		f.add("quorum", "", "", true, "%s", st.Cluster.SplitAdvice())
+		return f.all
+	}
 	f.unanswered()
 	f.quorum()
 	f.members()
@@ -78,8 +82,6 @@ func (f *finder) add(kind, guest, name string, bad bool, format string, args ...
 func (f *finder) unanswered() {
 	c := f.cluster
 	switch {
-	case c.Split != "":
-		f.add("quorum", "", "", true, "%s", c.Split)
 	case !fact.IsYes(c.API) && f.exists:
 		f.add("unknown", "", "", true, "the k3s API does not answer%s, so the members are unknown", block.Because(c.API))
 	case fact.IsYes(c.API) && !fact.IsYes(c.Etcd):
@@ -181,7 +183,9 @@ func (f *finder) nodes() {
 		return
 	}
 	for _, g := range f.guests {
-		if g.Want.IsMember() && f.enabled(g) && f.cluster.Node(g.Want.NodeName()) == nil && g.VM != nil {
+		if g.Signal == SignalOldData || g.Signal == SignalOtherData {
+			f.add("not-member", g.Name, g.Want.NodeName(), true, "%s", g.Reason)
+		} else if g.Want.IsMember() && f.enabled(g) && f.cluster.Node(g.Want.NodeName()) == nil && g.VM != nil {
 			f.add("not-member", g.Name, g.Want.NodeName(), true, "it has no Node; join it with: hlctl k3s join %s", g.Name)
 		}
 	}

@@ -317,6 +317,12 @@ func judgeMember(st *State, g *Guest, seen []Sighting) Condition {
 	case state == cluster.None && why == "":
 		c.Reason = "not a member of the cluster; to join it: hlctl apply"
 		return c
+	case state == cluster.Stray && st.Stray(g).Proven:
+		c.Signal = SignalOldData
+		return c
+	case state == cluster.Stray:
+		c.Signal = SignalOtherData
+		return c
 	case state == cluster.None, state == cluster.Stale:
 		return c
 	}

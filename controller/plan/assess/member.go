@@ -1,6 +1,7 @@
 package assess
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -37,7 +38,14 @@ func clusterOf(want Want, seen Seen, hosts []*inventory.Host) *cluster.State {
 			}
 		}
 	}
-	return cluster.Of(looks, seen.External, want.Spec.OwnCNI())
+	var answers []cluster.Answer
+	for _, name := range slices.Sorted(maps.Keys(looks)) {
+		for _, l := range looks[name] {
+			answers = append(answers, cluster.Answer{Who: name, Look: l.GetK3S()})
+		}
+	}
+	markOld(want, answers)
+	return cluster.Of(answers, seen.External, want.Spec.OwnCNI())
 }
 
 // clusterExists reports whether a new cluster would be a second one. An interrupted cluster-init does not
@@ -95,6 +103,9 @@ func (st *State) InCluster(g *Guest) bool {
 
 // Membership returns the guest's relation to the cluster, and the reason.
 func (st *State) Membership(g *Guest) (cluster.Membership, string) {
+	if s := st.Stray(g); s.Why != "" && st.Cluster.Lost == "" {
+		return cluster.Stray, s.Text(g.Name)
+	}
 	return st.Cluster.Membership(g.Member())
 }
 

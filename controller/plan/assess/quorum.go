@@ -33,7 +33,7 @@ func (starts Starts) includes(g *Guest) bool { return starts != nil && starts(g)
 
 // HoldsCluster reports whether a server holds the cluster's data, and therefore counts in the quorum.
 func (g *Guest) HoldsCluster() bool {
-	return g.Want.IsServer() && (g.Record.Joined || fact.IsYes(g.Look.GetK3S().GetServerData()) || g.VM != nil && !g.Record.Made && !g.Want.Standby())
+	return g.Want.IsServer() && !givenUp(g.Record, g.Look.GetK3S()) && (g.Record.Joined || fact.IsYes(g.Look.GetK3S().GetServerData()) || g.VM != nil && !g.Record.Made && !g.Want.Standby())
 }
 
 func votersOf(st *State) (voters []*Guest) {

@@ -33,7 +33,9 @@ const (
 	SignalWrongMachine Signal = "wrong-machine"
 	SignalCloudInit    Signal = "cloud-init-failed"
 	SignalWrongAddress Signal = "wrong-address"
-	SignalMember       Signal = "membership" // not a member, or its etcd member is unhealthy
+	SignalMember       Signal = "membership"         // not a member, or its etcd member is unhealthy
+	SignalOldData      Signal = "old-cluster-data"   // see Stray
+	SignalOtherData    Signal = "other-cluster-data" // the same, without proof
 	SignalHalfBuilt    Signal = "half-built"
 	// SignalWell means that the guest was seen booted.
 	SignalWell Signal = "well"
@@ -135,12 +137,16 @@ func unexpectedAddress(st *State, g *Guest) string {
 }
 
 // senseK3s returns the signals of a member's k3s. While the API does not answer, only a dead k3s counts. While etcd
-// is full, nothing counts: Nodes cannot report, and k3s ends whenever it cannot renew a lease.
+// is full, nothing counts: Nodes cannot report, and k3s ends whenever it cannot renew a lease. Nor does it while there are
+// several clusters, or for a stray: no restart helps there.
 func senseK3s(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 	if !g.Want.IsMember() || !g.Record.Joined {
 		return nil, nil
 	}
-	if st.Cluster.Full() {
+	if st.Stray(g).Why != "" {
+		return nil, nil
+	}
+	if st.Cluster.Full() || st.Cluster.Split != "" {
 		return nil, []Signal{SignalK3sDown, SignalNotReady}
 	}
 	asked, active, provided := fact.IsYes(st.Cluster.API), g.K3sActive(), g.Look.GetK3S().GetProvided()

@@ -11,6 +11,7 @@
 //     somebody else has cordoned the Node
 //   - k3s is not running or the Node is not Ready, while the k3s API answers: timeouts.join
 //   - k3s is stopped, keeps crashing, or has expired certificates: at once
+//   - k3s has data that the cluster cannot use (stray.go): at once
 //   - SSH is refused, another machine answers, cloud-init failed, wrong address: only reported
 //
 // The signals of k3s do not count while etcd is full.

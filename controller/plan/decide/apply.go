@@ -75,6 +75,10 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		return need{restart: changeSettings(p, g)}
 	case lacksAccess(g):
 		p.add(Decision{Guest: g, Kind: Adopt, Cause: Unhealthy, Reason: "Proxmox moved it here from " + g.Record.MovedFrom + ", and this host's agent has no access to it yet"})
+	case needsSettingAside(p, g) && !p.Want.Destroy[g.Name]:
+		if v := setAside(p, g, Unhealthy); v.Blocks() {
+			p.block(g, SetAside, v)
+		}
 	case whyFollow(p, g) != "":
 		return followAddress(p, g)
 	case needsNewK3s(p, g):

@@ -62,6 +62,7 @@ const (
 	Remove     // take a member out of the cluster
 	Clean      // remove the k3s of an old system disk
 	Wipe       // remove the k3s of a cluster that is given up
+	SetAside   // remove the k3s of a guest whose data the cluster cannot use
 	RestartK3s
 	Update // change settings of k3s that need no restart
 	Label

@@ -27,6 +27,9 @@ func joinMembers(p *planner, needs needs) {
 		}
 		return
 	}
+	if p.Cluster.Split != "" {
+		p.noteFleet(block.Refused(p.Cluster.SplitAdvice()))
+	}
 	if p.Cluster.Full() {
 		awaitWrites(p, members)
 		return
@@ -71,6 +74,10 @@ func noteSilentCluster(p *planner) {
 func joinAll(p *planner, guests []*assess.Guest) {
 	var joins []Decision
 	for _, g := range guests {
+		if p.has(g, SetAside) {
+			joins = append(joins, Decision{Guest: g, Kind: Join, Cause: Missing, Reason: "as a new member", Details: Details{Joining: &Joining{}}})
+			continue
+		}
 		if p.ClusterExists && awaitQuorum(p, g) {
 			continue
 		}
@@ -78,15 +85,20 @@ func joinAll(p *planner, guests []*assess.Guest) {
 			joins = append(joins, join(p, g, stale))
 		}
 	}
+	strayVIP := refuseStrayVIP(p)
 	stranger := strangeLearner(p, joins)
 	for _, d := range joins {
 		g := d.Guest
+		if strayVIP.Blocks() && !d.Joining.Returns {
+			p.block(g, Join, strayVIP.After("does not join: "))
+			continue
+		}
 		if stranger != nil && g.Want.IsServer() {
 			p.block(g, Join, block.Skipped(fmt.Sprintf("does not join: another server is joining (learner %s is still in etcd), and only one can at a time; run it again in 5 minutes",
 				cluster.MemberName(stranger))))
 			continue
 		}
-		if hasOldClusterData(g) && (!hasVote(p, g) || d.Departure != nil) {
+		if hasOldClusterData(g) && !p.has(g, SetAside) && (!hasVote(p, g) || d.Departure != nil) {
 			p.add(Decision{Guest: g, Kind: Clean, Cause: Interrupted})
 		}
 		p.add(d)
@@ -182,6 +194,8 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Leaving, ok bool) {
 		return nil, false
 	case state == cluster.Healthy && (g.Situation == assess.Booted || g.Situation == assess.Booting):
 		return nil, false
+	case state == cluster.Stray:
+		return refuse(block.Skipped(why + "\nonce it has booted: hlctl apply"))
 	case state == cluster.Stale:
 		l, v := mayRemoveStale(p, g, why)
 		if v.Blocks() {

@@ -56,7 +56,7 @@ func mayDefragment(p *planner) block.Reason {
 	case slices.Contains(c.Alarms, k3s.AlarmCorrupt):
 		return block.Refused("etcd has raised the alarm CORRUPT, which a defragmentation does not repair\nto go back to a snapshot: hlctl k3s snapshot ls; hlctl k3s restore SNAPSHOT")
 	case c.Split != "":
-		return block.Refused(c.Split + "; see: hlctl k3s status")
+		return block.Refused(c.SplitAdvice())
 	case !fact.IsYes(c.Etcd):
 		return block.Skipped(cmp.Or(p.Quorum.Missing(nil), "etcd does not answer"+block.Because(c.Etcd)))
 	}

@@ -10,6 +10,9 @@ func rejoinGuest(p *planner, g *assess.Guest) block.Reason {
 	if g.Want.K3s == nil || p.Spec.K3s == nil {
 		return block.Refused("the Spec does not have it in the cluster")
 	}
+	if needsSettingAside(p, g) {
+		return rejoinStray(p, g)
+	}
 	var f block.Reasons
 	l := checkDeparture(p, g, g.Want.IsServer(), &f)
 	switch {

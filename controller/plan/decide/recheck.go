@@ -36,6 +36,8 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	}
 	check := action.Of(s.GetAction()).Check
 	switch {
+	case s.GetKeepsData() && g.VM != nil && g.VM.GetUuid() == s.GetUuid():
+		return recheckSetAside(p, g, s)
 	case check == action.MayLeave && (g.VM == nil || g.Situation != assess.Stopped || op == assess.OpRemove || op == assess.OpRejoin):
 		return recheckLeave(p, g, s)
 	case check == action.MayDestroy && g.VM == nil && g.Situation == assess.Absent:

@@ -45,6 +45,10 @@ type Guest struct {
 	MemoryBytes int64 `json:"memoryBytes,omitempty"`
 	// Joined is true once the guest was seen as a member of the cluster.
 	Joined bool `json:"joined,omitempty"`
+	// EtcdMembers are the names that the server's etcd member has had in the fleet's cluster, the latest last.
+	EtcdMembers []string `json:"etcdMembers,omitempty"`
+	// GivenUp is true if the guest was a member when its cluster was given up, and may still have that cluster's k3s.
+	GivenUp bool `json:"givenUp,omitempty"`
 	// Made is true if the record was written before the VM was created and kept current since. Only then does an
 	// empty MachineID prove that the guest never booted, and a false Joined that no join finished. A record that
 	// was recovered from the VM's mark proves neither.
@@ -145,6 +149,19 @@ func (r Guest) AsCreated(g *spec.Guest) *spec.Guest {
 		c.K3s = &m
 	}
 	return &c
+}
+
+// keepMembers is how many names EtcdMembers keeps.
+const keepMembers = 16
+
+// SetEtcdMember records the present name of the server's etcd member, and reports whether it is a new one.
+func (r *Guest) SetEtcdMember(name string) bool {
+	if n := len(r.EtcdMembers); name == "" || n > 0 && r.EtcdMembers[n-1] == name {
+		return false
+	}
+	earlier := slices.DeleteFunc(slices.Clone(r.EtcdMembers), func(old string) bool { return old == name })
+	r.EtcdMembers = append(earlier[max(0, len(earlier)+1-keepMembers):], name)
+	return true
 }
 
 // Unused reports whether an interface was added after the guest's creation, and has not come up yet.

@@ -8,6 +8,7 @@ type joins struct {
 	servers, agents   point // what the next server, and every agent, waits for
 	interruptionsOver bool
 	count             int
+	strays            []*Task // a running stray may have the shared address, and would take a new member into its own cluster
 }
 
 // point is a milestone of a task, or of none.
@@ -37,6 +38,8 @@ func (j *joins) enter(q *queue, t *Task) {
 		j.agents = point{t, Updated}
 	case t.Kind == decide.Init, t.Kind == decide.Restore:
 		j.servers, j.agents = point{t, Done}, point{t, Done}
+	case t.Kind == decide.SetAside && t.Guest.Want.IsServer():
+		j.strays = append(j.strays, t)
 	case t.Kind == decide.Join:
 		j.place(q, t)
 	}
@@ -53,6 +56,11 @@ func (j *joins) place(q *queue, t *Task) {
 		before, j.servers = j.servers, point{t, Done}
 	}
 	t.await(before.task, before.until)
+	for _, stray := range j.strays {
+		if !t.Joining.Returns {
+			t.await(stray, Done)
+		}
+	}
 	if before.task != nil && !t.Joining.Returns {
 		t.Behind = before.task.Guest.Name
 	}

@@ -47,7 +47,7 @@ var phases = map[decide.Kind]phase{
 	decide.Drain:    drain,
 	decide.Snapshot: snapshot,
 	decide.Defrag:   defrag, decide.Disarm: defrag,
-	decide.Remove: removal, decide.Undo: removal, decide.Wipe: removal, decide.Delete: removal, decide.Clean: removal,
+	decide.Remove: removal, decide.Undo: removal, decide.Wipe: removal, decide.Delete: removal, decide.Clean: removal, decide.SetAside: removal,
 	decide.Init: firstServer, decide.Restore: firstServer,
 	decide.AwaitReady: joinAgent, decide.Join: joinAgent,
 	decide.Label:    label,

@@ -18,7 +18,7 @@ func (s *safeguards) enter(t *Task) {
 	case decide.Snapshot:
 		s.protect(t)
 		s.latest = []*Task{t}
-	case decide.Wipe, decide.Delete:
+	case decide.Wipe, decide.Delete, decide.SetAside:
 		s.protect(t)
 	case decide.Restart:
 		if action.Upgrades(t.Changes) && !s.upgrading { // later restarts wait for this one

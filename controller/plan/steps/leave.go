@@ -76,7 +76,26 @@ func wipe(c *chain) {
 	returnDisks(c)
 	start(c, "it has data of the old cluster")
 	c.step(homelabv1.Action_ACTION_HALT, "its k3s belongs to the old cluster")
-	reason := "it belongs to the old cluster; volumes of pods stay"
+	cleanKeepingData(c, "it belongs to the old cluster; volumes of pods stay")
+}
+
+// setAside removes the k3s of a stray, and what the cluster still has under its name.
+func setAside(c *chain) {
+	returnDisks(c)
+	start(c, c.Reason)
+	first := len(c.steps)
+	if c.Departure.Member != nil {
+		snapshotBeforeLeaving(c)
+		first++
+	}
+	leave(c, func() { c.step(homelabv1.Action_ACTION_HALT, c.Reason) })
+	for _, s := range c.steps[first:] {
+		s.KeepsData = true
+	}
+	cleanKeepingData(c, "volumes of pods stay")
+}
+
+func cleanKeepingData(c *chain, reason string) {
 	if c.guest.Want.IsServer() {
 		reason += ", and the cluster's data are moved to " + k3s.OldServerDir
 	}

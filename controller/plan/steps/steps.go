@@ -36,6 +36,7 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Remove:        remove,
 	decide.Clean:         cleanOldDisk,
 	decide.Wipe:          wipe,
+	decide.SetAside:      setAside,
 	decide.Update:        update,
 	decide.Label:         label,
 	decide.Drain:         func(c *chain) { drainForRestart(c, c.Via) },

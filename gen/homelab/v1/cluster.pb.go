@@ -510,7 +510,10 @@ type EtcdView struct {
 	// it has no limit.
 	Space *EtcdSpace `protobuf:"bytes,61,opt,name=space,proto3" json:"space,omitempty"`
 	// The alarms that any member reported, sorted: CORRUPT, NOSPACE.
-	Alarms        []string `protobuf:"bytes,62,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	Alarms []string `protobuf:"bytes,62,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	// The name of this server's member, from its disk, so also while etcd does not answer. k3s chooses a new one for each
+	// join and restore. Empty when not known, or from an older agent.
+	SelfName      string `protobuf:"bytes,63,opt,name=self_name,json=selfName,proto3" json:"self_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -599,6 +602,13 @@ func (x *EtcdView) GetAlarms() []string {
 		return x.Alarms
 	}
 	return nil
+}
+
+func (x *EtcdView) GetSelfName() string {
+	if x != nil {
+		return x.SelfName
+	}
+	return ""
 }
 
 // EtcdSpace is the size of the database of one etcd member.
@@ -1332,7 +1342,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
 	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\x12\x18\n" +
 	"\alearner\x18\x04 \x01(\bR\alearner\x12*\n" +
-	"\ahealthy\x18\x05 \x01(\v2\x10.homelab.v1.FactR\ahealthy\"\xb0\x02\n" +
+	"\ahealthy\x18\x05 \x01(\v2\x10.homelab.v1.FactR\ahealthy\"\xcd\x02\n" +
 	"\bEtcdView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x120\n" +
 	"\amembers\x18\x02 \x03(\v2\x16.homelab.v1.EtcdMemberR\amembers\x12\x17\n" +
@@ -1342,7 +1352,8 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\x15voters_without_quorum\x18< \x01(\x05R\x13votersWithoutQuorum\x12\x19\n" +
 	"\btoken_id\x182 \x01(\tR\atokenId\x12+\n" +
 	"\x05space\x18= \x01(\v2\x15.homelab.v1.EtcdSpaceR\x05space\x12\x16\n" +
-	"\x06alarms\x18> \x03(\tR\x06alarms\"a\n" +
+	"\x06alarms\x18> \x03(\tR\x06alarms\x12\x1b\n" +
+	"\tself_name\x18? \x01(\tR\bselfName\"a\n" +
 	"\tEtcdSpace\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x1d\n" +
 	"\n" +

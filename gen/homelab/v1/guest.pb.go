@@ -2393,7 +2393,9 @@ type K3SLook struct {
 	// on the server that holds the address, because that connection does not cross the network.
 	VipAnswers *Fact `protobuf:"bytes,81,opt,name=vip_answers,json=vipAnswers,proto3" json:"vip_answers,omitempty"`
 	// Whether this server has the shared address on an interface.
-	HoldsVip      bool `protobuf:"varint,82,opt,name=holds_vip,json=holdsVip,proto3" json:"holds_vip,omitempty"`
+	HoldsVip bool `protobuf:"varint,82,opt,name=holds_vip,json=holdsVip,proto3" json:"holds_vip,omitempty"`
+	// Whether k3s last ended because etcd's log on this disk is shorter than the cluster knows it to be.
+	EtcdLogLost   bool `protobuf:"varint,83,opt,name=etcd_log_lost,json=etcdLogLost,proto3" json:"etcd_log_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2529,6 +2531,13 @@ func (x *K3SLook) GetVipAnswers() *Fact {
 func (x *K3SLook) GetHoldsVip() bool {
 	if x != nil {
 		return x.HoldsVip
+	}
+	return false
+}
+
+func (x *K3SLook) GetEtcdLogLost() bool {
+	if x != nil {
+		return x.EtcdLogLost
 	}
 	return false
 }
@@ -2753,7 +2762,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	" \x01(\v2\x13.homelab.v1.K3sLookR\x03k3s\x12\x17\n" +
 	"\assh_why\x18\v \x01(\tR\x06sshWhy\x12A\n" +
 	"\x0fextra_boot_time\x18\f \x01(\v2\x19.google.protobuf.DurationR\rextraBootTime\x12\x18\n" +
-	"\adiffers\x18\r \x03(\tR\adiffers\"\x8c\x05\n" +
+	"\adiffers\x18\r \x03(\tR\adiffers\"\xb0\x05\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -2774,7 +2783,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\btoken_id\x182 \x01(\tR\atokenId\x121\n" +
 	"\vvip_answers\x18Q \x01(\v2\x10.homelab.v1.FactR\n" +
 	"vipAnswers\x12\x1b\n" +
-	"\tholds_vip\x18R \x01(\bR\bholdsVip*M\n" +
+	"\tholds_vip\x18R \x01(\bR\bholdsVip\x12\"\n" +
+	"\retcd_log_lost\x18S \x01(\bR\vetcdLogLost*M\n" +
 	"\bFirmware\x12\x18\n" +
 	"\x14FIRMWARE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FIRMWARE_SEABIOS\x10\x01\x12\x11\n" +

@@ -609,7 +609,8 @@ type Step struct {
 	// Whether the server removes its own etcd member right before its k3s stops; for halt. Of two servers, the other one
 	// would have no quorum to do that.
 	LeavesFirst bool `protobuf:"varint,70,opt,name=leaves_first,json=leavesFirst,proto3" json:"leaves_first,omitempty"`
-	// Whether the guest keeps the data of its k3s server in another folder; for clean.
+	// Whether the guest keeps the data of its k3s server in another folder; for clean. For halt and leave: whether
+	// they precede such a clean of a guest that then joins.
 	KeepsData bool `protobuf:"varint,71,opt,name=keeps_data,json=keepsData,proto3" json:"keeps_data,omitempty"`
 	// Whether a person asked to go on although pods stay on the Node; for drain.
 	IgnoresBudgets bool `protobuf:"varint,80,opt,name=ignores_budgets,json=ignoresBudgets,proto3" json:"ignores_budgets,omitempty"`

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -35,8 +34,12 @@ type State struct {
 	Had int
 	// Lost says why the cluster can never answer again, and what to type. The caller sets it.
 	Lost string
-	// Split is a message that is set if the servers belong to different clusters.
-	Split string
+	// Split is a message that is set if the servers belong to different clusters, and nothing says which one counts.
+	// SplitServers then has one server of each, and the other fields describe only the first cluster.
+	Split        string
+	SplitServers []string
+	// Rejected are the servers of the cluster that a person gives up with hlctl k3s rejoin.
+	Rejected []string
 	// Found lists the guests that have k3s data or a running k3s. Any entry means that a cluster exists.
 	Found []string
 	// TokenID identifies the server token; empty if unknown. Rotated is true if a server is configured with
@@ -59,40 +62,45 @@ type State struct {
 	volumes bool
 }
 
-// Of merges the observations of all guests, and that of an existing server, which may be nil. A Node is Ready
-// only if no server says otherwise. An etcd member is healthy if any server reached it, and a learner if any
+// Of merges the answers of the fleet's cluster (see choose), and that of an existing server, which may be nil. A Node
+// is Ready only if no server says otherwise. An etcd member is healthy if any server reached it, and a learner if any
 // server says so. With ownCNI, a Node that lacks only its CNI counts as Ready.
-func Of(looks map[string][]*homelabv1.GuestLook, existing *homelabv1.K3SLook, ownCNI bool) *State {
+func Of(answers []Answer, existing *homelabv1.K3SLook, ownCNI bool) *State {
 	c := &State{
 		ownCNI: ownCNI,
 		nodes:  map[string]*homelabv1.Node{}, claims: map[string][]string{},
 		API:  &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no server runs"},
 		Etcd: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no server runs"},
 	}
-	members, ids := map[string]*homelabv1.EtcdMember{}, map[string]bool{}
-	for _, name := range slices.Sorted(maps.Keys(looks)) {
-		for _, l := range looks[name] {
-			c.merge(name, l.GetK3S(), members, ids)
+	if existing != nil {
+		answers = append(slices.Clone(answers), Answer{Who: "the existing server", Look: existing})
+	}
+	for _, a := range answers {
+		if hasK3s(a.Look) {
+			c.Found = append(c.Found, a.Who)
 		}
 	}
-	if existing != nil {
-		c.merge("the existing server", existing, members, ids)
+	answers = c.choose(answers)
+	members := map[string]*homelabv1.EtcdMember{}
+	for _, a := range answers {
+		c.merge(a.Who, a.Look, members)
 	}
 	if !fact.IsYes(c.Etcd) && fact.IsYes(existing.GetNodes().GetKnown()) {
 		c.guess(existing.GetNodes().GetNodes(), members)
 	}
-	c.finish(members, ids)
-	for _, l := range slices.Concat(slices.Collect(maps.Values(looks))...) {
-		c.Rotated = c.Rotated || fact.IsYes(l.GetK3S().GetServerData()) && k3s.TokenOutdated(l.GetK3S().GetTokenId(), c.TokenID)
+	c.finish(members)
+	for _, a := range answers {
+		c.Rotated = c.Rotated || a.Look != existing && fact.IsYes(a.Look.GetServerData()) && k3s.TokenOutdated(a.Look.GetTokenId(), c.TokenID)
 	}
 	return c
 }
 
-func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*homelabv1.EtcdMember, ids map[string]bool) {
-	if fact.IsYes(k.GetServerData()) || fact.IsYes(k.GetServerActive()) || fact.IsYes(k.GetAgentData()) || fact.IsYes(k.GetAgentActive()) ||
-		len(k.GetNodes().GetNodes()) > 0 || len(k.GetEtcd().GetMembers()) > 0 {
-		c.Found = append(c.Found, who)
-	}
+func hasK3s(k *homelabv1.K3SLook) bool {
+	return fact.IsYes(k.GetServerData()) || fact.IsYes(k.GetServerActive()) || fact.IsYes(k.GetAgentData()) || fact.IsYes(k.GetAgentActive()) ||
+		len(k.GetNodes().GetNodes()) > 0 || len(k.GetEtcd().GetMembers()) > 0
+}
+
+func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*homelabv1.EtcdMember) {
 	keepBest(&c.API, k.GetNodes().GetKnown(), who)
 	c.addClaims(k.GetNodes())
 	if fact.IsYes(k.GetNodes().GetKnown()) {
@@ -113,9 +121,6 @@ func (c *State) merge(who string, k *homelabv1.K3SLook, members map[string]*home
 	}
 	c.TokenID = cmp.Or(c.TokenID, k.GetEtcd().GetTokenId())
 	c.addSpace(k.GetEtcd())
-	if id := k.GetEtcd().GetClusterId(); id != "" {
-		ids[id] = true
-	}
 	for _, e := range k.GetEtcd().GetMembers() {
 		old := members[e.GetId()]
 		if old == nil {
@@ -180,7 +185,7 @@ func worse(a, b *homelabv1.Fact) bool {
 	return rank(a) < rank(b)
 }
 
-func (c *State) finish(members map[string]*homelabv1.EtcdMember, ids map[string]bool) {
+func (c *State) finish(members map[string]*homelabv1.EtcdMember) {
 	for _, name := range slices.Sorted(maps.Keys(c.nodes)) {
 		n := c.nodes[name]
 		c.Reported = append(c.Reported, n)
@@ -201,9 +206,8 @@ func (c *State) finish(members map[string]*homelabv1.EtcdMember, ids map[string]
 			c.Healthy++
 		}
 	}
-	if len(ids) > 1 {
+	if c.Split != "" {
 		c.TokenID = ""
-		c.Split = "the servers belong to " + fmt.Sprint(len(ids)) + " etcd clusters (" + strings.Join(slices.Sorted(maps.Keys(ids)), ", ") + ")"
 	}
 }
 

@@ -53,6 +53,7 @@ const (
 	None      Membership = "none"      // seen not to be a member, or its join did not end
 	Unhealthy Membership = "unhealthy" // a member with a fault
 	Stale     Membership = "stale"     // the cluster still has the Node or etcd member of an earlier VM of it
+	Stray     Membership = "stray"     // its k3s has data that the cluster cannot use
 )
 
 // Membership returns the guest's membership and the reason. If the API does not answer, the result is Unknown,

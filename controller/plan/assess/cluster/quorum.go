@@ -13,7 +13,7 @@ import (
 func (c *State) MayJoin() block.Reason {
 	switch {
 	case c.Split != "":
-		return block.Refused(c.Split + "; see: hlctl k3s status")
+		return block.Refused(c.SplitAdvice())
 	case c.Lost != "":
 		return block.Refused(c.Lost)
 	case c.Full():
@@ -101,7 +101,7 @@ func (l Leaving) What() string {
 func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Leaving, block.Reason) {
 	switch {
 	case c.Split != "":
-		return Leaving{}, block.Refused(c.Split + "; see: hlctl k3s status")
+		return Leaving{}, block.Refused(c.SplitAdvice())
 	case c.Lost != "":
 		return Leaving{}, block.Refused(c.Lost)
 	case fact.IsNo(c.Etcd):

@@ -733,6 +733,8 @@ type Learned struct {
 	DrainJudged bool `protobuf:"varint,80,opt,name=drain_judged,json=drainJudged,proto3" json:"drain_judged,omitempty"`
 	// Whether the guest has stayed healthy for the request's soak time; set by update.
 	Soaked bool `protobuf:"varint,50,opt,name=soaked,proto3" json:"soaked,omitempty"`
+	// The name of the server's etcd member; set by init, restore and join. Empty from an older agent.
+	EtcdMember string `protobuf:"bytes,90,opt,name=etcd_member,json=etcdMember,proto3" json:"etcd_member,omitempty"`
 	// The hostname and Node name that the guest agent reports; empty when not known.
 	NodeName string `protobuf:"bytes,14,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`
 	// The uuid and the generation of the VM that the system disk was made for, from its cloud-init instance-id; empty when
@@ -877,6 +879,13 @@ func (x *Learned) GetSoaked() bool {
 		return x.Soaked
 	}
 	return false
+}
+
+func (x *Learned) GetEtcdMember() string {
+	if x != nil {
+		return x.EtcdMember
+	}
+	return ""
 }
 
 func (x *Learned) GetNodeName() string {
@@ -2014,7 +2023,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\vStorageNeed\x12\x18\n" +
 	"\astorage\x18\x01 \x01(\tR\astorage\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04what\x18\x03 \x01(\tR\x04what\"\xd3\x04\n" +
+	"\x04what\x18\x03 \x01(\tR\x04what\"\xf4\x04\n" +
 	"\aLearned\x12\x12\n" +
 	"\x04macs\x18\x01 \x03(\tR\x04macs\x12\x1b\n" +
 	"\thost_keys\x18\x02 \x03(\tR\bhostKeys\x12\x1d\n" +
@@ -2032,7 +2041,9 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x05image\x18\f \x01(\v2\x15.homelab.v1.ImageCopyR\x05image\x12!\n" +
 	"\fcdrom_sha256\x18\r \x01(\tR\vcdromSha256\x12!\n" +
 	"\fdrain_judged\x18P \x01(\bR\vdrainJudged\x12\x16\n" +
-	"\x06soaked\x182 \x01(\bR\x06soaked\x12\x1b\n" +
+	"\x06soaked\x182 \x01(\bR\x06soaked\x12\x1f\n" +
+	"\vetcd_member\x18Z \x01(\tR\n" +
+	"etcdMember\x12\x1b\n" +
 	"\tnode_name\x18\x0e \x01(\tR\bnodeName\x12\x1b\n" +
 	"\tdisk_uuid\x18\x0f \x01(\tR\bdiskUuid\x12'\n" +
 	"\x0fdisk_generation\x18\x10 \x01(\x05R\x0ediskGeneration\"o\n" +

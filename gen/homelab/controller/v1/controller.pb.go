@@ -1346,6 +1346,8 @@ type ClusterStatus struct {
 	VipHolder string `protobuf:"bytes,80,opt,name=vip_holder,json=vipHolder,proto3" json:"vip_holder,omitempty"`
 	// Says that the servers belong to different etcd clusters; empty when they do not.
 	Split string `protobuf:"bytes,65,opt,name=split,proto3" json:"split,omitempty"`
+	// With split: one server guest of each cluster. Empty from an older controller.
+	SplitServers []string `protobuf:"bytes,81,rep,name=split_servers,json=splitServers,proto3" json:"split_servers,omitempty"`
 	// How many guests are voters (GuestStatus.voter), and how many of them a quorum needs. Unlike voters and quorum,
 	// these are also known while etcd does not answer. They are 0 for a cluster with servers that are no guests.
 	VoterGuests int32 `protobuf:"varint,66,opt,name=voter_guests,json=voterGuests,proto3" json:"voter_guests,omitempty"`
@@ -1516,6 +1518,13 @@ func (x *ClusterStatus) GetSplit() string {
 		return x.Split
 	}
 	return ""
+}
+
+func (x *ClusterStatus) GetSplitServers() []string {
+	if x != nil {
+		return x.SplitServers
+	}
+	return nil
 }
 
 func (x *ClusterStatus) GetVoterGuests() int32 {
@@ -5608,7 +5617,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"recreating\x12\x1d\n" +
 	"\n" +
 	"own_cordon\x18\x1d \x01(\bR\townCordon\x12#\n" +
-	"\rpartly_silent\x18\x1e \x01(\tR\fpartlySilent\"\xb2\x06\n" +
+	"\rpartly_silent\x18\x1e \x01(\tR\fpartlySilent\"\xd7\x06\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -5633,7 +5642,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"vipAnswers\x12\x1d\n" +
 	"\n" +
 	"vip_holder\x18P \x01(\tR\tvipHolder\x12\x14\n" +
-	"\x05split\x18A \x01(\tR\x05split\x12!\n" +
+	"\x05split\x18A \x01(\tR\x05split\x12#\n" +
+	"\rsplit_servers\x18Q \x03(\tR\fsplitServers\x12!\n" +
 	"\fvoter_guests\x18B \x01(\x05R\vvoterGuests\x12.\n" +
 	"\x13voter_guests_needed\x18C \x01(\x05R\x11voterGuestsNeeded\"t\n" +
 	"\x0eClusterFinding\x12\x12\n" +

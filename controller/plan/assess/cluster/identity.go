@@ -1,0 +1,117 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// etcd derives the ids of a new cluster and of its first member from that member's address. So two restores on one
+// server give two clusters with the same ids, and a snapshot brings back the CA and the namespace kube-system. Only the
+// names of the members are unique: k3s adds random digits for each join and each restore.
+
+// Answer is what one guest, or the server in k3s.existing, says about its k3s.
+type Answer struct {
+	Who  string
+	Look *homelabv1.K3SLook
+	// Old is true if the records prove that the guest's data is not that of the fleet's cluster.
+	Old bool
+	// Rejoins is true if a person wants the guest to join again. That gives up its cluster, if there are several.
+	Rejoins bool
+}
+
+// SelfName returns the name of the etcd member whose data a server has, or "" if that is unknown.
+func SelfName(k *homelabv1.K3SLook) string {
+	v := k.GetEtcd()
+	for _, e := range v.GetMembers() { // an older agent sends only the id
+		if v.GetSelfName() == "" && v.GetSelfId() != "" && e.GetId() == v.GetSelfId() {
+			return e.GetName()
+		}
+	}
+	return v.GetSelfName()
+}
+
+// Lists reports whether the cluster has an etcd member of that name. It is false while there are several clusters.
+func (c *State) Lists(name string) bool { return c.Split == "" && lists(c.Members, name) }
+
+func lists(members []*homelabv1.EtcdMember, name string) bool {
+	return name != "" && slices.ContainsFunc(members, func(e *homelabv1.EtcdMember) bool { return e.GetName() == name })
+}
+
+// group holds the answers of the servers of one etcd cluster.
+type group []Answer
+
+// holds reports whether a server's data belongs to the group's cluster. Its etcd need not answer.
+func (g group) holds(a Answer) bool {
+	own := a.Look.GetEtcd()
+	return slices.ContainsFunc(g, func(b Answer) bool {
+		theirs := b.Look.GetEtcd()
+		switch {
+		case !fact.IsYes(own.GetKnown()):
+			return lists(theirs.GetMembers(), own.GetSelfName())
+		case own.GetClusterId() != theirs.GetClusterId():
+			return false
+		}
+		return len(own.GetMembers()) == 0 || slices.ContainsFunc(own.GetMembers(), func(e *homelabv1.EtcdMember) bool { return lists(theirs.GetMembers(), e.GetName()) })
+	})
+}
+
+func (g group) names() (names []string) {
+	for _, a := range g {
+		names = append(names, a.Who)
+	}
+	return slices.Compact(names)
+}
+
+// groups sorts the servers whose etcd answers by their cluster.
+func groups(answers []Answer) (all []group) {
+	for _, a := range answers {
+		if !fact.IsYes(a.Look.GetEtcd().GetKnown()) {
+			continue
+		}
+		if i := slices.IndexFunc(all, func(g group) bool { return g.holds(a) }); i >= 0 {
+			all[i] = append(all[i], a)
+		} else {
+			all = append(all, group{a})
+		}
+	}
+	return all
+}
+
+// choose returns the answers that describe the fleet's cluster. It leaves out each cluster that only servers with old
+// data answer for. If several remain, it sets Split and returns the answers of the first.
+func (c *State) choose(answers []Answer) []Answer {
+	all := slices.DeleteFunc(groups(answers), func(g group) bool { return !slices.ContainsFunc(g, func(a Answer) bool { return !a.Old }) })
+	if who := slices.IndexFunc(answers, func(a Answer) bool { return a.Rejoins }); who >= 0 && len(all) == 2 {
+		if i := slices.IndexFunc(all, func(g group) bool { return g.holds(answers[who]) }); i >= 0 {
+			c.Rejected, all = all[i].names(), slices.Delete(all, i, i+1)
+		}
+	}
+	if len(all) > 1 {
+		c.split(all)
+		return all[0]
+	}
+	return slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool {
+		return (a.Old || slices.Contains(c.Rejected, a.Who)) && (len(all) == 0 || !all[0].holds(a))
+	})
+}
+
+func (c *State) split(all []group) {
+	var parts []string
+	for _, g := range all {
+		c.SplitServers, parts = append(c.SplitServers, g[0].Who), append(parts, strings.Join(g.names(), " + "))
+	}
+	c.Split = fmt.Sprintf("the servers belong to %d etcd clusters (%s)", len(all), strings.Join(parts, ", "))
+}
+
+// SplitAdvice says that there are several clusters, and how a person chooses one.
+func (c *State) SplitAdvice() string {
+	text := c.Split + ", and no record says which one counts\n"
+	if len(c.SplitServers) > 2 {
+		return text + "stop the servers of those that you give up, until two are left: hlctl guests stop NAME"
+	}
+	return text + fmt.Sprintf("to keep that of %s: hlctl k3s rejoin %s\nto keep that of %[2]s: hlctl k3s rejoin %[1]s", c.SplitServers[0], c.SplitServers[1])
+}

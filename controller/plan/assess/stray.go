@@ -1,0 +1,99 @@
+package assess
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// Stray describes a guest whose k3s has data that the cluster cannot use. It is zero for any other guest.
+type Stray struct {
+	Why string
+	// Proven is false if the data may be newer than the records, as after a restore that they lack.
+	Proven bool
+}
+
+// Text returns the reason, and the command if a person must decide.
+func (s Stray) Text(guest string) string {
+	if s.Proven {
+		return s.Why
+	}
+	return s.Why + ", and no record says which is newer\nto set its data aside and join it: hlctl k3s rejoin " + guest
+}
+
+// givenUp reports whether a guest still has the k3s of a cluster that was given up. A member name that the record lacks
+// is newer than the record.
+func givenUp(r records.Guest, k *homelabv1.K3SLook) bool {
+	name := cluster.SelfName(k)
+	return r.GivenUp && !(fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData())) &&
+		(name == "" || len(r.EtcdMembers) == 0 || slices.Contains(r.EtcdMembers, name))
+}
+
+// superseded reports whether a server has the data of one of its earlier etcd members.
+func superseded(r records.Guest, k *homelabv1.K3SLook) bool {
+	i := slices.Index(r.EtcdMembers, cluster.SelfName(k))
+	return i >= 0 && i < len(r.EtcdMembers)-1
+}
+
+// removed reports whether a person took a server out of the cluster, and it still has data.
+func removed(r records.Guest, k *homelabv1.K3SLook) bool {
+	return r.Removed && !r.Joined && fact.IsYes(k.GetServerData())
+}
+
+// markOld marks the answers of guests with old data. If all servers went back to earlier members, as when all their VMs
+// were restored, those members are the cluster.
+func markOld(want Want, answers []cluster.Answer) {
+	back := map[string]bool{}
+	for _, a := range answers {
+		back[a.Who] = superseded(want.Guests[a.Who], a.Look)
+	}
+	someStayed := false
+	for name, r := range want.Guests {
+		someStayed = someStayed || r.Joined && len(r.EtcdMembers) > 0 && !back[name] && !want.OfOthers[name]
+	}
+	for i, a := range answers {
+		r := want.Guests[a.Who]
+		answers[i].Old = givenUp(r, a.Look) || removed(r, a.Look) || back[a.Who] && someStayed
+		answers[i].Rejoins = want.Operation.Is(OpRejoin) && want.Operation.Names(a.Who)
+	}
+}
+
+// Stray says why the cluster cannot use the data of a member's k3s.
+func (st *State) Stray(g *Guest) Stray {
+	c, k := st.Cluster, g.Look.GetK3S()
+	if g.VM == nil || g.Generation != g.Record.Generation || !g.Want.IsMember() || c.Split != "" {
+		return Stray{}
+	}
+	name, member := cluster.SelfName(k), st.EtcdMember(g)
+	switch {
+	case slices.Contains(c.Rejected, g.Name):
+		return Stray{"its k3s belongs to the cluster that you give up", true}
+	case c.Lists(name) && k.GetEtcdLogLost() && fact.IsNo(member.GetHealthy()):
+		return Stray{"its etcd data is older than the cluster expects", true}
+	case c.Lists(name), fact.IsYes(member.GetHealthy()) && name == "":
+		return Stray{}
+	case givenUp(g.Record, k):
+		return Stray{"its k3s belongs to the old cluster, which was given up", true}
+	case name == "" || !fact.IsYes(k.GetServerData()) || !fact.IsYes(c.Etcd) || c.Voters == 0 || member.GetLearner():
+		return Stray{}
+	}
+	return unlisted(g, name, member != nil)
+}
+
+// unlisted judges a server whose etcd member the cluster does not have. replaced is true if it has another member of
+// that guest.
+func unlisted(g *Guest, name string, replaced bool) Stray {
+	r, k := g.Record, g.Look.GetK3S()
+	switch recorded := slices.Contains(r.EtcdMembers, name); {
+	case superseded(r, k), !r.Joined && (recorded && replaced || r.Disk.UUID != ""):
+		return Stray{"its etcd data is that of an earlier member, " + name, true}
+	case removed(r, k), recorded && !replaced:
+		return Stray{"it was removed from the cluster, and still has etcd data", true}
+	case g.FullyRecorded() && !r.Joined:
+		return Stray{} // its join did not finish
+	}
+	return Stray{Why: "the cluster does not know its etcd member " + name}
+}

@@ -1,0 +1,114 @@
+package decide
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// needsSettingAside reports whether a guest has data that the cluster cannot use, and no other fault that comes first.
+func needsSettingAside(p *planner, g *assess.Guest) bool {
+	return p.ClusterExists && p.Stray(g).Why != "" &&
+		(g.Situation == assess.Booted || g.Situation == assess.Stopped || g.Situation == assess.Booting && g.Condition.Health == assess.OnItsWay)
+}
+
+// setAside stops the k3s of a stray, and removes it. A server keeps its data in another folder. The guest's join is a
+// decision of its own. setAside returns why it does nothing.
+func setAside(p *planner, g *assess.Guest, cause Cause) block.Reason {
+	stray := p.Stray(g)
+	if !stray.Proven && cause != Requested {
+		return block.Refused(stray.Text(g.Name))
+	}
+	d := Decision{Guest: g, Kind: SetAside, Cause: cause, Reason: stray.Why}
+	l, v := maySetAside(p, g)
+	if v.Blocks() {
+		return v.After(stray.Why + "\n")
+	}
+	var f block.Reasons
+	if g.Want.IsServer() {
+		f.Add(g.Host.ClockOff())
+	}
+	f.Add(mayJoin(p, g))
+	assess.CheckK3sFiles(p.State, g, &f)
+	if d.Starts = g.Situation == assess.Stopped; d.Starts {
+		f.Add(mayUseDisks(g))
+		d.Return, v = heldDisks(p, g)
+		f.Add(v)
+	}
+	if v := f.Reason(); v.Blocks() {
+		return v.After(stray.Why + "\n")
+	}
+	if d.Boots = g.Situation != assess.Booted; !d.Boots {
+		checkReinstall(p, g)
+	}
+	d.Departure = &Departure{Leaving: l, Reason: "it joins as a new member"}
+	if l.Any() {
+		d.Departure.Via, _ = healthyServer(p, g)
+	}
+	p.add(d)
+	return block.Reason{}
+}
+
+// maySetAside returns what the cluster still has under a stray's name, and why that must stay.
+func maySetAside(p *planner, g *assess.Guest) (cluster.Leaving, block.Reason) {
+	if v := mayStart(p, g); v.Blocks() {
+		return cluster.Leaving{}, v
+	}
+	if v := p.Cluster.MayJoin(); v.Blocks() {
+		return cluster.Leaving{}, v
+	}
+	var f block.Reasons
+	l := checkDeparture(p, g, g.Want.IsServer(), &f)
+	if fact.IsYes(l.Member.GetHealthy()) {
+		f.Refuse("the cluster has a healthy etcd member with its name, %s; see: hlctl k3s members", cluster.MemberName(l.Member))
+	}
+	return l, f.Reason()
+}
+
+// rejoinStray sets aside a stray that a person named, with the other servers of its cluster, and joins them.
+func rejoinStray(p *planner, g *assess.Guest) block.Reason {
+	if v := setAside(p, g, Requested); v.Blocks() {
+		return v
+	}
+	guests := []*assess.Guest{g}
+	for _, s := range p.servers {
+		if s.Name == g.Name || !slices.Contains(p.Cluster.Rejected, s.Name) {
+			continue
+		}
+		if v := setAside(p, s, Requested); v.Blocks() {
+			p.block(s, SetAside, v)
+		} else {
+			guests = append(guests, s)
+		}
+	}
+	if len(p.Cluster.Rejected) > 0 {
+		p.noteFleet(block.Warning("the cluster of " + g.Name + " is given up: what only it has stored is no longer in Kubernetes"))
+		p.confirm(p.Spec.Name)
+	}
+	joinAll(p, guests)
+	return block.Reason{}
+}
+
+// refuseStrayVIP refuses joins while a stray keeps the shared address. A guest would join the wrong cluster through
+// it, because a restore keeps the CA and the token.
+func refuseStrayVIP(p *planner) block.Reason {
+	for _, s := range p.servers {
+		if s.Look.GetK3S().GetHoldsVip() && p.Stray(s).Why != "" && !p.has(s, SetAside) {
+			return block.Skipped(s.Name + " has the shared address, and is not in the cluster; see: hlctl why " + s.Name)
+		}
+	}
+	return block.Reason{}
+}
+
+// recheckSetAside returns why a stray's k3s must not be stopped now, or why its remains must not leave the cluster.
+func recheckSetAside(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
+	l, v := maySetAside(p, g)
+	if !v.Blocks() && l.Member != nil && s.GetAction() == homelabv1.Action_ACTION_LEAVE && l.Member.GetId() != s.GetMemberId() {
+		return block.Refused("its etcd member is not the one in the plan")
+	}
+	return v
+}
