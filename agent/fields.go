@@ -84,6 +84,11 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.trust.v1.ControllerAddress.address":          address,
 	"homelab.trust.v1.ControllerAddress.enrol":            address,
 
+	// backupPlace limits these paths.
+	"homelab.v1.BackupPlace.folder":         line,
+	"homelab.v1.BackupPlace.s3_credentials": line,
+	"homelab.v1.BackupPlace.s3_url":         address,
+
 	// These are written into files as quoted YAML strings.
 	"homelab.v1.GuestWant.authorized_keys": line,
 	"homelab.v1.GuestWant.host_keys":       line,

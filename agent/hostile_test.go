@@ -219,6 +219,18 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 			_, err := w.svc.ListSnapshots(t.Context(), m.(*agentv1.ListSnapshotsRequest))
 			return err
 		},
+		"GetSnapshot": func(m proto.Message) error { return w.svc.GetSnapshot(m.(*agentv1.GetSnapshotRequest), nil) },
+		"PutSnapshot": func(m proto.Message) error {
+			return w.svc.PutSnapshot(headOnly[agentv1.PutSnapshotRequest, agentv1.PutSnapshotResponse]{head: m.(*agentv1.PutSnapshotRequest)})
+		},
+		"KeepBackup": func(m proto.Message) error {
+			return w.svc.KeepBackup(headOnly[agentv1.KeepBackupRequest, agentv1.KeepBackupResponse]{head: m.(*agentv1.KeepBackupRequest)})
+		},
+		"ListBackups": func(m proto.Message) error {
+			_, err := w.svc.ListBackups(t.Context(), m.(*agentv1.ListBackupsRequest))
+			return err
+		},
+		"GetBackup": func(m proto.Message) error { return w.svc.GetBackup(m.(*agentv1.GetBackupRequest), nil) },
 		"SetTrust": func(m proto.Message) error {
 			_, err := w.svc.SetTrust(t.Context(), m.(*agentv1.SetTrustRequest))
 			return err

@@ -39,6 +39,10 @@ func auditFields(request any) []any {
 		return []any{"step", req.GetStep().GetId(), "guest", req.GetStep().GetGuest(), "run", req.GetFence().GetRun(), "epoch", req.GetFence().GetEpoch()}
 	case *agentv1.ExecRequest:
 		return []any{"guest", req.GetWant().GetIdentity().GetGuest(), "program", rpc.ProgramName(req.GetArgv())}
+	case *agentv1.KeepBackupRequest:
+		return []any{"backup", req.GetFile().GetName()}
+	case *agentv1.PutSnapshotRequest:
+		return []any{"snapshot", req.GetSnapshot().GetName()}
 	case *agentv1.CredentialsRequest:
 		return []any{"guest", req.GetWant().GetIdentity().GetGuest(), "kind", req.GetKind().String()}
 	}

@@ -21,6 +21,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/tracing"
 )
@@ -35,6 +36,7 @@ type Service struct {
 	driver     driver.Full
 	host       *host.Host
 	files      image.Roots
+	backups    backup.Folder
 	images     *vm.Images
 	guests     *guest.Finder
 	cluster    *cluster.Steps
@@ -70,6 +72,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 		files: cfg.FileRoots, guests: &guest.Finder{Driver: d, Keys: keys, SSHPort: cfg.SSHPort},
 		fence: fence, intents: intents, running: newRunningSteps(cfg.Name, log), now: clock(cfg.Clock),
 	}
+	s.backups = backup.Folder(filepath.Join(cfg.State, "backups"))
 	s.images = &vm.Images{Name: s.name, Driver: d, Host: s.host, Store: image.New(s.files), Now: s.now}
 	s.cluster = &cluster.Steps{
 		Fleet: fleet, Host: s.host, Guests: s.guests, Looker: &cluster.Looker{Guests: s.guests, Now: s.now}, Files: s.images.Store,

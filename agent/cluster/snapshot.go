@@ -20,8 +20,8 @@ import (
 // nothing in the cluster.
 func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	through, name := req.GetThrough(), req.GetSnapshot().GetName()
-	if o := s.Host.Observe(s.Now()); o.GetRootUsedPercent() > host.FullRoot {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "its root file system is %.0f %% full (at most %d %%)", o.GetRootUsedPercent(), host.FullRoot)
+	if err := s.CheckRoom(); err != nil {
+		return nil, err
 	}
 	if len(req.GetImagePeers()) > 0 {
 		return s.copySnapshot(ctx, req, e)
@@ -70,6 +70,14 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	r := step.Done(true, "etcd snapshot %s (%s) is on host %s", snap.GetName(), human.Size(snap.GetBytes()), s.Snapshots.Host)
 	r.Learned.Snapshot = snap
 	return r, nil
+}
+
+// CheckRoom returns ErrRefused if the root file system is too full for a snapshot or a backup.
+func (s *Steps) CheckRoom() error {
+	if o := s.Host.Observe(s.Now()); o.GetRootUsedPercent() > host.FullRoot {
+		return errdefs.Errorf(errdefs.ErrRefused, "its root file system is %.0f %% full (at most %d %%)", o.GetRootUsedPercent(), host.FullRoot)
+	}
+	return nil
 }
 
 // copySnapshot copies a snapshot and its token from another host.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -115,8 +116,8 @@ func (k *Snapshots) get(ctx context.Context, want *homelabv1.Snapshot, peers []*
 			return have, nil
 		}
 	}
-	if other := k.find(want.GetName()); other != nil && other.GetSha256() != want.GetSha256() {
-		return nil, errdefs.Errorf(errdefs.ErrExists, "there is another snapshot %s on host %s; see: hlctl k3s snapshot ls", want.GetName(), k.Host)
+	if err := k.checkNameFree(want); err != nil {
+		return nil, err
 	}
 	for _, peer := range peers {
 		if peer.GetHost() == k.Host || k.Pull == nil {
@@ -130,6 +131,23 @@ func (k *Snapshots) get(ctx context.Context, want *homelabv1.Snapshot, peers []*
 		err = fmt.Errorf("copy snapshot %s from %s: %w", want.GetName(), peer.GetHost(), err)
 	}
 	return nil, err
+}
+
+// checkNameFree returns ErrExists if a different snapshot has the name of want.
+func (k *Snapshots) checkNameFree(want *homelabv1.Snapshot) error {
+	if other := k.find(want.GetName()); other != nil && other.GetSha256() != want.GetSha256() {
+		return errdefs.Errorf(errdefs.ErrExists, "there is another snapshot %s on host %s; see: hlctl k3s snapshot ls", want.GetName(), k.Host)
+	}
+	return nil
+}
+
+// Add stores a snapshot that comes from a backup. It prunes nothing.
+func (k *Snapshots) Add(snap *homelabv1.Snapshot, from io.Reader, token k3s.Secret) error {
+	if err := k.checkNameFree(snap); err != nil {
+		return err
+	}
+	snap.Host = k.Host
+	return k.store(snap, from, token, math.MaxInt32)
 }
 
 func (k *Snapshots) copyFrom(ctx context.Context, peer *agentv1.ImagePeer, snap *homelabv1.Snapshot, most int) error {

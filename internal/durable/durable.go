@@ -4,6 +4,7 @@ package durable
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,15 +14,23 @@ import (
 // Write replaces a file atomically, with mode 0600. After a crash the file has either the old or
 // the new content. The new content is on disk when Write returns. The folder must exist.
 func Write(path string, data []byte) error {
-	dir := filepath.Dir(path)
 	// Use a dot file, so that readers of the folder do not mistake a leftover for a real file.
-	tmp, err := os.CreateTemp(dir, ".tmp-*") // 0600
+	return WriteFrom(path, ".tmp-*", func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
+}
+
+// WriteFrom is like Write, but write supplies the content. If write fails, the file stays as it was.
+// temp is the pattern for the name of the temporary file, as in os.CreateTemp.
+func WriteFrom(path, temp string, write func(io.Writer) error) error {
+	dir := filepath.Dir(path)
+	tmp, err := os.CreateTemp(dir, temp) // 0600
 	if err != nil {
 		return err
 	}
 	defer os.Remove(tmp.Name()) // already renamed on success
-	_, werr := tmp.Write(data)
-	if err := errors.Join(werr, tmp.Sync(), tmp.Close()); err != nil {
+	if err := errors.Join(write(tmp), tmp.Sync(), tmp.Close()); err != nil {
 		return err
 	}
 	if err := os.Rename(tmp.Name(), path); err != nil {

@@ -47,6 +47,11 @@ var Rules = map[string]Rule{
 	controllerv1.ControllerService_Pause_FullMethodName:         adminChanges,
 	controllerv1.ControllerService_Resume_FullMethodName:        adminChanges,
 
+	controllerv1.ControllerService_GetSpec_FullMethodName:      adminChanges,
+	controllerv1.ControllerService_CreateBackup_FullMethodName: adminChanges,
+	controllerv1.ControllerService_ListBackups_FullMethodName:  readers,
+	controllerv1.ControllerService_GetBackup_FullMethodName:    adminChanges,
+
 	controllerv1.ControllerService_RevokeCertificate_FullMethodName: adminChanges,
 	controllerv1.ControllerService_CreateToken_FullMethodName:       adminChanges,
 	controllerv1.ControllerService_ListTokens_FullMethodName:        adminReads,
@@ -73,6 +78,12 @@ var Rules = map[string]Rule{
 	agentv1.AgentService_SetTrust_FullMethodName:      controllerChanges,
 	agentv1.AgentService_Handover_FullMethodName:      controllerChanges,
 	agentv1.PeerService_Pull_FullMethodName:           agentsOnly,
+
+	agentv1.AgentService_GetSnapshot_FullMethodName: controllerChanges,
+	agentv1.AgentService_PutSnapshot_FullMethodName: controllerChanges,
+	agentv1.AgentService_KeepBackup_FullMethodName:  controllerChanges,
+	agentv1.AgentService_ListBackups_FullMethodName: controllerReads,
+	agentv1.AgentService_GetBackup_FullMethodName:   controllerReads,
 }
 
 // AllowOf returns the roles from Rules for the given services, which are named in full.

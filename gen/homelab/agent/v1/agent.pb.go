@@ -1870,6 +1870,512 @@ func (x *HandoverResponse) GetControllers() []*v11.ControllerAddress {
 	return nil
 }
 
+// GetSnapshotRequest names an etcd snapshot.
+type GetSnapshotRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// SHA-256 of the file in lower-case hex.
+	Sha256        string `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSnapshotRequest) Reset() {
+	*x = GetSnapshotRequest{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSnapshotRequest) ProtoMessage() {}
+
+func (x *GetSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*GetSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *GetSnapshotRequest) GetSha256() string {
+	if x != nil {
+		return x.Sha256
+	}
+	return ""
+}
+
+// GetSnapshotResponse is the token, or the next part of the file.
+type GetSnapshotResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The server token; only in the first message, which has no data. Secret.
+	Token []byte `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The next bytes of the file. Secret.
+	Data          []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSnapshotResponse) Reset() {
+	*x = GetSnapshotResponse{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSnapshotResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSnapshotResponse) ProtoMessage() {}
+
+func (x *GetSnapshotResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSnapshotResponse.ProtoReflect.Descriptor instead.
+func (*GetSnapshotResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *GetSnapshotResponse) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *GetSnapshotResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// PutSnapshotRequest describes an etcd snapshot, or is the next part of its file.
+type PutSnapshotRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The snapshot; only in the first message, which has no data.
+	Snapshot *v1.Snapshot `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	// The server token; only in the first message. Secret.
+	Token []byte `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	// The next bytes of the file. Secret.
+	Data          []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutSnapshotRequest) Reset() {
+	*x = PutSnapshotRequest{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutSnapshotRequest) ProtoMessage() {}
+
+func (x *PutSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*PutSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *PutSnapshotRequest) GetSnapshot() *v1.Snapshot {
+	if x != nil {
+		return x.Snapshot
+	}
+	return nil
+}
+
+func (x *PutSnapshotRequest) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *PutSnapshotRequest) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// PutSnapshotResponse says that the snapshot is stored.
+type PutSnapshotResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutSnapshotResponse) Reset() {
+	*x = PutSnapshotResponse{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutSnapshotResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutSnapshotResponse) ProtoMessage() {}
+
+func (x *PutSnapshotResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutSnapshotResponse.ProtoReflect.Descriptor instead.
+func (*PutSnapshotResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{26}
+}
+
+// KeepBackupRequest describes a backup, or is the next part of its file.
+type KeepBackupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The file; only in the first message, which has no data.
+	File *v1.BackupFile `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
+	// Where to store it; unset for the agent's state folder. Only in the first message.
+	Place *v1.BackupPlace `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
+	// How many of the newest backups stay, and for how many days the last one of the day; at least 1. Only in the
+	// first message.
+	Keep int32 `protobuf:"varint,3,opt,name=keep,proto3" json:"keep,omitempty"`
+	// The next bytes of the file.
+	Data          []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepBackupRequest) Reset() {
+	*x = KeepBackupRequest{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepBackupRequest) ProtoMessage() {}
+
+func (x *KeepBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepBackupRequest.ProtoReflect.Descriptor instead.
+func (*KeepBackupRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *KeepBackupRequest) GetFile() *v1.BackupFile {
+	if x != nil {
+		return x.File
+	}
+	return nil
+}
+
+func (x *KeepBackupRequest) GetPlace() *v1.BackupPlace {
+	if x != nil {
+		return x.Place
+	}
+	return nil
+}
+
+func (x *KeepBackupRequest) GetKeep() int32 {
+	if x != nil {
+		return x.Keep
+	}
+	return 0
+}
+
+func (x *KeepBackupRequest) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// KeepBackupResponse says that the backup is stored and was read back.
+type KeepBackupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepBackupResponse) Reset() {
+	*x = KeepBackupResponse{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepBackupResponse) ProtoMessage() {}
+
+func (x *KeepBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepBackupResponse.ProtoReflect.Descriptor instead.
+func (*KeepBackupResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{28}
+}
+
+// ListBackupsRequest asks for backups of the fleet.
+type ListBackupsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The place; unset for the agent's state folder.
+	Place         *v1.BackupPlace `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListBackupsRequest) Reset() {
+	*x = ListBackupsRequest{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListBackupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListBackupsRequest) ProtoMessage() {}
+
+func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
+func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *ListBackupsRequest) GetPlace() *v1.BackupPlace {
+	if x != nil {
+		return x.Place
+	}
+	return nil
+}
+
+// ListBackupsResponse holds the backups.
+type ListBackupsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The files, newest first.
+	Files         []*v1.BackupFile `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListBackupsResponse) Reset() {
+	*x = ListBackupsResponse{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListBackupsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListBackupsResponse) ProtoMessage() {}
+
+func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
+func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ListBackupsResponse) GetFiles() []*v1.BackupFile {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+// GetBackupRequest names a backup.
+type GetBackupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its file name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The place; unset for the agent's state folder.
+	Place         *v1.BackupPlace `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetBackupRequest) Reset() {
+	*x = GetBackupRequest{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetBackupRequest) ProtoMessage() {}
+
+func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
+func (*GetBackupRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *GetBackupRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GetBackupRequest) GetPlace() *v1.BackupPlace {
+	if x != nil {
+		return x.Place
+	}
+	return nil
+}
+
+// GetBackupResponse is a part of the file.
+type GetBackupResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next bytes.
+	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetBackupResponse) Reset() {
+	*x = GetBackupResponse{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetBackupResponse) ProtoMessage() {}
+
+func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
+func (*GetBackupResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *GetBackupResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 // SetTrustRequest sets the trust of this agent.
 type SetTrustRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1881,7 +2387,7 @@ type SetTrustRequest struct {
 
 func (x *SetTrustRequest) Reset() {
 	*x = SetTrustRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +2399,7 @@ func (x *SetTrustRequest) String() string {
 func (*SetTrustRequest) ProtoMessage() {}
 
 func (x *SetTrustRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +2412,7 @@ func (x *SetTrustRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrustRequest.ProtoReflect.Descriptor instead.
 func (*SetTrustRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{23}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetTrustRequest) GetTrust() *v11.Trust {
@@ -1927,7 +2433,7 @@ type SetTrustResponse struct {
 
 func (x *SetTrustResponse) Reset() {
 	*x = SetTrustResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2445,7 @@ func (x *SetTrustResponse) String() string {
 func (*SetTrustResponse) ProtoMessage() {}
 
 func (x *SetTrustResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2458,7 @@ func (x *SetTrustResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrustResponse.ProtoReflect.Descriptor instead.
 func (*SetTrustResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{24}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetTrustResponse) GetRevocations() []byte {
@@ -1966,7 +2472,7 @@ var File_homelab_agent_v1_agent_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
-	"\x1chomelab/agent/v1/agent.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1chomelab/trust/v1/trust.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\"}\n" +
+	"\x1chomelab/agent/v1/agent.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1chomelab/trust/v1/trust.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\"}\n" +
 	"\vLookRequest\x12)\n" +
 	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\bR\acluster\x12\x10\n" +
@@ -2101,7 +2607,32 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\vcontrollers\x18\x04 \x03(\v2#.homelab.trust.v1.ControllerAddressR\vcontrollers\x1a9\n" +
 	"\vAgentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"@\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\",\n" +
+	"\x12GetSnapshotRequest\x12\x16\n" +
+	"\x06sha256\x18\x01 \x01(\tR\x06sha256\"I\n" +
+	"\x13GetSnapshotResponse\x12\x19\n" +
+	"\x05token\x18\x01 \x01(\fB\x03\x80\x01\x01R\x05token\x12\x17\n" +
+	"\x04data\x18\x02 \x01(\fB\x03\x80\x01\x01R\x04data\"z\n" +
+	"\x12PutSnapshotRequest\x120\n" +
+	"\bsnapshot\x18\x01 \x01(\v2\x14.homelab.v1.SnapshotR\bsnapshot\x12\x19\n" +
+	"\x05token\x18\x02 \x01(\fB\x03\x80\x01\x01R\x05token\x12\x17\n" +
+	"\x04data\x18\x03 \x01(\fB\x03\x80\x01\x01R\x04data\"\x15\n" +
+	"\x13PutSnapshotResponse\"\x96\x01\n" +
+	"\x11KeepBackupRequest\x12*\n" +
+	"\x04file\x18\x01 \x01(\v2\x16.homelab.v1.BackupFileR\x04file\x12-\n" +
+	"\x05place\x18\x02 \x01(\v2\x17.homelab.v1.BackupPlaceR\x05place\x12\x12\n" +
+	"\x04keep\x18\x03 \x01(\x05R\x04keep\x12\x12\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"\x14\n" +
+	"\x12KeepBackupResponse\"C\n" +
+	"\x12ListBackupsRequest\x12-\n" +
+	"\x05place\x18\x01 \x01(\v2\x17.homelab.v1.BackupPlaceR\x05place\"C\n" +
+	"\x13ListBackupsResponse\x12,\n" +
+	"\x05files\x18\x01 \x03(\v2\x16.homelab.v1.BackupFileR\x05files\"U\n" +
+	"\x10GetBackupRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
+	"\x05place\x18\x02 \x01(\v2\x17.homelab.v1.BackupPlaceR\x05place\"'\n" +
+	"\x11GetBackupResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"@\n" +
 	"\x0fSetTrustRequest\x12-\n" +
 	"\x05trust\x18\x01 \x01(\v2\x17.homelab.trust.v1.TrustR\x05trust\"4\n" +
 	"\x10SetTrustResponse\x12 \n" +
@@ -2109,7 +2640,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
-	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x022\xd3\x06\n" +
+	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x022\x9e\n" +
+	"\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12G\n" +
@@ -2117,7 +2649,13 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\vCredentials\x12$.homelab.agent.v1.CredentialsRequest\x1a%.homelab.agent.v1.CredentialsResponse\x12Q\n" +
 	"\bMayLeave\x12!.homelab.agent.v1.MayLeaveRequest\x1a\".homelab.agent.v1.MayLeaveResponse\x12N\n" +
 	"\aOrphans\x12 .homelab.agent.v1.OrphansRequest\x1a!.homelab.agent.v1.OrphansResponse\x12`\n" +
-	"\rListSnapshots\x12&.homelab.agent.v1.ListSnapshotsRequest\x1a'.homelab.agent.v1.ListSnapshotsResponse\x12]\n" +
+	"\rListSnapshots\x12&.homelab.agent.v1.ListSnapshotsRequest\x1a'.homelab.agent.v1.ListSnapshotsResponse\x12\\\n" +
+	"\vGetSnapshot\x12$.homelab.agent.v1.GetSnapshotRequest\x1a%.homelab.agent.v1.GetSnapshotResponse0\x01\x12\\\n" +
+	"\vPutSnapshot\x12$.homelab.agent.v1.PutSnapshotRequest\x1a%.homelab.agent.v1.PutSnapshotResponse(\x01\x12Y\n" +
+	"\n" +
+	"KeepBackup\x12#.homelab.agent.v1.KeepBackupRequest\x1a$.homelab.agent.v1.KeepBackupResponse(\x01\x12Z\n" +
+	"\vListBackups\x12$.homelab.agent.v1.ListBackupsRequest\x1a%.homelab.agent.v1.ListBackupsResponse\x12V\n" +
+	"\tGetBackup\x12\".homelab.agent.v1.GetBackupRequest\x1a#.homelab.agent.v1.GetBackupResponse0\x01\x12]\n" +
 	"\fResolveImage\x12%.homelab.agent.v1.ResolveImageRequest\x1a&.homelab.agent.v1.ResolveImageResponse\x12Q\n" +
 	"\bSetTrust\x12!.homelab.agent.v1.SetTrustRequest\x1a\".homelab.agent.v1.SetTrustResponse\x12Q\n" +
 	"\bHandover\x12!.homelab.agent.v1.HandoverRequest\x1a\".homelab.agent.v1.HandoverResponseB9Z7github.com/homeiac/homelab/gen/homelab/agent/v1;agentv1b\x06proto3"
@@ -2135,7 +2673,7 @@ func file_homelab_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(CredentialsKind)(0),          // 0: homelab.agent.v1.CredentialsKind
 	(*LookRequest)(nil),           // 1: homelab.agent.v1.LookRequest
@@ -2161,100 +2699,128 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*ListSnapshotsResponse)(nil), // 21: homelab.agent.v1.ListSnapshotsResponse
 	(*HandoverRequest)(nil),       // 22: homelab.agent.v1.HandoverRequest
 	(*HandoverResponse)(nil),      // 23: homelab.agent.v1.HandoverResponse
-	(*SetTrustRequest)(nil),       // 24: homelab.agent.v1.SetTrustRequest
-	(*SetTrustResponse)(nil),      // 25: homelab.agent.v1.SetTrustResponse
-	nil,                           // 26: homelab.agent.v1.HandoverResponse.AgentsEntry
-	(*v1.GuestWant)(nil),          // 27: homelab.v1.GuestWant
-	(*v1.Observation)(nil),        // 28: homelab.v1.Observation
-	(*v1.Fence)(nil),              // 29: homelab.v1.Fence
-	(*v1.Step)(nil),               // 30: homelab.v1.Step
-	(*v1.ImageSource)(nil),        // 31: homelab.v1.ImageSource
-	(*v1.K3SWant)(nil),            // 32: homelab.v1.K3sWant
-	(*v1.MemberRef)(nil),          // 33: homelab.v1.MemberRef
-	(*v1.Identity)(nil),           // 34: homelab.v1.Identity
-	(*v1.Disk)(nil),               // 35: homelab.v1.Disk
-	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
-	(*v1.Destination)(nil),        // 37: homelab.v1.Destination
-	(*v1.Snapshot)(nil),           // 38: homelab.v1.Snapshot
-	(*v1.Volume)(nil),             // 39: homelab.v1.Volume
-	(*v1.ImageCopy)(nil),          // 40: homelab.v1.ImageCopy
-	(*v1.Event)(nil),              // 41: homelab.v1.Event
-	(*timestamppb.Timestamp)(nil), // 42: google.protobuf.Timestamp
-	(*v1.NodesView)(nil),          // 43: homelab.v1.NodesView
-	(*v1.Fact)(nil),               // 44: homelab.v1.Fact
-	(*v1.Orphan)(nil),             // 45: homelab.v1.Orphan
-	(*v11.Trust)(nil),             // 46: homelab.trust.v1.Trust
-	(*v11.ControllerAddress)(nil), // 47: homelab.trust.v1.ControllerAddress
+	(*GetSnapshotRequest)(nil),    // 24: homelab.agent.v1.GetSnapshotRequest
+	(*GetSnapshotResponse)(nil),   // 25: homelab.agent.v1.GetSnapshotResponse
+	(*PutSnapshotRequest)(nil),    // 26: homelab.agent.v1.PutSnapshotRequest
+	(*PutSnapshotResponse)(nil),   // 27: homelab.agent.v1.PutSnapshotResponse
+	(*KeepBackupRequest)(nil),     // 28: homelab.agent.v1.KeepBackupRequest
+	(*KeepBackupResponse)(nil),    // 29: homelab.agent.v1.KeepBackupResponse
+	(*ListBackupsRequest)(nil),    // 30: homelab.agent.v1.ListBackupsRequest
+	(*ListBackupsResponse)(nil),   // 31: homelab.agent.v1.ListBackupsResponse
+	(*GetBackupRequest)(nil),      // 32: homelab.agent.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),     // 33: homelab.agent.v1.GetBackupResponse
+	(*SetTrustRequest)(nil),       // 34: homelab.agent.v1.SetTrustRequest
+	(*SetTrustResponse)(nil),      // 35: homelab.agent.v1.SetTrustResponse
+	nil,                           // 36: homelab.agent.v1.HandoverResponse.AgentsEntry
+	(*v1.GuestWant)(nil),          // 37: homelab.v1.GuestWant
+	(*v1.Observation)(nil),        // 38: homelab.v1.Observation
+	(*v1.Fence)(nil),              // 39: homelab.v1.Fence
+	(*v1.Step)(nil),               // 40: homelab.v1.Step
+	(*v1.ImageSource)(nil),        // 41: homelab.v1.ImageSource
+	(*v1.K3SWant)(nil),            // 42: homelab.v1.K3sWant
+	(*v1.MemberRef)(nil),          // 43: homelab.v1.MemberRef
+	(*v1.Identity)(nil),           // 44: homelab.v1.Identity
+	(*v1.Disk)(nil),               // 45: homelab.v1.Disk
+	(*durationpb.Duration)(nil),   // 46: google.protobuf.Duration
+	(*v1.Destination)(nil),        // 47: homelab.v1.Destination
+	(*v1.Snapshot)(nil),           // 48: homelab.v1.Snapshot
+	(*v1.Volume)(nil),             // 49: homelab.v1.Volume
+	(*v1.ImageCopy)(nil),          // 50: homelab.v1.ImageCopy
+	(*v1.Event)(nil),              // 51: homelab.v1.Event
+	(*timestamppb.Timestamp)(nil), // 52: google.protobuf.Timestamp
+	(*v1.NodesView)(nil),          // 53: homelab.v1.NodesView
+	(*v1.Fact)(nil),               // 54: homelab.v1.Fact
+	(*v1.Orphan)(nil),             // 55: homelab.v1.Orphan
+	(*v11.Trust)(nil),             // 56: homelab.trust.v1.Trust
+	(*v11.ControllerAddress)(nil), // 57: homelab.trust.v1.ControllerAddress
+	(*v1.BackupFile)(nil),         // 58: homelab.v1.BackupFile
+	(*v1.BackupPlace)(nil),        // 59: homelab.v1.BackupPlace
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
-	27, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
+	37, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
 	1,  // 1: homelab.agent.v1.ObserveRequest.looks:type_name -> homelab.agent.v1.LookRequest
-	28, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
-	29, // 3: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
-	30, // 4: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
-	27, // 5: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
-	31, // 6: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
-	32, // 7: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
-	27, // 8: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
-	33, // 9: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
-	34, // 10: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
-	35, // 11: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
-	36, // 12: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
+	38, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
+	39, // 3: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
+	40, // 4: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
+	37, // 5: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
+	41, // 6: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
+	42, // 7: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
+	37, // 8: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
+	43, // 9: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
+	44, // 10: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
+	45, // 11: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
+	46, // 12: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
 	5,  // 13: homelab.agent.v1.RunRequest.image_peers:type_name -> homelab.agent.v1.ImagePeer
 	6,  // 14: homelab.agent.v1.RunRequest.needs:type_name -> homelab.agent.v1.StorageNeed
-	34, // 15: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
-	37, // 16: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
-	34, // 17: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
-	38, // 18: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
-	36, // 19: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
-	39, // 20: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
-	38, // 21: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
-	35, // 22: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
-	40, // 23: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
+	44, // 15: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
+	47, // 16: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
+	44, // 17: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
+	48, // 18: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
+	46, // 19: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
+	49, // 20: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
+	48, // 21: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
+	45, // 22: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
+	50, // 23: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
 	7,  // 24: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
-	41, // 25: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
+	51, // 25: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
 	8,  // 26: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
-	27, // 27: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
-	27, // 28: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
+	37, // 27: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
+	37, // 28: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
 	0,  // 29: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
-	42, // 30: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
-	43, // 31: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
-	27, // 32: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
-	33, // 33: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
-	44, // 34: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
-	45, // 35: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	44, // 36: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	31, // 37: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
-	38, // 38: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	46, // 39: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
-	26, // 40: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
-	47, // 41: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
-	46, // 42: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
-	2,  // 43: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	4,  // 44: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	10, // 45: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	12, // 46: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	14, // 47: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	16, // 48: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	20, // 49: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	18, // 50: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	24, // 51: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	22, // 52: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,  // 53: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	9,  // 54: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	11, // 55: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	13, // 56: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	15, // 57: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	17, // 58: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	21, // 59: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	19, // 60: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	25, // 61: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	23, // 62: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	53, // [53:63] is the sub-list for method output_type
-	43, // [43:53] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	52, // 30: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
+	53, // 31: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
+	37, // 32: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
+	43, // 33: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
+	54, // 34: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
+	55, // 35: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	54, // 36: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	41, // 37: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
+	48, // 38: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	56, // 39: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
+	36, // 40: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
+	57, // 41: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
+	48, // 42: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
+	58, // 43: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
+	59, // 44: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	59, // 45: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
+	58, // 46: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
+	59, // 47: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	56, // 48: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
+	2,  // 49: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	4,  // 50: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	10, // 51: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	12, // 52: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	14, // 53: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	16, // 54: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	20, // 55: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	24, // 56: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	26, // 57: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	28, // 58: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	30, // 59: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	32, // 60: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	18, // 61: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	34, // 62: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	22, // 63: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,  // 64: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	9,  // 65: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	11, // 66: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	13, // 67: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	15, // 68: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	17, // 69: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	21, // 70: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	25, // 71: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	27, // 72: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	29, // 73: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	31, // 74: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	33, // 75: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	19, // 76: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	35, // 77: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	23, // 78: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	64, // [64:79] is the sub-list for method output_type
+	49, // [49:64] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }
@@ -2277,7 +2843,7 @@ func file_homelab_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_agent_v1_agent_proto_rawDesc), len(file_homelab_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,11 @@ const (
 	AgentService_MayLeave_FullMethodName      = "/homelab.agent.v1.AgentService/MayLeave"
 	AgentService_Orphans_FullMethodName       = "/homelab.agent.v1.AgentService/Orphans"
 	AgentService_ListSnapshots_FullMethodName = "/homelab.agent.v1.AgentService/ListSnapshots"
+	AgentService_GetSnapshot_FullMethodName   = "/homelab.agent.v1.AgentService/GetSnapshot"
+	AgentService_PutSnapshot_FullMethodName   = "/homelab.agent.v1.AgentService/PutSnapshot"
+	AgentService_KeepBackup_FullMethodName    = "/homelab.agent.v1.AgentService/KeepBackup"
+	AgentService_ListBackups_FullMethodName   = "/homelab.agent.v1.AgentService/ListBackups"
+	AgentService_GetBackup_FullMethodName     = "/homelab.agent.v1.AgentService/GetBackup"
 	AgentService_ResolveImage_FullMethodName  = "/homelab.agent.v1.AgentService/ResolveImage"
 	AgentService_SetTrust_FullMethodName      = "/homelab.agent.v1.AgentService/SetTrust"
 	AgentService_Handover_FullMethodName      = "/homelab.agent.v1.AgentService/Handover"
@@ -56,6 +61,17 @@ type AgentServiceClient interface {
 	Orphans(ctx context.Context, in *OrphansRequest, opts ...grpc.CallOption) (*OrphansResponse, error)
 	// ListSnapshots lists the etcd snapshots on this host.
 	ListSnapshots(ctx context.Context, in *ListSnapshotsRequest, opts ...grpc.CallOption) (*ListSnapshotsResponse, error)
+	// GetSnapshot returns an etcd snapshot of this host with its token. The response is secret.
+	GetSnapshot(ctx context.Context, in *GetSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetSnapshotResponse], error)
+	// PutSnapshot stores an etcd snapshot with its token on this host. It removes no other snapshot.
+	PutSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[PutSnapshotRequest, PutSnapshotResponse], error)
+	// KeepBackup stores a backup of the fleet, reads it back, and then deletes older backups of the same series. The
+	// agent has no key to open it. It returns Refused when this host is not set up for the place.
+	KeepBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[KeepBackupRequest, KeepBackupResponse], error)
+	// ListBackups lists the backups on this host, or in an off-site place.
+	ListBackups(ctx context.Context, in *ListBackupsRequest, opts ...grpc.CallOption) (*ListBackupsResponse, error)
+	// GetBackup returns one backup.
+	GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetBackupResponse], error)
 	// ResolveImage reads the published list of checksums of an image, and returns the digest in it. It does not
 	// download the image, and changes nothing.
 	ResolveImage(ctx context.Context, in *ResolveImageRequest, opts ...grpc.CallOption) (*ResolveImageResponse, error)
@@ -162,6 +178,80 @@ func (c *agentServiceClient) ListSnapshots(ctx context.Context, in *ListSnapshot
 	return out, nil
 }
 
+func (c *agentServiceClient) GetSnapshot(ctx context.Context, in *GetSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetSnapshotResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &AgentService_ServiceDesc.Streams[2], AgentService_GetSnapshot_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[GetSnapshotRequest, GetSnapshotResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type AgentService_GetSnapshotClient = grpc.ServerStreamingClient[GetSnapshotResponse]
+
+func (c *agentServiceClient) PutSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[PutSnapshotRequest, PutSnapshotResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &AgentService_ServiceDesc.Streams[3], AgentService_PutSnapshot_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[PutSnapshotRequest, PutSnapshotResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type AgentService_PutSnapshotClient = grpc.ClientStreamingClient[PutSnapshotRequest, PutSnapshotResponse]
+
+func (c *agentServiceClient) KeepBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[KeepBackupRequest, KeepBackupResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &AgentService_ServiceDesc.Streams[4], AgentService_KeepBackup_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[KeepBackupRequest, KeepBackupResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type AgentService_KeepBackupClient = grpc.ClientStreamingClient[KeepBackupRequest, KeepBackupResponse]
+
+func (c *agentServiceClient) ListBackups(ctx context.Context, in *ListBackupsRequest, opts ...grpc.CallOption) (*ListBackupsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListBackupsResponse)
+	err := c.cc.Invoke(ctx, AgentService_ListBackups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *agentServiceClient) GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetBackupResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &AgentService_ServiceDesc.Streams[5], AgentService_GetBackup_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[GetBackupRequest, GetBackupResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type AgentService_GetBackupClient = grpc.ServerStreamingClient[GetBackupResponse]
+
 func (c *agentServiceClient) ResolveImage(ctx context.Context, in *ResolveImageRequest, opts ...grpc.CallOption) (*ResolveImageResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ResolveImageResponse)
@@ -215,6 +305,17 @@ type AgentServiceServer interface {
 	Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error)
 	// ListSnapshots lists the etcd snapshots on this host.
 	ListSnapshots(context.Context, *ListSnapshotsRequest) (*ListSnapshotsResponse, error)
+	// GetSnapshot returns an etcd snapshot of this host with its token. The response is secret.
+	GetSnapshot(*GetSnapshotRequest, grpc.ServerStreamingServer[GetSnapshotResponse]) error
+	// PutSnapshot stores an etcd snapshot with its token on this host. It removes no other snapshot.
+	PutSnapshot(grpc.ClientStreamingServer[PutSnapshotRequest, PutSnapshotResponse]) error
+	// KeepBackup stores a backup of the fleet, reads it back, and then deletes older backups of the same series. The
+	// agent has no key to open it. It returns Refused when this host is not set up for the place.
+	KeepBackup(grpc.ClientStreamingServer[KeepBackupRequest, KeepBackupResponse]) error
+	// ListBackups lists the backups on this host, or in an off-site place.
+	ListBackups(context.Context, *ListBackupsRequest) (*ListBackupsResponse, error)
+	// GetBackup returns one backup.
+	GetBackup(*GetBackupRequest, grpc.ServerStreamingServer[GetBackupResponse]) error
 	// ResolveImage reads the published list of checksums of an image, and returns the digest in it. It does not
 	// download the image, and changes nothing.
 	ResolveImage(context.Context, *ResolveImageRequest) (*ResolveImageResponse, error)
@@ -253,6 +354,21 @@ func (UnimplementedAgentServiceServer) Orphans(context.Context, *OrphansRequest)
 }
 func (UnimplementedAgentServiceServer) ListSnapshots(context.Context, *ListSnapshotsRequest) (*ListSnapshotsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSnapshots not implemented")
+}
+func (UnimplementedAgentServiceServer) GetSnapshot(*GetSnapshotRequest, grpc.ServerStreamingServer[GetSnapshotResponse]) error {
+	return status.Error(codes.Unimplemented, "method GetSnapshot not implemented")
+}
+func (UnimplementedAgentServiceServer) PutSnapshot(grpc.ClientStreamingServer[PutSnapshotRequest, PutSnapshotResponse]) error {
+	return status.Error(codes.Unimplemented, "method PutSnapshot not implemented")
+}
+func (UnimplementedAgentServiceServer) KeepBackup(grpc.ClientStreamingServer[KeepBackupRequest, KeepBackupResponse]) error {
+	return status.Error(codes.Unimplemented, "method KeepBackup not implemented")
+}
+func (UnimplementedAgentServiceServer) ListBackups(context.Context, *ListBackupsRequest) (*ListBackupsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListBackups not implemented")
+}
+func (UnimplementedAgentServiceServer) GetBackup(*GetBackupRequest, grpc.ServerStreamingServer[GetBackupResponse]) error {
+	return status.Error(codes.Unimplemented, "method GetBackup not implemented")
 }
 func (UnimplementedAgentServiceServer) ResolveImage(context.Context, *ResolveImageRequest) (*ResolveImageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResolveImage not implemented")
@@ -396,6 +512,60 @@ func _AgentService_ListSnapshots_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AgentService_GetSnapshot_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(GetSnapshotRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AgentServiceServer).GetSnapshot(m, &grpc.GenericServerStream[GetSnapshotRequest, GetSnapshotResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type AgentService_GetSnapshotServer = grpc.ServerStreamingServer[GetSnapshotResponse]
+
+func _AgentService_PutSnapshot_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(AgentServiceServer).PutSnapshot(&grpc.GenericServerStream[PutSnapshotRequest, PutSnapshotResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type AgentService_PutSnapshotServer = grpc.ClientStreamingServer[PutSnapshotRequest, PutSnapshotResponse]
+
+func _AgentService_KeepBackup_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(AgentServiceServer).KeepBackup(&grpc.GenericServerStream[KeepBackupRequest, KeepBackupResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type AgentService_KeepBackupServer = grpc.ClientStreamingServer[KeepBackupRequest, KeepBackupResponse]
+
+func _AgentService_ListBackups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListBackupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).ListBackups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_ListBackups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).ListBackups(ctx, req.(*ListBackupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AgentService_GetBackup_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(GetBackupRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AgentServiceServer).GetBackup(m, &grpc.GenericServerStream[GetBackupRequest, GetBackupResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type AgentService_GetBackupServer = grpc.ServerStreamingServer[GetBackupResponse]
+
 func _AgentService_ResolveImage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ResolveImageRequest)
 	if err := dec(in); err != nil {
@@ -478,6 +648,10 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _AgentService_ListSnapshots_Handler,
 		},
 		{
+			MethodName: "ListBackups",
+			Handler:    _AgentService_ListBackups_Handler,
+		},
+		{
 			MethodName: "ResolveImage",
 			Handler:    _AgentService_ResolveImage_Handler,
 		},
@@ -499,6 +673,26 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Exec",
 			Handler:       _AgentService_Exec_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "GetSnapshot",
+			Handler:       _AgentService_GetSnapshot_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "PutSnapshot",
+			Handler:       _AgentService_PutSnapshot_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "KeepBackup",
+			Handler:       _AgentService_KeepBackup_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "GetBackup",
+			Handler:       _AgentService_GetBackup_Handler,
 			ServerStreams: true,
 		},
 	},

@@ -295,6 +295,67 @@ func (TrustState) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{2}
 }
 
+// BackupPlaceKind is a kind of place for backups of the fleet.
+type BackupPlaceKind int32
+
+const (
+	// Not set: a bug.
+	BackupPlaceKind_BACKUP_PLACE_KIND_UNSPECIFIED BackupPlaceKind = 0
+	// The controller's state folder.
+	BackupPlaceKind_BACKUP_PLACE_KIND_CONTROLLER BackupPlaceKind = 1
+	// The state folders of agents.
+	BackupPlaceKind_BACKUP_PLACE_KIND_HOSTS BackupPlaceKind = 2
+	// The folder in the Spec.
+	BackupPlaceKind_BACKUP_PLACE_KIND_FOLDER BackupPlaceKind = 3
+	// The bucket in the Spec.
+	BackupPlaceKind_BACKUP_PLACE_KIND_S3 BackupPlaceKind = 4
+)
+
+// Enum value maps for BackupPlaceKind.
+var (
+	BackupPlaceKind_name = map[int32]string{
+		0: "BACKUP_PLACE_KIND_UNSPECIFIED",
+		1: "BACKUP_PLACE_KIND_CONTROLLER",
+		2: "BACKUP_PLACE_KIND_HOSTS",
+		3: "BACKUP_PLACE_KIND_FOLDER",
+		4: "BACKUP_PLACE_KIND_S3",
+	}
+	BackupPlaceKind_value = map[string]int32{
+		"BACKUP_PLACE_KIND_UNSPECIFIED": 0,
+		"BACKUP_PLACE_KIND_CONTROLLER":  1,
+		"BACKUP_PLACE_KIND_HOSTS":       2,
+		"BACKUP_PLACE_KIND_FOLDER":      3,
+		"BACKUP_PLACE_KIND_S3":          4,
+	}
+)
+
+func (x BackupPlaceKind) Enum() *BackupPlaceKind {
+	p := new(BackupPlaceKind)
+	*p = x
+	return p
+}
+
+func (x BackupPlaceKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (BackupPlaceKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_controller_v1_controller_proto_enumTypes[3].Descriptor()
+}
+
+func (BackupPlaceKind) Type() protoreflect.EnumType {
+	return &file_homelab_controller_v1_controller_proto_enumTypes[3]
+}
+
+func (x BackupPlaceKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use BackupPlaceKind.Descriptor instead.
+func (BackupPlaceKind) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{3}
+}
+
 // Operation is an operation that a person asks for by name.
 type Operation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1777,8 +1838,10 @@ type StatusResponse struct {
 	FirstSeen map[string]*timestamppb.Timestamp `protobuf:"bytes,14,rep,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Since when other controllers do not answer the gossip, by name. One that was shut down cleanly is left out.
 	SilentControllers map[string]*timestamppb.Timestamp `protobuf:"bytes,15,rep,name=silent_controllers,json=silentControllers,proto3" json:"silent_controllers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The state of the backups in each place; empty before the first backup, and from older controllers.
+	Backups       []*BackupStatus `protobuf:"bytes,16,rep,name=backups,proto3" json:"backups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -1912,6 +1975,13 @@ func (x *StatusResponse) GetFirstSeen() map[string]*timestamppb.Timestamp {
 func (x *StatusResponse) GetSilentControllers() map[string]*timestamppb.Timestamp {
 	if x != nil {
 		return x.SilentControllers
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetBackups() []*BackupStatus {
+	if x != nil {
+		return x.Backups
 	}
 	return nil
 }
@@ -5518,11 +5588,561 @@ func (x *NotificationResult) GetError() string {
 	return ""
 }
 
+// GetSpecRequest asks for the Spec that was applied last.
+type GetSpecRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSpecRequest) Reset() {
+	*x = GetSpecRequest{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSpecRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSpecRequest) ProtoMessage() {}
+
+func (x *GetSpecRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSpecRequest.ProtoReflect.Descriptor instead.
+func (*GetSpecRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{72}
+}
+
+// GetSpecResponse holds the Spec.
+type GetSpecResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of its file.
+	File string `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
+	// The YAML, with the content of the files that it names.
+	Text []byte `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// Who applied it.
+	By string `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
+	// When it was applied.
+	At            *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSpecResponse) Reset() {
+	*x = GetSpecResponse{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSpecResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSpecResponse) ProtoMessage() {}
+
+func (x *GetSpecResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSpecResponse.ProtoReflect.Descriptor instead.
+func (*GetSpecResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *GetSpecResponse) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *GetSpecResponse) GetText() []byte {
+	if x != nil {
+		return x.Text
+	}
+	return nil
+}
+
+func (x *GetSpecResponse) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *GetSpecResponse) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+// BackupStatus is the state of the backups in one place.
+type BackupStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind of place.
+	Kind BackupPlaceKind `protobuf:"varint,1,opt,name=kind,proto3,enum=homelab.controller.v1.BackupPlaceKind" json:"kind,omitempty"`
+	// The folder or the bucket's URL; empty for the other kinds.
+	Place string `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
+	// The last backup that arrived; empty when none has.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// When it arrived; unset when none has.
+	At *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
+	// The hosts that keep it, or the host that wrote it off-site.
+	Hosts []string `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	// Why the last attempt failed; empty when it succeeded.
+	Failed        string `protobuf:"bytes,6,opt,name=failed,proto3" json:"failed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupStatus) Reset() {
+	*x = BackupStatus{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStatus) ProtoMessage() {}
+
+func (x *BackupStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
+func (*BackupStatus) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *BackupStatus) GetKind() BackupPlaceKind {
+	if x != nil {
+		return x.Kind
+	}
+	return BackupPlaceKind_BACKUP_PLACE_KIND_UNSPECIFIED
+}
+
+func (x *BackupStatus) GetPlace() string {
+	if x != nil {
+		return x.Place
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetHosts() []string {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetFailed() string {
+	if x != nil {
+		return x.Failed
+	}
+	return ""
+}
+
+// CreateBackupRequest asks for a backup now.
+type CreateBackupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateBackupRequest) Reset() {
+	*x = CreateBackupRequest{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateBackupRequest) ProtoMessage() {}
+
+func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateBackupRequest.ProtoReflect.Descriptor instead.
+func (*CreateBackupRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{75}
+}
+
+// CreateBackupResponse describes the new backup.
+type CreateBackupResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The file.
+	File *v1.BackupFile `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
+	// The name of the etcd snapshot in it; empty when it has none.
+	Snapshot string `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	// The result for each place.
+	Places        []*BackupStatus `protobuf:"bytes,3,rep,name=places,proto3" json:"places,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateBackupResponse) Reset() {
+	*x = CreateBackupResponse{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateBackupResponse) ProtoMessage() {}
+
+func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateBackupResponse.ProtoReflect.Descriptor instead.
+func (*CreateBackupResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *CreateBackupResponse) GetFile() *v1.BackupFile {
+	if x != nil {
+		return x.File
+	}
+	return nil
+}
+
+func (x *CreateBackupResponse) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
+func (x *CreateBackupResponse) GetPlaces() []*BackupStatus {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
+// ListBackupsRequest asks for the backups of the fleet.
+type ListBackupsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListBackupsRequest) Reset() {
+	*x = ListBackupsRequest{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListBackupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListBackupsRequest) ProtoMessage() {}
+
+func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
+func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{77}
+}
+
+// BackupCopy is a backup in one place.
+type BackupCopy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The file.
+	File *v1.BackupFile `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
+	// The kind of place.
+	Kind BackupPlaceKind `protobuf:"varint,2,opt,name=kind,proto3,enum=homelab.controller.v1.BackupPlaceKind" json:"kind,omitempty"`
+	// The name of the controller or host, the folder, or the bucket's URL.
+	Place         string `protobuf:"bytes,3,opt,name=place,proto3" json:"place,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupCopy) Reset() {
+	*x = BackupCopy{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupCopy) ProtoMessage() {}
+
+func (x *BackupCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupCopy.ProtoReflect.Descriptor instead.
+func (*BackupCopy) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *BackupCopy) GetFile() *v1.BackupFile {
+	if x != nil {
+		return x.File
+	}
+	return nil
+}
+
+func (x *BackupCopy) GetKind() BackupPlaceKind {
+	if x != nil {
+		return x.Kind
+	}
+	return BackupPlaceKind_BACKUP_PLACE_KIND_UNSPECIFIED
+}
+
+func (x *BackupCopy) GetPlace() string {
+	if x != nil {
+		return x.Place
+	}
+	return ""
+}
+
+// ListBackupsResponse holds the backups.
+type ListBackupsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The copies, newest first.
+	Copies []*BackupCopy `protobuf:"bytes,1,rep,name=copies,proto3" json:"copies,omitempty"`
+	// The places that could not be listed, with the reason. The note's host is the place.
+	Unknown       []*v1.Note `protobuf:"bytes,2,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListBackupsResponse) Reset() {
+	*x = ListBackupsResponse{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListBackupsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListBackupsResponse) ProtoMessage() {}
+
+func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
+func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *ListBackupsResponse) GetCopies() []*BackupCopy {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+func (x *ListBackupsResponse) GetUnknown() []*v1.Note {
+	if x != nil {
+		return x.Unknown
+	}
+	return nil
+}
+
+// GetBackupRequest names a backup.
+type GetBackupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its file name.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetBackupRequest) Reset() {
+	*x = GetBackupRequest{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetBackupRequest) ProtoMessage() {}
+
+func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
+func (*GetBackupRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *GetBackupRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// GetBackupResponse is a part of the file.
+type GetBackupResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next bytes.
+	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetBackupResponse) Reset() {
+	*x = GetBackupResponse{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetBackupResponse) ProtoMessage() {}
+
+func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
+func (*GetBackupResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *GetBackupResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
-	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\"\xfc\x02\n" +
+	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\"\xfc\x02\n" +
 	"\tOperation\x128\n" +
 	"\x04kind\x18\x01 \x01(\x0e2$.homelab.controller.v1.OperationKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -5658,7 +6278,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04node\x18\x03 \x01(\tR\x04node\";\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05fresh\x18\x01 \x01(\bR\x05fresh\x12\x14\n" +
-	"\x05looks\x18\x02 \x01(\bR\x05looks\"\xb8\a\n" +
+	"\x05looks\x18\x02 \x01(\bR\x05looks\"\xf7\a\n" +
 	"\x0eStatusResponse\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
@@ -5676,7 +6296,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\aversion\x18\r \x01(\tR\aversion\x12S\n" +
 	"\n" +
 	"first_seen\x18\x0e \x03(\v24.homelab.controller.v1.StatusResponse.FirstSeenEntryR\tfirstSeen\x12k\n" +
-	"\x12silent_controllers\x18\x0f \x03(\v2<.homelab.controller.v1.StatusResponse.SilentControllersEntryR\x11silentControllers\x1aX\n" +
+	"\x12silent_controllers\x18\x0f \x03(\v2<.homelab.controller.v1.StatusResponse.SilentControllersEntryR\x11silentControllers\x12=\n" +
+	"\abackups\x18\x10 \x03(\v2#.homelab.controller.v1.BackupStatusR\abackups\x1aX\n" +
 	"\x0eFirstSeenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1a`\n" +
@@ -5907,7 +6528,38 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2).homelab.controller.v1.NotificationResultR\aresults\"D\n" +
 	"\x12NotificationResult\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error*\xe0\x05\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"\x10\n" +
+	"\x0eGetSpecRequest\"z\n" +
+	"\x0fGetSpecResponse\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\tR\x04file\x12\x17\n" +
+	"\x04text\x18\x02 \x01(\fB\x03\x80\x01\x01R\x04text\x12\x0e\n" +
+	"\x02by\x18\x03 \x01(\tR\x02by\x12*\n" +
+	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xce\x01\n" +
+	"\fBackupStatus\x12:\n" +
+	"\x04kind\x18\x01 \x01(\x0e2&.homelab.controller.v1.BackupPlaceKindR\x04kind\x12\x14\n" +
+	"\x05place\x18\x02 \x01(\tR\x05place\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12*\n" +
+	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x14\n" +
+	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x16\n" +
+	"\x06failed\x18\x06 \x01(\tR\x06failed\"\x15\n" +
+	"\x13CreateBackupRequest\"\x9b\x01\n" +
+	"\x14CreateBackupResponse\x12*\n" +
+	"\x04file\x18\x01 \x01(\v2\x16.homelab.v1.BackupFileR\x04file\x12\x1a\n" +
+	"\bsnapshot\x18\x02 \x01(\tR\bsnapshot\x12;\n" +
+	"\x06places\x18\x03 \x03(\v2#.homelab.controller.v1.BackupStatusR\x06places\"\x14\n" +
+	"\x12ListBackupsRequest\"\x8a\x01\n" +
+	"\n" +
+	"BackupCopy\x12*\n" +
+	"\x04file\x18\x01 \x01(\v2\x16.homelab.v1.BackupFileR\x04file\x12:\n" +
+	"\x04kind\x18\x02 \x01(\x0e2&.homelab.controller.v1.BackupPlaceKindR\x04kind\x12\x14\n" +
+	"\x05place\x18\x03 \x01(\tR\x05place\"|\n" +
+	"\x13ListBackupsResponse\x129\n" +
+	"\x06copies\x18\x01 \x03(\v2!.homelab.controller.v1.BackupCopyR\x06copies\x12*\n" +
+	"\aunknown\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\aunknown\"&\n" +
+	"\x10GetBackupRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"'\n" +
+	"\x11GetBackupResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data*\xe0\x05\n" +
 	"\rOperationKind\x12\x1e\n" +
 	"\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17OPERATION_KIND_RECREATE\x10\x01\x12\x19\n" +
@@ -5948,7 +6600,13 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x13TRUST_STATE_RENEWED\x10\x01\x12\x14\n" +
 	"\x10TRUST_STATE_LATE\x10\x02\x12\x13\n" +
 	"\x0fTRUST_STATE_OFF\x10\x03\x12\x16\n" +
-	"\x12TRUST_STATE_PERSON\x10\x042\x93\x15\n" +
+	"\x12TRUST_STATE_PERSON\x10\x04*\xab\x01\n" +
+	"\x0fBackupPlaceKind\x12!\n" +
+	"\x1dBACKUP_PLACE_KIND_UNSPECIFIED\x10\x00\x12 \n" +
+	"\x1cBACKUP_PLACE_KIND_CONTROLLER\x10\x01\x12\x1b\n" +
+	"\x17BACKUP_PLACE_KIND_HOSTS\x10\x02\x12\x1c\n" +
+	"\x18BACKUP_PLACE_KIND_FOLDER\x10\x03\x12\x18\n" +
+	"\x14BACKUP_PLACE_KIND_S3\x10\x042\x9e\x18\n" +
 	"\x11ControllerService\x12O\n" +
 	"\x04Plan\x12\".homelab.controller.v1.PlanRequest\x1a#.homelab.controller.v1.PlanResponse\x12T\n" +
 	"\x05Apply\x12#.homelab.controller.v1.ApplyRequest\x1a$.homelab.controller.v1.ApplyResponse0\x01\x12[\n" +
@@ -5964,7 +6622,11 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05Pause\x12#.homelab.controller.v1.PauseRequest\x1a$.homelab.controller.v1.PauseResponse\x12U\n" +
 	"\x06Resume\x12$.homelab.controller.v1.ResumeRequest\x1a%.homelab.controller.v1.ResumeResponse\x12X\n" +
 	"\aOrphans\x12%.homelab.controller.v1.OrphansRequest\x1a&.homelab.controller.v1.OrphansResponse\x12j\n" +
-	"\rListSnapshots\x12+.homelab.controller.v1.ListSnapshotsRequest\x1a,.homelab.controller.v1.ListSnapshotsResponse\x12^\n" +
+	"\rListSnapshots\x12+.homelab.controller.v1.ListSnapshotsRequest\x1a,.homelab.controller.v1.ListSnapshotsResponse\x12X\n" +
+	"\aGetSpec\x12%.homelab.controller.v1.GetSpecRequest\x1a&.homelab.controller.v1.GetSpecResponse\x12g\n" +
+	"\fCreateBackup\x12*.homelab.controller.v1.CreateBackupRequest\x1a+.homelab.controller.v1.CreateBackupResponse\x12d\n" +
+	"\vListBackups\x12).homelab.controller.v1.ListBackupsRequest\x1a*.homelab.controller.v1.ListBackupsResponse\x12`\n" +
+	"\tGetBackup\x12'.homelab.controller.v1.GetBackupRequest\x1a(.homelab.controller.v1.GetBackupResponse0\x01\x12^\n" +
 	"\tListAudit\x12'.homelab.controller.v1.ListAuditRequest\x1a(.homelab.controller.v1.ListAuditResponse\x12v\n" +
 	"\x11RevokeCertificate\x12/.homelab.controller.v1.RevokeCertificateRequest\x1a0.homelab.controller.v1.RevokeCertificateResponse\x12d\n" +
 	"\vCreateToken\x12).homelab.controller.v1.CreateTokenRequest\x1a*.homelab.controller.v1.CreateTokenResponse\x12a\n" +
@@ -5993,253 +6655,283 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 	return file_homelab_controller_v1_controller_proto_rawDescData
 }
 
-var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
 	(TrustState)(0),                   // 2: homelab.controller.v1.TrustState
-	(*Operation)(nil),                 // 3: homelab.controller.v1.Operation
-	(*PlanRequest)(nil),               // 4: homelab.controller.v1.PlanRequest
-	(*PlanResponse)(nil),              // 5: homelab.controller.v1.PlanResponse
-	(*ApplyRequest)(nil),              // 6: homelab.controller.v1.ApplyRequest
-	(*StopGoalRequest)(nil),           // 7: homelab.controller.v1.StopGoalRequest
-	(*StopGoalResponse)(nil),          // 8: homelab.controller.v1.StopGoalResponse
-	(*ApplyResponse)(nil),             // 9: homelab.controller.v1.ApplyResponse
-	(*GuestStatus)(nil),               // 10: homelab.controller.v1.GuestStatus
-	(*ClusterStatus)(nil),             // 11: homelab.controller.v1.ClusterStatus
-	(*ClusterFinding)(nil),            // 12: homelab.controller.v1.ClusterFinding
-	(*MemberStatus)(nil),              // 13: homelab.controller.v1.MemberStatus
-	(*StatusRequest)(nil),             // 14: homelab.controller.v1.StatusRequest
-	(*StatusResponse)(nil),            // 15: homelab.controller.v1.StatusResponse
-	(*ImageStatus)(nil),               // 16: homelab.controller.v1.ImageStatus
-	(*RunRecord)(nil),                 // 17: homelab.controller.v1.RunRecord
-	(*ListRunsRequest)(nil),           // 18: homelab.controller.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),          // 19: homelab.controller.v1.ListRunsResponse
-	(*FollowRunRequest)(nil),          // 20: homelab.controller.v1.FollowRunRequest
-	(*FollowRunResponse)(nil),         // 21: homelab.controller.v1.FollowRunResponse
-	(*ExecRequest)(nil),               // 22: homelab.controller.v1.ExecRequest
-	(*ExecResponse)(nil),              // 23: homelab.controller.v1.ExecResponse
-	(*KubeconfigRequest)(nil),         // 24: homelab.controller.v1.KubeconfigRequest
-	(*KubeconfigResponse)(nil),        // 25: homelab.controller.v1.KubeconfigResponse
-	(*VersionRequest)(nil),            // 26: homelab.controller.v1.VersionRequest
-	(*VersionResponse)(nil),           // 27: homelab.controller.v1.VersionResponse
-	(*WhyRequest)(nil),                // 28: homelab.controller.v1.WhyRequest
-	(*WhyEntry)(nil),                  // 29: homelab.controller.v1.WhyEntry
-	(*WhyResponse)(nil),               // 30: homelab.controller.v1.WhyResponse
-	(*PauseRequest)(nil),              // 31: homelab.controller.v1.PauseRequest
-	(*PauseResponse)(nil),             // 32: homelab.controller.v1.PauseResponse
-	(*ResumeRequest)(nil),             // 33: homelab.controller.v1.ResumeRequest
-	(*ResumeResponse)(nil),            // 34: homelab.controller.v1.ResumeResponse
-	(*OrphansRequest)(nil),            // 35: homelab.controller.v1.OrphansRequest
-	(*OrphansResponse)(nil),           // 36: homelab.controller.v1.OrphansResponse
-	(*HolderStatus)(nil),              // 37: homelab.controller.v1.HolderStatus
-	(*ListSnapshotsRequest)(nil),      // 38: homelab.controller.v1.ListSnapshotsRequest
-	(*ListSnapshotsResponse)(nil),     // 39: homelab.controller.v1.ListSnapshotsResponse
-	(*ListAuditRequest)(nil),          // 40: homelab.controller.v1.ListAuditRequest
-	(*ListAuditResponse)(nil),         // 41: homelab.controller.v1.ListAuditResponse
-	(*AuditEntry)(nil),                // 42: homelab.controller.v1.AuditEntry
-	(*RevokeCertificateRequest)(nil),  // 43: homelab.controller.v1.RevokeCertificateRequest
-	(*RevokeCertificateResponse)(nil), // 44: homelab.controller.v1.RevokeCertificateResponse
-	(*CreateTokenRequest)(nil),        // 45: homelab.controller.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),       // 46: homelab.controller.v1.CreateTokenResponse
-	(*TokenStatus)(nil),               // 47: homelab.controller.v1.TokenStatus
-	(*ListTokensRequest)(nil),         // 48: homelab.controller.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),        // 49: homelab.controller.v1.ListTokensResponse
-	(*RevokeTokenRequest)(nil),        // 50: homelab.controller.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),       // 51: homelab.controller.v1.RevokeTokenResponse
-	(*CreateSessionRequest)(nil),      // 52: homelab.controller.v1.CreateSessionRequest
-	(*CreateSessionResponse)(nil),     // 53: homelab.controller.v1.CreateSessionResponse
-	(*SessionStatus)(nil),             // 54: homelab.controller.v1.SessionStatus
-	(*ListSessionsRequest)(nil),       // 55: homelab.controller.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),      // 56: homelab.controller.v1.ListSessionsResponse
-	(*RevokeSessionRequest)(nil),      // 57: homelab.controller.v1.RevokeSessionRequest
-	(*RevokeSessionResponse)(nil),     // 58: homelab.controller.v1.RevokeSessionResponse
-	(*TrustRequest)(nil),              // 59: homelab.controller.v1.TrustRequest
-	(*TrustResponse)(nil),             // 60: homelab.controller.v1.TrustResponse
-	(*CertificateStatus)(nil),         // 61: homelab.controller.v1.CertificateStatus
-	(*RotateGossipRequest)(nil),       // 62: homelab.controller.v1.RotateGossipRequest
-	(*RotateGossipResponse)(nil),      // 63: homelab.controller.v1.RotateGossipResponse
-	(*OfferRootRequest)(nil),          // 64: homelab.controller.v1.OfferRootRequest
-	(*OfferRootResponse)(nil),         // 65: homelab.controller.v1.OfferRootResponse
-	(*IssuingCertificate)(nil),        // 66: homelab.controller.v1.IssuingCertificate
-	(*AddRootRequest)(nil),            // 67: homelab.controller.v1.AddRootRequest
-	(*AddRootResponse)(nil),           // 68: homelab.controller.v1.AddRootResponse
-	(*TrustHolder)(nil),               // 69: homelab.controller.v1.TrustHolder
-	(*DropRootsRequest)(nil),          // 70: homelab.controller.v1.DropRootsRequest
-	(*DropRootsResponse)(nil),         // 71: homelab.controller.v1.DropRootsResponse
-	(*TestNotificationsRequest)(nil),  // 72: homelab.controller.v1.TestNotificationsRequest
-	(*TestNotificationsResponse)(nil), // 73: homelab.controller.v1.TestNotificationsResponse
-	(*NotificationResult)(nil),        // 74: homelab.controller.v1.NotificationResult
-	nil,                               // 75: homelab.controller.v1.StatusResponse.FirstSeenEntry
-	nil,                               // 76: homelab.controller.v1.StatusResponse.SilentControllersEntry
-	(*v1.Plan)(nil),                   // 77: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 78: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 79: homelab.v1.Event
-	(*v1.Summary)(nil),                // 80: homelab.v1.Summary
-	(v1.Power)(0),                     // 81: homelab.v1.Power
-	(v1.Role)(0),                      // 82: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 83: homelab.v1.GuestLook
-	(*timestamppb.Timestamp)(nil),     // 84: google.protobuf.Timestamp
-	(*v1.Hardware)(nil),               // 85: homelab.v1.Hardware
-	(*v1.Fact)(nil),                   // 86: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 87: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 88: homelab.v1.EtcdSpace
-	(*v1.EtcdMember)(nil),             // 89: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 90: homelab.v1.KeptDisk
-	(v1.ImageType)(0),                 // 91: homelab.v1.ImageType
-	(v1.Verification)(0),              // 92: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 93: homelab.v1.Orphan
-	(*v1.Note)(nil),                   // 94: homelab.v1.Note
-	(*v1.Disk)(nil),                   // 95: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 96: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 97: google.protobuf.Duration
+	(BackupPlaceKind)(0),              // 3: homelab.controller.v1.BackupPlaceKind
+	(*Operation)(nil),                 // 4: homelab.controller.v1.Operation
+	(*PlanRequest)(nil),               // 5: homelab.controller.v1.PlanRequest
+	(*PlanResponse)(nil),              // 6: homelab.controller.v1.PlanResponse
+	(*ApplyRequest)(nil),              // 7: homelab.controller.v1.ApplyRequest
+	(*StopGoalRequest)(nil),           // 8: homelab.controller.v1.StopGoalRequest
+	(*StopGoalResponse)(nil),          // 9: homelab.controller.v1.StopGoalResponse
+	(*ApplyResponse)(nil),             // 10: homelab.controller.v1.ApplyResponse
+	(*GuestStatus)(nil),               // 11: homelab.controller.v1.GuestStatus
+	(*ClusterStatus)(nil),             // 12: homelab.controller.v1.ClusterStatus
+	(*ClusterFinding)(nil),            // 13: homelab.controller.v1.ClusterFinding
+	(*MemberStatus)(nil),              // 14: homelab.controller.v1.MemberStatus
+	(*StatusRequest)(nil),             // 15: homelab.controller.v1.StatusRequest
+	(*StatusResponse)(nil),            // 16: homelab.controller.v1.StatusResponse
+	(*ImageStatus)(nil),               // 17: homelab.controller.v1.ImageStatus
+	(*RunRecord)(nil),                 // 18: homelab.controller.v1.RunRecord
+	(*ListRunsRequest)(nil),           // 19: homelab.controller.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),          // 20: homelab.controller.v1.ListRunsResponse
+	(*FollowRunRequest)(nil),          // 21: homelab.controller.v1.FollowRunRequest
+	(*FollowRunResponse)(nil),         // 22: homelab.controller.v1.FollowRunResponse
+	(*ExecRequest)(nil),               // 23: homelab.controller.v1.ExecRequest
+	(*ExecResponse)(nil),              // 24: homelab.controller.v1.ExecResponse
+	(*KubeconfigRequest)(nil),         // 25: homelab.controller.v1.KubeconfigRequest
+	(*KubeconfigResponse)(nil),        // 26: homelab.controller.v1.KubeconfigResponse
+	(*VersionRequest)(nil),            // 27: homelab.controller.v1.VersionRequest
+	(*VersionResponse)(nil),           // 28: homelab.controller.v1.VersionResponse
+	(*WhyRequest)(nil),                // 29: homelab.controller.v1.WhyRequest
+	(*WhyEntry)(nil),                  // 30: homelab.controller.v1.WhyEntry
+	(*WhyResponse)(nil),               // 31: homelab.controller.v1.WhyResponse
+	(*PauseRequest)(nil),              // 32: homelab.controller.v1.PauseRequest
+	(*PauseResponse)(nil),             // 33: homelab.controller.v1.PauseResponse
+	(*ResumeRequest)(nil),             // 34: homelab.controller.v1.ResumeRequest
+	(*ResumeResponse)(nil),            // 35: homelab.controller.v1.ResumeResponse
+	(*OrphansRequest)(nil),            // 36: homelab.controller.v1.OrphansRequest
+	(*OrphansResponse)(nil),           // 37: homelab.controller.v1.OrphansResponse
+	(*HolderStatus)(nil),              // 38: homelab.controller.v1.HolderStatus
+	(*ListSnapshotsRequest)(nil),      // 39: homelab.controller.v1.ListSnapshotsRequest
+	(*ListSnapshotsResponse)(nil),     // 40: homelab.controller.v1.ListSnapshotsResponse
+	(*ListAuditRequest)(nil),          // 41: homelab.controller.v1.ListAuditRequest
+	(*ListAuditResponse)(nil),         // 42: homelab.controller.v1.ListAuditResponse
+	(*AuditEntry)(nil),                // 43: homelab.controller.v1.AuditEntry
+	(*RevokeCertificateRequest)(nil),  // 44: homelab.controller.v1.RevokeCertificateRequest
+	(*RevokeCertificateResponse)(nil), // 45: homelab.controller.v1.RevokeCertificateResponse
+	(*CreateTokenRequest)(nil),        // 46: homelab.controller.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),       // 47: homelab.controller.v1.CreateTokenResponse
+	(*TokenStatus)(nil),               // 48: homelab.controller.v1.TokenStatus
+	(*ListTokensRequest)(nil),         // 49: homelab.controller.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),        // 50: homelab.controller.v1.ListTokensResponse
+	(*RevokeTokenRequest)(nil),        // 51: homelab.controller.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),       // 52: homelab.controller.v1.RevokeTokenResponse
+	(*CreateSessionRequest)(nil),      // 53: homelab.controller.v1.CreateSessionRequest
+	(*CreateSessionResponse)(nil),     // 54: homelab.controller.v1.CreateSessionResponse
+	(*SessionStatus)(nil),             // 55: homelab.controller.v1.SessionStatus
+	(*ListSessionsRequest)(nil),       // 56: homelab.controller.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),      // 57: homelab.controller.v1.ListSessionsResponse
+	(*RevokeSessionRequest)(nil),      // 58: homelab.controller.v1.RevokeSessionRequest
+	(*RevokeSessionResponse)(nil),     // 59: homelab.controller.v1.RevokeSessionResponse
+	(*TrustRequest)(nil),              // 60: homelab.controller.v1.TrustRequest
+	(*TrustResponse)(nil),             // 61: homelab.controller.v1.TrustResponse
+	(*CertificateStatus)(nil),         // 62: homelab.controller.v1.CertificateStatus
+	(*RotateGossipRequest)(nil),       // 63: homelab.controller.v1.RotateGossipRequest
+	(*RotateGossipResponse)(nil),      // 64: homelab.controller.v1.RotateGossipResponse
+	(*OfferRootRequest)(nil),          // 65: homelab.controller.v1.OfferRootRequest
+	(*OfferRootResponse)(nil),         // 66: homelab.controller.v1.OfferRootResponse
+	(*IssuingCertificate)(nil),        // 67: homelab.controller.v1.IssuingCertificate
+	(*AddRootRequest)(nil),            // 68: homelab.controller.v1.AddRootRequest
+	(*AddRootResponse)(nil),           // 69: homelab.controller.v1.AddRootResponse
+	(*TrustHolder)(nil),               // 70: homelab.controller.v1.TrustHolder
+	(*DropRootsRequest)(nil),          // 71: homelab.controller.v1.DropRootsRequest
+	(*DropRootsResponse)(nil),         // 72: homelab.controller.v1.DropRootsResponse
+	(*TestNotificationsRequest)(nil),  // 73: homelab.controller.v1.TestNotificationsRequest
+	(*TestNotificationsResponse)(nil), // 74: homelab.controller.v1.TestNotificationsResponse
+	(*NotificationResult)(nil),        // 75: homelab.controller.v1.NotificationResult
+	(*GetSpecRequest)(nil),            // 76: homelab.controller.v1.GetSpecRequest
+	(*GetSpecResponse)(nil),           // 77: homelab.controller.v1.GetSpecResponse
+	(*BackupStatus)(nil),              // 78: homelab.controller.v1.BackupStatus
+	(*CreateBackupRequest)(nil),       // 79: homelab.controller.v1.CreateBackupRequest
+	(*CreateBackupResponse)(nil),      // 80: homelab.controller.v1.CreateBackupResponse
+	(*ListBackupsRequest)(nil),        // 81: homelab.controller.v1.ListBackupsRequest
+	(*BackupCopy)(nil),                // 82: homelab.controller.v1.BackupCopy
+	(*ListBackupsResponse)(nil),       // 83: homelab.controller.v1.ListBackupsResponse
+	(*GetBackupRequest)(nil),          // 84: homelab.controller.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),         // 85: homelab.controller.v1.GetBackupResponse
+	nil,                               // 86: homelab.controller.v1.StatusResponse.FirstSeenEntry
+	nil,                               // 87: homelab.controller.v1.StatusResponse.SilentControllersEntry
+	(*v1.Plan)(nil),                   // 88: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 89: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 90: homelab.v1.Event
+	(*v1.Summary)(nil),                // 91: homelab.v1.Summary
+	(v1.Power)(0),                     // 92: homelab.v1.Power
+	(v1.Role)(0),                      // 93: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 94: homelab.v1.GuestLook
+	(*timestamppb.Timestamp)(nil),     // 95: google.protobuf.Timestamp
+	(*v1.Hardware)(nil),               // 96: homelab.v1.Hardware
+	(*v1.Fact)(nil),                   // 97: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 98: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 99: homelab.v1.EtcdSpace
+	(*v1.EtcdMember)(nil),             // 100: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 101: homelab.v1.KeptDisk
+	(v1.ImageType)(0),                 // 102: homelab.v1.ImageType
+	(v1.Verification)(0),              // 103: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 104: homelab.v1.Orphan
+	(*v1.Note)(nil),                   // 105: homelab.v1.Note
+	(*v1.Disk)(nil),                   // 106: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 107: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 108: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 109: homelab.v1.BackupFile
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
-	3,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	77,  // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	78,  // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
-	10,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	3,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	79,  // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	77,  // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	80,  // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	77,  // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	81,  // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	4,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
+	88,  // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	89,  // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	11,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	4,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
+	90,  // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	88,  // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	91,  // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	88,  // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	92,  // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 11: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	82,  // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	83,  // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	84,  // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	84,  // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	85,  // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
-	86,  // 17: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	87,  // 18: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	86,  // 19: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
-	13,  // 20: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
-	12,  // 21: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	84,  // 22: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	88,  // 23: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	86,  // 24: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
-	89,  // 25: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	78,  // 26: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	10,  // 27: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	11,  // 28: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	84,  // 29: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	16,  // 30: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	61,  // 31: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	90,  // 32: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	10,  // 33: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	75,  // 34: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	76,  // 35: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	91,  // 36: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	92,  // 37: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	84,  // 38: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	84,  // 39: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	80,  // 40: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	17,  // 41: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	79,  // 42: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	17,  // 43: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	84,  // 44: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	29,  // 45: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	10,  // 46: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	93,  // 47: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	94,  // 48: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	37,  // 49: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	90,  // 50: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	95,  // 51: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	96,  // 52: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	94,  // 53: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	84,  // 54: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	42,  // 55: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	84,  // 56: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	84,  // 57: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	97,  // 58: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	47,  // 59: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	84,  // 60: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	84,  // 61: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	84,  // 62: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	47,  // 63: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	54,  // 64: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	84,  // 65: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	84,  // 66: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	84,  // 67: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	54,  // 68: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	61,  // 69: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	61,  // 70: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	84,  // 71: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	84,  // 72: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	84,  // 73: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	66,  // 74: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	66,  // 75: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	69,  // 76: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 77: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	84,  // 78: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	69,  // 79: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	74,  // 80: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	84,  // 81: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	84,  // 82: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	4,   // 83: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	6,   // 84: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	7,   // 85: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	14,  // 86: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	18,  // 87: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	20,  // 88: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	22,  // 89: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	24,  // 90: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	26,  // 91: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	28,  // 92: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	31,  // 93: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	33,  // 94: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	35,  // 95: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	38,  // 96: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	40,  // 97: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	43,  // 98: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	45,  // 99: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	48,  // 100: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	50,  // 101: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	52,  // 102: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	55,  // 103: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	57,  // 104: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	59,  // 105: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	62,  // 106: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	64,  // 107: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	67,  // 108: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	70,  // 109: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	72,  // 110: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	5,   // 111: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	9,   // 112: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	8,   // 113: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	15,  // 114: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	19,  // 115: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	21,  // 116: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	23,  // 117: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	25,  // 118: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	27,  // 119: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	30,  // 120: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	32,  // 121: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	34,  // 122: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	36,  // 123: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	39,  // 124: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	41,  // 125: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	44,  // 126: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	46,  // 127: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	49,  // 128: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	51,  // 129: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	53,  // 130: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	56,  // 131: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	58,  // 132: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	60,  // 133: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	63,  // 134: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	65,  // 135: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	68,  // 136: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	71,  // 137: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	73,  // 138: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	111, // [111:139] is the sub-list for method output_type
-	83,  // [83:111] is the sub-list for method input_type
-	83,  // [83:83] is the sub-list for extension type_name
-	83,  // [83:83] is the sub-list for extension extendee
-	0,   // [0:83] is the sub-list for field type_name
+	93,  // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	94,  // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	95,  // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	95,  // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	96,  // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	97,  // 17: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	98,  // 18: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	97,  // 19: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	14,  // 20: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
+	13,  // 21: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
+	95,  // 22: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	99,  // 23: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	97,  // 24: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	100, // 25: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	89,  // 26: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	11,  // 27: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	12,  // 28: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	95,  // 29: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	17,  // 30: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	62,  // 31: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	101, // 32: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	11,  // 33: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	86,  // 34: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	87,  // 35: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	78,  // 36: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	102, // 37: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	103, // 38: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	95,  // 39: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	95,  // 40: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	91,  // 41: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	18,  // 42: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	90,  // 43: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	18,  // 44: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	95,  // 45: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	30,  // 46: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 47: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	104, // 48: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	105, // 49: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	38,  // 50: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	101, // 51: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	106, // 52: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	107, // 53: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	105, // 54: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	95,  // 55: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	43,  // 56: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	95,  // 57: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	95,  // 58: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	108, // 59: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	48,  // 60: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	95,  // 61: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	95,  // 62: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	95,  // 63: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	48,  // 64: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	55,  // 65: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	95,  // 66: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	95,  // 67: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	95,  // 68: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	55,  // 69: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	62,  // 70: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	62,  // 71: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	95,  // 72: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	95,  // 73: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	95,  // 74: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	67,  // 75: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	67,  // 76: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	70,  // 77: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 78: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	95,  // 79: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	70,  // 80: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	75,  // 81: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	95,  // 82: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 83: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	95,  // 84: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	109, // 85: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	78,  // 86: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	109, // 87: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 88: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	82,  // 89: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	105, // 90: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	95,  // 91: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	95,  // 92: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	5,   // 93: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 94: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 95: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	15,  // 96: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	19,  // 97: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	21,  // 98: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	23,  // 99: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	25,  // 100: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	27,  // 101: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	29,  // 102: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	32,  // 103: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	34,  // 104: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	36,  // 105: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	39,  // 106: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	76,  // 107: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	79,  // 108: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	81,  // 109: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	84,  // 110: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	41,  // 111: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	44,  // 112: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	46,  // 113: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	49,  // 114: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	51,  // 115: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	53,  // 116: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	56,  // 117: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	58,  // 118: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	60,  // 119: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	63,  // 120: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	65,  // 121: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	68,  // 122: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	71,  // 123: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	73,  // 124: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	6,   // 125: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 126: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 127: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	16,  // 128: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	20,  // 129: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	22,  // 130: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	24,  // 131: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	26,  // 132: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	28,  // 133: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	31,  // 134: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	33,  // 135: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	35,  // 136: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	37,  // 137: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	40,  // 138: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	77,  // 139: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	80,  // 140: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	83,  // 141: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	85,  // 142: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	42,  // 143: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	45,  // 144: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	47,  // 145: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	50,  // 146: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	52,  // 147: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	54,  // 148: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	57,  // 149: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	59,  // 150: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	61,  // 151: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	64,  // 152: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	66,  // 153: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	69,  // 154: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	72,  // 155: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	74,  // 156: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	125, // [125:157] is the sub-list for method output_type
+	93,  // [93:125] is the sub-list for method input_type
+	93,  // [93:93] is the sub-list for extension type_name
+	93,  // [93:93] is the sub-list for extension extendee
+	0,   // [0:93] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -6267,8 +6959,8 @@ func file_homelab_controller_v1_controller_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   74,
+			NumEnums:      4,
+			NumMessages:   84,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

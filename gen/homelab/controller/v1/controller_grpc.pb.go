@@ -35,6 +35,10 @@ const (
 	ControllerService_Resume_FullMethodName            = "/homelab.controller.v1.ControllerService/Resume"
 	ControllerService_Orphans_FullMethodName           = "/homelab.controller.v1.ControllerService/Orphans"
 	ControllerService_ListSnapshots_FullMethodName     = "/homelab.controller.v1.ControllerService/ListSnapshots"
+	ControllerService_GetSpec_FullMethodName           = "/homelab.controller.v1.ControllerService/GetSpec"
+	ControllerService_CreateBackup_FullMethodName      = "/homelab.controller.v1.ControllerService/CreateBackup"
+	ControllerService_ListBackups_FullMethodName       = "/homelab.controller.v1.ControllerService/ListBackups"
+	ControllerService_GetBackup_FullMethodName         = "/homelab.controller.v1.ControllerService/GetBackup"
 	ControllerService_ListAudit_FullMethodName         = "/homelab.controller.v1.ControllerService/ListAudit"
 	ControllerService_RevokeCertificate_FullMethodName = "/homelab.controller.v1.ControllerService/RevokeCertificate"
 	ControllerService_CreateToken_FullMethodName       = "/homelab.controller.v1.ControllerService/CreateToken"
@@ -88,6 +92,14 @@ type ControllerServiceClient interface {
 	Orphans(ctx context.Context, in *OrphansRequest, opts ...grpc.CallOption) (*OrphansResponse, error)
 	// ListSnapshots lists the etcd snapshots on the hosts.
 	ListSnapshots(ctx context.Context, in *ListSnapshotsRequest, opts ...grpc.CallOption) (*ListSnapshotsResponse, error)
+	// GetSpec returns the Spec that was applied last, or NotFound. The response can hold secrets.
+	GetSpec(ctx context.Context, in *GetSpecRequest, opts ...grpc.CallOption) (*GetSpecResponse, error)
+	// CreateBackup writes a backup of the fleet, and waits until each place has its copy or has failed.
+	CreateBackup(ctx context.Context, in *CreateBackupRequest, opts ...grpc.CallOption) (*CreateBackupResponse, error)
+	// ListBackups lists the backups of the fleet in all places.
+	ListBackups(ctx context.Context, in *ListBackupsRequest, opts ...grpc.CallOption) (*ListBackupsResponse, error)
+	// GetBackup returns one backup, from the nearest place that has it.
+	GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetBackupResponse], error)
 	// ListAudit returns the audit log: each call that changes something or reveals a secret, who made it, and its
 	// result. The log never contains the text of a Spec, the arguments and input of a command, or secrets.
 	ListAudit(ctx context.Context, in *ListAuditRequest, opts ...grpc.CallOption) (*ListAuditResponse, error)
@@ -302,6 +314,55 @@ func (c *controllerServiceClient) ListSnapshots(ctx context.Context, in *ListSna
 	return out, nil
 }
 
+func (c *controllerServiceClient) GetSpec(ctx context.Context, in *GetSpecRequest, opts ...grpc.CallOption) (*GetSpecResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetSpecResponse)
+	err := c.cc.Invoke(ctx, ControllerService_GetSpec_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controllerServiceClient) CreateBackup(ctx context.Context, in *CreateBackupRequest, opts ...grpc.CallOption) (*CreateBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateBackupResponse)
+	err := c.cc.Invoke(ctx, ControllerService_CreateBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controllerServiceClient) ListBackups(ctx context.Context, in *ListBackupsRequest, opts ...grpc.CallOption) (*ListBackupsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListBackupsResponse)
+	err := c.cc.Invoke(ctx, ControllerService_ListBackups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controllerServiceClient) GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetBackupResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[3], ControllerService_GetBackup_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[GetBackupRequest, GetBackupResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ControllerService_GetBackupClient = grpc.ServerStreamingClient[GetBackupResponse]
+
 func (c *controllerServiceClient) ListAudit(ctx context.Context, in *ListAuditRequest, opts ...grpc.CallOption) (*ListAuditResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListAuditResponse)
@@ -479,6 +540,14 @@ type ControllerServiceServer interface {
 	Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error)
 	// ListSnapshots lists the etcd snapshots on the hosts.
 	ListSnapshots(context.Context, *ListSnapshotsRequest) (*ListSnapshotsResponse, error)
+	// GetSpec returns the Spec that was applied last, or NotFound. The response can hold secrets.
+	GetSpec(context.Context, *GetSpecRequest) (*GetSpecResponse, error)
+	// CreateBackup writes a backup of the fleet, and waits until each place has its copy or has failed.
+	CreateBackup(context.Context, *CreateBackupRequest) (*CreateBackupResponse, error)
+	// ListBackups lists the backups of the fleet in all places.
+	ListBackups(context.Context, *ListBackupsRequest) (*ListBackupsResponse, error)
+	// GetBackup returns one backup, from the nearest place that has it.
+	GetBackup(*GetBackupRequest, grpc.ServerStreamingServer[GetBackupResponse]) error
 	// ListAudit returns the audit log: each call that changes something or reveals a secret, who made it, and its
 	// result. The log never contains the text of a Spec, the arguments and input of a command, or secrets.
 	ListAudit(context.Context, *ListAuditRequest) (*ListAuditResponse, error)
@@ -567,6 +636,18 @@ func (UnimplementedControllerServiceServer) Orphans(context.Context, *OrphansReq
 }
 func (UnimplementedControllerServiceServer) ListSnapshots(context.Context, *ListSnapshotsRequest) (*ListSnapshotsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSnapshots not implemented")
+}
+func (UnimplementedControllerServiceServer) GetSpec(context.Context, *GetSpecRequest) (*GetSpecResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetSpec not implemented")
+}
+func (UnimplementedControllerServiceServer) CreateBackup(context.Context, *CreateBackupRequest) (*CreateBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateBackup not implemented")
+}
+func (UnimplementedControllerServiceServer) ListBackups(context.Context, *ListBackupsRequest) (*ListBackupsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListBackups not implemented")
+}
+func (UnimplementedControllerServiceServer) GetBackup(*GetBackupRequest, grpc.ServerStreamingServer[GetBackupResponse]) error {
+	return status.Error(codes.Unimplemented, "method GetBackup not implemented")
 }
 func (UnimplementedControllerServiceServer) ListAudit(context.Context, *ListAuditRequest) (*ListAuditResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAudit not implemented")
@@ -861,6 +942,71 @@ func _ControllerService_ListSnapshots_Handler(srv interface{}, ctx context.Conte
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _ControllerService_GetSpec_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetSpecRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServiceServer).GetSpec(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ControllerService_GetSpec_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServiceServer).GetSpec(ctx, req.(*GetSpecRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ControllerService_CreateBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServiceServer).CreateBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ControllerService_CreateBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServiceServer).CreateBackup(ctx, req.(*CreateBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ControllerService_ListBackups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListBackupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServiceServer).ListBackups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ControllerService_ListBackups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServiceServer).ListBackups(ctx, req.(*ListBackupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ControllerService_GetBackup_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(GetBackupRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControllerServiceServer).GetBackup(m, &grpc.GenericServerStream[GetBackupRequest, GetBackupResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ControllerService_GetBackupServer = grpc.ServerStreamingServer[GetBackupResponse]
 
 func _ControllerService_ListAudit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListAuditRequest)
@@ -1166,6 +1312,18 @@ var ControllerService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _ControllerService_ListSnapshots_Handler,
 		},
 		{
+			MethodName: "GetSpec",
+			Handler:    _ControllerService_GetSpec_Handler,
+		},
+		{
+			MethodName: "CreateBackup",
+			Handler:    _ControllerService_CreateBackup_Handler,
+		},
+		{
+			MethodName: "ListBackups",
+			Handler:    _ControllerService_ListBackups_Handler,
+		},
+		{
 			MethodName: "ListAudit",
 			Handler:    _ControllerService_ListAudit_Handler,
 		},
@@ -1236,6 +1394,11 @@ var ControllerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Exec",
 			Handler:       _ControllerService_Exec_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "GetBackup",
+			Handler:       _ControllerService_GetBackup_Handler,
 			ServerStreams: true,
 		},
 	},

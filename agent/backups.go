@@ -1,0 +1,167 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"google.golang.org/grpc"
+
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/backup"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/sh"
+	"github.com/homeiac/homelab/internal/textfile"
+)
+
+// folderMarker is the file by which a host's administrator opens a folder for backups. The author of a Spec is not
+// entitled to write everywhere on the host. The file also shows that the disk or share is mounted.
+const folderMarker = ".homelab-backups"
+
+// maxCredentials is the largest credentials file, in bytes.
+const maxCredentials = 64 << 10
+
+// backupPlace opens an off-site place, or the agent's own folder if p is nil. It returns ErrRefused if this host is
+// not set up for the place.
+func (s *Service) backupPlace(p *homelabv1.BackupPlace) (backup.Place, error) {
+	switch {
+	case p == nil:
+		return s.backups, nil
+	case p.GetS3Url() != "":
+		creds, err := s.s3Credentials(p.GetS3Credentials())
+		if err != nil {
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "%v", err)
+		}
+		return backup.NewS3(p.GetS3Url(), creds)
+	case !filepath.IsAbs(p.GetFolder()):
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "folder %q: the path is not absolute", p.GetFolder())
+	}
+	marker := filepath.Join(p.GetFolder(), folderMarker)
+	_, err := os.Lstat(marker)
+	if os.IsNotExist(err) {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "the folder is not mounted, or not marked for backups; to mark it: touch %s", sh.Typed([]string{marker}))
+	}
+	return backup.Folder(filepath.Dir(marker)), err
+}
+
+func (s *Service) s3Credentials(path string) (backup.Credentials, error) {
+	f, err := s.files.Open(path)
+	if err != nil {
+		return backup.Credentials{}, err
+	}
+	defer f.Close()
+	text, err := textfile.ReadFrom(f, path, maxCredentials)
+	if err != nil {
+		return backup.Credentials{}, err
+	}
+	creds, err := backup.ParseCredentials(text)
+	if err != nil {
+		return creds, fmt.Errorf("file %s: %w", path, err)
+	}
+	return creds, nil
+}
+
+// KeepBackup stores a backup of the fleet on this host, or off-site.
+func (s *Service) KeepBackup(stream grpc.ClientStreamingServer[agentv1.KeepBackupRequest, agentv1.KeepBackupResponse]) error {
+	head, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	if err := checkFields(head); err != nil {
+		return err
+	}
+	place, err := s.backupPlace(head.GetPlace())
+	if err != nil {
+		return err
+	}
+	if head.GetPlace() == nil {
+		if err := s.cluster.CheckRoom(); err != nil {
+			return err
+		}
+		if err := os.MkdirAll(string(s.backups), 0o700); err != nil {
+			return err
+		}
+	}
+	if err := backup.Keep(stream.Context(), place, backup.FileOf(head.GetFile()), rpc.ReadChunks(stream.Recv, nil), int(head.GetKeep())); err != nil {
+		return err
+	}
+	return stream.SendAndClose(&agentv1.KeepBackupResponse{})
+}
+
+// ListBackups lists the backups on this host, or in an off-site place.
+func (s *Service) ListBackups(ctx context.Context, req *agentv1.ListBackupsRequest) (*agentv1.ListBackupsResponse, error) {
+	if err := checkFields(req); err != nil {
+		return nil, err
+	}
+	place, err := s.backupPlace(req.GetPlace())
+	if err != nil {
+		return nil, err
+	}
+	files, err := place.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	resp := new(agentv1.ListBackupsResponse)
+	for _, f := range files {
+		resp.Files = append(resp.Files, f.Proto())
+	}
+	return resp, nil
+}
+
+// GetBackup streams a backup.
+func (s *Service) GetBackup(req *agentv1.GetBackupRequest, stream grpc.ServerStreamingServer[agentv1.GetBackupResponse]) error {
+	if err := checkFields(req); err != nil {
+		return err
+	}
+	place, err := s.backupPlace(req.GetPlace())
+	if err != nil {
+		return err
+	}
+	file, err := place.Get(stream.Context(), req.GetName())
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	return rpc.SendChunks(file, func(data []byte) error { return stream.Send(&agentv1.GetBackupResponse{Data: data}) })
+}
+
+// GetSnapshot streams an etcd snapshot with its token, for a backup.
+func (s *Service) GetSnapshot(req *agentv1.GetSnapshotRequest, stream grpc.ServerStreamingServer[agentv1.GetSnapshotResponse]) error {
+	if err := checkFields(req); err != nil {
+		return err
+	}
+	file, token, err := s.cluster.Snapshots.Open(req.GetSha256())
+	if err != nil {
+		return err
+	}
+	if file == nil {
+		return errdefs.Errorf(errdefs.ErrNotFound, "host %s no longer has that snapshot", s.name)
+	}
+	defer file.Close()
+	if err := stream.Send(&agentv1.GetSnapshotResponse{Token: []byte(token.Reveal())}); err != nil {
+		return err
+	}
+	return rpc.SendChunks(file, func(data []byte) error { return stream.Send(&agentv1.GetSnapshotResponse{Data: data}) })
+}
+
+// PutSnapshot stores an etcd snapshot from a backup.
+func (s *Service) PutSnapshot(stream grpc.ClientStreamingServer[agentv1.PutSnapshotRequest, agentv1.PutSnapshotResponse]) error {
+	head, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	if err := checkFields(head); err != nil {
+		return err
+	}
+	if err := s.cluster.CheckRoom(); err != nil {
+		return err
+	}
+	if err := s.cluster.Snapshots.Add(head.GetSnapshot(), rpc.ReadChunks(stream.Recv, nil), k3s.NewSecret(string(head.GetToken()))); err != nil {
+		return err
+	}
+	return stream.SendAndClose(&agentv1.PutSnapshotResponse{})
+}

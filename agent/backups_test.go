@@ -1,0 +1,85 @@
+package agent
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/backup"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// headOnly is an upload that is refused for its first message.
+type headOnly[Q, R any] struct {
+	grpc.ClientStreamingServer[Q, R]
+	head *Q
+}
+
+func (s headOnly[Q, R]) Recv() (*Q, error) { return s.head, nil }
+
+func TestAnAgentKeepsBackupsOnlyWhereItsHostAllows(t *testing.T) {
+	w, fleet, ctx := newWorld(t), newFleet(t), t.Context()
+	conn, err := rpc.Dial(rpc.Target{
+		Address: w.listen(fleet.of(pki.RoleAgent, "pve1")), Role: pki.RoleAgent, Name: "pve1",
+		Credentials: fleet.of(pki.RoleController, "c1"), Log: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	data := bytes.Repeat([]byte("sealed"), 200_000)
+	file := func(minute int) backup.File {
+		name := backup.Name{Fleet: "home", At: time.Date(2026, 11, 22, 12, minute, 0, 0, time.UTC), Series: "0123456789ab"}
+		return backup.File{Name: name.String(), Bytes: int64(len(data))}
+	}
+	own := backup.Agent{Client: agentv1.NewAgentServiceClient(conn)}
+	for minute := range 3 {
+		if err := own.Keep(ctx, file(minute), bytes.NewReader(data), 2); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := own.Keep(ctx, file(3), bytes.NewReader(data[:999]), 1); err == nil {
+		t.Error("a part of a backup was kept")
+	}
+	if files, err := own.List(ctx); err != nil || len(files) != 2 || files[0] != file(2) {
+		t.Errorf("%v: %v", files, err)
+	}
+	r, err := own.Get(ctx, file(2).Name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	if got, err := io.ReadAll(r); err != nil || !bytes.Equal(got, data) {
+		t.Errorf("%d bytes came back: %v", len(got), err)
+	}
+
+	dir := t.TempDir()
+	keep := func(place *homelabv1.BackupPlace) error {
+		return backup.Agent{Client: own.Client, Place: place}.Keep(ctx, file(0), bytes.NewReader(data), 1)
+	}
+	if err := keep(&homelabv1.BackupPlace{Folder: dir}); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "touch "+dir) {
+		t.Errorf("a folder without the marker: %v", err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, folderMarker), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := keep(&homelabv1.BackupPlace{Folder: dir}); err != nil {
+		t.Error(err)
+	}
+	err = keep(&homelabv1.BackupPlace{S3Url: "http://127.0.0.1:1/bucket", S3Credentials: filepath.Join(dir, folderMarker)})
+	if !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "fileRoots") {
+		t.Errorf("credentials outside fileRoots: %v", err)
+	}
+}

@@ -1,0 +1,73 @@
+package store
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// maxTxnBytes bounds the values of one transaction. etcd takes 1.5 MiB in one request.
+const maxTxnBytes = 1 << 20
+
+// exported reports whether a key belongs into a backup. The lock ends with its process. Sessions and enrolment tokens
+// must not become valid again after they were revoked or used.
+func exported(key string) bool {
+	return key != lockKey && !strings.HasPrefix(key, sessionsPrefix) && !strings.HasPrefix(key, tokensPrefix)
+}
+
+// Export returns the fleet's records at one revision, by key.
+func (s *Store) Export(ctx context.Context) (map[string][]byte, error) {
+	values, _, err := s.db.list(ctx, "")
+	records := make(map[string][]byte, len(values))
+	for _, v := range values {
+		if exported(v.key) {
+			records[v.key] = v.data
+		}
+	}
+	return records, err
+}
+
+// Import replaces the fleet's records with those of Export. It never lowers the epoch. It takes several transactions,
+// so nothing else may use the store until it has succeeded; after a crash, call it again.
+func (s *Store) Import(ctx context.Context, records map[string][]byte) error {
+	present, _, err := s.db.list(ctx, "", clientv3.WithKeysOnly())
+	if err != nil {
+		return err
+	}
+	var ops []clientv3.Op
+	for _, v := range present {
+		if _, stays := records[v.key]; !stays && exported(v.key) && v.key != "epoch" {
+			ops = append(ops, deleteOp(s.db.key(v.key)))
+		}
+	}
+	epoch, err := s.Epoch.Get(ctx)
+	if err != nil {
+		return err
+	}
+	for _, key := range slices.Sorted(maps.Keys(records)) {
+		if key == "epoch" {
+			if n, err := parseInt(value{key: key, data: records[key]}); err != nil || n < epoch {
+				continue
+			}
+		}
+		if exported(key) {
+			ops = append(ops, s.db.put(key, records[key]))
+		}
+	}
+	for len(ops) > 0 {
+		n, size := 1, len(ops[0].ValueBytes())
+		for ; n < min(len(ops), maxTxnOps); n++ {
+			if size += len(ops[n].ValueBytes()); size > maxTxnBytes {
+				break
+			}
+		}
+		if _, err := s.db.commit(ctx, "import records", nil, ops[:n]...); err != nil {
+			return err
+		}
+		ops = ops[n:]
+	}
+	return nil
+}

@@ -1,0 +1,221 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/testing/protocmp"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/mark"
+)
+
+var noon = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
+
+const series = "0123456789ab"
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func keyOf(t *testing.T, b byte) mark.Key {
+	t.Helper()
+	key, err := mark.NewKey(bytes.Repeat([]byte{b}, mark.KeySize))
+	must(t, err)
+	return key
+}
+
+func sample(t *testing.T) (c Contents, data, file []byte) {
+	t.Helper()
+	data = bytes.Repeat([]byte("etcd"), 50_000)
+	c = Contents{
+		Version: Version, Fleet: "home", Controller: "c1", Written: noon, Roots: []byte("roots"), Revocations: []byte("crl"), IssuingCAs: []byte("cas"),
+		GossipKeys: [][]byte{{1, 2}}, Agents: map[string]string{"pve1": "192.0.2.1:8400"}, Spec: Spec{"homelab.yaml", []byte("name: home")},
+		Records:  map[string][]byte{"epoch": []byte("3"), "binary": {0xff, 0}},
+		Snapshot: &homelabv1.Snapshot{Name: "s", Bytes: int64(len(data)), Sha256: fmt.Sprintf("%x", sha256.Sum256(data))}, Token: k3s.NewSecret("K10token"),
+	}
+	var out bytes.Buffer
+	must(t, Write(&out, keyOf(t, 1), c, bytes.NewReader(data)))
+	return c, data, out.Bytes()
+}
+
+var sameContents = cmp.Options{protocmp.Transform(), cmp.Transformer("reveal", k3s.Secret.Reveal)}
+
+func TestABackupReturnsWhatWasWritten(t *testing.T) {
+	want, data, file := sample(t)
+	var snapshot bytes.Buffer
+	got, err := Read(bytes.NewReader(file), keyOf(t, 1), &snapshot)
+	must(t, err)
+	if diff := cmp.Diff(want, got, sameContents); diff != "" || !bytes.Equal(snapshot.Bytes(), data) {
+		t.Errorf("snapshot of %d bytes, contents:\n%s", snapshot.Len(), diff)
+	}
+	if bytes.Contains(file, []byte("etcdetcd")) || bytes.Contains(file, []byte("K10token")) {
+		t.Error("the file is not encrypted")
+	}
+
+	want.Snapshot, want.Token = nil, k3s.Secret{}
+	var plain bytes.Buffer
+	must(t, Write(&plain, keyOf(t, 1), want, nil))
+	got, err = Read(&plain, keyOf(t, 1), nil)
+	must(t, err)
+	if diff := cmp.Diff(want, got, sameContents); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestReadSaysWhyAFileDoesNotOpen(t *testing.T) {
+	_, _, file := sample(t)
+	flipped := slices.Clone(file)
+	flipped[len(flipped)-1] ^= 1
+	for name, c := range map[string]struct {
+		from io.Reader
+		key  byte
+		want errdefs.Kind
+	}{
+		"another key":    {bytes.NewReader(file), 2, errdefs.ErrDenied},
+		"empty":          {strings.NewReader(""), 1, errdefs.ErrInvalid},
+		"no backup":      {strings.NewReader("name: home\n"), 1, errdefs.ErrInvalid},
+		"half":           {bytes.NewReader(file[:len(file)/2]), 1, errdefs.ErrInvalid},
+		"one byte short": {bytes.NewReader(file[:len(file)-1]), 1, errdefs.ErrInvalid},
+		"last bit":       {bytes.NewReader(flipped), 1, errdefs.ErrInvalid},
+		"source fails":   {io.MultiReader(bytes.NewReader(file[:999]), iotest.ErrReader(errdefs.Errorf(errdefs.ErrUnavailable, "gone"))), 1, errdefs.ErrUnavailable},
+	} {
+		if _, err := Read(c.from, keyOf(t, c.key), nil); errdefs.KindOf(err) != c.want {
+			t.Errorf("%s: %v, want %s", name, err, c.want)
+		}
+	}
+}
+
+func TestWriteRefusesADamagedSnapshot(t *testing.T) {
+	c, data, _ := sample(t)
+	for _, wrong := range [][]byte{data[1:], append(slices.Clone(data), 0), bytes.ToUpper(data)} {
+		if Write(io.Discard, keyOf(t, 1), c, bytes.NewReader(wrong)) == nil {
+			t.Errorf("%d wrong bytes were written", len(wrong))
+		}
+	}
+}
+
+func nameAt(ago time.Duration) string { return Name{"home", noon.Add(-ago), series}.String() }
+
+func namesIn(t *testing.T, s Source) (names []string) {
+	t.Helper()
+	files, err := s.List(t.Context())
+	must(t, err)
+	for _, f := range files {
+		names = append(names, f.Name)
+	}
+	return names
+}
+
+func keep(ctx context.Context, p Place, name string, n int) error {
+	return Keep(ctx, p, File{name, int64(len(name))}, strings.NewReader(name), n)
+}
+
+// testPlace is the contract of all places.
+func testPlace(t *testing.T, p Place) {
+	t.Helper()
+	ctx, day := t.Context(), 24*time.Hour
+	otherFleet, earlierRecords := Name{"work", noon.Add(-9 * day), series}.String(), Name{"home", noon.Add(-8 * day), "ffffffffffff"}.String()
+	for _, name := range []string{otherFleet, earlierRecords, nameAt(3 * day), nameAt(day + time.Hour), nameAt(day), nameAt(2 * time.Minute), nameAt(time.Minute), nameAt(0)} {
+		must(t, keep(ctx, p, name, 2))
+	}
+	want := []string{nameAt(0), nameAt(time.Minute), nameAt(day), earlierRecords, otherFleet}
+	if diff := cmp.Diff(want, namesIn(t, p)); diff != "" {
+		t.Error(diff)
+	}
+	if _, err := p.Get(ctx, nameAt(3*day)); !errors.Is(err, errdefs.ErrNotFound) {
+		t.Errorf("a deleted backup: %v", err)
+	}
+	must(t, p.Delete(ctx, nameAt(3*day)))
+	if err := p.Put(ctx, File{nameAt(-time.Hour), 100}, strings.NewReader("short")); err == nil || len(namesIn(t, p)) != len(want) {
+		t.Errorf("an incomplete file: %v, and now %v", err, namesIn(t, p))
+	}
+	for _, name := range []string{"photo.jpg", "../" + nameAt(0), ""} {
+		if err := p.Delete(ctx, name); !errors.Is(err, errdefs.ErrInvalid) {
+			t.Errorf("delete %q: %v", name, err)
+		}
+	}
+}
+
+func TestAFolderKeepsTheNewestAndTouchesNothingElse(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"photo.jpg", ".tmp-other", ".partial-" + series + "-1"} {
+		must(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+		must(t, os.Chtimes(filepath.Join(dir, name), time.Unix(0, 0), time.Unix(0, 0)))
+	}
+	testPlace(t, Folder(dir))
+	if entries, _ := os.ReadDir(dir); len(entries) != 7 {
+		t.Errorf("want five backups and the two files of others: %v", entries)
+	}
+}
+
+// rotting returns other bytes than it was given.
+type rotting struct{ Folder }
+
+func (rotting) Get(context.Context, string) (io.ReadCloser, error) {
+	return io.NopCloser(strings.NewReader("rot")), nil
+}
+
+func TestACopyThatReadsBackWrongReplacesNoOlderOne(t *testing.T) {
+	dir := Folder(t.TempDir())
+	must(t, keep(t.Context(), dir, nameAt(time.Minute), 1))
+	err := keep(t.Context(), rotting{dir}, nameAt(0), 1)
+	if got := namesIn(t, dir); err == nil || !slices.Equal(got, []string{nameAt(time.Minute)}) {
+		t.Errorf("%v, and the folder has %v", err, got)
+	}
+}
+
+func TestOpenTakesAFileOfAnyNameOrAFolder(t *testing.T) {
+	dir := t.TempDir()
+	must(t, keep(t.Context(), Folder(dir), nameAt(0), 1))
+	must(t, os.WriteFile(filepath.Join(dir, "saved"), nil, 0o600))
+	for from, want := range map[string]string{dir: nameAt(0), filepath.Join(dir, "saved"): "saved"} {
+		s, err := Open(from, "")
+		must(t, err)
+		if got := namesIn(t, s); !slices.Equal(got, []string{want}) {
+			t.Errorf("%s lists %v", from, got)
+		}
+		r, err := s.Get(t.Context(), want)
+		must(t, err)
+		must(t, r.Close())
+	}
+}
+
+func TestABucketNeedsItsServerAndBothKeys(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	if _, err := Open("http://127.0.0.1:1/bucket", ""); !errors.Is(err, errdefs.ErrInvalid) {
+		t.Errorf("without a file: %v", err)
+	}
+	for _, text := range []string{"", "AWS_ACCESS_KEY_ID=id", "aws_access_key_id=a\naws_secret_access_key=hunter2\naws_secret_access_key=hunter2"} {
+		if _, err := ParseCredentials([]byte(text)); err == nil || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+	creds, err := ParseCredentials([]byte("[default]\r\naws_access_key_id = id\r\nexport AWS_SECRET_ACCESS_KEY=\"a=b\"\r\n# AWS_REGION=x\n"))
+	if want := (Credentials{keyID: "id", secret: "a=b"}); err != nil || creds != want {
+		t.Errorf("%v: %v", creds, err)
+	}
+	for _, address := range []string{"s3://bucket/folder", "http://127.0.0.1:1", "https:///bucket", "http://id:secret@127.0.0.1:1/bucket"} {
+		if _, err := NewS3(address, creds); !errors.Is(err, errdefs.ErrInvalid) {
+			t.Errorf("%s: %v", address, err)
+		}
+	}
+}

@@ -1,0 +1,270 @@
+// Package backup reads and writes backups of a fleet, and the places that keep them: folders, S3 and agents.
+//
+// A backup is a tar archive inside an age file. Its X25519 identity is derived from the fleet key, and the recipient
+// is stored nowhere. So only a holder of the fleet key can read a backup, or write one that Read accepts. Package
+// controller/backups decides when one is written, and where it goes.
+package backup
+
+import (
+	"archive/tar"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"filippo.io/age"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/mark"
+)
+
+// Version is the version of the format. It rises only when older programs must not read a file.
+const Version = 1
+
+// The entries of the archive, in order.
+const (
+	headEntry     = "contents.json"
+	recordsEntry  = "records.json"
+	snapshotEntry = "etcd-snapshot.db"
+)
+
+// Contents is everything in a backup except the data of the etcd snapshot.
+type Contents struct {
+	// Version is the version of the format. Write sets it.
+	Version int    `json:"version"`
+	Fleet   string `json:"fleet"`
+	// Controller is the name of the controller that wrote the backup.
+	Controller string    `json:"controller"`
+	Written    time.Time `json:"written"`
+	// Roots is the bundle of trusted roots, Revocations the list of revoked certificates, and IssuingCAs the
+	// certificates of all controllers' issuing CAs. All are PEM.
+	Roots       []byte `json:"roots"`
+	Revocations []byte `json:"revocations,omitempty"`
+	IssuingCAs  []byte `json:"issuingCAs,omitempty"`
+	// GossipKeys are the keys of the gossip. The first one encrypts.
+	GossipKeys [][]byte `json:"gossipKeys"`
+	// Agents has the IP:PORT of each host's agent, by the host's name.
+	Agents map[string]string `json:"agents"`
+	// Spec is the Spec that was applied last.
+	Spec Spec `json:"spec"`
+	// Records are the keys and values of the controller's store.
+	Records map[string][]byte `json:"-"`
+	// Snapshot describes the etcd snapshot, and is nil if the backup has none. Token is its server token.
+	Snapshot *homelabv1.Snapshot `json:"-"`
+	Token    k3s.Secret          `json:"-"`
+}
+
+// Spec is an applied Spec, with its files inlined.
+type Spec struct {
+	// Name is the name of its file.
+	Name string `json:"name"`
+	Text []byte `json:"text"`
+}
+
+// head is the first entry.
+type head struct {
+	Contents
+	SnapshotJSON json.RawMessage `json:"snapshot,omitempty"`
+	TokenText    string          `json:"token,omitempty"`
+}
+
+// Write writes a backup. snapshot supplies the data of c.Snapshot, and is not used without one. Write fails if that
+// data does not have the described size and SHA-256. After an error, the caller must discard the output.
+func Write(w io.Writer, key mark.Key, c Contents, snapshot io.Reader) error {
+	id, err := identity(key)
+	if err != nil {
+		return err
+	}
+	c.Version = Version
+	h := head{Contents: c, TokenText: c.Token.Reveal()}
+	if c.Snapshot != nil {
+		if h.SnapshotJSON, err = protojson.Marshal(c.Snapshot); err != nil {
+			return err
+		}
+	}
+	sealed, err := age.Encrypt(w, id.Recipient())
+	if err != nil {
+		return err
+	}
+	archive := tar.NewWriter(sealed)
+	if err := writeJSON(archive, headEntry, h); err != nil {
+		return err
+	}
+	if err := writeJSON(archive, recordsEntry, c.Records); err != nil {
+		return err
+	}
+	if c.Snapshot != nil {
+		if err := archive.WriteHeader(&tar.Header{Name: snapshotEntry, Mode: 0o600, Size: c.Snapshot.GetBytes()}); err != nil {
+			return err
+		}
+		if err := copySnapshot(archive, snapshot, c.Snapshot); err != nil {
+			return err
+		}
+	}
+	if err := archive.Close(); err != nil {
+		return err
+	}
+	return sealed.Close()
+}
+
+func writeJSON[T any](archive *tar.Writer, name string, value T) error {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	if err := archive.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(data))}); err != nil {
+		return err
+	}
+	_, err = archive.Write(data)
+	return err
+}
+
+func copySnapshot(to io.Writer, from io.Reader, snap *homelabv1.Snapshot) error {
+	sum := sha256.New()
+	if _, err := io.Copy(io.MultiWriter(to, sum), from); err != nil {
+		return fmt.Errorf("etcd snapshot %s: %w", snap.GetName(), err)
+	}
+	if hex.EncodeToString(sum.Sum(nil)) != snap.GetSha256() {
+		return fmt.Errorf("etcd snapshot %s does not match its SHA-256", snap.GetName())
+	}
+	return nil
+}
+
+// Read verifies a whole backup, and returns its contents. It writes the data of the etcd snapshot to snapshot, which
+// may be nil; after an error, the caller must discard that data. Read returns ErrDenied for a file that was made with
+// another key, ErrInvalid for a damaged one, and ErrUnsupported for a newer format. It passes on the errors of r.
+func Read(r io.Reader, key mark.Key, snapshot io.Writer) (Contents, error) {
+	in, err := open(r, key)
+	if err != nil {
+		return Contents{}, err
+	}
+	c := in.contents
+	if err := readJSON(in.archive, recordsEntry, &c.Records); err != nil {
+		return Contents{}, in.damaged(err)
+	}
+	if c.Snapshot != nil {
+		out := &failureWriter{to: io.Discard}
+		if snapshot != nil {
+			out.to = snapshot
+		}
+		if err = seek(in.archive, snapshotEntry); err == nil {
+			err = copySnapshot(out, in.archive, c.Snapshot)
+		}
+		if out.err != nil {
+			return Contents{}, out.err
+		}
+	}
+	if err == nil {
+		_, err = io.Copy(io.Discard, in.plain) // age detects a missing end only there
+	}
+	if err != nil {
+		return Contents{}, in.damaged(err)
+	}
+	return c, nil
+}
+
+// Peek returns the contents without Records. It reads and verifies only the beginning of the file.
+func Peek(r io.Reader, key mark.Key) (Contents, error) {
+	in, err := open(r, key)
+	if err != nil {
+		return Contents{}, err
+	}
+	return in.contents, nil
+}
+
+// opened is a backup whose first entry was read.
+type opened struct {
+	source   failureReader
+	plain    io.Reader
+	archive  *tar.Reader
+	contents Contents
+}
+
+func open(r io.Reader, key mark.Key) (*opened, error) {
+	id, err := identity(key)
+	if err != nil {
+		return nil, err
+	}
+	in := &opened{source: failureReader{from: r}}
+	in.plain, err = age.Decrypt(&in.source, id)
+	if _, other := errors.AsType[*age.NoIdentityMatchError](err); other {
+		return nil, errdefs.Errorf(errdefs.ErrDenied, "this fleet key does not open it: it belongs to another fleet, or is damaged")
+	}
+	if err != nil {
+		return nil, in.damaged(errors.New("it does not begin like a backup"))
+	}
+	in.archive = tar.NewReader(in.plain)
+	var h head
+	err = readJSON(in.archive, headEntry, &h)
+	if h.Version > Version {
+		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "a newer version of homelab wrote it (format %d); use that version", h.Version)
+	}
+	if err == nil && h.SnapshotJSON != nil {
+		h.Snapshot, h.Token = new(homelabv1.Snapshot), k3s.NewSecret(h.TokenText)
+		err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(h.SnapshotJSON, h.Snapshot)
+	}
+	if err != nil {
+		return nil, in.damaged(err)
+	}
+	in.contents = h.Contents
+	return in, nil
+}
+
+// damaged blames the file for an error, unless its source has failed.
+func (in *opened) damaged(err error) error {
+	if in.source.err != nil {
+		return in.source.err
+	}
+	return errdefs.Errorf(errdefs.ErrInvalid, "it is damaged or incomplete: %v", err)
+}
+
+// seek skips to an entry. Later versions may add entries.
+func seek(archive *tar.Reader, name string) error {
+	for {
+		h, err := archive.Next()
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		if h.Name == name {
+			return nil
+		}
+	}
+}
+
+func readJSON[T any](archive *tar.Reader, name string, into *T) error {
+	if err := seek(archive, name); err != nil {
+		return err
+	}
+	return json.NewDecoder(archive).Decode(into)
+}
+
+// failureReader remembers the error of its source.
+type failureReader struct {
+	from io.Reader
+	err  error
+}
+
+func (r *failureReader) Read(p []byte) (int, error) {
+	n, err := r.from.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		r.err = err
+	}
+	return n, err
+}
+
+// failureWriter remembers the error of its destination.
+type failureWriter struct {
+	to  io.Writer
+	err error
+}
+
+func (w *failureWriter) Write(p []byte) (n int, err error) {
+	n, w.err = w.to.Write(p)
+	return n, w.err
+}

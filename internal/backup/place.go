@@ -1,0 +1,121 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/textfile"
+)
+
+// Source supplies backups.
+type Source interface {
+	// List returns the backups of any fleet, newest first. It ignores other files.
+	List(ctx context.Context) ([]File, error)
+	// Get opens a backup. If there is none of that name, it or the first Read returns ErrNotFound.
+	Get(ctx context.Context, name string) (io.ReadCloser, error)
+}
+
+// Place keeps backups. Put and Delete return ErrInvalid for a name that is not a backup's.
+type Place interface {
+	Source
+	// Put stores a file of exactly f.Bytes, and replaces one of the same name. An incomplete file is never listed.
+	Put(ctx context.Context, f File, from io.Reader) error
+	// Delete deletes a backup. It returns nil if there is none of that name.
+	Delete(ctx context.Context, name string) error
+}
+
+func checkName(name string) error {
+	if _, ok := ParseName(name); !ok {
+		return errdefs.Errorf(errdefs.ErrInvalid, "%q is not the name of a backup; see: hlctl backup ls", name)
+	}
+	return nil
+}
+
+// Keep stores a backup, reads it back, and only then calls Prune. It deletes a copy that reads back differently.
+func Keep(ctx context.Context, p Place, f File, from io.Reader, keep int) error {
+	sent, got := sha256.New(), sha256.New()
+	if err := p.Put(ctx, f, io.TeeReader(from, sent)); err != nil {
+		return err
+	}
+	back, err := p.Get(ctx, f.Name)
+	if err == nil {
+		defer back.Close()
+		_, err = io.Copy(got, back)
+	}
+	if err != nil {
+		return fmt.Errorf("the copy cannot be read back: %w", err)
+	}
+	if !bytes.Equal(sent.Sum(nil), got.Sum(nil)) {
+		_ = p.Delete(ctx, f.Name) // if it stays, Read refuses it
+		return errdefs.Errorf(errdefs.ErrUnavailable, "the copy differs from the backup when it is read back")
+	}
+	return Prune(ctx, p, f.Name, keep)
+}
+
+// Prune deletes the backups that have expired now that latest is stored. It never deletes latest, or a file of
+// another series.
+func Prune(ctx context.Context, p Place, latest string, keep int) error {
+	name, _ := ParseName(latest)
+	files, err := p.List(ctx)
+	if err != nil {
+		return fmt.Errorf("the copy is stored, but older ones cannot be listed: %w", err)
+	}
+	for _, f := range expired(files, name, max(keep, 1)) {
+		if err := p.Delete(ctx, f.Name); err != nil {
+			return fmt.Errorf("the copy is stored, but an older one cannot be deleted: %w", err)
+		}
+	}
+	return nil
+}
+
+// Open opens what a person names with --from: a file, a folder, or the URL of a bucket. credentials is the path of
+// the bucket's credentials file. A file is listed under its own name, whatever that is.
+func Open(from, credentials string) (Source, error) {
+	if strings.Contains(from, "://") {
+		if credentials == "" {
+			return nil, errdefs.Errorf(errdefs.ErrInvalid, "a bucket needs a file with %s; name it with --credentials FILE", credentialsForm)
+		}
+		text, err := textfile.Read(credentials)
+		if err != nil {
+			return nil, err
+		}
+		creds, err := ParseCredentials(text)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", credentials, err)
+		}
+		return NewS3(from, creds)
+	}
+	st, err := os.Stat(from)
+	switch {
+	case os.IsNotExist(err):
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "%s does not exist", from)
+	case err != nil:
+		return nil, err
+	case st.IsDir():
+		return Folder(from), nil
+	}
+	return oneFile{path: from, bytes: st.Size()}, nil
+}
+
+type oneFile struct {
+	path  string
+	bytes int64
+}
+
+func (f oneFile) List(context.Context) ([]File, error) {
+	return []File{{Name: filepath.Base(f.path), Bytes: f.bytes}}, nil
+}
+
+func (f oneFile) Get(_ context.Context, name string) (io.ReadCloser, error) {
+	if name != filepath.Base(f.path) {
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "%s is not %s", f.path, name)
+	}
+	return os.Open(f.path)
+}
