@@ -36,7 +36,7 @@ func TestAnAgentThatWasLockedOutGetsInThroughTheGuestAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	logsIn := func() error {
-		target, err := svc.guests.Target(want, vm.GetAddresses())
+		target, err := svc.guests.Target(want, vm)
 		if err != nil {
 			return err
 		}

@@ -62,7 +62,7 @@ func TestAnAdoptionWritesTheMarkAndLetsTheAgentIn(t *testing.T) {
 	if !strings.Contains(s.result.GetText(), "key was added to ~ubuntu/.ssh/authorized_keys") {
 		t.Errorf("text %q", s.result.GetText())
 	}
-	if len(scripts) != 3 || strings.ContainsAny(scripts[0], ">|") {
+	if len(scripts) != 2 || strings.ContainsAny(scripts[0], ">|") {
 		t.Errorf("ran %q", scripts)
 	}
 

@@ -105,7 +105,7 @@ func (s *Service) checkRun(req *agentv1.RunRequest) error {
 		return nil
 	case throughServer(req):
 		return s.checkThrough(req)
-	case action.Of(step.GetAction()).Subject == action.OldDisk:
+	case action.Of(step.GetAction()).Subject == action.OldDisk, step.GetWas() != "" && req.GetHolder() != nil:
 		return s.checkHolder(req)
 	}
 	if err := s.checkIdentity(step, id); err != nil {

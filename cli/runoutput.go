@@ -104,6 +104,8 @@ func (o *runOutput) startNextPart() {
 	case show.Renames(ended):
 		showHeading(o.printer.Terminal, "\nAfter the rename: the other changes")
 		o.previewed = len(ended.GetNext().GetPreview().GetSteps()) > 0
+	case show.TakesBack(ended):
+		showHeading(o.printer.Terminal, "\nWith the access repaired: the other changes")
 	case len(ended.GetNext().GetRepairs()) > 0:
 		showHeading(o.printer.Terminal, "\nThat did not help, so the repair goes on")
 		o.previewed, o.tried = true, o.story.FailedRepairs()

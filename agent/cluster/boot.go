@@ -19,10 +19,9 @@ import (
 
 // boot waits until the guest has booted: it runs, SSH or its guest agent
 // answers, cloud-init is done, its hostname is the node name and its addresses
-// are the expected ones. It changes nothing.
+// are the expected ones. It changes nothing, unless it takes the guest back.
 func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	want := req.GetWant()
-	b := &booting{s: s, want: want, began: time.Now()}
+	b := &booting{s: s, want: req.GetWant(), began: time.Now()}
 	defer b.drop()
 	if err := b.awaitShell(ctx, e); err != nil {
 		return nil, err
@@ -31,6 +30,7 @@ func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	if err != nil {
 		return nil, err
 	}
+	want := b.want
 	if id := want.GetMachineId(); id != "" && p.MachineID.Known && p.MachineID.Value != id {
 		return nil, errdefs.Errorf(errdefs.ErrDenied, "another machine answers: its machine-id is %s and should be %s", p.MachineID.Value, id)
 	}
@@ -39,11 +39,15 @@ func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	if err := b.sh.SSHError(); err != nil {
 		text = fmt.Sprintf("booted, reached through the guest agent only (%v)", err)
 	}
+	text += b.takenBack
 	if c := p.CloudInit.Value; len(c.Errors) > 0 {
 		text += "; cloud-init continued after this error: " + strings.Join(c.Errors, "; ")
 	}
 	r := step.Done(false, "%s", text)
-	t, err := s.Guests.Target(want, nil)
+	if b.learned != nil {
+		r.Learned = b.learned
+	}
+	t, err := s.Guests.Target(want, b.vm)
 	if err != nil {
 		return nil, err
 	}
@@ -63,6 +67,30 @@ type booting struct {
 	// refused is true if the guest's network is up but its SSH server is not. That state is cheap
 	// to poll.
 	refused bool
+	vm      *homelabv1.VirtualMachine // as last seen
+	// learned is what takeBack has read, or nil. takenBack is its part of the step's text.
+	learned   *agentv1.Learned
+	takenBack string
+}
+
+// inDoubt reports whether a guest that has booted before cannot be reached over SSH, or differs from its record.
+func (b *booting) inDoubt(p k3s.Probe) bool {
+	if !b.want.GetTakesBack() || b.learned != nil || b.s.Guests.Agent(b.vm) == nil || !guest.Finished(b.want, p) {
+		return false
+	}
+	seen := guest.System{MachineID: p.MachineID.Value, Name: p.Hostname.Value}
+	return b.sh.SSHError() != nil || len(seen.Differences(b.want, guest.Target{})) > 0
+}
+
+// takeBack corrects what is wanted of the guest through its guest agent, and gives this agent access. Nobody can know
+// that this is needed while the VM is stopped. A failure does not fail the boot: sshd may only be late.
+func (b *booting) takeBack(ctx context.Context, e step.Emit) {
+	b.learned = &agentv1.Learned{}
+	if text, err := b.s.Guests.GainAccess(ctx, b.vm, b.want, b.learned, e); err == nil {
+		b.takenBack = "; checked through its guest agent: " + text
+	}
+	b.want = guest.Corrected(b.want, b.learned)
+	b.drop()
 }
 
 func (b *booting) drop() {
@@ -88,7 +116,8 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	case guest.IsOff(vm):
 		return "", errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is %s; to start it: hlctl guests start %s", vm.GetVmid(), guest.PowerText(vm), id.GetGuest())
 	}
-	t, err := s.Guests.Target(b.want, vm.GetAddresses())
+	b.vm = vm
+	t, err := s.Guests.Target(b.want, vm)
 	if err != nil {
 		return "", err
 	}
@@ -113,7 +142,7 @@ func (b *booting) reach(ctx context.Context) (missing string, err error) {
 	}
 	patient := !b.wrongSince.IsZero() && time.Since(b.wrongSince) <= s.WrongHostKeyGrace
 	switch {
-	case err == nil && !patient:
+	case err == nil && (!patient || b.want.GetTakesBack()):
 		b.sh = sh
 		return "", nil
 	case err == nil:
@@ -197,6 +226,10 @@ func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, erro
 		}
 		if p, err = k3s.ParseProbe(res.Stdout); err != nil {
 			return false, "waiting for the guest's shell: " + err.Error(), nil //nolint:nilerr // the returned text reports the wait
+		}
+		if b.inDoubt(p) {
+			b.takeBack(ctx, e)
+			return false, "connecting again", nil
 		}
 		v := guest.Judge(b.want, p)
 		switch {

@@ -378,6 +378,9 @@ func (j *joining) giveUp(ctx context.Context, cause error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), action.Slack)
 	defer cancel()
 	_ = j.reconnect(ctx)
+	if j.blind() {
+		return fmt.Errorf("%w; its etcd member may have a vote, so k3s is left running", cause)
+	}
 	voter, known := j.votes(ctx)
 	if voter {
 		return fmt.Errorf("%w; its etcd member has a vote, so k3s is left running", cause)

@@ -23,10 +23,7 @@ func TestAFileOfAnySizeGoesThroughTheGuestAgent(t *testing.T) {
 		out, err := cmd.Output()
 		return &driverv1.ExecResponse{Stdout: out}, err
 	}
-	sh, err := guest.OpenAgent(t.Context(), oneVM{exec: run}, &homelabv1.Identity{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	sh := guest.OpenAgent(oneVM{exec: run}, &homelabv1.Identity{})
 	j := &joining{sh: sh, e: func(*homelabv1.Event) {}}
 	file := filepath.Join(t.TempDir(), "it's", "binary")
 	for _, size := range []int{0, 10, agentPiece, agentPiece + 1, 2 * agentPiece, 3*agentPiece - 7} {

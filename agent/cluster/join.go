@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/mark"
 )
 
 // joining holds the state of one guest's join.
@@ -238,7 +239,7 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 	if err != nil {
 		return false, err
 	}
-	word := strings.TrimSpace(string(res.Stdout))
+	word := j.underPresentName(strings.TrimSpace(string(res.Stdout)))
 	j.learner = word == j.markerText()+asLearner
 	j.joined = word == j.markerText()+asMember
 	j.began = j.learner || j.joined || word == j.markerText()
@@ -255,6 +256,9 @@ func (j *joining) isMember(ctx context.Context, p k3s.Probe) (in bool, err error
 	}
 	if !present {
 		return false, nil
+	}
+	if p.ServerData.Value && j.blind() {
+		return false, errdefs.Errorf(errdefs.ErrUnavailable, "its k3s is left as it is, because etcd cannot be asked without SSH: %w", j.sh.SSHError())
 	}
 	was := j.joined
 	if !j.began && j.k3s.GetCaHash() != "" {
@@ -377,6 +381,19 @@ const (
 // markerText returns the content of the marker file at markerPath. It differs for each generation of the
 // guest.
 func (j *joining) markerText() string { return j.want.GetIdentity().GetMark() + " " + string(j.role) }
+
+// underPresentName returns the content of the marker file as it would be if the guest had not been renamed since.
+func (j *joining) underPresentName(content string) string {
+	id := j.want.GetIdentity()
+	text, rest, _ := strings.Cut(content, " ")
+	if m, err := mark.Parse(text); err == nil && m.Fleet == id.GetFleet() && m.Guest != id.GetGuest() && m.Generation == id.GetGeneration() {
+		return id.GetMark() + " " + rest
+	}
+	return content
+}
+
+// blind reports whether the guest is a server whose etcd cannot be asked, because only its guest agent answers.
+func (j *joining) blind() bool { return j.role == k3s.Server && j.sh.Conn() == nil }
 
 func orNone(s string) string {
 	if s == "" {

@@ -75,20 +75,29 @@ func unseen(l *homelabv1.GuestLook, req *agentv1.LookRequest, reason string) *ho
 	return l
 }
 
-// Look inspects a guest over SSH. It never fails: a fact that cannot be read is unknown. It does
-// not use the guest agent, because each script would start a process on the host. The driver
-// already reports whether the guest agent answers.
+// Look inspects a guest over SSH. It never fails: a fact that cannot be read is unknown. Each script through the guest
+// agent starts a process on the host, so Look asks it only to distinguish an outdated record from another machine.
 func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
 	want := req.GetWant()
-	known := l.memory.get(want.GetIdentity())
-	ctx, cancel := context.WithTimeout(ctx, lookTime(ctx, known.limit()))
+	ctx, cancel := context.WithTimeout(ctx, lookTime(ctx, l.memory.get(want.GetIdentity()).limit()))
 	defer cancel()
-	seen := l.begin(req, vm)
-	t, err := l.Guests.Target(want, vm.GetAddresses())
+	t, err := l.Guests.Target(want, vm)
 	if err != nil {
-		seen.Ssh = fact.Unknown(err.Error())
-		return unseen(seen, req, err.Error())
+		return l.Unseen(req, vm, err.Error())
 	}
+	seen := l.overSSH(ctx, req, vm, t)
+	doubt := slices.Contains([]string{string(guest.NoHostKey), string(guest.WrongHostKey), anotherMachine}, seen.GetSshWhy())
+	if agent := l.Guests.Agent(vm); doubt && agent != nil && want.GetTakesBack() {
+		if system, err := guest.ReadSystem(ctx, agent, want.GetIdentity()); err == nil {
+			seen.Differs = system.Differences(want, t)
+		}
+	}
+	return seen
+}
+
+func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, t guest.Target) *homelabv1.GuestLook {
+	want, seen := req.GetWant(), l.begin(req, vm)
+	known := l.memory.get(want.GetIdentity())
 	t.HandshakeTimeout = known.limit()
 	connect, connected := context.WithTimeout(ctx, known.limit())
 	sh, err := l.logins.open(connect, want.GetIdentity(), t)

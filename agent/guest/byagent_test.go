@@ -42,10 +42,7 @@ func inShell(t *testing.T) (*agent, string) {
 
 func TestLongOutputIsFetchedThroughTheGuestAgent(t *testing.T) {
 	a, run := inShell(t)
-	sh, err := guest.OpenAgent(t.Context(), a, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	sh := guest.OpenAgent(a, nil)
 	want := bytes.Repeat([]byte("0123456789abcde\x00"), 100_000) // 1.6 MB, not text
 	file := filepath.Join(t.TempDir(), "data")
 	if err := os.WriteFile(file, want, 0o600); err != nil {
@@ -72,10 +69,7 @@ func TestLongOutputIsFetchedThroughTheGuestAgent(t *testing.T) {
 
 func TestArgumentsAndExitCodesGoThroughTheGuestAgentAsTheyAre(t *testing.T) {
 	a, _ := inShell(t)
-	sh, err := guest.OpenAgent(t.Context(), a, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	sh := guest.OpenAgent(a, nil)
 	var out, errs bytes.Buffer
 	exit, err := sh.Command(t.Context(), []string{"printf", "%s|", "two words", "it's", "$HOME;rm *", ""}, nil, &out, &errs)
 	if err != nil || exit != 0 || out.String() != "two words|it's|$HOME;rm *||" {

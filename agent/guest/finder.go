@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/mark"
 )
 
 // Finder finds the VMs of guests on this host, and opens shells in the guests.
@@ -23,21 +24,23 @@ type Finder struct {
 	SSHPort int // the guests' SSH port
 }
 
-// Target returns a guest's SSH addresses and expected host keys. The keys are those that the
-// controller remembers, and the key that this agent generated for the guest: a guest that has moved
-// takes that one if it first boots here. told lists the addresses from its guest agent.
-func (f *Finder) Target(want *homelabv1.GuestWant, told []string) (Target, error) {
+// Target returns a guest's SSH addresses and expected host keys. The keys are those that the controller has recorded,
+// and those that this agent generated for the VM: a guest that has moved takes such a key if it first boots here.
+func (f *Finder) Target(want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine) (Target, error) {
 	t := Target{
-		User: want.GetUser(), Addresses: CandidateAddresses(want, told), Port: f.SSHPort,
-		HostKeys: want.GetHostKeys(), Key: f.Keys.Agent(),
+		User: want.GetUser(), Addresses: CandidateAddresses(want, vm.GetAddresses()), Port: f.SSHPort,
+		HostKeys: slices.Clone(want.GetHostKeys()), Key: f.Keys.Agent(),
 	}
 	id := want.GetIdentity()
-	key, ok, err := f.Keys.HostKey(id.GetFleet(), id.GetGuest(), cmp.Or(want.GetDiskGeneration(), id.GetGeneration()))
-	if err != nil && len(t.HostKeys) == 0 {
-		return t, err
-	}
-	if ok && !slices.Contains(t.HostKeys, key.Public) {
-		t.HostKeys = append(slices.Clone(t.HostKeys), key.Public)
+	createdAs := mark.OwnSnippet(vm.GetSnippets(), id.GetFleet(), id.GetGeneration()).Guest
+	for _, name := range slices.Compact([]string{id.GetGuest(), cmp.Or(createdAs, id.GetGuest())}) {
+		key, ok, err := f.Keys.HostKey(id.GetFleet(), name, cmp.Or(want.GetDiskGeneration(), id.GetGeneration()))
+		if err != nil && len(t.HostKeys) == 0 {
+			return t, err
+		}
+		if ok && !slices.Contains(t.HostKeys, key.Public) {
+			t.HostKeys = append(t.HostKeys, key.Public)
+		}
 	}
 	return t, nil
 }
@@ -96,7 +99,7 @@ func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, e
 	if IsOff(vm) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "guest %[1]s is %[2]s; to start it: hlctl guests start %[1]s", want.GetIdentity().GetGuest(), PowerText(vm))
 	}
-	t, err := f.Target(want, vm.GetAddresses())
+	t, err := f.Target(want, vm)
 	if err != nil {
 		return nil, err
 	}

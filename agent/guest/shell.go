@@ -72,14 +72,9 @@ func Open(ctx context.Context, t Target, agent Execer, id *homelabv1.Identity, w
 	return s, nil
 }
 
-// OpenAgent connects to a guest through its guest agent only. Use it for a guest that cannot yet be
-// authenticated over SSH.
-func OpenAgent(ctx context.Context, agent Execer, id *homelabv1.Identity) (*Shell, error) {
-	s := &Shell{agent: agent, id: id, sshErr: errdefs.Errorf(errdefs.ErrUnavailable, "ssh: not tried")}
-	if _, err := s.Run(ctx, ":", nil); err != nil {
-		return nil, fmt.Errorf("guest agent: %w", err)
-	}
-	return s, nil
+// OpenAgent returns a shell that uses only the guest agent, for a guest that cannot yet be authenticated over SSH.
+func OpenAgent(agent Execer, id *homelabv1.Identity) *Shell {
+	return &Shell{agent: agent, id: id, sshErr: errdefs.Errorf(errdefs.ErrUnavailable, "ssh: not tried")}
 }
 
 // recognise compares the guest's hostname and machine-id with who.

@@ -250,16 +250,12 @@ func (s *holders) makeHolder(ctx context.Context, req *agentv1.RunRequest, p pai
 			return err
 		}
 	}
-	name := "hl-holder-"
-	if _, ok := mark.KeptOf(id.GetGuest()); ok {
-		name = "hl-kept-"
-	}
 	intent, err := s.beginCreate(ctx, id, req.GetStep().GetId(), storagesAt(p.vm, req.GetDataDisks()), nil)
 	if err != nil {
 		return err
 	}
 	vm, err := step.ChangeVM(ctx, s.driver.CreateHolder, &driverv1.CreateHolderRequest{
-		Identity: id, Name: name + req.GetStep().GetGuest(), Deadline: step.Remaining(ctx),
+		Identity: id, Name: holderVMName(id, req.GetStep().GetGuest()), Deadline: step.Remaining(ctx),
 	}, e)
 	if err != nil {
 		if errors.Is(err, errdefs.ErrRefused) {
@@ -271,6 +267,14 @@ func (s *holders) makeHolder(ctx context.Context, req *agentv1.RunRequest, p pai
 		return err
 	}
 	return s.intents.Close(id.GetVmid())
+}
+
+// holderVMName returns the name in Proxmox of a VM that keeps disks of a guest.
+func holderVMName(id *homelabv1.Identity, guest string) string {
+	if _, ok := mark.KeptOf(id.GetGuest()); ok {
+		return "hl-kept-" + guest
+	}
+	return "hl-holder-" + guest
 }
 
 // attach moves the data disks back into the guest's VM, and verifies that they arrived. Then it

@@ -43,8 +43,8 @@ func (s *site) placeSnippet(ctx context.Context, req *agentv1.RunRequest, e step
 // whether the snippet is gone. It keeps a snippet that is not the guest's, is on shared storage, or is still in use.
 func (s *site) removeLeftSnippet(ctx context.Context, want *homelabv1.GuestWant, volid string, e step.Emit) (gone bool, err error) {
 	id := want.GetIdentity()
-	name, ours := mark.SnippetGuest(volid, id.GetFleet(), id.GetGeneration())
-	if !ours {
+	own := mark.OwnSnippet([]string{volid}, id.GetFleet(), id.GetGeneration())
+	if own.Volume == "" {
 		return false, nil
 	}
 	snip, st, err := s.unusedSnippet(ctx, volid)
@@ -60,7 +60,7 @@ func (s *site) removeLeftSnippet(ctx context.Context, want *homelabv1.GuestWant,
 		}
 	}
 	// The key goes last, because the planner takes it as the proof that this agent wrote the snippet.
-	return !st.GetShared(), s.guests.Keys.RemoveHostKeys(mark.HostKeyName(s.fleet, name, id.GetGeneration()), mark.HostKeyName(s.fleet, id.GetGuest(), id.GetGeneration()))
+	return !st.GetShared(), s.guests.Keys.RemoveHostKeys(own.HostKeyNames(s.fleet, id.GetGuest(), id.GetGeneration())...)
 }
 
 // unusedSnippet returns a snippet with its storage, or nil if a VM on this host may use it.

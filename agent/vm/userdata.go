@@ -87,7 +87,7 @@ func (s *site) snippetInUse(ctx context.Context, o *homelabv1.Observation, want 
 	if err != nil {
 		return nil, err
 	}
-	storage, name := pveparse.Snippet(mark.OwnSnippet(snippetVolume.FindAllString(string(config), -1), id.GetFleet(), id.GetGeneration()))
+	storage, name := pveparse.Snippet(mark.OwnSnippet(snippetVolume.FindAllString(string(config), -1), id.GetFleet(), id.GetGeneration()).Volume)
 	if name == "" {
 		return nil, nil
 	}

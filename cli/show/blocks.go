@@ -217,6 +217,9 @@ func stepLines(g *group) []line {
 	first := slices.Index(g.steps, leading(g.steps, d))
 	for i, s := range g.steps {
 		l := line{word: action.Name(s.GetAction()), text: s.GetReason(), lost: loss(s), late: i > first}
+		if s.GetWas() != "" {
+			l.word = renaming.Word
+		}
 		if i == first {
 			l.mark, l.word, l.colour, l.text = d.Mark, d.Word, d.colour(), g.reason(d)
 		}

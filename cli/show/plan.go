@@ -143,7 +143,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		return
 	}
 	sum, had := imageSums(p)
-	for _, d := range append(slices.Clone(effects), renaming) {
+	for _, d := range append(slices.Clone(effects), renaming, takingBack) {
 		switch d {
 		case changing:
 			continue

@@ -44,6 +44,7 @@ var (
 		Mark:  "~", Word: "undo", to: "the old system disk of %s to bring back", Did: "has its old system disk back", chain: true,
 	}
 	renaming   = &Effect{needs: of(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "rename", Did: "renamed"}
+	takingBack = &Effect{needs: of(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "take back", Did: "taken back"}
 	rejoining  = &Effect{needs: of(homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_JOIN), Mark: "!", Word: "rejoin", Did: "rejoined", chain: true}
 	restarting = &Effect{needs: of(homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_START), Mark: "~", Word: "restart", Did: "restarted"}
 	rollback   = plain(homelabv1.Action_ACTION_ROLLBACK)
@@ -123,6 +124,9 @@ func EffectOf(steps []*homelabv1.Step) *Effect {
 		}
 		if s.GetWas() != "" {
 			return renaming
+		}
+		if s.GetTakesBack() {
+			return takingBack
 		}
 	}
 	for _, d := range effects {
@@ -246,6 +250,9 @@ func wordsOf(s *homelabv1.Step) action.Info {
 	if s.GetWas() != "" {
 		i.Phase, i.Done = "renaming", renaming.Did
 	}
+	if s.GetTakesBack() {
+		i.Phase, i.Done = "taking back", takingBack.Did
+	}
 	if OnImage(s) { // the name of the image or template follows
 		i.Phase = i.ColumnPhase()
 	}
@@ -288,6 +295,11 @@ func KubectlAdvice(p *homelabv1.Plan) string {
 // Renames reports whether a plan renames a guest.
 func Renames(p *homelabv1.Plan) bool {
 	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetWas() != "" })
+}
+
+// TakesBack reports whether a plan takes a guest back.
+func TakesBack(p *homelabv1.Plan) bool {
+	return slices.ContainsFunc(p.GetSteps(), (*homelabv1.Step).GetTakesBack)
 }
 
 // Creates reports whether a plan creates a VM.

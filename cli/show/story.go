@@ -407,7 +407,7 @@ func (g *Progress) Effects() string {
 			continue
 		}
 		word, minor = d.Did, d.minor
-		if whole := EffectOf(g.Steps); whole == renaming && slices.Equal(d.needs, renaming.needs) {
+		if whole := EffectOf(g.Steps); (whole == renaming || whole == takingBack) && slices.Equal(d.needs, renaming.needs) {
 			word = whole.Did
 		}
 		if d == updating && !g.restarts() && !changing.in(g.Done) {

@@ -84,6 +84,17 @@ func (d *disks) fillKeeper(ctx context.Context, s *homelabv1.Step, req *agentv1.
 	return err
 }
 
+// renamesHolder reports whether a step renames a holder or keeper VM.
+func renamesHolder(s *homelabv1.Step) bool { return s.GetWas() != "" && s.GetHolderVmid() != 0 }
+
+// fillRename adds the old and the new identity of a holder or keeper VM.
+func (d *disks) fillRename(s *homelabv1.Step, req *agentv1.RunRequest) error {
+	if req.Renamed, req.Holder = d.run.fleet.Signer.Renamed(d.observedHolder(s), s.GetWas(), s.GetGuest()); req.GetHolder() == nil {
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d on %s does not keep a disk of %s", s.GetHolderVmid(), s.GetHost(), s.GetWas())
+	}
+	return nil
+}
+
 // observedHolder returns the holder or keeper VM that a step names, as observed when the run began, or nil.
 func (d *disks) observedHolder(s *homelabv1.Step) *homelabv1.VirtualMachine {
 	return fleet.VMOf(d.run.state.Hosts[s.GetHost()], records.Guest{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid()})

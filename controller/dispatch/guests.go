@@ -49,6 +49,15 @@ func (g *guestRecords) updateManaged(ctx context.Context, name string, change fu
 	return g.update(ctx, name, change)
 }
 
+// put stores the record of a VM that exists.
+func (g *guestRecords) put(ctx context.Context, rec records.Guest) error {
+	err := g.run.fleet.Store.Guests.Put(ctx, g.run.lock, rec)
+	if err == nil {
+		g.byName.set(rec.Name, rec)
+	}
+	return err
+}
+
 func (g *guestRecords) forget(ctx context.Context, name string) error {
 	g.byName.delete(name)
 	return g.run.fleet.Store.Guests.Forget(ctx, g.run.lock, name)

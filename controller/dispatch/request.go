@@ -32,6 +32,9 @@ func (d *Dispatcher) Request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 		return req, nil
 	case action.VM, action.Cluster, action.Etcd:
 	}
+	if renamesHolder(s) {
+		return req, d.disks.fillRename(s, req)
+	}
 	w, err := d.preflight.check(ctx, s)
 	if err != nil {
 		return nil, err
@@ -74,6 +77,9 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 	case homelabv1.Action_ACTION_ADOPT:
 		if s.GetWas() != "" {
 			rec.Name = s.GetWas()
+			req.Renamed = d.run.fleet.Signer.Identity(rec)
+		} else if _, generation, ok := olderCopy(d.run, s); ok {
+			rec.Generation = generation
 			req.Renamed = d.run.fleet.Signer.Identity(rec)
 		}
 	case homelabv1.Action_ACTION_MIGRATE:

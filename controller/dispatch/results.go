@@ -45,6 +45,9 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 		return nil
 	case action.VM, action.Cluster:
 	}
+	if renamesHolder(s) {
+		return rs.recordCarried(ctx, s)
+	}
 	old, known := rs.guests.lookup(guest)
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_ROLLBACK, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM,
@@ -96,6 +99,20 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 	default:
 	}
 	return rs.recordGuest(ctx, s, l, old)
+}
+
+// recordCarried gives the record of a deleted guest the new name that the VM with its disks has got.
+func (rs *Results) recordCarried(ctx context.Context, s *homelabv1.Step) error {
+	old, known := rs.guests.lookup(s.GetWas())
+	if !known {
+		return nil
+	}
+	if old.UUID != "" && rs.guests.get(s.GetGuest()).UUID == "" {
+		if err := rs.guests.put(ctx, old.Renamed(s.GetGuest())); err != nil {
+			return err
+		}
+	}
+	return rs.guests.forget(ctx, s.GetWas())
 }
 
 // recordFreed notes that a guest's kept disk or holder is gone. With the holder of a deleted guest go all its data disks.
@@ -187,7 +204,7 @@ func (rs *Results) recordEffect(rec *records.Guest, s *homelabv1.Step) {
 			rec.Inside = inside
 		}
 	case homelabv1.Action_ACTION_ADOPT:
-		if rec.Applied == nil {
+		if rec.Applied == nil && !s.GetTakesBack() {
 			recordApplied(r, s, rec)
 		}
 	case homelabv1.Action_ACTION_STOP:
@@ -228,12 +245,7 @@ func recordLearned(rec *records.Guest, a homelabv1.Action, l *agentv1.Learned, m
 	if len(l.GetMacs()) > 0 {
 		rec.MACs = l.GetMacs()
 	}
-	if len(l.GetHostKeys()) > 0 {
-		rec.HostKeys = l.GetHostKeys()
-	}
-	if l.GetMachineId() != "" {
-		rec.MachineID = l.GetMachineId()
-	}
+	recordSystem(rec, l)
 	if found := fleet.PlainAddresses(l.GetAddresses()); len(found) > 0 {
 		rec.Addresses = found
 	}
@@ -264,8 +276,6 @@ func recordLearned(rec *records.Guest, a homelabv1.Action, l *agentv1.Learned, m
 		rec.Joined, rec.Cordoned, rec.CordonManaged = false, false, false
 	case homelabv1.Action_ACTION_ATTACH:
 		rec.Holder = records.Holder{}
-	case homelabv1.Action_ACTION_ADOPT:
-		rec.User = l.GetUser()
 	default:
 	}
 	if !ready {
@@ -274,6 +284,17 @@ func recordLearned(rec *records.Guest, a homelabv1.Action, l *agentv1.Learned, m
 	rec.Recreating = false
 	if rec.ReadyAt.IsZero() {
 		rec.ReadyAt = now
+	}
+}
+
+// recordSystem writes into rec what the agent has read from the guest's system disk.
+func recordSystem(rec *records.Guest, l *agentv1.Learned) {
+	rec.MachineID, rec.NodeName, rec.User = cmp.Or(l.GetMachineId(), rec.MachineID), cmp.Or(l.GetNodeName(), rec.NodeName), cmp.Or(l.GetUser(), rec.User)
+	if len(l.GetHostKeys()) > 0 {
+		rec.HostKeys = l.GetHostKeys()
+	}
+	if disk := (records.DiskOf{UUID: l.GetDiskUuid(), Generation: l.GetDiskGeneration()}); disk.UUID != "" && disk != rec.SystemDiskOf(rec.UUID, rec.Generation) {
+		rec.Disk, rec.Image, rec.ImageSHA256 = disk, "", ""
 	}
 }
 

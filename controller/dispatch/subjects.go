@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/mark"
 )
 
 // subjects finds the record of the guest that a step is about, and refuses a step that names another VM.
@@ -120,11 +121,8 @@ func (su *subjects) renamed(ctx context.Context, s *homelabv1.Step) (records.Gue
 	if !ok || old.UUID != s.GetUuid() || old.VMID != s.GetVmid() {
 		return old, errdefs.Errorf(errdefs.ErrRefused, "guest %s is not recorded as VM %d (%s)", s.GetWas(), s.GetVmid(), s.GetUuid())
 	}
-	return su.guests.change(ctx, s.GetGuest(), func(rec *records.Guest) error {
-		*rec = old
-		rec.Name = s.GetGuest()
-		return nil
-	})
+	rec := old.Renamed(s.GetGuest())
+	return rec, su.guests.put(ctx, rec)
 }
 
 // recordIntent stores, before a step is sent, that the step is part of a recreation, or stops the guest on purpose.
@@ -144,10 +142,22 @@ func (su *subjects) recordIntent(ctx context.Context, s *homelabv1.Step) error {
 	return nil
 }
 
+// olderCopy returns the VM of an adoption and the generation in its mark, if that is earlier than the step's.
+func olderCopy(r *run, s *homelabv1.Step) (vm *homelabv1.VirtualMachine, generation int32, ok bool) {
+	vm = fleet.VMOf(r.state.Hosts[s.GetHost()], records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()})
+	m, err := mark.Parse(vm.GetMark())
+	return vm, m.Generation, s.GetTakesBack() && err == nil && m.Generation < s.GetGeneration()
+}
+
 // adoptedRecord returns the record for a VM that is adopted as it is. old is the guest's present record, if any.
 func adoptedRecord(r *run, s *homelabv1.Step, old records.Guest) records.Guest {
-	if s.GetGeneration() > 0 && old.Generation == s.GetGeneration() && old.Host == s.GetHost() && old.VMID == s.GetVmid() && old.UUID == s.GetUuid() {
-		// The VM only lost its mark. The caller may change Inside while other steps read the cached record.
+	if vm, generation, ok := olderCopy(r, s); ok {
+		rec := r.fleet.RecordOf(r.sp, s.GetGuest(), s.GetHost(), vm, s.GetGeneration(), old)
+		rec.Disk, rec.HostKeys = records.DiskOf{UUID: rec.UUID, Generation: generation}, old.KeptHostKeys[generation]
+		return rec
+	}
+	if (s.GetGeneration() > 0 || s.GetTakesBack()) && old.Generation == s.GetGeneration() && old.Host == s.GetHost() && old.VMID == s.GetVmid() && old.UUID == s.GetUuid() {
+		// The VM is ours already. The caller may change Inside while other steps read the cached record.
 		old.Inside = maps.Clone(old.Inside)
 		return old
 	}

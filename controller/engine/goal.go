@@ -36,7 +36,7 @@ func nextRequest(req Request, p *homelabv1.Plan) (next Request, ok bool) {
 	next.Digest, next.Yes, next.AllParts, next.Options.Escalate = "", false, false, false
 	switch {
 	case req.Options.Op == nil:
-		return next, slices.ContainsFunc(p.GetSteps(), isRename)
+		return next, slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return isRename(s) || s.GetTakesBack() })
 	case req.is(assess.OpRecreateOutdated):
 		return next, len(p.GetSteps()) > 0 && len(postponedGuests(p)) > 0
 	case req.is(assess.OpRestore, assess.OpForgetCluster):
@@ -76,7 +76,7 @@ func (r *run) nextPart(w fleet.State, p *homelabv1.Plan) *part {
 	if r.number == 1 {
 		next.confirmed = p.GetNext()
 	}
-	// A rename without other changes needs no second run.
+	// A rename or a take-back without other changes needs no second run.
 	if r.req.Options.Op == nil && len(p.GetNext().GetPreview().GetSteps()) == 0 && len(r.makePlan(req.Spec, w).GetSteps()) == 0 {
 		return nil
 	}

@@ -23,17 +23,23 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 	}
 	for _, name := range w.CorrectedGuests {
 		rec := w.Guests[name]
-		kept, err := r.fleet.Store.Guests.Change(ctx, r.lock, name, func(g *records.Guest) error {
-			if rec.UUID == "" { // only the guest's holder VM was found
+		if rec.UUID != "" {
+			err = r.fleet.Store.Guests.Put(ctx, r.lock, rec)
+		} else { // only the guest's holder VM was found
+			w.Guests[name], err = r.fleet.Store.Guests.Change(ctx, r.lock, name, func(g *records.Guest) error {
 				rec.Generation = g.Generation
-			}
-			*g = rec
-			return nil
-		})
+				*g = rec
+				return nil
+			})
+		}
 		if err != nil {
 			return err
 		}
-		w.Guests[name] = kept
+	}
+	for _, name := range w.FormerNames {
+		if err := r.fleet.Store.Guests.Forget(ctx, r.lock, name); err != nil {
+			return err
+		}
 	}
 	for _, name := range w.CorrectedImages {
 		if err := r.fleet.Store.Images.Put(ctx, r.lock, w.Images[name]); err != nil {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
@@ -43,35 +44,51 @@ func (e *Engine) addNextPart(ctx context.Context, req Request, w fleet.State, p 
 // assumeRenamed returns the state as if the renames of p were done.
 func (e *Engine) assumeRenamed(ctx context.Context, sp *spec.Spec, w fleet.State, p *homelabv1.Plan) fleet.State {
 	renames := slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool { return !isRename(s) })
+	if len(renames) == 0 {
+		return w
+	}
 	// An agent checks a guest from inside only under the name in its mark, and w has no checks under the old names.
 	old := *sp
 	old.Guests = maps.Clone(sp.Guests)
 	for _, s := range renames {
-		g := *sp.Guests[s.GetGuest()]
-		g.Name, g.Was = s.GetWas(), ""
-		old.Guests[g.Name] = &g
-		delete(old.Guests, s.GetGuest())
+		if s.GetHolderVmid() == 0 {
+			g := *sp.Guests[s.GetGuest()]
+			g.Name, g.Was = s.GetWas(), ""
+			old.Guests[g.Name] = &g
+			delete(old.Guests, s.GetGuest())
+		}
 	}
 	w = e.fleet.Survey(ctx, &old, w.Stored, nil, false)
 	for _, s := range renames {
-		rec := w.Guests[s.GetWas()]
-		rec.Name = s.GetGuest()
-		w.Guests[rec.Name] = rec
+		if rec, ok := w.Guests[s.GetWas()]; ok && (s.GetHolderVmid() == 0 || w.Guests[s.GetGuest()].UUID == "") {
+			w.Guests[s.GetGuest()] = rec.Renamed(s.GetGuest())
+		}
 		delete(w.Guests, s.GetWas())
-
-		host, id := w.Hosts[s.GetHost()], e.fleet.Signer.Identity(rec)
-		host.Observation, host.Looks = proto.CloneOf(host.Observation), maps.Clone(host.Looks)
-		if vm := fleet.VMOf(host, rec); vm != nil {
-			vm.Name, vm.Mark = rec.Name, id.GetMark()
-		}
-		if look := proto.CloneOf(host.Looks[s.GetWas()]); look != nil {
-			look.Identity, host.Looks[rec.Name] = id, look
-			delete(host.Looks, s.GetWas())
-		}
-		w.Hosts[s.GetHost()] = host
+		w.Hosts[s.GetHost()] = e.hostAfterRename(w.Hosts[s.GetHost()], s, w.Guests[s.GetGuest()])
 	}
 	e.fleet.TrackGuests(ctx, sp, &w, false)
 	return w
+}
+
+// hostAfterRename returns the state of a host as if a step had renamed its VM. rec is the guest's new record.
+func (e *Engine) hostAfterRename(host fleet.HostState, s *homelabv1.Step, rec records.Guest) fleet.HostState {
+	host.Observation, host.Looks = proto.CloneOf(host.Observation), maps.Clone(host.Looks)
+	vm := fleet.VMOf(host, records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()})
+	if vm == nil {
+		return host
+	}
+	if s.GetHolderVmid() != 0 {
+		_, id := e.fleet.Signer.Renamed(vm, s.GetWas(), s.GetGuest())
+		vm.Mark = id.GetMark()
+		return host
+	}
+	id := e.fleet.Signer.Identity(rec)
+	vm.Name, vm.Mark = rec.Name, id.GetMark()
+	if look := proto.CloneOf(host.Looks[s.GetWas()]); look != nil {
+		look.Identity, host.Looks[rec.Name] = id, look
+		delete(host.Looks, s.GetWas())
+	}
+	return host
 }
 
 // renamePreview returns the steps of whole that the first part does not run, and the notes about the renamed guests.

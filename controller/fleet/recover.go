@@ -1,6 +1,8 @@
 package fleet
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -13,6 +15,40 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
+// recoverNames moves records to the name in the mark of their VM. The names differ if a rename was interrupted, or if
+// the records or the VM are from before a rename. The record stays under a name of the Spec as well, so that the
+// planner creates no second VM for it.
+func (f *Fleet) recoverNames(sp *spec.Spec, w *State) {
+	type vmKey struct {
+		vmid int32
+		uuid string
+	}
+	verify, marked := assess.VerifyWith(f.Signer.Key, f.Name), map[vmKey]mark.Mark{}
+	for _, host := range sp.HostNames() {
+		for _, vm := range w.Hosts[host].Observation.GetVms() {
+			if m, err := mark.Parse(vm.GetMark()); err == nil && Answers(w.Hosts[host]) && verify(vm, m.Guest).Ours {
+				marked[vmKey{vm.GetVmid(), vm.GetUuid()}] = m
+			}
+		}
+	}
+	for _, old := range slices.Sorted(maps.Keys(w.Guests)) {
+		rec := w.Guests[old]
+		m := marked[vmKey{rec.VMID, rec.UUID}]
+		name := m.Guest
+		if name == "" || name == old {
+			continue
+		}
+		if w.Guests[name].UUID == "" && rec.Generation <= m.Generation {
+			w.Guests[name] = rec.Renamed(name)
+			w.CorrectedGuests = append(w.CorrectedGuests, name)
+		}
+		if sp.Guests[old] == nil {
+			delete(w.Guests, old)
+			w.FormerNames = append(w.FormerNames, old)
+		}
+	}
+}
+
 // recoverGuests corrects the records of guests from the VMs with our verified mark: a record may be missing, or
 // name another VM or host. It returns the hosts to observe again.
 func (f *Fleet) recoverGuests(sp *spec.Spec, w *State) map[string]bool {
@@ -21,27 +57,39 @@ func (f *Fleet) recoverGuests(sp *spec.Spec, w *State) map[string]bool {
 		if g.VM == nil {
 			continue
 		}
-		rec, known := w.Guests[g.Name]
-		if known && rec.UUID == g.VM.GetUuid() && rec.VMID == g.VM.GetVmid() && rec.Generation == g.Generation && rec.Host != g.Want.Host {
+		rec := w.Guests[g.Name]
+		switch {
+		case rec.UUID != "" && rec.Generation > g.Generation:
+			continue // the VM is an older copy, or its successor is about to be created
+		case rec.UUID != g.VM.GetUuid() || rec.Generation < g.Generation:
+			rec = f.RecordOf(sp, g.Name, g.Want.Host, g.VM, g.Generation, rec)
+		case rec.Host != g.Want.Host:
 			rec.MovedFrom, rec.Host = rec.Host, g.Want.Host // Proxmox moved the VM, and the Spec agrees
-			w.Guests[g.Name] = rec
-			w.CorrectedGuests = append(w.CorrectedGuests, g.Name)
-			again[rec.Host] = true
+		case !slices.Contains(w.CorrectedGuests, g.Name): // recoverNames has not moved it
 			continue
 		}
-		// A record of a later generation stays, because that VM may be about to be created.
-		if known && rec.UUID != "" && (rec.UUID == g.VM.GetUuid() && rec.Generation >= g.Generation || rec.Generation > g.Generation) {
-			continue
-		}
-		w.Guests[g.Name] = records.Guest{
-			Name: g.Name, Host: g.Want.Host, VMID: g.VM.GetVmid(), UUID: g.VM.GetUuid(), Generation: g.Generation,
-			MACs: g.VM.GetMacs(), MemoryBytes: g.VM.GetMemoryBytes(), Addresses: g.VM.GetAddresses(), Holder: rec.Holder,
-			NodeName: g.Want.NodeName(), Role: RoleOf(g.Want), DataDisks: AttachedDisks(DataDisks(sp, g.Want), g.VM),
-		}
+		w.Guests[g.Name] = rec
 		w.CorrectedGuests = append(w.CorrectedGuests, g.Name)
-		again[g.Want.Host] = again[g.Want.Host] || g.VM.GetPower() == homelabv1.Power_POWER_RUNNING
+		again[rec.Host] = again[rec.Host] || g.VM.GetPower() == homelabv1.Power_POWER_RUNNING
 	}
 	return again
+}
+
+// RecordOf returns the record of a VM that has our mark, as far as the VM shows it. Of old, the guest's record until now,
+// only the VMs that keep its disks stay. What is inside the guest is read at the next check, or through its guest agent.
+func (f *Fleet) RecordOf(sp *spec.Spec, name, host string, vm *homelabv1.VirtualMachine, generation int32, old records.Guest) records.Guest {
+	rec := records.Guest{
+		Name: name, Host: host, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: generation,
+		MACs: vm.GetMacs(), MemoryBytes: vm.GetMemoryBytes(), Addresses: vm.GetAddresses(),
+		Holder: old.Holder, Keeper: old.Keeper, KeptHostKeys: old.KeptHostKeys, EtcdMembers: old.EtcdMembers,
+	}
+	if sp.Guests[name] != nil {
+		g := *sp.Guests[name]
+		// The VM's snippet has the name that it was created with, and a rename does not change its hostname.
+		g.Host, g.Name = host, cmp.Or(mark.OwnSnippet(vm.GetSnippets(), f.Name, generation).Guest, name)
+		rec.NodeName, rec.Role, rec.DataDisks = g.NodeName(), RoleOf(&g), AttachedDisks(DataDisks(sp, &g), vm)
+	}
+	return rec
 }
 
 // recoverHolders adds the holder VMs that were found by their marks to the records of their guests. If the guest
@@ -86,10 +134,7 @@ func (f *Fleet) recoverDropped(sp *spec.Spec, w *State) {
 				continue
 			}
 			if owner := verify(vm, m.Guest); owner.Ours {
-				w.Guests[m.Guest] = records.Guest{
-					Name: m.Guest, Host: host, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: owner.Generation,
-					MACs: vm.GetMacs(), MemoryBytes: vm.GetMemoryBytes(), Addresses: vm.GetAddresses(), Holder: w.Guests[m.Guest].Holder,
-				}
+				w.Guests[m.Guest] = f.RecordOf(sp, m.Guest, host, vm, owner.Generation, w.Guests[m.Guest])
 				w.CorrectedGuests = append(w.CorrectedGuests, m.Guest)
 			}
 		}

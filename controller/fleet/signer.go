@@ -29,3 +29,23 @@ func (s Signer) Identity(g records.Guest) *homelabv1.Identity {
 func (s Signer) Holder(g records.Guest) *homelabv1.Identity {
 	return s.Identity(records.Guest{Name: assess.HolderName(g.Name), VMID: g.Holder.VMID, UUID: g.Holder.UUID, Generation: g.Holder.Generation})
 }
+
+// Renamed returns the identities of a holder or keeper VM before and after its guest gets a new name. Both are nil if
+// the VM does not keep disks of the guest that was called was.
+func (s Signer) Renamed(vm *homelabv1.VirtualMachine, was, name string) (before, after *homelabv1.Identity) {
+	m, err := mark.Parse(vm.GetMark())
+	rec := records.Guest{Name: m.Guest, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: m.Generation}
+	before = s.Identity(rec)
+	switch kept, keeps := mark.KeptOf(m.Guest); {
+	case err != nil || before.GetMark() != vm.GetMark():
+		return nil, nil
+	case keeps && kept.Guest == was:
+		kept.Guest = name
+		rec.Name = kept.Name()
+	case m.Guest == assess.HolderName(was):
+		rec.Name = assess.HolderName(name)
+	default:
+		return nil, nil
+	}
+	return before, s.Identity(rec)
+}

@@ -60,7 +60,9 @@ type State struct {
 	// CorrectedGuests names the records that the observations corrected, for example from a mark, or because a
 	// step's result was lost. The corrections are not stored yet.
 	CorrectedGuests []string
-	// CorrectedImages names such records of images.
+	// FormerNames are the names whose stored records belong to a VM with another name by now.
+	FormerNames []string
+	// CorrectedImages names the corrected records of images.
 	CorrectedImages []string
 	Hosts           map[string]HostState // every host of the Spec, and the spare targets
 	external        *homelabv1.K3SLook
@@ -133,12 +135,6 @@ func (f *Fleet) Observe(ctx context.Context, sp *spec.Spec, ask Request, keep bo
 	if mem.LastSpec, err = f.LastSpec(ctx); err != nil {
 		return State{}, err
 	}
-	// Drop the old record of a rename that was interrupted after the VM got its new name.
-	maps.DeleteFunc(mem.Guests, func(name string, old records.Guest) bool {
-		return sp.Guests[name] == nil && slices.ContainsFunc(sp.GuestNames(), func(now string) bool {
-			return sp.Guests[now].Was == name && old.UUID != "" && mem.Guests[now].UUID == old.UUID
-		})
-	})
 	if mem.ReplacedSpec(sp) != nil {
 		mem.Cluster = mem.inactiveSpecs[sp.Name].Cluster // the stored cluster belongs to the other Spec
 	}
@@ -162,6 +158,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	}
 	w.Hosts = f.Observer.Observe(ctx, targets)
 
+	f.recoverNames(sp, &w)
 	again := f.recoverGuests(sp, &w)
 	if len(again) > 0 {
 		there = byHost(w.Guests)

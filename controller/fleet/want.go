@@ -73,7 +73,7 @@ func (s Signer) GuestWant(sp *spec.Spec, rec records.Guest) (*homelabv1.GuestWan
 		CloudInitTimeout: durationpb.New(g.Timeouts.CloudInit),
 		JoinTimeout:      durationpb.New(g.Timeouts.Join),
 		HostKeys:         rec.HostKeys, MachineId: rec.MachineID, KnownAddresses: rec.Addresses,
-		DiskUuid: rec.Disk.UUID, DiskGeneration: rec.Disk.Generation,
+		DiskUuid: rec.Disk.UUID, DiskGeneration: rec.Disk.Generation, TakesBack: !rec.Fresh(),
 		ReserveMemoryBytes: host.Reserve.Memory, K3S: g.K3s != nil,
 		OwnCni: sp.OwnCNI(), Proxy: sp.ProxyOf(g),
 	}, nil

@@ -25,7 +25,7 @@ func RefusesSpec(p *homelabv1.Plan, want assess.Want, seen assess.Seen, now time
 	refusedBefore := refusals(before)
 	return len(before.GetSteps()) == 0 && slices.ContainsFunc(refused, func(name string) bool {
 		if st.Spec.Guests[name] != nil {
-			if g := st.Guest(name); g.Host != nil && (g.Condition.Health == assess.Unwell || g.VM == nil && st.Conflict(g).Blocks()) {
+			if g := st.Guest(name); g.Host != nil && (g.Condition.Health == assess.Unwell || g.VM == nil && !st.AwaitsRename(g) && st.Conflict(g).Blocks()) {
 				return false
 			}
 		}

@@ -26,6 +26,20 @@ func (t GuestTable) All(ctx context.Context) (map[string]records.Guest, error) {
 // 0 is always allowed: it belongs to an adopted VM, which has its own uuid, and counting restarts from it. If lock
 // is not nil and was lost, Change returns ErrLockLost.
 func (t GuestTable) Change(ctx context.Context, lock *Lock, name string, change func(g *records.Guest) error) (records.Guest, error) {
+	return t.change(ctx, lock, name, false, change)
+}
+
+// Put stores the record of a VM that exists. It accepts any generation: the VM may be older than the name's last one,
+// because it was restored from a backup or had another name.
+func (t GuestTable) Put(ctx context.Context, lock *Lock, rec records.Guest) error {
+	_, err := t.change(ctx, lock, rec.Name, true, func(g *records.Guest) error {
+		*g = rec
+		return nil
+	})
+	return err
+}
+
+func (t GuestTable) change(ctx context.Context, lock *Lock, name string, exists bool, change func(g *records.Guest) error) (records.Guest, error) {
 	record, counter := "guests/"+name, "generations/"+name
 	for range changeAttempts {
 		old, err := t.db.get(ctx, record)
@@ -51,7 +65,7 @@ func (t GuestTable) Change(ctx context.Context, lock *Lock, name string, change 
 		if err := change(&g); err != nil {
 			return records.Guest{}, err
 		}
-		if g.Generation < least && g.Generation != 0 {
+		if g.Generation < least && g.Generation != 0 && !exists {
 			return records.Guest{}, errdefs.Errorf(errdefs.ErrRefused, "store: guest %s had generation %d already, it cannot become %d", name, least, g.Generation)
 		}
 		data, err := json.Marshal(g)

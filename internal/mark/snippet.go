@@ -27,22 +27,32 @@ func HostKeyOf(name, fleet string) (guest string, generation int32, ok bool) {
 
 var snippetVolume = regexp.MustCompile(`^[\w.-]+:snippets/hl-([\w.-]+)-(\d+)\.yaml$`)
 
-// SnippetGuest returns the guest's name in the volume of a snippet of that fleet and generation. A renamed guest
-// keeps its snippet, so this can be an earlier name.
-func SnippetGuest(volid, fleet string, generation int32) (guest string, ok bool) {
-	m := snippetVolume.FindStringSubmatch(volid)
-	if m == nil || m[2] != strconv.Itoa(int(generation)) {
-		return "", false
-	}
-	return strings.CutPrefix(m[1], fleet+"-")
+// Snippet is a file with our user-data. A VM keeps the snippet that it was created with, so Guest and Generation are
+// those at its creation: a rename changes the guest's name, and the adoption of an older copy its generation.
+type Snippet struct {
+	Volume     string
+	Guest      string
+	Generation int32
 }
 
-// OwnSnippet returns the one of a VM's snippets that holds our user-data, or "".
-func OwnSnippet(volids []string, fleet string, generation int32) string {
+// OwnSnippet returns the one of a VM's snippets that holds our user-data, or the zero Snippet. generation is the VM's.
+// An adopted VM has no such snippet, even if it is a clone that names one.
+func OwnSnippet(volids []string, fleet string, generation int32) Snippet {
 	for _, volid := range volids {
-		if _, ok := SnippetGuest(volid, fleet, generation); ok {
-			return volid
+		m := snippetVolume.FindStringSubmatch(volid)
+		if m == nil {
+			continue
+		}
+		guest, ours := strings.CutPrefix(m[1], fleet+"-")
+		if n, err := strconv.ParseInt(m[2], 10, 32); ours && err == nil && n > 0 && int32(n) <= generation {
+			return Snippet{Volume: volid, Guest: guest, Generation: int32(n)}
 		}
 	}
-	return ""
+	return Snippet{}
+}
+
+// HostKeyNames returns the names under which an agent may store the snippet's host key. An agent that wrote the snippet
+// again after a rename used the guest's name and generation at that time.
+func (s Snippet) HostKeyNames(fleet, guest string, generation int32) []string {
+	return []string{HostKeyName(fleet, s.Guest, s.Generation), HostKeyName(fleet, guest, generation)}
 }

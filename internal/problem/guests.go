@@ -142,6 +142,8 @@ func symptomOf(g *controllerv1.GuestStatus) symptom {
 		return symptom{kind: GuestAbsent, title: "%s is not complete", fix: act("to finish it", Apply)}
 	case "ssh-refused":
 		return symptom{SSHRefused, "%s refuses SSH", []string{"SSH refuses the connection"}, sshFix(g), hlctl("if that does not help", "guests logs", name)}
+	case "locked-out":
+		return symptom{kind: SSHRefused, title: "homelab has no access to %s", fix: act("to take it back", Apply)}
 	case "wrong-machine":
 		fix := onHost(g.GetHost(), "to see its MAC", strings.Join(append([]string{"ip neigh show"}, g.GetAddresses()[:min(1, len(g.GetAddresses()))]...), " "))
 		return symptom{kind: WrongMachine, title: "Another machine has the address of %s", said: []string{"another machine answers at its address"}, fix: fix}

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -36,7 +35,8 @@ func TestAGuestWithoutK3sIsRenamed(t *testing.T) {
 	named("files")
 }
 
-// The VM of a renamed guest still names the user-data of its old name, and Proxmox does not migrate that file.
+// One apply renames a guest and moves it. The VM of a renamed guest still names the user-data of its old name, and Proxmox does
+// not migrate that file.
 func TestARenamedGuestMovesAndStartsAgain(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 2})
@@ -49,12 +49,8 @@ func TestARenamedGuestMovesAndStartsAgain(t *testing.T) {
 			delete(guests, "k3s-2")
 		})
 	}
-	l.mustTell(l.mustApply(on("pve1"), 3), "cannot be renamed and moved at once")
-	if r := l.hlctl("status"); !strings.Contains(strings.Join(strings.Fields(r.stdout), " "), "the Spec renames it to files") {
-		t.Errorf("the VM that runs is not shown: %s", r)
-	}
-	l.mustApply(on("pve2"), 0)
 	l.mustApply(on("pve1"), 0)
+	l.mustChangeNothing(on("pve1"))
 	l.mustDo(0, "guests", "restart", "files")
 	l.mustBeHealthy("k3s-1", "files")
 	userData := func() []string {

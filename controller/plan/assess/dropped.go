@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
@@ -120,4 +121,20 @@ func addressesOfDropped(st *State) map[string]string {
 		}
 	}
 	return at
+}
+
+// LeftBehind returns the VMs that still keep disks of a guest under the name in its key "was". It omits a holder whose
+// disks would compete with those that the guest has by now.
+func (st *State) LeftBehind(g *Guest) (kept []KeptDisk, holders []inventory.Place) {
+	was := g.Want.Was
+	if was == "" || st.Want.OfOthers[was] || st.Spec.Guests[was] != nil || len(st.Fleet.Ours[was]) > 0 && !st.AwaitsRename(g) {
+		return nil, nil
+	}
+	for _, p := range st.Fleet.Ours[HolderName(was)] {
+		taken := slices.ContainsFunc(p.VM.GetDisks(), func(d *homelabv1.Disk) bool { return DiskIn(g.VM.GetDisks(), d.GetSlot()) })
+		if !taken && len(st.Fleet.Ours[HolderName(g.Name)]) == 0 {
+			holders = append(holders, p)
+		}
+	}
+	return st.KeptOf(was), holders
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -126,7 +128,7 @@ func (g *Guest) FullyRecorded() bool {
 
 // NeverBooted reports whether the record proves that the VM has not booted yet. Such a VM has no k3s.
 func (g *Guest) NeverBooted() bool {
-	return g.FullyRecorded() && g.Record.MachineID == "" && !g.Record.Joined
+	return g.FullyRecorded() && g.Record.Fresh()
 }
 
 // NeverJoined reports whether the record proves that the guest was never in the cluster.
@@ -146,6 +148,29 @@ func (g *Guest) WasHealthy() bool {
 // edit the VM's notes in Proxmox.
 func (g *Guest) LostMark(host string, vm *homelabv1.VirtualMachine) bool {
 	return vm.GetMark() == "" && vm.GetUuid() != "" && g.Record.Generation > 0 && g.Record.UUID == vm.GetUuid() && g.Record.VMID == vm.GetVmid() && g.Record.Host == host
+}
+
+// OlderCopy reports whether the VM has an earlier generation than the record, as after the restore of a backup.
+func (g *Guest) OlderCopy() bool {
+	return g.VM != nil && g.Record.UUID != "" && g.Record.Generation > g.Owner.Generation
+}
+
+// WhyLockedOut says why the agent of its host cannot work in a running guest, if the guest agent can repair that.
+// Otherwise it returns "".
+func (g *Guest) WhyLockedOut() string {
+	switch differs := g.Look.GetDiffers(); {
+	case !fact.IsYes(g.VM.GetGuestAgent()):
+		return ""
+	case len(differs) > 0:
+		return "the controller does not know its present " + human.Enumerate(differs)
+	case g.Look.GetSshWhy() != SSHAuth:
+		return ""
+	case g.Record.MovedFrom != "": // user-data admits only the agent that created the guest
+		return "Proxmox moved it here from " + g.Record.MovedFrom + ", and this host's agent has no access to it yet"
+	case g.NeverBooted(): // cloud-init has not added the key yet
+		return ""
+	}
+	return "it does not accept the SSH key of this host's agent"
 }
 
 // WithoutAbandoned removes the guest's abandoned VM from a list. A half-built clone already has the

@@ -153,7 +153,7 @@ func (r *Route) checkReplication() (stops string) {
 
 // checkSnippets makes sure that the Target can hold the files that the VM needs to start.
 func (r *Route) checkSnippets(fleet string) {
-	own := mark.OwnSnippet(r.g.VM.GetSnippets(), fleet, r.g.Generation)
+	own := mark.OwnSnippet(r.g.VM.GetSnippets(), fleet, r.g.Generation).Volume
 	for _, volid := range r.g.VM.GetSnippets() {
 		storage, name := pveparse.Snippet(volid)
 		there := r.g.Target.Storages[storage]

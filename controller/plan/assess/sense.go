@@ -28,6 +28,8 @@ const (
 	// These must last for timeouts.join, while the k3s API answers.
 	SignalK3sDown  Signal = "k3s-not-running"
 	SignalNotReady Signal = "node-not-ready"
+	// SignalLockedOut is repaired through the guest agent, and never leads to a restart.
+	SignalLockedOut Signal = "locked-out"
 	// These are shown, and never lead to a destruction.
 	SignalSSHRefused   Signal = "ssh-refused"
 	SignalWrongMachine Signal = "wrong-machine"
@@ -58,7 +60,7 @@ const (
 // allSignals are the faults that sense looks for. They keep their sightings while the guest cannot be observed.
 var allSignals = []Signal{
 	SignalStopped, SignalPaused, SignalIOError, SignalInternalError, SignalPanicked, SignalSilent, SignalK3sDown, SignalNotReady,
-	SignalSSHRefused, SignalWrongMachine, SignalCloudInit, SignalWrongAddress,
+	SignalLockedOut, SignalSSHRefused, SignalWrongMachine, SignalCloudInit, SignalWrongAddress,
 }
 
 // sense returns the signals of a guest that has a VM, the most important first. blind are the signals that
@@ -86,6 +88,8 @@ func sense(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 	}
 	look := g.Look
 	switch why := look.GetSshWhy(); {
+	case g.WhyLockedOut() != "":
+		add(SignalLockedOut, "%s", g.WhyLockedOut())
 	case fact.IsYes(look.GetSsh()):
 	case unexpectedAddress(st, g) != "":
 		add(SignalWrongAddress, "%s", unexpectedAddress(st, g))

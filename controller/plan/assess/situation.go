@@ -86,9 +86,9 @@ func situationOf(st *State, g *Guest) (Situation, block.Reason) {
 		}
 		return Absent, block.Reason{}
 	}
-	if g.Record.UUID == g.VM.GetUuid() && g.Record.Generation > g.Owner.Generation {
-		return Foreign, block.Refused(fmt.Sprintf("VM %d is an older copy of it (generation %d, the present one is %d), probably restored from a backup, and is not changed\nit may have the only copy of the guest's data: to keep its disks, clone it to another VMID in Proxmox. Once VMID %[1]d is free, hlctl apply creates the guest again",
-			g.VM.GetVmid(), g.Owner.Generation, g.Record.Generation))
+	if g.OlderCopy() {
+		return Foreign, block.Refused(fmt.Sprintf("VM %d is an older copy of it (generation %d, the present one is %d), probably restored from a backup, and is not changed\nto go on with this copy: hlctl guests adopt %s",
+			g.VM.GetVmid(), g.Owner.Generation, g.Record.Generation, g.Name))
 	}
 	return situationByPower(g.VM)
 }
@@ -166,6 +166,11 @@ func powerKnown(vm *homelabv1.VirtualMachine) bool {
 func (st *State) Conflict(g *Guest) block.Reason {
 	if vm := g.Host.VMs[g.Record.VMID]; vm != nil && g.LostMark(g.Host.Name, vm) {
 		return block.Refused(fmt.Sprintf("VM %d%s was created for it, but its mark is gone: somebody replaced the VM's notes\nto write it again: hlctl guests adopt %s --vmid %[1]d", vm.GetVmid(), InBrackets(vm.GetName()), g.Name))
+	}
+	for _, p := range st.Fleet.Used[g.Record.VMID] {
+		if p.Guest != "" && p.Guest != g.Name && p.Guest != g.Want.Was && p.VM.GetUuid() == g.Record.UUID {
+			return block.Refused(fmt.Sprintf("its VM %d on %s has the name %s now, so it is not created again\nin the Spec, rename it to %[3]s; to keep the name %[4]s, add \"was: %[3]s\" to it; then hlctl apply", p.VM.GetVmid(), p.Host, p.Guest, g.Name))
+		}
 	}
 	if named := st.Fleet.Named[g.Name]; len(named) > 0 {
 		p := named[0]

@@ -12,6 +12,7 @@
 //   - k3s is not running or the Node is not Ready, while the k3s API answers: timeouts.join
 //   - k3s is stopped, keeps crashing, or has expired certificates: at once
 //   - k3s has data that the cluster cannot use (stray.go): at once
+//   - the agent is locked out, and the guest agent answers: the guest is taken back at once
 //   - SSH is refused, another machine answers, cloud-init failed, wrong address: only reported
 //
 // The signals of k3s do not count while etcd is full.
@@ -78,8 +79,8 @@ func Of(want Want, seen Seen, now time.Time) *State {
 	for _, name := range st.Spec.GuestNames() {
 		g := specGuest(st, name)
 		st.Guests, st.byName[name] = append(st.Guests, g), g
-		if w := st.Spec.Guests[name]; w.K3s != nil {
-			st.byNode[w.NodeName()] = g
+		if st.Spec.Guests[name].K3s != nil {
+			st.byNode[g.Want.NodeName()] = g
 		}
 		if g.Want.IsServer() && g.Want.IsMember() {
 			st.Servers = append(st.Servers, g)

@@ -61,7 +61,7 @@ func AsRecorded(g *Guest) *Guest {
 func AdoptedFrom(g *Guest, h *inventory.Host, vm *homelabv1.VirtualMachine) *Guest {
 	next := *g
 	next.VM, next.Host, next.VMID, next.Owner = vm, h, vm.GetVmid(), inventory.Ownership{Ours: true}
-	if g.LostMark(h.Name, vm) {
+	if g.LostMark(h.Name, vm) || g.OlderCopy() {
 		next.Owner.Generation = g.Record.Generation
 	}
 	next.setIdentity()

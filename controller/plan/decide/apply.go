@@ -7,7 +7,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/fact"
 )
 
 // apply decides what makes the hosts match the Spec. The rules are listed by priority: a repair comes before a
@@ -57,11 +56,7 @@ type needs map[string]need
 
 // decideGuest decides what happens to one guest up to its boot.
 func decideGuest(p *planner, g *assess.Guest) need {
-	if p.AwaitsRename(g) {
-		rename(p, g)
-		return need{}
-	}
-	if rollBack(p, g).Blocks() {
+	if rename(p, g) || rollBack(p, g).Blocks() {
 		return need{}
 	}
 	switch {
@@ -73,8 +68,8 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		return move(p, g)
 	case g.Want.Standby():
 		return need{restart: changeSettings(p, g)}
-	case lacksAccess(g):
-		p.add(Decision{Guest: g, Kind: Adopt, Cause: Unhealthy, Reason: "Proxmox moved it here from " + g.Record.MovedFrom + ", and this host's agent has no access to it yet"})
+	case g.WhyLockedOut() != "" && !g.Host.Blocked.Blocks():
+		takeBack(p, g, Unhealthy, g.WhyLockedOut()+"; its mark proves that it is ours, so that is repaired through its guest agent")
 	case needsSettingAside(p, g) && !p.Want.Destroy[g.Name]:
 		if v := setAside(p, g, Unhealthy); v.Blocks() {
 			p.block(g, SetAside, v)
@@ -90,12 +85,6 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		return decideByHealth(p, g)
 	}
 	return need{}
-}
-
-// lacksAccess reports whether the agent of a guest's host cannot log in, because Proxmox moved the guest there.
-// User-data admits only the agent that created the guest. An adoption adds the new key through the guest agent.
-func lacksAccess(g *assess.Guest) bool {
-	return g.Record.MovedFrom != "" && g.Look.GetSshWhy() == assess.SSHAuth && fact.IsYes(g.VM.GetGuestAgent()) && !g.Host.Blocked.Blocks()
 }
 
 // decideByHealth repairs an unhealthy guest, and gives a healthy one its host and settings.
@@ -156,7 +145,7 @@ func verifyGuests(p *planner) {
 // needsVerify reports whether the verify commands are due: after any work on a running guest, and again after
 // they failed.
 func needsVerify(p *planner, g *assess.Guest) bool {
-	if len(g.Want.Verify) == 0 || g.Want.Standby() || p.leftAlone(g) {
+	if len(g.Want.Verify) == 0 || g.Want.Standby() || p.leftAlone(g) || p.has(g, TakeBack) {
 		return false
 	}
 	if p.acts(g) {

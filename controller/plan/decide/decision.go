@@ -40,6 +40,7 @@ const (
 	Forget // delete the record of a guest that has no VM
 	Undo   // give a guest its old system disk back
 	Adopt
+	TakeBack // repair the access to a VM of ours, and its record
 	Rename
 	Change // change settings that need no restart now
 	Attach // bring data disks back from the holder

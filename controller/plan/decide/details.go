@@ -17,10 +17,10 @@ type Details struct {
 	AwaitGuests []*assess.Guest
 	Precedes    Kind // the kind of decision that a Soak precedes
 	EtcdFull    bool // etcd takes no writes, so a Defrag or a Restart may pause the quorum, and waits for no Node
-	NewName     string
 	Changes     []*homelabv1.Change
 	Deletes     []string // the Kubernetes objects that leave the server's manifests
 
+	Renaming    *Renaming
 	Intent      *assess.Intent
 	Creation    *Creation
 	Departure   *Departure
@@ -38,6 +38,14 @@ type Details struct {
 	Freeing     *Freeing
 	Held        *assess.HolderState
 	Sweeping    *Sweeping
+}
+
+// Renaming names the VMs that get a guest's new name.
+type Renaming struct {
+	From, To string
+	VM       bool // the guest's own VM
+	Kept     []assess.KeptDisk
+	Holders  []inventory.Place
 }
 
 // Creation describes a new VM.

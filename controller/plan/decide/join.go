@@ -37,7 +37,7 @@ func joinMembers(p *planner, needs needs) {
 	if !p.ClusterExists {
 		if first, v := initCluster(p, members); first == nil {
 			for _, g := range members {
-				if !p.leftAlone(g) || p.acts(g) {
+				if (!p.leftAlone(g) || p.acts(g)) && !p.has(g, Rename, TakeBack) {
 					p.block(g, Join, v)
 				}
 			}
@@ -45,7 +45,7 @@ func joinMembers(p *planner, needs needs) {
 		}
 	}
 	joinAll(p, slices.DeleteFunc(members, func(g *assess.Guest) bool {
-		return p.has(g, Recreate) || p.joins(g) || needs[g.Name].follow != "" || needs[g.Name].newK3s
+		return p.has(g, Recreate, Rename, TakeBack) || p.joins(g) || needs[g.Name].follow != "" || needs[g.Name].newK3s
 	}))
 	noteSilentCluster(p)
 }

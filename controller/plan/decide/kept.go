@@ -3,6 +3,8 @@ package decide
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -72,9 +74,14 @@ func chooseKeeper(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk, why st
 	if vmid == 0 {
 		return nil, p.NoFreeVMID()
 	}
+	// The expiry is part of the name in the keeper's mark, and orders the disks of a guest, so no two have the same.
+	until := p.Now.Add(cmp.Or(g.Want.Keep, spec.DefaultKeep))
+	for slices.ContainsFunc(p.KeptOf(g.Name), func(k assess.KeptDisk) bool { return k.Until.Unix() == until.Unix() }) {
+		until = until.Add(time.Second)
+	}
 	return &homelabv1.KeptDisk{
 		Guest: g.Name, Host: g.Host.Name, Vmid: vmid, Slot: diskslot.System, Storage: disk.GetStorage(), SizeBytes: disk.GetSizeBytes(),
-		Until: timestamppb.New(p.Now.Add(cmp.Or(g.Want.Keep, spec.DefaultKeep))),
+		Until: timestamppb.New(until),
 	}, ""
 }
 
@@ -89,8 +96,8 @@ func freeKeptDisks(p *planner) {
 		if k.Until.After(p.Now) || inUse || p.Fleet.Hosts[k.Host].Blocked.Blocks() || p.Spec.Protected(int(vm.GetVmid())) {
 			continue
 		}
-		if g := p.Guest(k.Kept.Guest); g != nil && p.MissingSystemDisk(g) != nil {
-			continue // the guest's VM has no other system disk
+		if needsKept(p, k) {
+			continue
 		}
 		if more := besideSystemDisk(vm); more != "" {
 			p.noteHost(k.Host, block.Info(fmt.Sprintf("the old system disk of %s is not freed yet: VM %d, which keeps it, also holds %s\nmove that to another VM in Proxmox, then: hlctl apply",
@@ -99,4 +106,14 @@ func freeKeptDisks(p *planner) {
 		}
 		p.add(Decision{Kind: FreeKept, Cause: Cleanup, Reason: "its old system disk was kept in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})
 	}
+}
+
+// needsKept reports whether the VM of a kept disk's guest has no system disk. The guest may have a new name by now.
+func needsKept(p *planner, k assess.KeptDisk) bool {
+	if g := p.Guest(k.Kept.Guest); g != nil && p.MissingSystemDisk(g) != nil {
+		return true
+	}
+	return slices.ContainsFunc(p.guests, func(g *assess.Guest) bool {
+		return g.Want.Was == k.Kept.Guest && g.VM != nil && !assess.DiskIn(g.VM.GetDisks(), diskslot.System)
+	})
 }

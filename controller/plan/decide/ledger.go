@@ -158,6 +158,13 @@ func (l *ledger) frees(holder *homelabv1.VirtualMachine) bool {
 	return slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool { return d.Kind == FreeHolder && d.Held.VM == holder })
 }
 
+// renames reports whether the plan gives a holder its guest's new name.
+func (l *ledger) renames(holder *homelabv1.VirtualMachine) bool {
+	return slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool {
+		return d.Renaming != nil && slices.ContainsFunc(d.Renaming.Holders, func(at inventory.Place) bool { return at.VM == holder })
+	})
+}
+
 // leftAlone reports whether any decision for the guest is blocked.
 func (l *ledger) leftAlone(g *assess.Guest) bool {
 	return slices.ContainsFunc(l.byGuest[g.Name], func(d *Decision) bool { return d.Blocked.Blocks() })

@@ -12,7 +12,7 @@ import (
 )
 
 // adoptGuest takes over a VM that somebody else created. It writes the guest's mark into the VM, and gives the agent
-// access to it.
+// access to it. A VM that is ours is taken back.
 func adoptGuest(p *planner, g *assess.Guest) block.Reason {
 	op := p.Want.Operation
 	host, vmid := cmp.Or(op.Host, g.Want.Host), cmp.Or(op.VMID, int32(g.Want.VMID)) //nolint:gosec // checked by the Spec
@@ -24,12 +24,20 @@ func adoptGuest(p *planner, g *assess.Guest) block.Reason {
 		return block.Refused(fmt.Sprintf("the Spec wants it on %s, and the VM is on %s: correct guests.%s.host (%s)", g.Want.Host, host, g.Name, p.At("guests."+g.Name+".host")))
 	case h == nil || h.Obs == nil:
 		return block.Skipped("host " + host + " cannot be seen")
-	case len(p.Fleet.Ours[g.Name]) > 0 && (!g.Adopted() || op.VMID != 0 && op.VMID != g.VM.GetVmid()):
+	case len(p.Fleet.Ours[g.Name]) > 0 && (g.VM == nil || op.VMID != 0 && op.VMID != g.VM.GetVmid()):
 		return block.Refused("it already exists: " + assess.Places(p.Fleet.Ours[g.Name]))
+	case g.OlderCopy():
+		return adoptOlderCopy(p, g)
 	case g.Adopted():
 		v := mayChange(p, g)
 		if !v.Blocks() {
 			p.add(Decision{Guest: g, Kind: Adopt, Cause: Requested, Reason: "again: the agent's SSH key is put into the guest if it is not there, and its host keys are read"})
+		}
+		return v
+	case g.VM != nil:
+		v := cmp.Or(g.Blocked, mayChange(p, g))
+		if !v.Blocks() {
+			takeBack(p, g, Requested, "its SSH host keys and its hostname are read again, and the agent's SSH key is put into it if that is missing")
 		}
 		return v
 	case vmid == 0:
@@ -46,6 +54,37 @@ func adoptGuest(p *planner, g *assess.Guest) block.Reason {
 		p.note(g, block.Warning("differs from the Spec: "+strings.Join(d, ", ")))
 	}
 	p.add(Decision{Guest: g, Kind: Adopt, Cause: Requested, Reason: "a line is written into the VM's notes, and the agent's SSH key into the guest; nothing else is changed"})
+	return block.Reason{}
+}
+
+// takeBack reads a guest's identity again through its guest agent, and gives the agent access. The guest's other
+// changes follow in the next plan, which knows what is in the guest.
+func takeBack(p *planner, g *assess.Guest, cause Cause, reason string) {
+	p.add(Decision{Guest: g, Kind: TakeBack, Cause: cause, Reason: reason})
+}
+
+// adoptOlderCopy makes the VM of an earlier generation the guest's present one. Generations never decrease, so the VM
+// gets the mark of the recorded generation, and its disk counts as an earlier one, as after an undo.
+func adoptOlderCopy(p *planner, g *assess.Guest) block.Reason {
+	var f block.Reasons
+	f.Add(mayChange(p, g))
+	if g.Situation != assess.Foreign {
+		f.Add(g.Blocked)
+	}
+	if !g.Host.Obs.GetTakesBack() {
+		f.Refuse("the agent of %s is too old to take an older copy back: hlctl hosts upgrade", g.Host.Name)
+	}
+	if g.Record.UUID != g.VM.GetUuid() && len(p.Fleet.Unseen) > 0 {
+		f.Unknown("its present VM may be on a host that cannot be checked: %s", block.FewReasons(p.Fleet.Unseen, 3))
+	}
+	if v := f.Reason(); v.Blocks() {
+		return v
+	}
+	if !g.NotStopped() || g.Want.IsMember() {
+		p.note(g, block.Info("afterwards, to bring it into service: hlctl apply"))
+	}
+	takeBack(p, assess.AdoptedFrom(g, g.Host, g.VM), Requested,
+		fmt.Sprintf("VM %d, its copy of generation %d, gets the present mark, and its snippet if that is missing; its disks are not changed", g.VMID, g.Owner.Generation))
 	return block.Reason{}
 }
 

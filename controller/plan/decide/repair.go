@@ -166,6 +166,9 @@ func advice(p *planner, g *assess.Guest) string {
 		if g.Record.MovedFrom != "" {
 			return fmt.Sprintf("Proxmox moved it here from %s, and this host's agent has no access to it: start qemu-guest-agent in it, then hlctl apply", g.Record.MovedFrom)
 		}
+		if g.Look.GetSshWhy() == assess.SSHAuth && !g.NeverBooted() {
+			return fmt.Sprintf("it does not accept the SSH key of this host's agent: start qemu-guest-agent in it (qm terminal %d), then hlctl apply", g.VMID)
+		}
 		if fact.IsNo(g.VM.GetGuestAgent()) {
 			return fmt.Sprintf("its guest agent does not answer either, so it may be stuck in its boot; its console: qm terminal %d\nit is not recreated for that alone; to stop and start it: hlctl guests restart %s; to recreate it: hlctl guests recreate %[2]s", g.VMID, g.Name)
 		}

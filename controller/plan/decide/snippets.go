@@ -19,11 +19,11 @@ func placeSnippets(p *planner, _ assess.Operation) {
 	holders := snippetHolders(p)
 	for _, g := range p.State.Guests {
 		places := p.Fleet.Ours[g.Name]
-		if len(places) != 1 || places[0].VM.GetUuid() != g.Record.UUID || g.Situation == assess.InFlight || p.AwaitsRename(g) || p.Spec.Protected(int(g.Record.VMID)) {
+		if len(places) != 1 || places[0].VM.GetUuid() != g.Record.UUID || g.OlderCopy() || g.Situation == assess.InFlight || p.AwaitsRename(g) || p.Spec.Protected(int(g.Record.VMID)) {
 			continue
 		}
 		vm, h := places[0].VM, p.Fleet.Hosts[places[0].Host]
-		if volid := mark.OwnSnippet(vm.GetSnippets(), p.Want.Fleet, g.Record.Generation); volid != "" && vm.GetLock() != "migrate" && !h.Blocked.Blocks() {
+		if volid := mark.OwnSnippet(vm.GetSnippets(), p.Want.Fleet, g.Record.Generation).Volume; volid != "" && vm.GetLock() != "migrate" && !h.Blocked.Blocks() {
 			placeSnippet(p, assess.AsFound(g, places[0]), SnippetWork{Volume: volid, VMHost: h}, holders[volid])
 		}
 	}
@@ -75,12 +75,10 @@ func placeSnippet(p *planner, g *assess.Guest, work SnippetWork, holders []*inve
 // hasLeft reports whether a host's own agent wrote the snippet there, and no VM there uses it. A copy that a person
 // has made stays.
 func hasLeft(p *planner, g *assess.Guest, h *inventory.Host, volid string) bool {
-	was, _ := mark.SnippetGuest(volid, p.Want.Fleet, g.Generation)
-	wrote := func(guest string) bool {
-		return slices.Contains(h.Obs.GetHostKeys(), mark.HostKeyName(p.Want.Fleet, guest, g.Generation))
-	}
+	keys := mark.OwnSnippet([]string{volid}, p.Want.Fleet, g.Generation).HostKeyNames(p.Want.Fleet, g.Name, g.Generation)
+	wrote := func(key string) bool { return slices.Contains(h.Obs.GetHostKeys(), key) }
 	uses := func(vm *homelabv1.VirtualMachine) bool {
 		return !fact.IsYes(vm.GetReadable()) || slices.Contains(vm.GetSnippets(), volid)
 	}
-	return !h.Blocked.Blocks() && fact.IsYes(h.Obs.GetVmsKnown()) && !slices.ContainsFunc(h.Obs.GetVms(), uses) && (wrote(was) || wrote(g.Name))
+	return !h.Blocked.Blocks() && fact.IsYes(h.Obs.GetVmsKnown()) && !slices.ContainsFunc(h.Obs.GetVms(), uses) && slices.ContainsFunc(keys, wrote)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -78,7 +79,7 @@ type Guest struct {
 	Keeper Keeper `json:"keeper,omitzero"`
 	// KeptHostKeys are the public SSH host keys of the system disks that are kept, by the disk's generation.
 	KeptHostKeys map[int32][]string `json:"keptHostKeys,omitempty"`
-	// Disk names the earlier VM whose system disk an undo restored. It is zero if the VM has its own disk.
+	// Disk names the earlier VM whose system disk an undo or a backup restored. It is zero if the VM has its own disk.
 	Disk DiskOf `json:"disk,omitzero"`
 	// Began is when the creation of this generation started, and ReadyAt is when it was first healthy. Each is
 	// zero if it is unknown or has not happened yet.
@@ -162,6 +163,19 @@ func (r *Guest) SetEtcdMember(name string) bool {
 	earlier := slices.DeleteFunc(slices.Clone(r.EtcdMembers), func(old string) bool { return old == name })
 	r.EtcdMembers = append(earlier[max(0, len(earlier)+1-keepMembers):], name)
 	return true
+}
+
+// Fresh reports whether the record proves that the system disk has not finished its first boot.
+func (r Guest) Fresh() bool { return r.Made && r.MachineID == "" && !r.Joined }
+
+// Renamed returns the record under another name.
+func (r Guest) Renamed(name string) Guest {
+	r.Name = name
+	if k, ok := mark.KeptOf(r.Keeper.Name); ok {
+		k.Guest = name
+		r.Keeper.Name = k.Name()
+	}
+	return r
 }
 
 // Unused reports whether an interface was added after the guest's creation, and has not come up yet.

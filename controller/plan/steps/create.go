@@ -1,6 +1,11 @@
 package steps
 
-import homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
 
 // create creates the VM, gives it its data disks back, and brings it up.
 func create(c *chain) {
@@ -29,9 +34,25 @@ func rollBack(c *chain) {
 	c.builder.last[id.GetGuest()] = s.GetId()
 }
 
-// rename writes the new name into the VM of the old guest.
+// rename writes the new name into the guest's VM, and then into the VMs that keep its disks.
 func rename(c *chain) {
-	s := c.draft(c.guest.Host, homelabv1.Action_ACTION_ADOPT, c.Reason)
-	s.Id, s.Guest, s.Was = "adopt/"+s.GetHost()+"/"+c.NewName, c.NewName, c.guest.Name
-	c.add(s)
+	r := c.Renaming
+	if r.VM {
+		s := c.draft(c.guest.Host, homelabv1.Action_ACTION_ADOPT, c.Reason)
+		s.Id, s.Guest, s.Was = "adopt/"+s.GetHost()+"/"+r.To, r.To, r.From
+		c.next(s)
+	}
+	carry := func(at inventory.Place, what string) *homelabv1.Step {
+		vmid := at.VM.GetVmid()
+		return c.next(&homelabv1.Step{
+			Id: fmt.Sprintf("adopt/%s/%s/%d", at.Host, r.To, vmid), Action: homelabv1.Action_ACTION_ADOPT, Guest: r.To, Was: r.From, Host: at.Host,
+			Reason: fmt.Sprintf("VM %d keeps %s of %s, and gets the new name", vmid, what, r.From), Vmid: vmid, Uuid: at.VM.GetUuid(), HolderVmid: vmid, HolderUuid: at.VM.GetUuid(),
+		})
+	}
+	for _, at := range r.Holders {
+		carry(at, "data disks")
+	}
+	for _, k := range r.Kept {
+		carry(k.Place, "an old system disk").Kept = k.Describe()
+	}
 }

@@ -19,6 +19,7 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Delete:   destroy,
 	decide.Undo:     undo,
 	decide.Rename:   rename,
+	decide.TakeBack: func(c *chain) { c.step(homelabv1.Action_ACTION_ADOPT, c.Reason).TakesBack = true },
 	decide.Change:   changeSettings,
 	decide.Protect:  changeSettings,
 	decide.Attach:   returnDisks,

@@ -1,0 +1,105 @@
+package guest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// GainAccess reads a guest's System into l, and authorizes this agent's SSH key in the guest if the login fails. It
+// returns a sentence for people. The error says why the agent still cannot log in, and what to do.
+func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, l *agentv1.Learned, e step.Emit) (string, error) {
+	id, agent := want.GetIdentity(), f.Agent(vm)
+	again := "; then: hlctl guests adopt " + id.GetGuest()
+	if agent == nil {
+		return "", errors.New("its guest agent does not answer, so its SSH host keys are unknown; install and start qemu-guest-agent in it" + again)
+	}
+	s, err := ReadSystem(ctx, agent, id)
+	if err != nil {
+		return "", fmt.Errorf("it cannot be checked: guest agent: %w%s", err, again)
+	}
+	l.HostKeys, l.MachineId = s.HostKeys, s.MachineID
+	if want.GetTakesBack() {
+		l.NodeName, l.DiskUuid, l.DiskGeneration = s.Name, s.DiskUUID, s.DiskGeneration
+	}
+	if len(s.HostKeys) == 0 {
+		return "", errors.New("it has no SSH host keys, so it cannot be checked; install and start an SSH server in it" + again)
+	}
+	if f.logsIn(ctx, vm, Corrected(want, l)) == nil {
+		return "this agent can log in over SSH", nil
+	}
+	user := cmp.Or(l.GetUser(), want.GetUser())
+	_ = e.Call(step.CallGuest, []string{"authorize", user}, func() (int, error) { // the login below decides
+		ctx, cancel := context.WithTimeout(ctx, askLimit)
+		defer cancel()
+		res, err := OpenAgent(agent, id).Run(ctx, f.Keys.AuthorizeScript(user), nil)
+		if chosen := strings.TrimSpace(string(res.Stdout)); err == nil && res.Exit == 0 && chosen != "" {
+			l.User, user = chosen, chosen
+		}
+		return res.Exit, err
+	})
+	if err := f.awaitLogin(ctx, vm, Corrected(want, l), e); err != nil {
+		return "", fmt.Errorf("this agent cannot log in over SSH (%w); add this line to ~%s/.ssh/authorized_keys in the guest: %s", err, user, f.Keys.AgentLine())
+	}
+	return "this agent's key was added to ~" + user + "/.ssh/authorized_keys in it", nil
+}
+
+// Corrected returns a copy of want with what GainAccess has found out.
+func Corrected(want *homelabv1.GuestWant, l *agentv1.Learned) *homelabv1.GuestWant {
+	c := proto.CloneOf(want)
+	c.User, c.MachineId, c.NodeName = cmp.Or(l.GetUser(), c.GetUser()), cmp.Or(l.GetMachineId(), c.GetMachineId()), cmp.Or(l.GetNodeName(), c.GetNodeName())
+	if len(l.GetHostKeys()) > 0 {
+		c.HostKeys = l.GetHostKeys()
+	}
+	if l.GetDiskUuid() != "" {
+		c.DiskUuid, c.DiskGeneration = l.GetDiskUuid(), l.GetDiskGeneration()
+	}
+	return c
+}
+
+// penaltyLimit is how long sshd may drop the connections of a host whose logins have failed. OpenSSH does that since
+// version 9.8 (PerSourcePenalties), for 15 s or more.
+const penaltyLimit = time.Minute
+
+// awaitLogin is logsIn, but waits while the guest drops the connection.
+func (f *Finder) awaitLogin(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
+	return e.Wait(ctx, step.Waiting{
+		Phase: "adopting", Limit: penaltyLimit, Overdue: errors.New,
+		Check: func(ctx context.Context) (bool, string, error) {
+			err := f.logsIn(ctx, vm, want)
+			if failure, ok := errors.AsType[*SSHError](err); ok && failure.Why == Broken {
+				return false, "its sshd drops connections after the logins without a key", nil
+			}
+			return true, "", err
+		},
+	})
+}
+
+// logsIn returns nil if this agent can log in to the guest and become root, and the reason otherwise.
+func (f *Finder) logsIn(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant) error {
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	defer cancel()
+	t, err := f.Target(want, vm)
+	if err != nil {
+		return err
+	}
+	sh, err := Open(ctx, t, nil, nil, Who{})
+	if err != nil {
+		return err
+	}
+	defer sh.Close()
+	res, err := sh.Run(ctx, ":", nil)
+	if err != nil {
+		return err
+	}
+	return res.Check("become root")
+}
