@@ -22,7 +22,6 @@ import (
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/daemon"
-	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/metrics"
 	"github.com/homeiac/homelab/internal/pki"
@@ -43,28 +42,16 @@ func New(cfg Config, log *slog.Logger) *Agent { return &Agent{cfg: cfg, log: log
 // transfer data end at once. A step that runs a program on a VM gets up to step.StopGrace to
 // finish. After that the program keeps running, and the next agent finds it.
 func (a *Agent) Run(ctx context.Context) (err error) {
-	creds, err := rpc.LoadTLS(a.cfg.CA, a.cfg.Cert, a.cfg.Key)
+	trust, err := openState(ctx, a.cfg, a.log)
 	if err != nil {
 		return err
 	}
-	creds.Log = a.log
+	creds := trust.creds
 	id := creds.Identity()
-	if id.Role != pki.RoleAgent || id.Name != a.cfg.Name {
-		return errdefs.Errorf(errdefs.ErrInvalid, "the certificate %s is of %s, this is agent@%s; correct cert or name in the configuration", a.cfg.Cert, id, a.cfg.Name)
-	}
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Join(a.cfg.State, "driver"), 0o700); err != nil {
-		return err
-	}
-	creds.Log = a.log
-	trust, err := openTrust(a.cfg, creds, a.log)
-	if err != nil {
-		return err
-	}
-	trust.begin(ctx)
 	proc := driver.New(driver.Config{
 		Command: a.cfg.driverCommand(self), Sockets: filepath.Join(a.cfg.State, "plugin"), Log: a.log.With("part", "driver"),
 	})

@@ -6,9 +6,11 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"path/filepath"
 
 	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
 	"github.com/homeiac/homelab/internal/config"
+	"github.com/homeiac/homelab/internal/durable"
 	"github.com/homeiac/homelab/internal/enrol"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
@@ -46,6 +48,13 @@ func prime(d config.Daemon, told *trustv1.Trust) error {
 	creds, err := rpc.LoadTLS(d.CA, d.Cert, d.Key)
 	if err != nil {
 		return err
+	}
+	// A damaged list gives way to the one that the controller has just sent.
+	file := filepath.Join(d.State, revocationsFile)
+	if data, err := os.ReadFile(file); err == nil && (checkPEM(data) != nil || creds.LoadRevocations(file) != nil) {
+		if _, err := durable.SetAside(file, filepath.Join(d.State, damagedDir)); err != nil {
+			return err
+		}
 	}
 	t, err := openTrust(Config{Daemon: d}, creds, slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -59,7 +59,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	if err != nil {
 		return nil, err
 	}
-	fence, err := openFence(filepath.Join(cfg.State, "fence.json"))
+	fence, err := openFence(filepath.Join(cfg.State, fenceFile))
 	if err != nil {
 		return nil, err
 	}

@@ -48,9 +48,9 @@ type trust struct {
 // openTrust loads the stored trust. It must run before the agent serves or makes calls.
 func openTrust(cfg Config, creds *rpc.Credentials, log *slog.Logger) (*trust, error) {
 	t := &trust{
-		creds: creds, gossipKeys: cfg.GossipKeys, controllers: filepath.Join(cfg.State, "controllers.json"), log: log, roots: make(chan struct{}, 1),
+		creds: creds, gossipKeys: cfg.GossipKeys, controllers: filepath.Join(cfg.State, controllersFile), log: log, roots: make(chan struct{}, 1),
 	}
-	return t, creds.LoadRevocations(filepath.Join(cfg.State, "revocations.pem"))
+	return t, creds.LoadRevocations(filepath.Join(cfg.State, revocationsFile))
 }
 
 // SetTrust applies the trust that a controller sends, and returns the agent's revocation list.
@@ -114,7 +114,11 @@ func (t *trust) apply(told *trustv1.Trust) error {
 	if err := gossip.WriteKeys(t.gossipKeys, told.GetGossipKeys()); err != nil {
 		return fmt.Errorf("gossip keys: %w", err)
 	}
-	t.log.Info("the gossip keys changed")
+	if err != nil {
+		t.log.Warn("damaged file replaced", "file", t.gossipKeys, "error", err)
+	} else {
+		t.log.Info("the gossip keys changed")
+	}
 	if t.ring == nil {
 		return nil
 	}

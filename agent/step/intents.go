@@ -28,8 +28,8 @@ type Intents struct {
 	open map[int32]*homelabv1.Intent
 }
 
-// OpenIntents reads the intents in a folder. A corrupt intent is an error, because skipping it
-// would lose the proof of ownership.
+// OpenIntents reads the intents in a folder. A damaged intent is an error, so that the proof of
+// ownership is not lost unnoticed.
 func OpenIntents(dir string) (*Intents, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -43,24 +43,32 @@ func OpenIntents(dir string) (*Intents, error) {
 		return nil, err
 	}
 	for _, e := range entries {
-		name, ok := strings.CutSuffix(e.Name(), ".json")
-		if !ok {
+		if !strings.HasSuffix(e.Name(), ".json") {
 			continue
 		}
 		data, err := os.ReadFile(filepath.Join(dir, e.Name()))
 		if err != nil {
 			return nil, err
 		}
-		i := new(homelabv1.Intent)
-		if err := protojson.Unmarshal(data, i); err != nil {
+		i, err := ParseIntent(e.Name(), data)
+		if err != nil {
 			return nil, fmt.Errorf("intent %s: %w", filepath.Join(dir, e.Name()), err)
-		}
-		if vmid, err := strconv.ParseInt(name, 10, 32); err != nil || int32(vmid) != i.GetIdentity().GetVmid() {
-			return nil, fmt.Errorf("intent %s is about VM %d", filepath.Join(dir, e.Name()), i.GetIdentity().GetVmid())
 		}
 		s.open[i.GetIdentity().GetVmid()] = i
 	}
 	return s, nil
+}
+
+// ParseIntent reads the content of an intent's file, which has that name.
+func ParseIntent(name string, data []byte) (*homelabv1.Intent, error) {
+	i := new(homelabv1.Intent)
+	if err := protojson.Unmarshal(data, i); err != nil {
+		return nil, err
+	}
+	if vmid := i.GetIdentity().GetVmid(); name != fmt.Sprintf("%d.json", vmid) {
+		return nil, fmt.Errorf("it is about VM %d", vmid)
+	}
+	return i, nil
 }
 
 func (s *Intents) path(vmid int32) string {

@@ -54,9 +54,11 @@ func RecordStart(state string, log *slog.Logger) *Lifecycle {
 	}
 	var was *record
 	if text, err := os.ReadFile(l.file); err == nil && json.Unmarshal(text, &was) != nil {
-		was = nil
+		log.Warn("damaged file replaced", "file", l.file)
+		l.StartReason = "unknown"
+	} else {
+		l.StartReason = startReason(was, l.current)
 	}
-	l.StartReason = startReason(was, l.current)
 	l.write()
 	return l
 }

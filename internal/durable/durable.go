@@ -74,6 +74,19 @@ func Remove(path string) error {
 	return Sync(filepath.Dir(path))
 }
 
+// SetAside moves a file into the folder dir, which it creates, and returns the file's new path. It replaces a file of
+// the same name there.
+func SetAside(path, dir string) (string, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", err
+	}
+	kept := filepath.Join(dir, filepath.Base(path))
+	if err := os.Rename(path, kept); err != nil {
+		return "", err
+	}
+	return kept, errors.Join(Sync(dir), Sync(filepath.Dir(path)))
+}
+
 // Sync makes the creation, renaming and removal of files in a folder durable.
 func Sync(dir string) error {
 	f, err := os.Open(dir)

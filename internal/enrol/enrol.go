@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto"
 	"errors"
 	"fmt"
 	"io"
@@ -102,7 +103,7 @@ func (r Daemon) Enrol(ctx context.Context, q Request) error {
 	if err := r.Preflight(); err != nil {
 		return err
 	}
-	key, err := pki.LoadOrCreateKey(d.Key)
+	key, err := loadKey(d.Key, q.Out)
 	if err != nil {
 		return err
 	}
@@ -130,6 +131,20 @@ func (r Daemon) Enrol(ctx context.Context, q Request) error {
 	fmt.Fprintf(q.Out, "enrolled as %s of fleet %s: %s\nto start it, now and at each boot: systemctl enable --now %s\n",
 		token.Identity, token.Fleet, d.Cert, r.Program)
 	return nil
+}
+
+// loadKey returns the daemon's key. It makes a new one if the file is missing or damaged.
+func loadKey(file string, out io.Writer) (crypto.Signer, error) {
+	key, err := pki.LoadOrCreateKey(file)
+	if !errors.Is(err, errdefs.ErrInvalid) {
+		return key, err
+	}
+	kept, err := durable.SetAside(file, filepath.Join(filepath.Dir(file), "damaged"))
+	if err != nil {
+		return nil, err
+	}
+	fmt.Fprintf(out, "%s is damaged, and was moved to %s\n", file, kept)
+	return pki.LoadOrCreateKey(file)
 }
 
 // config returns the existing configuration, or a new configuration with write set to true.

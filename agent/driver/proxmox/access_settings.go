@@ -100,7 +100,8 @@ func (d *Driver) savedAccessSettings(id *homelabv1.Identity) (*accessSettings, e
 	}
 	kept := new(accessSettings)
 	if err := json.Unmarshal(data, kept); err != nil {
-		return nil, fmt.Errorf("%s: %w", d.accessSettingsPath(id.GetVmid()), err)
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s is damaged: %v\n  it held the pool, permissions and firewall rules of VM %d, which you must set again\n  to go on without them, on its host: rm %[1]s; then: hlctl apply",
+			d.accessSettingsPath(id.GetVmid()), err, id.GetVmid())
 	}
 	if kept.Fleet != id.GetFleet() || kept.Guest != id.GetGuest() {
 		return nil, d.deleteAccessSettings(id.GetVmid())

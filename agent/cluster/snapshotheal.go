@@ -1,0 +1,61 @@
+package cluster
+
+import (
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/durable"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// Heal writes damaged descriptions again, from the data of their snapshots. It logs each snapshot that has a damaged
+// file, and deletes nothing.
+func (k *Snapshots) Heal(log *slog.Logger) error {
+	const useless = "this copy cannot be restored, but another host may have one; to take a new one: hlctl k3s snapshot"
+	files, _ := fs.Glob(os.DirFS(k.Dir), "*.json") // the pattern is valid
+	for _, file := range files {
+		name := strings.TrimSuffix(file, ".json")
+		about, db := filepath.Join(k.Dir, file), filepath.Join(k.Dir, name+".db")
+		if snap := k.find(name); snap != nil {
+			secret, _ := k.token(snap) // an unreadable token is empty
+			if t, err := k3s.ParseToken(secret); err != nil || t.CAHash == "" {
+				log.Warn("damaged file", "file", k.tokenPath(snap), "then", useless)
+			}
+			continue
+		}
+		snap, err := describe(name, db)
+		if err != nil {
+			log.Warn("damaged file", "file", db, "error", err, "then", useless)
+			continue
+		}
+		data, err := protojson.MarshalOptions{Indent: "  "}.Marshal(snap)
+		if err != nil {
+			return err
+		}
+		if err := durable.Write(about, data); err != nil {
+			return err
+		}
+		log.Warn("damaged file replaced", "file", about, "then", "the snapshot's version of k3s is unknown, and it is never deleted automatically")
+	}
+	return nil
+}
+
+// describe returns what a snapshot's data file shows. It counts as named, because a person may have named it.
+func describe(name, db string) (*homelabv1.Snapshot, error) {
+	bytes, sum, err := readBack(db)
+	if err != nil {
+		return nil, err
+	}
+	st, err := os.Stat(db)
+	if err != nil {
+		return nil, err
+	}
+	return &homelabv1.Snapshot{Name: name, At: timestamppb.New(st.ModTime()), Bytes: bytes, Sha256: sum, Named: true}, nil
+}

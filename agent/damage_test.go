@@ -1,0 +1,139 @@
+package agent
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/homeiac/homelab/internal/daemon"
+	"github.com/homeiac/homelab/internal/enrol"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/gossip"
+	"github.com/homeiac/homelab/internal/pki"
+)
+
+// Each damaged file of the agent heals with one line in the log, or gives one message with a command that repairs it.
+func TestADamagedFileHealsOrNamesItsRepair(t *testing.T) {
+	p := newFleet(t)
+	at := p.enrols(&enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.list(5, "abc")})
+	const heals, reenrol, newSnapshot = "", "hlctl hosts add root@127.0.0.1 --replace", "hlctl k3s snapshot"
+	files := map[string]string{
+		"fence.json": heals, "controllers.json": heals, "ssh_key": heals, "hostkeys/home_k3s-1_1": heals, "intents/201.json": heals,
+		"driver/calls/qm-1-1.run": heals, "life.json": heals, "snapshots/one.json": heals,
+		"snapshots/one.db": newSnapshot, "snapshots/one.token": newSnapshot,
+		"ca.crt": reenrol, "agent.crt": reenrol, "agent.key": reenrol, "revocations.pem": reenrol, "gossip.keys": reenrol,
+	}
+	damages := map[string]func([]byte) []byte{
+		"empty":     func([]byte) []byte { return nil },
+		"cut short": func(b []byte) []byte { return b[:len(b)/2] },
+		"garbage":   func(b []byte) []byte { return bytes.Repeat([]byte("\x00\xff~"), 30) },
+	}
+	for name, repair := range files {
+		for how, damage := range damages {
+			t.Run(name+" "+how, func(t *testing.T) {
+				t.Parallel()
+				a := newEnrolled(t, at, p.token(pki.RoleAgent))
+				file := filepath.Join(a.cfg.State, name)
+				data, err := os.ReadFile(file)
+				if err != nil {
+					t.Fatal(err)
+				}
+				a.write(name, string(damage(data)))
+				said, err := a.start()
+				if repair == reenrol != errors.Is(err, errdefs.ErrInvalid) || repair != reenrol && (err != nil || strings.Count(said, "\n") != 1) {
+					t.Fatalf("%v\n%s", err, said)
+				}
+				if err != nil {
+					said += err.Error()
+				}
+				if strings.Count(said, " damaged")+strings.Count(said, `"damaged`) != 1 || !strings.Contains(said, file) || !strings.Contains(said, repair) {
+					t.Errorf("it does not name the damage once, with the file and %q:\n%s", repair, said)
+				}
+				if repair == newSnapshot {
+					return
+				}
+				if repair == reenrol {
+					a.enrol() // as hlctl hosts add does on the host
+				}
+				if said, err := a.start(); err != nil || said != "" {
+					t.Errorf("afterwards: %v\n%s", err, said)
+				}
+				if list, err := a.service.cluster.Snapshots.List(); err != nil || len(list) != 1 || a.trust.creds.Revocations().Number() != 5 {
+					t.Errorf("the snapshot or the revocations are lost: %v, %v", list, err)
+				}
+			})
+		}
+	}
+}
+
+// enrolled is an agent that has one state file of each kind.
+type enrolled struct {
+	t       *testing.T
+	request enrol.Request
+	cfg     Config
+	trust   *trust
+	service *Service
+}
+
+func newEnrolled(t *testing.T, controller, token string) *enrolled {
+	t.Helper()
+	dir := t.TempDir()
+	a := &enrolled{t: t, request: enrol.Request{
+		Controller: controller, Token: token, Config: filepath.Join(dir, "agent.yaml"), State: filepath.Join(dir, "state"), Advertise: "127.0.0.1", Out: new(bytes.Buffer),
+	}}
+	a.enrol()
+	var err error
+	if a.cfg, err = LoadConfig(a.request.Config); err != nil {
+		t.Fatal(err)
+	}
+	page := make([]byte, 512)
+	sum := sha256.Sum256(page)
+	for name, text := range map[string]string{
+		"fence.json": `{"fleet":"home","epoch":"2","run":"7"}`, "controllers.json": "[ ]", "intents/201.json": `{"identity":{"vmid":201}}`,
+		"driver/calls/qm-1-1.run": `{"pid":1}`, "snapshots/one.json": `{"name":"one","bytes":"544"}`, "snapshots/one.db": string(page) + string(sum[:]),
+		"snapshots/one.token": "K10" + strings.Repeat("a", 64) + "::server:secret\n",
+	} {
+		a.write(name, text)
+	}
+	if said, err := a.start(); err != nil || said != "" {
+		t.Fatalf("without damage: %v\n%s", err, said)
+	}
+	if _, err := a.service.guests.Keys.MakeHostKey("home", "k3s-1", 1); err != nil {
+		t.Fatal(err)
+	}
+	return a
+}
+
+func (a *enrolled) enrol() {
+	a.t.Helper()
+	if err := Enrol(a.t.Context(), a.request); err != nil {
+		a.t.Fatal(err)
+	}
+}
+
+func (a *enrolled) write(name, text string) {
+	a.t.Helper()
+	file := filepath.Join(a.cfg.State, name)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600)); err != nil {
+		a.t.Fatal(err)
+	}
+}
+
+// start reads the state as Agent.Run does, and returns the warnings in the log.
+func (a *enrolled) start() (said string, err error) {
+	var out bytes.Buffer
+	log := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	if a.trust, err = openState(a.t.Context(), a.cfg, log); err == nil {
+		a.service, err = NewService(a.cfg, "home", nil, log)
+	}
+	if err == nil {
+		_, err = gossip.ReadKeys(a.cfg.GossipKeys)
+		daemon.RecordStart(a.cfg.State, log)
+	}
+	return out.String(), err
+}
