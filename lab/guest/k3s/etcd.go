@@ -109,6 +109,9 @@ func (p *process) memberName() (string, error) {
 // member knows already.
 func (p *process) startEtcd(ctx context.Context, name, initial string) (*member, error) {
 	smallLogs()
+	if text, err := p.v.ReadFile(lostLogFile); err == nil {
+		return nil, errors.New("panic: " + string(text))
+	}
 	if err := p.v.MkdirAll(etcdDir, 0o700); err != nil {
 		return nil, err
 	}
@@ -158,7 +161,11 @@ func (p *process) startEtcd(ctx context.Context, name, initial string) (*member,
 	}
 	cfg.UnsafeNoFsync = true
 	cfg.EnableGRPCGateway = false
-	cfg.LogLevel, cfg.LogOutputs = "error", []string{log}
+	lost, err := watchLog(cfg, log)
+	if err != nil {
+		return nil, err
+	}
+	cfg.LogLevel = "error"
 	cfg.WarningApplyDuration = time.Minute
 	cfg.WarningUnaryRequestDuration = time.Minute
 	start := time.Now()
@@ -178,6 +185,8 @@ func (p *process) startEtcd(ctx context.Context, name, initial string) (*member,
 		// The lab's long election timeout, not the product's doing.
 		p.o.LogWait("etcd start and election", start)
 		return e, nil
+	case text := <-lost:
+		return nil, p.abandon(e, text)
 	case err := <-e.Err():
 		if e.removed() {
 			p.removed()

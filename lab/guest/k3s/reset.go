@@ -81,7 +81,8 @@ func (p *process) reset(ctx context.Context) error {
 	return nil
 }
 
-// restoreEtcd makes etcd's data of a snapshot, and moves those that are there aside.
+// restoreEtcd makes etcd's data of a snapshot, and moves those that are there aside. Like k3s, it names no cluster
+// token, so every restore at one address gives the same ids of cluster and member.
 func (p *process) restoreEtcd(file string) (name string, err error) {
 	if exists(p.v, etcdDir) {
 		old := fmt.Sprintf("%s-old-%d", etcdDir, time.Now().Unix())
