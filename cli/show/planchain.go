@@ -19,12 +19,22 @@ type chainLine struct{ text, why string }
 
 func chainLines(g *group, d *Effect) []chainLine {
 	lines, after := unlinked(g.steps)
-	told := leading(g.steps, d)
+	told, steps := leading(g.steps, d), g.steps
+	boot := slices.IndexFunc(steps, func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_BOOT })
+	if boot >= 0 && stepOf(steps[boot:], homelabv1.Action_ACTION_HALT) != nil { // the guest must run before its k3s can stop
+		var texts []string
+		for _, s := range steps[:boot+1] {
+			if linked(s.GetAction()) {
+				texts = append(texts, phrase(s, false))
+			}
+		}
+		lines, steps = append(lines, chainLine{text: strings.Join(texts, ", ")}), steps[boot+1:]
+	}
 	for _, link := range links {
 		var line chainLine
 		var texts []string
 		for _, do := range link.actions {
-			for _, s := range g.steps {
+			for _, s := range steps {
 				if s.GetAction() != do {
 					continue
 				}

@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // This file has the words for single actions in a plan and its run; imagesteps.go has those for images. All other
@@ -199,6 +200,9 @@ func phrase(s *homelabv1.Step, staysHeld bool) string {
 	case homelabv1.Action_ACTION_LEAVE:
 		return "leave the cluster"
 	case homelabv1.Action_ACTION_CLEAN:
+		if s.GetKeepsData() {
+			return "move the data of k3s to " + k3s.OldServerDir + ", remove k3s, keep the volumes of pods"
+		}
 		return "remove k3s, keep the volumes of pods"
 	case homelabv1.Action_ACTION_DETACH:
 		text := fmt.Sprintf("move %s to holder VM %d", human.Enumerate(s.GetSlots()), s.GetHolderVmid())

@@ -14,11 +14,17 @@ type Stray struct {
 	Why string
 	// Proven is false if the data may be newer than the records, as after a restore that they lack.
 	Proven bool
+	// Overwritten is true if the server was restored, and the old cluster has then taken over its etcd. That happens if
+	// both clusters have the same id.
+	Overwritten bool
 }
 
 // Text returns the reason, and the command if a person must decide.
 func (s Stray) Text(guest string) string {
-	if s.Proven {
+	switch {
+	case s.Overwritten:
+		return s.Why + "\nto restore all servers: hlctl k3s restore SNAPSHOT"
+	case s.Proven:
 		return s.Why
 	}
 	return s.Why + ", and no record says which is newer\nto set its data aside and join it: hlctl k3s rejoin " + guest
@@ -70,15 +76,17 @@ func (st *State) Stray(g *Guest) Stray {
 	name, member := cluster.SelfName(k), st.EtcdMember(g)
 	switch {
 	case slices.Contains(c.Rejected, g.Name):
-		return Stray{"its k3s belongs to the cluster that you give up", true}
+		return Stray{Why: "its k3s belongs to the cluster that you give up", Proven: true}
 	case c.Lists(name) && k.GetEtcdLogLost() && fact.IsNo(member.GetHealthy()):
-		return Stray{"its etcd data is older than the cluster expects", true}
+		return Stray{Why: "its etcd data is older than the cluster expects", Proven: true}
 	case c.Lists(name), fact.IsYes(member.GetHealthy()) && name == "":
 		return Stray{}
 	case givenUp(g.Record, k):
-		return Stray{"its k3s belongs to the old cluster, which was given up", true}
+		return Stray{Why: "its k3s belongs to the old cluster, which was given up", Proven: true}
 	case name == "" || !fact.IsYes(k.GetServerData()) || !fact.IsYes(c.Etcd) || c.Voters == 0 || member.GetLearner():
 		return Stray{}
+	case fact.IsYes(member.GetHealthy()) && member.GetId() == k.GetEtcd().GetSelfId():
+		return Stray{Why: "the old cluster has overwritten its restored data", Overwritten: true}
 	}
 	return unlisted(g, name, member != nil)
 }
@@ -89,9 +97,9 @@ func unlisted(g *Guest, name string, replaced bool) Stray {
 	r, k := g.Record, g.Look.GetK3S()
 	switch recorded := slices.Contains(r.EtcdMembers, name); {
 	case superseded(r, k), !r.Joined && (recorded && replaced || r.Disk.UUID != ""):
-		return Stray{"its etcd data is that of an earlier member, " + name, true}
+		return Stray{Why: "its etcd data is that of an earlier member, " + name, Proven: true}
 	case removed(r, k), recorded && !replaced:
-		return Stray{"it was removed from the cluster, and still has etcd data", true}
+		return Stray{Why: "it was removed from the cluster, and still has etcd data", Proven: true}
 	case g.FullyRecorded() && !r.Joined:
 		return Stray{} // its join did not finish
 	}

@@ -3,9 +3,11 @@ package decide
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
@@ -34,7 +36,23 @@ func restore(p *planner, op assess.Operation) {
 		p.noteFleet(block.Info(fmt.Sprintf("the snapshot is of k3s %s, and the cluster will run %s, as the Spec says, which can read its data; to run %[1]s instead, first write that into k3s.version (%[3]s)",
 			had, p.Spec.K3s.Version, p.At("k3s.version"))))
 	}
+	warnOfAbsentQuorum(p)
 	giveUpCluster(p)
+}
+
+// warnOfAbsentQuorum warns if the servers that miss a restore can form the old cluster again. If that cluster came from
+// a restore on the same server, both have the same id in etcd, and its leader overwrites the restored data.
+func warnOfAbsentQuorum(p *planner) {
+	var absent []string
+	for _, s := range p.Quorum.Voters {
+		if s.Situation == assess.HostDisabled {
+			absent = append(absent, s.Name)
+		}
+	}
+	if (cluster.Tally{Voters: len(p.Quorum.Voters), Up: len(absent)}).Holds() {
+		p.noteFleet(block.Warning(strings.Join(absent, ", ") + " keep the old cluster, which can overwrite the restored one if they run together\n" +
+			"if their hosts come back, switch on one at a time, and after each: hlctl apply"))
+	}
 }
 
 // mayRestore returns why the cluster must not go back to a snapshot.

@@ -20,7 +20,7 @@ func needsSettingAside(p *planner, g *assess.Guest) bool {
 // decision of its own. setAside returns why it does nothing.
 func setAside(p *planner, g *assess.Guest, cause Cause) block.Reason {
 	stray := p.Stray(g)
-	if !stray.Proven && cause != Requested {
+	if !stray.Proven && cause != Requested || stray.Overwritten {
 		return block.Refused(stray.Text(g.Name))
 	}
 	d := Decision{Guest: g, Kind: SetAside, Cause: cause, Reason: stray.Why}
@@ -45,7 +45,7 @@ func setAside(p *planner, g *assess.Guest, cause Cause) block.Reason {
 	if d.Boots = g.Situation != assess.Booted; !d.Boots {
 		checkReinstall(p, g)
 	}
-	d.Departure = &Departure{Leaving: l, Reason: "it joins as a new member"}
+	d.Departure = &Departure{Leaving: l, Reason: stray.Why}
 	if l.Any() {
 		d.Departure.Via, _ = healthyServer(p, g)
 	}

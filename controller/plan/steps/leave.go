@@ -76,7 +76,7 @@ func wipe(c *chain) {
 	returnDisks(c)
 	start(c, "it has data of the old cluster")
 	c.step(homelabv1.Action_ACTION_HALT, "its k3s belongs to the old cluster")
-	cleanKeepingData(c, "it belongs to the old cluster; volumes of pods stay")
+	cleanOldCluster(c, "it belongs to the old cluster; volumes of pods stay").KeepsData = true
 }
 
 // setAside removes the k3s of a stray, and what the cluster still has under its name.
@@ -92,12 +92,13 @@ func setAside(c *chain) {
 	for _, s := range c.steps[first:] {
 		s.KeepsData = true
 	}
-	cleanKeepingData(c, "volumes of pods stay")
+	cleanOldCluster(c, "volumes of pods stay").KeepsData = c.guest.Want.IsServer()
 }
 
-func cleanKeepingData(c *chain, reason string) {
+// cleanOldCluster removes k3s, and says where the data of a server goes.
+func cleanOldCluster(c *chain, reason string) *homelabv1.Step {
 	if c.guest.Want.IsServer() {
 		reason += ", and the cluster's data are moved to " + k3s.OldServerDir
 	}
-	c.step(homelabv1.Action_ACTION_CLEAN, reason).KeepsData = true
+	return c.step(homelabv1.Action_ACTION_CLEAN, reason)
 }
