@@ -232,7 +232,10 @@ also works if the VM or its host no longer exists.`,
 		one(controllerv1.OperationKind_OPERATION_KIND_REJOIN, operationText{
 			"rejoin GUEST", "Remove a guest from the cluster and join it again",
 			`rejoin removes a guest from the cluster as remove does, and joins it again with a new
-k3s. The VM stays. To replace the VM too: hlctl guests recreate GUEST`,
+k3s. The VM stays. To replace the VM too: hlctl guests recreate GUEST
+
+If the servers belong to two clusters, rejoin gives up the cluster of GUEST. All its
+servers set their data aside, and join the other one.`,
 			"  hlctl k3s rejoin k3s-3 --yes",
 		}),
 		operationCommand(env, controllerv1.OperationKind_OPERATION_KIND_DEFRAG, operationText{

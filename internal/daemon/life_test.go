@@ -63,7 +63,7 @@ func TestALifeIsToldOfByTheNext(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, lifeFile), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := RecordStart(dir, log).StartReason; !strings.Contains(got, "first start") {
+	if got := RecordStart(dir, log).StartReason; got != "unknown" {
 		t.Error(got)
 	}
 	RecordStart(filepath.Join(dir, "gone"), log).RecordExit(t.Context(), nil)
