@@ -49,7 +49,7 @@ something was skipped, refused or failed, and something else was done or is heal
 	root.AddCommand(
 		validateCommand(env), planCommand(env), applyCommand(env), destroyCommand(env), statusCommand(env), hostsCommand,
 		guestsCommand(env), k3sCommand(env), runsCommand(env), execCommand(env), sshCommand(env), kubeconfigCommand(env), doctorCommand(env), versionCommand(env),
-		whyCommand(env), orphansCommand(env), imagesCommand(env), importCommand(env), pauseCommand(env), resumeCommand(env), notify.Command(env), trust.AuditCommand(env),
+		backupCommand(env), specCommand(env), whyCommand(env), orphansCommand(env), imagesCommand(env), importCommand(env), pauseCommand(env), resumeCommand(env), notify.Command(env), trust.AuditCommand(env),
 		trust.Command(env), trust.TokenCommand(env), setup.Command(env), setup.SchemaCommand(env), dashboard.Command(env, readForController),
 	)
 	for _, c := range root.Commands() {
@@ -71,7 +71,7 @@ var otherNames = map[string][]string{
 	"apply":   {"up", "create", "deploy", "install", "run", "sync", "repair", "fix", "heal"},
 	"destroy": {"down", "uninstall", "teardown"},
 	"guests":  {"get", "vms", "vm", "list", "ls", "machines"},
-	"k3s":     {"nodes", "cluster", "kubernetes", "backup", "etcd"},
+	"k3s":     {"nodes", "cluster", "kubernetes", "etcd"},
 	"status":  {"ps", "top", "show", "health", "info"},
 	"ssh":     {"login", "shell", "console", "connect"},
 	"why":     {"describe", "events", "history"},

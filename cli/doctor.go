@@ -90,6 +90,7 @@ func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List,
 		check(problem.CheckCluster, votersText(cluster))
 	}
 	check(problem.CheckCertificates, "all are valid, and renewed in time")
+	check(problem.CheckBackups, backupsText(resp.GetBackups()))
 	check(problem.CheckFirewall, "no port of homelab was found closed")
 	check(problem.CheckChanges, "")
 	return docs, problems, nil

@@ -45,7 +45,8 @@ func snapshotListCommand(env *command.Env) *cobra.Command {
 		Use: "ls", Short: "List the etcd snapshots on the hosts", Args: cobra.NoArgs,
 		Long: `ls lists the etcd snapshots on all hosts that answer, newest first. Each is kept on two
 hosts. One from before an upgrade, a restore or a destroy says so in its name. -o json
-lists each copy, with its path and its SHA-256.
+lists each copy, with its path and its SHA-256. A snapshot that no host has, but one of
+the controller's backups, shows (backup) as its host, and can be restored too.
 
 Exit code 0, whatever it shows.`,
 		Example: "  hlctl k3s snapshot ls\n  hlctl k3s snapshot ls -o json | jq -r '.snapshots[0] | .host, .path'",

@@ -48,6 +48,9 @@ func (s *service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 	if err != nil {
 		return err
 	}
+	if err := s.c.unpackSnapshot(ctx, req); err != nil {
+		return err
+	}
 	what, _ := operationText(in)
 	req.Digest, req.Yes, req.NewSpec = in.GetDigest(), in.GetYes(), in.GetNewSpec()
 	req.GoalID, req.By, req.What = in.GetGoalId(), caller.String(), cut(what, maxAuditText)

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/homeiac/homelab/controller/backups"
+	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -16,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// ListSnapshots lists the etcd snapshots that the hosts keep.
+// ListSnapshots lists the etcd snapshots that the hosts keep, and those that are only in the controller's backups.
 func (s *service) ListSnapshots(ctx context.Context, _ *controllerv1.ListSnapshotsRequest) (*controllerv1.ListSnapshotsResponse, error) {
 	sp, err := s.c.LastSpec(ctx)
 	if err != nil {
@@ -26,8 +28,8 @@ func (s *service) ListSnapshots(ctx context.Context, _ *controllerv1.ListSnapsho
 	return all, err
 }
 
-// listSnapshots lists the etcd snapshots on all hosts. If verify names a snapshot, each host reads its copy back,
-// and unusable says by host why that copy cannot be restored.
+// listSnapshots lists the etcd snapshots on all hosts and in the backups. If verify names a snapshot, each host reads
+// its copy back, and unusable says by host why that copy cannot be restored.
 func (c *Controller) listSnapshots(ctx context.Context, sp *spec.Spec, verify string) (resp *controllerv1.ListSnapshotsResponse, unusable map[string]string, err error) {
 	resp, unusable = new(controllerv1.ListSnapshotsResponse), map[string]string{}
 	var mu sync.Mutex
@@ -48,6 +50,7 @@ func (c *Controller) listSnapshots(ctx context.Context, sp *spec.Spec, verify st
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
 	}
+	resp.Snapshots = append(resp.Snapshots, c.backups.Snapshots(ctx, resp.GetSnapshots())...)
 	slices.SortFunc(resp.GetSnapshots(), func(a, b *homelabv1.Snapshot) int {
 		return cmp.Or(b.GetAt().AsTime().Compare(a.GetAt().AsTime()), cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetName(), b.GetName()))
 	})
@@ -105,4 +108,17 @@ func (c *Controller) findSnapshot(ctx context.Context, sp *spec.Spec, op *assess
 		more += " (did you mean " + all.GetSnapshots()[i].GetName() + "?)"
 	}
 	return errdefs.Errorf(errdefs.ErrNotFound, "there is no snapshot %q%s; see: hlctl k3s snapshot ls", name, more)
+}
+
+// unpackSnapshot copies the snapshot of a restore to a host, if it is only in a backup.
+func (c *Controller) unpackSnapshot(ctx context.Context, req engine.Request) error {
+	op := req.Options.Op
+	if op == nil || op.Snapshot.GetHost() != backups.InBackup {
+		return nil
+	}
+	if err := c.backups.Unpack(ctx, op.Snapshot, req.Spec.HostNames()); err != nil {
+		return err
+	}
+	op.SnapshotOn = nil
+	return c.findSnapshot(ctx, req.Spec, op)
 }

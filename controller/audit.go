@@ -51,6 +51,7 @@ func (c *Controller) beginAudit(ctx context.Context, who, method, what string, o
 	}
 	c.logAudit(a)
 	return func(o rpc.Outcome) {
+		defer c.backups.Check() // every change of records or trust is audited
 		a.Ended, a.Result, a.Text = c.Now().UTC(), rpc.KindName(o.Err), cut(o.Summary, maxAuditText)
 		switch {
 		case o.Err != nil:
@@ -86,6 +87,7 @@ func (c *Controller) logAudit(a store.AuditEntry) {
 func (c *Controller) auditEnrolment(who, method, what string) {
 	now := c.Now().UTC()
 	c.appendAudit(store.AuditEntry{Time: now, Ended: now, Who: who, Method: method, What: what, On: holderTargets(who), Result: store.ResultOK, Count: 1})
+	c.backups.Check()
 }
 
 func (c *Controller) appendAudit(a store.AuditEntry) {

@@ -72,6 +72,12 @@ func describeRequest(request any) (what string, on []string) {
 			what += ", even if others are still needed"
 		}
 		return what, nil
+	case *controllerv1.GetSpecRequest:
+		return "the Spec", nil
+	case *controllerv1.CreateBackupRequest:
+		return "a new backup", nil
+	case *controllerv1.GetBackupRequest:
+		return "backup " + cut(req.GetName(), maxAuditText), nil
 	case *controllerv1.TestNotificationsRequest:
 		return "a test message", nil
 	case *controllerv1.RotateGossipRequest:

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/homeiac/homelab/controller/authority"
+	"github.com/homeiac/homelab/controller/backups"
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/gauges"
@@ -49,6 +50,7 @@ type Controller struct {
 	version   string
 	creds     *rpc.Credentials
 	authority *authority.Authority
+	backups   *backups.Backups
 	portal    *portal.Portal
 	refusals  ratelog.Limiter
 	gossip    fleet.Gossip
@@ -125,6 +127,10 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 		return nil, err
 	}
 	c.Observer.Removed = c.authority.Removed
+	c.backups = backups.New(backups.Config{
+		Dir: filepath.Join(cfg.State, "backups"), Controller: cfg.Name, Address: cfg.Advertise, Key: key,
+		Trust: c.authority.PresentTrust, Removed: c.authority.Removed,
+	}, c.Fleet)
 	if cfg.Metrics.Listen != "" {
 		c.metrics = gauges.New(c.latest.Load)
 	}
@@ -219,6 +225,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	g.Go(func() error { return c.watch(ctx) })
 	g.Go(func() error { return c.feedWatchdog(ctx, supervisor) })
 	g.Go(func() error { return c.authority.Run(ctx) })
+	g.Go(func() error { return c.backups.Run(ctx) })
 	g.Go(func() error { return c.portal.Serve(ctx, calls, register) })
 	g.Go(func() error { return c.gossip.Run(ctx) })
 	g.Go(func() error { return scrapes.Run(ctx) })
@@ -263,10 +270,11 @@ func (c *Controller) loadState(ctx context.Context) error {
 	return nil
 }
 
-// runEnded sends the notifications about a run, and stores what the run has seen of the hosts.
+// runEnded sends the notifications about a run, stores what the run has seen of the hosts, and asks for a backup.
 func (c *Controller) runEnded(ctx context.Context, record *controllerv1.RunRecord) {
 	c.notifier.RunEnded(ctx, c.Store.Notices, record)
 	if err := c.storeHosts(ctx); err != nil {
 		c.Log.Warn("hosts not stored", "error", err)
 	}
+	c.backups.RunEnded(record)
 }

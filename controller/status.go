@@ -65,6 +65,9 @@ func (c *Controller) describe(ctx context.Context, sp *spec.Spec, w fleet.State,
 	if resp.Ending, err = c.authority.Ending(ctx); err != nil {
 		return nil, err
 	}
+	if resp.Backups, err = c.backups.Status(ctx); err != nil {
+		return nil, err
+	}
 	for _, h := range resp.GetHosts() {
 		h.Spare, h.StorageGrowth = sp == nil || sp.Hosts[h.GetName()] == nil, c.Growth.Of(h.GetName())
 	}

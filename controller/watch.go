@@ -131,6 +131,7 @@ func (c *Controller) remember(ctx context.Context, sp *spec.Spec, observed error
 	err := observed
 	if err == nil {
 		err = errors.Join(c.forgetRemoved(ctx, sp), c.storeHosts(ctx))
+		c.backups.Observed()
 	}
 	if err != nil && ctx.Err() == nil {
 		c.Log.Warn("background observation", "error", err)

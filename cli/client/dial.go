@@ -29,6 +29,7 @@ var reads = []string{
 	controllerv1.ControllerService_Why_FullMethodName,
 	controllerv1.ControllerService_Orphans_FullMethodName,
 	controllerv1.ControllerService_ListSnapshots_FullMethodName,
+	controllerv1.ControllerService_ListBackups_FullMethodName,
 	controllerv1.ControllerService_ListAudit_FullMethodName,
 	controllerv1.ControllerService_ListTokens_FullMethodName,
 	controllerv1.ControllerService_ListSessions_FullMethodName,

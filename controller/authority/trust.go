@@ -28,6 +28,9 @@ func (a trustService) Present(context.Context, *trustv1.PresentRequest) (*trustv
 	return &trustv1.PresentResponse{Trust: t}, nil
 }
 
+// PresentTrust returns the roots, revocations and gossip keys.
+func (a *Authority) PresentTrust() (*trustv1.Trust, error) { return a.trust() }
+
 // trust returns the message that this controller sends to agents.
 func (a *Authority) trust() (*trustv1.Trust, error) {
 	roots, err := a.creds.Roots()

@@ -45,6 +45,7 @@ type Store struct {
 	Histories    HistoryTable
 	Stories      StoryTable
 	Snapshots    SnapshotTable
+	Backups      BackupTable
 	Pause        PauseTable
 	RunLock      LockTable
 	Epoch        EpochTable
@@ -100,6 +101,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		Histories:    HistoryTable{d},
 		Stories:      StoryTable{d},
 		Snapshots:    SnapshotTable{d},
+		Backups:      BackupTable{d},
 		Pause:        PauseTable{d},
 		RunLock:      LockTable{d},
 		Epoch:        EpochTable{d},

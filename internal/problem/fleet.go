@@ -53,6 +53,9 @@ func (j *judge) judgeFleet() {
 		p.Else = onHost("the other controllers' hosts", "if it is gone for good", startController.Command)
 	}
 	j.versions()
+	for _, b := range s.GetBackups() {
+		j.backup(b)
+	}
 	for _, c := range s.GetEnding() {
 		j.certificate(c)
 	}

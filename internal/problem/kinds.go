@@ -16,6 +16,7 @@ const (
 	Paused             Kind = "paused"
 	VersionsDiffer     Kind = "versions-differ"
 	CertificateExpires Kind = "certificate-expires"
+	BackupOverdue      Kind = "backup-overdue"
 
 	HostSilent      Kind = "host-silent"
 	HostUnknown     Kind = "host-unknown"
@@ -86,6 +87,7 @@ const (
 	CheckGuests       Check = "guests"
 	CheckCluster      Check = "cluster"
 	CheckCertificates Check = "certificates"
+	CheckBackups      Check = "backups"
 	CheckFirewall     Check = "firewall"
 	CheckChanges      Check = "changes"
 )
@@ -131,6 +133,7 @@ var Kinds = []KindInfo{
 	{Paused, CheckChanges, "", Info, 0, "Somebody ran `hlctl pause`, or hosts are being upgraded. Heal and snapshots wait too", "`hlctl resume`"},
 	{VersionsDiffer, CheckVersions, "", Warning, later, "An agent has another version than the controller. `doctor` also compares its own", "`hlctl hosts upgrade`"},
 	{CertificateExpires, CheckCertificates, TopicCertificate, Warning, 0, "A [certificate](certificates.md) should have been renewed by now. Critical once it has expired", "`hlctl trust renew`, `hlctl trust rotate-ca`, or the log of the program that did not renew it"},
+	{BackupOverdue, CheckBackups, "", Warning, later, "A [backup of the fleet](backups.md) was not written, or did not reach the hosts, the folder or the bucket", "correct what the message names, then `hlctl backup create`"},
 
 	{HostSilent, CheckHosts, TopicHost, Critical, shortly, "Nothing answers at the agent's address. The other hosts continue", "switch it on, or check its network. If only the agent's port is closed, on the host: `hl-agent ports`"},
 	{HostUnknown, CheckHosts, TopicHost, Warning, later, "The Spec names a host whose agent was never seen, or was removed", "`hlctl hosts add`, or remove it from the Spec"},

@@ -185,6 +185,13 @@ var states = []struct {
 	{"a run hides no silent API", func(f *fleet) { f.Silence(); f.Run(); f.Status.Guests = f.Status.GetGuests()[:3] }, "Kubernetes does not answer", []string{
 		"cluster-silent critical: hlctl k3s logs", "  guest-unknown:k3s-1 warning", "  guest-unknown:k3s-2 warning", "  guest-unknown:k3s-3 warning",
 	}},
+	{"backups fail or are old", func(f *fleet) {
+		f.Status.Backups = []*controllerv1.BackupStatus{
+			{Kind: controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_CONTROLLER, At: f.Status.GetAt()},
+			{Kind: controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_HOSTS, At: timestamppb.New(f.Status.GetAt().AsTime().Add(-48 * time.Hour))},
+			{Kind: controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_FOLDER, Place: "/mnt/usb", Failed: "on pve1: no space left on device"},
+		}
+	}, "", []string{"backup-overdue/hosts warning: hlctl backup create", "backup-overdue/folder warning: hlctl backup create"}},
 	{"a snapshot is overdue", func(f *fleet) { finding(f, "snapshot", "", "", "there is no etcd snapshot yet") }, "", []string{
 		"snapshot-overdue warning: hlctl k3s snapshot",
 	}},

@@ -159,6 +159,13 @@ var Keys = []Key{
 	{"k3s.snapshots", section, "etcd snapshots that the controller takes by itself, each kept on two hosts", "", ""},
 	{"k3s.snapshots.every", period("1d").withDefault("12h"), "time between two, at least `10m`: `0` takes none", Live, ""},
 	{"k3s.snapshots.keep", number(1, 1000).withDefault("10"), "how many a host keeps, the newest. Named ones stay", Live, "at the next snapshot"},
+
+	{"backups", section, "off-site places for [backups of the fleet](backups.md)", "", ""},
+	{"backups.folder", text("path on a host", "/mnt/pve/nas/homelab", hostPathPattern), "a folder on a share or a USB disk, with the file `.homelab-backups` in it", Live, "earlier copies stay where they are"},
+	{"backups.s3", section, "a bucket", "", ""},
+	{"backups.s3.url", text("server, bucket and folder", "https://s3.example.org/bucket/homelab", bucketPattern).required(), "its address", Live, "earlier copies stay where they are"},
+	{"backups.s3.credentials", text("path on a host", "/var/lib/homelab/s3.env", hostPathPattern).required(), "the file with its keys, below the agent's `fileRoots`", Live, ""},
+	{"backups.keep", number(1, 1000).withDefault("14"), "how many of the newest stay in each place, and for how many days the last one of the day", Live, "at the next backup"},
 }
 
 var byPath = func() map[string]Key {

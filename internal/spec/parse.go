@@ -96,6 +96,9 @@ func (p *parser) top(root *yaml.Node) {
 	if n := m.value("k3s"); n != nil {
 		p.k3s(m.by["k3s"].key, n)
 	}
+	if n := m.value("backups"); n != nil {
+		p.backups(m.by["backups"].key, n)
+	}
 	for _, key := range m.order {
 		if strings.HasPrefix(key, "x-") {
 			m.known = append(m.known, key)

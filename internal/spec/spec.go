@@ -35,8 +35,9 @@ type Spec struct {
 	Hosts      map[string]*Host
 	Images     map[string]*Image
 	Guests     map[string]*Guest
-	Defaults   *Guest `json:"-"` // what each guest inherits; it has no name and no host
-	K3s        *K3s   // nil when the file has no k3s section
+	Defaults   *Guest   `json:"-"` // what each guest inherits; it has no name and no host
+	K3s        *K3s     // nil when the file has no k3s section
+	Backups    *Backups `json:",omitempty"` // nil when backups stay on the hosts
 
 	// Warnings are problems that do not make the Spec invalid, such as an even number of servers.
 	Warnings Faults

@@ -1,0 +1,179 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/exit"
+	"github.com/homeiac/homelab/cli/terminal"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/backup"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/problem"
+)
+
+func backupCommand(env *command.Env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "backup", Short: "Create, list, verify and download backups of the fleet",
+		Long: `A backup is one encrypted file with the controller's records, the Spec, the gossip key,
+and the newest etcd snapshot with its token. It does not hold the volumes of pods, or the
+disks of VMs. Your fleet key opens it.
+
+The controller writes one after each change, and once a day. Two hosts keep a copy. The
+key backups in the Spec adds a folder or a bucket.`,
+		Example: "  hlctl backup ls\n  hlctl backup verify",
+	}
+	c.AddCommand(backupCreateCommand(env), backupListCommand(env), backupVerifyCommand(env), backupGetCommand(env))
+	return c
+}
+
+// createdBackupDoc is a new backup in JSON.
+type createdBackupDoc struct {
+	Name     string           `json:"name"`
+	Bytes    int64            `json:"bytes"`
+	Snapshot string           `json:"snapshot"`
+	Places   []backupPlaceDoc `json:"places"`
+}
+
+type backupPlaceDoc struct {
+	Kind   string   `json:"kind"`
+	Place  string   `json:"place"`
+	Hosts  []string `json:"hosts"`
+	Failed string   `json:"failed"`
+}
+
+func backupCreateCommand(env *command.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "create", Short: "Write a backup now, and wait for its copies", Args: cobra.NoArgs,
+		Long: `create writes a backup, copies it to each place, and reads each copy back. It uses the
+newest etcd snapshot; to take one first: hlctl k3s snapshot
+
+Exit codes: 0 every place has it, 1 nothing was written, 3 a place has failed.`,
+		Example: "  hlctl backup create",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := env.Connect(cmd.Context())
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			// The controller limits each transfer by its size, which client.Ask cannot.
+			resp, err := c.CreateBackup(cmd.Context(), &controllerv1.CreateBackupRequest{})
+			if err != nil {
+				return err
+			}
+			doc := createdBackupDoc{resp.GetFile().GetName(), resp.GetFile().GetBytes(), resp.GetSnapshot(), []backupPlaceDoc{}}
+			for _, p := range resp.GetPlaces() {
+				doc.Places = append(doc.Places, backupPlaceDoc{problem.BackupPlaces[p.GetKind()], p.GetPlace(), append([]string{}, p.GetHosts()...), p.GetFailed()})
+			}
+			if err := env.Print(doc, func() { showCreatedBackup(env.Terminal, resp) }); err != nil {
+				return err
+			}
+			if slices.ContainsFunc(doc.Places, func(p backupPlaceDoc) bool { return p.Failed != "" }) {
+				return &exit.Error{Code: exit.Partial}
+			}
+			return nil
+		},
+	}
+}
+
+func showCreatedBackup(term *terminal.Terminal, resp *controllerv1.CreateBackupResponse) {
+	fmt.Fprintf(term.Out, "Wrote %s (%s).\n", resp.GetFile().GetName(), human.Size(resp.GetFile().GetBytes()))
+	if resp.GetSnapshot() == "" {
+		fmt.Fprintln(term.Out, "It has no etcd snapshot; to take one: hlctl k3s snapshot")
+	} else {
+		fmt.Fprintf(term.Out, "It has etcd snapshot %s.\n", resp.GetSnapshot())
+	}
+	for _, p := range resp.GetPlaces() {
+		if p.GetFailed() != "" {
+			fmt.Fprintf(term.Out, "%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(backupPlaceText(p)+": "+p.GetFailed(), 2))
+		} else if p.GetName() >= resp.GetFile().GetName() {
+			fmt.Fprintln(term.Out, "  read back from "+backupPlaceText(p))
+		}
+	}
+}
+
+func backupPlaceText(p *controllerv1.BackupStatus) string {
+	switch {
+	case p.GetPlace() != "":
+		return p.GetPlace()
+	case len(p.GetHosts()) > 0 && p.GetFailed() == "":
+		return strings.Join(p.GetHosts(), " and ")
+	}
+	return "the " + problem.BackupPlaces[p.GetKind()]
+}
+
+// backupsText names the places with backups, for doctor.
+func backupsText(places []*controllerv1.BackupStatus) string {
+	var names []string
+	for _, p := range places {
+		names = append(names, backupPlaceText(p))
+	}
+	return strings.Join(names, ", ")
+}
+
+// backupsDoc holds the copies of backups in JSON, and the places that could not be listed.
+type backupsDoc struct {
+	Backups []backupCopyDoc `json:"backups"`
+	Unknown []unknownDoc    `json:"unknown"`
+}
+
+type backupCopyDoc struct {
+	Name    string  `json:"name"`
+	Written *string `json:"written"`
+	Bytes   int64   `json:"bytes"`
+	Kind    string  `json:"kind"`
+	Place   string  `json:"place"`
+}
+
+func backupListCommand(env *command.Env) *cobra.Command {
+	var from backupOrigin
+	c := &cobra.Command{
+		Use: "ls", Aliases: []string{"list"}, Short: "List the backups in all places", Args: cobra.NoArgs,
+		Long: `ls lists the backups on the controller, on the hosts and off-site, newest first. With
+--from, it lists one place, and needs no controller. -o json lists each copy.
+
+Exit code 0, whatever it shows.`,
+		Example: "  hlctl backup ls\n  hlctl backup ls --from https://s3.example.org/bucket --credentials s3.env",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			resp, err := from.list(cmd.Context(), env)
+			if err != nil {
+				return err
+			}
+			doc := backupsDoc{Backups: []backupCopyDoc{}, Unknown: unknownJSON(resp.GetUnknown())}
+			for _, c := range resp.GetCopies() {
+				f := backup.FileOf(c.GetFile())
+				doc.Backups = append(doc.Backups, backupCopyDoc{f.Name, terminal.TimeOrNull(f.At()), f.Bytes, problem.BackupPlaces[c.GetKind()], c.GetPlace()})
+			}
+			return env.Print(doc, func() {
+				showUnknown(env.Terminal, resp.GetUnknown())
+				showBackups(env.Terminal, doc.Backups)
+			})
+		},
+	}
+	from.addFlags(c)
+	return c
+}
+
+func showBackups(term *terminal.Terminal, copies []backupCopyDoc) {
+	if len(copies) == 0 {
+		fmt.Fprintln(term.Out, "No backup was found.  hlctl backup create")
+		return
+	}
+	var rows [][]terminal.Cell
+	for i, c := range copies {
+		place := c.Place
+		if strings.Contains(place, "/") { // a path or URL is too long for the table
+			place = c.Kind
+		}
+		if i > 0 && copies[i-1].Name == c.Name {
+			rows[len(rows)-1][2].Text += ", " + place
+			continue
+		}
+		rows = append(rows, []terminal.Cell{terminal.Plain(c.Name), terminal.Plain(human.Size(c.Bytes)), terminal.Plain(place)})
+	}
+	term.Table([]string{"NAME", "SIZE", "PLACES"}, rows)
+}

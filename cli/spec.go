@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/terminal"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+)
+
+// appliedSpecDoc is the Spec that was applied last, in JSON.
+type appliedSpecDoc struct {
+	File    string  `json:"file"`
+	By      string  `json:"by"`
+	Applied *string `json:"applied"`
+	Text    string  `json:"text"`
+}
+
+func specCommand(env *command.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "spec", Short: "Print the Spec that was applied last", Args: cobra.NoArgs,
+		Long: `spec prints the Spec that was applied last. It contains the files that the Spec named,
+such as SSH keys and manifests, so apply needs nothing else. -o json adds who applied it,
+and when.`,
+		Example: "  hlctl spec > homelab.yaml",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := env.Connect(cmd.Context())
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			resp, err := client.Ask(cmd.Context(), c.GetSpec, &controllerv1.GetSpecRequest{})
+			if err != nil {
+				return err
+			}
+			doc := appliedSpecDoc{resp.GetFile(), resp.GetBy(), terminal.TimeOrNull(terminal.Time(resp.GetAt())), string(resp.GetText())}
+			if env.Format == "yaml" { // the Spec is YAML already
+				env.Format = "table"
+			}
+			return env.Print(doc, func() { fmt.Fprint(env.Out, doc.Text) })
+		},
+	}
+}

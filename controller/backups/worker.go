@@ -1,0 +1,48 @@
+package backups
+
+import (
+	"context"
+	"time"
+)
+
+// worker serialises the work on one place, and repeats it after a failure.
+type worker struct{ wakeup, busy chan struct{} }
+
+func newWorker() *worker {
+	return &worker{wakeup: make(chan struct{}, 1), busy: make(chan struct{}, 1)}
+}
+
+func (w *worker) wake() {
+	select {
+	case w.wakeup <- struct{}{}:
+	default: // a signal is pending already
+	}
+}
+
+// do calls work once no other work is in progress.
+func (w *worker) do(ctx context.Context, work func() error) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case w.busy <- struct{}{}:
+		defer func() { <-w.busy }()
+		return work()
+	}
+}
+
+// run calls work after each wake, after a failure, and every idleCheck, until ctx ends.
+func (w *worker) run(ctx context.Context, work func() error) {
+	for pause, retry := idleCheck, firstRetry; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-w.wakeup:
+		case <-time.After(pause):
+		}
+		if w.do(ctx, work) == nil {
+			pause, retry = idleCheck, firstRetry
+		} else {
+			pause, retry = retry, min(2*retry, idleCheck)
+		}
+	}
+}

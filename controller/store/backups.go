@@ -1,0 +1,67 @@
+package store
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+)
+
+// BackupStatus describes the backups of the fleet.
+type BackupStatus struct {
+	// Series is the part of the file names that identifies these records.
+	Series string `json:"series"`
+	// Digest identifies the content of the latest backup.
+	Digest string                                       `json:"digest,omitempty"`
+	Places map[controllerv1.BackupPlaceKind]BackupPlace `json:"places,omitempty"`
+}
+
+// BackupPlace is the state of the backups in one place.
+type BackupPlace struct {
+	// Place is the off-site folder or bucket.
+	Place string `json:"place,omitempty"`
+	// Name and At are the last backup that arrived, and when. Hosts keep it, or wrote it off-site.
+	Name  string    `json:"name,omitempty"`
+	At    time.Time `json:"at,omitzero"`
+	Hosts []string  `json:"hosts,omitempty"`
+	// Failed says why the last attempt failed.
+	Failed string `json:"failed,omitempty"`
+}
+
+// BackupTable holds the status of the backups of the fleet.
+type BackupTable struct{ db *db }
+
+// Get returns the status, which is empty before the first backup.
+func (t BackupTable) Get(ctx context.Context) (status BackupStatus, err error) {
+	status, _, err = getJSON[BackupStatus](ctx, t.db, "backups")
+	return status, err
+}
+
+// Change changes the status, and returns the result. change may be called more than once.
+func (t BackupTable) Change(ctx context.Context, change func(*BackupStatus)) (BackupStatus, error) {
+	return changeJSON(ctx, t.db, "backups", func(s *BackupStatus, _ bool) error {
+		if s.Places == nil {
+			s.Places = map[controllerv1.BackupPlaceKind]BackupPlace{}
+		}
+		change(s)
+		return nil
+	})
+}
+
+// RecordsDigest returns a hash of the records whose change calls for a new backup. It omits logs and observations,
+// which change all the time, and the last Spec, whose record changes with each apply.
+func (t BackupTable) RecordsDigest(ctx context.Context) ([]byte, error) {
+	sum := sha256.New()
+	for _, prefix := range []string{"cluster", "drains/", "guests/", "images/", issuedPrefix, "pause", "specs/"} {
+		values, _, err := t.db.list(ctx, prefix)
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range values {
+			fmt.Fprintf(sum, "%s %d %s", v.key, len(v.data), v.data)
+		}
+	}
+	return sum.Sum(nil), nil
+}

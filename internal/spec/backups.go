@@ -1,0 +1,60 @@
+package spec
+
+import (
+	"regexp"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// Backups are the off-site places for backups of the fleet. At least one is set.
+type Backups struct {
+	Folder string // absolute path on a host; "" for none
+	// S3URL is a bucket, "" for none. S3Credentials is the absolute path of its credentials file on a host.
+	S3URL, S3Credentials string
+	Keep                 int // how many of the newest stay, and for how many days the last one of the day
+}
+
+// DefaultBackupsKeep applies if the Spec has no backups.keep.
+const DefaultBackupsKeep = 14
+
+var (
+	hostPathPattern = regexp.MustCompile(`^/[^\x00-\x1f\x7f]*$`)
+	bucketPattern   = regexp.MustCompile(`^https?://[A-Za-z0-9.:\[\]-]+/[A-Za-z0-9][A-Za-z0-9._-]{2,62}(/[A-Za-z0-9._-]+)*/?$`)
+)
+
+func (p *parser) backups(key, n *yaml.Node) {
+	m := p.mapping(n, "backups")
+	b := &Backups{Folder: p.hostPath(m, "folder"), Keep: DefaultBackupsKeep}
+	if n := m.value("s3"); n != nil {
+		s3 := p.mapping(n, m.at("s3"))
+		if v, ok := s3.text("url"); ok {
+			// The text is not quoted, because it may hold a password.
+			if b.S3URL = v; !bucketPattern.MatchString(v) {
+				p.fault(s3.by["url"].value, s3.at("url"), "write it as https://HOST/BUCKET or https://HOST/BUCKET/FOLDER")
+			}
+		} else if !s3.has("url") {
+			s3.missing(m.by["s3"].key, "url", " (e.g. https://s3.example.org/bucket)")
+		}
+		if b.S3Credentials = p.hostPath(s3, "credentials"); !s3.has("credentials") {
+			s3.missing(m.by["s3"].key, "credentials", " (a file on a host, e.g. /var/lib/homelab/s3.env)")
+		}
+		s3.reportUnknownKeys()
+	} else if !m.has("folder") {
+		m.missing(key, "folder", " and no s3")
+	}
+	if keep, ok := m.integer("keep"); ok {
+		b.Keep = keep
+	}
+	m.reportUnknownKeys()
+	p.spec.Backups = b
+}
+
+// hostPath reads an absolute path on a host. A fault does not quote the value, which may be a secret in place of its
+// file.
+func (p *parser) hostPath(m *mapping, key string) string {
+	v, ok := m.text(key)
+	if ok && !hostPathPattern.MatchString(v) {
+		p.fault(m.by[key].value, m.at(key), "is not an absolute path on a host (e.g. %s)", m.form(key).Example)
+	}
+	return v
+}
