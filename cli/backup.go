@@ -20,8 +20,8 @@ func backupCommand(env *command.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "backup", Short: "Create, list, verify and download backups of the fleet",
 		Long: `A backup is one encrypted file with the controller's records, the Spec, the gossip key,
-and the newest etcd snapshot with its token. It does not hold the volumes of pods, or the
-disks of VMs. Your fleet key opens it.
+and the newest etcd snapshot with its token. It does not hold the volumes of pods, or
+the disks of VMs. Your fleet key opens it.
 
 The controller writes one after each change, and once a day. Two hosts keep a copy. The
 key backups in the Spec adds a folder or a bucket.`,

@@ -23,8 +23,8 @@ func specCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "spec", Short: "Print the Spec that was applied last", Args: cobra.NoArgs,
 		Long: `spec prints the Spec that was applied last. It contains the files that the Spec named,
-such as SSH keys and manifests, so apply needs nothing else. -o json adds who applied it,
-and when.`,
+such as SSH keys and manifests, so apply needs nothing else. -o json adds who applied
+it, and when.`,
 		Example: "  hlctl spec > homelab.yaml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := env.Connect(cmd.Context())

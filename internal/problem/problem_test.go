@@ -191,7 +191,7 @@ var states = []struct {
 			{Kind: controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_HOSTS, At: timestamppb.New(f.Status.GetAt().AsTime().Add(-48 * time.Hour))},
 			{Kind: controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_FOLDER, Place: "/mnt/usb", Failed: "on pve1: no space left on device"},
 		}
-	}, "", []string{"backup-overdue/hosts warning: hlctl backup create", "backup-overdue/folder warning: hlctl backup create"}},
+	}, "", []string{"backup-overdue:hosts warning: hlctl backup create", "backup-overdue:folder warning: hlctl backup create"}},
 	{"a snapshot is overdue", func(f *fleet) { finding(f, "snapshot", "", "", "there is no etcd snapshot yet") }, "", []string{
 		"snapshot-overdue warning: hlctl k3s snapshot",
 	}},

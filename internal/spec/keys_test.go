@@ -42,6 +42,7 @@ k3s:
   servers: {}
   agents: {}
   snapshots: {}
+backups: {s3: {}}
 `
 
 // TestEveryKeyHasItsRow: a key without a row would be missing in the reference, and

@@ -64,8 +64,8 @@ func startAPIServer(t *testing.T) *apiServer {
 		}
 	}
 	etcd := fmt.Sprintf("http://127.0.0.1:%d", ports[0])
-	a.start(programs["etcd"], "--data-dir=data", "--listen-client-urls="+etcd, "--advertise-client-urls="+etcd, fmt.Sprintf("--listen-peer-urls=http://127.0.0.1:%d", ports[1]))
-	a.start(programs["kube-apiserver"], "--etcd-servers="+etcd, "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprint("--secure-port=", ports[2]),
+	startProgram(t, a.dir, programs["etcd"], "--data-dir=data", "--listen-client-urls="+etcd, "--advertise-client-urls="+etcd, fmt.Sprintf("--listen-peer-urls=http://127.0.0.1:%d", ports[1]))
+	startProgram(t, a.dir, programs["kube-apiserver"], "--etcd-servers="+etcd, "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprint("--secure-port=", ports[2]),
 		"--endpoint-reconciler-type=none", "--cert-dir=certs", "--token-auth-file=tokens.csv", "--service-cluster-ip-range=10.43.0.0/16",
 		"--service-account-key-file=accounts.key", "--service-account-signing-key-file=accounts.key", "--service-account-issuer=homelab-test",
 		"--disable-admission-plugins=ServiceAccount,TaintNodesByCondition") // both rely on controllers
@@ -85,12 +85,12 @@ func freePorts(t *testing.T, n int) (ports []int) {
 	return ports
 }
 
-// start runs a program until the test ends.
-func (a *apiServer) start(program string, args ...string) {
-	a.t.Helper()
+// startProgram runs a program in a folder until the test ends.
+func startProgram(t *testing.T, dir, program string, args ...string) *os.Process {
+	t.Helper()
 	var log bytes.Buffer
 	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = a.dir, &log, &log
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &log, &log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	started, ended := make(chan error), make(chan struct{})
 	go func() {
@@ -100,15 +100,16 @@ func (a *apiServer) start(program string, args ...string) {
 		_ = cmd.Wait() // it is killed
 	}()
 	if err := <-started; err != nil {
-		a.t.Fatal(err)
+		t.Fatal(err)
 	}
-	a.t.Cleanup(func() {
+	t.Cleanup(func() {
 		_ = cmd.Process.Kill() // it may have ended
 		<-ended
-		if a.t.Failed() {
-			a.t.Logf("the end of the log of %s:\n%s", program, log.Bytes()[max(0, log.Len()-1000):])
+		if t.Failed() {
+			t.Logf("the end of the log of %s:\n%s", program, log.Bytes()[max(0, log.Len()-1000):])
 		}
 	})
+	return cmd.Process
 }
 
 // run runs a script of the product as a server would.

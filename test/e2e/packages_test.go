@@ -227,7 +227,7 @@ func TestThePackageIsInstalledUpgradedRemovedAndPurged(t *testing.T) {
 	// As an enrolled host has it after a while.
 	state := map[string]string{
 		"var/lib/hl-agent/ssh_key": "agent key", "var/lib/hl-agent/intents/201.json": "{}", "var/lib/hl-agent/saved/k3s-1.conf": "memory: 2048",
-		"var/lib/hl-agent/snapshots/a.db": "etcd", "var/lib/hl-agent/snapshots/a.token": "K10", "var/lib/hl-agent/agent.key": "renewable",
+		"var/lib/hl-agent/backups/a.age": "sealed", "var/lib/hl-agent/snapshots/a.db": "etcd", "var/lib/hl-agent/snapshots/a.token": "K10", "var/lib/hl-agent/agent.key": "renewable",
 		"var/lib/private/hl-controller/fleet.key": "fleet key", "var/lib/private/hl-controller/issuing.key": "issuing key", "var/lib/private/hl-controller/store/db": "bbolt",
 	}
 	for name, text := range state {
@@ -265,7 +265,7 @@ func TestThePackageIsInstalledUpgradedRemovedAndPurged(t *testing.T) {
 		}
 	}
 	slices.Sort(names)
-	if want := []string{"agent/intents", "agent/saved", "agent/snapshots", "agent/ssh_key", "controller/fleet.key", "controller/issuing.key"}; !slices.Equal(names, want) {
+	if want := []string{"agent/backups", "agent/intents", "agent/saved", "agent/snapshots", "agent/ssh_key", "controller/fleet.key", "controller/issuing.key"}; !slices.Equal(names, want) {
 		t.Errorf("kept %v, want %v; it said:\n%s", names, want, said)
 	}
 	left := slices.DeleteFunc(d.files(), func(f string) bool { return slices.Contains(before, f) })

@@ -1,0 +1,226 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+// placesOfBackups returns the names of the backups, newest first, and the places of each.
+func (l *lab) placesOfBackups(args ...string) (names []string, places map[string][]string) {
+	l.t.Helper()
+	places = map[string][]string{}
+	for _, b := range decode[struct {
+		Backups []struct{ Name, Place string }
+	}](l, 0, l.hlctl(append([]string{"backup", "ls", "-o", "json"}, args...)...)).Backups {
+		names, places[b.Name] = append(names, b.Name), append(places[b.Name], b.Place)
+	}
+	return slices.Compact(names), places
+}
+
+// awaitBackup waits until the newest backup is newer than after, and is in exactly these places.
+func (l *lab) awaitBackup(after string, want ...string) (name string) {
+	l.t.Helper()
+	l.eventually(20*time.Second, "a backup in "+strings.Join(want, ", "), func() (bool, string) {
+		names, places := l.placesOfBackups()
+		name = append(names, "")[0]
+		return name > after && slices.Equal(places[name], want), fmt.Sprint(places)
+	})
+	return name
+}
+
+// mustPrint runs hlctl, and wants an exit code and some words in its output.
+func (l *lab) mustPrint(exit int, command string, words ...string) {
+	l.t.Helper()
+	r := l.hlctl(strings.Fields(command)...)
+	text := strings.Join(strings.Fields(r.stdout+r.stderr), " ")
+	if r.exit != exit || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) }) {
+		l.t.Errorf("want exit %d and %q: %s", exit, words, r)
+	}
+}
+
+func mustWrite(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (l *lab) removeAll(pattern string) {
+	l.t.Helper()
+	paths, _ := filepath.Glob(pattern)
+	if len(paths) == 0 {
+		l.t.Fatalf("there is no %s", pattern)
+	}
+	for _, path := range paths {
+		if err := os.RemoveAll(path); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+}
+
+func TestTheFleetBacksItselfUp(t *testing.T) {
+	begin(t)
+	l, usb := newLab(t, options{}), t.TempDir()
+	key := " --fleet-key " + l.path("pki", "fleet.key")
+	l.mustPrint(1, "backup create", "no Spec was applied yet")
+	spec := l.hasty(l.spec, oneServer, func(d doc) { d["backups"] = doc{"folder": usb, "keep": 1} })
+	l.mustApply(spec, 0)
+	first := l.awaitBackup("", "controller-1", "pve1", "pve2")
+	l.mustPrint(0, "spec", "folder: "+usb)
+	l.mustPrint(3, "backup create", "touch "+usb+"/.homelab-backups", "read back from pve1 and pve2")
+	l.mustPrint(0, "status", "The backup in "+usb+" has failed", "hlctl backup create")
+
+	mustWrite(t, filepath.Join(usb, ".homelab-backups"), "")
+	l.mustPrint(0, "backup create", "read back from "+usb)
+	everywhere := []string{"controller-1", "pve1", "pve2", usb}
+	created := l.awaitBackup(first, everywhere...)
+	l.mustChangeNothing(spec)
+	l.tellEtcd("photos", "3000")
+	l.mustDo(0, "k3s", "snapshot", "--name", "before")
+	withSnapshot := l.awaitBackup(created, everywhere...)
+	if names, _ := l.placesOfBackups(); names[1] != created {
+		t.Errorf("an apply without changes has written a backup: %v", names)
+	}
+	l.mustPrint(0, "backup ls", "controller-1, pve1, pve2, folder")
+	l.mustPrint(0, "backup verify"+key, withSnapshot+" is intact", "before, with its token")
+	l.mustPrint(1, "backup verify --fleet-key "+l.path("pki", "gossip.keys"), "this fleet key does not open it")
+	l.mustPrint(0, "backup get --dir "+l.dir, withSnapshot)
+
+	// The hosts lose their snapshots. Later backups carry the last one, and it can be restored.
+	l.removeAll(l.path("hosts", "*", "agent", "state", "snapshots"))
+	for range 3 {
+		l.mustPrint(0, "backup create", "etcd snapshot before")
+	}
+	l.mustPrint(0, "k3s snapshot ls", "before (backup)")
+	l.tellEtcd("photos", "none")
+	l.mustDo(0, "k3s", "restore", "before", "-f", spec, "--confirm", "homelab")
+	l.mustHaveBeenTold("photos", "3000")
+
+	// A controller without its records deletes no earlier backup.
+	l.mustPrint(0, "backup create")
+	l.fault("controller-kill", "controller-1")
+	l.mustPrint(0, "backup verify "+l.path(withSnapshot)+key, "is intact")
+	earlier, _ := l.placesOfBackups("--from", usb)
+	l.removeAll(l.path("controllers", "controller-1", "state", "store"))
+	l.fault("controller-start", "controller-1")
+	for _, host := range []string{"pve1", "pve2", "pve3"} {
+		l.awaitState(host, "online", 20*time.Second)
+	}
+	l.mustPrint(1, "backup create", "no Spec was applied yet")
+	l.apply(spec)
+	for range 3 {
+		l.mustPrint(0, "backup create")
+	}
+	if _, places := l.placesOfBackups(); !slices.Equal(places[earlier[0]], everywhere) {
+		t.Errorf("%s is no longer everywhere: %v", earlier[0], places)
+	}
+}
+
+// seaweed is a real S3 server on loopback, with the bucket homelab.
+type seaweed struct {
+	*os.Process
+	program, master, address string
+}
+
+func startSeaweed(t *testing.T) *seaweed {
+	t.Helper()
+	program, err := exec.LookPath("weed")
+	if err != nil {
+		lacks(t, "weed")
+	}
+	dir, ports := t.TempDir(), freePorts(t, 8)
+	mustWrite(t, filepath.Join(dir, "s3.json"), `{"identities": [{"name": "test", "credentials": [{"accessKey": "id", "secretKey": "hunter2"}], "actions": ["Admin", "Read", "Write", "List"]}]}`)
+	args := []string{
+		"server", "-dir=.", "-ip=127.0.0.1", "-master.telemetry=false", "-master.raftHashicorp", "-master.electionTimeout=1s", "-master.volumeSizeLimitMB=16",
+		"-volume.max=30", "-volume.minFreeSpace=0", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0", "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock",
+	}
+	for i, part := range []string{"master", "volume", "filer", "s3"} {
+		args = append(args, fmt.Sprintf("-%s.port=%d", part, ports[2*i]), fmt.Sprintf("-%s.port.grpc=%d", part, ports[2*i+1]))
+	}
+	return &seaweed{startProgram(t, dir, program, args...), program, fmt.Sprintf("127.0.0.1:%d.%d", ports[0], ports[1]), fmt.Sprint("127.0.0.1:", ports[6])}
+}
+
+// setQuota limits the bucket. The server then refuses writes if the bucket holds more.
+func (s *seaweed) setQuota(t *testing.T, mebibytes int) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), s.program, "shell", "-master="+s.master)
+	cmd.Stdin = strings.NewReader(fmt.Sprintf("s3.bucket.quota -name=homelab -op=set -sizeMB=%d\ns3.bucket.quota.enforce -apply\n", mebibytes))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
+func TestBackupsGoToARealS3Server(t *testing.T) {
+	begin(t)
+	s3 := startSeaweed(t)
+	l := newLab(t, options{hosts: 1})
+	bucket, keys := "http://"+s3.address+"/homelab/fleet", l.path("files", "s3.env")
+	spec := l.hasty(l.spec, func(d doc) { d["backups"] = doc{"s3": doc{"url": bucket, "credentials": keys}, "keep": 2} })
+	l.mustApply(spec, 0)
+	l.mustPrint(3, "backup create", "file "+keys+" does not exist", "read back from pve1")
+
+	client, err := minio.New(s3.address, &minio.Options{Creds: credentials.NewStaticV4("id", "hunter2", ""), MaxRetries: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.eventually(time.Minute, "a bucket", func() (bool, string) {
+		_ = client.MakeBucket(t.Context(), "homelab", minio.MakeBucketOptions{}) // it may exist
+		_, err := client.PutObject(t.Context(), "homelab", "fleet/photo.jpg", bytes.NewReader(make([]byte, 2<<20)), 2<<20, minio.PutObjectOptions{})
+		return err == nil, fmt.Sprint(err)
+	})
+	mustWrite(t, keys, "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=wrong\n")
+	l.mustPrint(3, "backup create", "SignatureDoesNotMatch")
+	mustWrite(t, keys, "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=hunter2\n")
+	for range 3 {
+		l.mustPrint(0, "backup create", "read back from "+bucket)
+	}
+	from := []string{"--from", bucket, "--credentials", keys}
+	kept, _ := l.placesOfBackups(from...)
+	if _, err := client.StatObject(t.Context(), "homelab", "fleet/photo.jpg", minio.StatObjectOptions{}); err != nil || len(kept) != 2 {
+		t.Fatalf("the bucket has %v, and the photo: %v", kept, err)
+	}
+	l.mustPrint(0, "backup verify --fleet-key "+l.path("pki", "fleet.key")+" "+strings.Join(from, " "), kept[0]+" is intact")
+
+	// Slow: the server stands still. A run and the host's copy do not wait for it.
+	_ = s3.Signal(syscall.SIGSTOP)
+	l.mustDo(0, "k3s", "snapshot", "--name", "one")
+	l.mustDo(0, "k3s", "snapshot", "--name", "two")
+	l.eventually(10*time.Second, "the host's copy", func() (bool, string) {
+		r := l.hlctl("backup", "verify", "--fleet-key", l.path("pki", "fleet.key"), "--from", l.host("pve1", "..", "agent", "state", "backups"))
+		return strings.Contains(r.stdout, "two, with its token"), r.String()
+	})
+	_ = s3.Signal(syscall.SIGCONT)
+	l.awaitBackup(kept[0], "controller-1", "pve1", bucket)
+
+	// Full: no older backup is deleted to make room.
+	l.eventually(30*time.Second, "a full bucket", func() (bool, string) {
+		s3.setQuota(t, 1) // the server learns its use some seconds late
+		r := l.hlctl("backup", "create")
+		return r.exit == 3, r.String()
+	})
+	kept, _ = l.placesOfBackups(from...)
+	l.mustPrint(3, "backup create", "the S3 server answers")
+	if now, _ := l.placesOfBackups(from...); len(now) != 2 || !slices.Equal(now, kept) {
+		t.Errorf("the full bucket had %v, and has %v", kept, now)
+	}
+
+	// Gone.
+	_ = s3.Kill()
+	l.mustPrint(3, "backup create", "the S3 server does not answer", "read back from pve1")
+	l.mustPrint(0, "status", "The backup in "+bucket+" has failed")
+	l.mustPrint(0, "backup ls", bucket+" did not answer")
+	l.mustChangeNothing(spec)
+}
