@@ -85,3 +85,9 @@ func (h *Host) TakeStorage(id string, off bool) error {
 	}
 	return h.dropStat("storage", h.Config().NodeName+"/"+id)
 }
+
+// Dump writes a backup of a VM into a folder, as vzdump does.
+func (h *Host) Dump(vmid, dir string) error { return qm.New(h.DaemonCall()).Dump(vmid, dir) }
+
+// Restore replaces or creates a VM from the backup in a folder, as qmrestore does.
+func (h *Host) Restore(vmid, dir string) error { return qm.New(h.DaemonCall()).Restore(vmid, dir) }

@@ -148,8 +148,8 @@ func TestStatusNamesACauseOutsideTheProduct(t *testing.T) {
 
 // A new fault of the lab needs a case above.
 func TestEveryFaultOfTheLabHasACase(t *testing.T) {
-	// A new lease shows only at a guest's next start; address_test.go has it.
-	tried := []string{"controller-kill", "controller-start", "dhcp-lease"}
+	// A new lease shows only at a guest's next start; address_test.go has it. Backups are in takeback_test.go.
+	tried := []string{"controller-kill", "controller-start", "dhcp-lease", "vzdump", "qmrestore"}
 	for _, c := range slices.Concat(repairable, outside) {
 		for _, f := range slices.Concat(c.faults, c.mend) {
 			tried = append(tried, strings.Fields(f)[0])

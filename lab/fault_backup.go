@@ -1,0 +1,65 @@
+package lab
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"syscall"
+
+	"github.com/homeiac/homelab/lab/pve"
+)
+
+// backupsOf returns the folder with the backup of a guest, which is in its subfolder HOST/VMID.
+func (l *Lab) backupsOf(guest string) string {
+	return filepath.Join(l.Dir, "vzdump", filepath.Base(guest))
+}
+
+func (l *Lab) faultVzdump(target string, values []string) error {
+	host, vmid, err := l.findGuest(target)
+	if err := cmp.Or(noValue(values), err); err != nil {
+		return err
+	}
+	h, err := pve.Open(l.hostDir(host))
+	if err != nil {
+		return err
+	}
+	if m, err := l.runningGuest(target); err == nil && m.os != 0 && !stopped(m.os) { // a backup shows one moment
+		if err := signalAll(syscall.SIGSTOP, m.os); err != nil {
+			return err
+		}
+		defer signalAll(syscall.SIGCONT, m.os) //nolint:errcheck // the same process has just taken a signal
+	}
+	if err := os.RemoveAll(l.backupsOf(target)); err != nil {
+		return err
+	}
+	return h.Dump(strconv.Itoa(vmid), filepath.Join(l.backupsOf(target), host, strconv.Itoa(vmid)))
+}
+
+// faultQMRestore restores a backup under its VMID: on the host that has that VMID now, or else on the one that had it.
+func (l *Lab) faultQMRestore(target string, values []string) error {
+	if err := noValue(values); err != nil {
+		return err
+	}
+	found, _ := filepath.Glob(filepath.Join(l.backupsOf(target), "*", "*")) // a bad pattern finds nothing
+	if len(found) == 0 {
+		return fmt.Errorf("there is no backup of it; hl-lab fault --dir %s vzdump %s", l.Dir, target)
+	}
+	host, vmid := filepath.Base(filepath.Dir(found[0])), filepath.Base(found[0])
+	if i := slices.IndexFunc(l.HostNames(), func(h string) bool {
+		_, err := os.Stat(filepath.Join(l.confDir(h), vmid+".conf"))
+		return err == nil
+	}); i >= 0 {
+		host = l.HostNames()[i]
+		l.QM(context.Background(), host, []string{"stop", vmid}, nil, io.Discard, io.Discard) // Restore refuses a VM that still runs
+	}
+	h, err := pve.Open(l.hostDir(host))
+	if err != nil {
+		return err
+	}
+	return h.Restore(vmid, found[0])
+}
