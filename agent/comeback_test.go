@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -10,7 +11,11 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sh"
+	"github.com/homeiac/homelab/internal/sshexec/sshtest"
 )
 
 // wasMember is a guest that holds all that a member holds, and whose k3s starts.
@@ -98,5 +103,31 @@ func TestAMemberUsesTheAddressThatItHas(t *testing.T) {
 				t.Errorf("%q, %q", g.scripts, g.files[k3s.ConfigPath])
 			}
 		})
+	}
+}
+
+func TestARenamedMemberIsStillOnlyWaitedFor(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	g, req := wasMember(t, w)
+	g.unit, g.files[markerPath] = "activating", "hl1:home:old:1:"+strings.Repeat("ab", 16)+" server member\n"
+	req.Want.JoinTimeout = durationpb.New(runsOut)
+	if _, err := w.do(req); err == nil || len(g.scripts) > 0 {
+		t.Errorf("%v, scripts %v", err, g.scripts)
+	}
+}
+
+func TestAServerThatOnlyItsGuestAgentReachesIsLeftAlone(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	g, req := wasMember(t, w)
+	w.svc.guests.SSHPort, w.hyp.vms[201].GuestAgent = 1, fact.Yes("")
+	w.hyp.exec = func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
+		var out, errs bytes.Buffer
+		exit := g.answer(sshtest.Command{Line: "sudo -n sh -c " + sh.Quote(req.GetArgv()[2]), Stdin: bytes.NewReader(req.GetStdin()), Stdout: &out, Stderr: &errs})
+		return &driverv1.ExecResponse{Stdout: out.Bytes(), Stderr: errs.Bytes(), Exit: int32(exit)}, nil
+	}
+	if _, err := w.do(req); err == nil || !strings.Contains(err.Error(), "its k3s is left as it is") || len(g.scripts) > 0 {
+		t.Errorf("%v, scripts %v", err, g.scripts)
 	}
 }

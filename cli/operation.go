@@ -169,7 +169,8 @@ where its own entry differs, not where defaults differ. When it is unhealthy, it
 reported, unless its entry says otherwise (onUnhealthy).
 
 If somebody replaces the VM's notes in Proxmox, the mark is lost. Run adopt again: the
-VM keeps its policy.`,
+VM keeps its policy. adopt also takes back a VM from a backup that is older than the
+guest's last recreation.`,
 			"  hlctl guests adopt media\n  hlctl guests adopt media -f homelab.yaml\n  hlctl guests adopt media --host pve2 --vmid 117",
 		}),
 		some(controllerv1.OperationKind_OPERATION_KIND_START, operationText{

@@ -73,10 +73,13 @@ type booting struct {
 	takenBack string
 }
 
-// inDoubt reports whether a guest that has booted before cannot be reached over SSH, or differs from its record.
+// inDoubt reports whether a guest that has booted cannot be reached over SSH, or differs from its record.
 func (b *booting) inDoubt(p k3s.Probe) bool {
-	if !b.want.GetTakesBack() || b.learned != nil || b.s.Guests.Agent(b.vm) == nil || !guest.Finished(b.want, p) {
+	if b.learned != nil || b.s.Guests.Agent(b.vm) == nil || !guest.Finished(b.want, p) {
 		return false
+	}
+	if !b.want.GetTakesBack() { // its user-data may be from an agent that has lost its key since
+		return sshWhy(b.sh.SSHError()) == string(guest.Auth)
 	}
 	seen := guest.System{MachineID: p.MachineID.Value, Name: p.Hostname.Value}
 	return b.sh.SSHError() != nil || len(seen.Differences(b.want, guest.Target{})) > 0

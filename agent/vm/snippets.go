@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -16,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// placeSnippet writes the missing user-data of a VM that Proxmox has moved here, or removes that of a VM that it has
+// placeSnippet writes the missing user-data of a VM that Proxmox has moved or restored here, or removes that of a VM that it has
 // moved away.
 func (s *site) placeSnippet(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	volid := req.GetStep().GetSnippet()
@@ -30,10 +31,18 @@ func (s *site) placeSnippet(ctx context.Context, req *agentv1.RunRequest, e step
 		}
 		return step.Done(true, "removed %s", volid), nil
 	}
-	if _, err := s.guests.VM(ctx, req.GetWant().GetIdentity()); err != nil {
+	want := req.GetWant()
+	vm, err := s.guests.VM(ctx, want.GetIdentity())
+	if err != nil {
 		return nil, err
 	}
-	if err := s.restoreUserData(ctx, s.observe(), req.GetWant(), e); err != nil {
+	// The record may be outdated. With a wrong hostname or instance-id, cloud-init would change the guest at its next boot.
+	if agent := s.guests.Agent(vm); agent != nil && want.GetTakesBack() {
+		if system, err := guest.ReadSystem(ctx, agent, want.GetIdentity()); err == nil {
+			want = guest.Corrected(want, &agentv1.Learned{NodeName: system.Name, DiskUuid: system.DiskUUID, DiskGeneration: system.DiskGeneration})
+		}
+	}
+	if err := s.restoreUserData(ctx, s.observe(), want, e); err != nil {
 		return nil, err
 	}
 	return step.Done(true, "wrote %s", volid), nil

@@ -256,11 +256,11 @@ func recordLearned(rec *records.Guest, a homelabv1.Action, l *agentv1.Learned, m
 		rec.CDROMSHA256 = l.GetCdromSha256()
 	}
 	ready := action.Of(a).Joins
-	rec.Joined, rec.GivenUp = rec.Joined || ready, rec.GivenUp && !ready
+	rec.Joined, rec.GivenUp, rec.OlderCopy = rec.Joined || ready, rec.GivenUp && !ready, rec.OlderCopy && !ready
 	rec.SetEtcdMember(l.GetEtcdMember())
 	switch a {
 	case homelabv1.Action_ACTION_CLEAN:
-		rec.GivenUp = false
+		rec.GivenUp, rec.OlderCopy = false, false
 	case homelabv1.Action_ACTION_BOOT:
 		ready = !member
 	case homelabv1.Action_ACTION_START:

@@ -154,6 +154,7 @@ func adoptedRecord(r *run, s *homelabv1.Step, old records.Guest) records.Guest {
 	if vm, generation, ok := olderCopy(r, s); ok {
 		rec := r.fleet.RecordOf(r.sp, s.GetGuest(), s.GetHost(), vm, s.GetGeneration(), old)
 		rec.Disk, rec.HostKeys = records.DiskOf{UUID: rec.UUID, Generation: generation}, old.KeptHostKeys[generation]
+		rec.OlderCopy = rec.Role != ""
 		return rec
 	}
 	if (s.GetGeneration() > 0 || s.GetTakesBack()) && old.Generation == s.GetGeneration() && old.Host == s.GetHost() && old.VMID == s.GetVmid() && old.UUID == s.GetUuid() {

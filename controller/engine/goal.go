@@ -76,9 +76,25 @@ func (r *run) nextPart(w fleet.State, p *homelabv1.Plan) *part {
 	if r.number == 1 {
 		next.confirmed = p.GetNext()
 	}
-	// A rename or a take-back without other changes needs no second run.
-	if r.req.Options.Op == nil && len(p.GetNext().GetPreview().GetSteps()) == 0 && len(r.makePlan(req.Spec, w).GetSteps()) == 0 {
+	if r.req.Options.Op == nil && len(p.GetNext().GetPreview().GetSteps()) == 0 && !addsAnything(r.makePlan(req.Spec, w), p) {
 		return nil
 	}
 	return next
+}
+
+// addsAnything reports whether the plan after a rename or a take-back has steps, or leaves other guests undone than
+// the first plan did. Otherwise no second run is needed.
+func addsAnything(next, first *homelabv1.Plan) bool {
+	return len(next.GetSteps()) > 0 || !maps.Equal(undone(next), undone(first))
+}
+
+// undone returns the guests that a plan refuses, skips or waits for. The empty name stands for the cluster and the hosts.
+func undone(p *homelabv1.Plan) map[string]bool {
+	guests := map[string]bool{}
+	for _, n := range p.GetNotes() {
+		if k := n.GetKind(); k == homelabv1.NoteKind_NOTE_KIND_REFUSED || k == homelabv1.NoteKind_NOTE_KIND_SKIPPED || k == homelabv1.NoteKind_NOTE_KIND_WAITING {
+			guests[n.GetGuest()] = true
+		}
+	}
+	return guests
 }

@@ -2,7 +2,9 @@ package plan_test
 
 import (
 	"bytes"
+	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -55,5 +57,26 @@ func TestWhyAnOldSystemDiskIsNotKept(t *testing.T) {
 				t.Errorf("notes %q, want %q", notes, c.why)
 			}
 		})
+	}
+}
+
+func TestTwoKeptDisksOfAGuestNeverExpireTogether(t *testing.T) {
+	text, err := os.ReadFile("testdata/op-undo.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	until := func(text []byte) int64 {
+		s := tell(t, txtar.Parse(text))
+		for _, step := range plan.Make(s.want, s.seen, s.now).GetSteps() {
+			if step.GetAction() == homelabv1.Action_ACTION_DETACH {
+				return step.GetKept().GetUntil().GetSeconds()
+			}
+		}
+		t.Fatal("no disk is put away")
+		return 0
+	}
+	taken := until(text)
+	if got := until(regexp.MustCompile(`@\d{10}@`).ReplaceAll(text, fmt.Appendf(nil, "@%d@", taken))); got != taken+1 {
+		t.Errorf("until %d, beside a disk that is kept until %d", got, taken)
 	}
 }

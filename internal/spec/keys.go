@@ -73,7 +73,7 @@ var Keys = []Key{
 	{"defaults", section, "keys of guests that hold for all of them", "", ""},
 	{"guests", section.byName(), "VMs", "", ""},
 	{"guests.*.host", text("key of `hosts`", "pve1", nil).required(), "where it runs", Live, "Proxmox migrates it if it can; otherwise a cluster member without data is recreated there"},
-	{"guests.*.was", text("name", "k3s-1", nil), "its earlier name, of a guest that gets another one", Live, "its VM is renamed; its Node keeps its name until it is recreated"},
+	{"guests.*.was", text("name", "k3s-1", nil), "its earlier name, of a guest that gets another one", Live, "its VM is renamed, with those that keep its disks; its Node keeps its name until it is recreated"},
 	{"guests.*.vmid", number(minVMID, maxVMID), "Proxmox's VMID; the next free one of `vmids` unless stated", Fixed, "a VM keeps its VMID"},
 	{"guests.*.image", text("key of `images`", "noble", nil).required(), "what its system disk is made from", Recreate, ""},
 	{"guests.*.clone", oneOf(CloneAuto, CloneLinked, CloneFull, CloneOff).withDefault("auto"), "how the system disk is made", Live, "for new guests"},

@@ -83,6 +83,8 @@ func (st *State) Stray(g *Guest) Stray {
 		return Stray{}
 	case givenUp(g.Record, k):
 		return Stray{Why: "its k3s belongs to the old cluster, which was given up", Proven: true}
+	case g.Record.OlderCopy && fact.IsYes(c.API): // otherwise the copy may be all that is left of the cluster
+		return Stray{Why: "its k3s is that of an older copy, which the cluster no longer knows", Proven: true}
 	case name == "" || !fact.IsYes(k.GetServerData()) || !fact.IsYes(c.Etcd) || c.Voters == 0 || member.GetLearner():
 		return Stray{}
 	case fact.IsYes(member.GetHealthy()) && member.GetId() == k.GetEtcd().GetSelfId():

@@ -18,6 +18,9 @@ func joinMembers(p *planner, needs needs) {
 	if len(members) == 0 || p.Spec.K3s == nil {
 		return
 	}
+	if !fact.IsYes(p.Cluster.API) && slices.ContainsFunc(p.servers, func(g *assess.Guest) bool { return p.has(g, TakeBack) }) {
+		return // the next plan can ask the cluster
+	}
 	if p.Cluster.Lost != "" {
 		p.noteFleet(block.Refused(p.Cluster.Lost))
 		for _, g := range members {
@@ -37,7 +40,7 @@ func joinMembers(p *planner, needs needs) {
 	if !p.ClusterExists {
 		if first, v := initCluster(p, members); first == nil {
 			for _, g := range members {
-				if (!p.leftAlone(g) || p.acts(g)) && !p.has(g, Rename, TakeBack) {
+				if !p.leftAlone(g) || p.acts(g) {
 					p.block(g, Join, v)
 				}
 			}

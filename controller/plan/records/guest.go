@@ -50,6 +50,8 @@ type Guest struct {
 	EtcdMembers []string `json:"etcdMembers,omitempty"`
 	// GivenUp is true if the guest was a member when its cluster was given up, and may still have that cluster's k3s.
 	GivenUp bool `json:"givenUp,omitempty"`
+	// OlderCopy is true from the adoption of a member's older copy until that is in the cluster, or its k3s is removed.
+	OlderCopy bool `json:"olderCopy,omitempty"`
 	// Made is true if the record was written before the VM was created and kept current since. Only then does an
 	// empty MachineID prove that the guest never booted, and a false Joined that no join finished. A record that
 	// was recovered from the VM's mark proves neither.
