@@ -40,7 +40,7 @@ func (l *lab) settles(spec string, guests ...string) applied {
 	return a
 }
 
-func (l *lab) mustPrint(guest, command, want string) {
+func (l *lab) mustAnswer(guest, command, want string) {
 	l.t.Helper()
 	if r := l.hlctl("exec", guest, "--", "sh", "-c", command); strings.TrimSpace(r.stdout) != want {
 		l.t.Errorf("%s in %s should print %q: %s", command, guest, want, r)
@@ -74,7 +74,7 @@ func TestTheGuestsOfAReinstalledHostAreTakenBack(t *testing.T) {
 	l.reinstall("pve3")
 	l.loseStore()
 	l.settles(spec, "k3s-1", "k3s-2", "third")
-	l.mustPrint("third", "hostname; systemctl is-enabled k3s", "k3s-3\nenabled")
+	l.mustAnswer("third", "hostname; systemctl is-enabled k3s", "k3s-3\nenabled")
 	if now := l.members(); !slices.EqualFunc(now, members, func(a, b memberDoc) bool { return a.ID == b.ID }) {
 		t.Errorf("the etcd members are %+v, and were %+v", now, members)
 	}
@@ -103,7 +103,7 @@ func TestGuestsAreTakenBackAfterTheirRecordsAreLostOrOld(t *testing.T) {
 	all := []string{"files", "k3s-1", "k3s-3"}
 	l.settles(today, all...)
 	l.mustDo(0, "guests", "undo", "files")
-	l.mustPrint("files", "cat /root/photos", "family")
+	l.mustAnswer("files", "cat /root/photos", "family")
 	today = l.edited(today, func(d doc) { delete(at(d, "guests", "files"), "was") })
 	before := l.still(all...)
 
@@ -121,7 +121,7 @@ func TestGuestsAreTakenBackAfterTheirRecordsAreLostOrOld(t *testing.T) {
 	l.loseStore()
 	l.settles(today, all...)
 	l.mustBeStill(before, all...)
-	l.mustPrint("files", "cat /root/photos", "family")
+	l.mustAnswer("files", "cat /root/photos", "family")
 }
 
 // An agent and a server come back from backups that are older than their recreation.
@@ -138,7 +138,7 @@ func TestAnOlderCopyIsAdopted(t *testing.T) {
 		l.mustTell(l.mustApply(spec, 3), "hlctl guests adopt "+guest)
 		l.mustDo(0, "guests", "adopt", guest)
 		l.settles(spec, names(4)...)
-		l.mustPrint(guest, "cat /root/photos", "family")
+		l.mustAnswer(guest, "cat /root/photos", "family")
 	}
 	l.mustDo(0, "guests", "delete", "k3s-4", "--confirm", "k3s-4")
 	if left, _ := filepath.Glob(l.host("pve4", "var/lib/vz/snippets/hl-homelab-k3s-4-1*")); len(left) > 0 {
