@@ -2,7 +2,9 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -11,6 +13,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 	"golang.org/x/sys/unix"
 
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -67,10 +70,10 @@ func startEtcd(ctx context.Context, dir string, noSync bool) (*embed.Etcd, error
 	c.AutoCompactionMode, c.AutoCompactionRetention = embed.CompactorModePeriodic, "1h"
 	c.SnapshotCount, c.UnsafeNoFsync = 10_000, noSync
 	c.EnableGRPCGateway = false
-	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
-	e, err := embed.StartEtcd(c)
+	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop().WithOptions(zap.WithFatalHook(zapcore.WriteThenPanic)))
+	e, err := checkAndStart(c)
 	if err != nil {
-		return nil, fmt.Errorf("store: start etcd in %s: %w", dir, err)
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, embedStart, fmt.Errorf("not ready after %s", embedStart))
 	defer cancel()
@@ -86,6 +89,26 @@ func startEtcd(ctx context.Context, dir string, noSync bool) (*embed.Etcd, error
 	}
 	e.Close()
 	return nil, fmt.Errorf("store: start etcd in %s: %w", dir, err)
+}
+
+// checkAndStart starts etcd. It returns a DamagedError for files that etcd cannot use.
+func checkAndStart(c *embed.Config) (e *embed.Etcd, err error) {
+	var damage error
+	defer func() {
+		if damage != nil {
+			err = &DamagedError{Dir: c.Dir, Cause: damage}
+		}
+	}()
+	defer panicAsError(&damage)
+	if err := checkFiles(c.Dir); errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf("store: %w", err)
+	} else if err != nil {
+		return nil, &DamagedError{Dir: c.Dir, Cause: err}
+	}
+	if e, err = embed.StartEtcd(c); err != nil {
+		return nil, fmt.Errorf("store: start etcd in %s: %w", c.Dir, err)
+	}
+	return e, nil
 }
 
 // lockDir keeps a second process out of the folder. etcd itself would wait forever for the lock of its database.
