@@ -17,7 +17,7 @@ type neighbours struct {
 }
 
 // Handover returns the agent's trust, and the agents and controllers that it knows.
-func (s *Service) Handover(context.Context, *agentv1.HandoverRequest) (*agentv1.HandoverResponse, error) {
+func (s *Service) Handover(ctx context.Context, _ *agentv1.HandoverRequest) (*agentv1.HandoverResponse, error) {
 	if s.trust == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this agent keeps no trust")
 	}
@@ -41,6 +41,11 @@ func (s *Service) Handover(context.Context, *agentv1.HandoverRequest) (*agentv1.
 	known, _ := s.trust.remembered() // a damaged list must not prevent a recovery
 	for _, c := range known {
 		resp.Controllers = append(resp.Controllers, &trustv1.ControllerAddress{Name: c.Name, Address: c.Address})
+	}
+	for _, p := range s.neighbours.peers() {
+		if p.Role == pki.RoleController && p.Alive && gossip.CheckReachable(ctx, p.Address) == nil { // the gossip alone is seconds late
+			resp.Listening = append(resp.Listening, p.Address)
+		}
 	}
 	return resp, nil
 }

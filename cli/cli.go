@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/cli/dashboard"
 	"github.com/homeiac/homelab/cli/hosts"
 	"github.com/homeiac/homelab/cli/notify"
+	"github.com/homeiac/homelab/cli/recovery"
 	"github.com/homeiac/homelab/cli/setup"
 	"github.com/homeiac/homelab/cli/terminal"
 	"github.com/homeiac/homelab/cli/trust"
@@ -50,7 +51,7 @@ something was skipped, refused or failed, and something else was done or is heal
 		validateCommand(env), planCommand(env), applyCommand(env), destroyCommand(env), statusCommand(env), hostsCommand,
 		guestsCommand(env), k3sCommand(env), runsCommand(env), execCommand(env), sshCommand(env), kubeconfigCommand(env), doctorCommand(env), versionCommand(env),
 		backupCommand(env), specCommand(env), whyCommand(env), orphansCommand(env), imagesCommand(env), importCommand(env), pauseCommand(env), resumeCommand(env), notify.Command(env), trust.AuditCommand(env),
-		trust.Command(env), trust.TokenCommand(env), setup.Command(env), setup.SchemaCommand(env), dashboard.Command(env, readForController),
+		trust.Command(env), trust.TokenCommand(env), setup.Command(env), setup.SchemaCommand(env), recovery.Command(env), dashboard.Command(env, readForController),
 	)
 	for _, c := range root.Commands() {
 		c.SuggestFor = otherNames[c.Name()]

@@ -53,6 +53,9 @@ func (c Config) Authority() authority.Config {
 	}
 }
 
+// backupDir returns the folder of the controller's own backups.
+func (c Config) backupDir() string { return filepath.Join(c.State, "backups") }
+
 // EtcdConfig is an external etcd cluster.
 type EtcdConfig struct {
 	// Endpoints are https://IP:PORT.

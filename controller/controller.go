@@ -5,6 +5,7 @@ package controller
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -81,7 +82,7 @@ type Controller struct {
 func New(cfg Config, version string, log *slog.Logger) (*Controller, error) {
 	creds, err := rpc.LoadTLS(cfg.CA, cfg.Cert, cfg.Key)
 	if err != nil {
-		return nil, err
+		return nil, cfg.explainFiles(err)
 	}
 	creds.Log = log
 	id := creds.Identity()
@@ -94,11 +95,11 @@ func New(cfg Config, version string, log *slog.Logger) (*Controller, error) {
 	}
 	key, err := mark.ParseKey(text)
 	if err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s: %w", cfg.FleetKey, err)
+		return nil, cfg.explainFiles(errdefs.Errorf(errdefs.ErrInvalid, "%s: %w", cfg.FleetKey, err))
 	}
 	gossipKeys, err := gossip.ReadKeys(cfg.GossipKeys)
 	if err != nil {
-		return nil, err
+		return nil, cfg.explainFiles(err)
 	}
 	g, err := gossip.New(gossip.Config{
 		Name: cfg.Name, Role: pki.RoleController, Advertise: cfg.Advertise, Port: cfg.GossipPort,
@@ -124,11 +125,11 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 		Enrolled: c.auditEnrolment, Refused: c.auditRefusal,
 	}, log)
 	if err != nil {
-		return nil, err
+		return nil, cfg.explainFiles(err)
 	}
 	c.Observer.Removed = c.authority.Removed
 	c.backups = backups.New(backups.Config{
-		Dir: filepath.Join(cfg.State, "backups"), Controller: cfg.Name, Address: cfg.Advertise, Key: key,
+		Dir: cfg.backupDir(), Controller: cfg.Name, Address: cfg.Advertise, Key: key,
 		Trust: c.authority.PresentTrust, Removed: c.authority.Removed,
 	}, c.Fleet)
 	if cfg.Metrics.Listen != "" {
@@ -162,13 +163,16 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.creds.LoadRevocations(filepath.Join(c.cfg.State, "revocations.pem")); err != nil {
-		return err
+		return c.cfg.explainFiles(err)
 	}
 	st, err := store.Open(ctx, store.Config{
 		Dir: filepath.Join(c.cfg.State, "store"), Endpoints: c.cfg.Etcd.Endpoints,
 		CA: c.cfg.Etcd.CA, Cert: c.cfg.Etcd.Cert, Key: c.cfg.Etcd.Key,
 		Fleet: c.Name, Controller: c.cfg.Name, Log: c.Log, NoSync: c.noSync,
 	})
+	if _, damaged := errors.AsType[*store.DamagedError](err); damaged {
+		return fmt.Errorf("%w\n  %s", err, c.cfg.repairHint())
+	}
 	if err != nil {
 		return err
 	}
@@ -182,10 +186,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	}
 	defer shutDown()
 	c.life = life
-	if err := c.loadState(ctx); err != nil {
-		return err
-	}
-	if err := c.authority.Open(ctx, st); err != nil {
+	if err := c.openRecords(ctx); err != nil {
 		return err
 	}
 	c.portal.Use(st.Sessions)
@@ -235,6 +236,21 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	c.engine.Wait()
 	c.background.Wait()
 	return err
+}
+
+// openRecords makes the store ready for use. The controller must not serve or make calls before it returns.
+func (c *Controller) openRecords(ctx context.Context) error {
+	restored, err := c.importBackup(ctx)
+	if err != nil {
+		return err
+	}
+	if err := c.loadState(ctx); err != nil {
+		return err
+	}
+	if err := c.authority.Open(ctx, c.Store); err != nil {
+		return err
+	}
+	return c.finishRestore(ctx, restored)
 }
 
 // loadState starts a new epoch, marks the runs and audit entries of a killed controller as interrupted, and loads

@@ -30,7 +30,7 @@ var faults = map[string]fault{
 	"agent-kill":       {"HOST", "kill -9 the agent; the host lives on", (*Lab).faultAgentKill},
 	"agent-start":      {"HOST", "start the agent again", (*Lab).faultAgentStart},
 	"controller-kill":  {"controller-N", "kill -9 a controller", (*Lab).faultControllerKill},
-	"controller-start": {"controller-N", "start it again", (*Lab).faultControllerStart},
+	"controller-start": {"controller-N", "start it again, or the one in the [FOLDER] of hlctl recover --no-ssh in its place", (*Lab).faultControllerStart},
 	"guest-stop":       {"GUEST", "qm stop, as an administrator would", (*Lab).faultGuestStop},
 	"guest-pause":      {"GUEST", "qm suspend, as an administrator would (off: qm resume)", (*Lab).faultGuestPause},
 	"guest-console":    {"GUEST", "somebody has its console open on Proxmox's web page (off: closed)", (*Lab).faultGuestConsole},
@@ -160,6 +160,12 @@ func (l *Lab) faultControllerKill(target string, values []string) error {
 }
 
 func (l *Lab) faultControllerStart(target string, values []string) error {
+	if len(values) == 1 && l.controller(target, nil) == nil {
+		if err := l.installController(target, values[0]); err != nil {
+			return err
+		}
+		values = nil
+	}
 	if err := l.controller(target, values); err != nil {
 		return err
 	}

@@ -90,6 +90,9 @@ func (cl *Client) LoadContext() (Context, error) {
 	return ctx, nil
 }
 
+// Name returns the name of the context.
+func (c Context) Name() string { return c.name }
+
 // Beside returns the path of a file in the folder of the configuration.
 func (c Context) Beside(name string) string { return filepath.Join(filepath.Dir(c.Where), name) }
 
@@ -161,6 +164,19 @@ func DropController(c Context, address string) (dropped bool, err error) {
 			list.Content = slices.DeleteFunc(list.Content, func(n *yaml.Node) bool { return n.Value == address })
 		}
 	})
+}
+
+// SetControllers replaces a context's controllers.
+func SetControllers(c Context, addresses []string) error {
+	var errs []error
+	for _, address := range addresses {
+		_, err := AddController(c, address)
+		errs = append(errs, err)
+	}
+	_, err := changeControllers(c, func(list *yaml.Node) {
+		list.Content = slices.DeleteFunc(list.Content, func(n *yaml.Node) bool { return !slices.Contains(addresses, n.Value) })
+	})
+	return errors.Join(append(errs, err)...)
 }
 
 // changeControllers edits a context's list of controllers, and reports whether its length changed.

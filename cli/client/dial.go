@@ -140,7 +140,7 @@ func noController(c Context, errs []error) error {
 		return errs[0]
 	}
 	text := "no controller answers"
-	next := "  is it running? on its host: systemctl status hl-controller\n  the addresses are from " + c.Where
+	next := "  is it running? on its host: systemctl status hl-controller\n  if its host has a new address: hlctl hosts add root@NEW-ADDRESS\n  if it is lost: hlctl recover root@HOST\n  the addresses are from " + c.Where
 	if denied {
 		text, next = "no controller can be reached", "  the addresses and certificates are from "+c.Where
 	}

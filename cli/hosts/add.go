@@ -70,7 +70,8 @@ give its fingerprint with --host-key. A changed key is always refused. Nothing o
 SSH access stays on the host.
 
 The host's name in the Spec is its hostname, or --name. Its address is the one that you
-typed, or --address.`,
+typed, or --address. After a host got a new address, add it again: its agent and its
+controller then follow.`,
 		Example: `  hlctl hosts add root@192.0.2.11
   hlctl hosts add root@192.0.2.11 root@192.0.2.12 root@192.0.2.13
   hlctl hosts add root@192.0.2.14 --host-key SHA256:pXvG... --from /media/usb
@@ -99,10 +100,12 @@ type addedHost struct {
 	name, address string
 	folder        *controllerFolder // the first controller's files, if it is set up on this host
 	began         time.Time
+	// replacesController is true for hlctl recover, which has had that confirmed.
+	replacesController bool
 
 	doc             addedDoc
 	pendingWarnings []string // warnings that are printed after the line of the present step
-	fresh           bool     // this command enrolled the host
+	fresh           bool     // this command enrolled the host, or changed its address
 }
 
 // addedDoc is one host in JSON.
@@ -117,7 +120,7 @@ type addedDoc struct {
 	Steps    []addedStepDoc `json:"steps"`
 }
 
-// addedStepDoc is one step: looked, installed, controller, enrolled, started or online.
+// addedStepDoc is one step: looked, installed, controller, moved, enrolled, started or online.
 type addedStepDoc struct {
 	Step    string  `json:"step"`
 	Changed bool    `json:"changed"`
@@ -211,35 +214,54 @@ func (o *hostsAdd) connect(ctx context.Context) error {
 
 // add runs all steps for one host.
 func (h *addedHost) add(ctx context.Context) error {
-	t, err := remote.ParseTarget(h.target)
-	if err != nil {
-		return err
-	}
 	h.showProgress("looking")
-	shell, err := remote.Dial(ctx, t, h.options())
-	if err != nil {
+	if err := h.login(ctx); err != nil {
 		return err
 	}
-	defer func() { _ = shell.Close() }()
-	h.on = onhost.Root{Host: shell}
-	for _, step := range []struct {
-		word, doing string
-		do          func(context.Context) (text string, changed bool, err error)
-	}{
-		{"looked", "looking", h.look},
+	defer func() { _ = h.on.Close() }()
+	return h.runSteps(ctx, append([]addStep{{"looked", "looking", h.look}}, h.changes()...))
+}
+
+func (h *addedHost) login(ctx context.Context) error {
+	t, err := remote.ParseTarget(h.target)
+	if err == nil {
+		h.on.Host, err = remote.Dial(ctx, t, h.options())
+	}
+	return err
+}
+
+// addStep is one step of adding a host.
+type addStep struct {
+	word, doing string
+	do          func(context.Context) (text string, changed bool, err error)
+}
+
+// changes returns the steps that follow the look at the host.
+func (h *addedHost) changes() []addStep {
+	return []addStep{
 		{"installed", "installing", h.install},
 		{"controller", "setting up the controller", h.controller},
+		{movedStep, "changing its address", h.moveAgent},
 		{"enrolled", "enrolling", h.enrol},
 		{"started", "starting", h.start},
 		{"online", "waiting until it is online", h.wait},
-	} {
+	}
+}
+
+// movedStep is listed only for a host with a new address.
+const movedStep = "moved"
+
+func (h *addedHost) runSteps(ctx context.Context, steps []addStep) error {
+	for _, step := range steps {
 		began := h.env.Now()
 		h.showProgress(step.doing)
 		text, changed, err := step.do(ctx)
 		if err != nil {
 			return err
 		}
-		h.stepDone(step.word, text, changed, h.env.Now().Sub(began))
+		if changed || step.word != movedStep {
+			h.stepDone(step.word, text, changed, h.env.Now().Sub(began))
+		}
 	}
 	return nil
 }
@@ -330,7 +352,7 @@ func (h *addedHost) look(ctx context.Context) (string, bool, error) {
 	if err := h.chooseAddress(); err != nil {
 		return "", false, err
 	}
-	if h.conn == nil {
+	if h.conn == nil && !h.controllerMoves() {
 		if h.folder, err = h.firstFolder(); err != nil {
 			return "", false, err
 		}
@@ -371,10 +393,10 @@ func (h *addedHost) chooseAddress() error {
 		dialled = ip.String()
 	}
 	is := h.seen.Config.Advertise
-	h.address = cmp.Or(h.hostsAdd.address, is, dialled)
-	if is != "" && h.address != is {
-		return errdefs.Errorf(errdefs.ErrRefused, "%s on the host says advertise: %s; correct it there, then: systemctl restart hl-agent", onhost.AgentConfig, is)
+	if !slices.Contains(h.seen.Addresses, parseIP(is)) {
+		is = "" // the host has a new address
 	}
+	h.address = cmp.Or(h.hostsAdd.address, is, dialled)
 	ip, err := netip.ParseAddr(h.address)
 	if err == nil && slices.Contains(h.seen.Addresses, ip) {
 		return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/onhost"
 	"github.com/homeiac/homelab/cli/trust"
+	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/sleep"
 	"github.com/homeiac/homelab/internal/textfile"
@@ -23,13 +24,17 @@ import (
 // controllerFiles are the files in the folder that init creates, except the configuration, in the order of their
 // upload.
 var controllerFiles = []string{
-	trust.FleetKeyFile, "issuing-ca.key", "issuing-ca.pem", "controller.key", "controller.crt", "gossip.keys", "ca.crt",
+	trust.FleetKeyFile, onhost.IssuingKey, "issuing-ca.pem", "controller.key", "controller.crt", "gossip.keys", "ca.crt",
 }
+
+// recoveryFiles are the further files in a folder that hlctl recover creates. It has no backup if none was found.
+var recoveryFiles = []string{onhost.Revocations, backup.RestoreFile}
 
 // controllerFolder is a folder controller-NAME beside hlctl's configuration.
 type controllerFolder struct {
 	dir, name string
 	address   netip.Addr
+	seeds     []string
 }
 
 // folders returns the controller folders beside the user's certificate.
@@ -40,21 +45,30 @@ func (o *hostsAdd) folders() ([]controllerFolder, error) {
 	}
 	var list []controllerFolder
 	for _, file := range files {
-		data, err := textfile.ReadRaw(file)
+		f, err := readFolder(filepath.Dir(file))
 		if err != nil {
 			return nil, err
 		}
-		var says struct{ Name, Advertise string }
-		if err := yaml.Unmarshal(data, &says); err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
-		}
-		ip, err := netip.ParseAddr(says.Advertise)
-		if err != nil {
-			return nil, fmt.Errorf("%s: advertise %q is not an IP address", file, says.Advertise)
-		}
-		list = append(list, controllerFolder{filepath.Dir(file), says.Name, ip})
+		list = append(list, *f)
 	}
 	return list, nil
+}
+
+func readFolder(dir string) (*controllerFolder, error) {
+	file := filepath.Join(dir, "controller.yaml")
+	data, err := textfile.ReadRaw(file)
+	if err != nil {
+		return nil, err
+	}
+	var says onhost.Settings
+	if err := yaml.Unmarshal(data, &says); err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	ip, err := netip.ParseAddr(says.Advertise)
+	if err != nil {
+		return nil, fmt.Errorf("%s: advertise %q is not an IP address", file, says.Advertise)
+	}
+	return &controllerFolder{dir, says.Name, ip, says.Seeds}, nil
 }
 
 // firstFolder returns the folder of the controller that belongs on this host. It is called when no controller
@@ -86,8 +100,10 @@ func (h *addedHost) firstFolder() (*controllerFolder, error) {
 func (h *addedHost) controller(ctx context.Context) (string, bool, error) {
 	is := h.seen.ControllerName
 	switch {
-	case h.conn == nil:
+	case h.folder != nil:
 		return h.firstController(ctx)
+	case h.controllerMoves():
+		return h.moveController(ctx)
 	case !h.wantController:
 		return "", false, nil
 	case is != "" && is != h.name && h.seen.Controller.Active:
@@ -102,20 +118,19 @@ func (h *addedHost) controller(ctx context.Context) (string, bool, error) {
 // the files that the host has already, because the controller renews its certificate and keys.
 func (h *addedHost) firstController(ctx context.Context) (string, bool, error) {
 	f := h.folder
-	if is := h.seen.ControllerName; is != "" && is != f.name {
+	if is := h.seen.ControllerName; is != "" && is != f.name && !h.replacesController {
 		return "", false, errdefs.Errorf(errdefs.ErrRefused, "%s on the host belongs to controller %s, and %s to %s; move the wrong one away", onhost.ControllerConfig, is, f.dir, f.name)
+	}
+	if h.replacesController {
+		if err := h.replaceController(ctx); err != nil {
+			return "", false, err
+		}
 	}
 	if err := h.putController(ctx, f); err != nil {
 		return "", false, err
 	}
-	if h.seen.ControllerName == "" {
-		data, err := textfile.ReadRaw(filepath.Join(f.dir, "controller.yaml"))
-		if err != nil {
-			return "", false, err
-		}
-		if err := h.on.Put(ctx, onhost.ControllerConfig, 0o644, bytes.NewReader(data), int64(len(data))); err != nil {
-			return "", false, err
-		}
+	if err := h.configureController(ctx, f); err != nil {
+		return "", false, err
 	}
 	if err := h.startService(ctx, onhost.ControllerService, false); err != nil {
 		return "", false, err
@@ -123,8 +138,25 @@ func (h *addedHost) firstController(ctx context.Context) (string, bool, error) {
 	if err := h.awaitController(ctx); err != nil {
 		return "", false, err
 	}
-	h.warn("the controller's keys are now on the host: delete %s, or keep it with your backup", f.dir)
+	if !h.replacesController {
+		h.warn("the controller's keys are now on the host: delete %s, or keep it with your backup", f.dir)
+	}
 	return fmt.Sprintf("%s, answers at %s", f.name, netip.AddrPortFrom(f.address, client.ControllerPort)), true, nil
+}
+
+// configureController uploads the folder's configuration. A host that has one keeps its other settings.
+func (h *addedHost) configureController(ctx context.Context, f *controllerFolder) error {
+	switch {
+	case h.seen.ControllerName == "":
+		data, err := textfile.ReadRaw(filepath.Join(f.dir, "controller.yaml"))
+		if err != nil {
+			return err
+		}
+		return h.on.Put(ctx, onhost.ControllerConfig, 0o644, bytes.NewReader(data), int64(len(data)))
+	case h.replacesController:
+		return h.on.Configure(ctx, onhost.ControllerConfig, onhost.Settings{Name: f.name, Advertise: f.address.String(), Seeds: f.seeds, OwnStore: true})
+	}
+	return nil
 }
 
 // putController uploads the missing files, after it has checked that the existing files belong to the same
@@ -148,7 +180,7 @@ func (h *addedHost) putController(ctx context.Context, f *controllerFolder) erro
 		local[name] = data
 	}
 	// These two files never change during a controller's life.
-	for _, name := range []string{trust.FleetKeyFile, "issuing-ca.key"} {
+	for _, name := range []string{trust.FleetKeyFile, onhost.IssuingKey} {
 		if slices.Contains(there, name) && local[name] != nil {
 			if err := h.checkSameFile(ctx, name, local[name], f.dir); err != nil {
 				return err
@@ -156,6 +188,17 @@ func (h *addedHost) putController(ctx context.Context, f *controllerFolder) erro
 		}
 	}
 	var put []string
+	// A controller that has run must not get its old backup again. It has run only if it has its key, which comes later.
+	for _, name := range recoveryFiles {
+		if slices.Contains(there, onhost.IssuingKey) {
+			break
+		}
+		if local[name], err = os.ReadFile(filepath.Join(f.dir, name)); err == nil {
+			put = append(put, name)
+		} else if !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
 	for _, name := range controllerFiles {
 		if !slices.Contains(there, name) {
 			put = append(put, name)

@@ -30,8 +30,8 @@ type Seen struct {
 	// Cert is the agent's certificate, or nil.
 	Cert *x509.Certificate
 	ID   pki.Identity // the identity in Cert
-	// ControllerName is the name in controller.yaml, or empty.
-	ControllerName string
+	// ControllerName and ControllerAddress are from controller.yaml, or empty.
+	ControllerName, ControllerAddress string
 }
 
 // Inspect finds out what is on a host, and changes nothing. If the agent cannot run there, it returns ErrRefused
@@ -116,11 +116,11 @@ func (s *Seen) inspectInstallation(ctx context.Context, r Root) error {
 	if text, err = r.ReadFile(ctx, ControllerConfig); err != nil {
 		return err
 	}
-	var controller struct{ Name string }
+	var controller struct{ Name, Advertise string }
 	if err := yaml.Unmarshal([]byte(text), &controller); err != nil {
 		return errdefs.Errorf(errdefs.ErrInvalid, "%s on %s: %w; correct it there", ControllerConfig, s.Hostname, err)
 	}
-	s.ControllerName = controller.Name
+	s.ControllerName, s.ControllerAddress = controller.Name, controller.Advertise
 	return nil
 }
 

@@ -11,6 +11,12 @@ import (
 // ControllerState is the controller's state folder.
 const ControllerState = "/var/lib/hl-controller"
 
+// Files in the controller's state folder.
+const (
+	IssuingKey  = "issuing-ca.key"
+	Revocations = "revocations.pem"
+)
+
 // enrolLimit bounds an enrolment, including the controller's answer.
 const enrolLimit = time.Minute
 
@@ -83,6 +89,21 @@ func (r Root) PutControllerFiles(ctx context.Context, names []string, files map[
 	}
 	_, err := r.Look(ctx, chown...)
 	return err
+}
+
+// SetControllerAside stops the controller, and moves files of its state folder into a new folder, which it returns.
+func (r Root) SetControllerAside(ctx context.Context, names []string, now time.Time) (string, error) {
+	aside := ControllerState + "/replaced-" + now.UTC().Format("20060102-150405")
+	move := []string{"mv", "--"}
+	for _, name := range names {
+		move = append(move, ControllerState+"/"+name)
+	}
+	for _, argv := range [][]string{{"systemctl", "stop", ControllerService}, {"mkdir", "-p", "-m", "700", "--", aside}, append(move, aside+"/")} {
+		if _, err := r.Do(ctx, ServiceLimit, nil, argv...); err != nil {
+			return "", err
+		}
+	}
+	return aside, nil
 }
 
 // Remove stops our daemons and removes the package, with purge also its data. kept are the files that the purge

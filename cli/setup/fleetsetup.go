@@ -21,6 +21,7 @@ import (
 	"github.com/homeiac/homelab/cli/trust"
 	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/durable"
+	"github.com/homeiac/homelab/internal/enrol"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/textfile"
@@ -34,6 +35,7 @@ type fleetSetup struct {
 	fleet, dir, config, spec, admin string
 	controller                      string
 	address                         netip.Addr
+	seeds                           []string
 
 	done      bool // an earlier init has completed
 	current   string
@@ -193,10 +195,14 @@ func (f *fleetSetup) createKeys(passphrase func() ([]byte, error), load func(cer
 	if err := f.write("the roots you trust", f.path("ca.pem"), root.Cert()); err != nil {
 		return err
 	}
-	if err := f.fillFolder(root, now); err != nil {
+	fleetKey, err := textfile.ReadRaw(f.path(trust.FleetKeyFile))
+	if err != nil {
 		return err
 	}
-	return f.addContext()
+	if err := f.fillFolder(root, map[string][]byte{"ca.crt": root.Cert(), "gossip.keys": randomKey(), trust.FleetKeyFile: fleetKey}, now); err != nil {
+		return err
+	}
+	return f.addContext([]string{netip.AddrPortFrom(f.address, client.ControllerPort).String()})
 }
 
 func (f *fleetSetup) root(there bool, passphrase func() ([]byte, error), load func(cert, key string) (*pki.CA, error)) (*pki.CA, error) {
@@ -234,7 +240,7 @@ func (f *fleetSetup) root(there bool, passphrase func() ([]byte, error), load fu
 }
 
 // fillFolder creates the files for the controller's host, under the names that the package's configuration uses.
-func (f *fleetSetup) fillFolder(root *pki.CA, now time.Time) error {
+func (f *fleetSetup) fillFolder(root *pki.CA, files map[string][]byte, now time.Time) error {
 	dir := f.folder()
 	in := func(name string) string { return filepath.Join(dir, name) }
 	there, err := trust.Exists(dir)
@@ -274,17 +280,12 @@ func (f *fleetSetup) fillFolder(root *pki.CA, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	fleetKey, err := textfile.ReadRaw(f.path(trust.FleetKeyFile))
-	if err != nil {
-		return err
-	}
 	if is, err := f.certHasAddress(); err != nil || !is {
 		// An interrupted init was given another address.
 		return errors.Join(err, fmt.Errorf("%s is not for the address %s: delete the folder, and init recreates it", in("controller.crt"), f.address))
 	}
-	for name, data := range map[string][]byte{
-		"ca.crt": root.Cert(), "gossip.keys": randomKey(), trust.FleetKeyFile: fleetKey, "controller.yaml": f.controllerConfig(),
-	} {
+	files["controller.yaml"] = f.controllerConfig()
+	for name, data := range files {
 		if err := part.write("", in(name), data); err != nil {
 			return err
 		}
@@ -313,11 +314,14 @@ gossipPort: 7947
 		fmt.Fprintf(&b, "%s: %s/%s\n", key[0], onhost.ControllerState, key[1])
 	}
 	fmt.Fprintf(&b, "state: %s\n", onhost.ControllerState)
+	if len(f.seeds) > 0 {
+		fmt.Fprintf(&b, "seeds: [%s]\n", enrol.QuoteList(f.seeds))
+	}
 	return []byte(b.String())
 }
 
 // addContext adds the context to hlctl's configuration, and preserves the rest of the file.
-func (f *fleetSetup) addContext() error {
+func (f *fleetSetup) addContext(controllers []string) error {
 	beside := func(name string) string {
 		if f.dir == filepath.Dir(f.config) {
 			return name
@@ -326,7 +330,7 @@ func (f *fleetSetup) addContext() error {
 	}
 	var entry yaml.Node
 	err := entry.Encode(client.Context{
-		Controllers: []string{netip.AddrPortFrom(f.address, client.ControllerPort).String()},
+		Controllers: controllers,
 		CA:          beside("ca.pem"), Cert: beside(f.admin + ".pem"), Key: beside(f.admin + ".key"),
 	})
 	if err != nil {

@@ -253,6 +253,7 @@ which VMs are yours, and cannot be replaced:
 		fmt.Fprintf(env.Out, "  hlctl hosts add %s\n", hosts)
 	case slices.ContainsFunc(f.missing, func(p pieceDoc) bool { return p.Path == f.folder() }):
 		fmt.Fprintln(env.Out, "  hlctl hosts add root@HOST   for each host")
+		fmt.Fprintln(env.Out, "  hlctl recover root@HOST     if the controller is lost")
 	default:
 		fmt.Fprintf(env.Out, "  hlctl hosts add root@%s   sets up the controller there, and the agent\n", f.address)
 		fmt.Fprintln(env.Out, "  hlctl hosts add root@HOST   for each other host")

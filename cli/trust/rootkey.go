@@ -37,25 +37,32 @@ const rootHint = "with --root-cert and --root-key, or " + client.IssueHint
 // LoadRoot reads the root's certificate and key. The passphrase of the key is the first line
 // of passphraseFile. Without such a file LoadRoot asks for it when the key has one.
 func LoadRoot(ctx context.Context, env *command.Env, cert, key, passphraseFile string) (*pki.CA, error) {
-	if passphraseFile == "" {
-		ca, _, err := unsealRoot(ctx, env, cert, key)
-		return ca, err
-	}
-	passphrase, err := readPassphrase(passphraseFile)
-	if err != nil {
-		return nil, err
-	}
-	return pki.LoadCA(cert, key, passphrase)
+	ca, _, err := unseal(ctx, env, key, passphraseFile, func(passphrase []byte) (*pki.CA, error) { return pki.LoadCA(cert, key, passphrase) })
+	return ca, err
 }
 
-// unsealRoot reads the root, and asks for the passphrase of its key. It also returns the passphrase, which is nil
-// for a key without one.
+// LoadRootKey is like LoadRoot, but reads only the key.
+func LoadRootKey(ctx context.Context, env *command.Env, key, passphraseFile string) (pki.RootKey, error) {
+	k, _, err := unseal(ctx, env, key, passphraseFile, func(passphrase []byte) (pki.RootKey, error) { return pki.LoadRootKey(key, passphrase) })
+	return k, err
+}
+
+// unsealRoot reads the root, and asks for the passphrase of its key. It also returns the passphrase.
 func unsealRoot(ctx context.Context, env *command.Env, cert, key string) (*pki.CA, []byte, error) {
-	ca, err := pki.LoadCA(cert, key, nil)
-	if !errors.Is(err, errdefs.ErrDenied) {
-		return ca, nil, err
+	return unseal(ctx, env, key, "", func(passphrase []byte) (*pki.CA, error) { return pki.LoadCA(cert, key, passphrase) })
+}
+
+// unseal calls load with the passphrase of a key, and returns that too. It is nil for a key without one.
+func unseal[T any](ctx context.Context, env *command.Env, key, passphraseFile string, load func(passphrase []byte) (T, error)) (loaded T, passphrase []byte, err error) {
+	if passphraseFile != "" {
+		if passphrase, err = readPassphrase(passphraseFile); err != nil {
+			return loaded, nil, err
+		}
 	}
-	question, ask := "Passphrase of "+key+": ", env.SecretPrompt()
+	if loaded, err = load(passphrase); passphraseFile != "" || !errors.Is(err, errdefs.ErrDenied) {
+		return loaded, passphrase, err
+	}
+	ask := env.SecretPrompt()
 	if ask == nil {
 		ask = func(ctx context.Context, question string) (string, error) {
 			fmt.Fprint(env.ErrOut, question)
@@ -63,12 +70,12 @@ func unsealRoot(ctx context.Context, env *command.Env, cert, key string) (*pki.C
 			return env.ReadLine(ctx)
 		}
 	}
-	passphrase, err := ask(ctx, question)
+	typed, err := ask(ctx, "Passphrase of "+key+": ")
 	if err != nil {
-		return nil, nil, err
+		return loaded, nil, err
 	}
-	ca, err = pki.LoadCA(cert, key, []byte(passphrase))
-	return ca, []byte(passphrase), err
+	loaded, err = load([]byte(typed))
+	return loaded, []byte(typed), err
 }
 
 // NewPassphrase returns the passphrase for a new root key: the first line of a file, or what the user types twice.

@@ -207,7 +207,7 @@ func (a *Authority) issuingCAs(ctx context.Context, own *pki.CA) ([]*x509.Certif
 		return nil, err
 	}
 	for _, i := range told {
-		for _, cert := range parseCertificates(i.Certificates) {
+		for _, cert := range pki.CertificatesIn(i.Certificates) {
 			// Ignore CAs whose roots are no longer trusted.
 			if !slices.ContainsFunc(all, cert.Equal) && issuerOf(cert, roots) >= 0 {
 				all = append(all, cert)

@@ -248,3 +248,20 @@ func (a *Authority) checkRevocable(serial string) error {
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "%s belongs to %s, the controller that you are using, which cannot revoke its own; use another controller (hlctl hosts remove HOST does); the only controller cannot be removed", serial, a.creds.Identity())
 }
+
+// RevokeOtherControllers revokes the certificates of all other controllers. A controller that was set up from a backup
+// calls it: agents of older versions know no retired CAs, and a change of roots would wait for the others.
+func (a *Authority) RevokeOtherControllers(ctx context.Context) error {
+	all, err := a.notRevoked(ctx)
+	if err != nil {
+		return err
+	}
+	var serials []string
+	for _, cert := range all {
+		if cert.Role == pki.RoleController && cert.Serial != pki.Serial(a.creds.Leaf()) {
+			serials = append(serials, cert.Serial)
+		}
+	}
+	_, err = a.revoke(ctx, serials...)
+	return err
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"slices"
 
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -148,23 +147,9 @@ func anySignedBy(certs []*x509.Certificate, root *x509.Certificate) bool {
 }
 
 func parseCertificate(text []byte) (*x509.Certificate, error) {
-	certs := parseCertificates(text)
+	certs := pki.CertificatesIn(text)
 	if len(certs) != 1 {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%d certificates instead of one", len(certs))
 	}
 	return certs[0], nil
-}
-
-// parseCertificates returns the certificates in a PEM text, and ignores everything else.
-func parseCertificates(text []byte) []*x509.Certificate {
-	var certs []*x509.Certificate
-	for rest := text; ; {
-		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
-			return certs
-		}
-		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
-			certs = append(certs, cert)
-		}
-	}
 }

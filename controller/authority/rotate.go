@@ -68,7 +68,7 @@ func (a *Authority) OfferRoot(ctx context.Context, req *controllerv1.OfferRootRe
 	}
 	resp, issuing := new(controllerv1.OfferRootResponse), make(map[string][]byte)
 	for _, i := range all {
-		certs := parseCertificates(i.Certificates)
+		certs := pki.CertificatesIn(i.Certificates)
 		if len(certs) == 0 {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "controller %s has no issuing CA, and would be locked out", i.Controller)
 		}
@@ -140,7 +140,7 @@ func (a *Authority) awaitControllers(ctx context.Context, done func(store.Issuin
 
 // awaitCrossSigned waits until a root has signed the issuing CAs of all controllers.
 func (a *Authority) awaitCrossSigned(ctx context.Context, root *x509.Certificate) error {
-	_, err := a.awaitControllers(ctx, func(i store.IssuingCA) bool { return anySignedBy(parseCertificates(i.Certificates), root) })
+	_, err := a.awaitControllers(ctx, func(i store.IssuingCA) bool { return anySignedBy(pki.CertificatesIn(i.Certificates), root) })
 	return err
 }
 

@@ -16,6 +16,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -56,7 +57,7 @@ func (b *Backups) hosts(ctx context.Context) []host {
 // blame says on which host a call has failed.
 func (h host) blame(err error) error {
 	switch {
-	case fleet.IsUnknownCall(err):
+	case rpc.IsUnknownCall(err):
 		err = errors.New("its agent is too old for backups; to upgrade it: hlctl hosts upgrade")
 	case errors.Is(err, context.DeadlineExceeded):
 		err = errors.New("it took too long, and was stopped")
@@ -84,7 +85,7 @@ func throughAHost(hosts []host, place *homelabv1.BackupPlace, use func(backup.Ag
 		switch err := use(backup.Agent{Client: h.client, Place: place}); {
 		case err == nil:
 			return h.name, nil
-		case errors.Is(err, errdefs.ErrRefused) || fleet.IsUnknownCall(err):
+		case errors.Is(err, errdefs.ErrRefused) || rpc.IsUnknownCall(err):
 			refused = cmp.Or(refused, h.blame(err))
 		default:
 			return "", h.blame(err)
@@ -138,7 +139,7 @@ func (b *Backups) copyToHosts(ctx context.Context, file backup.File, last store.
 		}
 		if err == nil {
 			keepers = append(keepers, h.name)
-		} else if !fleet.IsUnknownCall(err) {
+		} else if !rpc.IsUnknownCall(err) {
 			failure = cmp.Or(failure, h.blame(err))
 		}
 		if len(keepers) == hostCopies {

@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/rpc"
 )
 
 // listing is the content of one place.
@@ -73,7 +74,7 @@ func (b *Backups) List(ctx context.Context) (*controllerv1.ListBackupsResponse, 
 	all, err := b.listings(ctx)
 	resp := new(controllerv1.ListBackupsResponse)
 	for _, l := range all {
-		if l.err != nil && !fleet.IsUnknownCall(l.err) {
+		if l.err != nil && !rpc.IsUnknownCall(l.err) {
 			resp.Unknown = append(resp.Unknown, &homelabv1.Note{Kind: homelabv1.NoteKind_NOTE_KIND_SKIPPED, Host: l.place, Text: l.err.Error()})
 		}
 		for _, f := range l.files {

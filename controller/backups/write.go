@@ -13,11 +13,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/rpc"
 )
 
 var errNoSpec = errdefs.Errorf(errdefs.ErrRefused, "no Spec was applied yet, so there is nothing to back up; start with: hlctl apply -f homelab.yaml")
@@ -148,7 +148,7 @@ func (b *Backups) writeWithBestSnapshot(ctx context.Context, name string, c back
 			}
 			return from.GetName(), lacks, nil
 		}
-		if lacks == nil && !fleet.IsUnknownCall(err) {
+		if lacks == nil && !rpc.IsUnknownCall(err) {
 			lacks = fmt.Errorf("it lacks the newest etcd snapshot: %s: %w", from.origin, err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/rpc"
 )
 
 // preflight checks, right before a disruptive step, that the step is still allowed. The plan is as old as all the
@@ -97,7 +98,7 @@ func (p *preflight) checkQuorum(ctx context.Context, s *homelabv1.Step, w fleet.
 		}
 		allowed, err := p.askMayLeave(ctx, w.Guests[name], member)
 		switch {
-		case fleet.IsUnknownCall(err):
+		case rpc.IsUnknownCall(err):
 			// An older agent cannot ask etcd, so the planner's answer stands.
 		case err != nil:
 			last = errdefs.Errorf(errdefs.ErrUnavailable, "not stopped: etcd on %s did not say whether the cluster keeps its quorum: %w", name, err)

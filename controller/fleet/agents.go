@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"strings"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -71,12 +70,6 @@ func (a *Agents) Close() {
 		_ = c.conn.Close()
 		delete(a.conns, host)
 	}
-}
-
-// IsUnknownCall reports whether err means that an agent is too old to know a call. Such an agent denies the call,
-// because its table of roles lacks it.
-func IsUnknownCall(err error) bool {
-	return errors.Is(err, errdefs.ErrUnsupported) || errors.Is(err, errdefs.ErrDenied) && strings.HasSuffix(err.Error(), ": nobody may")
 }
 
 // RunStep sends a step to an agent, passes the events to emit, and returns the result. If ctx ends, the agent

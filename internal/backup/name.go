@@ -18,6 +18,9 @@ type Name struct {
 	Series string
 }
 
+// RestoreFile is the name of the backup in a controller's state folder that the controller imports when it starts.
+const RestoreFile = "restore.age"
+
 const timeLayout = "20060102T150405.000Z"
 
 var namePattern = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9_.-]*)-(\d{8}T\d{6}\.\d{3}Z)-([0-9a-f]{12})\.age$`)

@@ -47,14 +47,17 @@ func ReadKeys(file string) ([][]byte, error) {
 	return keys, nil
 }
 
-// WriteKeys writes a file for ReadKeys atomically, with mode 0600.
-func WriteKeys(file string, keys [][]byte) error {
+// EncodeKeys returns the content of a file for ReadKeys.
+func EncodeKeys(keys [][]byte) []byte {
 	var b bytes.Buffer
 	for _, key := range keys {
 		b.WriteString(base64.StdEncoding.EncodeToString(key) + "\n")
 	}
-	return durable.Write(file, b.Bytes())
+	return b.Bytes()
 }
+
+// WriteKeys writes a file for ReadKeys atomically, with mode 0600.
+func WriteKeys(file string, keys [][]byte) error { return durable.Write(file, EncodeKeys(keys)) }
 
 // CheckKeys returns ErrInvalid when the keys cannot be used.
 func CheckKeys(keys [][]byte) error {

@@ -161,3 +161,17 @@ func CheckChain(chain []*x509.Certificate, fleet string) error {
 
 // maxChain is the longest valid chain: leaf, issuing CA and root.
 const maxChain = 3
+
+// CertificatesIn returns the certificates in a PEM text, and ignores everything else.
+func CertificatesIn(text []byte) []*x509.Certificate {
+	var certs []*x509.Certificate
+	for rest := text; ; {
+		var block *pem.Block
+		if block, rest = pem.Decode(rest); block == nil {
+			return certs
+		}
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			certs = append(certs, cert)
+		}
+	}
+}

@@ -56,3 +56,6 @@ func (k RootKey) RootAbove(certs []*x509.Certificate, lifetime time.Duration, no
 	}
 	return nil
 }
+
+// Key returns the key of a root.
+func (ca *CA) Key() RootKey { return RootKey{ca.key} }

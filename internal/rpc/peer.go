@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 
 	"google.golang.org/grpc/peer"
@@ -52,3 +53,17 @@ func CertificateOf(p *peer.Peer) *x509.Certificate {
 
 // PresentedBy returns the certificates that a peer presented, leaf first.
 func PresentedBy(p *peer.Peer) []*x509.Certificate { return presentedCerts(p.AuthInfo) }
+
+// PresentedAt returns the certificates that the server at an address presents. They are not verified, and nothing is
+// sent to the server.
+func PresentedAt(ctx context.Context, address string) ([]*x509.Certificate, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	dialer := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"}, InsecureSkipVerify: true}} //nolint:gosec // the caller verifies them
+	conn, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return conn.(*tls.Conn).ConnectionState().PeerCertificates, nil
+}

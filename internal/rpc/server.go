@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -77,6 +78,9 @@ func Listen(ctx context.Context, cfg ServerConfig, register ...func(grpc.Service
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "listen on %s: allowed but not served: %s", cfg.Address, strings.Join(names, ", "))
 	}
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", cfg.Address)
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		return nil, fmt.Errorf("listen on %s: this host does not have that address\n  if it has a new one, on your machine: hlctl hosts add root@NEW-ADDRESS", cfg.Address)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", cfg.Address, err)
 	}

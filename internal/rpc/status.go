@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -91,3 +92,9 @@ type remoteError struct {
 
 func (e *remoteError) Error() string { return e.text }
 func (e *remoteError) Unwrap() error { return e.cause }
+
+// IsUnknownCall reports whether err means that an agent is too old to know a call. Such an agent denies the call,
+// because its table of roles lacks it.
+func IsUnknownCall(err error) bool {
+	return errors.Is(err, errdefs.ErrUnsupported) || errors.Is(err, errdefs.ErrDenied) && strings.HasSuffix(err.Error(), ": nobody may")
+}

@@ -14,7 +14,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/homeiac/homelab/cli/remote/remotetest"
 )
@@ -98,11 +100,17 @@ func (h *sshHost) run(c remotetest.Command) int {
 		fmt.Fprintln(c.Stdout, "ActiveState="+state)
 	case strings.HasPrefix(line, "systemctl enable --now"):
 		h.begin(last)
+	case strings.HasPrefix(line, "systemctl enable"):
+	case strings.HasPrefix(line, "systemctl stop"):
+		h.stop(last)
+	case strings.HasPrefix(line, "systemctl restart"):
+		h.stop(last)
+		h.begin(last)
 	case argv[0] == "/usr/sbin/hl-agent", argv[0] == "/usr/sbin/hl-controller":
 		name := filepath.Base(argv[0])
 		argv[0] = filepath.Join(bin, name)
 		return h.really(c, append(argv, "--config", h.at("/etc/homelab/"+strings.TrimPrefix(name, "hl-")+".yaml"), "--state", h.at("/var/lib/"+name))...)
-	case slices.Contains([]string{"cat", "ls", "mkdir", "sha256sum", "test", "chown"}, argv[0]):
+	case slices.Contains([]string{"cat", "ls", "mkdir", "sha256sum", "test", "chown", "mv"}, argv[0]):
 		for i, word := range argv {
 			if strings.HasPrefix(word, "/") {
 				argv[i] = h.at(word)
@@ -141,6 +149,7 @@ func (h *sshHost) begin(service string) {
 	switch {
 	case err != nil:
 		h.l.t.Error(err)
+	case strings.Contains(string(text), "\nroot: "):
 	case name == "hl-agent": // whose Proxmox is the lab's
 		err = os.WriteFile(config, append(text, "root: "+h.l.host("pve1")+"\n"...), 0o600)
 	case !strings.Contains(string(text), h.root):
@@ -151,6 +160,19 @@ func (h *sshHost) begin(service string) {
 	}
 	h.l.start("fresh-"+name, name, "--config", config)
 	h.daemons = append(h.daemons, service)
+}
+
+// stop ends a daemon, if it runs.
+func (h *sshHost) stop(service string) {
+	name := strings.TrimSuffix(service, ".service")
+	find := func() (int, bool) {
+		return h.l.find(name, func(argv string) bool { return strings.Contains(argv, name+" --config "+h.root) })
+	}
+	if pid, ok := find(); ok {
+		_ = syscall.Kill(pid, syscall.SIGTERM)
+	}
+	h.l.eventually(time.Minute, name+" ends", func() (bool, string) { _, runs := find(); return !runs, "it runs" })
+	h.daemons = slices.DeleteFunc(h.daemons, func(s string) bool { return s == service })
 }
 
 // packaged makes the package that hlctl finds, and gives its checksum.
@@ -169,15 +191,17 @@ func (h *sshHost) packaged() string {
 // add is hlctl hosts add for this host.
 func (h *sshHost) add(more ...string) result {
 	h.l.t.Helper()
+	return h.l.hlctl(slices.Concat([]string{"hosts", "add", "--from", h.l.path("dist")}, h.login(), more)...)
+}
+
+// login returns the arguments with which hlctl reaches this host.
+func (h *sshHost) login() []string {
 	// Whoever runs the tests keeps their known hosts.
 	config := h.l.path("ssh_config")
 	if err := os.WriteFile(config, []byte("UserKnownHostsFile "+h.l.path("known_hosts")+"\n"), 0o600); err != nil {
 		h.l.t.Fatal(err)
 	}
-	return h.l.hlctl(append([]string{
-		"hosts", "add", "root@" + h.At(), "--ssh-config", config, "--identity", h.identity, "--host-key", remotetest.Print(h.HostKey()),
-		"--address", h.has[0], "--from", h.l.path("dist"),
-	}, more...)...)
+	return []string{"root@" + h.At(), "--ssh-config", config, "--identity", h.identity, "--host-key", remotetest.Print(h.HostKey()), "--address", h.has[0]}
 }
 
 // From a fleet that init has made to a host that is online, with the controller on it,

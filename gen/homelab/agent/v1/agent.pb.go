@@ -1807,7 +1807,9 @@ type HandoverResponse struct {
 	// The addresses of the other agents that it has seen since its start, as IP:PORT, by host.
 	Agents map[string]string `protobuf:"bytes,3,rep,name=agents,proto3" json:"agents,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The controllers that it has seen.
-	Controllers   []*v11.ControllerAddress `protobuf:"bytes,4,rep,name=controllers,proto3" json:"controllers,omitempty"`
+	Controllers []*v11.ControllerAddress `protobuf:"bytes,4,rep,name=controllers,proto3" json:"controllers,omitempty"`
+	// The addresses of those controllers at which something accepts the agent's connection now.
+	Listening     []string `protobuf:"bytes,5,rep,name=listening,proto3" json:"listening,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1866,6 +1868,13 @@ func (x *HandoverResponse) GetAgents() map[string]string {
 func (x *HandoverResponse) GetControllers() []*v11.ControllerAddress {
 	if x != nil {
 		return x.Controllers
+	}
+	return nil
+}
+
+func (x *HandoverResponse) GetListening() []string {
+	if x != nil {
+		return x.Listening
 	}
 	return nil
 }
@@ -2599,12 +2608,13 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x15ListSnapshotsResponse\x122\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x14.homelab.v1.SnapshotR\tsnapshots\x12\x1a\n" +
 	"\bunusable\x182 \x01(\tR\bunusable\"\x11\n" +
-	"\x0fHandoverRequest\"\xa3\x02\n" +
+	"\x0fHandoverRequest\"\xc1\x02\n" +
 	"\x10HandoverResponse\x12-\n" +
 	"\x05trust\x18\x01 \x01(\v2\x17.homelab.trust.v1.TrustR\x05trust\x12\x16\n" +
 	"\x06gossip\x18\x02 \x01(\tR\x06gossip\x12F\n" +
 	"\x06agents\x18\x03 \x03(\v2..homelab.agent.v1.HandoverResponse.AgentsEntryR\x06agents\x12E\n" +
-	"\vcontrollers\x18\x04 \x03(\v2#.homelab.trust.v1.ControllerAddressR\vcontrollers\x1a9\n" +
+	"\vcontrollers\x18\x04 \x03(\v2#.homelab.trust.v1.ControllerAddressR\vcontrollers\x12\x1c\n" +
+	"\tlistening\x18\x05 \x03(\tR\tlistening\x1a9\n" +
 	"\vAgentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\",\n" +

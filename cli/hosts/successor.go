@@ -1,0 +1,103 @@
+package hosts
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/onhost"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// Successor installs the controller that takes the place of a lost one, with the steps of hosts add.
+type Successor struct{ host *addedHost }
+
+// NewSuccessor adds the flags for SSH and for the package to a command.
+func NewSuccessor(env *command.Env, cmd *cobra.Command) *Successor {
+	o := &hostsAdd{env: env, limit: onlineLimit, poll: onlinePoll, port: client.ControllerPort}
+	cmd.Flags().StringVar(&o.from, "package", "", "folder with the package (default that of hlctl, then "+onhost.SharedPackages+")")
+	cmd.Flags().StringVar(&o.checksum, "checksum", "", "SHA-256 of the package, if it is not the one that belongs to this hlctl")
+	o.ssh.Add(cmd)
+	_ = cmd.MarkFlagDirname("package")
+	return &Successor{&addedHost{hostsAdd: o, replacesController: true}}
+}
+
+// Open logs in to the host, and checks that the controller can run there at an address. It changes nothing. The caller
+// must call Close.
+func (s *Successor) Open(ctx context.Context, target, fleet string, address netip.Addr) (err error) {
+	h := s.host
+	h.target, h.fleet = target, fleet
+	if h.wanted, err = onhost.Want(h.from, h.checksum); err != nil {
+		return err
+	}
+	if err := h.login(ctx); err != nil {
+		return err
+	}
+	if h.seen, err = onhost.Inspect(ctx, h.on); err != nil {
+		return err
+	}
+	if !slices.Contains(h.seen.Addresses, address) {
+		return errdefs.Errorf(errdefs.ErrRefused, "%s is not an address of %s; give the one that the other hosts use with --address IP", address, h.seen.Hostname)
+	}
+	if !slices.Contains(h.seen.Addresses, parseIP(h.seen.Config.Advertise)) {
+		h.hostsAdd.address = address.String()
+	}
+	if h.seen.Installed == "" {
+		if _, err := h.wanted.Read(); err != nil {
+			return err
+		}
+	}
+	return errors.Join(h.chooseName(), h.chooseAddress())
+}
+
+// Host returns the name of the host, and whether it has an agent of the fleet.
+func (s *Successor) Host() (name string, enrolled bool) { return s.host.name, s.host.seen.Cert != nil }
+
+// Install uploads the controller's folder, starts the controller, and adds the host if it has no agent. The client
+// configuration must name the new controller. With replaceAgent, the host's old certificate is revoked.
+func (s *Successor) Install(ctx context.Context, dir string, replaceAgent bool) (err error) {
+	h := s.host
+	if h.context, err = h.env.LoadContext(); err != nil {
+		return err
+	}
+	if h.folder, err = readFolder(dir); err != nil {
+		return err
+	}
+	h.replace, h.began = replaceAgent, h.env.Now()
+	defer h.clear()
+	return h.runSteps(ctx, h.changes())
+}
+
+// Close ends the connections.
+func (s *Successor) Close() {
+	if s.host.conn != nil {
+		s.host.conn.Close()
+	}
+	if s.host.on.Host != nil {
+		_ = s.host.on.Close()
+	}
+}
+
+// replaceController stops the controller on the host, if there is one, and moves its keys and its store aside.
+func (h *addedHost) replaceController(ctx context.Context) error {
+	there, err := h.on.ControllerFiles(ctx)
+	if err != nil {
+		return err
+	}
+	old := slices.DeleteFunc(there, func(name string) bool {
+		return name != "store" && !slices.Contains(controllerFiles, name) && !slices.Contains(recoveryFiles, name)
+	})
+	if len(old) == 0 {
+		return nil
+	}
+	aside, err := h.on.SetControllerAside(ctx, old, h.env.Now())
+	if err == nil {
+		h.warn("the keys and the store of its old controller are now in %s", aside)
+	}
+	return err
+}

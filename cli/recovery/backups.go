@@ -1,0 +1,147 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/homeiac/homelab/internal/backup"
+	"github.com/homeiac/homelab/internal/durable"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+const (
+	// listTimeout bounds the listing of one place, and getTimeout the download of one backup.
+	listTimeout = time.Minute
+	getTimeout  = time.Hour
+)
+
+// candidate is a backup in a place.
+type candidate struct {
+	backup.File
+	source backup.Source
+	place  string // for people
+}
+
+// backups chooses the newest backup that can be read.
+type backups struct {
+	key mark.Key
+	dir string // for the download
+
+	untried []candidate
+	listed  map[string]bool // by place
+	skipped []string        // what could not be used, and why
+
+	chosen   *candidate // nil without a backup
+	contents backup.Contents
+}
+
+// offerPlace adds the backups that --from names.
+func (b *backups) offerPlace(ctx context.Context, from, credentials string) error {
+	source, err := backup.Open(from, credentials)
+	if err == nil {
+		err = b.offer(ctx, source, from)
+	}
+	if err == nil && len(b.untried) == 0 {
+		err = errors.New("it has no backup")
+	}
+	if err != nil {
+		return fmt.Errorf("nothing was done: --from %s: %w", from, err)
+	}
+	return nil
+}
+
+// offerHosts adds the backups that the hosts keep.
+func (b *backups) offerHosts(ctx context.Context, hosts []*host) {
+	for _, h := range hosts {
+		if err := b.offer(ctx, backup.Agent{Client: h.agent}, h.name); err != nil && !rpc.IsUnknownCall(err) {
+			b.skipped = append(b.skipped, fmt.Sprintf("the backups on %s: %v", h.name, err))
+		}
+	}
+}
+
+func (b *backups) offer(ctx context.Context, source backup.Source, place string) error {
+	if b.listed[place] {
+		return nil
+	}
+	b.listed[place] = true
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	files, err := source.List(ctx)
+	for _, f := range files {
+		b.untried = append(b.untried, candidate{f, source, place})
+	}
+	return err
+}
+
+// choose downloads the newest of the offered backups that opens, unless the chosen one is as new. It returns an error if
+// there are backups, and none opens.
+func (b *backups) choose(ctx context.Context) error {
+	slices.SortStableFunc(b.untried, func(x, y candidate) int { return backup.NewestFirst(x.File, y.File) })
+	untried := b.untried
+	b.untried = nil
+	var failure error
+	for _, c := range untried {
+		if b.chosen != nil && (c.Name == b.chosen.Name || !c.At().After(b.contents.Written)) {
+			break
+		}
+		contents, err := b.download(ctx, c)
+		if err == nil {
+			b.chosen, b.contents = &c, contents
+			break
+		}
+		if err = fmt.Errorf("%s on %s: %w", c.Name, c.place, err); errors.Is(err, errdefs.ErrUnsupported) || ctx.Err() != nil {
+			return err
+		}
+		failure = cmp.Or(failure, err)
+		if !errors.Is(err, errdefs.ErrDenied) { // a shared place also has the backups of other fleets
+			b.skipped = append(b.skipped, err.Error())
+		}
+	}
+	if b.chosen == nil && failure != nil {
+		return fmt.Errorf("nothing was done: no backup can be read\n  %w\n  check that --fleet-key names your saved key; to go on without a backup: --no-backup", failure)
+	}
+	return nil
+}
+
+// download verifies a backup, and then replaces the local copy with it.
+func (b *backups) download(ctx context.Context, c candidate) (contents backup.Contents, err error) {
+	ctx, cancel := context.WithTimeout(ctx, getTimeout)
+	defer cancel()
+	from, err := c.source.Get(ctx, c.Name)
+	if err != nil {
+		return contents, err
+	}
+	defer from.Close()
+	err = durable.WriteFrom(b.file(), "partial-*", func(w io.Writer) (err error) {
+		contents, err = backup.Read(io.TeeReader(from, w), b.key, nil)
+		return err
+	})
+	return contents, err
+}
+
+func (b *backups) file() string { return filepath.Join(b.dir, backup.RestoreFile) }
+
+// copyTo copies the chosen backup, if there is one.
+func (b *backups) copyTo(file string) error {
+	if b.chosen == nil {
+		return nil
+	}
+	from, err := os.Open(b.file())
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	return durable.WriteFrom(file, "partial-*", func(w io.Writer) error {
+		_, err := io.Copy(w, from)
+		return err
+	})
+}

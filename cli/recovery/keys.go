@@ -1,0 +1,99 @@
+package recovery
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"time"
+
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/trust"
+	"github.com/homeiac/homelab/internal/durable"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/textfile"
+)
+
+// visitLife is the lifetime of the certificates with which hlctl asks the fleet.
+const visitLife = 6 * time.Hour
+
+// keys are the two keys that people save, and the root certificate, which they may not have saved.
+type keys struct {
+	rootKey      pki.RootKey
+	fleetKey     mark.Key
+	fleetKeyText []byte
+	root         *pki.CA // nil until a certificate for rootKey is found
+}
+
+func loadKeys(ctx context.Context, env *command.Env, o options) (k keys, err error) {
+	for _, key := range []struct{ file, flag string }{{o.rootKey, "--root-key"}, {o.fleetKey, "--fleet-key"}} {
+		if there, _ := trust.Exists(key.file); !there {
+			return k, fmt.Errorf("%s does not exist\n  copy your saved key there, or name it with %s FILE", key.file, key.flag)
+		}
+	}
+	if k.fleetKeyText, err = textfile.ReadRaw(o.fleetKey); err != nil {
+		return k, err
+	}
+	if k.fleetKey, err = mark.ParseKey(k.fleetKeyText); err != nil {
+		return k, fmt.Errorf("%s: %w", o.fleetKey, err)
+	}
+	if k.rootKey, err = trust.LoadRootKey(ctx, env, o.rootKey, o.passphraseFile); err != nil {
+		return k, err
+	}
+	cert, err := textfile.ReadRaw(filepath.Join(filepath.Dir(o.rootKey), trust.RootCertFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return k, err
+	}
+	k.useRootIn(cert)
+	return k, nil
+}
+
+// useRootIn takes the root's certificate from a bundle, and reports whether the bundle has it.
+func (k *keys) useRootIn(bundle []byte) bool {
+	root := k.rootKey.RootAmong(pki.CertificatesIn(bundle))
+	if root != nil {
+		k.root = root
+	}
+	return root != nil
+}
+
+// findRoot derives a root certificate from what a daemon at one of the addresses presents, unless there is one.
+func (k *keys) findRoot(ctx context.Context, addresses []string) error {
+	var others []*x509.Certificate
+	for _, address := range addresses {
+		if k.root != nil {
+			return nil
+		}
+		shown, _ := rpc.PresentedAt(ctx, address) // most addresses are only worth a try
+		k.root, others = k.rootKey.RootAbove(shown, trust.RootLife, time.Now()), append(others, shown...)
+	}
+	switch {
+	case k.root != nil:
+		return nil
+	case len(others) > 0:
+		return fmt.Errorf("the root key did not sign the certificate of %s; after hlctl trust rotate-ca, only the new key works: name it with --root-key FILE", others[0].Subject.CommonName)
+	}
+	return errNothingFound
+}
+
+// visitAs returns credentials for a role. Their files are in dir.
+func (k *keys) visitAs(role, dir string) (*rpc.Credentials, error) {
+	pair, err := k.root.Issue(pki.Identity{Role: role, Name: "recover"}, visitLife, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	ca, cert, key := filepath.Join(dir, "ca.pem"), filepath.Join(dir, role+".pem"), filepath.Join(dir, role+".key")
+	if err := errors.Join(pair.Write(cert, key), durable.Write(ca, k.root.Cert())); err != nil {
+		return nil, err
+	}
+	creds, err := rpc.LoadTLS(ca, cert, key)
+	if err == nil {
+		creds.Log = slog.New(slog.DiscardHandler)
+	}
+	return creds, err
+}

@@ -1,0 +1,258 @@
+// Package recovery implements hlctl recover. From the two saved keys, it gives a machine its configuration, and a fleet
+// a new controller. It asks the agents itself, because no controller may be left.
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/hosts"
+	"github.com/homeiac/homelab/cli/onhost"
+	"github.com/homeiac/homelab/cli/remote"
+	"github.com/homeiac/homelab/cli/setup"
+	"github.com/homeiac/homelab/cli/trust"
+	"github.com/homeiac/homelab/internal/durable"
+	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+var errNothingFound = errors.New("nothing was done: no agent of the fleet answers, and there is no backup\n" +
+	"  to ask other hosts: --hosts IP,IP (this machine must reach their port 8400)\n" +
+	"  if all hosts are lost: --from with your off-site backups")
+
+// options are the flags of hlctl recover.
+type options struct {
+	rootKey, fleetKey, passphraseFile string
+	from, credentials                 string
+	hosts                             []string
+	address, controller, admin        string
+	replace, noBackup, noSSH, yes     bool
+}
+
+// Command returns hlctl recover.
+func Command(env *command.Env) *cobra.Command {
+	var o options
+	cmd := &cobra.Command{
+		Use: "recover root@HOST", Short: "Set up a new controller, or this machine, from your saved keys", Args: cobra.ExactArgs(1),
+		Long: `recover needs only the two keys that you saved, root-ca.key and fleet.key. Put them next
+to hlctl's configuration, or name them.
+
+If a controller of the fleet answers, recover only writes this machine's configuration
+and certificate. HOST can then be any host of the fleet.
+
+Otherwise it sets up a new controller on HOST, over SSH. It asks the agent there, and
+all agents that this one knows, and takes the newest backup that they or --from have.
+Without a backup, the controller finds its VMs by their marks at the next apply. It
+shows this, and asks. All earlier controllers are then locked out for good. No VM is
+changed.
+
+If HOST has no agent, name another host with --hosts, or your backups with --from.`,
+		Example: `  hlctl recover root@192.0.2.12
+  hlctl recover root@192.0.2.11 --hosts 192.0.2.12      # .11 was reinstalled
+  hlctl recover root@192.0.2.11 --from /media/usb/homelab
+  hlctl recover root@192.0.2.12 --replace               # moves a running controller`,
+	}
+	installer := hosts.NewSuccessor(env, cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		r := &recovery{env: env, options: o, target: args[0], installer: installer}
+		return r.run(cmd.Context())
+	}
+	f := cmd.Flags()
+	f.StringVar(&o.rootKey, "root-key", "", "the root key (default "+trust.RootKeyFile+" next to the configuration)")
+	f.StringVar(&o.fleetKey, "fleet-key", "", "the fleet key (default "+trust.FleetKeyFile+" next to the configuration)")
+	f.StringVar(&o.passphraseFile, "passphrase-file", "", "a file with the passphrase of the root key")
+	f.StringVar(&o.from, "from", "", "a backup file, or the folder or S3 URL of your off-site backups")
+	f.StringVar(&o.credentials, "credentials", "", "with an S3 URL: the file with its credentials")
+	f.StringSliceVar(&o.hosts, "hosts", nil, "IP addresses of further hosts to ask, separated by commas")
+	f.StringVar(&o.address, "address", "", "IP address of the new controller (default the one that you typed)")
+	f.StringVar(&o.controller, "controller", "", "name of the new controller (default that of its host)")
+	f.StringVar(&o.admin, "name", "admin", "your name, for a new certificate")
+	f.BoolVar(&o.replace, "replace", false, "set up a new controller although one answers")
+	f.BoolVar(&o.noBackup, "no-backup", false, "use no backup, although there are some")
+	f.BoolVar(&o.noSSH, "no-ssh", false, "only write the controller's folder, to install it by hand")
+	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	cmd.MarkFlagsMutuallyExclusive("from", "no-backup")
+	return cmd
+}
+
+// recovery is the state of one hlctl recover.
+type recovery struct {
+	options
+	env       *command.Env
+	target    string
+	installer *hosts.Successor
+
+	config  string     // the path of hlctl's configuration
+	ip      netip.Addr // of the new controller
+	scratch string     // a folder that is removed at the end
+
+	keys     keys
+	survey   survey
+	backups  backups
+	heritage heritage
+}
+
+func (r *recovery) run(ctx context.Context) (err error) {
+	if err := r.checkOptions(ctx); err != nil {
+		return err
+	}
+	if r.keys, err = loadKeys(ctx, r.env, r.options); err != nil {
+		return err
+	}
+	if r.scratch, err = os.MkdirTemp("", "hlctl"); err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(r.scratch) }()
+	defer r.survey.close()
+	r.backups = backups{key: r.keys.fleetKey, dir: r.scratch, listed: map[string]bool{}}
+	live, err := r.look(ctx)
+	switch {
+	case err != nil:
+		return err
+	case len(live) > 0 && !r.replace:
+		return r.configureOnly(live)
+	}
+	for _, h := range r.survey.answering() {
+		if at := h.knows.GetListening(); len(at) > 0 && !r.replace {
+			return fmt.Errorf("nothing was done: %s reaches a controller at %s, but this machine cannot use it\n"+
+				"  check the network and the firewall; to replace it all the same, add --replace", h.name, at[0])
+		}
+	}
+	return r.replaceController(ctx, live)
+}
+
+// checkOptions validates the command line, and fills in the defaults.
+func (r *recovery) checkOptions(ctx context.Context) (err error) {
+	if r.config = r.env.Config; r.config == "" {
+		if r.config, err = client.DefaultConfig(); err != nil {
+			return fmt.Errorf("%w; name the client configuration with --config FILE", err)
+		}
+	}
+	if r.config, err = filepath.Abs(r.config); err != nil {
+		return err
+	}
+	r.rootKey = cmp.Or(r.rootKey, filepath.Join(filepath.Dir(r.config), trust.RootKeyFile))
+	r.fleetKey = cmp.Or(r.fleetKey, filepath.Join(filepath.Dir(r.rootKey), trust.FleetKeyFile))
+	for _, name := range []string{r.controller, r.admin} {
+		if name != "" && (!spec.IsName(name) || name == "ca" || name == "root-ca") {
+			return fmt.Errorf("%q cannot be the name: use lower-case letters, digits and hyphens, and neither ca nor root-ca", name)
+		}
+	}
+	for _, h := range r.hosts {
+		if _, err := netip.ParseAddr(strings.TrimPrefix(h, "root@")); err != nil {
+			return fmt.Errorf("--hosts %q is not an IP address", h)
+		}
+	}
+	t, err := remote.ParseTarget(r.target)
+	if err != nil {
+		return err
+	}
+	if r.ip, err = netip.ParseAddr(cmp.Or(r.address, t.Address)); err != nil || r.ip.IsUnspecified() {
+		return fmt.Errorf("%s is not an IP address; give the one that the other hosts use for this host with --address IP", cmp.Or(r.address, t.Address))
+	}
+	return ctx.Err()
+}
+
+// look asks all agents that can be found, and returns the addresses of the controllers that answer.
+func (r *recovery) look(ctx context.Context) (live []string, err error) {
+	agents, controllers := r.firstAddresses()
+	if r.from != "" {
+		if err := r.backups.offerPlace(ctx, r.from, r.credentials); err != nil {
+			return nil, err
+		}
+		if err := r.backups.choose(ctx); err != nil {
+			return nil, err
+		}
+		r.keys.useRootIn(r.backups.contents.Roots)
+		maps.Copy(agents, byAddress(r.backups.contents.Agents))
+	}
+	if err := r.keys.findRoot(ctx, slices.Concat(slices.Sorted(maps.Keys(agents)), controllers)); err != nil {
+		return nil, err
+	}
+	if r.survey.creds, err = r.keys.visitAs(pki.RoleController, r.scratch); err != nil {
+		return nil, err
+	}
+	r.survey.hosts = map[string]*host{}
+	r.survey.ask(ctx, agents)
+	r.inherit()
+	admin, err := r.keys.visitAs(pki.RoleAdmin, r.scratch)
+	if err != nil {
+		return nil, err
+	}
+	_, _ = admin.SetRevocations(r.heritage.list.PEM()) // there may be no list
+	controllers = slices.AppendSeq(controllers, maps.Keys(r.survey.controllers()))
+	slices.Sort(controllers)
+	return liveControllers(ctx, admin, slices.Compact(controllers)), ctx.Err()
+}
+
+// firstAddresses returns where agents and controllers may be, from the command line and from hlctl's configuration.
+func (r *recovery) firstAddresses() (agents map[string]string, controllers []string) {
+	ips := []netip.Addr{r.ip}
+	for _, h := range r.hosts {
+		ips = append(ips, netip.MustParseAddr(strings.TrimPrefix(h, "root@")))
+	}
+	agents = map[string]string{}
+	for _, ip := range ips {
+		agents[netip.AddrPortFrom(ip, onhost.AgentPort).String()] = ""
+		controllers = append(controllers, netip.AddrPortFrom(ip, client.ControllerPort).String())
+	}
+	c, _ := r.env.LoadContext() // a new machine has none
+	for _, address := range c.Controllers {
+		agents[netip.AddrPortFrom(netip.MustParseAddrPort(address).Addr(), onhost.AgentPort).String()] = ""
+	}
+	return agents, append(controllers, c.Controllers...)
+}
+
+// inherit gathers the trust of the agents that answered.
+func (r *recovery) inherit() {
+	for _, h := range r.survey.answering() {
+		r.heritage.add(h.knows.GetTrust(), h.chain)
+	}
+}
+
+// writeContext makes hlctl's configuration name the controllers, and returns the fleet and the name of its context.
+func (r *recovery) writeContext(controllers []string) (fleet setup.Existing, name string, err error) {
+	fleet = setup.Existing{Config: r.config, Roots: r.heritage.roots, Revocations: r.heritage.list}
+	genuine := r.keys.useRootIn(fleet.Roots)
+	if fleet.Root = r.keys.root; !genuine {
+		fleet.Roots = fleet.Root.Cert()
+	}
+	if name, err = fleet.Context(r.env.Client, r.admin, controllers); err != nil {
+		return fleet, "", err
+	}
+	// Other commands need the root's certificate beside its key.
+	cert := filepath.Join(filepath.Dir(r.config), trust.RootCertFile)
+	if there, _ := trust.Exists(cert); !there && genuine {
+		err = durable.Write(cert, fleet.Root.Cert())
+	}
+	return fleet, name, err
+}
+
+func (r *recovery) configureOnly(live []string) error {
+	_, name, err := r.writeContext(live)
+	if err != nil {
+		return err
+	}
+	doc := r.doc(configured, name, live)
+	return r.env.Print(doc, func() { r.showConfigured(doc) })
+}
+
+func byAddress(byName map[string]string) map[string]string {
+	names := map[string]string{}
+	for name, address := range byName {
+		names[address] = name
+	}
+	return names
+}

@@ -1,0 +1,194 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/exit"
+	"github.com/homeiac/homelab/cli/onhost"
+	"github.com/homeiac/homelab/cli/trust"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
+	"github.com/homeiac/homelab/internal/backup"
+	"github.com/homeiac/homelab/internal/durable"
+	"github.com/homeiac/homelab/internal/gossip"
+	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// successor is the new controller.
+type successor struct {
+	name, address string // the address is IP:PORT
+	// host is the name of its host. It is empty if the host has no agent, and SSH is not used.
+	host string
+	// enrols is true if the host gets an agent, and reinstalled if the fleet knows the host's name already.
+	enrols, reinstalled bool
+}
+
+// replaceController checks everything, shows the plan, and then sets up the new controller. live are the addresses of the
+// controllers that still answer.
+func (r *recovery) replaceController(ctx context.Context, live []string) error {
+	if err := r.findBackup(ctx); err != nil {
+		return err
+	}
+	for _, address := range live {
+		shown, _ := rpc.PresentedAt(ctx, address) // it may have stopped meanwhile
+		r.heritage.add(nil, shown)
+	}
+	defer r.installer.Close()
+	next, err := r.chooseSuccessor(ctx)
+	if err != nil {
+		return err
+	}
+	if r.env.Format == "table" {
+		r.showPlan(next, live)
+	}
+	if err := r.confirm(ctx); err != nil {
+		return err
+	}
+	name, dir, list, err := r.writeFiles(next)
+	if err != nil {
+		return err
+	}
+	if err := r.lockOut(ctx, list); err != nil {
+		return fmt.Errorf("%w\n  to continue, run the same command again", err)
+	}
+	doc := r.doc(prepared, name, []string{next.address})
+	if doc.Folder = dir; !r.noSSH {
+		if err := r.installer.Install(ctx, dir, next.reinstalled); err != nil {
+			return &exit.Error{Code: exit.Partial, Err: fmt.Errorf("%w\n  the old controller is locked out; to continue, run the same command again", err)}
+		}
+		doc.Result, doc.Folder = replaced, ""
+		if err := os.RemoveAll(dir); err != nil {
+			return err
+		}
+	}
+	return r.env.Print(doc, func() { r.showResult(doc, next, live) })
+}
+
+// findBackup chooses the newest backup of the hosts and of --from. A backup names further hosts, which may have a newer one.
+func (r *recovery) findBackup(ctx context.Context) error {
+	for asked := -1; asked < len(r.survey.answering()) && !r.noBackup; {
+		asked = len(r.survey.answering())
+		r.backups.offerHosts(ctx, r.survey.answering())
+		if err := r.backups.choose(ctx); err != nil {
+			return err
+		}
+		r.survey.ask(ctx, byAddress(r.backups.contents.Agents))
+	}
+	if len(r.survey.answering()) == 0 && r.backups.chosen == nil {
+		return errNothingFound
+	}
+	r.inherit()
+	c := r.backups.contents
+	if r.backups.chosen != nil && len(r.survey.answering()) == 0 && !r.keys.useRootIn(c.Roots) {
+		return errors.New("nothing was done: the root key does not belong to this backup; name the right one with --root-key FILE")
+	}
+	r.heritage.add(&trustv1.Trust{Roots: c.Roots, Revocations: c.Revocations, GossipKeys: c.GossipKeys}, pki.CertificatesIn(c.IssuingCAs))
+	if r.heritage.gossipKeys == nil { // only old agents answer
+		r.heritage.gossipKeys = [][]byte{gossip.NewKey()}
+	}
+	return nil
+}
+
+func (r *recovery) chooseSuccessor(ctx context.Context) (successor, error) {
+	next := successor{name: r.controller, address: netip.AddrPortFrom(r.ip, client.ControllerPort).String()}
+	if h := r.survey.hosts[netip.AddrPortFrom(r.ip, onhost.AgentPort).String()]; h != nil {
+		next.host = h.name
+	}
+	if !r.noSSH {
+		if err := r.installer.Open(ctx, r.target, r.keys.root.Fleet(), r.ip); err != nil {
+			return next, fmt.Errorf("nothing was done: %w", err)
+		}
+		var enrolled bool
+		next.host, enrolled = r.installer.Host()
+		next.enrols = !enrolled
+		next.reinstalled = !enrolled && slices.ContainsFunc(r.survey.silent(), func(h *host) bool { return h.name == next.host })
+	}
+	if next.name == "" {
+		next.name = freeName(next, r.survey.controllers())
+	}
+	return next, nil
+}
+
+// freeName returns the name of the controller that had the address, or else one that no controller had. Two controllers
+// with one name would push each other out of the gossip if the old one returned.
+func freeName(next successor, earlier map[string]string) string {
+	if name := earlier[next.address]; name != "" {
+		return name
+	}
+	taken := slices.Collect(maps.Values(earlier))
+	base := cmp.Or(next.host, "controller")
+	name := base
+	for i := 2; slices.Contains(taken, name); i++ {
+		name = fmt.Sprintf("%s-%d", base, i)
+	}
+	return name
+}
+
+func (r *recovery) confirm(ctx context.Context) error {
+	if r.yes {
+		return nil
+	}
+	if !r.env.InIsTerm || r.env.Format != "table" {
+		return errors.New("nothing was done: there is no terminal to ask on; confirm with --yes")
+	}
+	yes, err := r.env.Confirm(ctx, "Do it? [y/N] ")
+	if err == nil && !yes {
+		err = errors.New("nothing was done: it was not confirmed")
+	}
+	return err
+}
+
+// writeFiles writes hlctl's context and the controller's folder. It returns their names, and the list that locks the
+// earlier controllers out.
+func (r *recovery) writeFiles(next successor) (name, dir string, list *pki.Revocations, err error) {
+	fleet, name, err := r.writeContext([]string{next.address})
+	if err != nil {
+		return "", "", nil, err
+	}
+	r.env.Context = name
+	c, err := r.env.LoadContext()
+	if err != nil {
+		return "", "", nil, err
+	}
+	var seeds []string
+	for _, h := range slices.Concat(r.survey.answering(), r.survey.silent()) {
+		seeds = append(seeds, h.gossip())
+	}
+	dir, issuing, err := fleet.Controller(c, next.name, r.ip, seeds, map[string][]byte{
+		trust.FleetKeyFile: r.keys.fleetKeyText, "gossip.keys": gossip.EncodeKeys(r.heritage.gossipKeys),
+	})
+	if err != nil {
+		return "", "", nil, err
+	}
+	if list, err = r.heritage.lockOut(issuing, time.Now()); err != nil {
+		return "", "", nil, err
+	}
+	err = durable.Write(filepath.Join(dir, onhost.Revocations), list.PEM())
+	return name, dir, list, errors.Join(err, r.backups.copyTo(filepath.Join(dir, backup.RestoreFile)))
+}
+
+// lockOut gives the agents that answer the new list, and the gossip keys of the new controller. That controller sends both
+// to the others when they return.
+func (r *recovery) lockOut(ctx context.Context, list *pki.Revocations) error {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout+time.Duration(len(r.survey.hosts))*time.Second)
+	defer cancel()
+	var errs []error
+	for _, h := range r.survey.answering() {
+		_, err := h.agent.SetTrust(ctx, &agentv1.SetTrustRequest{Trust: &trustv1.Trust{Revocations: list.PEM(), GossipKeys: r.heritage.gossipKeys}})
+		if err != nil {
+			errs = append(errs, fmt.Errorf("lock the old controller out on %s: %w", h.name, err))
+		}
+	}
+	return errors.Join(errs...)
+}

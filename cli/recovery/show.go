@@ -1,0 +1,141 @@
+package recovery
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/onhost"
+	"github.com/homeiac/homelab/cli/terminal"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// result is what hlctl recover has done.
+type result string
+
+const (
+	configured result = "configured" // only this machine
+	prepared   result = "prepared"   // the controller's folder waits for its installation
+	replaced   result = "replaced"
+)
+
+// recoveredDoc is the result in JSON.
+type recoveredDoc struct {
+	Result      result   `json:"result"`
+	Fleet       string   `json:"fleet"`
+	Context     string   `json:"context"`
+	Controllers []string `json:"controllers"`
+	Folder      string   `json:"folder"`
+	Backup      *string  `json:"backup"` // when it was written
+	Answering   []string `json:"answering"`
+	Silent      []string `json:"silent"`
+}
+
+func (r *recovery) doc(done result, context string, controllers []string) recoveredDoc {
+	doc := recoveredDoc{
+		Result: done, Fleet: r.keys.root.Fleet(), Context: context, Controllers: controllers,
+		Answering: names(r.survey.answering()), Silent: names(r.survey.silent()),
+	}
+	if done != configured {
+		doc.Backup = terminal.TimeOrNull(r.backups.contents.Written)
+	}
+	return doc
+}
+
+func names(hosts []*host) []string {
+	all := []string{}
+	for _, h := range hosts {
+		all = append(all, h.name)
+	}
+	return slices.Compact(all)
+}
+
+// say prints a sentence after a mark, wrapped.
+func (r *recovery) say(mark, format string, args ...any) {
+	fmt.Fprintln(r.env.Out, r.env.After(mark, fmt.Sprintf(format, args...)))
+}
+
+func (r *recovery) showConfigured(doc recoveredDoc) {
+	r.say("", "The controller of fleet %s answers at %s. Nothing was changed there.", doc.Fleet, human.Enumerate(doc.Controllers))
+	r.say("", "This machine uses it as context %s in %s.", doc.Context, r.config)
+	fmt.Fprint(r.env.Out, "\nNext:\n")
+	r.next(doc, "status", "")
+	r.next(doc, "spec", "prints the Spec that was applied last")
+	fmt.Fprintln(r.env.Out, "To replace that controller all the same, add --replace.")
+}
+
+func (r *recovery) showPlan(next successor, live []string) {
+	if len(live) == 0 {
+		r.say("", "No controller of fleet %s answers.", r.keys.root.Fleet())
+	}
+	if answering := names(r.survey.answering()); len(answering) > 0 {
+		r.say("", "Hosts that answer: %s", strings.Join(answering, ", "))
+	}
+	if silent := names(r.survey.silent()); len(silent) > 0 {
+		r.say("", "Hosts that do not answer, and may have a newer backup: %s", strings.Join(silent, ", "))
+	}
+	for _, text := range r.backups.skipped {
+		r.say("", "Skipped: %s", text)
+	}
+	fmt.Fprintln(r.env.Out)
+	r.say("+ ", "controller %s at %s", next.name, r.ip)
+	if b := r.backups.chosen; b != nil {
+		r.say("    ", "with the backup of %s, from %s", terminal.Ago(r.backups.contents.Written, r.env.Now()), b.place)
+	} else {
+		r.say("    ", "without a backup: it finds its VMs by their marks, and has no Spec and no history")
+	}
+	switch {
+	case next.reinstalled:
+		r.say("+ ", "a new agent on %s; the old one's certificate is revoked", next.host)
+	case next.enrols:
+		r.say("+ ", "an agent on %s", next.host)
+	}
+	earlier := slices.Collect(maps.Values(r.survey.controllers()))
+	if name := r.backups.contents.Controller; name != "" {
+		earlier = append(earlier, name)
+	}
+	slices.Sort(earlier)
+	r.say("! ", "%s", strings.TrimSuffix("all earlier controllers are locked out for good: "+strings.Join(slices.Compact(earlier), ", "), ": "))
+	fmt.Fprint(r.env.Out, "\nNo VM is changed.\n")
+}
+
+func (r *recovery) showResult(doc recoveredDoc, next successor, live []string) {
+	if doc.Result == prepared {
+		r.say("", "The controller's files are in %s. To install them: hlctl hosts add root@%s, or by hand (docs/install.md).", doc.Folder, r.ip)
+	} else {
+		r.say("", "The controller %s answers at %s.", next.name, next.address)
+	}
+	for _, address := range slices.DeleteFunc(live, func(address string) bool { return address == next.address }) {
+		r.say("", "The old controller still runs. On %s: systemctl disable --now %s", ipOf(address), strings.TrimSuffix(onhost.ControllerService, ".service"))
+	}
+	fmt.Fprint(r.env.Out, "\nNext:\n")
+	if slices.ContainsFunc(r.survey.answering(), func(h *host) bool { return h.old }) {
+		r.next(doc, "hosts upgrade", "older agents still accept the old controller")
+	}
+	for _, h := range r.survey.silent() {
+		if h.name != next.host || doc.Result == prepared {
+			r.next(doc, "hosts add root@"+ipOf(h.address)+" --replace", "if "+h.name+" is installed again")
+		}
+	}
+	if doc.Backup == nil {
+		r.next(doc, "apply -f homelab.yaml", "with your Spec")
+	} else {
+		r.next(doc, "status", "")
+	}
+}
+
+// next prints a command, with the context if that is not the current one.
+func (r *recovery) next(doc recoveredDoc, command, why string) {
+	if current, err := (&client.Client{Config: r.config}).LoadContext(); err != nil || current.Name() != doc.Context {
+		command = "--context " + doc.Context + " " + command
+	}
+	fmt.Fprintln(r.env.Out, strings.TrimRight("  hlctl "+command+"   "+why, " "))
+}
+
+func ipOf(address string) string {
+	at, _ := netip.ParseAddrPort(address)
+	return at.Addr().String()
+}

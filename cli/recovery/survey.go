@@ -1,0 +1,156 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/onhost"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
+	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// askTimeout bounds a question to one agent.
+const askTimeout = 10 * time.Second
+
+// host is an agent at an address, and its answer.
+type host struct {
+	name, address string // the name is empty if nobody knows it
+	err           error  // why it did not answer
+
+	agent agentv1.AgentServiceClient
+	close func() error
+	knows *agentv1.HandoverResponse
+	chain []*x509.Certificate
+	// old is true for an agent without the call Handover. It cannot lock a controller out by its CA.
+	old bool
+}
+
+// survey is what the agents of a fleet know.
+type survey struct {
+	creds *rpc.Credentials
+	hosts map[string]*host // by address
+}
+
+// ask asks the agents, by address, and all others that they know. It skips those that it has asked before.
+func (s *survey) ask(ctx context.Context, names map[string]string) {
+	for len(names) > 0 {
+		var round []*host
+		var asking sync.WaitGroup
+		for address, name := range names {
+			if h := s.hosts[address]; h != nil {
+				h.name = cmp.Or(h.name, name)
+				continue
+			}
+			h := &host{name: name, address: address}
+			s.hosts[address], round = h, append(round, h)
+			asking.Go(func() { h.err = h.ask(ctx, s.creds) })
+		}
+		asking.Wait()
+		names = map[string]string{}
+		for _, h := range round {
+			for name, address := range h.knows.GetAgents() {
+				names[address] = name
+			}
+		}
+	}
+}
+
+func (h *host) ask(ctx context.Context, creds *rpc.Credentials) error {
+	conn, err := rpc.Dial(rpc.Target{Address: h.address, Role: pki.RoleAgent, Credentials: creds, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return err
+	}
+	h.agent, h.close = agentv1.NewAgentServiceClient(conn), conn.Close
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	// Every version answers an empty SetTrust with its list of revoked certificates.
+	var far peer.Peer
+	list, err := h.agent.SetTrust(ctx, &agentv1.SetTrustRequest{Trust: &trustv1.Trust{}}, grpc.Peer(&far))
+	if err != nil {
+		return err
+	}
+	h.chain = rpc.PresentedBy(&far)
+	id, err := pki.IdentityOf(h.chain[0])
+	if err != nil {
+		return err
+	}
+	h.name = id.Name
+	if h.knows, err = h.agent.Handover(ctx, &agentv1.HandoverRequest{}); rpc.IsUnknownCall(err) {
+		h.knows, h.old, err = &agentv1.HandoverResponse{Trust: &trustv1.Trust{Revocations: list.GetRevocations()}}, true, nil
+	}
+	return err
+}
+
+// gossip returns the agent's gossip address.
+func (h *host) gossip() string {
+	at, _ := netip.ParseAddrPort(h.address)
+	return cmp.Or(h.knows.GetGossip(), netip.AddrPortFrom(at.Addr(), onhost.AgentGossipPort).String())
+}
+
+// sorted returns the hosts by name.
+func (s *survey) sorted() []*host {
+	return slices.SortedFunc(maps.Values(s.hosts), func(a, b *host) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.address, b.address)) })
+}
+
+// answering returns the hosts that answered.
+func (s *survey) answering() []*host {
+	return slices.DeleteFunc(s.sorted(), func(h *host) bool { return h.err != nil })
+}
+
+// silent returns the known hosts that answered at none of their addresses.
+func (s *survey) silent() []*host {
+	return slices.DeleteFunc(s.sorted(), func(h *host) bool { return h.name == "" || s.answers(h.name) })
+}
+
+func (s *survey) answers(name string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(s.hosts)), func(h *host) bool { return h.name == name && h.err == nil })
+}
+
+// controllers returns the names of the controllers that the agents have seen, by address.
+func (s *survey) controllers() map[string]string {
+	names := map[string]string{}
+	for _, h := range s.answering() {
+		// An agent lists the latest controller first.
+		for _, c := range slices.Backward(h.knows.GetControllers()) {
+			names[c.GetAddress()] = c.GetName()
+		}
+	}
+	return names
+}
+
+func (s *survey) close() {
+	for _, h := range s.hosts {
+		if h.close != nil {
+			_ = h.close()
+		}
+	}
+}
+
+// liveControllers returns the addresses at which a controller of the fleet answers.
+func liveControllers(ctx context.Context, creds *rpc.Credentials, addresses []string) []string {
+	live := make([]string, len(addresses))
+	var probing sync.WaitGroup
+	for i, address := range addresses {
+		probing.Go(func() {
+			if c, err := client.Probe(ctx, creds, address); err == nil {
+				live[i] = address
+				c.Close()
+			}
+		})
+	}
+	probing.Wait()
+	return slices.DeleteFunc(live, func(address string) bool { return address == "" })
+}

@@ -1,0 +1,92 @@
+package setup
+
+import (
+	"errors"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/onhost"
+	"github.com/homeiac/homelab/cli/trust"
+	"github.com/homeiac/homelab/internal/durable"
+	"github.com/homeiac/homelab/internal/pki"
+	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/textfile"
+)
+
+// Existing creates the files of init again, for a fleet that exists.
+type Existing struct {
+	// Config is the path of hlctl's configuration, which need not exist.
+	Config string
+	Root   *pki.CA
+	// Roots is the bundle that the fleet trusts, and Revocations its list of revoked certificates.
+	Roots       []byte
+	Revocations *pki.Revocations
+}
+
+// Context makes hlctl's configuration name the controllers, and returns the name of the context. It keeps the chosen
+// context and its certificate if they belong to the fleet and work. admin is the name in a new certificate.
+func (e Existing) Context(cl *client.Client, admin string, controllers []string) (string, error) {
+	f := &fleetSetup{fleet: e.Root.Fleet(), config: e.Config, dir: filepath.Dir(e.Config), admin: admin}
+	for _, name := range []string{cl.Context, f.fleet} {
+		c, err := (&client.Client{Config: e.Config, Context: name}).LoadContext()
+		if err == nil && e.isTrustedBy(c) {
+			return c.Name(), errors.Join(e.repair(c, admin), client.SetControllers(c, controllers))
+		}
+	}
+	if taken, err := trust.Exists(f.path("ca.pem")); err != nil {
+		return "", err
+	} else if taken {
+		f.dir = f.path(f.fleet)
+	}
+	if err := os.MkdirAll(f.dir, 0o700); err != nil {
+		return "", err
+	}
+	if err := e.repair(client.Context{CA: f.path("ca.pem"), Cert: f.path(admin + ".pem"), Key: f.path(admin + ".key")}, admin); err != nil {
+		return "", err
+	}
+	return f.fleet, f.addContext(controllers)
+}
+
+// isTrustedBy reports whether a context trusts the fleet's root.
+func (e Existing) isTrustedBy(c client.Context) bool {
+	bundle, _ := textfile.ReadRaw(c.CA) // a context without roots trusts nothing
+	roots, _ := pki.ParseRoots(bundle, e.Root.Fleet())
+	return e.Root.Key().RootAmong(roots) != nil
+}
+
+// repair gives a context the roots and a certificate, unless its own work.
+func (e Existing) repair(c client.Context, admin string) error {
+	if !e.isTrustedBy(c) {
+		if err := durable.Write(c.CA, e.Roots); err != nil {
+			return err
+		}
+	}
+	creds, err := rpc.LoadTLS(c.CA, c.Cert, c.Key)
+	if err == nil && creds.ChainsToAllRoots() && time.Now().Before(creds.NotAfter()) && e.Revocations.ChainError(creds.PresentedChain()) == nil {
+		return nil
+	}
+	pair, err := e.Root.Issue(pki.Identity{Role: pki.RoleAdmin, Name: admin}, trust.AdminLife, time.Now())
+	if err != nil {
+		return err
+	}
+	return pair.Write(c.Cert, c.Key)
+}
+
+// Controller creates the folder of a controller beside the user's certificate, with the given files in it. It returns
+// the folder, and the controller's issuing CA. It moves an earlier folder of that name aside.
+func (e Existing) Controller(c client.Context, name string, address netip.Addr, seeds []string, files map[string][]byte) (string, *pki.CA, error) {
+	f := &fleetSetup{fleet: e.Root.Fleet(), dir: filepath.Dir(c.Cert), controller: name, address: address, seeds: seeds}
+	now := time.Now()
+	if err := os.Rename(f.folder(), f.path("replaced-"+now.UTC().Format("20060102-150405.000-")+name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return "", nil, err
+	}
+	files["ca.crt"] = e.Roots
+	if err := f.fillFolder(e.Root, files, now); err != nil {
+		return "", nil, err
+	}
+	issuing, err := pki.LoadCA(filepath.Join(f.folder(), "issuing-ca.pem"), filepath.Join(f.folder(), onhost.IssuingKey), nil)
+	return f.folder(), issuing, err
+}

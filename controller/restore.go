@@ -1,0 +1,66 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/homeiac/homelab/internal/backup"
+	"github.com/homeiac/homelab/internal/durable"
+)
+
+// restore is a backup that hlctl recover has put into the state folder. The file stays there until its records are in the
+// store, so an interrupted start imports it again.
+type restore struct {
+	file     string
+	contents backup.Contents
+}
+
+// importBackup fills the store from that backup. It returns nil if there is none.
+func (c *Controller) importBackup(ctx context.Context) (*restore, error) {
+	r := &restore{file: filepath.Join(c.cfg.State, backup.RestoreFile)}
+	f, err := os.Open(r.file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil //nolint:nilnil // there is nothing to restore
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if r.contents, err = backup.Read(f, c.Signer.Key, nil); err != nil {
+		return nil, fmt.Errorf("the backup %s: %w\n  %s", r.file, err, c.cfg.repairHint())
+	}
+	if err := c.Store.Import(ctx, r.contents.Records); err != nil {
+		return nil, err
+	}
+	// The gossip keys in the state folder come from the agents, and may be newer than the backup.
+	return r, c.Store.Trust.PutKeyRing(ctx, nil)
+}
+
+// finishRestore revokes the earlier controllers, and keeps the backup as this controller's newest.
+func (c *Controller) finishRestore(ctx context.Context, r *restore) error {
+	if r == nil {
+		return nil
+	}
+	if err := c.authority.RevokeOtherControllers(ctx); err != nil {
+		return err
+	}
+	status, err := c.Store.Backups.Get(ctx)
+	if err != nil {
+		return err
+	}
+	dir := c.cfg.backupDir()
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	name := backup.Name{Fleet: c.Name, At: r.contents.Written, Series: cmp.Or(status.Series, backup.NewSeries())}
+	if err := os.Rename(r.file, filepath.Join(dir, name.String())); err != nil {
+		return err
+	}
+	c.Log.Info("records restored from a backup", "written", r.contents.Written, "by", r.contents.Controller)
+	return errors.Join(durable.Sync(dir), durable.Sync(c.cfg.State))
+}

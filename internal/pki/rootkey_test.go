@@ -1,0 +1,53 @@
+package pki
+
+import (
+	"crypto/x509"
+	"testing"
+	"time"
+)
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// chainOf returns the chain of a new certificate of a CA.
+func chainOf(ca *CA, role string) []*x509.Certificate {
+	return CertificatesIn(must(ca.Issue(Identity{Role: role, Name: "one"}, time.Hour, time.Now())).Cert)
+}
+
+func TestARetiredCAKeepsItsAgentsAndLosesItsController(t *testing.T) {
+	now := time.Now()
+	root := must(NewCA("home", time.Hour, now))
+	old, successor := must(root.NewIssuing("pve1", time.Hour, now)), must(root.NewIssuing("pve1", time.Hour, now))
+	list := must(successor.SignRevocations(1, map[string]time.Time{Retirement(old.Certificate()): now}, now))
+	for role, refused := range map[string]bool{RoleController: true, RoleAgent: false, RoleAdmin: false} {
+		if err := list.ChainError(chainOf(old, role)); (err != nil) != refused {
+			t.Errorf("%s of the old CA: %v", role, err)
+		}
+	}
+	if err := list.ChainError(chainOf(successor, RoleController)); err != nil {
+		t.Error(err)
+	}
+	if must(old.SignRevocations(2, nil, now)).Verify(Pool([]*x509.Certificate{root.Certificate()}), "home", list) == nil {
+		t.Error("the old controller can end its own retirement")
+	}
+}
+
+func TestTheRootKeyAloneSignsForItsFleet(t *testing.T) {
+	now := time.Now()
+	root, other := must(NewCA("home", time.Hour, now)), must(NewCA("home", time.Hour, now))
+	shown := chainOf(must(root.NewIssuing("pve1", time.Hour, now)), RoleAgent)
+	if other.Key().RootAbove(shown, time.Hour, now) != nil || other.Key().RootAmong([]*x509.Certificate{root.Certificate()}) != nil {
+		t.Error("another key passes for the root's")
+	}
+	substitute := root.Key().RootAbove(shown, time.Hour, now)
+	if err := ChainsTo(shown[0], shown[1:], Pool([]*x509.Certificate{substitute.Certificate()}), now); err != nil {
+		t.Errorf("the substitute does not trust the agent: %v", err)
+	}
+	if err := ChainsTo(chainOf(substitute, RoleAdmin)[0], nil, Pool([]*x509.Certificate{root.Certificate()}), now); err != nil {
+		t.Errorf("the fleet does not trust the substitute: %v", err)
+	}
+}
