@@ -104,7 +104,7 @@ func (r *recovery) showPlan(next successor, live []string) {
 
 func (r *recovery) showResult(doc recoveredDoc, next successor, live []string) {
 	if doc.Result == prepared {
-		r.say("", "The controller's files are in %s. To install them: hlctl hosts add root@%s, or by hand (docs/install.md).", doc.Folder, r.ip)
+		r.say("", "The controller's files are in %s.", doc.Folder)
 	} else {
 		r.say("", "The controller %s answers at %s.", next.name, next.address)
 	}
@@ -112,6 +112,9 @@ func (r *recovery) showResult(doc recoveredDoc, next successor, live []string) {
 		r.say("", "The old controller still runs. On %s: systemctl disable --now %s", ipOf(address), strings.TrimSuffix(onhost.ControllerService, ".service"))
 	}
 	fmt.Fprint(r.env.Out, "\nNext:\n")
+	if doc.Result == prepared {
+		r.next(doc, "hosts add root@"+r.ip.String(), "installs them; by hand: docs/install.md")
+	}
 	if slices.ContainsFunc(r.survey.answering(), func(h *host) bool { return h.old }) {
 		r.next(doc, "hosts upgrade", "older agents still accept the old controller")
 	}
@@ -120,9 +123,12 @@ func (r *recovery) showResult(doc recoveredDoc, next successor, live []string) {
 			r.next(doc, "hosts add root@"+ipOf(h.address)+" --replace", "if "+h.name+" is installed again")
 		}
 	}
-	if doc.Backup == nil {
+	switch {
+	case doc.Backup == nil:
 		r.next(doc, "apply -f homelab.yaml", "with your Spec")
-	} else {
+	case len(doc.Answering) == 0:
+		r.next(doc, "apply", "shows what is missing, and how to restore the cluster")
+	default:
 		r.next(doc, "status", "")
 	}
 }

@@ -34,7 +34,6 @@ func (l *lab) mustSay(r result, exit int, words ...string) result {
 	if r.exit != exit || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(said, w) }) {
 		l.t.Fatalf("exit %d and %q expected\n%s", exit, words, r)
 	}
-	l.t.Log(r)
 	return r
 }
 
@@ -72,16 +71,16 @@ func TestALostControllerIsReplacedFromTheSavedKeys(t *testing.T) {
 	l.mustSay(l.hlctl("status"), 1, "hlctl recover root@HOST")
 	h := newSSHHost(l, "spare", l.net+".220")
 	sum := h.packaged()
-	recover := func(more ...string) result {
+	recoverOnSpare := func(more ...string) result {
 		return l.hlctl(slices.Concat([]string{"recover", "--package", l.path("dist"), "--checksum", sum}, h.login(), more)...)
 	}
-	l.mustSay(recover("--yes"), 1, "no agent of the fleet answers", "--hosts IP")
-	l.mustSay(recover("--hosts", l.net+".1", "--yes", "--fleet-key", l.path("pki", "gossip.keys")), 1, "no backup can be read", "--no-backup")
-	l.mustSay(recover("--hosts", l.net+".1"), 1, "with the backup of", "locked out for good: controller-1", "confirm with --yes")
-	l.mustSay(recover("--hosts", l.net+".1", "--yes"), 0, "may have a newer backup: pve3", "The controller spare answers at "+l.net+".220:8401")
+	l.mustSay(recoverOnSpare("--yes"), 1, "no agent of the fleet answers", "--hosts IP")
+	l.mustSay(recoverOnSpare("--hosts", l.net+".1", "--yes", "--fleet-key", l.path("pki", "gossip.keys")), 1, "no backup can be read", "--no-backup")
+	l.mustSay(recoverOnSpare("--hosts", l.net+".1"), 1, "with the backup of", "locked out for good: controller-1", "confirm with --yes")
+	l.mustSay(recoverOnSpare("--hosts", l.net+".1", "--yes"), 0, "may have a newer backup: pve3", "The controller spare answers at "+l.net+".220:8401")
 	l.fault("agent-start", "pve3")
 	mustBeAsItWas()
-	l.mustSay(recover("--yes"), 0, "Nothing was changed there")
+	l.mustSay(recoverOnSpare("--yes"), 0, "Nothing was changed there")
 
 	// The old controller returns, and a person who missed the recovery uses it.
 	l.fault("controller-start", "controller-1")
@@ -99,7 +98,7 @@ func TestALostControllerIsReplacedFromTheSavedKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.mustSay(run(t, "hl-controller", "--config", h.at("/etc/homelab/controller.yaml")), 1, "is damaged", "hlctl recover root@"+l.net+".220")
-	l.mustSay(recover("--yes"), 0, "the store of its old controller are now in")
+	l.mustSay(recoverOnSpare("--yes"), 0, "the store of its old controller are now in")
 	mustBeAsItWas()
 
 	h.has = []string{l.net + ".221"}
@@ -108,7 +107,7 @@ func TestALostControllerIsReplacedFromTheSavedKeys(t *testing.T) {
 	l.mustSay(h.add("--checksum", sum), 0, "spare, now at "+l.net+".221:8401", "from "+l.net+".220 to "+l.net+".221", "spare is online")
 	mustBeAsItWas()
 
-	l.mustSay(recover("--yes", "--replace", "--no-backup"), 0, "without a backup", "hlctl apply -f homelab.yaml")
+	l.mustSay(recoverOnSpare("--yes", "--replace", "--no-backup"), 0, "without a backup", "hlctl apply -f homelab.yaml")
 	l.awaitOnline("pve1", "pve2", "pve3")
 	l.mustChangeNothing(l.spec)
 	l.mustBeStill(all, names(3)...)
