@@ -55,7 +55,7 @@ func TestAPersonChoosesOneOfTwoClusters(t *testing.T) {
 		return strings.Contains(a.told(), "to keep that of k3s-1: hlctl k3s rejoin k3s-2"), a.told()
 	})
 	l.awaitStatus("The cluster is split", "hlctl k3s rejoin k3s-1")
-	l.mustDo(0, "k3s", "rejoin", "k3s-2", "--confirm", "homelab")
+	l.mustDo(0, "k3s", "rejoin", "k3s-2")
 	l.mustBeOneCluster(spec, 3)
 }
 

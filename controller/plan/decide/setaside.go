@@ -42,6 +42,9 @@ func setAside(p *planner, g *assess.Guest, cause Cause) block.Reason {
 	if v := f.Reason(); v.Blocks() {
 		return v.After(stray.Why + "\n")
 	}
+	if cause != Requested && d.Return == nil {
+		changeSettings(p, g) // a restart for them waits until the guest is a member again
+	}
 	if d.Boots = g.Situation != assess.Booted; !d.Boots {
 		checkReinstall(p, g)
 	}
@@ -87,7 +90,6 @@ func rejoinStray(p *planner, g *assess.Guest) block.Reason {
 	}
 	if len(p.Cluster.Rejected) > 0 {
 		p.noteFleet(block.Warning("the cluster of " + g.Name + " is given up: what only it has stored is no longer in Kubernetes"))
-		p.confirm(p.Spec.Name)
 	}
 	joinAll(p, guests)
 	return block.Reason{}
