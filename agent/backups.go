@@ -129,9 +129,12 @@ func (s *Service) GetBackup(req *agentv1.GetBackupRequest, stream grpc.ServerStr
 	return rpc.SendChunks(file, func(data []byte) error { return stream.Send(&agentv1.GetBackupResponse{Data: data}) })
 }
 
-// GetSnapshot streams an etcd snapshot with its token, for a backup.
+// GetSnapshot streams an etcd snapshot with its token, for a backup. It refuses one that could not be restored.
 func (s *Service) GetSnapshot(req *agentv1.GetSnapshotRequest, stream grpc.ServerStreamingServer[agentv1.GetSnapshotResponse]) error {
 	if err := checkFields(req); err != nil {
+		return err
+	}
+	if err := s.cluster.Snapshots.Verify(req.GetSha256()); err != nil {
 		return err
 	}
 	file, token, err := s.cluster.Snapshots.Open(req.GetSha256())

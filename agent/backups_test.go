@@ -29,6 +29,24 @@ type headOnly[Q, R any] struct {
 
 func (s headOnly[Q, R]) Recv() (*Q, error) { return s.head, nil }
 
+func TestASnapshotWithoutItsTokenIsNotGivenToABackup(t *testing.T) {
+	w := newWorld(t)
+	newCluster(t, w, 1)
+	req := w.request(snapshotStep)
+	req.Through, req.Want, req.Step.Guest, req.Step.Through = w.want(), nil, "", "k3s-1"
+	s, err := w.do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	snap := s.result.GetLearned().GetSnapshot()
+	if err := os.Truncate(strings.TrimSuffix(snap.GetPath(), ".db")+".token", 0); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.svc.GetSnapshot(&agentv1.GetSnapshotRequest{Sha256: snap.GetSha256()}, nil); !errors.Is(err, errdefs.ErrRefused) {
+		t.Error(err)
+	}
+}
+
 func TestAnAgentKeepsBackupsOnlyWhereItsHostAllows(t *testing.T) {
 	w, fleet, ctx := newWorld(t), newFleet(t), t.Context()
 	conn, err := rpc.Dial(rpc.Target{

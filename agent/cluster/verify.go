@@ -17,7 +17,7 @@ import (
 )
 
 // Verify returns why this host's copy of a snapshot cannot be restored. It returns nil if the copy
-// is usable, or if this host has none.
+// is usable, or if this host has none. name can also be its SHA-256.
 func (k *Snapshots) Verify(name string) error {
 	if snap := k.find(name); snap != nil && name != "" {
 		_, err := k.usable(snap)

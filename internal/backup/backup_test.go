@@ -80,6 +80,20 @@ func TestABackupReturnsWhatWasWritten(t *testing.T) {
 	}
 }
 
+// People keep backups for years, so never write this file again.
+func TestABackupOfVersion1StillOpens(t *testing.T) {
+	file, err := os.ReadFile("testdata/version-1.age")
+	must(t, err)
+	var snapshot strings.Builder
+	got, err := Read(bytes.NewReader(file), keyOf(t, 1), &snapshot)
+	must(t, err)
+	want, _, _ := sample(t)
+	want.Version, want.Snapshot.Bytes, want.Snapshot.Sha256 = 1, 4, fmt.Sprintf("%x", sha256.Sum256([]byte("etcd")))
+	if diff := cmp.Diff(want, got, sameContents); diff != "" || snapshot.String() != "etcd" {
+		t.Errorf("snapshot %q, contents:\n%s", snapshot.String(), diff)
+	}
+}
+
 func TestReadSaysWhyAFileDoesNotOpen(t *testing.T) {
 	_, _, file := sample(t)
 	flipped := slices.Clone(file)
