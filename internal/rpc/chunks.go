@@ -29,7 +29,7 @@ func SendChunks(from io.Reader, send func(data []byte) error) error {
 				return err
 			}
 		}
-		if err != nil {
+		if errors.Is(err, io.EOF) {
 			return nil
 		}
 	}
