@@ -25,13 +25,14 @@ func StaySmall() {
 	go func() {
 		for range time.Tick(returnEvery) {
 			debug.FreeOSMemory()
+			unmapProgram()
 		}
 	}()
 }
 
-// unmapProgram releases the pages of the executable that were touched at startup. Every package
-// runs some init code, even if this process never calls it, and the kernel prefers to keep mapped
-// code in memory. The kernel loads a page again when it is needed.
+// unmapProgram releases the pages of the executable that were touched so far. Every package runs
+// some init code, and the code of a step or a backup runs rarely, but the kernel prefers to keep
+// mapped code in memory. The kernel loads a page again when it is needed.
 func unmapProgram() {
 	program, err := os.Executable()
 	if err != nil {
