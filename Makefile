@@ -176,11 +176,12 @@ bench: build $(NFPM)
 
 # An hour under CPU load: no false alarm of the gossip. And a third of a million
 # random fleets and faults against the planner, and 50,000 with changed Specs, which take
-# longer each.
+# longer each. Then 1,000 random events in 20 labs, with new seeds.
 soak: build
 	go test -count 1 -timeout 60m ./controller/plan -run 'WhateverBreaks|MustNeverHappen|NeverAddsAStep' -rapid.checks 300000
 	go test -count 1 -timeout 60m ./controller/plan -run 'EveryChangeOfTheSpec' -rapid.checks 50000
 	go test -tags soak -count 1 -timeout 90m -v -run '^TestSoak' ./test/... ./internal/gossip
+	HOMELAB_LIFE=$$(seq -s, -f "$$(date +%s)%02g:50" 20) go test -tags e2e -count 1 -timeout 8h -v -run '^TestAHomelabsLife$$' ./test/e2e
 
 demo: build
 	bin/hl-lab tour
