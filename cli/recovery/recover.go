@@ -73,7 +73,7 @@ If HOST has no agent, name another host with --hosts, or your backups with --fro
 	f.StringVar(&o.rootKey, "root-key", "", "the root key (default "+trust.RootKeyFile+" next to the configuration)")
 	f.StringVar(&o.fleetKey, "fleet-key", "", "the fleet key (default "+trust.FleetKeyFile+" next to the configuration)")
 	f.StringVar(&o.passphraseFile, "passphrase-file", "", "a file with the passphrase of the root key")
-	f.StringVar(&o.from, "from", "", "a backup file, or the folder or S3 URL of your off-site backups")
+	f.StringVar(&o.from, "from", "", "the folder or S3 URL of your off-site backups, or the one file to use")
 	f.StringVar(&o.credentials, "credentials", "", "with an S3 URL: the file with its credentials")
 	f.StringSliceVar(&o.hosts, "hosts", nil, "IP addresses of further hosts to ask, separated by commas")
 	f.StringVar(&o.address, "address", "", "IP address of the new controller (default the one that you typed)")

@@ -76,8 +76,11 @@ func (r *recovery) replaceController(ctx context.Context, live []string) error {
 }
 
 // findBackup chooses the newest backup of the hosts and of --from. A backup names further hosts, which may have a newer one.
+// A file that --from names is used in any case.
 func (r *recovery) findBackup(ctx context.Context) error {
-	for asked := -1; asked < len(r.survey.answering()) && !r.noBackup; {
+	named, err := os.Stat(r.from)
+	searches := !r.noBackup && (err != nil || named.IsDir())
+	for asked := -1; searches && asked < len(r.survey.answering()); {
 		asked = len(r.survey.answering())
 		r.backups.offerHosts(ctx, r.survey.answering())
 		if err := r.backups.choose(ctx); err != nil {

@@ -153,3 +153,32 @@ func TestAClusterComesBackInANewLab(t *testing.T) {
 	l.mustSay(l.hlctl("exec", "k3s-2", "--", "k3s", "kubectl", "get", "node", "k3s-1", "-o", "json"), 0, "photos", "3000")
 	l.mustChangeNothing(l.spec)
 }
+
+// The controller's host is installed again, and later its store is damaged. systemd, dpkg and sshd are real.
+func TestAControllerIsRecoveredUnderSystemd(t *testing.T) {
+	begin(t)
+	s := newSite(t, 2)
+	pack, first := s.pack("1.0"), s.machines[0]
+	s.mustHlctl("init", "homelab", "--controller", "c1@"+first.address, "--out", s.path("home", "homelab.yaml"))
+	for _, m := range s.machines {
+		s.add(m, pack...)
+	}
+	s.mustApply(s.spec, 0)
+	s.mustHlctl("backup", "create")
+	recoverFirst := []string{"recover", "root@" + first.address, "--hosts", s.machines[1].address, "--yes", "--package", pack[1], "--checksum", pack[3]}
+
+	first.root("dpkg --purge homelab")
+	s.mustSay(s.hlctl(recoverFirst...), 0, "with the backup of", "a new agent on pve1", "The controller c1 answers")
+	s.awaitOnline("pve1", "pve2")
+	s.eventually(time.Minute, "the guests are taken back", func() (bool, string) { a := s.apply(s.spec); return a.exit == 0, a.String() })
+	s.mustBeHealthy(names(2)...)
+
+	first.root("systemctl stop hl-controller && truncate -s 20000 /var/lib/hl-controller/store/etcd/member/snap/db; systemctl start hl-controller || true")
+	if said := first.root("journalctl --no-pager -o cat -u hl-controller"); !strings.Contains(said, "hlctl recover root@"+first.address) {
+		t.Errorf("the journal has no way out:\n%s", said)
+	}
+	s.mustSay(s.hlctl(recoverFirst...), 0, "the store of its old controller are now in")
+	first.mustHave("hl-controller", "ActiveState=active", "UnitFileState=enabled")
+	s.awaitOnline("pve1", "pve2")
+	s.mustChangeNothing(s.spec)
+}
