@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/homeiac/homelab/lab/guest/system"
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
 )
@@ -114,13 +115,17 @@ func (l *Lab) refreshMembers() error {
 	if !l.Cluster {
 		return nil
 	}
+	cut, err := system.ReadCut(l.Dir)
+	if err != nil {
+		return err
+	}
 	online, up := map[string]bool{}, 0
 	for _, name := range l.HostNames() {
 		h, err := pve.Open(l.hostDir(name))
 		if err != nil {
 			return err
 		}
-		on := !l.isOff(name) && h.Votes()
+		on := !l.isOff(name) && cut[name] == nil && h.Votes()
 		if on {
 			up++ // corosync votes also where pmxcfs is gone
 		}

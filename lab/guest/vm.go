@@ -220,7 +220,8 @@ func (v *vm) powerOn() error {
 	defer afile.Close()
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Args = []string{v.program, osWord, fmt.Sprint(v.c.vmid)}
-	cmd.Env = []string{}
+	// A lab has more guests than the machine has cores, and they mostly wait.
+	cmd.Env = []string{"GOMAXPROCS=1", "GOGC=300", "GODEBUG=tlsmlkem=0"}
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.ExtraFiles = []*os.File{cfile, afile}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -226,7 +226,7 @@ func (l *lab) startApply(config, spec string, on func(eventDoc)) *applying {
 func (l *lab) startRun(config string, on func(eventDoc), args ...string) *applying {
 	l.t.Helper()
 	a := &applying{l: l, began: time.Now(), done: make(chan struct{})}
-	a.ctx, a.cancel = context.WithTimeout(context.Background(), commandLimit)
+	a.ctx, a.cancel = context.WithTimeout(context.Background(), max(commandLimit, l.patience))
 	argv := append(append(l.network(), filepath.Join(bin, "hlctl"), "--config", config), args...)
 	a.cmd = exec.CommandContext(a.ctx, argv[0], append(argv[1:], "--yes", "-o", "json")...)
 	a.cmd.Stderr = &a.stderr
@@ -284,7 +284,7 @@ func (a *applying) wait() applied {
 	defer a.cancel()
 	<-a.done
 	if a.ctx.Err() != nil {
-		a.l.t.Fatalf("apply did not end within %s\n%s", commandLimit, a.out)
+		a.l.t.Fatalf("apply did not end within %s\n%s", max(commandLimit, a.l.patience), a.out)
 	}
 	if a.err != nil {
 		a.l.t.Fatalf("%v\n%s", a.err, a.out)

@@ -46,6 +46,8 @@ type lab struct {
 	// enter comes before hlctl where the lab has a network of its own, and a home.
 	enter []string
 	home  string
+	// patience is how long a run may take, if that is more than commandLimit.
+	patience time.Duration
 	mu    sync.Mutex
 }
 

@@ -29,16 +29,24 @@ type etcd struct {
 func (l *lab) openEtcd(server string) *etcd {
 	l.t.Helper()
 	dir := l.etcdFiles(server)
-	ca, err := os.ReadFile(filepath.Join(dir, "server-ca.crt"))
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "client.crt"), filepath.Join(dir, "client.key"))
+	return l.etcdWith(func(name string) []byte {
+		text, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		return text
+	})
+}
+
+// etcdWith takes the credentials from the files of a server's folder for etcd.
+func (l *lab) etcdWith(file func(name string) []byte) *etcd {
+	l.t.Helper()
+	pair, err := tls.X509KeyPair(file("client.crt"), file("client.key"))
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(ca)
+	roots.AppendCertsFromPEM(file("server-ca.crt"))
 	return &etcd{l, &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}}
 }
 

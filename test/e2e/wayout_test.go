@@ -91,6 +91,7 @@ var outside = []faultCase{
 	{[]string{"ssh-wrong k3s-3"}, "wrong-machine:k3s-3", []string{"ssh-wrong k3s-3 off"}},
 	{[]string{"k3s-silent k3s-3"}, "k3s-down:k3s-3", []string{"k3s-silent k3s-3 off"}},
 	{[]string{"host-off pve3"}, "host-silent:pve3", []string{"host-on pve3"}},
+	{[]string{"network-cut pve3"}, "host-silent:pve3", []string{"network-cut pve3 off"}},
 	// These break nothing that runs. The step that meets one names it.
 	{[]string{"guest-console k3s-1", "qm-hang pve1", "qm-fail pve2", "api-close pve3", "other-cpu pve3"}, "", []string{"qm-hang pve1 off", "qm-fail pve2 off"}},
 }

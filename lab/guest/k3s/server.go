@@ -94,6 +94,7 @@ func (p *process) serve(ctx context.Context) error {
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() { p.manageLearners(run, s.etcd.Etcd, s.client) })
+	wg.Go(func() { p.followCut(run, s.etcd.Etcd) })
 	wg.Go(func() { p.control(run, s.client) })
 	if err := errors.Join(s.kubeconfig(), unlessFull(s.store().found(ctx)), unlessFull(s.saveBootstrap(ctx)), s.afterReset(ctx), s.startFlannel()); err != nil {
 		return err

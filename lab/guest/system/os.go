@@ -274,7 +274,7 @@ func (o *OS) Dial(ctx context.Context, host string, port int) (net.Conn, error) 
 			ok = ok || i.net.IsValid() && len(i.addrs) > 0 && i.net.Contains(a)
 		}
 		o.mu.Unlock()
-		if !ok || !o.inLab(a) {
+		if !ok || !o.inLab(a) || o.Parted(host) {
 			return nil, errUnreachable
 		}
 	}

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strconv"
 	"sync"
 	"time"
@@ -60,6 +60,8 @@ const wirePoll = 100 * time.Millisecond
 type wire struct {
 	mu      sync.Mutex
 	modes   map[int]string
+	cut     Cut
+	far     bool          // the guest's host is cut off, so all its ports are silent
 	changed chan struct{} // closed at the next change
 }
 
@@ -69,16 +71,21 @@ func newWire() *wire { return &wire{changed: make(chan struct{})} }
 func (w *wire) mode(port int) (string, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.far {
+		return WireDrop, w.changed
+	}
 	return w.modes[port], w.changed
 }
 
-func (w *wire) set(modes map[int]string) {
+func (w *wire) set(modes map[int]string, cut Cut, host string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.modes) == 0 && len(modes) == 0 || reflect.DeepEqual(w.modes, modes) {
+	w.cut = cut
+	_, far := cut[host]
+	if far == w.far && maps.Equal(w.modes, modes) {
 		return
 	}
-	w.modes = modes
+	w.modes, w.far = modes, far
 	close(w.changed)
 	w.changed = make(chan struct{})
 }
@@ -88,11 +95,12 @@ func (o *OS) readWire() {
 		return
 	}
 	modes, err := ReadWire(WireFile(o.m.LabDir, o.m.Host, o.m.Name))
-	if err != nil {
+	cut, cutErr := ReadCut(o.m.LabDir)
+	if err := errors.Join(err, cutErr); err != nil {
 		o.Console("wire: " + err.Error())
 		return
 	}
-	o.wire.set(modes)
+	o.wire.set(modes, cut, o.m.Host)
 }
 
 // watchWire follows the wire file until ctx ends.

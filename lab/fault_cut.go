@@ -1,0 +1,48 @@
+package lab
+
+import (
+	"errors"
+	"slices"
+	"syscall"
+
+	"github.com/homeiac/homelab/lab/guest/system"
+)
+
+// faultNetworkCut parts a host from the controllers and from all hosts that are not cut. The etcd members on each side
+// still reach each other. The agent is a real program whose packets only root could filter, so it is frozen instead.
+func (l *Lab) faultNetworkCut(target string, values []string) error {
+	off, err := offValue(values)
+	if err = errors.Join(err, l.running(target, nil)); err != nil {
+		return err
+	}
+	cut, err := system.ReadCut(l.Dir)
+	if err != nil {
+		return err
+	}
+	delete(cut, target)
+	if !off {
+		if cut[target], err = l.guestAddresses(target); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(writeJSON(system.CutFile(l.Dir), cut), l.refreshMembers()); err != nil {
+		return err
+	}
+	agent, _ := l.agentProcess(target)
+	if off {
+		return signalAll(syscall.SIGCONT, agent)
+	}
+	return still(agent)
+}
+
+// guestAddresses returns the fixed addresses of a host's VMs.
+func (l *Lab) guestAddresses(host string) ([]string, error) {
+	guests, err := guestsIn(l.confDir(host))
+	addresses := []string{}
+	for _, g := range guests {
+		if address, err := l.addressOf(host, g.vmid); err == nil && !slices.Contains(addresses, address) {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses, err
+}
