@@ -173,6 +173,10 @@ func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
 			human.Size(had), human.Size(want.GetSizeBytes())), remaining(ctx)))
 		return args.Resize(s.id.GetVmid(), want.GetSlot(), want.GetSizeBytes()), false, nil
 	})
+	why := pveparse.Reason(out.Stdout, out.Stderr)
+	if err == nil && (why == "" || strings.Contains(why, "shrinking disks")) {
+		err = s.remeasure(ctx, want)
+	}
 	if err != nil {
 		return err
 	}
@@ -181,7 +185,6 @@ func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
 		return err
 	}
 	if drive.SizeBytes < want.GetSizeBytes() {
-		why := pveparse.Reason(out.Stdout, out.Stderr)
 		kind := pveparse.Kind(out.Stdout, out.Stderr)
 		if kind == "" {
 			kind = errdefs.ErrRefused
@@ -190,6 +193,23 @@ func (s *session) grow(ctx context.Context, want *homelabv1.Disk) error {
 			human.Size(drive.SizeBytes), human.Size(want.GetSizeBytes()), why)
 	}
 	return nil
+}
+
+// remeasure corrects a size in the configuration that is below the volume's. An interrupted resize leaves that, and
+// so does a volume that somebody enlarged on the storage. A resize looks only at the volume, and then does nothing.
+func (s *session) remeasure(ctx context.Context, want *homelabv1.Disk) error {
+	_, err := s.attempt(ctx, func() (args.Call, bool, error) {
+		drive, err := s.disk(want.GetSlot())
+		if err != nil || drive.SizeBytes >= want.GetSizeBytes() {
+			return args.Call{}, true, err
+		}
+		c, err := s.changeable()
+		if err != nil {
+			return args.Call{}, true, err
+		}
+		return args.Remeasure(s.id.GetVmid(), drive.Slot, c.AtNextStart().Main.Keys[drive.Slot], c.Digest), false, nil
+	})
+	return err
 }
 
 // disk reads a disk from the VM's current configuration.

@@ -72,6 +72,26 @@ func TestAResizeThatFailsWithExitCodeZeroIsAFailure(t *testing.T) {
 	wantRefused(t, err, "scsi0", "64 MiB", "1 GiB", "No space left on device")
 }
 
+// The host loses power after the volume grew, and before its size is in the configuration.
+func TestAnInterruptedResizeIsFinished(t *testing.T) {
+	for _, volume := range []string{"2G", "3G"} {
+		h := newHost(t)
+		d := h.driver()
+		create(t, h, d)
+		before := h.read(h.conf(201))
+		h.qm("disk", "resize", "201", "scsi0", volume)
+		h.write(h.conf(201), before)
+		hw := request(h).GetHardware()
+		hw.SystemDisk.SizeBytes = 2 << 30
+		if _, err := d.Update(t.Context(), &driverv1.UpdateRequest{Identity: drivertest.Identity(201), Hardware: hw, Settings: []string{"scsi0"}}, quiet); err != nil {
+			t.Fatal(err)
+		}
+		if conf := h.read(h.conf(201)); !strings.Contains(conf, "size="+volume) {
+			t.Errorf("a volume of %s:\n%s", volume, conf)
+		}
+	}
+}
+
 func TestACreateThatIsFoundUnfinishedIsFinished(t *testing.T) {
 	h := newHost(t)
 	h.wrap("qm", `if [ "$1 $2" = "disk resize" ] && [ ! -e $HOST/again ]; then touch $HOST/again; kill -9 $$; fi`)

@@ -136,12 +136,15 @@ func (l *list) disk(key string, want, have *homelabv1.Disk) {
 	l.options(key+".options", want.GetSlot()+".", want.GetOptions(), have.GetOptions())
 }
 
-// DiskSizes formats the sizes of a disk before and after a change. It uses GiB if rounding would hide the difference.
+// DiskSizes formats the sizes of a disk before and after a change. It uses a smaller unit if rounding would hide the difference.
 func DiskSizes(before, after int64) (from, to string) {
 	if from, to = human.Size(before), human.Size(after); from != to {
 		return from, to
 	}
-	return fmt.Sprintf("%d GiB", gib(before)), fmt.Sprintf("%d GiB", gib(after))
+	if (before|after)%(1<<30) == 0 {
+		return fmt.Sprintf("%d GiB", gib(before)), fmt.Sprintf("%d GiB", gib(after))
+	}
+	return fmt.Sprintf("%d MiB", before>>20), fmt.Sprintf("%d MiB", after>>20)
 }
 
 func disk(d *homelabv1.Disk) string { return human.Size(d.GetSizeBytes()) + " on " + d.GetStorage() }

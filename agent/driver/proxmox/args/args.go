@@ -165,6 +165,11 @@ func Resize(vmid int32, slot string, bytes int64) Call {
 	return qm(vmid, "disk resize", slot, Size(bytes))
 }
 
+// Remeasure sets a disk to the value that it has. Proxmox then writes the volume's real size into the configuration.
+func Remeasure(vmid int32, slot, value, digest string) Call {
+	return qm(vmid, "set", "--"+slot, value, "--digest", digest)
+}
+
 // CPUs are the CPU settings to change. A zero field is left unchanged.
 type CPUs struct {
 	// Cores is the number of cores per socket.
