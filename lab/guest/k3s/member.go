@@ -32,6 +32,11 @@ type member struct {
 func (m *member) Close() {
 	m.end.Do(func() {
 		m.stop()
+		select {
+		case <-m.Server.ReadyNotify():
+		default: // Close would wait for the quorum that this member never had
+			m.Server.HardStop()
+		}
 		m.Etcd.Close()
 	})
 }
