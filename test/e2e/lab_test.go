@@ -48,7 +48,7 @@ type lab struct {
 	home  string
 	// patience is how long a run may take, if that is more than commandLimit.
 	patience time.Duration
-	mu    sync.Mutex
+	mu       sync.Mutex
 }
 
 // newLab starts a lab. It ends with the test; then nothing of it may be left

@@ -4,136 +4,369 @@ package e2e
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync"
 	"time"
 )
 
-// lifeEvent is something that happens in a homelab. It ends its own faults.
+// lifeEvent is something that happens in a homelab.
 type lifeEvent struct {
 	name   string
 	happen func(*life)
-	// endsQuorum is true if the event itself takes etcd's quorum.
-	endsQuorum bool
 }
 
-var lifeEvents = []lifeEvent{
-	{name: "a guest gets other memory", happen: func(l *life) { l.changeMemory() }},
-	{name: "a guest gets other tags", happen: func(l *life) {
-		guest, tag := l.anyGuest(), fmt.Sprint("tag", l.random.IntN(9))
-		l.change(func(d doc) { at(d, "guests", guest)["tags"] = []string{tag} })
+// wishes are changes of the Spec and commands. They need no healthy fleet, so a fault or a kill can meet them.
+var wishes = []lifeEvent{
+	{"other memory", func(l *life) { l.set(l.anyGuest(), "memory", fmt.Sprint(1024+128*l.random.IntN(9), "MiB")) }},
+	{"other CPUs", func(l *life) { l.set(l.anyGuest(), "cpus", 1+l.random.IntN(3)) }},
+	{"other tags", func(l *life) { l.set(l.anyGuest(), "tags", []string{l.newName("tag")}) }},
+	{"another start order", func(l *life) { l.set(l.anyGuest(), "startup", fmt.Sprint("order=", 1+l.random.IntN(9))) }},
+	{"another option", func(l *life) { l.set(l.anyGuest(), "options", doc{"cpu": l.pick("host", "x86-64-v2-AES")}) }},
+	{"a larger disk", func(l *life) { l.set(l.anyGuest(), "disk", fmt.Sprint(8192+500*l.count(), "MiB")) }},
+	{"a second interface, or none", func(l *life) {
+		guest := l.anyGuest()
+		l.change(func(d doc) {
+			g := at(d, "guests", guest)
+			first, _ := g["networks"].([]any)
+			g["networks"] = append(first, doc{"network": "lan", "ip": "dhcp"})[:3-len(first)]
+		})
 	}},
-	{name: "a setting of k3s changes", happen: func(l *life) {
-		pods := fmt.Sprint("max-pods=", 100+l.random.IntN(50))
-		l.change(func(d doc) { at(d, "k3s", "config")["kubelet-arg"] = []string{pods} })
+	{"another address", func(l *life) {
+		guest, ip := l.anyButServer(), fmt.Sprintf("%s.%d/24", l.net, 20+l.count()%80)
+		l.set(guest, "networks", []doc{{"network": "lan", "ip": ip}})
 	}},
-	{name: "a guest gets another host", happen: func(l *life) { l.setHost(l.pick(l.worker, "files"), l.anyHost()) }},
-	{name: "the worker is renamed", happen: func(l *life) {
-		name := fmt.Sprint("worker-", len(l.typed))
-		l.change(renaming(l.worker, name))
-		l.worker = name
+	{"another cloud-init", func(l *life) {
+		guest := l.anyGuest()
+		l.set(guest, "cloudInit", doc{"runcmd": []string{"echo " + l.newName("hello")}})
+		l.do("guests recreate --outdated --destroy %s", guest)
 	}},
-	{name: "a guest is stopped or restarted", happen: func(l *life) { l.do("guests", l.pick("stop", "restart"), l.anyGuest()) }},
-	{name: "a guest is recreated", happen: func(l *life) { l.recreate(l.anyGuest()) }},
-	{name: "a recreation is undone", happen: func(l *life) {
-		guest := l.pick(l.worker, "files")
-		l.recreate(guest)
-		if l.do("guests", "undo", guest).exit == 0 {
-			delete(l.replaced, guest)
+	{"another image", func(l *life) {
+		image := bootable(l.random.Uint64(), 1<<20)
+		file, guest := l.file(l.newName("image")+".img", string(image)), l.anyButServer()
+		l.change(func(d doc) {
+			at(d, "images")[guest] = doc{"url": "file:" + file, "sha256": sha256Of(image)}
+			at(d, "guests", guest)["image"] = guest
+		})
+		l.do("guests recreate --outdated --destroy %s", guest)
+	}},
+	{"a standby", func(l *life) {
+		guest := l.anyButServer()
+		l.set(guest, "state", "stopped")
+		l.edit(func(d doc) { delete(at(d, "guests", guest), "state") })
+	}},
+	{"another host", func(l *life) { l.set(l.anyButServer(), "host", l.anyHost()) }},
+	{"a server moves", func(l *life) {
+		server := l.anyServer()
+		l.change(func(d doc) { at(d, "guests", server)["host"] = l.hostWithoutServer(d) })
+	}},
+	{"another name", func(l *life) {
+		i, name := l.random.IntN(len(l.names)), l.newName("guest")
+		old := l.names[i]
+		l.names[i] = name
+		l.change(renaming(old, name))
+	}},
+	{"the worker is a server for a while", func(l *life) {
+		for _, role := range []string{"server", "agent"} {
+			l.set(l.names[3], "k3s", doc{"role": role})
+			l.recreate(l.names[3])
 		}
 	}},
-	{name: "a guest is deleted", happen: func(l *life) {
-		guest := l.anyGuest()
-		l.do("guests", "delete", guest, "--destroy", guest)
+	{"other labels and taints", func(l *life) {
+		guest, value := l.anyMember(), l.newName("v")
+		l.change(func(d doc) {
+			merge(at(d, "guests", guest, "k3s"), doc{"labels": doc{"disk": value}, "taints": []string{"gpu=" + value + ":NoSchedule"}})
+		})
 	}},
-	{name: "a member leaves", happen: func(l *life) { l.do("k3s", l.pick("remove", "rejoin"), l.pick(append(names(3), l.worker)...)) }},
-	{name: "a host is drained and reboots", happen: func(l *life) {
+	{"a host is disabled for a while", func(l *life) {
 		host := l.anyHost()
-		l.do("hosts", "drain", host)
-		l.cause("host-off", host)
-		l.cause("host-on", host)
+		l.change(func(d doc) { at(d, "hosts", host)["enabled"] = false })
+		l.edit(func(d doc) { delete(at(d, "hosts", host), "enabled") })
+	}},
+	{"another setting of k3s", func(l *life) {
+		settings := []doc{
+			{"config": doc{"kubelet-arg": []string{fmt.Sprint("max-pods=", 100+l.count())}}},
+			{"env": doc{"GOGC": fmt.Sprint(100 + l.count())}},
+			{"registries": doc{"mirrors": doc{"docker.io": doc{"endpoint": []string{"https://" + l.newName("mirror") + ".invalid"}}}}},
+			{"snapshots": doc{"keep": 3 + l.random.IntN(5)}},
+		}
+		setting := settings[l.random.IntN(len(settings))]
+		l.change(func(d doc) { merge(at(d, "k3s"), setting) })
+	}},
+	{"another shared address", func(l *life) {
+		vip := fmt.Sprintf("%s.%d", l.net, 240+l.random.IntN(3))
+		l.change(func(d doc) { at(d, "k3s")["endpoint"] = doc{"vip": vip} })
+	}},
+	{"another manifest", func(l *life) {
+		name := l.newName("settings")
+		file := l.file(name+".yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: "+name+", namespace: default}}\n")
+		l.change(func(d doc) { at(d, "k3s")["manifests"] = []string{file} })
+	}},
+	{"a newer k3s", func(l *life) {
+		version := fmt.Sprintf("v1.35.%d+k3s1", l.count())
+		binary := l.file("k3s-"+version, "#!hl-lab-k3s "+version+"\n")
+		l.change(func(d doc) { merge(at(d, "k3s"), doc{"version": version, "source": doc{"binary": binary}}) })
+		l.do("k3s upgrade")
+	}},
+	{"a stop", func(l *life) { l.do("guests stop %s", l.anyGuest()) }},
+	{"a restart", func(l *life) { l.do("guests restart %s", l.anyGuest()) }},
+	{"a recreation", func(l *life) { l.recreate(l.anyGuest()) }},
+	{"a recreation is undone", func(l *life) {
+		guest := l.anyGuest()
+		recreated := l.recreate(guest)
+		if l.do("guests undo %s", guest).exit == 0 && recreated.exit == 0 {
+			delete(l.replaced, l.slot(guest))
+		}
+	}},
+	{"a deletion", func(l *life) { l.do("guests delete %[1]s --destroy %[1]s", l.anyGuest()) }},
+	{"a member leaves", func(l *life) {
+		guest := l.anyMember()
+		l.do("k3s remove %s", guest)
+		l.do("k3s join %s", guest)
+	}},
+	{"a member joins again", func(l *life) { l.do("k3s rejoin %s", l.anyMember()) }},
+	{"a host is drained", func(l *life) { l.do("hosts drain %s", l.anyHost()) }},
+	{"a defragmentation", func(l *life) { l.do("k3s defrag") }},
+	{"a restore", func(l *life) {
+		name := l.newName("life")
+		l.quorumMayEnd = true
+		l.do("k3s snapshot --name %s", name)
+		l.do("k3s restore %s --confirm homelab", name)
+	}},
+	{"tidying up", func(l *life) {
+		l.do("images fetch")
+		l.do("images prune")
+		l.do("orphans --delete")
+	}},
+	{"a backup", func(l *life) {
+		l.ask("backup create")
+		l.ask("backup verify --fleet-key %s", l.path("pki", "fleet.key"))
+	}},
+	{"new keys", func(l *life) {
+		l.ask("trust rotate-gossip")
+		l.ask("token create pve9")
+	}},
+	{"a look around", func(l *life) {
+		guest := l.anyGuest()
+		for _, command := range []string{
+			"audit", "doctor", "guests ip " + guest, "guests logs " + guest, "guests show " + guest, "k3s logs", "k3s members",
+			"k3s status", "runs show", "spec", "why " + guest, "backup ls", "token ls", "import --all", "validate -f " + l.spec,
+		} {
+			l.ask("%s", command)
+		}
+	}},
+}
+
+// episodes have several steps, and begin with a healthy fleet.
+var episodes = []lifeEvent{
+	{"a guest comes, gets another lease, and goes", func(l *life) {
+		name, host := l.newName("visitor"), l.anyHost()
+		l.change(func(d doc) {
+			at(d, "guests")[name] = doc{"host": host, "memory": "512MiB", "keep": "0", "networks": []doc{{"network": "lan", "ip": "dhcp"}}}
+		})
+		l.cause("dhcp-lease %s %s.%d", name, l.net, 120+l.count()%30)
+		l.do("guests restart %s", name)
+		l.change(func(d doc) { delete(at(d, "guests"), name) })
+		l.do("guests delete %[1]s --destroy %[1]s", name)
+	}},
+	{"a host is drained and reboots", func(l *life) {
+		host := l.anyHost()
+		l.do("hosts drain %s", host)
+		l.cause("host-off %s", host)
+		l.cause("host-on %s", host)
 		l.online(time.Minute, host)
-		l.do("hosts", "undrain", host)
+		l.do("hosts undrain %s", host)
 	}},
-	{name: "the cluster is restored", endsQuorum: true, happen: func(l *life) {
-		name := fmt.Sprint("life-", len(l.typed))
-		l.do("k3s", "snapshot", "--name", name)
-		l.do("k3s", "restore", name, "--confirm", "homelab")
+	{"a pause", func(l *life) {
+		l.ask("pause")
+		l.cause("guest-stop %s", l.anyGuest())
+		l.apply()
+		l.ask("resume")
 	}},
-	{name: "an administrator migrates a VM", happen: func(l *life) {
-		guest, host := l.pick(l.worker, "files"), l.anyHost()
+	{"heal repairs a guest", func(l *life) {
+		guest := l.anyGuest()
+		l.change(func(d doc) { d["heal"] = "auto" })
+		l.replaced[l.slot(guest)] = guest != l.names[4] // its policy, which that apply confirmed
+		l.cause("guest-crash %s", guest)
+		l.apply()
+		l.edit(func(d doc) { delete(d, "heal") })
+	}},
+	{"everything is destroyed", func(l *life) {
+		l.quorumMayEnd = true
+		l.do("destroy --confirm homelab")
+		l.apply()
+		l.settle()
+		l.markCluster()
+	}},
+	{"two servers crash", func(l *life) {
+		l.quorumMayEnd = true
+		for _, i := range l.random.Perm(3)[:2] {
+			l.cause("guest-crash %s", l.names[i])
+		}
+	}},
+	{"the power fails", func(l *life) {
+		l.quorumMayEnd = true
+		for _, kind := range []string{"host-off", "host-on"} {
+			for _, i := range l.random.Perm(4) {
+				l.cause("%s pve%d", kind, i+1)
+			}
+		}
+	}},
+	{"the network parts two hosts from the others", func(l *life) {
+		l.quorumMayEnd = true
+		hosts := l.random.Perm(4)[:2]
+		for _, i := range hosts {
+			l.cause("network-cut pve%d", i+1)
+		}
+		l.apply()
+		for _, i := range hosts {
+			l.cause("network-cut pve%d off", i+1)
+		}
+	}},
+	{"a host misses a restore", func(l *life) {
+		name, host := l.newName("life"), l.anyHost()
+		l.quorumMayEnd = true
+		l.do("k3s snapshot --name %s", name)
+		l.cause("host-off %s", host)
+		l.edit(func(d doc) { at(d, "hosts", host)["enabled"] = false })
+		l.do("k3s restore %s -f %s --confirm homelab", name, l.spec)
+		l.cause("host-on %s", host)
+		l.edit(func(d doc) { delete(at(d, "hosts", host), "enabled") })
+	}},
+	{"etcd is full", func(l *life) { l.cause("etcd-full %s", l.anyServer()) }},
+	{"the shared address is silent", func(l *life) { l.try("vip-silent %s", l.anyServer()) }},
+	{"an administrator migrates a VM", func(l *life) {
+		guest, host := l.anyButServer(), l.anyHost()
 		l.administer(guest, "shutdown")
 		l.administer(guest, "migrate", host)
-		l.setHost(guest, host)
+		l.edit(func(d doc) { at(d, "guests", guest)["host"] = host })
 	}},
-	{name: "an administrator restores a VM", happen: func(l *life) {
+	{"an administrator changes a VM", func(l *life) { l.administer(l.anyGuest(), "set", l.pick("--memory=900", "--onboot=0", "--tags=mine")) }},
+	{"an administrator deletes a VM", func(l *life) {
+		guest := l.anyServer()
+		l.replaced[l.slot(guest)] = true
+		l.administer(guest, "stop")
+		l.administer(guest, "destroy")
+	}},
+	{"an administrator goes back to a snapshot", func(l *life) {
 		guest := l.anyGuest()
-		l.cause("vzdump", guest)
-		l.cause("qmrestore", guest)
+		l.administer(guest, "snapshot", "before")
+		l.set(guest, "tags", []string{l.newName("tag")})
+		l.administer(guest, "rollback", "before")
+		l.administer(guest, "delsnapshot", "before")
 	}},
-	{name: "a guest fails", happen: func(l *life) {
-		l.cause(l.pick("guest-stop", "guest-crash", "guest-pause", "guest-hang", "kvm-hang"), l.anyGuest())
-	}},
-	{name: "two servers crash", endsQuorum: true, happen: func(l *life) {
-		for _, i := range l.random.Perm(3)[:2] {
-			l.cause("guest-crash", names(3)[i])
+	{"an administrator restores a VM", func(l *life) {
+		guest := l.anyGuest()
+		l.cause("vzdump %s", guest)
+		if l.random.IntN(2) == 0 {
+			l.recreate(guest)
+			delete(l.replaced, l.slot(guest))
 		}
+		l.cause("qmrestore %s", guest)
 	}},
-	{name: "an apply meets a fault of a guest", happen: func(l *life) {
-		l.applyDuring(l.pick("ssh-refuse", "ssh-filter", "ssh-wrong", "k3s-silent"), l.pick(append(names(3), l.worker)...))
-	}},
-	{name: "an apply meets a fault of a host", happen: func(l *life) {
-		kind, part, _ := strings.Cut(l.pick("qm-fail", "pve-cluster-down", "corosync-down", "storage-full /local", "api-close"), " ")
-		l.applyDuring(kind, l.anyHost()+part)
-	}},
-	{name: "a host loses power", happen: func(l *life) {
+	{"a host is installed again", func(l *life) {
 		host := l.anyHost()
-		l.cause("host-off", host)
-		l.do("apply", "-f", l.spec)
-		l.cause("host-on", host, "20m")
+		l.lose("agent", host, l.path("hosts", host, "agent/state"), l.host(host, "var/lib/vz/snippets"))
 	}},
-	{name: "a program is killed in a recreation", happen: (*life).killInRecreation},
-	{name: "an agent loses its state", happen: func(l *life) {
-		host := l.anyHost()
-		l.lose("agent", host, l.path("hosts", host, "agent/state"))
-	}},
-	{name: "the controller loses its store", happen: func(l *life) {
+	{"the controller loses its store", func(l *life) {
 		l.lose("controller", "controller-1", l.path("controllers/controller-1/state/store"))
-		l.online(time.Minute, "pve1", "pve2", "pve3", "pve4")
-		l.do("apply", "-f", l.spec)
+		l.online(time.Minute, pves(4)...)
+		l.apply()
 	}},
-	{name: "the controller is lost", happen: func(l *life) {
-		l.cause("controller-kill", "controller-1")
-		args := []string{"recover", "root@" + l.net + ".201", "--hosts", l.net + ".1", "--no-ssh", "--yes", "--root-key", filepath.Join(filepath.Dir(l.keys), "root-ca.key")}
-		l.note("hlctl %s", strings.Join(args, " "))
-		l.mustSay(l.hlctl(args...), 0)
-		l.cause("controller-start", "controller-1", l.path("pki", "controller-controller-1"))
+	{"the controller is lost", func(l *life) {
+		l.cause("controller-kill controller-1")
+		l.mustSay(l.ask("recover root@%[1]s.201 --hosts %[1]s.1 --no-ssh --yes --root-key %[2]s", l.net, l.rootKey), 0)
+		l.cause("controller-start controller-1 %s", l.path("pki", "controller-controller-1"))
 	}},
+}
+
+// mishap is a fault of the lab, and the one that ends it. Without an end, the product's advice must end it. GUEST,
+// MEMBER and HOST stand for a random one.
+type mishap struct{ begin, end string }
+
+var mishaps = []mishap{
+	{begin: "guest-stop GUEST"}, {begin: "guest-crash GUEST"}, {begin: "guest-pause GUEST"}, {begin: "guest-hang GUEST"},
+	{begin: "kvm-hang GUEST"}, {begin: "node-cordon MEMBER"},
+	until("guest-console GUEST"), until("ssh-refuse GUEST"), until("ssh-filter GUEST"), until("ssh-wrong GUEST"), until("k3s-silent MEMBER"),
+	until("qm-fail HOST"), until("qm-hang HOST"), until("pve-cluster-down HOST"), until("corosync-down HOST"), until("other-cpu HOST"),
+	until("storage-full HOST/local"), until("storage-off HOST/local"), until("bridge-down HOST/vmbr0"), until("api-close HOST"),
+	until("network-cut HOST"), {"clock-skew HOST 2m", "clock-skew HOST off"}, {"host-off HOST", "host-on HOST 20m"},
+}
+
+// kills come in the middle of a run.
+var kills = []mishap{
+	{"controller-kill controller-1", "controller-start controller-1"}, {"agent-kill HOST", "agent-start HOST"},
+	{"host-off HOST", "host-on HOST 20m"}, until("network-cut HOST"),
+}
+
+func until(fault string) mishap { return mishap{fault, fault + " off"} }
+
+// draw returns the next event: a story, a wish, a wish during a fault, or a wish that a kill interrupts.
+func (l *life) draw() lifeEvent {
+	wish := wishes[l.random.IntN(len(wishes))]
+	switch l.random.IntN(4) {
+	case 0:
+		return episodes[l.random.IntN(len(episodes))]
+	case 1:
+		t := mishaps[l.random.IntN(len(mishaps))]
+		return lifeEvent{wish.name + " during " + t.begin, func(l *life) { l.during(t, wish) }}
+	case 2:
+		t := kills[l.random.IntN(len(kills))]
+		return lifeEvent{wish.name + " until " + t.begin, func(l *life) { l.interrupt(t, wish) }}
+	}
+	return wish
 }
 
 func (l *life) pick(words ...string) string { return words[l.random.IntN(len(words))] }
-func (l *life) anyGuest() string            { return l.pick(l.names()...) }
-func (l *life) anyHost() string             { return l.pick("pve1", "pve2", "pve3", "pve4") }
+func (l *life) anyGuest() string            { return l.pick(l.names[:]...) }
+func (l *life) anyMember() string           { return l.pick(l.names[:4]...) }
+func (l *life) anyServer() string           { return l.pick(l.names[:3]...) }
+func (l *life) anyButServer() string        { return l.pick(l.names[3:]...) }
+func (l *life) anyHost() string             { return l.pick(pves(4)...) }
 
-func (l *life) cause(kind, target string, values ...string) {
-	l.note("hl-lab fault --dir %s %s %s %s", l.dir, kind, target, strings.Join(values, " "))
-	l.fault(kind, target, values...)
+// count returns a higher number each time.
+func (l *life) count() int {
+	l.counted++
+	return l.counted
 }
 
-// change edits the Spec. The commands that follow name the new file.
-func (l *life) change(edit func(doc)) { l.spec = l.edited(l.spec, edit) }
+func (l *life) newName(prefix string) string { return fmt.Sprint(prefix, "-", l.count()) }
 
-func (l *life) changeMemory() {
-	guest, memory := l.anyGuest(), fmt.Sprint(1024+128*l.random.IntN(9), "MiB")
-	l.change(func(d doc) { at(d, "guests", guest)["memory"] = memory })
+func (l *life) hostWithoutServer(d doc) string {
+	return slices.DeleteFunc(pves(4), func(host string) bool {
+		return slices.ContainsFunc(l.names[:3], func(server string) bool { return at(d, "guests", server)["host"] == host })
+	})[0]
 }
 
-func (l *life) setHost(guest, host string) {
-	l.change(func(d doc) { at(d, "guests", guest)["host"] = host })
+// file writes a file that all hosts can read.
+func (l *life) file(name, text string) string {
+	path := filepath.Join(l.dir, "files", name)
+	mustWrite(l.t, path, text)
+	return path
 }
 
-func (l *life) recreate(guest string) { l.do("guests", "recreate", guest, "--destroy", guest) }
+// edit changes the Spec. The commands that follow name the new file.
+func (l *life) edit(edit func(doc)) { l.spec, l.unapplied = l.edited(l.spec, edit), true }
+
+func (l *life) change(edit func(doc)) {
+	l.edit(edit)
+	l.apply()
+}
+
+func (l *life) set(guest, key string, value any) {
+	l.change(func(d doc) { at(d, "guests", guest)[key] = value })
+}
+
+func (l *life) apply() applied {
+	a := l.do("apply -f %s", l.spec)
+	l.unapplied = l.unapplied && a.exit == 1
+	return a
+}
+
+func (l *life) recreate(guest string) applied {
+	return l.do("guests recreate %[1]s --destroy %[1]s", guest)
+}
 
 // administer runs qm on a guest's VM. Proxmox may refuse.
 func (l *life) administer(guest, verb string, more ...string) {
@@ -143,37 +376,14 @@ func (l *life) administer(guest, verb string, more ...string) {
 	run(l.t, "hl-lab", args...)
 }
 
-// applyDuring applies a change while a fault lasts.
-func (l *life) applyDuring(kind, target string) {
-	l.cause(kind, target)
-	l.changeMemory()
-	l.do("apply", "-f", l.spec)
-	// The apply may have ended the fault, by replacing the guest.
-	l.note("hl-lab fault --dir %s %s %s off", l.dir, kind, target)
-	run(l.t, "hl-lab", "fault", "--dir", l.dir, kind, target, "off")
-}
-
-// lose kills a daemon, deletes a folder, and starts the daemon again.
-func (l *life) lose(program, name, folder string) {
-	l.cause(program+"-kill", name)
-	l.note("rm -r %s", folder)
-	l.remove(folder)
-	l.cause(program+"-start", name)
-}
-
-func (l *life) killInRecreation() {
-	guest, step := l.anyGuest(), l.pick("stop/", "destroy/", "create/", "start/", "boot/")
-	program, name := "controller", "controller-1"
-	if l.random.IntN(2) == 0 {
-		program, name = "agent", l.confOf(guest).host
-	}
-	l.note("# when its step %s starts: hl-lab fault --dir %s %s-kill %s", step, l.dir, program, name)
-	kill := sync.OnceFunc(func() { run(l.t, "hl-lab", "fault", "--dir", l.dir, program+"-kill", name) })
-	l.doWhile(func(e eventDoc) {
-		if e.Kind == "step-started" && strings.HasPrefix(e.Step, step) {
-			kill()
+// lose kills a daemon, deletes folders, and starts the daemon again.
+func (l *life) lose(program, name string, folders ...string) {
+	l.cause("%s-kill %s", program, name)
+	l.note("rm -r %s", strings.Join(folders, " "))
+	for _, folder := range folders {
+		if err := os.RemoveAll(folder); err != nil {
+			l.t.Fatal(err)
 		}
-	}, "guests", "recreate", guest, "--destroy", guest)
-	l.replaced[guest] = true // the confirmed plan named it
-	l.cause(program+"-start", name)
+	}
+	l.cause("%s-start %s", program, name)
 }

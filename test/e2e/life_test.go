@@ -5,9 +5,11 @@ package e2e
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -26,7 +28,9 @@ const (
 	lifeVar, fixedLives = "HOMELAB_LIFE", "1:6,2:4"
 	// mostCommands may be typed after an event. settleLimit also covers the time that the fleet needs by itself.
 	mostCommands = 5
-	settleLimit  = 4 * time.Minute
+	settleLimit  = 3 * time.Minute
+	// readingTime passes between a command and the next look.
+	readingTime = 2 * time.Second
 	// longestElection is how long etcd may give no answer on a busy machine without having lost its quorum.
 	longestElection = 15 * time.Second
 )
@@ -34,15 +38,24 @@ const (
 // life is a lab to which random events happen.
 type life struct {
 	*lab
-	random *rand.Rand
-	// worker is the present name of the cluster's agent. The servers are k3s-1 to k3s-3, and files is no member.
-	worker string
+	random  *rand.Rand
+	counted int
+	// names are the present names of three servers, an agent, and a guest that is no member. The last two have a data disk.
+	names [5]string
+	// replaced holds the indexes of the names whose system disk a confirmed plan or an administrator has replaced.
+	replaced map[int]bool
+	servers  []*clientv3.Client
+	rootKey  string
+	// unapplied is true from an edit of the Spec until an apply takes it.
+	unapplied bool
+	// quorumMayEnd is set by an event that itself takes etcd's quorum.
+	quorumMayEnd bool
+	// onStep is called when a step of a typed command starts.
+	onStep func(eventDoc)
+
+	typing sync.Mutex
 	// typed is everything so far, as a person could type it.
 	typed []string
-	// replaced are the guests whose system disk a confirmed plan or an administrator has replaced since it was marked.
-	replaced map[string]bool
-	servers  []*clientv3.Client
-	keys     string // a configuration beside the saved keys
 }
 
 // A homelab lives through random events. After each, the faults end, and only what the product prints is typed.
@@ -64,52 +77,83 @@ func TestAHomelabsLife(t *testing.T) {
 				}
 			})
 			for i := 1; i <= count && !t.Failed(); i++ {
-				l.happen(i, lifeEvents[l.random.IntN(len(lifeEvents))])
+				l.happen(i, l.draw())
 			}
 		})
 	}
 }
 
 func newLife(t *testing.T, seed uint64) *life {
-	l := &life{lab: newLab(t, options{hosts: 4}), random: rand.New(rand.NewPCG(seed, 0)), worker: "k3s-4", replaced: map[string]bool{}}
-	l.keys = l.savedKeys()
+	l := &life{
+		lab: newLab(t, options{hosts: 4}), random: rand.New(rand.NewPCG(seed, 0)),
+		names: [5]string{"k3s-1", "k3s-2", "k3s-3", "k3s-4", "files"}, replaced: map[int]bool{},
+	}
+	l.patience = settleLimit
+	l.rootKey = filepath.Join(filepath.Dir(l.savedKeys()), "root-ca.key")
 	l.note("hl-lab up --dir %s --hosts 4 --learner-tick 500ms --detach", l.dir)
 	l.spec = l.hasty(l.spec, sameStorage, func(d doc) {
-		at(d, "guests", "k3s-1")["clone"] = "full" // openEtcd reads its files
+		data := []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}
+		at(d, "defaults")["memory"], at(d, "defaults", "timeouts")["unwellAfter"] = "1GiB", "4s"
+		at(d, "guests", "k3s-4")["dataDisks"] = data
 		at(d, "guests")["files"] = doc{
-			"host": "pve1", "vmid": 210, "memory": "1GiB", "onUnhealthy": "restart", "networks": []doc{{"network": "lan", "ip": l.net + ".110/24"}},
-			"dataDisks": []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB"}},
+			"host": "pve1", "vmid": 210, "onUnhealthy": "restart", "networks": []doc{{"network": "lan", "ip": l.net + ".110/24"}}, "dataDisks": data,
 		}
 	})
-	if a := l.do("apply", "-f", l.spec); a.exit != 0 {
+	if a := l.apply(); a.exit != 0 {
 		t.Fatal(a)
 	}
-	for _, guest := range l.names() {
+	for i, guest := range l.names {
 		l.markDisk(guest)
+		if i >= 3 {
+			l.onDataDisk(guest, func(f *os.File) (int, error) { return f.WriteAt([]byte(guest), 1<<20) })
+		}
 	}
-	l.writeData("files")
-	l.tellEtcd("marker", "family")
-	cluster := l.openEtcd("k3s-1")
-	l.servers = []*clientv3.Client{cluster.through(1), cluster.through(2), cluster.through(3)}
+	l.markCluster()
 	return l
 }
 
-func (l *life) names() []string { return append(names(3), l.worker, "files") }
-
 func (l *life) note(format string, args ...any) {
+	l.typing.Lock()
+	defer l.typing.Unlock()
 	l.typed = append(l.typed, fmt.Sprintf(format, args...))
 }
 
+func (l *life) slot(guest string) int { return slices.Index(l.names[:], guest) }
+
 func (l *life) markDisk(guest string) { l.inGuest(guest, "echo family >/root/marker") }
+
+func (l *life) onDataDisk(guest string, do func(*os.File) (int, error)) {
+	f, err := os.OpenFile(l.dataFile(guest), os.O_RDWR, 0)
+	if err == nil {
+		_, err = do(f)
+		err = errors.Join(err, f.Close())
+	}
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// markCluster connects to the servers of a new cluster, and writes the marker into it.
+func (l *life) markCluster() {
+	file := func(name string) []byte {
+		return []byte(l.mustSay(l.hlctl("exec", l.names[0], "--", "sudo", "cat", "/var/lib/rancher/k3s/server/tls/etcd/"+name), 0).stdout)
+	}
+	cluster := l.etcdWith(file)
+	l.servers = []*clientv3.Client{cluster.through(1), cluster.through(2), cluster.through(3)}
+	if _, err := l.servers[0].Put(l.t.Context(), "/test/marker", "family"); err != nil {
+		l.t.Fatal(err)
+	}
+}
 
 // happen lets one event happen, follows the product's advice, and checks what is left.
 func (l *life) happen(number int, e lifeEvent) {
 	began := time.Now()
 	l.note("# %d: %s", number, e.name)
+	l.quorumMayEnd = false
 	outage := l.watchQuorum()
 	e.happen(l)
 	typed := l.settle()
-	if longest := outage(); longest > longestElection && !e.endsQuorum {
+	if longest := outage(); longest > longestElection && !l.quorumMayEnd {
 		l.t.Errorf("etcd gave no answer for %.0f s", longest.Seconds())
 	}
 	l.checkMarkers()
@@ -117,75 +161,107 @@ func (l *life) happen(number int, e lifeEvent) {
 	l.t.Logf("%d: %s; %d commands, %.0f s", number, e.name, typed, time.Since(began).Seconds())
 }
 
-// do types a command that runs a plan, and confirms it.
-func (l *life) do(args ...string) applied { return l.doWhile(nil, args...) }
+// ask types a command that runs no plan. It may fail, but not crash.
+func (l *life) ask(format string, args ...any) result {
+	command := fmt.Sprintf(format, args...)
+	l.note("hlctl %s", command)
+	r := l.hlctl(strings.Fields(command)...)
+	if strings.Contains(r.stderr, "goroutine ") || strings.Contains(r.stderr, "--help") {
+		l.t.Fatal(r)
+	}
+	return r
+}
 
-// doWhile is do, and calls on with each event of the run.
-func (l *life) doWhile(on func(eventDoc), args ...string) applied {
-	l.note("hlctl %s --yes", strings.Join(args, " "))
-	a := l.startRun(l.config, on, args...).wait()
-	for _, e := range a.events {
-		if e.Kind == "step-started" && strings.HasPrefix(e.Step, "destroy/") {
-			l.replaced[e.Guest] = true
+// askedFlags matches the flags that a refused --yes asks for.
+var askedFlags = regexp.MustCompile(`add((?: --[a-z]+ [a-z0-9-]+)+)`)
+
+// do types a command that runs a plan, and confirms it.
+func (l *life) do(format string, args ...any) applied {
+	command := fmt.Sprintf(format, args...)
+	l.note("hlctl %s --yes", command)
+	a := l.startRun(l.config, func(e eventDoc) {
+		if e.Kind != "step-started" {
+			return
 		}
+		if strings.HasPrefix(e.Step, "save/") || strings.HasPrefix(e.Step, "destroy/") {
+			l.replaced[l.slot(e.Guest)] = true
+		}
+		if l.onStep != nil {
+			l.onStep(e)
+		}
+	}, strings.Fields(command)...).wait()
+	l.note("#   exit %d %.300s", a.exit, inOneLine(a.failures()+a.stderr))
+	if asked := askedFlags.FindStringSubmatch(a.stderr); a.exit == 1 && asked != nil && !strings.Contains(command, asked[1]) {
+		return l.do("%s%s", command, asked[1])
 	}
 	return a
 }
 
-var (
-	// wayOut matches a printed command that changes something.
-	wayOut = regexp.MustCompile(`(?m)hlctl ((?:apply|guests (?:start|restart|adopt|recreate)|k3s (?:defrag|rejoin|join)|hosts undrain)(?: +[a-z0-9-]+)*) *$`)
-	// askedFlags matches the flags that a refused --yes asks for.
-	askedFlags = regexp.MustCompile(`add((?: --[a-z]+ [a-z0-9-]+)+)`)
-)
+// wayOut matches a printed command that changes something.
+var wayOut = regexp.MustCompile(`(?m)hlctl ((?:apply|resume|guests (?:start|restart|adopt|recreate)|k3s (?:defrag|rejoin|join|restore)|hosts undrain)(?: +[a-z0-9-]+)*) *$|hlctl (exec .*)$`)
+
+// optional matches an offer in a plan, which is no way out of a problem.
+var optional = regexp.MustCompile(`this is optional[^:]*: hlctl .*`)
 
 // settle types what plan and status print, until there is nothing to do. It returns the number of commands.
 func (l *life) settle() (typed int) {
 	var last applied
 	l.eventually(settleLimit, "nothing to do", func() (bool, string) {
-		plan, status := l.hlctl("plan", "-f", l.spec), l.hlctl("status")
-		screens := fmt.Sprintf("\n%s\n%s\nthe last command: %s", plan, status, last)
-		printed := wayOut.FindStringSubmatch(plan.stdout + status.stdout)
-		var args []string
-		switch {
-		case status.exit != 0: // the controller starts
-			return false, screens
-		case plan.exit == 0 && !slices.ContainsFunc(l.roots(), func(p problemDoc) bool { return p.Severity == "critical" || p.Intended }) && l.allHealthy():
+		plan := l.hlctl("plan", "-f", l.spec)
+		if plan.exit == 0 && !l.unapplied && l.isWell() {
 			return true, ""
-		case plan.exit == 2:
-			args = []string{"apply"}
-		case printed != nil && printed[1] != "apply":
-			args = strings.Fields(printed[1])
-		default: // the product waits for something
-			time.Sleep(time.Second)
+		}
+		status := l.hlctl("status")
+		screens := fmt.Sprintf("\n%s\n%s\nthe last command: %s", plan, status, last)
+		if !strings.Contains(status.stdout, "differs from the Spec") {
+			plan.stdout = optional.ReplaceAllString(plan.stdout, "")
+		}
+		printed := wayOut.FindStringSubmatch(status.stdout + plan.stdout)
+		applies := plan.exit == 2 || plan.exit == 0 && l.unapplied
+		if status.exit != 0 || !applies && printed == nil { // the product waits for something
+			time.Sleep(readingTime)
 			return false, screens
 		}
 		if typed++; typed > mostCommands {
 			l.t.Fatalf("%d commands did not reach nothing to do:%s", mostCommands, screens)
 		}
-		args = append(args, "-f", l.spec)
-		if last = l.do(args...); last.exit == 1 && askedFlags.MatchString(last.stderr) {
-			last = l.do(append(args, strings.Fields(askedFlags.FindStringSubmatch(last.stderr)[1])...)...)
+		switch {
+		case applies || printed[1] == "apply":
+			last = l.apply()
+		case printed[1] == "" || strings.HasPrefix(printed[1], "resume"):
+			l.ask("%s", printed[1]+printed[2])
+		default:
+			l.note("# because: %.300s", inOneLine(strings.Split(status.stdout, "HOST ")[0]+plan.stdout))
+			last = l.do("%s", printed[1])
 		}
+		time.Sleep(readingTime)
 		return false, screens
 	})
 	return typed
 }
 
-func (l *life) allHealthy() bool {
+// isWell reports whether all guests are healthy, and status has no problem that needs a person.
+func (l *life) isWell() bool {
 	guests := l.guests()
-	return !slices.ContainsFunc(l.names(), func(name string) bool { return guests[name].Health != "healthy" })
+	return !slices.ContainsFunc(l.names[:], func(name string) bool { return guests[name].Health != "healthy" }) &&
+		!slices.ContainsFunc(l.roots(), func(p problemDoc) bool { return p.Severity != "info" || p.Intended })
 }
 
 func (l *life) checkMarkers() {
-	for _, guest := range l.names() {
-		if l.replaced[guest] {
+	for i, guest := range l.names {
+		if l.replaced[i] {
 			l.markDisk(guest)
 		}
 		l.mustAnswer(guest, "sudo cat /root/marker", "family")
 	}
 	clear(l.replaced)
-	l.mustHoldData("files")
+	for i, want := range []string{"k3s-4", "files"} {
+		got := make([]byte, len(want))
+		l.onDataDisk(l.names[3+i], func(f *os.File) (int, error) { return f.ReadAt(got, 1<<20) })
+		if string(got) != want {
+			l.t.Errorf("the data disk of %s has %q, not %q", l.names[3+i], got, want)
+		}
+	}
 }
 
 // checkOneCluster wants every server to have the marker, and a value that only the first one was given.

@@ -1,0 +1,67 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+)
+
+// longestFault ends a fault while a command still waits for it.
+const longestFault = 15 * time.Second
+
+// try causes a fault, which the lab may refuse.
+func (l *life) try(format string, args ...any) result {
+	fault := fmt.Sprintf(format, args...)
+	l.note("hl-lab fault --dir %s %s", l.dir, fault)
+	return run(l.t, "hl-lab", append([]string{"fault", "--dir", l.dir}, strings.Fields(fault)...)...)
+}
+
+func (l *life) cause(format string, args ...any) { l.mustSay(l.try(format, args...), 0) }
+
+// start causes a fault. It ends after longestFault, or when the returned function is called.
+func (l *life) start(t mishap, targets *strings.Replacer) (end func()) {
+	l.try("%s", targets.Replace(t.begin))
+	mend := sync.OnceFunc(func() {
+		if t.end == "" {
+			return
+		}
+		l.try("%s", targets.Replace(t.end))
+		// The lab finds a fault of the wire by the guest's name and host, and the wish may have changed those.
+		wires, _ := filepath.Glob(l.path("hosts/*/wire"))
+		l.remove(wires...)
+	})
+	timer := time.AfterFunc(longestFault, func() {
+		l.note("# after %s, while that runs:", longestFault)
+		mend()
+	})
+	return func() {
+		timer.Stop()
+		mend()
+	}
+}
+
+func (l *life) during(t mishap, wish lifeEvent) {
+	defer l.start(t, strings.NewReplacer("GUEST", l.anyGuest(), "MEMBER", l.anyMember(), "HOST", l.anyHost()))()
+	wish.happen(l)
+}
+
+// interrupt causes a fault when a random step of the wish starts. A fault of a host meets the host of that step.
+func (l *life) interrupt(t mishap, wish lifeEvent) {
+	steps, other, end := 1+l.random.IntN(1+l.random.IntN(12)), l.anyHost(), func() {}
+	l.onStep = func(e eventDoc) {
+		if steps--; steps == 0 {
+			l.note("# when its step %s starts:", e.Step)
+			// The run may have stopped a server on another host.
+			l.quorumMayEnd = l.quorumMayEnd || !strings.Contains(t.begin, "-kill")
+			end = l.start(t, strings.NewReplacer("HOST", cmp.Or(e.Host, other)))
+		}
+	}
+	wish.happen(l)
+	l.onStep = nil
+	end()
+}
