@@ -129,6 +129,11 @@ func symptomOf(g *controllerv1.GuestStatus) symptom {
 		repair, afterRepair, afterStart = act("to restart it", Restart, name), recreate, recreate
 	case "recreate":
 		afterStart = act("to replace it, as onUnhealthy says", Apply)
+	case "restart", "repair":
+		// apply never cuts the power of a guest that keeps its disk, and a reset needs a QEMU that answers.
+		if afterRepair = act("if that does not help", Restart, name); g.GetPower() == homelabv1.Power_POWER_UNSPECIFIED {
+			repair, afterRepair = act("to restart it", Restart, name), Fix{}
+		}
 	}
 	switch g.GetSignal() {
 	case "stopped":

@@ -202,6 +202,10 @@ var states = []struct {
 	{"a guest that only a person repairs hangs", func(f *fleet) { f.Signal(4, "silent", "nothing answers"); f.Guest(4).Policy = "report" }, "", []string{
 		"guest-hangs:k3s-4 critical: hlctl guests restart k3s-4",
 	}},
+	{"the QEMU of a guest that keeps its disk hangs", func(f *fleet) {
+		f.Signal(4, "silent", "nothing answers")
+		f.Guest(4).Policy, f.Guest(4).Power = "restart", homelabv1.Power_POWER_UNSPECIFIED
+	}, "", []string{"guest-hangs:k3s-4 critical: hlctl guests restart k3s-4"}},
 	{"an agent has another version", func(f *fleet) { f.Host(1).Version = "v0" }, "", []string{"versions-differ warning: hlctl hosts upgrade"}},
 	{"while the hosts are upgraded", func(f *fleet) { f.Host(1).Version, f.Status.Paused = "v0", "upgrade" }, "Nothing is broken", []string{
 		"paused info intended: hlctl resume", "  versions-differ info intended",

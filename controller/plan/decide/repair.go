@@ -128,7 +128,11 @@ func nextAttempt(p *planner, g *assess.Guest, keeps, instead string) repair {
 		return repair{kind: Recreate}
 	}
 	next := fmt.Sprintf("to stop and start it: hlctl guests restart %s; to recreate it, without its system disk: hlctl guests recreate %[1]s", g.Name)
-	return repair{blocked: block.Refused(fmt.Sprintf("%s\nstarting and resetting it did not help, and it is not recreated automatically: %s\n%s", c.Text(p.Now), keeps, next))}
+	tried := "starting and resetting it did not help"
+	if qemuSilent {
+		tried = "its QEMU does not answer, so it cannot be reset"
+	}
+	return repair{blocked: block.Refused(fmt.Sprintf("%s\n%s, and it is not recreated automatically: %s\n%s", c.Text(p.Now), tried, keeps, next))}
 }
 
 // wakeCommand returns the command that gets an unhealthy guest going again with its disk.
