@@ -373,7 +373,9 @@ func (l *life) administer(guest, verb string, more ...string) {
 	vm := l.confOf(guest)
 	args := append([]string{"qm", "--dir", l.dir, vm.host, verb, vm.vmid}, more...)
 	l.note("hl-lab %s", strings.Join(args, " "))
-	run(l.t, "hl-lab", args...)
+	if r := run(l.t, "hl-lab", args...); r.exit != 0 {
+		l.t.Logf("qm %s of %s is refused: %.100s", verb, guest, inOneLine(r.stderr))
+	}
 }
 
 // lose kills a daemon, deletes folders, and starts the daemon again.

@@ -96,7 +96,9 @@ func newLife(t *testing.T, seed uint64) *life {
 		at(d, "defaults")["memory"], at(d, "defaults", "timeouts")["unwellAfter"] = "1GiB", "4s"
 		at(d, "guests", "k3s-4")["dataDisks"] = data
 		at(d, "guests")["files"] = doc{
-			"host": "pve1", "vmid": 210, "onUnhealthy": "restart", "networks": []doc{{"network": "lan", "ip": l.net + ".110/24"}}, "dataDisks": data,
+			"host": "pve1", "vmid": 210, "onUnhealthy": "restart",
+			"clone":    "full", // Proxmox migrates no linked clone for an administrator
+			"networks": []doc{{"network": "lan", "ip": l.net + ".110/24"}}, "dataDisks": data,
 		}
 	})
 	if a := l.apply(); a.exit != 0 {
