@@ -179,11 +179,17 @@ const IfClusterStaysDown = "to see why: hlctl k3s status; if too many servers ar
 // that the cluster had. It leaves out guests on disabled hosts, and guests for which givenUp is true.
 func (q *Quorum) Survivors(givenUp func(*Guest) bool) (left []*Guest, t cluster.Tally) {
 	for _, s := range q.Voters {
-		if (s.VM != nil || s.Situation != Absent && s.Host != nil && s.Host.Want.Enabled) && !givenUp(s) {
+		if (s.VM != nil || s.Situation != Absent && s.Host != nil && s.Host.Want.Enabled) && !givenUp(s) && !s.wiped() {
 			left = append(left, s)
 		}
 	}
 	return left, cluster.Tally{Voters: max(len(q.Voters), q.st.Cluster.Had), Up: len(left)}
+}
+
+// wiped reports whether a server that was healthy has since been seen without the cluster's data.
+func (g *Guest) wiped() bool {
+	ready := g.Record.ReadyAt
+	return g.Situation == Booted && fact.IsNo(g.Look.GetK3S().GetServerData()) && !ready.IsZero() && g.Host.Time(g.Look.GetAt()).After(ready)
 }
 
 // clusterLost says that a recorded cluster has too few servers left to ever answer again, and what to
@@ -194,6 +200,8 @@ func (q *Quorum) clusterLost() string {
 		return ""
 	}
 	switch _, t := q.Survivors(func(*Guest) bool { return false }); {
+	case !t.Holds() && slices.ContainsFunc(q.Voters, (*Guest).wiped):
+		return fmt.Sprintf("the cluster is lost: it needs the data of %d of its %d servers, and has that of %d; an interrupted restore leaves it so; %s", t.Needed(), t.Voters, t.Up, StartOver)
 	case t.Up == 0:
 		return "the cluster is lost: none of its servers exists; " + StartOver
 	case !t.Holds():
