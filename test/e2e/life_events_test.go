@@ -56,7 +56,7 @@ var wishes = []lifeEvent{
 		l.set(guest, "state", "stopped")
 		l.edit(func(d doc) { delete(at(d, "guests", guest), "state") })
 	}},
-	{"another host", func(l *life) { l.set(l.anyButServer(), "host", l.anyHost()) }},
+	{"another host", func(l *life) { l.set(l.anyButServer(), "host", l.anyPlainHost()) }},
 	{"a server moves", func(l *life) {
 		server := l.anyServer()
 		l.change(func(d doc) { at(d, "guests", server)["host"] = l.hostWithoutServer(d) })
@@ -110,6 +110,8 @@ var wishes = []lifeEvent{
 		l.do("k3s upgrade")
 	}},
 	{"a stop", func(l *life) { l.do("guests stop %s", l.anyGuest()) }},
+	{"a start", func(l *life) { l.do("guests start %s", l.anyGuest()) }},
+	{"an adoption", func(l *life) { l.do("guests adopt %s", l.anyGuest()) }},
 	{"a restart", func(l *life) { l.do("guests restart %s", l.anyGuest()) }},
 	{"a recreation", func(l *life) { l.recreate(l.anyGuest()) }},
 	{"a recreation is undone", func(l *life) {
@@ -141,17 +143,20 @@ var wishes = []lifeEvent{
 	}},
 	{"a backup", func(l *life) {
 		l.ask("backup create")
+		l.ask("backup get --dir %s", l.t.TempDir())
 		l.ask("backup verify --fleet-key %s", l.path("pki", "fleet.key"))
 	}},
 	{"new keys", func(l *life) {
 		l.ask("trust rotate-gossip")
-		l.ask("token create pve9")
+		l.ask("trust renew --root-cert %[1]s/ca.pem --root-key %[1]s/ca.key", l.path("pki"))
+		l.ask("token revoke %012x", l.count())
 	}},
 	{"a look around", func(l *life) {
 		guest := l.anyGuest()
 		for _, command := range []string{
 			"audit", "doctor", "guests ip " + guest, "guests logs " + guest, "guests show " + guest, "k3s logs", "k3s members",
 			"k3s status", "runs show", "spec", "why " + guest, "backup ls", "token ls", "import --all", "validate -f " + l.spec,
+			"k3s snapshot ls", "kubeconfig", "k3s kubeconfig", "hosts", "images",
 		} {
 			l.ask("%s", command)
 		}
@@ -237,7 +242,7 @@ var episodes = []lifeEvent{
 	{"etcd is full", func(l *life) { l.cause("etcd-full %s", l.anyServer()) }},
 	{"the shared address is silent", func(l *life) { l.try("vip-silent %s", l.anyServer()) }},
 	{"an administrator migrates a VM", func(l *life) {
-		guest, host := l.anyButServer(), l.anyHost()
+		guest, host := l.anyButServer(), l.anyPlainHost()
 		l.administer(guest, "shutdown")
 		l.administer(guest, "migrate", host)
 		l.edit(func(d doc) { at(d, "guests", guest)["host"] = host })
@@ -250,7 +255,7 @@ var episodes = []lifeEvent{
 		l.administer(guest, "destroy")
 	}},
 	{"an administrator goes back to a snapshot", func(l *life) {
-		guest := l.anyGuest()
+		guest := l.anyServer() // on ZFS or LVM, it can have snapshots
 		l.administer(guest, "snapshot", "before")
 		l.set(guest, "tags", []string{l.newName("tag")})
 		l.administer(guest, "rollback", "before")
@@ -269,6 +274,19 @@ var episodes = []lifeEvent{
 		host := l.anyHost()
 		l.lose("agent", host, l.path("hosts", host, "agent/state"), l.host(host, "var/lib/vz/snippets"))
 	}},
+	{"a host is locked out, and enrols again", func(l *life) {
+		host := l.anyHost()
+		l.ask("trust revoke agent@%s", host)
+		token := decode[struct{ Token string }](l.lab, 0, l.ask("token create %s --replace -o json", host)).Token
+		l.cause("agent-kill %s", host)
+		enrol := "hl-agent enrol --token - --controller " + l.net + ".201:8402 --config " + l.path("hosts", host, "agent/agent.yaml")
+		l.note("echo TOKEN | %s", enrol)
+		l.mustSay(l.pasted("echo "+token+" | "+enrol), 0)
+		l.cause("agent-start %s", host)
+	}},
+	{"the root certificate is replaced", func(l *life) {
+		l.mustSay(l.ask("trust rotate-ca --finish --root-cert %[1]s/ca.pem --root-key %[1]s/ca.key --fleet-key %[1]s/fleet.key", l.path("pki")), 0)
+	}},
 	{"the controller loses its store", func(l *life) {
 		l.lose("controller", "controller-1", l.path("controllers/controller-1/state/store"))
 		l.online(time.Minute, pves(4)...)
@@ -276,31 +294,10 @@ var episodes = []lifeEvent{
 	}},
 	{"the controller is lost", func(l *life) {
 		l.cause("controller-kill controller-1")
-		l.mustSay(l.ask("recover root@%[1]s.201 --hosts %[1]s.1 --no-ssh --yes --root-key %[2]s", l.net, l.rootKey), 0)
+		l.mustSay(l.ask("recover root@%[1]s.201 --hosts %[1]s.1 --no-ssh --yes --root-key %[2]s", l.net, l.path("pki", "ca.key")), 0)
 		l.cause("controller-start controller-1 %s", l.path("pki", "controller-controller-1"))
 	}},
 }
-
-// mishap is a fault of the lab, and the one that ends it. Without an end, the product's advice must end it. GUEST,
-// MEMBER and HOST stand for a random one.
-type mishap struct{ begin, end string }
-
-var mishaps = []mishap{
-	{begin: "guest-stop GUEST"}, {begin: "guest-crash GUEST"}, {begin: "guest-pause GUEST"}, {begin: "guest-hang GUEST"},
-	{begin: "kvm-hang GUEST"}, {begin: "node-cordon MEMBER"},
-	until("guest-console GUEST"), until("ssh-refuse GUEST"), until("ssh-filter GUEST"), until("ssh-wrong GUEST"), until("k3s-silent MEMBER"),
-	until("qm-fail HOST"), until("qm-hang HOST"), until("pve-cluster-down HOST"), until("corosync-down HOST"), until("other-cpu HOST"),
-	until("storage-full HOST/local"), until("storage-off HOST/local"), until("bridge-down HOST/vmbr0"), until("api-close HOST"),
-	until("network-cut HOST"), {"clock-skew HOST 2m", "clock-skew HOST off"}, {"host-off HOST", "host-on HOST 20m"},
-}
-
-// kills come in the middle of a run.
-var kills = []mishap{
-	{"controller-kill controller-1", "controller-start controller-1"}, {"agent-kill HOST", "agent-start HOST"},
-	{"host-off HOST", "host-on HOST 20m"}, until("network-cut HOST"),
-}
-
-func until(fault string) mishap { return mishap{fault, fault + " off"} }
 
 // draw returns the next event: a story, a wish, a wish during a fault, or a wish that a kill interrupts.
 func (l *life) draw() lifeEvent {
@@ -324,6 +321,9 @@ func (l *life) anyMember() string           { return l.pick(l.names[:4]...) }
 func (l *life) anyServer() string           { return l.pick(l.names[:3]...) }
 func (l *life) anyButServer() string        { return l.pick(l.names[3:]...) }
 func (l *life) anyHost() string             { return l.pick(pves(4)...) }
+
+// anyPlainHost returns a host with directory storage. The others have ZFS and LVM, and a move there can be refused.
+func (l *life) anyPlainHost() string { return l.pick("pve1", "pve4") }
 
 // count returns a higher number each time.
 func (l *life) count() int {

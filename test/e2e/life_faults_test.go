@@ -14,6 +14,27 @@ import (
 // longestFault ends a fault while a command still waits for it.
 const longestFault = 15 * time.Second
 
+// mishap is a fault of the lab, and the one that ends it. Without an end, the product's advice must end it. GUEST,
+// MEMBER and HOST stand for a random one.
+type mishap struct{ begin, end string }
+
+var mishaps = []mishap{
+	{begin: "guest-stop GUEST"}, {begin: "guest-crash GUEST"}, {begin: "guest-pause GUEST"}, {begin: "guest-hang GUEST"},
+	{begin: "kvm-hang GUEST"}, {begin: "node-cordon MEMBER"},
+	until("guest-console GUEST"), until("ssh-refuse GUEST"), until("ssh-filter GUEST"), until("ssh-wrong GUEST"), until("k3s-silent MEMBER"),
+	until("qm-fail HOST"), until("qm-hang HOST"), until("pve-cluster-down HOST"), until("corosync-down HOST"), until("other-cpu HOST"),
+	until("storage-full HOST/local"), until("storage-off HOST/local"), until("bridge-down HOST/vmbr0"), until("api-close HOST"),
+	until("network-cut HOST"), {"clock-skew HOST 2m", "clock-skew HOST off"}, {"host-off HOST", "host-on HOST 20m"},
+}
+
+// kills come in the middle of a run.
+var kills = []mishap{
+	{"controller-kill controller-1", "controller-start controller-1"}, {"agent-kill HOST", "agent-start HOST"},
+	{"host-off HOST", "host-on HOST 20m"}, until("network-cut HOST"),
+}
+
+func until(fault string) mishap { return mishap{fault, fault + " off"} }
+
 // try causes a fault, which the lab may refuse.
 func (l *life) try(format string, args ...any) result {
 	fault := fmt.Sprintf(format, args...)

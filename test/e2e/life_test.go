@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -45,9 +44,10 @@ type life struct {
 	// replaced holds the indexes of the names whose system disk a confirmed plan or an administrator has replaced.
 	replaced map[int]bool
 	servers  []*clientv3.Client
-	rootKey  string
 	// unapplied is true from an edit of the Spec until an apply takes it.
 	unapplied bool
+	// unfinished is the last command, if it asked to be run again.
+	unfinished string
 	// quorumMayEnd is set by an event that itself takes etcd's quorum.
 	quorumMayEnd bool
 	// onStep is called when a step of a typed command starts.
@@ -89,9 +89,8 @@ func newLife(t *testing.T, seed uint64) *life {
 		names: [5]string{"k3s-1", "k3s-2", "k3s-3", "k3s-4", "files"}, replaced: map[int]bool{},
 	}
 	l.patience = settleLimit
-	l.rootKey = filepath.Join(filepath.Dir(l.savedKeys()), "root-ca.key")
 	l.note("hl-lab up --dir %s --hosts 4 --learner-tick 500ms --detach", l.dir)
-	l.spec = l.hasty(l.spec, sameStorage, func(d doc) {
+	l.spec = l.hasty(l.spec, func(d doc) {
 		data := []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB"}}
 		at(d, "defaults")["memory"], at(d, "defaults", "timeouts")["unwellAfter"] = "1GiB", "4s"
 		at(d, "guests", "k3s-4")["dataDisks"] = data
@@ -192,6 +191,9 @@ func (l *life) do(format string, args ...any) applied {
 			l.onStep(e)
 		}
 	}, strings.Fields(command)...).wait()
+	if l.unfinished = ""; a.exit != 0 && strings.Contains(a.failures()+a.stderr, "the same command again") {
+		l.unfinished = command
+	}
 	l.note("#   exit %d %.300s", a.exit, inOneLine(a.failures()+a.stderr))
 	if asked := askedFlags.FindStringSubmatch(a.stderr); a.exit == 1 && asked != nil && !strings.Contains(command, asked[1]) {
 		return l.do("%s%s", command, asked[1])
@@ -220,7 +222,8 @@ func (l *life) settle() (typed int) {
 		}
 		printed := wayOut.FindStringSubmatch(status.stdout + plan.stdout)
 		applies := plan.exit == 2 || plan.exit == 0 && l.unapplied
-		if status.exit != 0 || !applies && printed == nil { // the product waits for something
+		restores := strings.HasPrefix(l.unfinished, "k3s restore")       // status cannot know which snapshot was meant
+		if status.exit != 0 || !applies && printed == nil && !restores { // the product waits for something
 			time.Sleep(readingTime)
 			return false, screens
 		}
@@ -228,6 +231,8 @@ func (l *life) settle() (typed int) {
 			l.t.Fatalf("%d commands did not reach nothing to do:%s", mostCommands, screens)
 		}
 		switch {
+		case restores:
+			last = l.do("%s", l.unfinished)
 		case applies || printed[1] == "apply":
 			last = l.apply()
 		case printed[1] == "" || strings.HasPrefix(printed[1], "resume"):

@@ -1,0 +1,47 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// notInALife are the commands that need SSH to a host, a terminal or a browser, or that change nothing and need no
+// fleet.
+var notInALife = []string{
+	"hosts add", "hosts remove", "hosts upgrade", "ssh", "dashboard", "dashboard revoke", "dashboard sessions", "runs follow",
+	"completion", "init", "schema", "version", "notify", "notify test",
+}
+
+// A new command or fault needs an event.
+func TestALifeHasEveryCommandAndFault(t *testing.T) {
+	files, _ := filepath.Glob("life_*test.go")
+	var events strings.Builder
+	for _, file := range slices.DeleteFunc(files, func(f string) bool { return f == "life_cover_test.go" }) {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		events.Write(text)
+	}
+	reference, err := os.ReadFile("../../docs/commands.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := slices.Concat(
+		regexp.MustCompile(`(?m)^#+ hlctl (.+)$`).FindAllStringSubmatch(string(reference), -1),
+		regexp.MustCompile(`(?m)^ +([a-z0-9-]+) +(?:HOST|GUEST|controller-N)`).FindAllStringSubmatch(run(t, "hl-lab", "fault", "--help").stdout, -1))
+	if len(all) < 100 {
+		t.Fatalf("only %d commands and faults were found", len(all))
+	}
+	for _, m := range all {
+		if !slices.Contains(notInALife, m[1]) && !strings.Contains(events.String(), `"`+m[1]) {
+			t.Errorf("no event has %s", m[1])
+		}
+	}
+}
