@@ -167,6 +167,9 @@ func symptomOf(g *controllerv1.GuestStatus) symptom {
 	case "node-not-ready":
 		return symptom{K3sDown, "The Node of %s is not Ready", []string{"Node " + g.GetNodeName() + " is not Ready"}, repair, afterRepair}
 	}
+	if g.GetPolicy() == "recreate" { // apply waits after a boot of the host
+		afterRepair = act("to keep its disk, or not to wait", Restart, name)
+	}
 	return symptom{GuestHangs, "%s hangs", nil, repair, afterRepair}
 }
 
