@@ -65,6 +65,12 @@ func TestALostControllerIsReplacedFromTheSavedKeys(t *testing.T) {
 	l.mustSay(l.hlctl("recover", "root@"+l.net+".2"), 0, "answers at "+l.net+".201:8401", "Nothing was changed there")
 	mustBeAsItWas()
 
+	printed := l.path("printed.yaml")
+	mustWrite(t, printed, spec)
+	if r := l.hlctl("plan", "-f", printed); r.exit != 0 {
+		t.Errorf("the printed Spec is another one: %s", r)
+	}
+
 	// pve3 is off during the recovery, and knows only the old controller.
 	l.fault("controller-kill", "controller-1")
 	l.fault("agent-kill", "pve3")
@@ -154,7 +160,7 @@ func TestAClusterComesBackInANewLab(t *testing.T) {
 	l.mustChangeNothing(l.spec)
 }
 
-// The controller's host is installed again, and later its store is damaged. systemd, dpkg and sshd are real.
+// Both hosts are installed again, and later the controller's store is damaged. systemd, dpkg and sshd are real.
 func TestAControllerIsRecoveredUnderSystemd(t *testing.T) {
 	begin(t)
 	s := newSite(t, 2)
@@ -172,6 +178,11 @@ func TestAControllerIsRecoveredUnderSystemd(t *testing.T) {
 	s.awaitOnline("pve1", "pve2")
 	s.eventually(time.Minute, "the guests are taken back", func() (bool, string) { a := s.apply(s.spec); return a.exit == 0, a.String() })
 	s.mustBeHealthy(names(2)...)
+
+	s.machines[1].root("dpkg --purge homelab")
+	s.add(s.machines[1], append(pack, "--replace")...)
+	s.awaitOnline("pve1", "pve2")
+	s.settles(s.spec, names(2)...)
 
 	first.root("systemctl stop hl-controller && truncate -s 20000 /var/lib/hl-controller/store/etcd/member/snap/db; systemctl start hl-controller || true")
 	if said := first.root("journalctl --no-pager -o cat -u hl-controller"); !strings.Contains(said, "hlctl recover root@"+first.address) {
