@@ -242,7 +242,8 @@ var episodes = []lifeEvent{
 	{"etcd is full", func(l *life) { l.cause("etcd-full %s", l.anyServer()) }},
 	{"the shared address is silent", func(l *life) { l.try("vip-silent %s", l.anyServer()) }},
 	{"an administrator migrates a VM", func(l *life) {
-		guest, host := l.anyButServer(), l.anyPlainHost()
+		guest := l.anyButServer()
+		host := map[string]string{"pve1": "pve4", "pve4": "pve1"}[l.confOf(guest).host]
 		l.administer(guest, "shutdown")
 		l.administer(guest, "migrate", host)
 		l.edit(func(d doc) { at(d, "guests", guest)["host"] = host })

@@ -96,7 +96,6 @@ func newLife(t *testing.T, seed uint64) *life {
 		at(d, "guests", "k3s-4")["dataDisks"] = data
 		at(d, "guests")["files"] = doc{
 			"host": "pve1", "vmid": 210, "onUnhealthy": "restart",
-			"clone":    "full", // Proxmox migrates no linked clone for an administrator
 			"networks": []doc{{"network": "lan", "ip": l.net + ".110/24"}}, "dataDisks": data,
 		}
 	})
@@ -201,15 +200,17 @@ func (l *life) do(format string, args ...any) applied {
 	return a
 }
 
-// wayOut matches a printed command that changes something.
-var wayOut = regexp.MustCompile(`(?m)hlctl ((?:apply|resume|guests (?:start|restart|adopt|recreate)|k3s (?:defrag|rejoin|join|restore)|hosts undrain)(?: +[a-z0-9-]+)*) *$|hlctl (exec .*)$`)
-
-// optional matches an offer in a plan, which is no way out of a problem.
-var optional = regexp.MustCompile(`this is optional[^:]*: hlctl .*`)
+var (
+	// wayOut matches a printed command that changes something.
+	wayOut = regexp.MustCompile(`(?m)hlctl ((?:apply|resume|guests (?:start|restart|adopt|recreate)|k3s (?:defrag|rejoin|join|restore)|hosts undrain)(?: +[a-z0-9-]+)*|exec .*) *$`)
+	// optional matches an offer in a plan, which is no way out of a problem.
+	optional = regexp.MustCompile(`this is optional[^:]*: hlctl .*`)
+)
 
 // settle types what plan and status print, until there is nothing to do. It returns the number of commands.
 func (l *life) settle() (typed int) {
 	var last applied
+	var futile string // the last command, if it did nothing
 	l.eventually(settleLimit, "nothing to do", func() (bool, string) {
 		plan := l.hlctl("plan", "-f", l.spec)
 		if plan.exit == 0 && !l.unapplied && l.isWell() {
@@ -217,34 +218,51 @@ func (l *life) settle() (typed int) {
 		}
 		status := l.hlctl("status")
 		screens := fmt.Sprintf("\n%s\n%s\nthe last command: %s", plan, status, last)
-		if !strings.Contains(status.stdout, "differs from the Spec") {
-			plan.stdout = optional.ReplaceAllString(plan.stdout, "")
-		}
-		printed := wayOut.FindStringSubmatch(status.stdout + plan.stdout)
-		applies := plan.exit == 2 || plan.exit == 0 && l.unapplied
-		restores := strings.HasPrefix(l.unfinished, "k3s restore")       // status cannot know which snapshot was meant
-		if status.exit != 0 || !applies && printed == nil && !restores { // the product waits for something
-			time.Sleep(readingTime)
-			return false, screens
-		}
-		if typed++; typed > mostCommands {
-			l.t.Fatalf("%d commands did not reach nothing to do:%s", mostCommands, screens)
-		}
-		switch {
-		case restores:
-			last = l.do("%s", l.unfinished)
-		case applies || printed[1] == "apply":
-			last = l.apply()
-		case printed[1] == "" || strings.HasPrefix(printed[1], "resume"):
-			l.ask("%s", printed[1]+printed[2])
-		default:
-			l.note("# because: %.300s", inOneLine(strings.Split(status.stdout, "HOST ")[0]+plan.stdout))
-			last = l.do("%s", printed[1])
+		if command := l.advice(plan, status, futile); command != "" {
+			if typed++; typed > mostCommands {
+				l.t.Fatalf("%d commands did not reach nothing to do:%s", mostCommands, screens)
+			}
+			if last, futile = l.follow(command), command; last.summary != nil && last.summary.Done > 0 {
+				futile = ""
+			}
 		}
 		time.Sleep(readingTime)
 		return false, screens
 	})
 	return typed
+}
+
+// advice returns the first command that the product prints, and the futile one only if there is no other. It returns ""
+// while the product waits for something.
+func (l *life) advice(plan, status result, futile string) string {
+	switch {
+	case status.exit != 0: // the controller starts
+		return ""
+	case strings.HasPrefix(l.unfinished, "k3s restore"): // status cannot know which snapshot was meant
+		return l.unfinished
+	case plan.exit == 2, plan.exit == 0 && l.unapplied:
+		return "apply"
+	case !strings.Contains(status.stdout, "differs from the Spec"):
+		plan.stdout = optional.ReplaceAllString(plan.stdout, "")
+	}
+	command := ""
+	for _, printed := range wayOut.FindAllStringSubmatch(status.stdout+plan.stdout, -1) {
+		if command = printed[1]; command != futile {
+			break
+		}
+	}
+	return command
+}
+
+func (l *life) follow(command string) applied {
+	switch strings.Fields(command)[0] {
+	case "apply":
+		return l.apply()
+	case "exec", "resume":
+		l.ask("%s", command)
+		return applied{}
+	}
+	return l.do("%s", command)
 }
 
 // isWell reports whether all guests are healthy, and status has no problem that needs a person.
