@@ -182,7 +182,7 @@ func correctedRecords(sp *spec.Spec, w State) map[string]records.Guest {
 			if found := PlainAddresses(look.GetAddresses()); len(found) > 0 && !slices.Equal(found, rec.Addresses) {
 				rec.Addresses, changed = found, true
 			}
-			if inside := change.Seen(rec.Inside, rec.Addresses, false); inside != nil {
+			if inside := correctedInside(sp, sp.Guests[name], rec, vm); inside != nil {
 				rec.Inside, changed = inside, true
 			}
 			changed = correctMembership(&rec, g, look, cluster) || changed
@@ -192,6 +192,24 @@ func correctedRecords(sp *spec.Spec, w State) map[string]records.Guest {
 		}
 	}
 	return learned
+}
+
+// correctedInside returns the in-guest settings if the record lags, and otherwise nil. A record that was lost, or that an
+// older version wrote, has none, and so no later change of them would be applied. It starts from the Spec, once the guest has
+// the Spec's interfaces and addresses.
+func correctedInside(sp *spec.Spec, g *spec.Guest, rec records.Guest, vm *homelabv1.VirtualMachine) map[string]string {
+	if rec.Inside != nil || rec.Generation == 0 {
+		return change.Seen(rec.Inside, rec.Addresses, false)
+	}
+	if !slices.EqualFunc(g.NICs, vm.GetHardware().GetNics(), func(want spec.NIC, have *homelabv1.Nic) bool {
+		if !want.Address.IsValid() {
+			return have.GetAddress() == ""
+		}
+		return slices.Contains(rec.Addresses, want.Address.Addr().String())
+	}) {
+		return nil
+	}
+	return change.Inside(sp, g)
 }
 
 // correctMembership records that a guest is a member, and under which name in etcd. It reports whether rec changed.
