@@ -65,6 +65,19 @@ func TestGoldenPlans(t *testing.T) {
 	}
 }
 
+// A power cut interrupts a deletion, and the host then starts the VM. It is healthy, so only a finding shows it.
+func TestAGuestWithoutItsDataDisksIsAFinding(t *testing.T) {
+	archive, err := txtar.ParseFile("testdata/unfinished-runs-without-its-data.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	story := tell(t, archive)
+	all := assess.Of(story.want, story.seen, story.now).Findings()
+	if !slices.ContainsFunc(all, func(f assess.Finding) bool { return f.Bad && strings.Contains(f.Text, "runs without its data disks") }) {
+		t.Errorf("findings: %+v", all)
+	}
+}
+
 // compareSection compares one section of a golden file, or replaces it with -update.
 func compareSection(t *testing.T, archive *txtar.Archive, name, got string) {
 	t.Helper()

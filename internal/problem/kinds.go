@@ -188,7 +188,7 @@ var Kinds = []KindInfo{
 	{RestoreUnfinished, CheckCluster, "", Critical, shortly, "A restore was interrupted", "`hlctl k3s restore SNAPSHOT`"},
 	{GhostNode, CheckCluster, "", Warning, later, "A Node that is not Ready belongs to no guest", "if its machine is gone: `kubectl delete node NODE`"},
 	{GhostMember, CheckCluster, "", Warning, later, "An etcd member belongs to no guest, but counts in the quorum", "`hlctl k3s members`"},
-	{MemberDiffers, CheckCluster, "", Warning, later, "A member has another version, role, address, token or flag than the Spec", "`hlctl plan`"},
+	{MemberDiffers, CheckCluster, "", Warning, later, "A member has another version, role, address, token or flag than the Spec, or a guest runs without its data disks", "`hlctl plan`"},
 }
 
 var infoOf = func() map[Kind]KindInfo {

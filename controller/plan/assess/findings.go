@@ -47,6 +47,11 @@ func (st *State) Findings() []Finding {
 		f.add("no-cni", "", "", true, "no CNI runs on %s, so pods there get no network; add one such as Cilium to k3s.manifests, then: hlctl apply", block.Few(nodes, 3))
 	}
 	f.servers()
+	for _, g := range st.Guests {
+		if g.VM.GetPower() == homelabv1.Power_POWER_RUNNING && len(g.Disks().Waiting()) > 0 {
+			f.add("config", g.Name, "", true, "it runs without its data disks, which are in VM %d", g.Holder.VMID)
+		}
+	}
 	slices.SortStableFunc(f.all, func(a, b Finding) int {
 		switch {
 		case a.Bad == b.Bad:
