@@ -78,6 +78,19 @@ func TestAGuestWithoutItsDataDisksIsAFinding(t *testing.T) {
 	}
 }
 
+func TestARestoreWithoutAFirstServerIsAFinding(t *testing.T) {
+	archive, err := txtar.ParseFile("testdata/op-restore.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	story := tell(t, archive)
+	story.want.Cluster = &homelabv1.ClusterRecord{Restoration: &homelabv1.Restoration{Snapshot: &homelabv1.Snapshot{Name: "before"}}}
+	all := assess.Of(story.want, story.seen, story.now).Findings()
+	if !slices.ContainsFunc(all, func(f assess.Finding) bool { return f.Kind == "restore" && f.Name == "before" }) {
+		t.Errorf("findings: %+v", all)
+	}
+}
+
 // compareSection compares one section of a golden file, or replaces it with -update.
 func compareSection(t *testing.T, archive *txtar.Archive, name, got string) {
 	t.Helper()

@@ -32,7 +32,11 @@ func (st *State) Findings() []Finding {
 		return nil
 	}
 	f := &finder{now: st.Now, spec: st.Spec, cluster: st.Cluster, exists: st.ClusterExists, guests: st.Survey()}
-	if name := st.Want.Cluster.GetRestoring(); name != "" {
+	name := st.Want.Cluster.GetRestoring()
+	if r := st.Want.Cluster; name == "" && r.GetCaHash() == "" { // its second part ended before the first server had the data
+		name = r.GetRestoration().GetSnapshot().GetName()
+	}
+	if name != "" {
 		f.add("restore", "", name, true, "the restore of snapshot %s has not finished; if it was interrupted: hlctl k3s restore %[1]s", name)
 	}
 	if st.Cluster.Split != "" { // all other findings would describe only one of the clusters

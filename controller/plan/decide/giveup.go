@@ -41,6 +41,8 @@ func mayGiveUp(p *planner, command string) block.Reason {
 	var off, unchecked []string
 	for _, s := range left {
 		switch {
+		case s.Situation == assess.Paused && p.Cluster.Answers():
+			return block.Refused(fmt.Sprintf("%s is paused, and would keep its present data\nresume it first: hlctl guests start %[1]s; then %s", s.Name, command))
 		case s.Off():
 			off = append(off, s.Name)
 		case s.Situation != assess.Booted || !fact.IsYes(s.Look.GetK3S().GetLooked()) || !p.Cluster.Answers() && p.Quorum.JustStarted(s):
