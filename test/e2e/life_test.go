@@ -202,7 +202,7 @@ func (l *life) do(format string, args ...any) applied {
 
 var (
 	// wayOut matches a printed command that changes something.
-	wayOut = regexp.MustCompile(`(?m)hlctl ((?:apply|resume|guests (?:start|stop|restart|adopt|recreate)|k3s (?:defrag|rejoin|join|remove)|hosts undrain)(?: +[a-z0-9-]+)*|exec .*) *(?:$|[;,])`)
+	wayOut = regexp.MustCompile(`(?m)hlctl ((?:apply|resume|guests (?:start|stop|restart|adopt|recreate)|k3s (?:defrag|rejoin|join|remove|restore life-[0-9]+)|hosts undrain)(?: +[a-z0-9-]+)*|exec .*) *(?:$|[;,])`)
 	// optional matches an offer in a plan, which is no way out of a problem.
 	optional = regexp.MustCompile(`this is optional[^:]*: hlctl .*`)
 )
