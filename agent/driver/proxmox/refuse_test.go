@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -36,6 +37,9 @@ func (h *host) wrap(program, script string) {
 		h.t.Fatal(err)
 	}
 	text := "#!/bin/sh\nREAL=" + moved + "\nHOST=" + dir + "\n" + script + "\nexec $REAL \"$@\"\n"
+	// A child that another test forks now would inherit the open file, and the script could not be run ("text file busy").
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	if err := os.WriteFile(path, []byte(text), 0o755); err != nil {
 		h.t.Fatal(err)
 	}
