@@ -21,6 +21,8 @@ import (
 
 // notTyped are the commands of the manual that a lab cannot take, and what runs them instead.
 var notTyped = []struct{ command, by string }{
+	{`^hlctl recover `, "TestALostControllerIsReplacedFromTheSavedKeys, TestAClusterComesBackInANewLab"},
+	{`^hlctl backup .*--from`, "TestTheFleetBacksItselfUp, TestBackupsGoToARealS3Server"},
 	{`^make (un)?install`, "test.TestDistMakeInstallAndUninstall"},
 	{`^make `, ".ci/run"},
 	{`hosts (add|upgrade)|hosts remove pve\d( --(ssh|purge|yes)|$)`, "TestThreeEmptyHostsBecomeACluster, TestAnEmptyHostIsAddedWithOneCommand"},
@@ -111,10 +113,10 @@ func TestTheLabsPageWorks(t *testing.T) {
 	l := newLab(t, options{hosts: 5})
 	r, typed := newReader(l), 0
 	for _, line := range codeOf(t, "../../docs/lab.md") {
-		if strings.HasPrefix(line, "make ") {
+		if strings.HasPrefix(line, "make ") || strings.Contains(line, "go test") {
 			continue
 		}
-		if line = strings.ReplaceAll(line, "/tmp/lab", l.dir); strings.HasPrefix(line, "hlctl apply") {
+		if line = strings.NewReplacer("/tmp/lab", l.dir, "NET", l.net).Replace(line); strings.HasPrefix(line, "hlctl apply") || strings.HasPrefix(line, "hlctl recover") {
 			line += " --yes"
 		}
 		if res := r.sh(line); res.exit != 0 && (res.exit != 3 || !strings.Contains(res.stdout, "when pve5 is back")) {
