@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -300,7 +299,7 @@ var episodes = []lifeEvent{
 	}},
 }
 
-// draw returns the next event: a story, a wish, a wish during a fault, or a wish that a kill interrupts.
+// draw returns the next event: an episode, a wish, a wish during a fault, or a wish that a kill interrupts.
 func (l *life) draw() lifeEvent {
 	wish := wishes[l.random.IntN(len(wishes))]
 	switch l.random.IntN(4) {
@@ -383,10 +382,6 @@ func (l *life) administer(guest, verb string, more ...string) {
 func (l *life) lose(program, name string, folders ...string) {
 	l.cause("%s-kill %s", program, name)
 	l.note("rm -r %s", strings.Join(folders, " "))
-	for _, folder := range folders {
-		if err := os.RemoveAll(folder); err != nil {
-			l.t.Fatal(err)
-		}
-	}
+	l.remove(folders...)
 	l.cause("%s-start %s", program, name)
 }
