@@ -124,6 +124,11 @@ func (ds Disks) Waiting() []string {
 	return slices.DeleteFunc(ds.Wanted(), func(slot string) bool { return !DiskIn(ds.InHolder(), slot) })
 }
 
+// Missed reports whether the VM is on while data disks wait in the holder.
+func (ds Disks) Missed() bool {
+	return ds.g.VM != nil && ds.g.VM.GetPower() != homelabv1.Power_POWER_STOPPED && len(ds.Waiting()) > 0
+}
+
 // Expected returns the slots of the data disks that the guest must not run without: all in the Spec for a
 // new VM, and otherwise those that the VM was given.
 func (ds Disks) Expected() []string {

@@ -52,7 +52,7 @@ func (st *State) Findings() []Finding {
 	}
 	f.servers()
 	for _, g := range st.Guests {
-		if g.VM.GetPower() == homelabv1.Power_POWER_RUNNING && len(g.Disks().Waiting()) > 0 {
+		if g.Disks().Missed() {
 			f.add("config", g.Name, "", true, "it runs without its data disks, which are in VM %d", g.Holder.VMID)
 		}
 	}

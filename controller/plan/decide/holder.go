@@ -138,7 +138,7 @@ func missingDisks(g *assess.Guest) string {
 
 // runsWithoutDisks refuses to attach disks to a running VM.
 func runsWithoutDisks(g *assess.Guest) block.Reason {
-	if len(g.Disks().Waiting()) == 0 || g.VM == nil || g.VM.GetPower() == homelabv1.Power_POWER_STOPPED {
+	if !g.Disks().Missed() {
 		return block.Reason{}
 	}
 	return block.Refused(fmt.Sprintf("its data disks are in VM %d, and it runs without them\nstop it first: hlctl guests stop %s; then hlctl apply", g.Holder.VMID, g.Name))
