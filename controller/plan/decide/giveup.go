@@ -41,8 +41,6 @@ func mayGiveUp(p *planner, command string) block.Reason {
 	var off, unchecked []string
 	for _, s := range left {
 		switch {
-		case s.Situation == assess.Paused && p.Cluster.Answers():
-			return block.Refused(fmt.Sprintf("%s is paused, and would keep its present data\nresume it first: hlctl guests start %[1]s; then %s", s.Name, command))
 		case s.Off():
 			off = append(off, s.Name)
 		case s.Situation != assess.Booted || !fact.IsYes(s.Look.GetK3S().GetLooked()) || !p.Cluster.Answers() && p.Quorum.JustStarted(s):
@@ -78,7 +76,7 @@ func mayStartOver(p *planner) block.Reason {
 			continue
 		}
 		if g.VM != nil && !fact.IsNo(g.Look.GetK3S().GetServerData()) {
-			f.Add(mayChange(p, g).After("server " + g.Name + " would keep its data: "))
+			f.Add(mayWipe(p, g).After("server " + g.Name + " would keep its data: "))
 		}
 		var v block.Reasons
 		v.Add(g.Blocked)
@@ -115,38 +113,54 @@ func giveUpCluster(p *planner) {
 		if g.VM == nil || g.Want.K3s == nil {
 			continue
 		}
-		if v := wipe(p, g); v.Blocks() {
+		if v := mayWipe(p, g); v.Blocks() {
 			p.note(g, block.Warning("it keeps the k3s of the old cluster: "+v.Text+"\nafterwards: hlctl guests recreate "+g.Name))
+			continue
 		}
+		wipe(p, g)
 	}
 }
 
-// wipe removes the old cluster's k3s from a guest, or destroys a guest that is given up. It returns why it cannot.
-func wipe(p *planner, g *assess.Guest) block.Reason {
-	d := Decision{Guest: g, Kind: Wipe, Cause: Requested, Disrupts: RestartsK3s}
+// nothingToWipe reports whether a guest can stay as it is when its cluster is given up.
+func nothingToWipe(g *assess.Guest) bool {
 	k := g.Look.GetK3S()
+	return g.Situation == assess.Stopped && g.Want.Standby() || fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData())
+}
+
+// mayWipe returns why the old cluster's k3s cannot be removed from a guest.
+func mayWipe(p *planner, g *assess.Guest) block.Reason {
 	switch v := mayChange(p, g); {
 	case v.Blocks():
 		return v
 	case givenUp(p, g):
-		if _, v = mayDestroy(p, g, withCluster, true); !v.Blocks() {
-			deleteVM(p, g, cluster.Leaving{}, "you gave it up; the next apply creates it again")
-		}
+		_, v = mayDestroy(p, g, withCluster, true)
 		return v
-	case g.Situation == assess.Stopped && g.Want.Standby(), fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData()):
+	case nothingToWipe(g), g.Situation == assess.Booted:
 		return block.Reason{}
 	case g.Situation == assess.Stopped:
-		if v = mayUseDisks(g); v.Blocks() {
-			return v
-		}
+		return mayUseDisks(g)
+	case g.Situation == assess.Paused:
+		return block.Refused("it is paused\nresume it first: hlctl guests start " + g.Name)
+	}
+	return block.Skipped("it cannot be checked")
+}
+
+// wipe removes the old cluster's k3s from a guest, or destroys a guest that is given up.
+func wipe(p *planner, g *assess.Guest) {
+	d := Decision{Guest: g, Kind: Wipe, Cause: Requested, Disrupts: RestartsK3s}
+	switch {
+	case givenUp(p, g):
+		deleteVM(p, g, cluster.Leaving{}, "you gave it up; the next apply creates it again")
+		return
+	case nothingToWipe(g):
+		return
+	case g.Situation == assess.Stopped:
+		var v block.Reason
 		if d.Return, v = heldDisks(p, g); v.Blocks() {
 			p.block(g, Attach, v)
-			return block.Reason{}
+			return
 		}
 		d.Starts, d.Boots = true, decideBoot(p, g)
-	case g.Situation != assess.Booted:
-		return block.Skipped("it cannot be checked")
 	}
 	p.add(d)
-	return block.Reason{}
 }
