@@ -5,7 +5,6 @@ package e2e
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -102,11 +101,11 @@ func newLife(t *testing.T, seed uint64) *life {
 	if a := l.apply(); a.exit != 0 {
 		t.Fatal(a)
 	}
-	for i, guest := range l.names {
+	for _, guest := range l.names {
 		l.markDisk(guest)
-		if i >= 3 {
-			l.onDataDisk(guest, func(f *os.File) (int, error) { return f.WriteAt([]byte(guest), 1<<20) })
-		}
+	}
+	for _, guest := range l.names[3:] {
+		l.writeData(guest)
 	}
 	l.markCluster()
 	return l
@@ -121,17 +120,6 @@ func (l *life) note(format string, args ...any) {
 func (l *life) slot(guest string) int { return slices.Index(l.names[:], guest) }
 
 func (l *life) markDisk(guest string) { l.inGuest(guest, "echo family >/root/marker") }
-
-func (l *life) onDataDisk(guest string, do func(*os.File) (int, error)) {
-	f, err := os.OpenFile(l.dataFile(guest), os.O_RDWR, 0)
-	if err == nil {
-		_, err = do(f)
-		err = errors.Join(err, f.Close())
-	}
-	if err != nil {
-		l.t.Fatal(err)
-	}
-}
 
 // markCluster connects to the servers of a new cluster, and writes the marker into it.
 func (l *life) markCluster() {
@@ -183,7 +171,7 @@ func (l *life) do(format string, args ...any) applied {
 		if e.Kind != "step-started" {
 			return
 		}
-		if strings.HasPrefix(e.Step, "save/") || strings.HasPrefix(e.Step, "destroy/") {
+		if strings.HasPrefix(e.Step, "destroy/") {
 			l.replaced[l.slot(e.Guest)] = true
 		}
 		if l.onStep != nil {
@@ -280,12 +268,8 @@ func (l *life) checkMarkers() {
 		l.mustAnswer(guest, "sudo cat /root/marker", "family")
 	}
 	clear(l.replaced)
-	for i, want := range []string{"k3s-4", "files"} {
-		got := make([]byte, len(want))
-		l.onDataDisk(l.names[3+i], func(f *os.File) (int, error) { return f.ReadAt(got, 1<<20) })
-		if string(got) != want {
-			l.t.Errorf("the data disk of %s has %q, not %q", l.names[3+i], got, want)
-		}
+	for i, firstName := range []string{"k3s-4", "files"} {
+		l.mustHoldDataOf(firstName, l.names[3+i])
 	}
 }
 

@@ -126,23 +126,29 @@ func (l *lab) writeData(guest string) {
 func (l *lab) mustHoldData(guests ...string) {
 	l.t.Helper()
 	for _, guest := range guests {
-		file := l.dataFile(guest)
-		f, err := os.Open(file)
-		if err != nil {
-			l.t.Errorf("the data disk of %s: %v", guest, err)
-			continue
+		l.mustHoldDataOf(guest, guest)
+	}
+}
+
+// mustHoldDataOf is mustHoldData for a guest that had the name writer when the data was written.
+func (l *lab) mustHoldDataOf(writer, guest string) {
+	l.t.Helper()
+	file := l.dataFile(guest)
+	f, err := os.Open(file)
+	if err != nil {
+		l.t.Errorf("the data disk of %s: %v", guest, err)
+		return
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err != nil || info.Size() != 1<<30 {
+		l.t.Errorf("the data disk of %s: %v %v", guest, info.Size(), err)
+	}
+	for _, place := range dataPlaces {
+		want := dataText(writer, place)
+		got := make([]byte, len(want))
+		if _, err := f.ReadAt(got, place); err != nil || string(got) != string(want) {
+			l.t.Errorf("the data of %s at %d in %s is %.60q (%v)", guest, place, file, got, err)
 		}
-		if info, err := f.Stat(); err != nil || info.Size() != 1<<30 {
-			l.t.Errorf("the data disk of %s: %v %v", guest, info.Size(), err)
-		}
-		for _, place := range dataPlaces {
-			want := dataText(guest, place)
-			got := make([]byte, len(want))
-			if _, err := f.ReadAt(got, place); err != nil || string(got) != string(want) {
-				l.t.Errorf("the data of %s at %d in %s is %.60q (%v)", guest, place, file, got, err)
-			}
-		}
-		_ = f.Close()
 	}
 }
 
