@@ -180,6 +180,16 @@ func (a applied) notes(kind, guest string) string {
 	return strings.Join(texts, "\n")
 }
 
+// refusals are the texts of all that the apply refused.
+func (a applied) refusals() (texts string) {
+	for _, e := range a.events {
+		if e.Kind == "note" && e.Note == "refused" {
+			texts += e.Text + "\n"
+		}
+	}
+	return texts
+}
+
 // steps are the ids of the steps that the apply began.
 func (a applied) steps() []string {
 	var ids []string

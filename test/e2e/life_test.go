@@ -206,7 +206,7 @@ func (l *life) settle() (typed int) {
 		}
 		status := l.hlctl("status")
 		screens := fmt.Sprintf("\n%s\n%s\nthe last command: %s", plan, status, last)
-		if command := l.advice(plan, status, futile); command != "" {
+		if command := l.advice(plan, status, futile, last.refusals()); command != "" {
 			if typed++; typed > mostCommands {
 				l.t.Fatalf("%d commands did not reach nothing to do:%s", mostCommands, screens)
 			}
@@ -221,8 +221,8 @@ func (l *life) settle() (typed int) {
 }
 
 // advice returns the first command that the product prints, and the futile one only if there is no other. It returns ""
-// while the product waits for something.
-func (l *life) advice(plan, status result, futile string) string {
+// while the product waits for something. refusal is why the last command was refused.
+func (l *life) advice(plan, status result, futile, refusal string) string {
 	switch {
 	case status.exit != 0: // the controller starts
 		return ""
@@ -234,7 +234,7 @@ func (l *life) advice(plan, status result, futile string) string {
 		plan.stdout = optional.ReplaceAllString(plan.stdout, "")
 	}
 	command := ""
-	for _, printed := range wayOut.FindAllStringSubmatch(status.stdout+plan.stdout, -1) {
+	for _, printed := range wayOut.FindAllStringSubmatch(refusal+status.stdout+plan.stdout, -1) {
 		if command = printed[1]; command != futile {
 			break
 		}
