@@ -32,7 +32,8 @@ func guestStatus(g assess.GuestState, rec records.Guest) *controllerv1.GuestStat
 		Parked: g.Parked, Policy: string(g.Policy), Adopted: g.Adopted, Outdated: g.Outdated,
 		Hardware: g.VM.GetHardware(), User: cmp.Or(rec.User, g.Want.User), HostKeys: rec.HostKeys,
 		StoppedOnPurpose: rec.Resting, Deleted: rec.Deleted, Removed: rec.Removed, Recreating: rec.Recreating, Voter: g.Voter, OwnCordon: g.OwnCordon, PartlySilent: g.PartlySilent,
-		Conflict: g.Situation == assess.Foreign || g.Situation == assess.Elsewhere || g.Situation == assess.Twice,
+		LeftWithData: g.LeftWithData,
+		Conflict:     g.Situation == assess.Foreign || g.Situation == assess.Elsewhere || g.Situation == assess.Twice,
 	}
 	if s.GetVmid() == 0 {
 		s.Vmid = int32(g.Want.VMID) //nolint:gosec // checked by the Spec

@@ -140,6 +140,9 @@ func symptomOf(g *controllerv1.GuestStatus) symptom {
 		if g.GetRecreating() { // it may have left the cluster, and is then not started
 			return symptom{kind: GuestStopped, title: "%s is stopped, and its recreation did not finish", said: []string{"stopped"}, fix: act("to continue", Apply)}
 		}
+		if g.GetLeftWithData() {
+			return symptom{kind: GuestStopped, title: "%s is stopped, and no longer in the cluster", said: []string{"stopped"}, fix: act("to replace it", Recreate, name)}
+		}
 		return symptom{GuestStopped, "%s is stopped", []string{"stopped"}, act("to start it", Start, name), afterStart}
 	case "paused", "io-error":
 		return symptom{GuestPaused, "%s is paused", []string{"paused by", "paused"}, act("to resume it", Start, name), afterStart}

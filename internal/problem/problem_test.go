@@ -111,6 +111,11 @@ var states = []struct {
 		c := f.Status.GetCluster()
 		f.Guest(2).Recreating, f.Guest(2).Voter, c.Voters, c.VoterGuests = true, false, 2, 2
 	}, "", []string{"guest-stopped:k3s-2 critical: hlctl apply", "  quorum-at-risk warning"}},
+	{"a crashed server was removed from the cluster", func(f *fleet) {
+		f.Crash(2)
+		c := f.Status.GetCluster()
+		f.Guest(2).LeftWithData, f.Guest(2).Voter, c.Voters, c.VoterGuests = true, false, 2, 2
+	}, "", []string{"guest-stopped:k3s-2 critical: hlctl guests recreate k3s-2", "  quorum-at-risk warning"}},
 	{"the Spec has two servers", func(f *fleet) {
 		c := f.Status.GetCluster()
 		f.Guest(3).Role, f.Guest(3).Voter, c.Voters, c.HealthyVoters, c.MayFail, c.VoterGuests = homelabv1.Role_ROLE_AGENT, false, 2, 2, 0, 2

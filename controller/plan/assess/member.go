@@ -176,3 +176,19 @@ func (st *State) CordonedByOthers(g *Guest) bool {
 func (st *State) OldToken(g *Guest) bool {
 	return k3s.TokenOutdated(g.Look.GetK3S().GetTokenId(), st.Cluster.TokenID)
 }
+
+// LeftWithData reports whether a stopped server was removed from the cluster and still has its data. If it started, it
+// could join again by itself, or create a second cluster.
+func (st *State) LeftWithData(g *Guest) bool {
+	if g.Situation != Stopped || !g.Want.IsServer() || !g.Want.IsMember() || st.Spec.K3s == nil || !st.ClusterExists || !g.WasHealthy() || g.Record.ReadyAt.IsZero() {
+		return false
+	}
+	if g.FullyRecorded() && g.Record.NodeName != "" && g.Record.Role == "" && !g.Record.Joined {
+		return false // it was created outside the cluster, and never joined
+	}
+	if c := st.Cluster; fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Split == "" && c.Voters > 0 {
+		node, member := c.Held(g.Member())
+		return node == nil && member == nil
+	}
+	return !g.Record.Joined && g.Record.Recreating && g.FullyRecorded() // without the cluster, only our own removal is known
+}

@@ -31,6 +31,8 @@ type GuestState struct {
 	HasVIP     bool // its own address is also k3s.endpoint.vip
 	Voter      bool // it is one of Quorum.Voters
 	OwnCordon  bool // we cordoned its Node
+	// LeftWithData is true for a stopped server that must not be started.
+	LeftWithData bool
 	// PartlySilent says why only one of its guest agent and SSH answers; empty if both do.
 	PartlySilent string
 	Member       cluster.Guest
@@ -49,6 +51,7 @@ func (st *State) Survey() []GuestState {
 			Health: c.Health, Reason: c.Reason, Signal: c.Signal, Since: c.Since, Until: c.Until,
 			Policy: g.Policy(), Adopted: g.Adopted(), Drained: g.Host != nil && g.Host.Drained, Outdated: st.Images.Outdated(g), Member: g.Member(),
 			HasVIP: ownsVIP(st, g), Voter: g.HoldsCluster(), OwnCordon: st.OwnCordon(g), PartlySilent: partlySilent(st, g),
+			LeftWithData: st.LeftWithData(g),
 		}
 		if g.VM != nil {
 			s.Generation = g.Owner.Generation

@@ -194,21 +194,9 @@ func k3sStarting(p *planner, g *assess.Guest) bool {
 	return c.OfK3s() && !c.Due && !g.K3sDead() && !escalating(p, g) && started.After(g.Record.ReadyAt) && g.ReadyBy().After(p.Now)
 }
 
-// removedFromCluster says why a stopped server must not be started, or returns "". A server that was removed and
-// still has its data could join again by itself, or start a second cluster.
+// removedFromCluster says why a stopped server must not be started, or returns "".
 func removedFromCluster(p *planner, g *assess.Guest) string {
-	c := p.Cluster
-	if g.Situation != assess.Stopped || !g.Want.IsServer() || !g.Want.IsMember() || p.Spec.K3s == nil || !p.ClusterExists || !g.WasHealthy() || g.Record.ReadyAt.IsZero() {
-		return ""
-	}
-	if g.FullyRecorded() && g.Record.NodeName != "" && g.Record.Role == "" && !g.Record.Joined {
-		return "" // it was created outside the cluster, and never joined
-	}
-	node, member := p.Cluster.Held(g.Member())
-	switch asked := fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Split == "" && c.Voters > 0; {
-	case asked && (node != nil || member != nil):
-		return ""
-	case !asked && (g.Record.Joined || !g.Record.Recreating || !g.FullyRecorded()): // without the cluster, only our own removal is known
+	if !p.LeftWithData(g) {
 		return ""
 	}
 	why := fmt.Sprintf("it was removed from the cluster and still has its data, so it is not started: it might create a second cluster\nto recreate it: hlctl guests recreate %s", g.Name)

@@ -1103,6 +1103,8 @@ type GuestStatus struct {
 	Removed bool `protobuf:"varint,31,opt,name=removed,proto3" json:"removed,omitempty"`
 	// Whether a recreation of it has begun, and it was not healthy since.
 	Recreating bool `protobuf:"varint,32,opt,name=recreating,proto3" json:"recreating,omitempty"`
+	// Whether it is a stopped server that was removed from the cluster and still has its data. It is never started.
+	LeftWithData bool `protobuf:"varint,33,opt,name=left_with_data,json=leftWithData,proto3" json:"left_with_data,omitempty"`
 	// Whether homelab has cordoned its Node, so that an apply lifts the cordon.
 	OwnCordon bool `protobuf:"varint,29,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
 	// Why only one of its guest agent and SSH answers; empty when both do.
@@ -1347,6 +1349,13 @@ func (x *GuestStatus) GetRemoved() bool {
 func (x *GuestStatus) GetRecreating() bool {
 	if x != nil {
 		return x.Recreating
+	}
+	return false
+}
+
+func (x *GuestStatus) GetLeftWithData() bool {
+	if x != nil {
+		return x.LeftWithData
 	}
 	return false
 }
@@ -6198,7 +6207,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\xec\a\n" +
+	"\x04part\"\x92\b\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -6234,7 +6243,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\aremoved\x18\x1f \x01(\bR\aremoved\x12\x1e\n" +
 	"\n" +
 	"recreating\x18  \x01(\bR\n" +
-	"recreating\x12\x1d\n" +
+	"recreating\x12$\n" +
+	"\x0eleft_with_data\x18! \x01(\bR\fleftWithData\x12\x1d\n" +
 	"\n" +
 	"own_cordon\x18\x1d \x01(\bR\townCordon\x12#\n" +
 	"\rpartly_silent\x18\x1e \x01(\tR\fpartlySilent\"\xd7\x06\n" +
