@@ -50,8 +50,9 @@ func (c *creator) prepare(ctx context.Context, s *homelabv1.Step) (records.Guest
 		if next.UUID != rec.UUID {
 			c.progress.newUUIDs.set(s.GetGuest(), next.UUID)
 		}
+		next.SetNodeName(g.NodeName(), *rec)
 		*rec = next
-		rec.NodeName, rec.Role, rec.User = g.NodeName(), fleet.RoleOf(g), g.User
+		rec.Role, rec.User = fleet.RoleOf(g), g.User
 		rec.Inside = change.Inside(sp, g)
 		rec.DataDisks = fleet.DataDisks(sp, g)
 		rec.MACs = c.macs.assign(g, *rec)

@@ -257,6 +257,9 @@ func recordLearned(rec *records.Guest, a homelabv1.Action, l *agentv1.Learned, m
 	}
 	ready := action.Of(a).Joins
 	rec.Joined, rec.GivenUp, rec.OlderCopy = rec.Joined || ready, rec.GivenUp && !ready, rec.OlderCopy && !ready
+	if ready {
+		rec.EarlierNode = ""
+	}
 	rec.SetEtcdMember(l.GetEtcdMember())
 	switch a {
 	case homelabv1.Action_ACTION_CLEAN:

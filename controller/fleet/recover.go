@@ -225,7 +225,7 @@ func correctMembership(rec *records.Guest, g *spec.Guest, look *homelabv1.GuestL
 		return changed
 	}
 	if role := runningRole(look); g.IsMember() && !rec.Joined && fact.IsYes(c.Node(g.NodeName()).GetReady()) && role != "" {
-		rec.Joined, rec.OlderCopy, rec.Role, changed = true, false, role, true
+		rec.Joined, rec.OlderCopy, rec.EarlierNode, rec.Role, changed = true, false, "", role, true
 	}
 	return rec.SetEtcdMember(name) || changed
 }

@@ -155,7 +155,7 @@ func (f *finder) nodes() {
 	byNode := map[string]*GuestState{}
 	for i, g := range f.guests {
 		if g.Want.K3s != nil {
-			byNode[g.Want.NodeName()] = &f.guests[i]
+			byNode[g.Member.Node] = &f.guests[i]
 		}
 		if g.HasVIP {
 			f.add("address", g.Name, g.Want.NodeName(), true, "%s has %s, which is also k3s.endpoint.vip; choose one that DHCP does not give out, then: hlctl apply", g.Name, f.spec.K3s.VIP)

@@ -101,6 +101,9 @@ func (g *Guest) setIdentity() {
 	}
 }
 
+// HasJoined reports whether the guest's present VM has joined the cluster. The record of a deleted VM still says so.
+func (g *Guest) HasJoined() bool { return g.VM != nil && g.Record.Joined }
+
 // Adopted reports whether somebody else created the VM.
 func (g *Guest) Adopted() bool { return g.VM != nil && g.Owner.Ours && g.Owner.Generation == 0 }
 

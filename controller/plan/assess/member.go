@@ -80,6 +80,20 @@ func (g *Guest) Member() cluster.Guest {
 	}
 }
 
+// lastMember is Member, but with the Node name of an earlier VM while the cluster still has that VM's Node or member.
+// The names differ after a rename.
+func (st *State) lastMember(g *Guest) cluster.Guest {
+	m := g.Member()
+	last := m
+	if last.Node = g.Record.LastNode(); m.HoldsK3s || last.Node == "" || last.Node == m.Node || st.GuestOfNode(last.Node) != nil && st.GuestOfNode(last.Node).Name != g.Name {
+		return m
+	}
+	if node, member := st.Cluster.Held(last); node == nil && member.GetName() == "" {
+		return m
+	}
+	return last
+}
+
 // mayHoldK3s reports whether the guest's VM may be the machine that the cluster knows by its name. A VM that
 // does not exist or has no k3s data cannot be.
 func mayHoldK3s(g *Guest) bool {
@@ -106,7 +120,7 @@ func (st *State) Membership(g *Guest) (cluster.Membership, string) {
 	if s := st.Stray(g); s.Why != "" && st.Cluster.Lost == "" {
 		return cluster.Stray, s.Text(g.Name)
 	}
-	return st.Cluster.Membership(g.Member())
+	return st.Cluster.Membership(st.lastMember(g))
 }
 
 // Node returns the guest's Node, or nil.
@@ -134,7 +148,9 @@ func (st *State) HealthyVoter(g *Guest) bool {
 
 // IsGuest reports whether an etcd member has the name of a guest in the Spec.
 func (st *State) IsGuest(e *homelabv1.EtcdMember) bool {
-	return slices.ContainsFunc(st.Guests, func(g *Guest) bool { return k3s.EtcdMemberOf(e.GetName(), g.Want.NodeName()) })
+	return slices.ContainsFunc(st.Guests, func(g *Guest) bool {
+		return k3s.EtcdMemberOf(e.GetName(), g.Want.NodeName()) || k3s.EtcdMemberOf(e.GetName(), g.Record.LastNode())
+	})
 }
 
 // Leaving returns what the cluster loses when the guest leaves, and why it cannot afford that.
@@ -142,7 +158,7 @@ func (st *State) Leaving(g *Guest) (cluster.Leaving, block.Reason) {
 	if st.Spec.K3s == nil {
 		return cluster.Leaving{}, block.Reason{}
 	}
-	return st.Cluster.MayLeave(g.Member(), st.IsGuest)
+	return st.Cluster.MayLeave(st.lastMember(g), st.IsGuest)
 }
 
 // MemberRef identifies a guest's Node and etcd member, for their removal.
@@ -155,7 +171,7 @@ func (st *State) MemberRef(guest string) *homelabv1.MemberRef {
 	addresses := g.Addresses()
 	slices.Sort(addresses)
 	return &homelabv1.MemberRef{
-		Node: g.Want.NodeName(), NodeUid: l.Node.GetUid(), EtcdId: l.Member.GetId(), EtcdName: l.Member.GetName(),
+		Node: st.lastMember(g).Node, NodeUid: l.Node.GetUid(), EtcdId: l.Member.GetId(), EtcdName: l.Member.GetName(),
 		Addresses: slices.Compact(addresses), Needed: int32(l.Left.Needed()), //nolint:gosec // a count of members
 	}
 }

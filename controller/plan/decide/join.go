@@ -135,7 +135,7 @@ func join(p *planner, g *assess.Guest, stale *cluster.Leaving) Decision {
 		return d
 	}
 	switch state, why := p.Membership(g); {
-	case g.Record.Joined, state == cluster.Unhealthy, state == cluster.Healthy:
+	case g.HasJoined(), state == cluster.Unhealthy, state == cluster.Healthy:
 		d.Reason, d.Joining.Returns = readyAgain, true
 	case why != "":
 		d.Joining.Detail = ": " + why
@@ -218,7 +218,7 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Leaving, ok bool) {
 	v := cmp.Or(mayInstall(p, g), p.Cluster.MayJoin())
 	switch {
 	case v.Blocks():
-	case g.Record.Joined && stale == nil: // it only comes back, with its own settings
+	case g.HasJoined() && stale == nil: // it only comes back, with its own settings
 		v = refuseOtherVersion(p, g)
 	default:
 		v = mayJoin(p, g)
@@ -252,7 +252,7 @@ func mayInstall(p *planner, g *assess.Guest) block.Reason {
 	if g.Want.IsServer() {
 		f.Add(g.Host.ClockOff())
 	}
-	if !g.Record.Joined && g.Host != nil && g.Host.Obs != nil {
+	if !g.HasJoined() && g.Host != nil && g.Host.Obs != nil {
 		assess.CheckK3sFiles(p.State, g, &f)
 	}
 	return f.Reason()

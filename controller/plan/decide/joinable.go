@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
@@ -19,7 +20,18 @@ func mayJoin(p *planner, g *assess.Guest) block.Reason {
 	f.Add(refuseOtherVersion(p, g))
 	f.Add(refuseOtherSettings(p, g))
 	f.Add(refuseOldToken(p, g))
+	f.Add(refuseDeadStranger(p, g))
 	return f.Reason()
+}
+
+// refuseDeadStranger refuses a new server while a voter that belongs to no guest is down. etcd adds no member then.
+func refuseDeadStranger(p *planner, g *assess.Guest) block.Reason {
+	for _, e := range p.Cluster.Members {
+		if g.Want.IsServer() && e.GetName() != "" && !e.GetLearner() && fact.IsNo(e.GetHealthy()) && !p.IsGuest(e) {
+			return block.Refused(fmt.Sprintf("etcd takes no new server while its voter %s is down, which belongs to no guest of the Spec\nstart that machine, or see how to remove it: hlctl status", e.GetName()))
+		}
+	}
+	return block.Reason{}
 }
 
 // mayJoinExisting returns why no VM is created for a new member of the cluster in k3s.existing. Only the server's

@@ -122,12 +122,14 @@ func (w *World) create(h *Host, s *homelabv1.Step, how Outcome) error {
 		if r.UUID == uuid && r.Generation > 1 && r.ReadyAt.IsZero() {
 			failures = r.Failures + 1
 		}
+		before := r
 		r = records.Guest{
 			Name: g.Name, Host: h.Name, VMID: s.GetVmid(), UUID: uuid, Generation: s.GetGeneration(), MemoryBytes: r.MemoryBytes,
 			Image: g.Image, ImageSHA256: s.GetImageSha256(),
 			User: g.User, MACs: r.MACs,
-			Made: h.VMs[s.GetVmid()] == nil, Began: w.Now, Failures: failures, Holder: r.Holder, NodeName: g.NodeName(), Recreating: r.Recreating,
+			Made: h.VMs[s.GetVmid()] == nil, Began: w.Now, Failures: failures, Holder: r.Holder, Recreating: r.Recreating,
 		}
+		r.SetNodeName(g.NodeName(), before)
 		if g.K3s != nil {
 			r.Role = g.K3s.Role
 		}
@@ -308,7 +310,7 @@ func (w *World) change(h *Host, s *homelabv1.Step, how Outcome) error {
 			return err
 		}
 		if heard {
-			r.Joined, r.Role = true, vm.role()
+			r.Joined, r.EarlierNode, r.Role = true, "", vm.role()
 			w.equip(w.Members[w.nodeName(vm.Guest)], &r)
 			if r.ReadyAt.IsZero() {
 				r.ReadyAt = w.Now

@@ -85,7 +85,7 @@ func (w *World) Pass(d time.Duration) {
 		case !quorum:
 		case !m.Learner && w.up(m.VM):
 			r := w.recordOf(m.VM)
-			r.Joined, r.Role = true, m.VM.role()
+			r.Joined, r.EarlierNode, r.Role = true, "", m.VM.role()
 			w.Memory[r.Name] = r
 		case !m.Learner:
 		case w.up(m.VM):

@@ -64,6 +64,8 @@ type Guest struct {
 	NodeName string    `json:"nodeName,omitempty"`
 	Role     spec.Role `json:"role,omitempty"`
 	User     string    `json:"user,omitempty"`
+	// EarlierNode is the Node name of the VM before this one, if that differs. It stays until this VM has joined.
+	EarlierNode string `json:"earlierNode,omitempty"`
 	// Applied is the Spec's hardware when the VM was created or last changed. Found is the VM's hardware before it
 	// was recreated, so that manual settings from Proxmox survive. Both are nil if unknown.
 	Applied *homelabv1.Hardware `json:"applied,omitempty"`
@@ -152,6 +154,16 @@ func (r Guest) AsCreated(g *spec.Guest) *spec.Guest {
 		c.K3s = &m
 	}
 	return &c
+}
+
+// LastNode returns the name under which the guest was last in the cluster.
+func (r Guest) LastNode() string { return cmp.Or(r.EarlierNode, r.NodeName) }
+
+// SetNodeName records the Node name of a new VM. before is the record of the VM before it.
+func (r *Guest) SetNodeName(name string, before Guest) {
+	if r.NodeName, r.EarlierNode = name, before.LastNode(); r.EarlierNode == name || before.Role == "" {
+		r.EarlierNode = ""
+	}
 }
 
 // keepMembers is how many names EtcdMembers keeps.
