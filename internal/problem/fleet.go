@@ -8,6 +8,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/version"
 )
 
 var startController = onHost("its host", "to start it", "systemctl restart hl-controller")
@@ -23,7 +24,7 @@ func Unanswered(reason string, since time.Time) List {
 
 // OfClient returns the problem of an hlctl that has another version than its controller, if it has.
 func OfClient(client, controller string) List {
-	if client == controller {
+	if version.Same(client, controller) {
 		return nil
 	}
 	return List{{
@@ -64,7 +65,7 @@ func (j *judge) judgeFleet() {
 func (j *judge) versions() {
 	var others []string
 	for _, h := range j.status.GetHosts() {
-		if v := j.status.GetVersion(); v != "" && Answers(h) && h.GetVersion() != "" && h.GetVersion() != v {
+		if v := j.status.GetVersion(); v != "" && Answers(h) && h.GetVersion() != "" && !version.Same(h.GetVersion(), v) {
 			others = append(others, h.GetName()+" has "+h.GetVersion())
 		}
 	}

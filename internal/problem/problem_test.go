@@ -212,6 +212,12 @@ var states = []struct {
 		f.Guest(4).Policy, f.Guest(4).Power = "restart", homelabv1.Power_POWER_UNSPECIFIED
 	}, "", []string{"guest-hangs:k3s-4 critical: hlctl guests restart k3s-4"}},
 	{"an agent has another version", func(f *fleet) { f.Host(1).Version = "v0" }, "", []string{"versions-differ warning: hlctl hosts upgrade"}},
+	{"an agent spells the same commit in another way", func(f *fleet) {
+		f.Status.Version = "185ad63"
+		for _, h := range f.Status.GetHosts() {
+			h.Version = "v0.0.0-20260102030405-185ad63c0ffe"
+		}
+	}, "", nil},
 	{"while the hosts are upgraded", func(f *fleet) { f.Host(1).Version, f.Status.Paused = "v0", "upgrade" }, "Nothing is broken", []string{
 		"paused info intended: hlctl resume", "  versions-differ info intended",
 	}},
