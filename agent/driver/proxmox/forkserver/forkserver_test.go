@@ -36,6 +36,13 @@ sub run_cli_handler {
         print "it was there\n";
         exit 3;
     }
+    if (($ARGV[0] // '') eq 'end') {
+        open our $file, '>', $ARGV[1] or die;
+        print $file "buffered\n";
+        our $object = bless {};
+        eval 'sub DESTROY { print "destroyed\n" } END { print "ended\n"; $? = 4 } 1' or die;
+        exit;
+    }
     if (($ARGV[0] // '') eq 'draw') {
         print rand, "\n";
         exit;
@@ -200,6 +207,18 @@ func TestACommandFindsWhatAFreshProgramFinds(t *testing.T) {
 	}
 	if log.Len() > 0 {
 		t.Errorf("logged: %s", log.String())
+	}
+}
+
+func TestACommandEndsWithoutGlobalDestruction(t *testing.T) {
+	root := fakeHost(t)
+	file := filepath.Join(root, "file")
+	got := forked(t, server(t, root, &bytes.Buffer{}), "usr/sbin/qm", "", "end", file)
+	if got.stdout != "ended\n" || got.status.ExitStatus() != 4 {
+		t.Errorf("END blocks must run, and no DESTROY: %+v", got)
+	}
+	if text, err := os.ReadFile(file); string(text) != "buffered\n" {
+		t.Errorf("an open file has %q: %v", text, err)
 	}
 }
 

@@ -11,6 +11,14 @@ use warnings;
 use Getopt::Long ();
 use POSIX ();
 
+# A command ends without Perl's destruction of all that is loaded, as the workers of Proxmox do. This
+# block is the first, so it runs after those of the modules. An exec flushes all files, even if it fails.
+END {
+    my $code = $?;
+    { no warnings 'exec'; exec {'/'} '/' }
+    POSIX::_exit($code);
+}
+
 my ($idle, @watched) = splice @ARGV;
 my $watched = state(@watched);
 my @connections = connections();
