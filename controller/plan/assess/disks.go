@@ -126,7 +126,7 @@ func (ds Disks) Waiting() []string {
 
 // Missed reports whether the VM is on while data disks wait in the holder.
 func (ds Disks) Missed() bool {
-	return ds.g.VM != nil && ds.g.VM.GetPower() != homelabv1.Power_POWER_STOPPED && len(ds.Waiting()) > 0
+	return ds.g.VM != nil && ds.g.NotStopped() && len(ds.Waiting()) > 0
 }
 
 // Expected returns the slots of the data disks that the guest must not run without: all in the Spec for a

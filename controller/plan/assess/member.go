@@ -83,11 +83,15 @@ func (g *Guest) Member() cluster.Guest {
 // lastMember is Member, but with the Node name of an earlier VM while the cluster still has that VM's Node or member.
 // The names differ after a rename.
 func (st *State) lastMember(g *Guest) cluster.Guest {
-	m := g.Member()
-	last := m
-	if last.Node = g.Record.LastNode(); m.HoldsK3s || last.Node == "" || last.Node == m.Node || st.GuestOfNode(last.Node) != nil && st.GuestOfNode(last.Node).Name != g.Name {
+	m, name := g.Member(), g.Record.LastNode()
+	if m.HoldsK3s || name == "" || name == m.Node {
 		return m
 	}
+	if owner := st.GuestOfNode(name); owner != nil && owner.Name != g.Name {
+		return m
+	}
+	last := m
+	last.Node = name
 	if node, member := st.Cluster.Held(last); node == nil && member.GetName() == "" {
 		return m
 	}
