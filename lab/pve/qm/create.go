@@ -46,7 +46,7 @@ func (r *VMs) create(p schema.Params) error {
 	if err := r.checkDrives(p); err != nil {
 		return err
 	}
-	if err := PublicKeys(p); err != nil {
+	if err := checkKeys(p); err != nil {
 		return err
 	}
 	if err := r.WithLock(vmid, func() error { return r.reserve(vmid) }); err != nil {
@@ -154,8 +154,8 @@ func normalTags(v string) string {
 	return strings.Join(slices.Compact(tags), ";")
 }
 
-// PublicKeys refuses SSH keys that ssh-keygen would not read.
-func PublicKeys(p schema.Params) error {
+// checkKeys refuses SSH keys that ssh-keygen would not read.
+func checkKeys(p schema.Params) error {
 	keys, err := url.PathUnescape(p["sshkeys"])
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ func (r *VMs) set(p schema.Params) error {
 		return fail.With(2, "no options specified")
 	}
 	r.Reached("set begun")
-	if err := PublicKeys(p); err != nil {
+	if err := checkKeys(p); err != nil {
 		return err
 	}
 	cdromAlias(p)
