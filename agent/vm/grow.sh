@@ -1,6 +1,6 @@
 slot=$1
 disk=$(readlink -f "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-$slot") || exit 0
-test -e "$disk" || { echo "the guest does not show disk $slot" >&2; exit 1; }
+test -b "$disk" || { echo "the guest does not show disk $slot" >&2; exit 1; }
 # Without -v, the source of a btrfs subvolume is /dev/sda3[/root].
 findmnt -rnvo SOURCE,TARGET,FSTYPE | while read -r source target type; do
 	case $source in "$disk") ;; "$disk"[0-9]*)

@@ -22,6 +22,11 @@ func (device) ModTime() time.Time { return time.Time{} }
 func (device) IsDir() bool        { return false }
 func (device) Sys() any           { return nil }
 
+// blockDevice is the file information of a disk, which is an empty file in the tree.
+type blockDevice struct{ fs.FileInfo }
+
+func (d blockDevice) Mode() fs.FileMode { return fs.ModeDevice | d.FileInfo.Mode().Perm() }
+
 // interruptRead ends a read in progress on a pipe.
 func interruptRead(f *os.File) {
 	// Not every file can: a regular file never blocks anyway.

@@ -292,6 +292,9 @@ func (r *run) stat(ctx context.Context, name string, follow bool) (fs.FileInfo, 
 		if err != nil {
 			return nil, err
 		}
+		if real, err := r.view().Real(name); err == nil && strings.HasPrefix(real, "/dev/sd") {
+			return blockDevice{fi}, nil
+		}
 		return fi, nil
 	}
 	fi, err := r.view().Lstat(name)

@@ -96,6 +96,7 @@ func TestScripts(t *testing.T) {
 		{"mktemp and rm", "f=$(mktemp); test -f $f && rm $f && test ! -e $f && echo ok", "", "ok\n", 0},
 		{"syntax errors are 2", "if then", "", "", 2},
 		{"dev null", "echo x > /dev/null 2>&1; cat /dev/null; test -c /dev/null && echo dev", "", "dev\n", 0},
+		{"only a disk is a block device", "mkdir -p /dev; touch /dev/sdb /tmp/sdb; test -b /dev/sdb && test ! -b /tmp/sdb && echo disk", "", "disk\n", 0},
 		{"readlink and ln", "ln -s k3s /tmp/kubectl; readlink /tmp/kubectl; test -L /tmp/kubectl && echo link", "", "k3s\nlink\n", 0},
 		{"find", "mkdir -p /tmp/t/u; touch /tmp/t/u/x.tar; find /tmp/t -name '*.tar' -type f", "", "/tmp/t/u/x.tar\n", 0},
 	} {
