@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/space"
 )
@@ -188,7 +189,7 @@ func (r *resolver) fitsNowhere(g *guest) block.Reason {
 		if !g.mayGoTo(h) {
 			continue
 		}
-		if h.away.Blocks() && h.away.Kind != why.Kind {
+		if h.away.Kind == homelabv1.NoteKind_NOTE_KIND_SKIPPED {
 			why.Kind = h.away.Kind
 		}
 		switch {

@@ -88,6 +88,12 @@ func TestWhatIsChosenForANewFleet(t *testing.T) {
 				"to place it without that host: guests.server.hosts",
 		},
 		{
+			name: "a host that is off may fit later", text: "networks: {lan: {subnet: 192.0.2.0/24}}\nhosts: {pve1: {}, pve2: {enabled: false}, pve3: {}}\nguests:\n  web: {hosts: [pve1, pve2]}\n",
+			change: func(f *fleet) { f.Hosts["pve1"].Off = true },
+			said: "SKIPPED web: it fits on no host\n  pve1: host silent since 13:58 (4 min)\n  pve2 has enabled: false\n" +
+				"change guests.web in homelab.yaml:6, make room, or add a host; then hlctl plan",
+		},
+		{
 			name: "agents wait for a server", text: lan + "guests:\n  server: {hosts: [pve3], k3s: {role: server}}\n  worker: {k3s: {role: agent}}\n",
 			change: func(f *fleet) { f.Hosts["pve3"].Storages[0].Content = []string{"images"} },
 			said: "REFUSED server: it fits on no host\n  pve3: no storage has the content snippets (on it: pvesm set local --content images,snippets)\n" +
@@ -196,6 +202,18 @@ func TestAStatedValueThatNeverTookEffectIsNotKept(t *testing.T) {
 	f.written = f.parse(typo)
 	if sp, r := f.resolve(sevenLines); sp == nil || plan.SpecDigest(sp) != before {
 		t.Errorf("%s\n%s\n%+v", said(r), places(sp), sp.Guests["worker-1"])
+	}
+}
+
+func TestTheUserOfAnotherImageIsChosenOnce(t *testing.T) {
+	f := newFleet(t, 1)
+	f.apply(head + "guests:\n  web: {}\n")
+	const debian = head + "guests:\n  web: {image: debian-13}\n"
+	if r := f.apply(debian); !strings.Contains(fmt.Sprint(r.New), `"debian"`) {
+		t.Errorf("the first apply chooses %v", r.New)
+	}
+	if r := f.apply(debian); !r.Settled() || f.last.Guests["web"].User != "debian" {
+		t.Errorf("the second apply chooses %v, and the user is %s", r.New, f.last.Guests["web"].User)
 	}
 }
 
