@@ -60,15 +60,39 @@ func (p *parser) defaults(top *mapping) guestEntry {
 	return base
 }
 
-// guest reads one guest on top of the defaults.
+// guest adds one guest to the Spec. base holds the defaults.
 func (p *parser) guest(e entry, path string, base guestEntry) {
-	g := *base.guest
-	m := p.mapping(e.value, path)
-	m.known = make([]string, 0, len(keysBelow["guests.*"])/2)
-	g.Name, g.Own = e.key.Value, make(map[string]bool, len(m.order))
-	g.SSHKeys, g.KeyFiles = slices.Clone(g.SSHKeys), slices.Clone(g.KeyFiles)
+	var one guestEntry
+	before := p.remarks()
+	if own, ok := differences(e.value, p.model.node); ok {
+		one = p.copyGuest(e, path, p.model, own)
+	} else {
+		one = p.readGuest(e, path, base)
+	}
+	if p.remarks() == before {
+		p.model = one
+	}
+	p.spec.Guests[e.key.Value], p.guests = one.guest, append(p.guests, one)
+}
+
+// inheritedBy returns a copy for the guest of another entry.
+func (e guestEntry) inheritedBy(other entry, path string) guestEntry {
+	g := *e.guest
+	g.Name, g.SSHKeys, g.KeyFiles, g.DataDisks = other.key.Value, slices.Clone(g.SSHKeys), slices.Clone(g.KeyFiles), slices.Clone(g.DataDisks)
 	g.NICs, g.Tags, g.Verify = slices.Clone(g.NICs), slices.Clone(g.Tags), slices.Clone(g.Verify)
-	one := guestEntry{guest: &g, key: e.key, path: path, node: e.value, defaults: base.node, cloudInit: base.cloudInit, hosts: base.hosts}
+	if g.K3s != nil {
+		g.K3s = new(*g.K3s)
+	}
+	e.guest, e.key, e.path, e.node = &g, other.key, path, other.value
+	return e
+}
+
+// readGuest reads one guest on top of the defaults.
+func (p *parser) readGuest(e entry, path string, base guestEntry) guestEntry {
+	one := base.inheritedBy(e, path)
+	g, m := one.guest, p.mapping(e.value, path)
+	m.known = make([]string, 0, len(keysBelow["guests.*"])/2)
+	one.defaults, g.Own = base.node, make(map[string]bool, len(m.order))
 	for _, key := range m.order {
 		g.Own[key] = true
 	}
@@ -82,7 +106,7 @@ func (p *parser) guest(e entry, path string, base guestEntry) {
 		g.VMID = v
 	}
 	p.shared(m, &one)
-	p.dataDisks(m, &g, one.cloudInit.config)
+	p.dataDisks(m, g, one.cloudInit.config)
 	g.PCI, g.USB = p.devices(m, pciBus), p.devices(m, usbBus)
 	if n := m.value("k3s"); n != nil {
 		g.K3s = p.member(n, m.at("k3s"))
@@ -101,8 +125,7 @@ func (p *parser) guest(e entry, path string, base guestEntry) {
 			m.missing(e.key, need, "")
 		}
 	}
-	p.spec.Guests[g.Name] = &g
-	p.guests = append(p.guests, one)
+	return one
 }
 
 var (

@@ -58,6 +58,7 @@ type parser struct {
 	*reader
 	spec       *Spec
 	guests     []guestEntry          // in file order
+	model      guestEntry            // the last guest without faults or warnings, which the next may be a copy of
 	nodes      map[string]*yaml.Node // YAML node by path, for the checks across items
 	fitted     map[userData]*Guest   // the first guest with each cloudInit and login user
 	publicKeys map[string][]string   // the entries of sshKeys that were found valid, with their keys

@@ -36,6 +36,9 @@ func (r *reader) allFaults() Faults {
 	return slices.Compact(all)
 }
 
+// remarks counts the faults and warnings so far.
+func (r *reader) remarks() int { return len(r.faults) + len(r.absent) + len(r.warnings) }
+
 func (r *reader) fault(n *yaml.Node, path, format string, args ...any) {
 	r.faults = append(r.faults, r.newFault(n, path, format, args...))
 }
