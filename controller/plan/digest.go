@@ -6,6 +6,8 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"net/netip"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -65,12 +67,32 @@ func SpecDigest(sp *spec.Spec) string {
 	h := sha256.New()
 	encoder := json.NewEncoder(h)
 	err := encoder.Encode(&s)
-	for _, name := range sp.GuestNames() { // one by one, because the encoder buffers a whole value
-		err = cmp.Or(err, encoder.Encode(sp.Guests[name]))
+	var line []byte
+	var rest, before spec.Guest
+	var restDigest [sha256.Size]byte
+	for _, name := range sp.GuestNames() {
+		line, rest = appendPlace(line[:0], sp.Guests[name])
+		if !reflect.DeepEqual(&rest, &before) { // many guests differ only in their places, and comparing is faster than encoding
+			text, restErr := json.Marshal(&rest)
+			before, restDigest, err = rest, sha256.Sum256(text), cmp.Or(err, restErr)
+		}
+		h.Write(append(line, restDigest[:]...))
 	}
 	if err != nil {
 		// A parsed Spec always encodes. For any other, the error's text still gives a stable digest.
 		fmt.Fprint(h, err)
 	}
 	return hex.EncodeToString(h.Sum(nil))
+}
+
+// appendPlace appends the fields that tell a guest from others of its kind, and returns the guest without them.
+func appendPlace(line []byte, g *spec.Guest) (_ []byte, rest spec.Guest) {
+	line = fmt.Appendf(line, "%s\x00%s\x00%s\x00%d\x00", g.Name, g.Was, g.Host, g.VMID)
+	rest = *g
+	rest.Name, rest.Was, rest.Host, rest.VMID, rest.NICs = "", "", "", 0, slices.Clone(g.NICs)
+	for i, nic := range g.NICs {
+		line = append(append(nic.Address.AppendTo(line), nic.MAC...), 0)
+		rest.NICs[i].Address, rest.NICs[i].MAC = netip.Prefix{}, ""
+	}
+	return line, rest
 }
