@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/inventory"
-	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/spec"
@@ -31,12 +32,19 @@ type guest struct {
 // earlier is what shows the values that a guest has. Each field may be empty.
 type earlier struct {
 	guest    *spec.Guest // in the last Spec
-	record   records.Guest
+	record   record
 	vm       *homelabv1.VirtualMachine
 	vmHost   string
 	hardware *homelabv1.Hardware // of the VM, or as it was last applied
 	holder   inventory.Place     // the VM that keeps its data disks
 	host     string
+}
+
+// record is the part of a records.Guest that choices depend on.
+type record struct {
+	Host, UUID, Image, User, SSHKeys string
+	Applied                          *homelabv1.Hardware
+	Recreating                       bool
 }
 
 // exists reports whether the guest has or may have a VM. Such a guest is never left out, because it would count as dropped.
@@ -49,33 +57,46 @@ func (g *guest) chose(key, value, reason string) {
 // findGuests orders the guests, and finds what each has.
 func (r *resolver) findGuests() {
 	r.findKeptDisks()
-	all := make([]guest, 0, len(r.Spec.Guests))
-	for name, stated := range r.Spec.Guests {
-		all = append(all, guest{Guest: *stated, open: r.open.Guests[name]})
-		g := &all[len(all)-1]
-		g.entry, g.number, _ = spec.Numbered(name)
-		if g.earlier = r.earlierOf(g, name); g.Was != "" && !g.earlier.exists() && !r.OfOthers[g.Was] {
+	ordered := inOrder(r.Spec.Guests)
+	all := make([]guest, len(ordered))
+	r.guests = make([]*guest, len(all))
+	for i, stated := range ordered {
+		g := &all[i]
+		g.Guest, g.open, g.entry, g.number = *stated.Guest, r.open.Guests[stated.Name], stated.entry, stated.number
+		if g.earlier = r.earlierOf(g, g.Name); g.Was != "" && !g.earlier.exists() && !r.OfOthers[g.Was] {
 			if renamed := r.earlierOf(g, g.Was); renamed.host != "" {
 				g.earlier = renamed
 			}
 		}
-		r.guests = append(r.guests, g)
-	}
-	rank := func(g *guest) int {
-		if g.IsServer() {
-			return 0
-		}
-		return 1
-	}
-	slices.SortFunc(r.guests, func(a, b *guest) int {
-		return cmp.Or(rank(a)-rank(b), cmp.Compare(a.entry, b.entry), a.number-b.number)
-	})
-	for _, g := range r.guests {
+		r.guests[i] = g
 		if h := r.hostsBy[cmp.Or(g.earlier.vmHost, g.earlier.record.Host)]; h != nil && g.earlier.hardware != nil {
 			h.had = append(h.had, g)
 		}
 	}
 	r.askAboutUnseenVMs()
+}
+
+// ranked is a guest of the Spec with what decides its turn.
+type ranked struct {
+	*spec.Guest
+	entry        string
+	rank, number int
+}
+
+// inOrder returns the servers first, and then the guests in the natural order of their names.
+func inOrder(guests map[string]*spec.Guest) []ranked {
+	all := make([]ranked, 0, len(guests))
+	for name, g := range guests {
+		one := ranked{Guest: g, rank: 1}
+		if one.entry, one.number, _ = spec.Numbered(name); g.IsServer() {
+			one.rank = 0
+		}
+		all = append(all, one)
+	}
+	slices.SortFunc(all, func(a, b ranked) int {
+		return cmp.Or(a.rank-b.rank, strings.Compare(a.entry, b.entry), a.number-b.number)
+	})
+	return all
 }
 
 // findKeptDisks notes where the newest old system disk of each guest is. An undo needs the guest on that host.
@@ -118,7 +139,10 @@ func (r *resolver) askAboutUnseenVMs() {
 
 // earlierOf returns what a guest has under a name.
 func (r *resolver) earlierOf(g *guest, name string) earlier {
-	e := earlier{guest: r.Last.Guests[name], record: r.Records[name]}
+	e := earlier{guest: r.Last.Guests[name]}
+	if rec, ok := r.Records[name]; ok {
+		e.record = record{rec.Host, rec.UUID, rec.Image, rec.User, rec.Inside[change.SSHKeys], rec.Applied, rec.Recreating}
+	}
 	here := func(places []inventory.Place) (found inventory.Place) {
 		for _, p := range places {
 			if h := r.hostsBy[p.Host]; h != nil && !h.removed && (found.VM == nil || p.Host == e.record.Host) {

@@ -131,6 +131,14 @@ func (g *guest) mayGoTo(h *host) bool {
 // candidates returns the best host on which a guest fits, and the host with the fewest servers among those that may fit
 // later. Either may be nil.
 func (r *resolver) candidates(g *guest) (best, away *host) {
+	fits := func(h *host) bool { return len(r.lacks(h, g)) == 0 }
+	if best, away = r.bestHost(g, func(*host) bool { return true }); best == nil || fits(best) { // it usually does, and checking is slow
+		return best, away
+	}
+	return r.bestHost(g, fits)
+}
+
+func (r *resolver) bestHost(g *guest, fits func(*host) bool) (best, away *host) {
 	server := g.IsServer()
 	for _, h := range r.hosts {
 		switch {
@@ -139,7 +147,7 @@ func (r *resolver) candidates(g *guest) (best, away *host) {
 			if !h.removed && h.Want.Enabled && (away == nil || h.servers < away.servers) {
 				away = h
 			}
-		case g.Memory.Bytes <= h.free && len(r.lacks(h, g)) == 0:
+		case g.Memory.Bytes <= h.free && fits(h):
 			best = h
 		}
 	}

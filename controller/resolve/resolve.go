@@ -87,7 +87,7 @@ type resolver struct {
 	hosts    []*host // by name
 	hostsBy  map[string]*host
 	networks map[string]*spec.Network
-	guests   []*guest          // servers first, then in the natural order of their names
+	guests   []*guest          // see inOrder
 	keptOn   map[string]string // the host with a guest's old system disk
 	result   Result
 }

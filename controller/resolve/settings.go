@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -49,7 +48,7 @@ func (g *guest) hadKeys() []string {
 	if last := g.earlier.guest; last != nil {
 		return last.SSHKeys
 	}
-	return strings.FieldsFunc(strings.ReplaceAll("\n"+g.earlier.record.Inside[change.SSHKeys], "\n?", "\n"), func(r rune) bool { return r == '\n' })
+	return strings.FieldsFunc(strings.ReplaceAll("\n"+g.earlier.record.SSHKeys, "\n?", "\n"), func(r rune) bool { return r == '\n' })
 }
 
 // keyNames names public keys by their comments, or else by their types.
