@@ -19,7 +19,11 @@ import (
 func guestStatuses(st *assess.State, w fleet.State) []*controllerv1.GuestStatus {
 	var list []*controllerv1.GuestStatus
 	for _, g := range st.Survey() {
-		list = append(list, guestStatus(g, w.Guests[g.Name]))
+		s := guestStatus(g, w.Guests[g.Name])
+		for _, at := range st.OldVMs(g.Name) {
+			s.OldVms = append(s.OldVms, &controllerv1.OldVm{Host: at.Host, Vmid: at.VM.GetVmid()})
+		}
+		list = append(list, s)
 	}
 	return list
 }
@@ -32,7 +36,7 @@ func withUnplaced(list []*controllerv1.GuestStatus, written, complete *spec.Spec
 	for name, g := range written.Guests {
 		if complete.Guests[name] == nil {
 			list = append(list, &controllerv1.GuestStatus{
-				Name: name, Role: fleet.ProtoRole(g), Power: homelabv1.Power_POWER_ABSENT, Health: controllerv1.Health_HEALTH_UNKNOWN, Reason: "it has no host or address yet",
+				Name: name, Role: fleet.ProtoRole(g), Power: homelabv1.Power_POWER_ABSENT, Health: controllerv1.Health_HEALTH_UNKNOWN, Reason: assess.Absence,
 			})
 		}
 	}

@@ -2,6 +2,7 @@ package problem
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -23,6 +24,10 @@ func (j *judge) judgeGuests() {
 		}
 		if g.GetOutdated() {
 			outdated++
+		}
+		for _, old := range g.GetOldVms() {
+			j.add(OldVM, guestSubject(g), hlctl("to see how to retire it", "plan"), "%s still has the old VM of %s", old.GetHost(), g.GetName()).Detail =
+				fmt.Sprintf("VM %d has the same address, and must not run", old.GetVmid())
 		}
 		unmounted := j.unmounted(g)
 		if g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {

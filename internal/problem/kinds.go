@@ -39,6 +39,7 @@ const (
 	GuestHangs      Kind = "guest-hangs"
 	GuestAbsent     Kind = "guest-absent"
 	GuestConflict   Kind = "guest-conflict"
+	OldVM           Kind = "old-vm"
 	GuestParked     Kind = "guest-parked"
 	GuestUnknown    Kind = "guest-unknown"
 	GuestStarting   Kind = "guest-starting"
@@ -157,6 +158,7 @@ var Kinds = []KindInfo{
 	{GuestHangs, CheckGuests, TopicGuest, Critical, 0, "The VM runs, but does not answer, or does not finish its boot", "`hlctl apply`"},
 	{GuestAbsent, CheckGuests, TopicGuest, Critical, 0, "The guest has no complete VM. Only a warning if it never had one; intended after `hlctl destroy` or `guests delete`", "`hlctl apply`"},
 	{GuestConflict, CheckGuests, TopicGuest, Critical, 0, "Another VM has its name or VMID, or its own VM is elsewhere or exists twice", "`hlctl plan` names the choices"},
+	{OldVM, CheckGuests, "", Warning, shortly, "A removed host is on again, and still has the guest's earlier VM. If that runs, two machines share one address", "`hlctl plan` shows how to stop it, and to retire or destroy it"},
 	{GuestParked, CheckGuests, TopicGuest, Critical, 0, "Three recreations did not help, so there is no further one", "`hlctl why NAME`, correct the cause, `hlctl resume NAME`"},
 	{GuestUnknown, CheckGuests, TopicGuest, Warning, later, "The guest cannot be checked, usually because of the problem above it", "that of its cause, or `hlctl plan`"},
 	{GuestStarting, CheckGuests, TopicGuest, Info, 0, "The guest boots, or Proxmox runs a task on it", "wait, or `hlctl apply` waits for it"},

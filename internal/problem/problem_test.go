@@ -59,6 +59,9 @@ var states = []struct {
 	{"a dead host has its guest and the quorum below it", func(f *fleet) { f.HostOff(2) }, "pve2 is silent", []string{
 		"host-silent:pve2 critical: hlctl hosts", "  guest-unknown:k3s-2 warning", "    quorum-at-risk warning",
 	}},
+	{"a removed host is on again", func(f *fleet) { f.Guest(4).OldVms = []*controllerv1.OldVm{{Host: "pve9", Vmid: 204}} }, "pve9 still has the old VM of k3s-4", []string{
+		"old-vm:k3s-4 warning: hlctl plan",
+	}},
 	{"a firewall hides an agent", func(f *fleet) { f.HostOff(5); f.Host(5).WebAnswers = true }, "", []string{
 		"host-silent:pve5 critical: hl-agent ports", "  guest-unknown:k3s-5 warning",
 	}},

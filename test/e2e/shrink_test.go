@@ -124,6 +124,7 @@ func (l *lab) replaceHostOf(spec, server, worker string) {
 	l.online(time.Minute, host)
 	l.mustTell(l.mustDo(0, "apply", "-f", spec, "--prune"), "VM "+old[0].vmid+" on "+host+" is its old VM", "VM "+old[1].vmid+" on "+host+" is its old VM")
 	l.mustChangeNothing(spec)
+	l.mustSay(l.hlctl("status"), 0, host+" still has the old VM of "+server, host+" still has the old VM of "+worker)
 	if now := l.etcdIDs(); !maps.Equal(now, ids) || !slices.Contains(l.confs(), old[0]) || !slices.Contains(l.confs(), old[1]) {
 		l.t.Errorf("the members were %v, and are %v; the VMs are %v", ids, now, l.confs())
 	}

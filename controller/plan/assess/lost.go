@@ -47,3 +47,8 @@ func findLost(st *State, g *Guest) {
 func (st *State) LostClaims(g *Guest) (claims []string, known bool) {
 	return st.localClaims(g, cmp.Or(g.Lost.Record.LastNode(), g.Want.NodeName()), g.Lost.UUID)
 }
+
+// OldVMs returns the replaced VMs of a guest whose hosts are on. Proxmox may start them with the address of their successor.
+func (st *State) OldVMs(guest string) []inventory.Place {
+	return slices.DeleteFunc(slices.Clone(st.Fleet.Lost[guest]), func(p inventory.Place) bool { return !p.Owner.Replaced || !st.Fleet.Runs(p) })
+}

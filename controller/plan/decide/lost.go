@@ -93,14 +93,13 @@ func deleteLost(p *planner, g *assess.Guest, cause Cause, reason string) block.R
 	return v
 }
 
-// noteReplaced warns of replaced VMs on hosts that are on. Proxmox may start them with the address of their successor.
+// noteReplaced warns of replaced VMs on hosts that are on.
 func noteReplaced(p *planner) {
-	for name, places := range p.Fleet.Lost {
-		for _, at := range places {
-			if vmid := at.VM.GetVmid(); at.Owner.Replaced && p.Fleet.Runs(at) {
-				p.noteOn(name, at.Host, block.Warning(fmt.Sprintf("VM %d on %s is its old VM, with the same address, and must not run\nthere: qm stop %[1]d; to destroy it: qm destroy %[1]d\n%[3]s",
-					vmid, at.Host, assess.RetireAdvice("it", strconv.Itoa(int(vmid)), name))))
-			}
+	for name := range p.Fleet.Lost {
+		for _, at := range p.OldVMs(name) {
+			vmid := at.VM.GetVmid()
+			p.noteOn(name, at.Host, block.Warning(fmt.Sprintf("VM %d on %s is its old VM, with the same address, and must not run\nthere: qm stop %[1]d; to destroy it: qm destroy %[1]d\n%[3]s",
+				vmid, at.Host, assess.RetireAdvice("it", strconv.Itoa(int(vmid)), name))))
 		}
 	}
 }
