@@ -31,6 +31,7 @@ type guest struct {
 
 // earlier is what shows the values that a guest has. Each field may be empty.
 type earlier struct {
+	name     string      // the guest's own, or the one in was
 	guest    *spec.Guest // in the last Spec
 	record   record
 	vm       *homelabv1.VirtualMachine
@@ -139,7 +140,7 @@ func (r *resolver) askAboutUnseenVMs() {
 
 // earlierOf returns what a guest has under a name.
 func (r *resolver) earlierOf(g *guest, name string) earlier {
-	e := earlier{guest: r.Last.Guests[name]}
+	e := earlier{name: name, guest: r.Last.Guests[name]}
 	if rec, ok := r.Records[name]; ok {
 		e.record = record{rec.Host, rec.UUID, rec.Image, rec.User, rec.Inside[change.SSHKeys], rec.Applied, rec.Recreating}
 	}

@@ -118,6 +118,7 @@ func Resolve(in Input) Result {
 	r.holdBackAgents()
 	r.chooseVMIDs()
 	r.chooseVersion()
+	r.rememberLeftDisks()
 	r.finish()
 	if len(r.result.Questions.all) > 0 {
 		return Result{Questions: r.result.Questions}

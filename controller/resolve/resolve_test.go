@@ -305,14 +305,60 @@ func TestADataDiskKeepsItsSlot(t *testing.T) {
 		f := newFleet(t, 1)
 		f.apply(head + "guests:\n  db: {dataDisks: [" + c.before + "]}\n")
 		sp, r := f.resolve(head + "guests:\n  db: {dataDisks: [" + c.after + "]}\n")
-		var slots []string
-		if sp != nil {
-			for _, d := range sp.Guests["db"].DataDisks {
-				slots = append(slots, d.Slot)
-			}
-		}
-		if got := strings.Join(slots, " "); got != c.want || (c.want == "") != strings.Contains(said(r), "it is not clear which data disk of db is which") {
+		if got := slotsOf(sp, "db"); got != c.want || (c.want == "") != strings.Contains(said(r), "it is not clear which data disk of db is which") {
 			t.Errorf("%s to %s: %s %s", c.before, c.after, got, said(r))
 		}
 	}
+}
+
+func TestADataDiskThatLeftIsRecognisedByItsMount(t *testing.T) {
+	const (
+		data  = "{size: 4G, mount: /data}"
+		logs  = "{size: 4G, mount: /logs}"
+		grown = "{size: 8G, mount: /data}"
+	)
+	db := func(count int, disks ...string) string {
+		return fmt.Sprintf("  db: {count: %d, keep: 0, dataDisks: [%s]}\n", count, strings.Join(disks, ", "))
+	}
+	old := strings.NewReplacer("db:", "old:").Replace
+	for _, c := range []struct {
+		name    string
+		applied []string
+		lost    bool
+		then    string
+		want    string // the slots of db-2; empty for a question
+	}{
+		{name: "the others grew meanwhile", applied: []string{db(2, data), db(1, data), db(1, grown, logs)}, then: db(2, logs, grown), want: "scsi2 scsi1"},
+		{name: "equal sizes", applied: []string{db(2, data, logs), db(1, data, logs), db(1, data, logs)}, then: db(2, logs, data), want: "scsi2 scsi1"},
+		{name: "the guest left the Spec", applied: []string{db(2, data, logs), "  web: {}\n", "  web: {}\n"}, then: db(2, logs, data), want: "scsi2 scsi1"},
+		{name: "only the disk left", applied: []string{db(2, data), db(2), db(2)}, then: db(2, grown), want: "scsi1"},
+		{name: "another folder gets another disk", applied: []string{db(2, data), db(2)}, then: db(2, logs), want: "scsi2"},
+		{name: "a rename meanwhile", applied: []string{old(db(2, data, logs)), old(db(1, data, logs))}, then: strings.Replace(db(2, logs, data), "count", "was: old, count", 1), want: "scsi2 scsi1"},
+		{name: "lost records", applied: []string{db(2, data), db(1, data)}, lost: true, then: db(2, data), want: "scsi1"},
+		{name: "lost records and two candidates", applied: []string{db(2, data), db(1, data)}, lost: true, then: db(2, grown, logs)},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := newFleet(t, 1)
+			for _, guests := range c.applied {
+				f.apply(head + "hosts: {pve1: {}}\nguests:\n" + guests)
+			}
+			if c.lost {
+				f.loseRecords()
+			}
+			sp, r := f.resolve(head + "hosts: {pve1: {}}\nguests:\n" + c.then)
+			if got := slotsOf(sp, "db-2"); got != c.want || (c.want == "") != strings.Contains(said(r), "it is not clear which data disk of db-2 is which") {
+				t.Errorf("%s %s", got, said(r))
+			}
+		})
+	}
+}
+
+func slotsOf(sp *spec.Spec, guest string) string {
+	var slots []string
+	if sp != nil {
+		for _, d := range sp.Guests[guest].DataDisks {
+			slots = append(slots, d.Slot)
+		}
+	}
+	return strings.Join(slots, " ")
 }

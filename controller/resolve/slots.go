@@ -2,10 +2,12 @@ package resolve
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -24,7 +26,7 @@ func (r *resolver) chooseSlots(g *guest) {
 		return
 	}
 	g.choice.Slots = make([]string, len(g.DataDisks))
-	had, held := g.hadDisks()
+	had, held := r.hadDisks(g)
 	had = slices.DeleteFunc(had, func(d spec.DataDisk) bool { return used[d.Slot] })
 	held = slices.DeleteFunc(held, func(d spec.DataDisk) bool { return used[d.Slot] })
 	for _, d := range slices.Concat(had, held) {
@@ -35,17 +37,20 @@ func (r *resolver) chooseSlots(g *guest) {
 	}
 	sameMount := func(a, b spec.DataDisk) bool { return a.Mount != "" && a.Mount == b.Mount }
 	sameSize := func(a, b spec.DataDisk) bool { return (a.Size+spec.GiB-1)/spec.GiB == (b.Size+spec.GiB-1)/spec.GiB }
+	mayReturn := func(a, b spec.DataDisk) bool { return sameSize(a, b) && (a.Mount == "" || b.Mount == "") }
+	all := slices.Concat(had, held)
 	open, had = g.match(open, had, sameMount)
+	open, held = g.match(open, held, sameMount)
 	open, had = g.match(open, had, sameSize)
-	open, held = g.match(open, held, sameSize)
+	open, held = g.match(open, held, mayReturn)
 	switch unclear := slices.ContainsFunc(open, func(i int) bool {
-		return slices.ContainsFunc(held, func(d spec.DataDisk) bool { return sameSize(g.DataDisks[i], d) })
+		return slices.ContainsFunc(held, func(d spec.DataDisk) bool { return mayReturn(g.DataDisks[i], d) }) || r.mayHaveGrown(g, g.DataDisks[i], all)
 	}); {
 	case len(open) == 1 && len(had) == 1: // its size or its mount has changed
 		g.choice.Slots[open[0]] = had[0].Slot
 		return
 	case len(open) > 0 && len(had) > 0 || unclear:
-		r.askForSlots(g, slices.Concat(had, held))
+		r.askForSlots(g, all)
 	}
 	next := 1
 	for _, i := range open {
@@ -57,25 +62,81 @@ func (r *resolver) chooseSlots(g *guest) {
 	}
 }
 
-// hadDisks returns the data disks that the guest has, and those that a holder VM keeps for it.
-func (g *guest) hadDisks() (had, held []spec.DataDisk) {
+// mayHaveGrown reports whether a disk with a mount may be a smaller one whose mount is forgotten.
+func (r *resolver) mayHaveGrown(g *guest, d spec.DataDisk, earlier []spec.DataDisk) bool {
+	mounts := r.mountsOf(g.earlier.name)
+	return d.Mount != "" && slices.ContainsFunc(earlier, func(e spec.DataDisk) bool {
+		_, known := mounts[e.Slot]
+		return !known && e.Size < d.Size
+	})
+}
+
+// mountsOf returns the mounts that the data disks of a guest had last, by slot, as far as they are known.
+func (r *resolver) mountsOf(name string) map[string]string {
+	mounts := clone(r.Records[name].Mounts)
+	maps.Copy(mounts, r.Last.LeftDisks[name])
+	if last := r.Last.Guests[name]; last != nil {
+		for _, d := range last.DataDisks {
+			mounts[d.Slot] = d.Mount
+		}
+	}
+	return mounts
+}
+
+// hadDisks returns the data disks that the guest has, and those that left it or are about to.
+func (r *resolver) hadDisks(g *guest) (had, held []spec.DataDisk) {
+	e, mounts := g.earlier, r.mountsOf(g.earlier.name)
 	add := func(to []spec.DataDisk, disks []*homelabv1.Disk) []spec.DataDisk {
 		for _, d := range disks {
-			if strings.HasPrefix(d.GetSlot(), "scsi") && !slices.ContainsFunc(had, func(h spec.DataDisk) bool { return h.Slot == d.GetSlot() }) {
-				to = append(to, spec.DataDisk{Slot: d.GetSlot(), Size: d.GetSizeBytes()})
+			if slot := d.GetSlot(); strings.HasPrefix(slot, "scsi") && !slices.ContainsFunc(slices.Concat(had, to), func(h spec.DataDisk) bool { return h.Slot == slot }) {
+				to = append(to, spec.DataDisk{Slot: slot, Size: d.GetSizeBytes(), Mount: mounts[slot]})
 			}
 		}
 		return to
 	}
-	if last := g.earlier.guest; last != nil {
-		had = slices.Clone(last.DataDisks)
+	if e.guest != nil {
+		had = slices.Clone(e.guest.DataDisks)
 	} else {
-		had = add(nil, g.earlier.hardware.GetDataDisks())
+		had = add(nil, e.hardware.GetDataDisks())
 	}
-	if held = add(nil, g.earlier.holder.VM.GetDisks()); g.earlier.guest == nil && g.earlier.vm == nil {
+	leaving := slices.DeleteFunc(slices.Clone(e.hardware.GetDataDisks()), func(d *homelabv1.Disk) bool {
+		_, left := r.Last.LeftDisks[e.name][d.GetSlot()]
+		return !left
+	})
+	if held = add(add(nil, e.holder.VM.GetDisks()), leaving); e.guest == nil && e.vm == nil {
 		return append(had, held...), nil // the guest returns as a whole
 	}
 	return had, held
+}
+
+// rememberLeftDisks keeps the mounts of the data disks that the Spec no longer has, while a VM may have such a disk.
+func (r *resolver) rememberLeftDisks() {
+	left := spec.LeftDisks{}
+	for name, last := range r.Last.Guests {
+		if len(last.DataDisks) > 0 {
+			left[name] = r.mountsOf(name)
+		}
+	}
+	for name := range r.Last.LeftDisks {
+		left[name] = r.mountsOf(name)
+	}
+	maps.DeleteFunc(left, func(name string, _ map[string]string) bool {
+		return len(r.fleet.Unseen)+len(r.fleet.Ours[name])+len(r.fleet.Ours[assess.HolderName(name)]) == 0
+	})
+	for _, g := range r.guests {
+		if g.waits.Blocks() || left[g.earlier.name] == nil {
+			continue
+		}
+		left[g.Name] = clone(left[g.earlier.name])
+		for i, d := range g.DataDisks {
+			if d.Slot == "" {
+				d.Slot = g.choice.Slots[i]
+			}
+			delete(left[g.Name], d.Slot)
+		}
+	}
+	maps.DeleteFunc(left, func(_ string, mounts map[string]string) bool { return len(mounts) == 0 })
+	r.result.Choices.LeftDisks = left
 }
 
 // match gives open disks the slots of earlier disks that are the same, and returns the rest of both. Several equal disks
@@ -103,6 +164,6 @@ func (r *resolver) askForSlots(g *guest, had []spec.DataDisk) {
 		disks[i] = strings.TrimSpace(fmt.Sprintf("%s %s %s", d.Slot, spec.FormatSize(d.Size), d.Mount))
 	}
 	line, _ := r.Spec.Line("guests." + g.Name + ".dataDisks")
-	r.ask(fmt.Sprintf("it is not clear which data disk of %s is which; it has %s\n  write a slot for each of its dataDisks in %s:%d",
+	r.ask(fmt.Sprintf("it is not clear which data disk of %s is which; it has %s\n  write its dataDisks under guests.%[1]s, each with its slot, in %[3]s:%d",
 		g.Name, strings.Join(disks, ", "), r.Spec.File, line), "")
 }

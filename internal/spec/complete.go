@@ -20,7 +20,12 @@ type Choices struct {
 	Images     map[string]ImageChoice   `json:"images,omitempty"`
 	// Guests has every guest of the complete Spec. One that is missing here has no place yet, and is left out.
 	Guests map[string]GuestChoice `json:"guests,omitempty"`
+	// LeftDisks is not written into the Spec. With it, a data disk that returns gets its slot again.
+	LeftDisks LeftDisks `json:"leftDisks,omitempty"`
 }
+
+// LeftDisks holds the mounts of the data disks that left the Spec, by guest and slot. A disk without a mount has "".
+type LeftDisks map[string]map[string]string
 
 // NetworkChoice holds the open keys of a network.
 type NetworkChoice struct {
@@ -102,7 +107,7 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 		setText(inner(root, "k3s"), "version", c.K3sVersion)
 	}
 	p := newParser(s.File, root)
-	p.complete, p.open.Counts = true, s.counts()
+	p.complete, p.open.Counts, p.spec.LeftDisks = true, s.counts(), c.LeftDisks
 	return p.parse()
 }
 

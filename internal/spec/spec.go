@@ -42,6 +42,8 @@ type Spec struct {
 
 	// Open is nil if the Spec is complete. Otherwise it is short, and only Complete makes it a Spec that can be planned.
 	Open *Open `json:"-"`
+	// LeftDisks comes from the choices that completed the Spec, for the next ones.
+	LeftDisks LeftDisks `json:"-"`
 
 	// Warnings are problems that do not make the Spec invalid, such as an even number of servers.
 	Warnings Faults
