@@ -37,10 +37,11 @@ type orphanDoc struct {
 }
 
 type holderDoc struct {
-	Host  string    `json:"host"`
-	VMID  int32     `json:"vmid"`
-	Guest string    `json:"guest"`
-	Disks []diskDoc `json:"disks"`
+	Host       string    `json:"host"`
+	VMID       int32     `json:"vmid"`
+	Guest      string    `json:"guest"`
+	Disks      []diskDoc `json:"disks"`
+	DisksKnown bool      `json:"disksKnown"`
 }
 
 func orphansJSON(resp *controllerv1.OrphansResponse) orphansDoc {
@@ -52,7 +53,7 @@ func orphansJSON(resp *controllerv1.OrphansResponse) orphansDoc {
 		})
 	}
 	for _, h := range resp.GetHolders() {
-		holder := holderDoc{h.GetHost(), h.GetVmid(), h.GetGuest(), []diskDoc{}}
+		holder := holderDoc{h.GetHost(), h.GetVmid(), h.GetGuest(), []diskDoc{}, !h.GetDisksUnknown()}
 		for _, d := range h.GetDisks() {
 			holder.Disks = append(holder.Disks, diskDoc{d.GetSlot(), d.GetStorage(), numberOrNull(d.GetSizeBytes())})
 		}
@@ -158,6 +159,9 @@ func showHolders(term *terminal.Terminal, holders []*controllerv1.HolderStatus) 
 	var rows [][]terminal.Cell
 	for _, h := range holders {
 		text := "nothing; to delete it: hlctl orphans --delete"
+		if h.GetDisksUnknown() {
+			text = "unknown, because its host does not show it"
+		}
 		for i, d := range h.GetDisks() {
 			if i == 0 {
 				text = ""

@@ -217,6 +217,7 @@ func leftBehind() *controllerv1.OrphansResponse {
 				{Slot: "scsi1", Storage: "local-zfs", SizeBytes: 100 << 30}, {Slot: "scsi2", Storage: "local-zfs", SizeBytes: 2 << 40},
 			}},
 			{Host: "pve3", Vmid: 9003, Guest: "k3s-3"},
+			{Host: "pve5", Vmid: 9005, Guest: "k3s-5", DisksUnknown: true},
 		},
 	}
 }

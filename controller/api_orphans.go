@@ -15,6 +15,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // Orphans lists volumes that no configuration names, and the VMs of ours that keep disks.
@@ -54,10 +55,22 @@ func (s *service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (
 	}
 	markPossibleDataDisks(resp.GetOrphans(), mem.Guests)
 	if sp != nil {
-		st := c.Assess(sp, fleet.State{Stored: mem, Hosts: hosts})
+		st := c.Assess(withHosts(sp, hosts), fleet.State{Stored: mem, Hosts: hosts})
 		resp.Holders, resp.Kept = holders(st), st.KeptDisks()
 	}
 	return resp, nil
+}
+
+// withHosts returns a copy of the Spec that also has the other hosts that answer. They may keep disks too.
+func withHosts(sp *spec.Spec, hosts map[string]fleet.HostState) *spec.Spec {
+	all := *sp
+	all.Hosts = maps.Clone(sp.Hosts)
+	for name, h := range hosts {
+		if all.Hosts[name] == nil && fleet.Answers(h) {
+			all.Hosts[name] = &spec.Host{Name: name, Enabled: true}
+		}
+	}
+	return &all
 }
 
 // markPossibleDataDisks warns of orphans that have the VMID of a guest with data disks, or of its holder VM. Such
@@ -79,7 +92,7 @@ func markPossibleDataDisks(orphans []*homelabv1.Orphan, guests map[string]record
 func holders(st *assess.State) []*controllerv1.HolderStatus {
 	var list []*controllerv1.HolderStatus
 	for _, h := range st.Holders() {
-		s := &controllerv1.HolderStatus{Host: h.Host, Vmid: h.VM.GetVmid(), Guest: h.Guest, Disks: h.Disks()}
+		s := &controllerv1.HolderStatus{Host: h.Host, Vmid: h.VM.GetVmid(), Guest: h.Guest, Disks: h.Disks(), DisksUnknown: !fact.IsYes(h.VM.GetReadable())}
 		list = append(list, s)
 	}
 	slices.SortFunc(list, func(a, b *controllerv1.HolderStatus) int {

@@ -3485,8 +3485,10 @@ type HolderStatus struct {
 	Vmid int32 `protobuf:"varint,2,opt,name=vmid,proto3" json:"vmid,omitempty"`
 	// The guest that the disks belong to.
 	Guest string `protobuf:"bytes,3,opt,name=guest,proto3" json:"guest,omitempty"`
-	// The disks. When there are none, the holder can be removed.
-	Disks         []*v1.Disk `protobuf:"bytes,4,rep,name=disks,proto3" json:"disks,omitempty"`
+	// The disks. When there are none, the holder can be removed, unless they are unknown.
+	Disks []*v1.Disk `protobuf:"bytes,4,rep,name=disks,proto3" json:"disks,omitempty"`
+	// Whether its host did not show its configuration, so that its disks are unknown.
+	DisksUnknown  bool `protobuf:"varint,5,opt,name=disks_unknown,json=disksUnknown,proto3" json:"disks_unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3547,6 +3549,13 @@ func (x *HolderStatus) GetDisks() []*v1.Disk {
 		return x.Disks
 	}
 	return nil
+}
+
+func (x *HolderStatus) GetDisksUnknown() bool {
+	if x != nil {
+		return x.DisksUnknown
+	}
+	return false
 }
 
 // ListSnapshotsRequest asks for the etcd snapshots.
@@ -6547,12 +6556,13 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\aorphans\x18\x01 \x03(\v2\x12.homelab.v1.OrphanR\aorphans\x12*\n" +
 	"\aunknown\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\aunknown\x12=\n" +
 	"\aholders\x18\x03 \x03(\v2#.homelab.controller.v1.HolderStatusR\aholders\x12(\n" +
-	"\x04kept\x18\x04 \x03(\v2\x14.homelab.v1.KeptDiskR\x04kept\"t\n" +
+	"\x04kept\x18\x04 \x03(\v2\x14.homelab.v1.KeptDiskR\x04kept\"\x99\x01\n" +
 	"\fHolderStatus\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\x12\x14\n" +
 	"\x05guest\x18\x03 \x01(\tR\x05guest\x12&\n" +
-	"\x05disks\x18\x04 \x03(\v2\x10.homelab.v1.DiskR\x05disks\"\x16\n" +
+	"\x05disks\x18\x04 \x03(\v2\x10.homelab.v1.DiskR\x05disks\x12#\n" +
+	"\rdisks_unknown\x18\x05 \x01(\bR\fdisksUnknown\"\x16\n" +
 	"\x14ListSnapshotsRequest\"w\n" +
 	"\x15ListSnapshotsResponse\x122\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x14.homelab.v1.SnapshotR\tsnapshots\x12*\n" +
