@@ -54,7 +54,7 @@ func (c *creator) prepare(ctx context.Context, s *homelabv1.Step) (records.Guest
 	}
 	rec, err := c.guests.change(ctx, s.GetGuest(), func(rec *records.Guest) error {
 		if lost != nil && rec.UUID == lost.UUID {
-			rec.Holder, rec.Keeper, rec.KeptHostKeys = records.Holder{}, records.Keeper{}, nil // they were on the same host
+			rec.Holder, rec.Keeper, rec.KeptHostKeys, rec.KeptSystems = records.Holder{}, records.Keeper{}, nil, nil // they were on the same host
 		}
 		// A record that was recovered from a mark proves nothing about the VM's contents, and must not start to.
 		if s.GetUuid() != "" && rec.UUID == s.GetUuid() && rec.Generation == s.GetGeneration() && !rec.Made {
@@ -132,7 +132,8 @@ func recordForCreate(rec records.Guest, s *homelabv1.Step, newUUID string, now t
 	// The MACs stay, because DHCP leases and reservations depend on them.
 	return records.Guest{
 		Name: rec.Name, Host: s.GetHost(), VMID: s.GetVmid(), UUID: uuid.NewString(), Generation: generation,
-		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, Holder: rec.Holder, Keeper: rec.Keeper, KeptHostKeys: rec.KeptHostKeys, EtcdMembers: rec.EtcdMembers, Began: now, CDROM: rec.CDROM, CDROMSHA256: rec.CDROMSHA256,
+		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, Holder: rec.Holder, Keeper: rec.Keeper, KeptHostKeys: rec.KeptHostKeys, KeptSystems: rec.KeptSystems,
+		EtcdMembers: rec.EtcdMembers, Began: now, CDROM: rec.CDROM, CDROMSHA256: rec.CDROMSHA256,
 	}, nil
 }
 
@@ -141,7 +142,7 @@ func recordForCreate(rec records.Guest, s *homelabv1.Step, newUUID string, now t
 func nextGeneration(old records.Guest, now time.Time) records.Guest {
 	next := records.Guest{
 		Name: old.Name, Host: old.Host, VMID: old.VMID, UUID: old.UUID, Generation: old.Generation + 1,
-		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, Holder: old.Holder, Keeper: old.Keeper, KeptHostKeys: old.KeptHostKeys,
+		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, Holder: old.Holder, Keeper: old.Keeper, KeptHostKeys: old.KeptHostKeys, KeptSystems: old.KeptSystems,
 		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256, EtcdMembers: old.EtcdMembers,
 		Applied: old.Applied, Found: old.Found, SavedConfig: old.SavedConfig, SavedAt: old.SavedAt, Volumes: old.Volumes, Began: now, Recreating: old.Recreating,
 	}

@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
@@ -74,9 +73,7 @@ func (d *disks) fillKeeper(ctx context.Context, s *homelabv1.Step, req *agentv1.
 		}
 		name := mark.Kept{Guest: s.GetGuest(), Until: s.GetKept().GetUntil().AsTime(), UUID: of.UUID, Member: g.Role != ""}.Name()
 		g.Keeper = records.Keeper{VMID: s.GetHolderVmid(), UUID: uuid.NewString(), Generation: of.Generation, Name: name}
-		keys := map[int32][]string{}
-		maps.Copy(keys, g.KeptHostKeys) // other steps read the cached record
-		keys[of.Generation], g.KeptHostKeys = g.HostKeys, keys
+		g.KeepSystem(of.Generation)
 		return nil
 	})
 	k := rec.Keeper
@@ -120,7 +117,8 @@ func (d *disks) fillUndo(ctx context.Context, s *homelabv1.Step, req *agentv1.Ru
 	kept, _ := mark.KeptOf(req.GetHolder().GetGuest())
 	rec, err := d.guests.change(ctx, s.GetGuest(), func(g *records.Guest) error {
 		g.Disk = records.DiskOf{UUID: kept.UUID, Generation: req.GetHolder().GetGeneration()}
-		g.HostKeys, g.MachineID, g.Made, g.Joined, g.ReadyAt = g.KeptHostKeys[g.Disk.Generation], "", false, false, time.Time{}
+		g.RestoreSystem(g.Disk.Generation)
+		g.MachineID, g.Made, g.Joined, g.ReadyAt = "", false, false, time.Time{}
 		g.Image, g.ImageSHA256, g.Mounts = "", "", nil // the disk may come from an older image and Spec
 		return nil
 	})

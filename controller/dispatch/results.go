@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
@@ -125,8 +124,7 @@ func (rs *Results) recordFreed(ctx context.Context, s *homelabv1.Step) error {
 	}
 	return rs.guests.update(ctx, s.GetGuest(), func(rec *records.Guest) {
 		if s.GetKept() != nil {
-			rec.KeptHostKeys = maps.Clone(rec.KeptHostKeys) // other steps read the cached record
-			delete(rec.KeptHostKeys, s.GetGeneration())
+			rec.ForgetSystem(s.GetGeneration())
 			return
 		}
 		if rec.Holder.VMID == s.GetHolderVmid() {

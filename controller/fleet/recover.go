@@ -81,7 +81,7 @@ func (f *Fleet) RecordOf(sp *spec.Spec, name, host string, vm *homelabv1.Virtual
 	rec := records.Guest{
 		Name: name, Host: host, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: generation,
 		MACs: vm.GetMacs(), MemoryBytes: vm.GetMemoryBytes(), Addresses: vm.GetAddresses(),
-		Holder: old.Holder, Keeper: old.Keeper, KeptHostKeys: old.KeptHostKeys, EtcdMembers: old.EtcdMembers,
+		Holder: old.Holder, Keeper: old.Keeper, KeptHostKeys: old.KeptHostKeys, KeptSystems: old.KeptSystems, EtcdMembers: old.EtcdMembers,
 	}
 	if sp.Guests[name] != nil {
 		g := *sp.Guests[name]

@@ -88,6 +88,8 @@ type Guest struct {
 	Keeper Keeper `json:"keeper,omitzero"`
 	// KeptHostKeys are the public SSH host keys of the system disks that are kept, by the disk's generation.
 	KeptHostKeys map[int32][]string `json:"keptHostKeys,omitempty"`
+	// KeptSystems are the names on those disks, by generation. They differ from the guest's after a rename, or with another image.
+	KeptSystems map[int32]System `json:"keptSystems,omitempty"`
 	// Disk names the earlier VM whose system disk an undo or a backup restored. It is zero if the VM has its own disk.
 	Disk DiskOf `json:"disk,omitzero"`
 	// Began is when the creation of this generation started, and ReadyAt is when it was first healthy. Each is
@@ -223,6 +225,44 @@ type Disk struct {
 	Slot    string `json:"slot"`
 	Storage string `json:"storage"`
 	Size    int64  `json:"size"`
+}
+
+// System holds the names that a system disk got at its first boot, and that of its image.
+type System struct {
+	NodeName string `json:"nodeName"`
+	User     string `json:"user"`
+	Image    string `json:"image,omitempty"`
+}
+
+// KeepSystem notes what is needed to reach the present system disk again, which has that generation.
+func (r *Guest) KeepSystem(generation int32) {
+	keys, systems := map[int32][]string{}, map[int32]System{} // other steps read the cached record
+	maps.Copy(keys, r.KeptHostKeys)
+	maps.Copy(systems, r.KeptSystems)
+	keys[generation], systems[generation] = r.HostKeys, System{r.NodeName, r.User, r.Inside["image"]}
+	r.KeptHostKeys, r.KeptSystems = keys, systems
+}
+
+// ForgetSystem undoes KeepSystem, for a disk that is gone.
+func (r *Guest) ForgetSystem(generation int32) {
+	r.KeptHostKeys, r.KeptSystems = maps.Clone(r.KeptHostKeys), maps.Clone(r.KeptSystems)
+	delete(r.KeptHostKeys, generation)
+	delete(r.KeptSystems, generation)
+}
+
+// RestoreSystem gives the guest the keys and names of the kept system disk that it gets back.
+func (r *Guest) RestoreSystem(generation int32) {
+	r.HostKeys = r.KeptHostKeys[generation]
+	kept := r.KeptSystems[generation]
+	if kept.NodeName == "" || kept.User == "" {
+		return
+	}
+	if r.NodeName != kept.NodeName {
+		r.SetNodeName(kept.NodeName, *r)
+	}
+	if r.User, r.Inside = kept.User, maps.Clone(r.Inside); r.Inside != nil {
+		r.Inside["k3s.name"], r.Inside["user"], r.Inside["image"] = kept.NodeName, kept.User, cmp.Or(kept.Image, r.Inside["image"])
+	}
 }
 
 // LastSettings are the settings that the deletion of a guest needs: keep and timeouts.drain.
