@@ -156,7 +156,7 @@ func choice(section, name, key, value, reason string) *homelabv1.Choice {
 	return &homelabv1.Choice{Section: section, Name: name, Key: key, Value: value, Reason: reason}
 }
 
-// findSurplus finds our guests that have the name of a count's member, and a number beyond it.
+// findSurplus finds our guests that have the name, or the old name, of a count's member, and a number beyond it.
 func (r *resolver) findSurplus() {
 	was := map[string]bool{}
 	for _, g := range r.Spec.Guests {
@@ -166,7 +166,10 @@ func (r *resolver) findSurplus() {
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(r.Records)), slices.Collect(maps.Keys(r.fleet.Ours))) {
 		entry, number, ok := spec.Numbered(name)
 		exists := r.Records[name].UUID != "" || len(r.fleet.Ours[name]) > 0
-		if count, counted := r.open.Counts[entry]; ok && counted && number > count && exists && !r.OfOthers[name] && !was[name] {
+		if _, counted := r.open.Counts[entry]; !counted {
+			entry = r.open.Renamed[entry]
+		}
+		if count, counted := r.open.Counts[entry]; ok && counted && number > count && exists && !r.OfOthers[name] && !was[name] && r.Spec.Guests[name] == nil {
 			r.result.Surplus[name] = fmt.Sprintf("%s has count %d now", entry, count)
 		}
 	}

@@ -232,6 +232,10 @@ func TestALowerCountNamesItsSurplus(t *testing.T) {
 	if diff := cmp.Diff(map[string]string{"worker-2": "worker has count 1 now", "worker-3": "worker has count 1 now"}, r.Surplus); diff != "" {
 		t.Error(diff)
 	}
+	_, r = f.resolve(head + lan + servers + "  node: {count: 1, was: worker, k3s: {role: agent}}\n  worker-2: {k3s: {role: agent}}\n")
+	if diff := cmp.Diff(map[string]string{"worker-3": "node has count 1 now"}, r.Surplus); diff != "" {
+		t.Error(diff)
+	}
 }
 
 func TestADeletedGuestReturnsToTheHostThatKeepsItsDisks(t *testing.T) {

@@ -86,9 +86,14 @@ func (p *parser) addMembers(guests *yaml.Node, e entry, overrides map[string]ent
 		return
 	}
 	shared := without(e.value, "count")
+	_, was := child(shared, "was")
+	renamed := was != nil && isValue(was)
+	if renamed {
+		p.open.Renamed[was.Value] = name
+	}
 	for number := 1; number <= count; number++ {
 		key, value := scalarAt(e.key, numbered(name, number)), shared
-		if _, was := child(shared, "was"); was != nil && isValue(was) {
+		if renamed {
 			value = with(shared, "was", scalarAt(was, numbered(was.Value, number)))
 		}
 		if o, ok := overrides[key.Value]; ok {

@@ -93,6 +93,7 @@ func (p *parser) readGuest(e entry, path string, base guestEntry) guestEntry {
 	g, m := one.guest, p.mapping(e.value, path)
 	m.known = make([]string, 0, len(keysBelow["guests.*"])/2)
 	one.defaults, g.Own = base.node, make(map[string]bool, len(m.order))
+	m.known = append(m.known, "count") // expandCounts has read it, but it may be misspelt
 	for _, key := range m.order {
 		g.Own[key] = true
 	}

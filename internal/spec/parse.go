@@ -48,7 +48,9 @@ func newParser(name string, root *yaml.Node) *parser {
 			Images: map[string]*Image{}, Guests: map[string]*Guest{},
 		},
 		nodes: map[string]*yaml.Node{}, fitted: map[userData]*Guest{}, publicKeys: map[string][]string{},
-		open: &Open{Counts: map[string]int{}, Ranges: map[string]AddressRange{}, Images: map[string]bool{}, Guests: map[string]OpenGuest{}},
+		open: &Open{
+			Counts: map[string]int{}, Renamed: map[string]string{}, Ranges: map[string]AddressRange{}, Images: map[string]bool{}, Guests: map[string]OpenGuest{},
+		},
 	}
 }
 
