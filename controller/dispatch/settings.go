@@ -27,7 +27,7 @@ func (st *settings) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.Ru
 	sp := st.run.sp
 	g, have := sp.Guests[s.GetGuest()], st.run.hardwareOf(s)
 	inVM := slices.ContainsFunc(s.GetChanges(), func(c *homelabv1.Change) bool {
-		return !change.InGuest(c.GetSetting()) && !change.SetsProtection(c) || change.IsAddress(c.GetSetting())
+		return !change.InGuest(c.GetSetting()) && !change.SetsProtection(c) && !change.Grows(c) || change.IsAddress(c.GetSetting())
 	})
 	if g == nil || have == nil && inVM {
 		return errdefs.Errorf(errdefs.ErrRefused, "the settings of guest %s are unknown", s.GetGuest())

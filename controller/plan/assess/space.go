@@ -1,6 +1,8 @@
 package assess
 
 import (
+	"cmp"
+
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/plan/block"
@@ -27,8 +29,9 @@ func dataRoom(g *Guest) map[string]int64 {
 	need := map[string]int64{}
 	for _, d := range g.Want.DataDisks {
 		name, ok := g.Host.Want.Storage(d.Storage)
-		if p := g.Host.Storages[name].GetProvisioning(); ok && !DiskIn(g.Disks().InHolder(), d.Slot) {
-			need[name] += max(space.DataDisk(p, d.Size)-space.DataDisk(p, DiskAt(g.VM.GetDisks(), d.Slot).GetSizeBytes()), 0)
+		held := DiskAt(g.Disks().InHolder(), d.Slot)
+		if p := g.Host.Storages[name].GetProvisioning(); ok && (held == nil || held.GetSizeBytes() > 0) {
+			need[name] += max(space.DataDisk(p, d.Size)-space.DataDisk(p, cmp.Or(held, DiskAt(g.VM.GetDisks(), d.Slot)).GetSizeBytes()), 0)
 		}
 	}
 	return need

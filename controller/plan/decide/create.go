@@ -36,7 +36,7 @@ func create(p *planner, g *assess.Guest) {
 	noteNewDisks(p, g)
 	warnOfBridges(p, g)
 	warnOfUSB(p, g)
-	d := p.add(Decision{Guest: g, Kind: Create, Cause: cause, Details: Details{Needs: needs, Creation: c, Return: diskReturn(p, g, c.Slots)}})
+	d := p.add(Decision{Guest: g, Kind: Create, Cause: cause, Details: Details{Needs: needs, Creation: c, Return: growReturning(p, g, diskReturn(p, g, c.Slots))}})
 	if !g.Want.Standby() {
 		d.Starts, d.Boots = g.VM.GetPower() != homelabv1.Power_POWER_RUNNING, decideBoot(p, g)
 	}

@@ -79,6 +79,7 @@ type Destruction struct {
 type DiskReturn struct {
 	Holder records.Holder
 	Slots  []string
+	Growth []*homelabv1.Change // of those that are smaller than the Spec says
 }
 
 // OfflineChanges are changes that are made while the VM is stopped.

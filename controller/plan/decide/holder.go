@@ -55,6 +55,17 @@ func diskReturn(p *planner, g *assess.Guest, slots []string) *DiskReturn {
 	return &DiskReturn{Holder: p.capacity.VMIDs.Holder(g), Slots: slots}
 }
 
+// growReturning lets an apply grow the disks that a new VM gets back. g is the guest before that.
+func growReturning(p *planner, g *assess.Guest, r *DiskReturn) *DiskReturn {
+	if r == nil || p.Want.Operation != nil || p.policy.omits(SpecChanged) {
+		return r
+	}
+	for _, slot := range r.Slots {
+		r.Growth = append(r.Growth, growth(g, cmp.Or(assess.DiskAt(g.Disks().InHolder(), slot), assess.DiskAt(g.VM.GetDisks(), slot)))...)
+	}
+	return r
+}
+
 // heldElsewhere returns a reason not to create an empty disk in one of the slots: the old disk may still be in a
 // holder VM that is on another host or has the guest's former name.
 func heldElsewhere(g *assess.Guest, slots []string) block.Reason {

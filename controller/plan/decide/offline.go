@@ -46,10 +46,7 @@ func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *O
 			o.Released = append(o.Released, c)
 		case held != nil:
 			o.Returned = append(o.Returned, c)
-			if has, wanted := held.GetSizeBytes(), g.Disks().WantedSize(c.GetSetting()); assess.GiB(wanted) > assess.GiB(has) {
-				from, to := change.DiskSizes(has, wanted)
-				o.Others = append(o.Others, &homelabv1.Change{Setting: c.GetSetting(), From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
-			}
+			o.Others = append(o.Others, growth(g, held)...)
 		default:
 			o.Others = append(o.Others, c)
 		}
@@ -58,6 +55,17 @@ func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *O
 		p.note(g, block.Info(fmt.Sprintf("if its /etc/fstab mounts %s without nofail, remove that line first, or it will not boot", strings.Join(byHand, ", "))))
 	}
 	return o
+}
+
+// growth returns the changes that give the guest's data disks their sizes in the Spec.
+func growth(g *assess.Guest, disks ...*homelabv1.Disk) (all []*homelabv1.Change) {
+	for _, d := range disks {
+		if has, wanted := d.GetSizeBytes(), g.Disks().WantedSize(d.GetSlot()); has > 0 && assess.GiB(wanted) > assess.GiB(has) {
+			from, to := change.DiskSizes(has, wanted)
+			all = append(all, &homelabv1.Change{Setting: d.GetSlot(), From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
+		}
+	}
+	return all
 }
 
 // SettingsOf returns the names of the settings in changes.

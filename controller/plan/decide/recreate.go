@@ -75,7 +75,7 @@ func recreate(p *planner, g *assess.Guest, l cluster.Leaving, soaking *assess.Gu
 	d.Destruction = destruction(p, g, forRecreation)
 	d.Departure = departure(p, g, l, "its "+l.What()+" must be gone before a new one joins")
 	if len(c.Slots) > 0 || len(next.Disks().Outgoing()) == 0 { // otherwise the holder gets disks, and stays
-		d.Return = diskReturn(p, next, c.Slots)
+		d.Return = growReturning(p, g, diskReturn(p, next, c.Slots))
 	}
 	if !next.Want.Standby() {
 		d.Starts, d.Boots = true, decideBoot(p, next)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/decide"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
@@ -28,6 +29,9 @@ func returnDisks(c *chain) {
 		reason = fmt.Sprintf("VM %d, which kept its data disks, is empty", r.Holder.VMID)
 	}
 	moveDisks(c, homelabv1.Action_ACTION_ATTACH, r.Holder, r.Slots, reason)
+	if len(r.Growth) > 0 {
+		c.step(homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(r.Growth)).Changes = r.Growth
+	}
 }
 
 // undo takes the guest out of the cluster, swaps its system disk for the kept one, and brings it back.
