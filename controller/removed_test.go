@@ -67,7 +67,7 @@ func TestAHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
 	if got := c.shown(t, "pve3"); got != nil {
 		t.Errorf("the Spec does not name it: %v", got)
 	}
-	if got := c.shown(t, "pve2"); got.GetState() != homelabv1.HostState_HOST_STATE_AGENT_GONE || !strings.Contains(got.GetReason(), "remove it from the Spec, or add it again: hlctl hosts add") {
+	if got := c.shown(t, "pve2"); got.GetState() != homelabv1.HostState_HOST_STATE_AGENT_GONE || !strings.Contains(got.GetReason(), "apply a Spec that does not name it, or add it again: hlctl hosts add") {
 		t.Errorf("the Spec names it: %v", got)
 	}
 	// The last that was seen of it is forgotten, so that its VMIDs are free; also by a

@@ -48,7 +48,7 @@ func Answers(s HostState) bool {
 
 // asRemoved returns the state of a host that was removed from the fleet, but is still in the Spec.
 func asRemoved(s HostState, now time.Time) HostState {
-	const reason = "removed: its certificate is revoked; remove it from the Spec, or add it again: hlctl hosts add"
+	const reason = "removed: its certificate is revoked; apply a Spec that does not name it, or add it again: hlctl hosts add"
 	if s.LastSeen.IsZero() {
 		return enter(s, homelabv1.HostState_HOST_STATE_UNKNOWN, reason, time.Time{})
 	}

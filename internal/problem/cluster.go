@@ -147,7 +147,10 @@ func (j *judge) findings(c *controllerv1.ClusterStatus, outage *Problem) {
 			p := j.add(NoCNI, wholeCluster, act("add a CNI such as Cilium to k3s.manifests, then", Apply), "Nodes wait for a CNI")
 			p.Detail, p.Else = text, j.kubectl("if it has one, to see its pods", "get pods -A")
 		case "ghost-node":
-			j.add(GhostNode, named, j.kubectl("if its machine is gone", "delete node "+f.GetName()), "%s", text)
+			p := j.add(GhostNode, named, j.kubectl("if its machine is gone", "delete node "+f.GetName()), "%s", text)
+			if f.GetGuest() != "" {
+				p.Fix = hlctl("to see what becomes of it", "plan")
+			}
 		case "ghost-member":
 			j.add(GhostMember, named, hlctl("to see it", "k3s members"), "%s", text)
 		case "version", "address", "config", "certificate":

@@ -81,7 +81,9 @@ func (j *judge) offline(h *homelabv1.HostStatus) *Problem {
 	}
 	switch state := h.GetState(); {
 	case h.GetRemoved():
-		return add(HostUnknown, install, "%s was removed from the fleet, but is still in the Spec", "if it is gone for good, hlctl plan says what becomes of its guests")
+		p := add(HostUnknown, hlctl("to see what becomes of its guests", "plan"), "%s was removed, but the Spec that was applied last still uses it", "")
+		p.Else, p.Else.Purpose = install, "to add it again"
+		return p
 	case state == homelabv1.HostState_HOST_STATE_SILENT && h.GetWebAnswers():
 		return add(HostSilent, onHost(name, "to see the rule to add", "hl-agent ports"), "%s is silent", "its web interface answers, so a firewall may close the agent's port")
 	case state == homelabv1.HostState_HOST_STATE_SILENT:

@@ -138,7 +138,7 @@ var Kinds = []KindInfo{
 	{BackupOverdue, CheckBackups, "", Warning, later, "A [backup of the fleet](backups.md) was not written, or did not reach the hosts, the folder or the bucket", "correct what the message names, then `hlctl backup create`"},
 
 	{HostSilent, CheckHosts, TopicHost, Critical, shortly, "Nothing answers at the agent's address. The other hosts continue", "switch it on, or check its network. If only the agent's port is closed, on the host: `hl-agent ports`"},
-	{HostUnknown, CheckHosts, TopicHost, Warning, later, "The Spec names a host whose agent was never seen, or was removed", "`hlctl hosts add`, or remove it from the Spec"},
+	{HostUnknown, CheckHosts, TopicHost, Warning, later, "The Spec names a host whose agent was never seen, or was removed", "`hlctl hosts add`, or apply a Spec that does not name it"},
 	{AgentGone, CheckHosts, TopicHost, Critical, shortly, "The host answers, but its agent does not", "on the host: `systemctl restart hl-agent`"},
 	{PVEClusterDown, CheckHosts, TopicHost, Critical, shortly, "`/etc/pve` is not mounted", "on the host: `systemctl restart pve-cluster`"},
 	{PVENoQuorum, CheckHosts, TopicHost, Critical, shortly, "Too few hosts of the Proxmox cluster are on, or corosync does not run. Proxmox starts no VM", "switch on more hosts, or on the host: `systemctl restart corosync`"},

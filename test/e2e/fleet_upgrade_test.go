@@ -305,7 +305,7 @@ func (s *site) removes() {
 		t.Errorf("kept\n%s\nwas\n%s", now, files)
 	}
 	// The Spec names it still, and then not.
-	if r := s.hlctl("hosts"); !strings.Contains(r.stdout, m.name+" was removed from the fleet, but is still in the Spec") || !strings.Contains(r.stdout, "hlctl hosts add root@") {
+	if r := s.hlctl("hosts"); !strings.Contains(r.stdout, m.name+" was removed, but the Spec that was applied last still uses it") || !strings.Contains(r.stdout, "hlctl hosts add root@") {
 		t.Error(r)
 	}
 	s.mustChangeNothing(s.without(m.name))

@@ -140,3 +140,33 @@ func (l *lab) journalOf(vm conf) string {
 	})
 	return string(text)
 }
+
+// A count gets another name, fewer members, another image and larger disks, and then parts of that are taken back.
+func TestARenamedCountKeepsItsDisksAndItsUndo(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 3})
+	spec := l.path("short.yaml")
+	write := func(entry string) {
+		head, _, _ := strings.Cut(fmt.Sprintf(countedSpec, l.net, 1, 0), "  worker:")
+		mustWrite(t, spec, head+"  "+entry+", k3s: {role: agent}}\n")
+	}
+	const data, renamed = "dataDisks: [{size: 1G, mount: /data}]", "node: {was: worker, image: ubuntu-24.04, "
+	write("worker: {count: 2, image: debian-13, " + data)
+	l.mustApply(spec, 0)
+	l.mustSay(l.hlctl("exec", "worker-2", "--", "sudo", "sh", "-c", "echo family >/data/photos"), 0)
+
+	write(renamed + "count: 1, " + data)
+	l.mustTell(l.mustDo(0, "apply", "-f", spec, "--destroy", "worker-2"), "node has count 1 now")
+	l.mustDo(0, "guests", "recreate", "node-1")
+	l.mustDo(0, "guests", "undo", "node-1")
+	l.mustSay(l.hlctl("exec", "node-1", "--", "hostname"), 0, "worker-1")
+	l.mustChangeNothing(spec)
+
+	write("worker: {count: 1, " + data)
+	l.mustSay(l.hlctl("plan", "-f", spec), 3, "node-1 is no longer in the Spec, but still runs as Node worker-1")
+
+	write(renamed + "count: 2, dataDisks: [{size: 1G, mount: /cache}, {size: 2G, mount: /data}]")
+	l.mustApply(spec, 0)
+	l.mustSay(l.hlctl("exec", "node-2", "--", "cat", "/data/photos"), 0, "family")
+	l.mustChangeNothing(spec)
+}

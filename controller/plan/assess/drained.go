@@ -55,5 +55,8 @@ func whyDrained(st *State, g *Guest) block.Reason {
 	if st.Want.Operation != nil {
 		return block.Refused(drainedText(g.Host))
 	}
+	if g.Target != nil {
+		return block.Skipped(fmt.Sprintf("it does not move to %s yet: %s", g.Target.Name, drainedText(g.Host)))
+	}
 	return block.Info(drainedText(g.Host))
 }

@@ -31,7 +31,7 @@ func (st *State) Findings() []Finding {
 	if st.Spec.K3s == nil {
 		return nil
 	}
-	f := &finder{now: st.Now, spec: st.Spec, cluster: st.Cluster, exists: st.ClusterExists, guests: st.Survey()}
+	f := &finder{now: st.Now, spec: st.Spec, cluster: st.Cluster, exists: st.ClusterExists, guests: st.Survey(), dropped: st.DroppedWithNode}
 	name := st.Want.Cluster.GetRestoring()
 	if r := st.Want.Cluster; name == "" && r.GetCaHash() == "" { // its second part ended before the first server had the data
 		name = r.GetRestoration().GetSnapshot().GetName()
@@ -74,6 +74,7 @@ type finder struct {
 	cluster *cluster.State
 	exists  bool // true also for a cluster that does not answer
 	guests  []GuestState
+	dropped func(node string) (guest string)
 	all     []Finding
 }
 
@@ -164,7 +165,11 @@ func (f *finder) nodes() {
 	for _, n := range f.cluster.Nodes {
 		g := byNode[n.GetName()]
 		if g == nil {
-			f.add("ghost-node", "", n.GetName(), !fact.IsYes(n.GetReady()), "Node %s belongs to no guest of the Spec%s", n.GetName(), ghostAdvice(n))
+			dropped, text := f.dropped(n.GetName()), "belongs to no guest of the Spec"+ghostAdvice(n)
+			if dropped != "" {
+				text = "belongs to " + dropped + ", which left the Spec and is not deleted yet"
+			}
+			f.add("ghost-node", dropped, n.GetName(), !fact.IsYes(n.GetReady()), "Node %s %s", n.GetName(), text)
 			continue
 		}
 		switch {

@@ -12,6 +12,9 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
+// migratedTypes are the types of storage from which Proxmox copies volumes to another host.
+var migratedTypes = []string{"dir", "btrfs", "zfspool", "lvmthin", "lvm"}
+
 // isCopied reports whether Proxmox copies a drive to the Target. It adds an obstacle for one that it neither copies
 // nor finds there.
 func (r *Route) isCopied(d *homelabv1.Drive) bool {
@@ -29,7 +32,7 @@ func (r *Route) isCopied(d *homelabv1.Drive) bool {
 	case storage == nil: // mayUseDisks refuses the guest
 	case pveparse.Foreign(volid, g.VMID):
 		r.refuse("%s belongs to VMID %d, and is on storage that only %s has\n  %s", describeDrive(d), pveparse.Owner(volid), g.Host.Name, r.toRemove(d, "to detach it", "--delete "+d.GetSlot()))
-	case !slices.Contains([]string{"dir", "btrfs", "zfspool", "lvmthin", "lvm"}, storage.GetType()):
+	case !slices.Contains(migratedTypes, storage.GetType()):
 		r.refuse("Proxmox migrates nothing from storage %s (%s)\n  %s", storage.GetName(), storage.GetType(), r.toMove(d))
 	default:
 		return true
@@ -72,7 +75,21 @@ func (r *Route) toMove(d *homelabv1.Drive) string {
 	if d.GetInSnapshot() && !isCloudInit(d) || d.GetSlot() == "" {
 		return r.toRemove(d, "", "")
 	}
-	return fmt.Sprintf("to move it to a storage that both hosts can use, on %s: qm disk move %d %s STORAGE --delete 1", r.g.Host.Name, r.g.VMID, d.GetSlot())
+	return fmt.Sprintf("to move it to a storage that both hosts can use, on %s: qm disk move %d %s %s --delete 1", r.g.Host.Name, r.g.VMID, d.GetSlot(), r.commonStorage(d))
+}
+
+// commonStorage returns another storage for a drive that both hosts have, or else a placeholder.
+func (r *Route) commonStorage(d *homelabv1.Drive) string {
+	holdsDisks := func(s *homelabv1.Storage) bool {
+		return fact.IsYes(s.GetActive()) && slices.Contains(s.GetContent(), contentImages)
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.g.Host.Storages)) {
+		here := r.g.Host.Storages[name]
+		if holdsDisks(here) && holdsDisks(r.g.Target.Storages[name]) && name != pveparse.Storage(d.GetVolid()) && (here.GetShared() || slices.Contains(migratedTypes, here.GetType())) {
+			return name
+		}
+	}
+	return "STORAGE"
 }
 
 func (r *Route) toDeleteSnapshots() string {

@@ -55,9 +55,6 @@ func recreateText(c *homelabv1.Change) string {
 
 // WhyNot explains why a change is refused, and what to do instead.
 func WhyNot(c *homelabv1.Change) string {
-	if strings.HasSuffix(c.GetSetting(), ".storage") {
-		return "a data disk stays on its storage\nmove it in Proxmox, then change the Spec"
-	}
 	if strings.HasSuffix(c.GetSetting(), ".backup") {
 		return "the agent of its host is too old\nto upgrade it: hlctl hosts upgrade"
 	}

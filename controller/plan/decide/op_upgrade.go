@@ -2,9 +2,11 @@ package decide
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // upgrade gives the members the Spec's k3s, and changes no VM.
@@ -20,6 +22,10 @@ func upgrade(p *planner, op assess.Operation) {
 		p.noteFleet(block.Warning(fmt.Sprintf("the Spec still says %s: write k3s.version: %s there (%s), so that the next apply agrees", op.Pinned, op.Version, p.At("k3s.version"))))
 	}
 	restartGuests(p, nil)
+	skipped := func(n *homelabv1.Note) bool { return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_SKIPPED }
+	if p.idle() && slices.ContainsFunc(p.result.Notes, skipped) {
+		p.noteFleet(block.Warning("no member is upgraded now; later, run the same command again"))
+	}
 	for _, g := range p.guests {
 		if !p.acts(g) && !p.leftAlone(g) && g.Want.IsMember() {
 			p.block(g, Nothing, block.Unchanged("runs k3s "+p.Node(g).GetVersion()))

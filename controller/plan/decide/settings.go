@@ -101,7 +101,7 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 			}
 			continue
 		case homelabv1.ChangeCost_CHANGE_COST_REFUSED:
-			p.note(g, block.Refused(text+" is not possible: "+change.WhyNot(c)))
+			p.note(g, block.Refused(text+" is not possible: "+whyNotChanged(g, c)))
 			continue
 		case homelabv1.ChangeCost_CHANGE_COST_RESTART:
 			if postponeRestart(p, g, text+" needs a restart") {
@@ -231,4 +231,16 @@ func detachedDisk(g *assess.Guest, c *homelabv1.Change) *homelabv1.Volume {
 		}
 	}
 	return nil
+}
+
+// whyNotChanged explains why a change is refused, and what to do instead.
+func whyNotChanged(g *assess.Guest, c *homelabv1.Change) string {
+	slot, moves := strings.CutSuffix(c.GetSetting(), ".storage")
+	switch {
+	case !moves:
+		return change.WhyNot(c)
+	case g.Target != nil:
+		return "a data disk stays on its storage\nonce the guest is on " + g.Target.Name + ", hlctl plan shows how to move it"
+	}
+	return fmt.Sprintf("a data disk stays on its storage\nto move it, on %s: qm disk move %d %s %s --delete 1\nor give it storage: %s in the Spec", g.Host.Name, g.VMID, slot, c.GetTo(), c.GetFrom())
 }
