@@ -162,10 +162,10 @@ func (st *State) LeftBehind(g *Guest) (kept []KeptDisk, holders []inventory.Plac
 	return st.KeptOf(was), holders
 }
 
-// DroppedWithNode returns the dropped guest whose VM has joined as that Node, or "".
+// DroppedWithNode returns the dropped guest that still has a VM which has joined as that Node, or "".
 func (st *State) DroppedWithNode(node string) string {
 	for _, name := range st.left {
-		if r := st.Want.Guests[name]; r.NodeName == node && r.Joined && !r.Deleted && !st.Want.OfOthers[name] {
+		if r := st.Want.Guests[name]; r.NodeName == node && r.Joined && len(st.Fleet.Ours[name]) > 0 && !st.Want.OfOthers[name] {
 			return name
 		}
 	}
