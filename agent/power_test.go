@@ -160,6 +160,7 @@ func TestASoakEndsWhenTheGuestFallsIll(t *testing.T) {
 		turn, back func()
 	}{
 		{"its Node is not Ready", "it did not stay healthy: its Node is not Ready: KubeletNotReady", func() { g.node = "False" }, func() { g.node = "True" }},
+		{"k3s waits for its next start", "it did not stay healthy: k3s ended: ", func() { g.unit = "activating" }, func() { g.unit = "active" }},
 		{"it is another version", "it runs k3s v1.34.0+k3s1", func() { g.nodeVers = "v1.34.0+k3s1" }, func() { g.nodeVers = release }},
 		{"its etcd cannot be asked", "etcd's", func() { g.pki = nil }, nil},
 	} {

@@ -43,10 +43,11 @@ func (j *joining) awaitSoak(ctx context.Context, need time.Duration) error {
 	return j.e.Wait(ctx, step.Waiting{Phase: "soaking", Limit: need + action.Slack/2, Check: func(ctx context.Context) (bool, string, error) {
 		why, err := j.s.unhealthy(ctx, j)
 		now := time.Now()
+		overdue := why != "" && !unhealthySince.IsZero() && now.Sub(unhealthySince) > j.s.SoakGrace
 		switch {
 		case err != nil:
 			return false, "", err
-		case j.starts > 1:
+		case j.starts > 1, overdue && j.ended(ctx):
 			return false, "", errdefs.Errorf(errdefs.ErrRefused, "it did not stay healthy: k3s ended: %w", j.whyEnded(ctx))
 		case why == "":
 			unhealthySince = time.Time{}
@@ -56,13 +57,22 @@ func (j *joining) awaitSoak(ctx context.Context, need time.Duration) error {
 			return now.Sub(healthySince) >= need, fmt.Sprintf("healthy for %s of %s", now.Sub(healthySince).Round(time.Second), need), nil
 		case unhealthySince.IsZero():
 			healthySince, unhealthySince = time.Time{}, now
-		case now.Sub(unhealthySince) > j.s.SoakGrace:
+		case overdue:
 			return false, "", errdefs.Errorf(errdefs.ErrRefused, "it did not stay healthy: %s; see hlctl why %s", why, j.want.GetIdentity().GetGuest())
 		}
 		return false, why, nil
 	}, Overdue: func(text string) error {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "it was not healthy for %s without a break: %s", need, text)
 	}})
+}
+
+// ended reports whether k3s is known not to run. systemd pauses for about as long as SoakGrace before it starts k3s again.
+func (j *joining) ended(ctx context.Context) bool {
+	if j.role == "" || j.sh == nil {
+		return false
+	}
+	life, err := j.process(ctx)
+	return err == nil && !life.Active
 }
 
 // unhealthy returns why the guest is unhealthy, or "" if it is healthy. A guest that cannot be
