@@ -12,6 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/sleep"
 	"github.com/homeiac/homelab/internal/tracing"
 )
 
@@ -89,6 +90,9 @@ func (r *run) execute(ctx context.Context) (*part, error) {
 	// A guest that still boots is slow to check, and would delay the next command.
 	if len(p.GetSteps()) > 0 && len(r.abandoned) == 0 && r.life.Err() == nil {
 		w = r.observeResult(w)
+		if complete && slices.ContainsFunc(p.GetSteps(), (*homelabv1.Step).GetEtcdFull) {
+			w = r.awaitAPI(ctx, w)
+		}
 		r.unchooseVersion(w)
 	}
 	r.forgetDeletedGuests(w)
@@ -149,6 +153,15 @@ func (r *run) observeResult(w fleet.State) fleet.State {
 	}
 	stored.Request = r.req.Options
 	return r.fleet.Survey(r.life, r.req.Spec, stored, nil, true)
+}
+
+// awaitAPI observes until the k3s API answers. The steps for a full etcd cannot wait for it, because it returns only
+// after the last of them.
+func (r *run) awaitAPI(ctx context.Context, w fleet.State) fleet.State {
+	for until := r.fleet.Now().Add(r.Timing.APIReturn); r.apiSilent(w) && r.fleet.Now().Before(until) && sleep.For(ctx, r.Timing.Poll); {
+		w = r.observeResult(w)
+	}
+	return w
 }
 
 // count changes the summary, with r.mu held.

@@ -11,6 +11,8 @@ type Timing struct {
 	HostGone time.Duration
 	// GuestBusy is how long a run waits for a Proxmox lock or task on a guest. After that, it skips the guest.
 	GuestBusy time.Duration
+	// APIReturn is how long a run waits for the k3s API after it has given a full etcd room.
+	APIReturn time.Duration
 	// RunLock is how long a run waits for the run lock of a dead controller or of a periodic snapshot.
 	RunLock time.Duration
 	// StepsInFlight is how long a run waits for the steps of an earlier run.
@@ -27,5 +29,5 @@ type Timing struct {
 
 var defaultTiming = Timing{
 	Poll: time.Second, HostGone: 20 * time.Second, GuestBusy: time.Minute, RunLock: 15 * time.Second, StepsInFlight: 45 * time.Minute,
-	EvidencePoll: 5 * time.Second, EvidenceSlack: 5 * time.Second, HealRetry: time.Minute, SnapshotRetry: 15 * time.Minute,
+	APIReturn: 30 * time.Second, EvidencePoll: 5 * time.Second, EvidenceSlack: 5 * time.Second, HealRetry: time.Minute, SnapshotRetry: 15 * time.Minute,
 }
