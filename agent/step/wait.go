@@ -45,18 +45,19 @@ type Waiting struct {
 // Wait polls until the condition holds. It reports what is missing whenever that changes, and at
 // least every 5 seconds.
 func (e Emit) Wait(ctx context.Context, w Waiting) error {
-	ctx, cancel := context.WithTimeout(ctx, w.Limit)
-	defer cancel()
 	began := time.Now()
+	ctx, cancel := context.WithDeadline(ctx, began.Add(w.Limit))
+	defer cancel()
 	pause := FirstPoll
 	var said string
 	var saidAt time.Time
 	for {
 		done, text, err := w.Check(ctx)
-		if done || (err != nil && ctx.Err() == nil) {
+		over := ctx.Err() != nil || time.Since(began) >= w.Limit // a connection may notice the deadline before ctx does
+		if done || (err != nil && !over) {
 			return err
 		}
-		if ctx.Err() != nil {
+		if over {
 			return w.end(ctx, began, said)
 		}
 		if text != said || time.Since(saidAt)+pause > sayEvery {
