@@ -2,7 +2,6 @@ package assess
 
 import (
 	"cmp"
-
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/plan/block"

@@ -114,10 +114,10 @@ func mayRemoveStale(p *planner, g *assess.Guest, why string) (cluster.Leaving, b
 	if v.Blocks() {
 		return l, v.After(why + "\n")
 	}
-	if owner := p.DroppedWithNode(g.Want.NodeName()); !l.Dead() && owner != "" && owner != g.Name && !p.Deletes(owner) {
-		return l, block.Refused(owner + " is no longer in the Spec, but still runs as Node " + g.Want.NodeName() + "\n" + assess.RenameOrDeleteAdvice(g.Name, owner))
-	}
 	if !l.Dead() {
+		if owner := p.DroppedWithNode(g.Want.NodeName()); owner != "" && owner != g.Name && !p.Deletes(owner) {
+			return l, block.Refused(owner + " is no longer in the Spec, but still runs as Node " + g.Want.NodeName() + "\n" + assess.RenameOrDeleteAdvice(g.Name, owner))
+		}
 		return l, block.Skipped(why + ", and it is still running: an old VM or another machine may have its name\nto see its address: hlctl k3s status; switch that machine off, then: hlctl apply")
 	}
 	if _, v := healthyServer(p, g); v.Blocks() {

@@ -57,15 +57,14 @@ func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *O
 	return o
 }
 
-// growth returns the changes that give the guest's data disks their sizes in the Spec.
-func growth(g *assess.Guest, disks ...*homelabv1.Disk) (all []*homelabv1.Change) {
-	for _, d := range disks {
-		if has, wanted := d.GetSizeBytes(), g.Disks().WantedSize(d.GetSlot()); has > 0 && assess.GiB(wanted) > assess.GiB(has) {
-			from, to := change.DiskSizes(has, wanted)
-			all = append(all, &homelabv1.Change{Setting: d.GetSlot(), From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
-		}
+// growth returns the change that gives a data disk its size in the Spec, or none.
+func growth(g *assess.Guest, d *homelabv1.Disk) []*homelabv1.Change {
+	has, wanted := d.GetSizeBytes(), g.Disks().WantedSize(d.GetSlot())
+	if has == 0 || assess.GiB(wanted) <= assess.GiB(has) {
+		return nil
 	}
-	return all
+	from, to := change.DiskSizes(has, wanted)
+	return []*homelabv1.Change{{Setting: d.GetSlot(), From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE}}
 }
 
 // SettingsOf returns the names of the settings in changes.
