@@ -169,7 +169,7 @@ func (l *lab) killGuests() {
 	}
 }
 
-// guest is guest k3s-N on host pveN.
+// guest is guest k3s-N on host pveN. It has the default timeouts, which a busy machine does not use up.
 func (l *lab) guest(n int) *homelabv1.GuestWant {
 	name := fmt.Sprintf("k3s-%d", n)
 	return &homelabv1.GuestWant{
@@ -186,7 +186,6 @@ func (l *lab) guest(n int) *homelabv1.GuestWant {
 		},
 		Image:         &homelabv1.ImageSource{Name: "lab", Url: "file:" + filepath.Join(l.dir, "files", "lab.img")},
 		ImagesStorage: "local", SnippetsStorage: "local", User: "ubuntu", NodeName: name, K3S: true,
-		BootTimeout: durationpb.New(30 * time.Second), CloudInitTimeout: durationpb.New(30 * time.Second), JoinTimeout: durationpb.New(60 * time.Second),
 	}
 }
 

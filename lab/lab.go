@@ -62,6 +62,8 @@ type Options struct {
 	AgentOutput int
 	// Boot and CloudInit are the simulated times of a guest's boot.
 	Boot, CloudInit time.Duration
+	// ImageBytes is the size of a new lab's image; 64 MiB when 0.
+	ImageBytes int
 	// Bin is the folder of hl-agent, hl-controller and hl-lab; the running program's when empty.
 	Bin string
 	// Net is the first three numbers of the addresses, free ones of 127.x when empty, and
@@ -98,7 +100,8 @@ const (
 type Lab struct {
 	Dir string
 	Config
-	bin string
+	bin        string
+	imageBytes int
 }
 
 // Open reads the lab in dir. A folder without one is fs.ErrNotExist.

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -68,7 +69,7 @@ func (l *Lab) furnish(now time.Time) error {
 		}
 	}
 	if _, err := os.Stat(l.imageFile()); err != nil {
-		if err := disk.MakeGuestImage(l.imageFile(), imageBytes); err != nil {
+		if err := disk.MakeGuestImage(l.imageFile(), int64(cmp.Or(l.imageBytes, imageBytes))); err != nil {
 			return err
 		}
 	}

@@ -76,6 +76,7 @@ func prepare(o Options) (*Lab, error) {
 	set(&l.CloudInitMs, int(o.CloudInit.Milliseconds()), 500)
 	set(&l.NodeGraceMs, int(o.NodeGrace.Milliseconds()), 0)
 	set(&l.AgentOutputBytes, o.AgentOutput, 0)
+	l.imageBytes = o.ImageBytes
 	switch o.QMCost {
 	case "real", "none":
 		l.QMCost = o.QMCost

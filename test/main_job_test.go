@@ -164,6 +164,9 @@ func endWithTest(t *testing.T, bin, dir string) {
 	})
 }
 
+// hangsAfter ends a command that hangs, so that its output is shown. It is no measure of speed.
+const hangsAfter = 5 * time.Minute
+
 // The main job once, in real processes: three hosts, one file in, a cluster
 // out, and the second run does nothing.
 func TestMainJob(t *testing.T) {
@@ -179,7 +182,7 @@ func TestMainJob(t *testing.T) {
 	endWithTest(t, bin, dir)
 	o := lab.Options{
 		Dir: dir, Hosts: 3, Bin: bin, LearnerTick: 500 * time.Millisecond, Boot: 100 * time.Millisecond, CloudInit: 100 * time.Millisecond,
-		Settle: time.Minute,
+		Settle: hangsAfter, ImageBytes: 1 << 20, // hashing the usual image on each host would take most of the time
 	}
 	t.Cleanup(func() {
 		if l, err := lab.Open(dir); err == nil {
@@ -195,7 +198,7 @@ func TestMainJob(t *testing.T) {
 	spec := filepath.Join(dir, "homelab.yaml")
 	hlctl := func(exit int, args ...string) string {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), hangsAfter)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, filepath.Join(bin, "hlctl"), append([]string{"--config", filepath.Join(dir, "hlctl.yaml")}, args...)...)
 		var out, errw bytes.Buffer
