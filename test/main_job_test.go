@@ -182,7 +182,7 @@ func TestMainJob(t *testing.T) {
 	endWithTest(t, bin, dir)
 	o := lab.Options{
 		Dir: dir, Hosts: 3, Bin: bin, LearnerTick: 500 * time.Millisecond, Boot: 100 * time.Millisecond, CloudInit: 100 * time.Millisecond,
-		Settle: hangsAfter, ImageBytes: 1 << 20, // hashing the usual image on each host would take most of the time
+		Settle: hangsAfter, ImageBytes: 1 << 20,
 	}
 	t.Cleanup(func() {
 		if l, err := lab.Open(dir); err == nil {
