@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -25,6 +27,8 @@ const (
 	// If the server held the lease kube-system/k3s, its Node is deleted only after another server
 	// takes the lease. That was seen to take up to 46 s.
 	deleteNodeLimit = 2 * time.Minute
+	// etcd counts a member towards the quorum of a removal only after 5 s of connection.
+	settleLimit = 15 * time.Second
 )
 
 // runOnNode runs a script that changes a Node.
@@ -251,14 +255,34 @@ var errStillThere = errors.New("it is still there")
 // removeMember checks the quorum once more and removes the guest's etcd member. what describes the
 // removed member, or is "" if there was none.
 func (m *etcdMember) removeMember(ctx context.Context, ref *homelabv1.MemberRef, e step.Emit) (what string, err error) {
-	goes, reason, err := judgeLeave(m.view(ctx), ref)
-	if err != nil || goes == nil {
-		return "", err
-	}
-	if reason != "" {
-		reason = " (" + reason + ")"
-	}
-	return m.remove(ctx, goes, reason, e)
+	err = whenSettled(ctx, e, func() error {
+		goes, reason, err := judgeLeave(m.view(ctx), ref)
+		if err != nil || goes == nil {
+			return err
+		}
+		if reason != "" {
+			reason = " (" + reason + ")"
+		}
+		what, err = m.remove(ctx, goes, reason, e)
+		return err
+	})
+	return what, err
+}
+
+// whenSettled repeats a removal that etcd refuses as unhealthy. It does so for some seconds after a server has started,
+// although all servers answer.
+func whenSettled(ctx context.Context, e step.Emit, remove func() error) error {
+	var err error
+	return e.Wait(ctx, step.Waiting{
+		Phase: "leaving", Limit: settleLimit,
+		Check: func(context.Context) (bool, string, error) {
+			if err = remove(); errors.Is(err, rpctypes.ErrUnhealthy) {
+				return false, "etcd removes no member yet, because a server may have just started", nil
+			}
+			return true, "", err
+		},
+		Overdue: func(string) error { return err },
+	})
 }
 
 // judgeLeaveFirst checks that the server may remove its own member, which requires exactly two
@@ -310,8 +334,10 @@ func leaveFirst(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 			m.client.SetEndpoints("https://" + etcdAt(u.Hostname()))
 		}
 	}
-	_, err = m.remove(ctx, self, " (2 voters -> 1)", e)
-	return err
+	return whenSettled(ctx, e, func() error {
+		_, err := m.remove(ctx, self, " (2 voters -> 1)", e)
+		return err
+	})
 }
 
 // remove removes an etcd member. reason is the quorum calculation, in parentheses.

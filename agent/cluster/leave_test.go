@@ -4,6 +4,10 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -127,5 +131,36 @@ func TestOneOfTwoServersLeavesFirst(t *testing.T) {
 	}
 	if _, _, err := judgeLeaveFirst(&homelabv1.EtcdView{Known: fact.Unknown("no leader")}); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("etcd silent: %v", err)
+	}
+}
+
+// For 5 s after a server has started, etcd refuses a removal that needs that server's vote.
+func TestARemovalWaitsUntilEtcdHasSettled(t *testing.T) {
+	unhealthy := errdefs.Errorf(errdefs.ErrUnavailable, "etcd did not remove member k3s-3: %w", rpctypes.ErrUnhealthy)
+	other := errors.New("etcdserver: no leader")
+	for name, c := range map[string]struct {
+		refusal      error
+		lasts, waits time.Duration
+		want         string
+	}{
+		"settles":       {unhealthy, 5 * time.Second, 5 * time.Second, ""},
+		"never settles": {unhealthy, time.Hour, settleLimit, unhealthy.Error()},
+		"another error": {other, 5 * time.Second, 0, other.Error()},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began, got := time.Now(), ""
+			err := whenSettled(t.Context(), func(*homelabv1.Event) {}, func() error {
+				if time.Since(began) < c.lasts {
+					return c.refusal
+				}
+				return nil
+			})
+			if err != nil {
+				got = err.Error()
+			}
+			if took := time.Since(began); got != c.want || took < c.waits || took > c.waits+2*time.Second {
+				t.Errorf("%s: %q after %s, want %q after %s", name, got, took, c.want, c.waits)
+			}
+		})
 	}
 }
