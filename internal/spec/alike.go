@@ -1,10 +1,6 @@
 package spec
 
-import (
-	"slices"
-
-	"go.yaml.in/yaml/v3"
-)
+import "go.yaml.in/yaml/v3"
 
 // The members of a count share the nodes of their values. Reading those again for each of thousands takes longer than
 // planning them, so a member starts as a copy of the one before it.
@@ -21,7 +17,7 @@ func differences(n, earlier *yaml.Node) (all []entry, ok bool) {
 		case key.Value != earlier.Content[i].Value || key.Tag != earlier.Content[i].Tag:
 			return nil, false
 		case value == earlier.Content[i+1]:
-		case isNull(value) || !slices.Contains([]string{"host", "was", "networks", "dataDisks"}, key.Value):
+		case isNull(value) || key.Value != "was" && key.Value != "dataDisks":
 			return nil, false
 		default:
 			all = append(all, entry{key, value})
@@ -38,13 +34,9 @@ func (p *parser) copyGuest(e entry, path string, earlier guestEntry, own []entry
 		one.cloudInit.path = join(path, "cloudInit")
 	}
 	for _, d := range own {
-		switch at := join(path, d.key.Value); d.key.Value {
-		case "host":
-			g.Host, _ = p.text(d.value, at)
+		switch d.key.Value {
 		case "was":
-			g.Was, _ = p.text(d.value, at)
-		case "networks":
-			p.nics(d.value, at, g, false)
+			g.Was, _ = p.text(d.value, join(path, "was"))
 		case "dataDisks":
 			g.DataDisks = nil
 			p.dataDisks(p.mapping(e.value, path), g, one.cloudInit.config)

@@ -105,7 +105,7 @@ func (p *parser) checkHosts() {
 }
 
 func (p *parser) hostAddresses() map[netip.Addr]owner {
-	all := map[netip.Addr]owner{}
+	all := make(map[netip.Addr]owner, len(p.guests))
 	for _, name := range p.spec.HostNames() {
 		if a := p.spec.Hosts[name].Address; a.IsValid() {
 			all[a] = owner{name: "host " + name, line: p.nodes["hosts."+name+".address"].Line}
@@ -354,12 +354,7 @@ func (p *parser) checkDevices(e guestEntry, devices map[string]owner) {
 
 func (p *parser) checkCluster() {
 	var servers, agents []guestEntry // only the first agent matters
-	members := make([]guestEntry, 0, len(p.guests))
 	for _, e := range p.guests {
-		if e.guest.K3s == nil {
-			continue
-		}
-		members = append(members, e)
 		switch {
 		case e.guest.IsServer() && !e.guest.Standby() && p.enabled(e.guest.Host):
 			servers = append(servers, e)
@@ -367,16 +362,17 @@ func (p *parser) checkCluster() {
 			agents = append(agents, e)
 		}
 	}
-	if len(members) == 0 {
+	first := slices.IndexFunc(p.guests, func(e guestEntry) bool { return e.guest.K3s != nil })
+	if first < 0 {
 		return
 	}
 	if !p.stated("k3s") {
-		p.k3s(members[0].key, mappingAt(members[0].key))
+		p.k3s(p.guests[first].key, mappingAt(p.guests[first].key))
 	}
 	if p.spec.K3s == nil {
 		return
 	}
-	p.checkPerNodeSettings(members)
+	p.checkPerNodeSettings()
 	p.checkVIP()
 	if p.spec.K3s.Existing != nil {
 		return // an existing cluster may have servers outside the Spec

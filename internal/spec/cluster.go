@@ -122,11 +122,13 @@ func (p *parser) inheritRoles() {
 	if p.spec.K3s == nil {
 		return
 	}
+	var done *Member // the members of a count share theirs
 	for _, e := range p.guests {
 		m := e.guest.K3s
-		if m == nil {
+		if m == nil || m == done {
 			continue
 		}
+		done = m
 		role := p.spec.K3s.Servers
 		if e.guest.IsAgent() {
 			role = p.spec.K3s.Agents
@@ -164,16 +166,16 @@ func (p *parser) checkNodeLabels(n *yaml.Node, at string, setting any) {
 }
 
 // checkPerNodeSettings refuses per-Node settings in a config section that gives them to several members.
-func (p *parser) checkPerNodeSettings(members []guestEntry) {
+func (p *parser) checkPerNodeSettings() {
 	k := p.spec.K3s
 	for path, section := range map[string]struct {
 		config map[string]any
 		role   Role // "" for both
 	}{"k3s.config": {k.Config, ""}, "k3s.servers.config": {k.Servers.Config, RoleServer}, "k3s.agents.config": {k.Agents.Config, RoleAgent}} {
 		for key := range section.config {
-			gets := slices.DeleteFunc(slices.Clone(members), func(e guestEntry) bool {
-				role := e.guest.K3s.Role
-				return section.role != "" && section.role != role || k3s.OfRole(role, section.config)[key] == nil
+			gets := slices.DeleteFunc(slices.Clone(p.guests), func(e guestEntry) bool {
+				m := e.guest.K3s
+				return m == nil || section.role != "" && section.role != m.Role || k3s.OfRole(m.Role, section.config)[key] == nil
 			})
 			if n := p.nodes[join(path, key)]; n != nil && k3s.IsPerNode(key) && len(gets) > 1 {
 				p.fault(n, join(path, key), "belongs to one Node: guests.NAME.k3s.config")

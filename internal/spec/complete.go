@@ -98,7 +98,7 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 		all, last := mappingAt(guests), sharedKeys{}
 		for _, e := range entries(guests) {
 			if g, ok := c.Guests[e.key.Value]; ok {
-				all.Content = append(all.Content, e.key, g.complete(last.of(e.value, g), inherited))
+				all.Content = append(all.Content, e.key, g.withSlots(last.of(e.value, inherited, g)))
 			}
 		}
 		set(root, "guests", all)
@@ -107,7 +107,7 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 		setText(inner(root, "k3s"), "version", c.K3sVersion)
 	}
 	p := newParser(s.File, root)
-	p.complete, p.open.Counts, p.spec.LeftDisks = true, s.counts(), c.LeftDisks
+	p.complete, p.open.Counts, p.spec.LeftDisks, p.spec.places = true, s.counts(), c.LeftDisks, c.Guests
 	return p.parse()
 }
 
@@ -151,10 +151,11 @@ type sharedKeys struct {
 	choice      GuestChoice
 }
 
-// of returns an entry with those of its choices. It reuses the last result if that is the same.
-func (s *sharedKeys) of(entry *yaml.Node, c GuestChoice) *yaml.Node {
+// of returns an entry with those of its choices. It reuses the last result if that is the same, so the host in it may be
+// another member's. inherited are the networks in defaults, or nil.
+func (s *sharedKeys) of(entry, inherited *yaml.Node, c GuestChoice) *yaml.Node {
 	if o := s.choice; entry == s.entry && c.Image == o.Image && c.User == o.User && c.CPUs == o.CPUs && c.Memory == o.Memory && c.Disk == o.Disk &&
-		slices.Equal(c.Networks, o.Networks) && slices.Equal(c.SSHKeys, o.SSHKeys) && (c.Host == "") == (o.Host == "") {
+		slices.Equal(c.Networks, o.Networks) && slices.Equal(c.SSHKeys, o.SSHKeys) && (c.Host == "") == (o.Host == "") && len(c.IPs) == len(o.IPs) {
 		return s.node
 	}
 	n := without(entry, "hosts")
@@ -168,19 +169,41 @@ func (s *sharedKeys) of(entry *yaml.Node, c GuestChoice) *yaml.Node {
 	setText(n, "disk", c.Disk)
 	setTexts(n, "networks", c.Networks)
 	setTexts(n, "sshKeys", c.SSHKeys)
+	if len(c.IPs) > 0 {
+		set(n, "networks", cmp.Or(below(n, "networks"), inherited))
+	}
 	*s = sharedKeys{entry, n, c}
 	return n
 }
 
-// complete returns a guest's entry with its host, addresses and slots. inherited are the networks in defaults, or nil.
-func (c GuestChoice) complete(entry, inherited *yaml.Node) *yaml.Node {
+// withSlots returns a guest's entry with the slots of its data disks.
+func (c GuestChoice) withSlots(entry *yaml.Node) *yaml.Node {
+	if len(c.Slots) == 0 {
+		return entry
+	}
+	return with(entry, "dataDisks", completeItems(below(entry, "dataDisks"), "slot", c.Slots))
+}
+
+// placeGuests gives each guest its chosen host and addresses. No two members of a count share those, so they get their
+// nodes only for Text.
+func (p *parser) placeGuests() {
+	for _, e := range p.guests {
+		g, c := e.guest, p.spec.places[e.guest.Name]
+		g.Host = cmp.Or(c.Host, g.Host)
+		for i, ip := range c.IPs[:min(len(c.IPs), len(g.NICs))] {
+			if ip != "" {
+				g.NICs[i].Address = p.nicAddress(ip, below(e.node, "networks").Content[i], index(e.path+".networks", i)+".ip", g.NICs[i].Network)
+			}
+		}
+	}
+}
+
+// withPlace returns a guest's entry with its host and addresses.
+func (c GuestChoice) withPlace(entry *yaml.Node) *yaml.Node {
 	n := without(entry)
 	setText(n, "host", c.Host)
 	if len(c.IPs) > 0 {
-		set(n, "networks", completeItems(cmp.Or(below(n, "networks"), inherited), "ip", c.IPs))
-	}
-	if len(c.Slots) > 0 {
-		set(n, "dataDisks", completeItems(below(n, "dataDisks"), "slot", c.Slots))
+		set(n, "networks", completeItems(below(n, "networks"), "ip", c.IPs))
 	}
 	return n
 }
@@ -206,6 +229,11 @@ func (s *Spec) Text() ([]byte, error) {
 	slices.SortStableFunc(all, func(a, b entry) int { return place(a) - place(b) })
 	for _, e := range all {
 		root.Content = append(root.Content, bare(e.key), bare(e.value))
+	}
+	if _, guests := child(root, "guests"); guests != nil && s.places != nil {
+		for i := 0; i < len(guests.Content); i += 2 {
+			guests.Content[i+1] = s.places[guests.Content[i].Value].withPlace(guests.Content[i+1])
+		}
 	}
 	var text bytes.Buffer
 	enc := yaml.NewEncoder(&text)

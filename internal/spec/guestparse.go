@@ -80,9 +80,6 @@ func (e guestEntry) inheritedBy(other entry, path string) guestEntry {
 	g := *e.guest
 	g.Name, g.SSHKeys, g.KeyFiles, g.DataDisks = other.key.Value, slices.Clone(g.SSHKeys), slices.Clone(g.KeyFiles), slices.Clone(g.DataDisks)
 	g.NICs, g.Tags, g.Verify = slices.Clone(g.NICs), slices.Clone(g.Tags), slices.Clone(g.Verify)
-	if g.K3s != nil {
-		g.K3s = new(*g.K3s)
-	}
 	e.guest, e.key, e.path, e.node = &g, other.key, path, other.value
 	return e
 }
@@ -314,7 +311,9 @@ func (p *parser) nics(n *yaml.Node, path string, g *Guest, defaults bool) {
 			m.missing(item, "network", "")
 		}
 		if n := m.value("ip"); n != nil {
-			nic.Address = p.nicAddress(n, m.at("ip"), nic.Network)
+			if s, ok := p.scalar(n, m.at("ip")); ok {
+				nic.Address = p.nicAddress(s, n, m.at("ip"), nic.Network)
+			}
 		}
 		if n := m.value("mac"); n != nil {
 			nic.MAC = p.mac(n, m.at("mac"))
@@ -330,10 +329,9 @@ func (p *parser) nics(n *yaml.Node, path string, g *Guest, defaults bool) {
 	}
 }
 
-// nicAddress reads 192.0.2.212/24, a bare address, or dhcp.
-func (p *parser) nicAddress(n *yaml.Node, path, network string) netip.Prefix {
-	s, ok := p.scalar(n, path)
-	if !ok || strings.EqualFold(s, "dhcp") {
+// nicAddress reads 192.0.2.212/24, a bare address, or dhcp. It reports a fault at n.
+func (p *parser) nicAddress(s string, n *yaml.Node, path, network string) netip.Prefix {
+	if strings.EqualFold(s, "dhcp") {
 		return netip.Prefix{}
 	}
 	var subnet netip.Prefix

@@ -29,6 +29,7 @@ func Parse(name string, data []byte) (*Spec, Faults) {
 
 func (p *parser) parse() (*Spec, Faults) {
 	p.top(p.spec.root)
+	p.placeGuests()
 	p.check()
 	p.checkNeighbours()
 	if faults := p.allFaults(); len(faults) > 0 {
@@ -105,7 +106,8 @@ func (p *parser) top(root *yaml.Node) {
 	p.spec.Defaults = base.guest
 	p.countGuests(m)
 	if guests := m.by["guests"].value; guests != nil {
-		p.guests = make([]guestEntry, 0, len(guests.Content)/2)
+		n := len(guests.Content) / 2
+		p.guests, p.spec.Guests = make([]guestEntry, 0, n), make(map[string]*Guest, n)
 	}
 	p.each(m, "guests", func(e entry, path string) { p.guest(e, path, base) })
 	if n := m.value("k3s"); n != nil {

@@ -61,7 +61,17 @@ func (p *parser) qmValue(set optionSet, key, n *yaml.Node, at string) string {
 // checkBalloon warns of a minimum of memory that is above the guest's memory.
 func (p *parser) checkBalloon(e guestEntry) {
 	g := e.guest
-	if mib, err := strconv.ParseInt(g.Options["balloon"], 10, 64); err == nil && g.Memory.Bytes > 0 && mib > g.Memory.Bytes>>20 {
+	if mib := g.BalloonMiB(); g.Memory.Bytes > 0 && mib > g.Memory.Bytes>>20 {
 		p.warn(p.at(e, "options", "memory"), join(e.path, "options.balloon"), "qm refuses %d MiB, which is more than memory (%s): write at most %d", mib, g.Memory, g.Memory.Bytes>>20)
 	}
+}
+
+// BalloonMiB returns the least memory that ballooning leaves the guest, or 0 if its options set none.
+func (g *Guest) BalloonMiB() int64 {
+	if text := g.Options["balloon"]; text != "" {
+		if mib, err := strconv.ParseInt(text, 10, 64); err == nil {
+			return mib
+		}
+	}
+	return 0
 }

@@ -23,7 +23,7 @@ import (
 const APIVersion = "homelab/v1"
 
 // A Spec is a valid homelab.yaml. Treat it as read-only, because guests may share values that came
-// from `defaults`.
+// from `defaults` or from a count.
 type Spec struct {
 	File       string // name given to Parse, for messages
 	APIVersion string
@@ -49,6 +49,8 @@ type Spec struct {
 	Warnings Faults
 
 	root *yaml.Node // the document with its aliases resolved, for Line
+	// places has the chosen hosts and addresses of the guests, which root lacks.
+	places map[string]GuestChoice
 }
 
 // Heal selects whether the controller repairs guests automatically.
@@ -155,8 +157,11 @@ func (k *K3s) ChecksUpdates() bool {
 }
 
 // ConfigOf returns a member's k3s config: the cluster's config, overridden by the role's and the
-// member's own.
+// member's own. The result is read-only.
 func (k *K3s) ConfigOf(m *Member) map[string]any {
+	if len(m.Config) == 0 && k.Config != nil {
+		return k.Config
+	}
 	all := maps.Clone(k.Config)
 	if all == nil {
 		all = map[string]any{}
