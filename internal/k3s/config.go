@@ -130,7 +130,7 @@ func SettingValues(value any) []string {
 
 // OfRole returns the settings in user that apply to the role. Agents support only a subset.
 func OfRole(r Role, user map[string]any) map[string]any {
-	if r == Server {
+	if r == Server || len(user) == 0 {
 		return user
 	}
 	known := maps.Clone(user)

@@ -39,6 +39,9 @@ var criticalKeys = slices.Sorted(maps.Keys(critical))
 // CriticalDiffer lists the critical settings that differ between have and want. k3s refuses to let
 // a server join if any of them differs. Both maps come from Comparable.
 func CriticalDiffer(have, want map[string]string) []Setting {
+	if maps.Equal(have, want) {
+		return nil
+	}
 	var all []Setting
 	for _, key := range criticalKeys {
 		same := have[key] == want[key] && have[key+"+"] == want[key+"+"]

@@ -30,18 +30,17 @@ type KnownSettings map[string]map[string]string
 
 // Of is a cached Settings. The result is shared, and must not be modified.
 func (k KnownSettings) Of(text string) map[string]string {
-	var shared strings.Builder
-	shared.Grow(len(text))
+	shared := make([]byte, 0, 1024)
 	for line := range strings.Lines(text) {
 		if key, _, _ := strings.Cut(line, ":"); memberKeys[key] {
 			line = key + ":\n"
 		}
-		shared.WriteString(line)
+		shared = append(shared, line...)
 	}
-	if k[shared.String()] == nil {
-		k[shared.String()] = Settings(text)
+	if k[string(shared)] == nil {
+		k[string(shared)] = Settings(text)
 	}
-	return k[shared.String()]
+	return k[string(shared)]
 }
 
 // Comparable is like Settings, but takes decoded values.

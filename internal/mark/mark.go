@@ -14,9 +14,12 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // KeySize is the length of a fleet key in bytes.
@@ -28,7 +31,10 @@ const (
 )
 
 // Key is the fleet's key. It prints as ***, in logs too.
-type Key struct{ bytes []byte }
+type Key struct {
+	bytes []byte
+	macs  *sync.Pool // of HMACs with the key, because setting one up takes longer than using it
+}
 
 // String hides the key.
 func (Key) String() string { return "***" }
@@ -57,7 +63,8 @@ func NewKey(raw []byte) (Key, error) {
 	if len(raw) != KeySize {
 		return Key{}, fmt.Errorf("fleet key: %d bytes, want %d", len(raw), KeySize)
 	}
-	return Key{bytes: bytes.Clone(raw)}, nil
+	raw = bytes.Clone(raw)
+	return Key{raw, &sync.Pool{New: func() any { return hmac.New(sha256.New, raw) }}}, nil
 }
 
 // Derive derives a 32-byte key for another purpose. The result reveals nothing about k.
@@ -82,7 +89,7 @@ func Make(key Key, fleet, guest string, vmid int32, uuid string, generation int3
 
 // Parse reads the text of a mark. The error says what is wrong with it.
 func Parse(text string) (Mark, error) {
-	fields := strings.Split(strings.TrimSpace(text), ":")
+	fields := slices.AppendSeq(make([]string, 0, 5), strings.SplitSeq(strings.TrimSpace(text), ":"))
 	if fields[0] != scheme {
 		return Mark{}, errors.New("not a homelab mark")
 	}
@@ -128,7 +135,15 @@ func Verify(key Key, fleet, guest string, vmid int32, uuid, text string) (genera
 }
 
 func sum(key Key, guest string, vmid int32, uuid string, generation int32) string {
-	h := hmac.New(sha256.New, key.bytes)
-	fmt.Fprintf(h, "%s\x00%d\x00%s\x00%d", guest, vmid, strings.ToLower(uuid), generation)
-	return hex.EncodeToString(h.Sum(nil)[:macSize])
+	var h hash.Hash
+	if key.macs == nil {
+		h = hmac.New(sha256.New, nil)
+	} else {
+		h = key.macs.Get().(hash.Hash)
+		defer key.macs.Put(h)
+		h.Reset()
+	}
+	text := fmt.Appendf(make([]byte, 0, 96), "%s\x00%d\x00%s\x00%d", guest, vmid, strings.ToLower(uuid), generation)
+	h.Write(text)
+	return hex.EncodeToString(h.Sum(text[:0])[:macSize])
 }

@@ -1,6 +1,7 @@
 package space
 
 import (
+	"cmp"
 	"strconv"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -9,7 +10,7 @@ import (
 // Balloon returns the memory in bytes that Proxmox takes back from a VM when its host runs short: all above the
 // setting balloon. It takes none with shares 0, and none from a VM with a PCI device, whose memory is pinned.
 func Balloon(hw *homelabv1.Hardware) int64 {
-	least, _ := strconv.ParseInt(hw.GetOptions()["balloon"], 10, 32) // MiB; 0 without ballooning
+	least, _ := strconv.ParseInt(cmp.Or(hw.GetOptions()["balloon"], "0"), 10, 32) // MiB; 0 without ballooning
 	if least <= 0 || hw.GetOptions()["shares"] == "0" || hw.GetOptions()["hugepages"] != "" || len(hw.GetPci()) > 0 {
 		return 0
 	}
