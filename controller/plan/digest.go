@@ -20,23 +20,20 @@ import (
 // digest returns a SHA-256 in hex of what a person confirms: the actions, their targets, what they destroy,
 // their order and the Spec. It leaves out reasons, times and measured values, which change with every observation.
 func digest(steps []*homelabv1.Step, specDigest string) string {
-	lines := make([]string, 0, len(steps))
-	var line []byte
-	for _, s := range steps {
-		line = appendStep(line[:0], s)
-		lines = append(lines, string(line))
-		for _, object := range s.GetDeletes() {
-			lines = append(lines, s.GetId()+"\x00deletes\x00"+object)
-		}
-		for _, file := range slices.Concat(s.GetSweptSnippets(), s.GetSweptKeys()) {
-			lines = append(lines, s.GetId()+"\x00removes\x00"+file)
-		}
+	type byID struct {
+		id   string
+		step *homelabv1.Step
 	}
-	slices.Sort(lines)
+	sorted := make([]byID, len(steps))
+	for i, s := range steps {
+		sorted[i] = byID{s.GetId(), s}
+	}
+	slices.SortFunc(sorted, func(a, b byID) int { return strings.Compare(a.id, b.id) })
 	h := sha256.New()
-	fmt.Fprintf(h, "plan 4\n%s\n", specDigest)
-	for _, text := range lines {
-		line = append(append(line[:0], text...), '\n')
+	fmt.Fprintf(h, "plan 5\n%s\n", specDigest)
+	var line []byte
+	for _, s := range sorted {
+		line = appendStep(line[:0], s.step)
 		h.Write(line)
 	}
 	return hex.EncodeToString(h.Sum(nil))
@@ -44,20 +41,25 @@ func digest(steps []*homelabv1.Step, specDigest string) string {
 
 // appendStep appends the fields of a step that the digest covers.
 func appendStep(line []byte, s *homelabv1.Step) []byte {
-	after := s.GetAfter()
-	if !slices.IsSorted(after) {
-		after = slices.Sorted(slices.Values(after))
-	}
 	for _, text := range []string{
-		s.GetId(), s.GetGuest(), s.GetHost(), s.GetUuid(), s.GetImage(), strings.Join(after, "\x01"), s.GetHolderUuid(), s.GetMemberId(),
+		s.GetId(), s.GetGuest(), s.GetHost(), s.GetUuid(), s.GetImage(), asSet(s.GetAfter()), s.GetHolderUuid(), s.GetMemberId(),
 		strings.Join(s.GetSlots(), "\x01"), s.GetImageSha256(), s.GetTemplateUuid(), s.GetStorage(), strings.Join(loss.Lines(s.GetLoss()), "\x01"),
+		asSet(s.GetDeletes()), asSet(s.GetSweptSnippets()), asSet(s.GetSweptKeys()),
 	} {
 		line = append(append(line, text...), 0)
 	}
 	for _, number := range []int32{int32(s.GetAction()), s.GetVmid(), s.GetGeneration(), s.GetHolderVmid(), int32(s.GetClone()), s.GetTemplateVmid()} {
 		line = append(strconv.AppendInt(line, int64(number), 10), 0)
 	}
-	return strconv.AppendBool(line, s.GetNewest())
+	return append(strconv.AppendBool(line, s.GetNewest()), '\n')
+}
+
+// asSet joins texts whose order does not matter.
+func asSet(texts []string) string {
+	if !slices.IsSorted(texts) {
+		texts = slices.Sorted(slices.Values(texts))
+	}
+	return strings.Join(texts, "\x01")
 }
 
 // SpecDigest returns a digest of a Spec's content. Comments and the order of keys do not change it.
@@ -71,12 +73,14 @@ func SpecDigest(sp *spec.Spec) string {
 	var rest, before spec.Guest
 	var restDigest [sha256.Size]byte
 	for _, name := range sp.GuestNames() {
-		line, rest = appendPlace(line[:0], sp.Guests[name])
+		line, rest = appendPlace(line[:0], sp.Guests[name], rest.NICs[:0])
 		if !reflect.DeepEqual(&rest, &before) { // many guests differ only in their places, and comparing is faster than encoding
 			text, restErr := json.Marshal(&rest)
 			before, restDigest, err = rest, sha256.Sum256(text), cmp.Or(err, restErr)
+			before.NICs = slices.Clone(rest.NICs)
 		}
-		h.Write(append(line, restDigest[:]...))
+		line = append(line, restDigest[:]...)
+		h.Write(line)
 	}
 	if err != nil {
 		// A parsed Spec always encodes. For any other, the error's text still gives a stable digest.
@@ -86,10 +90,13 @@ func SpecDigest(sp *spec.Spec) string {
 }
 
 // appendPlace appends the fields that tell a guest from others of its kind, and returns the guest without them.
-func appendPlace(line []byte, g *spec.Guest) (_ []byte, rest spec.Guest) {
-	line = fmt.Appendf(line, "%s\x00%s\x00%s\x00%d\x00", g.Name, g.Was, g.Host, g.VMID)
+// nics is room for its interfaces.
+func appendPlace(line []byte, g *spec.Guest, nics []spec.NIC) (_ []byte, rest spec.Guest) {
+	for _, text := range []string{g.Name, g.Was, g.Host, strconv.Itoa(g.VMID)} {
+		line = append(append(line, text...), 0)
+	}
 	rest = *g
-	rest.Name, rest.Was, rest.Host, rest.VMID, rest.NICs = "", "", "", 0, slices.Clone(g.NICs)
+	rest.Name, rest.Was, rest.Host, rest.VMID, rest.NICs = "", "", "", 0, append(nics, g.NICs...)
 	for i, nic := range g.NICs {
 		line = append(append(nic.Address.AppendTo(line), nic.MAC...), 0)
 		rest.NICs[i].Address, rest.NICs[i].MAC = netip.Prefix{}, ""

@@ -69,7 +69,7 @@ func earlierAddress(st *State, g *Guest, own []string) (old, why string) {
 // mayServeAt reports whether the cluster may be reachable at an address. It is true while any server cannot
 // be observed.
 func mayServeAt(st *State, address string) bool {
-	if slices.ContainsFunc(st.Servers, func(s *Guest) bool { return st.Spec.Guests[s.Name].NICs[0].Address.Addr().String() == address }) {
+	if slices.ContainsFunc(st.Servers, func(s *Guest) bool { return s.Stated.NICs[0].Address.Addr().String() == address }) {
 		return true
 	}
 	c := k3s.Config{Endpoint: st.Spec.K3s.Endpoint, User: st.Spec.K3s.Config}

@@ -21,7 +21,7 @@ func (dr Drift) carriesOut(c *homelabv1.Change) bool {
 
 // LeftOut describes what apply does not change in an adopted VM, each with the way to change it.
 func (dr Drift) LeftOut() []string {
-	want := dr.st.Spec.Guests[dr.g.Name]
+	want := dr.g.Stated
 	if !dr.g.Adopted() || want == nil || dr.g.VM.GetHardware() == nil {
 		return nil
 	}

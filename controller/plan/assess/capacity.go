@@ -23,7 +23,7 @@ type Capacity struct {
 type claim struct {
 	memory   int64
 	balloons int64 // the part of memory that ballooning can take back
-	storage  map[string]int64
+	storage  room
 	images   map[string]bool // images and templates that storage already includes
 }
 
@@ -45,7 +45,7 @@ func (st *State) Capacity() *Capacity {
 func claimCapacity(st *State, vmids *VMIDPool) *Capacity {
 	cp := &Capacity{VMIDs: vmids, st: st, claims: map[string]*claim{}}
 	for _, h := range st.Fleet.Order {
-		cp.claims[h.Name] = &claim{storage: map[string]int64{}, images: map[string]bool{}}
+		cp.claims[h.Name] = &claim{storage: room{}, images: map[string]bool{}}
 	}
 	cp.reserveTemplates()
 	for _, share := range []bool{false, true} {
@@ -95,9 +95,7 @@ func (cp *Capacity) claimFor(g *Guest) {
 		return
 	}
 	if g.Situation != Stopped && g.Situation != Unfinished {
-		for name, bytes := range cp.roomWithImages(g, c) {
-			c.storage[name] += bytes
-		}
+		c.storage.withNewVM(cp, g, c)
 		claimImages(cp.st, g, c)
 	}
 	if starts || g.Want.OnBoot {
@@ -112,7 +110,7 @@ func (cp *Capacity) checkNewVM(g *Guest, c *claim, f *block.Reasons) int64 {
 	CheckDevices(cp.st, g, f)
 	checkCloudInit(g, f)
 	f.Add(MayMount(g))
-	cp.checkStorages(g, c, cp.roomWithImages(g, c), f)
+	cp.checkStorages(g, c, room{}.withNewVM(cp, g, c), f)
 	return cp.checkMemory(g, c, f)
 }
 
@@ -125,9 +123,7 @@ func (cp *Capacity) CheckRecreation(g *Guest, f *block.Reasons) int64 {
 // ReserveRecreation reserves what a guest needs that is created again on another host. g is the guest there.
 func (cp *Capacity) ReserveRecreation(g *Guest, memory int64) {
 	c := cp.claims[g.Host.Name]
-	for name, bytes := range cp.roomWithImages(g, c) {
-		c.storage[name] += bytes
-	}
+	c.storage.withNewVM(cp, g, c)
 	claimImages(cp.st, g, c)
 	if !g.Want.Standby() || g.Want.OnBoot {
 		c.memory += memory

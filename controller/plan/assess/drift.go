@@ -26,14 +26,14 @@ func (dr Drift) Hardware() []*homelabv1.Change {
 }
 
 func (dr Drift) differences() []*homelabv1.Change {
-	if dr.g.VM == nil || dr.g.VM.GetHardware() == nil || dr.g.VM.GetHalfBuilt() || !fact.IsYes(dr.g.VM.GetReadable()) || dr.st.Spec.Guests[dr.g.Name] == nil {
+	if dr.g.VM == nil || dr.g.VM.GetHardware() == nil || dr.g.VM.GetHalfBuilt() || !fact.IsYes(dr.g.VM.GetReadable()) || dr.g.Stated == nil {
 		return nil
 	}
 	want, err := change.Hardware(dr.st.Spec, dr.g.Host.Want, dr.g.Want, dr.g.Record.MACs, dr.g.Record.MemoryBytes)
 	if err != nil {
 		return nil // the host lacks a storage or bridge, which another note reports
 	}
-	all := change.Diff(change.Target(want, dr.g.VM.GetHardware(), dr.g.Record.LastApplied()), dr.g.VM.GetHardware())
+	all := change.Diff(change.KeepManual(want, dr.g.VM.GetHardware(), dr.g.Record.LastApplied()), dr.g.VM.GetHardware())
 	return slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
 		return change.Releases(c) && dr.g.Disks().ForeignAt(c.GetSetting()) != nil
 	})
@@ -41,7 +41,7 @@ func (dr Drift) differences() []*homelabv1.Change {
 
 // Inside returns the settings inside the guest that differ, as far as the record shows them.
 func (dr Drift) Inside() []*homelabv1.Change {
-	want := dr.st.Spec.Guests[dr.g.Name]
+	want := dr.g.Stated
 	if want == nil || dr.g.VM == nil || dr.g.VM.GetHalfBuilt() || dr.g.Record.UUID != dr.g.VM.GetUuid() {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (dr Drift) NewAddress() bool {
 
 // Pending lists the settings that wait in Proxmox for the VM's next start: those from the Spec, and others.
 func (dr Drift) Pending() (ofSpec, others string) {
-	if !dr.g.NotStopped() || dr.st.Spec.Guests[dr.g.Name] == nil {
+	if !dr.g.NotStopped() || dr.g.Stated == nil {
 		return "", ""
 	}
 	var names, rest []string
@@ -83,7 +83,7 @@ func (dr Drift) Pending() (ofSpec, others string) {
 			names = append(names, name)
 		}
 	}
-	if want := dr.st.Spec.Guests[dr.g.Name]; dr.g.Record.UUID == dr.g.VM.GetUuid() && change.Waits(dr.g.Record.Inside) {
+	if want := dr.g.Stated; dr.g.Record.UUID == dr.g.VM.GetUuid() && change.Waits(dr.g.Record.Inside) {
 		names = append(names, change.Waiting(change.Inside(dr.st.Spec, want), dr.g.Record.Inside)...)
 	}
 	return strings.Join(names, ", "), strings.Join(rest, ", ")

@@ -33,7 +33,7 @@ func droppedGuest(st *State, name string) *Guest {
 		return nil
 	}
 	g := &Guest{
-		Name: name, Record: r, History: st.Want.History[name],
+		Name: name, Record: new(r), History: st.Want.History[name],
 		Want: &spec.Guest{Name: name, Host: r.Host, State: spec.StateRunning, OnUnhealthy: spec.PolicyReport, Keep: spec.DefaultKeep},
 	}
 	if last := r.LastSettings; last != nil {

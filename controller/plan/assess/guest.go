@@ -22,7 +22,8 @@ type Guest struct {
 	// Want is the guest's entry in the Spec. Settings that only a recreation changes have the values
 	// that the VM was created with.
 	Want    *spec.Guest
-	Record  records.Guest
+	Stated  *spec.Guest    // the entry as the Spec has it; nil if the guest left the Spec
+	Record  *records.Guest // empty if there is none
 	History History
 	Host    *inventory.Host // nil if the host is not in the Spec
 	Target  *inventory.Host // the host that the guest is to move to, or nil
@@ -54,7 +55,11 @@ type Guest struct {
 // fromSpec fills in a guest of the Spec. If the Spec gives it another host, it stays on the old one and
 // gets a Target.
 func (g *Guest) fromSpec(st *State, name string) {
-	g.Name, g.Want, g.Record, g.History = name, st.Spec.Guests[name], st.Want.Guests[name], st.Want.History[name]
+	g.Name, g.Stated, g.Record, g.History = name, st.Spec.Guests[name], &st.noRecord, st.Want.History[name]
+	if r, ok := st.Want.Guests[name]; ok {
+		g.Record = new(r)
+	}
+	g.Want = g.Stated
 	g.Host = st.Fleet.Hosts[g.Want.Host]
 	if from := hostToLeave(st, g); from != nil {
 		here := *g.Want

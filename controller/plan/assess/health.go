@@ -228,7 +228,7 @@ func heardByCluster(st *State, g *Guest) (who string, lag time.Duration) {
 	if !g.Want.IsMember() || st.Spec.K3s == nil || st.Cluster.Split != "" {
 		return "", 0
 	}
-	if e := st.Cluster.Member(g.Want.NodeName(), g.Addresses()); g.Want.IsServer() && fact.IsYes(st.Cluster.Etcd) && fact.IsYes(e.GetHealthy()) {
+	if g.Want.IsServer() && fact.IsYes(st.Cluster.Etcd) && fact.IsYes(st.EtcdMember(g).GetHealthy()) {
 		return "its etcd member answers the other servers", 0
 	}
 	if node := st.Cluster.Node(g.Want.NodeName()); fact.IsYes(st.Cluster.API) && fact.IsYes(node.GetReady()) {

@@ -16,7 +16,7 @@ const ConfigPrefix = "k3s.config."
 
 // K3s returns the settings of a member's k3s that differ.
 func (dr Drift) K3s() []*homelabv1.Change {
-	want, node := dr.st.Spec.Guests[dr.g.Name], dr.st.Cluster.Node(dr.g.Want.NodeName())
+	want, node := dr.g.Stated, dr.st.Cluster.Node(dr.g.Want.NodeName())
 	if dr.st.Spec.K3s == nil || want == nil || want.K3s == nil || dr.g.VM == nil || !dr.g.Record.Joined || dr.g.Adopted() || node == nil && !dr.g.K3sDead() {
 		return nil
 	}

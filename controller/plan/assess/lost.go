@@ -22,7 +22,7 @@ type LostVM struct {
 
 // findLost sets Lost. The guest's record then no longer has the disks that were on that host.
 func findLost(st *State, g *Guest) {
-	if len(st.Want.Removed) == 0 || len(st.Fleet.Ours[g.Name]) > 0 || st.Spec.Guests[g.Name] != nil && st.Want.Removed[g.Want.Host] {
+	if len(st.Want.Removed) == 0 || len(st.Fleet.Ours[g.Name]) > 0 || g.Stated != nil && st.Want.Removed[g.Want.Host] {
 		return
 	}
 	name := g.Name
@@ -33,6 +33,7 @@ func findLost(st *State, g *Guest) {
 	switch r := st.Want.Guests[name]; {
 	case r.UUID != "" && st.Want.Removed[r.Host]:
 		g.Lost = &LostVM{ReplacedVM: records.ReplacedVM{Guest: name, Host: r.Host, VMID: r.VMID, UUID: r.UUID, Generation: r.Generation}, Record: r}
+		g.Record = new(*g.Record) // an empty one is shared
 		g.Record.DataDisks, g.Record.Holder = nil, records.Holder{}
 	case len(shown) > 0:
 		p := shown[0]

@@ -1,8 +1,8 @@
 package assess
 
 import (
-	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
@@ -24,26 +24,21 @@ func ClusterOf(want Want, seen Seen) *cluster.State {
 }
 
 func clusterOf(want Want, seen Seen, hosts []*inventory.Host) *cluster.State {
-	looks := map[string][]*homelabv1.GuestLook{}
+	answers := make([]cluster.Answer, 0, len(want.Guests))
 	for _, h := range hosts {
 		if h.Obs == nil {
 			continue
 		}
 		for name, l := range h.Seen.Looked {
-			looks[name] = append(looks[name], l)
+			answers = append(answers, cluster.Answer{Who: name, Look: l.GetK3S()})
 		}
 		for _, l := range h.Obs.GetLooks() {
 			if name := l.GetIdentity().GetGuest(); h.Seen.Looked[name] == nil {
-				looks[name] = append(looks[name], l)
+				answers = append(answers, cluster.Answer{Who: name, Look: l.GetK3S()})
 			}
 		}
 	}
-	var answers []cluster.Answer
-	for _, name := range slices.Sorted(maps.Keys(looks)) {
-		for _, l := range looks[name] {
-			answers = append(answers, cluster.Answer{Who: name, Look: l.GetK3S()})
-		}
-	}
+	slices.SortStableFunc(answers, func(a, b cluster.Answer) int { return strings.Compare(a.Who, b.Who) })
 	markOld(want, answers)
 	return cluster.Of(answers, seen.External, want.Spec.OwnCNI())
 }
@@ -73,17 +68,19 @@ func clusterExists(st *State) bool {
 }
 
 // Member returns the facts about the guest that package cluster needs.
-func (g *Guest) Member() cluster.Guest {
+func (g *Guest) Member() cluster.Guest { return g.memberAt(g.Addresses()) }
+
+func (g *Guest) memberAt(addresses []string) cluster.Guest {
 	return cluster.Guest{
-		Node: g.Want.NodeName(), Server: g.Want.IsServer(), Addresses: g.Addresses(), HoldsK3s: mayHoldK3s(g), Joining: g.FullyRecorded() && !g.Record.Joined,
+		Node: g.Want.NodeName(), Server: g.Want.IsServer(), Addresses: addresses, HoldsK3s: mayHoldK3s(g), Joining: g.FullyRecorded() && !g.Record.Joined,
 		MachineID: g.Look.GetMachineId(), Down: fact.IsNo(g.K3sActive()),
 	}
 }
 
-// lastMember is Member, but with the Node name of an earlier VM while the cluster still has that VM's Node or member.
-// The names differ after a rename.
-func (st *State) lastMember(g *Guest) cluster.Guest {
-	m, name := g.Member(), g.Record.LastNode()
+// lastMember returns m, which describes the guest, with the Node name of an earlier VM while the cluster still has that
+// VM's Node or member. The names differ after a rename.
+func (st *State) lastMember(g *Guest, m cluster.Guest) cluster.Guest {
+	name := g.Record.LastNode()
 	if m.HoldsK3s || name == "" || name == m.Node {
 		return m
 	}
@@ -124,7 +121,10 @@ func (st *State) Membership(g *Guest) (cluster.Membership, string) {
 	if s := st.Stray(g); s.Why != "" && st.Cluster.Lost == "" {
 		return cluster.Stray, s.Text(g.Name)
 	}
-	return st.Cluster.Membership(st.lastMember(g))
+	if !g.Want.IsServer() { // only an etcd member is found by its address
+		return st.Cluster.Membership(st.lastMember(g, g.memberAt(nil)))
+	}
+	return st.Cluster.Membership(st.lastMember(g, g.Member()))
 }
 
 // Node returns the guest's Node, or nil.
@@ -162,7 +162,7 @@ func (st *State) Leaving(g *Guest) (cluster.Leaving, block.Reason) {
 	if st.Spec.K3s == nil {
 		return cluster.Leaving{}, block.Reason{}
 	}
-	return st.Cluster.MayLeave(st.lastMember(g), st.IsGuest)
+	return st.Cluster.MayLeave(st.lastMember(g, g.Member()), st.IsGuest)
 }
 
 // MemberRef identifies a guest's Node and etcd member, for their removal.
@@ -175,7 +175,7 @@ func (st *State) MemberRef(guest string) *homelabv1.MemberRef {
 	addresses := g.Addresses()
 	slices.Sort(addresses)
 	return &homelabv1.MemberRef{
-		Node: st.lastMember(g).Node, NodeUid: l.Node.GetUid(), EtcdId: l.Member.GetId(), EtcdName: l.Member.GetName(),
+		Node: st.lastMember(g, g.Member()).Node, NodeUid: l.Node.GetUid(), EtcdId: l.Member.GetId(), EtcdName: l.Member.GetName(),
 		Addresses: slices.Compact(addresses), Needed: int32(l.Left.Needed()), //nolint:gosec // a count of members
 	}
 }

@@ -2,7 +2,6 @@ package assess
 
 import (
 	"fmt"
-	"strconv"
 
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/inventory"
@@ -61,7 +60,7 @@ func freeMemory(h *inventory.Host, c *claim) int64 {
 
 func checkMemoryFits(st *State, g *Guest, c *claim, memory int64, f *block.Reasons) {
 	h := g.Host
-	if mib, err := strconv.ParseInt(g.Want.Options["balloon"], 10, 64); err == nil && g.VM == nil && memory > 0 && mib > memory>>20 {
+	if mib := g.Want.BalloonMiB(); g.VM == nil && memory > 0 && mib > memory>>20 {
 		f.Refuse("balloon: qm refuses %d MiB, which is more than the guest's memory (%s)\n  %s", mib, human.Size(memory), st.CorrectAdvice("guests."+g.Name+".options.balloon"))
 	}
 	if h.Obs.GetMemoryBytes() == 0 {

@@ -91,8 +91,8 @@ func sense(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 	case g.WhyLockedOut() != "":
 		add(SignalLockedOut, "%s", g.WhyLockedOut())
 	case fact.IsYes(look.GetSsh()):
-	case unexpectedAddress(st, g) != "":
-		add(SignalWrongAddress, "%s", unexpectedAddress(st, g))
+	case unexpectedAddress(g) != "":
+		add(SignalWrongAddress, "%s", unexpectedAddress(g))
 	case look.GetSsh() == nil || !fact.IsNo(look.GetSsh()):
 		blind = append(blind, SignalSilent, SignalSSHRefused, SignalWrongMachine)
 	case why == sshHostKey || why == sshMachine:
@@ -127,8 +127,8 @@ func sense(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 
 // unexpectedAddress describes a guest whose guest agent reports none of the Spec's addresses. It returns ""
 // if the address is right or unknown.
-func unexpectedAddress(st *State, g *Guest) string {
-	want, at := st.Spec.Guests[g.Name], g.VM.GetAddresses()
+func unexpectedAddress(g *Guest) string {
+	want, at := g.Stated, g.VM.GetAddresses()
 	if want == nil || !g.Want.NICs[0].Address.IsValid() || len(at) == 0 {
 		return ""
 	}

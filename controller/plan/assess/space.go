@@ -10,9 +10,12 @@ import (
 	"github.com/homeiac/homelab/internal/space"
 )
 
-// diskRoom returns the bytes that a new VM's disks need on each storage.
-func diskRoom(st *State, g *Guest) map[string]int64 {
-	need := dataRoom(g)
+// room holds bytes by storage. Its methods add to it, and return it.
+type room map[string]int64
+
+// withDisks adds what a new VM's disks need.
+func (need room) withDisks(st *State, g *Guest) room {
+	need.withData(g)
 	if name, ok := g.Host.Want.Storage(KindDisks); ok {
 		var image int64
 		if i := st.Images.For(g, false); i != nil {
@@ -23,9 +26,8 @@ func diskRoom(st *State, g *Guest) map[string]int64 {
 	return need
 }
 
-// dataRoom returns the bytes that the guest's data disks need beyond their present size, on each storage.
-func dataRoom(g *Guest) map[string]int64 {
-	need := map[string]int64{}
+// withData adds what the guest's data disks need beyond their present size.
+func (need room) withData(g *Guest) room {
 	for _, d := range g.Want.DataDisks {
 		name, ok := g.Host.Want.Storage(d.Storage)
 		held := DiskAt(g.Disks().InHolder(), d.Slot)
@@ -36,10 +38,8 @@ func dataRoom(g *Guest) map[string]int64 {
 	return need
 }
 
-// fullSizes returns the bytes that the guest's disks take on each storage when they are full. A copy may
-// need that much, also on thin storage.
-func fullSizes(g *Guest) map[string]int64 {
-	need := map[string]int64{}
+// withFullDisks adds what the guest's disks take when they are full. A copy may need that much, also on thin storage.
+func (need room) withFullDisks(g *Guest) room {
 	if name, ok := g.Host.Want.Storage(KindDisks); ok {
 		need[name] += g.Want.Disk
 	}
@@ -51,15 +51,10 @@ func fullSizes(g *Guest) map[string]int64 {
 	return need
 }
 
-// roomWithImages returns diskRoom, plus the room for the guest's images and template as far as it is known.
-// An image that the claim already includes adds nothing.
-func (cp *Capacity) roomWithImages(g *Guest, c *claim) map[string]int64 {
-	need := diskRoom(cp.st, g)
-	cp.addImageRoom(g, c, need)
-	return need
-}
-
-func (cp *Capacity) addImageRoom(g *Guest, c *claim, need map[string]int64) {
+// withNewVM adds what a new VM's disks need, and its images and template as far as that is known. An image that the
+// claim already includes adds nothing.
+func (need room) withNewVM(cp *Capacity, g *Guest, c *claim) room {
+	need.withDisks(cp.st, g)
 	for _, cd := range []bool{false, true} {
 		i := cp.st.Images.For(g, cd)
 		if i == nil || i.Bytes == 0 || g.Situation == Unfinished {
@@ -79,6 +74,7 @@ func (cp *Capacity) addImageRoom(g *Guest, c *claim, need map[string]int64) {
 			}
 		}
 	}
+	return need
 }
 
 // claimImages marks the guest's images as included in the claim.
@@ -95,24 +91,24 @@ func claimImages(st *State, g *Guest, c *claim) {
 
 // CheckDataDisks adds what the host's storages lack for the guest's new or larger data disks.
 func (cp *Capacity) CheckDataDisks(g *Guest, f *block.Reasons) {
-	cp.checkStorages(g, cp.claims[g.Host.Name], dataRoom(g), f)
+	cp.checkStorages(g, cp.claims[g.Host.Name], room{}.withData(g), f)
 }
 
 // ReserveBeside reserves room for the guest's new disks beside its old system disk. If there is none, it
 // returns the reason.
 func (cp *Capacity) ReserveBeside(g *Guest, old *homelabv1.Disk) string {
 	name, c := old.GetStorage(), cp.claims[g.Host.Name]
-	free, need := g.Host.Storages[name].GetFreeBytes()-c.storage[name], cp.roomWithImages(g, c)[name]
+	free, need := g.Host.Storages[name].GetFreeBytes()-c.storage[name], room{}.withNewVM(cp, g, c)[name]
 	if need > free {
 		return fmt.Sprintf("storage %s has no room for both: %s free, %s needed", name, human.Less(free, need), human.Size(need))
 	}
-	c.storage[name] += diskRoom(cp.st, g)[name]
+	c.storage[name] += room{}.withDisks(cp.st, g)[name]
 	return ""
 }
 
 // ThinWarnings describes the thin storages that could not hold the guest's new disks once they are full.
 func ThinWarnings(g *Guest) (warnings []string) {
-	sizes := fullSizes(g)
+	sizes := room{}.withFullDisks(g)
 	for name, s := range g.Host.Storages {
 		if s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN && sizes[name] > s.GetFreeBytes() {
 			warnings = append(warnings, fmt.Sprintf("its disks of %s on %s are thin, and only %s are free there; guests pause when a storage is full",

@@ -30,6 +30,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/records"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
@@ -57,6 +58,7 @@ type State struct {
 	VIPTaken         string     // the host or guest that has k3s.endpoint.vip as its own address, if any
 
 	capacity       *Capacity
+	noRecord       records.Guest // shared by the guests without one
 	byName, byNode map[string]*Guest
 	droppedAt      map[string]string // running guests that left the Spec, by address
 	left           []string          // the names of the records that the Spec lacks, sorted
@@ -81,11 +83,12 @@ func Of(want Want, seen Seen, now time.Time) *State {
 	st.droppedAt, st.formerNames = addressesOfDropped(st), formerNames(st)
 
 	guests := make([]Guest, n) // in one block, because every rule walks through them
+	st.Guests = make([]*Guest, 0, n)
 	for i, name := range st.Spec.GuestNames() {
 		g := &guests[i]
 		g.fromSpec(st, name)
 		st.Guests, st.byName[name] = append(st.Guests, g), g
-		if st.Spec.Guests[name].K3s != nil {
+		if g.Stated.K3s != nil {
 			st.byNode[g.Want.NodeName()] = g
 		}
 		if g.Want.IsServer() && g.Want.IsMember() {

@@ -41,10 +41,9 @@ func (cp *Capacity) checkStorages(g *Guest, c *claim, need map[string]int64, f *
 		}
 	}
 	for _, kind := range kinds {
-		key := "hosts." + h.Name + ".storage." + kind
 		name, ok := h.Want.Storage(kind)
 		if !ok {
-			f.Refuse("%s has no storage for %s\n  %s", h.Name, kind, cp.st.CorrectAdvice(key))
+			f.Refuse("%s has no storage for %s\n  %s", h.Name, kind, cp.st.CorrectAdvice("hosts."+h.Name+".storage."+kind))
 			continue
 		}
 		checkStorage(cp.st, h, name, kind, f)

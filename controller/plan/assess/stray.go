@@ -32,20 +32,20 @@ func (s Stray) Text(guest string) string {
 
 // givenUp reports whether a guest still has the k3s of a cluster that was given up. A member name that the record lacks
 // is newer than the record.
-func givenUp(r records.Guest, k *homelabv1.K3SLook) bool {
+func givenUp(r *records.Guest, k *homelabv1.K3SLook) bool {
 	name := cluster.SelfName(k)
 	return r.GivenUp && !(fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData())) &&
 		(name == "" || len(r.EtcdMembers) == 0 || slices.Contains(r.EtcdMembers, name))
 }
 
 // superseded reports whether a server has the data of one of its earlier etcd members.
-func superseded(r records.Guest, k *homelabv1.K3SLook) bool {
+func superseded(r *records.Guest, k *homelabv1.K3SLook) bool {
 	i := slices.Index(r.EtcdMembers, cluster.SelfName(k))
 	return i >= 0 && i < len(r.EtcdMembers)-1
 }
 
 // removed reports whether a person took a server out of the cluster, and it still has data.
-func removed(r records.Guest, k *homelabv1.K3SLook) bool {
+func removed(r *records.Guest, k *homelabv1.K3SLook) bool {
 	return r.Removed && !r.Joined && fact.IsYes(k.GetServerData())
 }
 
@@ -55,7 +55,7 @@ func markOld(want Want, answers []cluster.Answer) {
 	back := map[string]bool{}
 	for _, a := range answers {
 		if cluster.SelfName(a.Look) != "" {
-			back[a.Who] = superseded(want.Guests[a.Who], a.Look)
+			back[a.Who] = superseded(new(want.Guests[a.Who]), a.Look)
 		}
 	}
 	someStayed := false
@@ -66,7 +66,7 @@ func markOld(want Want, answers []cluster.Answer) {
 	}
 	for i, a := range answers {
 		r := want.Guests[a.Who]
-		answers[i].Old = givenUp(r, a.Look) || removed(r, a.Look) || back[a.Who] && someStayed
+		answers[i].Old = givenUp(&r, a.Look) || removed(&r, a.Look) || back[a.Who] && someStayed
 		answers[i].Rejoins = want.Operation.Is(OpRejoin) && want.Operation.Names(a.Who)
 	}
 }

@@ -49,7 +49,7 @@ func (st *State) Survey() []GuestState {
 		s := GuestState{
 			Name: g.Name, Want: g.Want, Situation: g.Situation, VM: g.VM, Generation: g.Record.Generation, Look: g.Look,
 			Health: c.Health, Reason: c.Reason, Signal: c.Signal, Since: c.Since, Until: c.Until,
-			Policy: g.Policy(), Adopted: g.Adopted(), Drained: g.Host != nil && g.Host.Drained, Outdated: st.Images.Outdated(g), Member: st.lastMember(g),
+			Policy: g.Policy(), Adopted: g.Adopted(), Drained: g.Host != nil && g.Host.Drained, Outdated: st.Images.Outdated(g), Member: st.lastMember(g, g.Member()),
 			HasVIP: ownsVIP(st, g), Voter: g.HoldsCluster(), OwnCordon: st.OwnCordon(g), PartlySilent: partlySilent(st, g),
 			LeftWithData: st.LeftWithData(g),
 		}

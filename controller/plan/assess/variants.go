@@ -33,14 +33,14 @@ func (st *State) AtTarget(g *Guest) *Guest {
 		return g
 	}
 	next := *g
-	next.Want, next.Host, next.Target, next.VM, next.Holders = st.Spec.Guests[g.Name], g.Target, nil, nil, nil
+	next.Want, next.Host, next.Target, next.VM, next.Holders = g.Stated, g.Target, nil, nil, nil
 	return &next
 }
 
 // Recreated returns the guest's next generation, on its Target if it has one. VM is still the old VM.
 func (st *State) Recreated(g *Guest) *Guest {
 	next := *g
-	next.Want = cmp.Or(st.Spec.Guests[g.Name], g.Want)
+	next.Want = cmp.Or(g.Stated, g.Want)
 	next.Generation = max(g.Owner.Generation, g.Record.Generation) + 1
 	if g.Target != nil {
 		next.Host, next.Holders, next.UUID = g.Target, nil, ""

@@ -137,13 +137,14 @@ func vmidConflict(st *State, claims vmidClaims, g *Guest, vmid int32) string {
 type VMIDPool struct {
 	st        *State
 	taken     map[int32]bool
-	next      int                       // no lower VMID is free for a holder
 	holders   map[string]records.Holder // by guest
 	templates map[string]int32          // by TemplateKey
+	// No VMID below these is free for a holder, or for a template.
+	next, nextTemplate int
 }
 
 func newVMIDPool(st *State, taken map[int32]bool) *VMIDPool {
-	pool := &VMIDPool{st: st, taken: taken, next: st.Spec.VMIDs.First, holders: map[string]records.Holder{}, templates: map[string]int32{}}
+	pool := &VMIDPool{st: st, taken: taken, next: st.Spec.VMIDs.First, nextTemplate: st.Spec.Templates.First, holders: map[string]records.Holder{}, templates: map[string]int32{}}
 	for _, g := range st.Guests {
 		pool.taken[g.VMID], pool.taken[g.Holder.VMID] = true, true
 	}
@@ -151,7 +152,9 @@ func newVMIDPool(st *State, taken map[int32]bool) *VMIDPool {
 }
 
 func (pool *VMIDPool) clone() *VMIDPool {
-	return &VMIDPool{st: pool.st, taken: maps.Clone(pool.taken), next: pool.next, holders: maps.Clone(pool.holders), templates: maps.Clone(pool.templates)}
+	c := *pool
+	c.taken, c.holders, c.templates = maps.Clone(c.taken), maps.Clone(c.holders), maps.Clone(c.templates)
+	return &c
 }
 
 // take reserves a VMID, and reports whether it was free.
@@ -207,14 +210,12 @@ func (pool *VMIDPool) Template(g *Guest, c *ImageChoice) int32 {
 		return open.Intent.GetIdentity().GetVmid() // free again after the rollback
 	}
 	key := TemplateKey(g, c)
-	if vmid, ok := pool.templates[key]; ok {
-		return vmid
-	}
-	pool.templates[key] = 0
-	for id := sp.Templates.First; sp.Templates.Contains(id) && pool.templates[key] == 0; id++ {
-		if !sp.VMIDs.Contains(id) {
-			pool.templates[key], _ = pool.take(id)
+	vmid := pool.templates[key]
+	for ; vmid == 0 && sp.Templates.Contains(pool.nextTemplate); pool.nextTemplate++ {
+		if !sp.VMIDs.Contains(pool.nextTemplate) {
+			vmid, _ = pool.take(pool.nextTemplate)
+			pool.templates[key] = vmid
 		}
 	}
-	return pool.templates[key]
+	return vmid
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -24,9 +25,9 @@ func Diff(target, have *homelabv1.Hardware) []*homelabv1.Change {
 		return nil
 	}
 	l := list{vm: plugs{have, target}}
-	l.differ("cpus", "cpus", fmt.Sprint(have.GetCpus()), fmt.Sprint(target.GetCpus()))
-	if target.GetMemoryBytes() != 0 { // 0 is an unresolved percentage
-		l.differ("memory", "memory", human.Size(have.GetMemoryBytes()), human.Size(target.GetMemoryBytes()))
+	l.differ("cpus", "cpus", strconv.Itoa(int(have.GetCpus())), strconv.Itoa(int(target.GetCpus())))
+	if want := target.GetMemoryBytes(); want != 0 && want != have.GetMemoryBytes() { // 0 is an unresolved percentage
+		l.differ("memory", "memory", human.Size(have.GetMemoryBytes()), human.Size(want))
 	}
 	l.nics(target.GetNics(), have.GetNics())
 	l.disk("disk", target.GetSystemDisk(), have.GetSystemDisk())
@@ -39,7 +40,7 @@ func Diff(target, have *homelabv1.Hardware) []*homelabv1.Change {
 	l.differ("startup", "startup", startup(have.GetStartup()), startup(target.GetStartup()))
 	l.differ("tags", "tags", words(have.GetTags()), words(target.GetTags()))
 	l.options("options", "options.", target.GetOptions(), have.GetOptions())
-	l.differ("onboot", "onboot", fmt.Sprint(have.GetOnboot()), fmt.Sprint(target.GetOnboot()))
+	l.differ("onboot", "onboot", strconv.FormatBool(have.GetOnboot()), strconv.FormatBool(target.GetOnboot()))
 	l.backups(target, have)
 	return l.changes
 }
@@ -70,7 +71,7 @@ func (l *list) add(setting, from, to string, cost homelabv1.ChangeCost) {
 // nics compares interfaces by position. It ignores addresses, which cloud-init sets.
 func (l *list) nics(target, have []*homelabv1.Nic) {
 	for i := range max(len(target), len(have)) {
-		setting := fmt.Sprintf("net%d", i)
+		setting := "net" + strconv.Itoa(i)
 		switch {
 		case i >= len(have):
 			l.differ(setting, "networks", "", nic(target[i]))

@@ -56,8 +56,8 @@ func Resolvers(sp *spec.Spec, g *spec.Guest) []string {
 	for _, n := range g.NICs {
 		if network := sp.Networks[n.Network]; network != nil {
 			for _, a := range network.DNS {
-				if !slices.Contains(all, a.String()) {
-					all = append(all, a.String())
+				if text := a.String(); !slices.Contains(all, text) {
+					all = append(all, text)
 				}
 			}
 		}

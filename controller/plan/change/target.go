@@ -21,14 +21,20 @@ var productOptions = map[string]string{"cpu": "host", "ostype": "l26"}
 // Target removes settings that are in applied but no longer in want, and keeps all others. If applied is nil,
 // it removes nothing.
 func Target(want, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
-	t := proto.Clone(want).(*homelabv1.Hardware)
+	return KeepManual(proto.CloneOf(want), have, applied)
+}
+
+// KeepManual is Target, but turns t itself from the Spec's hardware into the result. It changes no map of t, and no list
+// of words or devices, because the Spec may share those.
+func KeepManual(t, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 	if have == nil {
 		return t
 	}
+	wanted := len(t.GetNics())
 	for i, n := range have.GetNics() {
 		switch {
-		case i < len(want.GetNics()):
-			t.Nics[i].Options = merge(want.GetNics()[i].GetOptions(), n.GetOptions(), appliedNIC(applied, i).GetOptions())
+		case i < wanted:
+			t.Nics[i].Options = merge(t.GetNics()[i].GetOptions(), n.GetOptions(), appliedNIC(applied, i).GetOptions())
 			if t.Nics[i].GetMtu() == 0 && appliedNIC(applied, i).GetMtu() == 0 {
 				t.Nics[i].Mtu = n.GetMtu()
 			}
@@ -40,7 +46,7 @@ func Target(want, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 		}
 	}
 	if t.GetSystemDisk() != nil {
-		t.SystemDisk.Options = merge(want.GetSystemDisk().GetOptions(), have.GetSystemDisk().GetOptions(), applied.GetSystemDisk().GetOptions())
+		t.SystemDisk.Options = merge(t.GetSystemDisk().GetOptions(), have.GetSystemDisk().GetOptions(), applied.GetSystemDisk().GetOptions())
 	}
 	for _, d := range have.GetDataDisks() {
 		had := find(applied.GetDataDisks(), d.GetSlot())
@@ -50,21 +56,21 @@ func Target(want, have, applied *homelabv1.Hardware) *homelabv1.Hardware {
 			t.DataDisks = append(t.DataDisks, proto.Clone(d).(*homelabv1.Disk))
 		}
 	}
-	t.Pci = keep(want.GetPci(), have.GetPci(), applied.GetPci())
-	t.Usb = keep(want.GetUsb(), have.GetUsb(), applied.GetUsb())
-	t.Tags = keep(want.GetTags(), have.GetTags(), applied.GetTags())
+	t.Pci = keep(t.GetPci(), have.GetPci(), applied.GetPci())
+	t.Usb = keep(t.GetUsb(), have.GetUsb(), applied.GetUsb())
+	t.Tags = keep(t.GetTags(), have.GetTags(), applied.GetTags())
 	slices.Sort(t.Tags)
-	if want.GetMachine() == "" && have.GetMachine() != applied.GetMachine() {
+	if t.GetMachine() == "" && have.GetMachine() != applied.GetMachine() {
 		t.Machine = have.GetMachine()
 	}
-	if want.GetHookscript() == "" && have.GetHookscript() != applied.GetHookscript() {
+	if t.GetHookscript() == "" && have.GetHookscript() != applied.GetHookscript() {
 		t.Hookscript = have.GetHookscript()
 	}
-	if want.GetStartup() == nil && !proto.Equal(have.GetStartup(), applied.GetStartup()) {
+	if t.GetStartup() == nil && !proto.Equal(have.GetStartup(), applied.GetStartup()) {
 		t.Startup = have.GetStartup()
 	}
 	resetBackups(t, applied)
-	t.Options = merge(want.GetOptions(), have.GetOptions(), applied.GetOptions())
+	t.Options = merge(t.GetOptions(), have.GetOptions(), applied.GetOptions())
 	for name, value := range productOptions {
 		if _, ok := t.Options[name]; !ok && have.GetOptions()[name] != "" {
 			t.Options[name] = value

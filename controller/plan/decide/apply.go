@@ -13,12 +13,12 @@ import (
 // restart, and a restart before a move, so that a failed move holds up no repair.
 func apply(p *planner) {
 	rollBackTemplates(p)
-	needs := make(needs, len(p.guests))
+	needs := needs{}
 	for _, g := range p.guests {
-		if covers(p, g) {
-			needs[g.Name] = decideGuest(p, g)
-		} else {
+		if !covers(p, g) {
 			p.skip(g)
+		} else if n := decideGuest(p, g); n.any() {
+			needs[g.Name] = n
 		}
 	}
 	recreateGuests(p, needs)
@@ -57,7 +57,11 @@ type need struct {
 	follow string
 }
 
-// needs holds the need of each guest, by name.
+func (n need) any() bool {
+	return n.recreate || n.migrate || n.newK3s || n.follow != "" || n.restart.reason != "" || n.restart.start || len(n.restart.offline) > 0
+}
+
+// needs holds the guests that have a need, by name.
 type needs map[string]need
 
 // decideGuest decides what happens to one guest up to its boot.

@@ -45,7 +45,7 @@ func mayDestroy(p *planner, g *assess.Guest, what purpose, named bool) (cluster.
 		}
 	}
 	if now && p.InCluster(g) {
-		next := cmp.Or(p.Spec.Guests[g.Name], g.Want)
+		next := cmp.Or(g.Stated, g.Want)
 		l = checkDeparture(p, g, what == forRecreation && next.IsServer() && next.IsMember(), &f)
 		if what == forDeletion && l.Votes() {
 			f.Add(refuseOldToken(p, g))
@@ -170,7 +170,7 @@ func refuseOnlyCopy(p *planner, g *assess.Guest) block.Reason {
 	case g.Want.IsServer() && !p.InCluster(g) && !fact.IsNo(g.Look.GetK3S().GetServerData()):
 		return block.Skipped("no cluster is known, and it may have the only copy of its data" + block.Because(g.Look.GetK3S().GetServerData()) +
 			"\nstart it, so that it can be checked: hlctl guests start " + g.Name)
-	case g.Want.K3s == nil && p.Spec.Guests[g.Name] == nil && g.Record.NodeName == "" && !fact.IsYes(p.Cluster.API):
+	case g.Want.K3s == nil && g.Stated == nil && g.Record.NodeName == "" && !fact.IsYes(p.Cluster.API):
 		return block.Skipped("its role in the cluster is unknown, because the k3s API does not answer" + block.Because(p.Cluster.API))
 	}
 	return block.Reason{}

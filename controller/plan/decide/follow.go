@@ -71,7 +71,7 @@ func followServers(p *planner, needs needs) {
 	var changing []*assess.Guest
 	readdressed := map[string]string{} // servers that restart with another address, by their present one
 	for _, s := range p.servers {
-		restarts := p.started(s) && needs[s.Name].restart.reason != "" && hasOtherAddress(p, s)
+		restarts := p.started(s) && needs[s.Name].restart.reason != "" && hasOtherAddress(s)
 		if !p.acts(s) || needs[s.Name].follow == "" && !restarts {
 			continue
 		}
@@ -115,7 +115,7 @@ func leavingServers(p *planner) map[string]string {
 
 // warnOfOtherSubnet warns if a server's new address is in the subnet of no other server.
 func warnOfOtherSubnet(p *planner, g *assess.Guest) {
-	if to := p.Spec.Guests[g.Name].NICs[0]; to.Address.IsValid() && !nearServers(p, g, to) {
+	if to := g.Stated.NICs[0]; to.Address.IsValid() && !nearServers(p, g, to) {
 		p.note(g, block.Warning(fmt.Sprintf("%s is in another subnet: the other servers must reach it there, or it does not come back\nthen write its old address into guests.%s.networks (%s), and: hlctl apply",
 			to.Address.Addr(), g.Name, p.At("guests."+g.Name))))
 	}

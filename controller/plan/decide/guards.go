@@ -3,6 +3,7 @@ package decide
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -24,7 +25,7 @@ func mayChange(p *planner, g *assess.Guest) block.Reason {
 // starting the VM itself.
 func mayStart(p *planner, g *assess.Guest) block.Reason {
 	vm := g.VM
-	id := fmt.Sprintf("VM %d", vm.GetVmid())
+	id := "VM " + strconv.Itoa(int(vm.GetVmid()))
 	switch {
 	case g.Host.Blocked.Blocks():
 		return g.Host.Blocked

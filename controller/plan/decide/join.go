@@ -116,7 +116,7 @@ func joinAll(p *planner, guests []*assess.Guest) {
 		if p.has(g, Expel) {
 			d.Departure = nil
 		}
-		p.add(*d)
+		p.admit(d)
 	}
 }
 

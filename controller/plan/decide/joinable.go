@@ -98,7 +98,7 @@ func upgradeHasBegun(p *planner, g *assess.Guest) bool {
 // refuseOtherSettings refuses critical settings that no other server has, or will have after this plan. For an agent only
 // cluster-cidr counts, which decides the addresses of its Node.
 func refuseOtherSettings(p *planner, g *assess.Guest) block.Reason {
-	next := p.Spec.Guests[g.Name]
+	next := g.Stated
 	if next == nil || !next.IsMember() {
 		return block.Reason{}
 	}

@@ -27,7 +27,7 @@ func labelNodes(p *planner) {
 // labelArrivals labels the Nodes that an operation registers again or moves.
 func labelArrivals(p *planner) {
 	for _, g := range p.guests {
-		if m := p.Spec.Guests[g.Name]; m != nil && m.IsMember() && (getsNewNode(p, g) || m.K3s.Zoned && p.has(g, Migrate)) {
+		if m := g.Stated; m != nil && m.IsMember() && (getsNewNode(p, g) || m.K3s.Zoned && p.has(g, Migrate)) {
 			labelNode(p, g, Requested)
 		}
 	}
@@ -36,7 +36,7 @@ func labelArrivals(p *planner) {
 func labelNode(p *planner, g *assess.Guest, cause Cause) {
 	// A guest whose move is refused still gets its labels.
 	leftAlone := p.leftAlone(g) && !p.acts(g) && p.blockedAt(g, Migrate).Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED
-	if p.Cluster.Full() || p.Spec.K3s == nil || !p.Spec.Guests[g.Name].IsMember() || leftAlone || g.Host == nil || p.policy.omits(cause) {
+	if p.Cluster.Full() || p.Spec.K3s == nil || !g.Stated.IsMember() || leftAlone || g.Host == nil || p.policy.omits(cause) {
 		return
 	}
 	changes := labelChanges(p, g)
@@ -56,7 +56,7 @@ func getsNewNode(p *planner, g *assess.Guest) bool {
 }
 
 func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
-	want, node, recreated := p.Spec.Guests[g.Name].K3s, p.Node(g), p.has(g, Recreate)
+	want, node, recreated := g.Stated.K3s, p.Node(g), p.has(g, Recreate)
 	add := func(setting, from, to string) {
 		changes = append(changes, &homelabv1.Change{Setting: setting, From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
 	}

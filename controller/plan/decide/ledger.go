@@ -43,17 +43,20 @@ func newLedger(st *assess.State) *ledger {
 
 // add passes a decision through the policy, and records it unless the policy omits it. The rule that made the
 // decision may complete it through the returned pointer.
-func (l *ledger) add(d Decision) *Decision {
+func (l *ledger) add(d Decision) *Decision { return l.admit(&d) }
+
+// admit is add for a decision that was prepared earlier.
+func (l *ledger) admit(d *Decision) *Decision {
 	if l.policy.omits(d.Cause) {
-		return &d
+		return d
 	}
-	if v := l.policy.postpones(d); v.Blocks() {
+	if v := l.policy.postpones(*d); v.Blocks() {
 		return l.block(d.Guest, d.Kind, v)
 	}
 	if d.Becomes != nil {
 		l.replace(d.Becomes)
 	}
-	return l.record(&d)
+	return l.record(d)
 }
 
 func (l *ledger) record(d *Decision) *Decision {

@@ -18,7 +18,7 @@ func mountNow(p *planner, g *assess.Guest) {
 		return slices.ContainsFunc(g.Look.GetMounts(), func(m *homelabv1.Mount) bool { return m.GetSlot() == slot && !m.GetMounted() })
 	}
 	changes := allowedMounts(p, g, g.Disks().MountChanges(g.Disks().Mounts(), failed))
-	if len(changes) == 0 || g.Situation != assess.Booted || p.Spec.Guests[g.Name] == nil || p.leftAlone(g) && !p.acts(g) ||
+	if len(changes) == 0 || g.Situation != assess.Booted || g.Stated == nil || p.leftAlone(g) && !p.acts(g) ||
 		p.has(g, Create, Recreate, Undo, Reset, Rename, TakeBack) {
 		return
 	}
@@ -41,7 +41,7 @@ func mountNow(p *planner, g *assess.Guest) {
 // mountAtBoot completes the decision that boots a guest with the mounts that it lacks by then.
 func mountAtBoot(p *planner, g *assess.Guest) {
 	boot := p.last(g, func(d *Decision) bool { return d.Boots })
-	if boot == nil || boot.Kind == Wipe || p.Spec.Guests[g.Name] == nil {
+	if boot == nil || boot.Kind == Wipe || g.Stated == nil {
 		return
 	}
 	g = boot.Outcome()

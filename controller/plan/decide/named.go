@@ -61,7 +61,7 @@ func mayOperate(p *planner, g *assess.Guest, op assess.Operation) block.Reason {
 		return block.Reason{}
 	case p.Want.OfOthers[g.Name]:
 		return block.Refused(assess.OfAnotherSpec)
-	case g.Lost != nil && p.Spec.Guests[g.Name] == nil:
+	case g.Lost != nil && g.Stated == nil:
 		if op.Is(assess.OpDelete) {
 			return block.Reason{}
 		}

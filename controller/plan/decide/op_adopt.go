@@ -18,7 +18,7 @@ func adoptGuest(p *planner, g *assess.Guest) block.Reason {
 	host, vmid := cmp.Or(op.Host, g.Want.Host), cmp.Or(op.VMID, int32(g.Want.VMID)) //nolint:gosec // checked by the Spec
 	h := p.Fleet.Hosts[host]
 	switch {
-	case p.Spec.Guests[g.Name] == nil:
+	case g.Stated == nil:
 		return block.Refused("it is not in the Spec: describe it under guests." + g.Name + " first, then hlctl plan")
 	case host != g.Want.Host:
 		return block.Refused(fmt.Sprintf("the Spec wants it on %s, and the VM is on %s: correct guests.%s.host (%s)", g.Want.Host, host, g.Name, p.At("guests."+g.Name+".host")))

@@ -12,13 +12,13 @@ import (
 // deleteGuest destroys a guest for good. Its data disks stay.
 func deleteGuest(p *planner, g *assess.Guest) block.Reason {
 	if g.Lost != nil {
-		if p.Spec.Guests[g.Name] != nil {
+		if g.Stated != nil {
 			return block.Refused("its VM was lost with " + g.Lost.Host + "; first take it out of the Spec, then: hlctl apply --prune")
 		}
 		return deleteLost(p, g, Requested, "you asked for its deletion")
 	}
 	p.confirm(g.Name)
-	if p.Spec.Guests[g.Name] != nil {
+	if g.Stated != nil {
 		p.note(g, block.Warning(fmt.Sprintf("it is still in the Spec that was applied last; unless you remove %s from your file, or from its count, the next apply creates it again", g.Name)))
 	}
 	if g.VM == nil {
@@ -43,7 +43,7 @@ func deleteWithVM(p *planner, g *assess.Guest, cause Cause, reason string) (clus
 // expelRemains removes the Node and the etcd member of a dropped guest that has no VM, or returns why not. Once its
 // record is gone, nothing would.
 func expelRemains(p *planner, g *assess.Guest, cause Cause, reason string) block.Reason {
-	if !p.InCluster(g) || p.Spec.Guests[g.Name] != nil {
+	if !p.InCluster(g) || g.Stated != nil {
 		return block.Reason{}
 	}
 	if l, v := mayLeave(p, g); !l.Any() && (!v.Blocks() || !g.Record.Joined || cause == Requested) {
@@ -68,7 +68,7 @@ func mayBeElsewhere(p *planner) block.Reason {
 // forgetGuest deletes the record of a guest that is known to have no VM.
 func forgetGuest(p *planner, g *assess.Guest) block.Reason {
 	switch {
-	case g.Situation != assess.Absent && p.Spec.Guests[g.Name] == nil && len(p.Work.Intents[g.Name]) > 0: // an apply would leave it alone
+	case g.Situation != assess.Absent && g.Stated == nil && len(p.Work.Intents[g.Name]) > 0: // an apply would leave it alone
 		return block.Refused("its creation was interrupted; first delete what is left of it: hlctl orphans --delete")
 	case g.Situation != assess.Absent:
 		return block.Refused("its creation was interrupted; run hlctl apply first")

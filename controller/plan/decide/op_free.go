@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 )
@@ -49,7 +50,7 @@ func mayFree(p *planner, h *inventory.Host, vm *homelabv1.VirtualMachine) block.
 	case vm.GetPower() != homelabv1.Power_POWER_STOPPED:
 		return block.Refused(fmt.Sprintf("somebody has started VM %d; to stop it, on %s: qm stop %[1]d", vm.GetVmid(), h.Name))
 	}
-	return mayChange(p, &assess.Guest{Host: h, VM: vm})
+	return mayChange(p, &assess.Guest{Host: h, VM: vm, Record: &records.Guest{}})
 }
 
 // freeKeptNow destroys a kept system disk before its time. It returns nil, with a note, if it does not.

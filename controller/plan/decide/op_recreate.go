@@ -10,7 +10,7 @@ import (
 
 // recreateGuest recreates a guest, whatever its health. With the policy report, its name must be confirmed.
 func recreateGuest(p *planner, g *assess.Guest) block.Reason {
-	if p.Spec.Guests[g.Name] == nil {
+	if g.Stated == nil {
 		return block.Refused("it is not in the Spec, so it cannot be created again; to delete it: hlctl guests delete " + g.Name)
 	}
 	soaking := stillSoaking(p, nil)

@@ -43,7 +43,7 @@ func removeGuest(p *planner, g *assess.Guest) block.Reason {
 
 func warnOfRemoval(p *planner, g *assess.Guest, l cluster.Leaving) {
 	warnOfTolerance(p, g, l)
-	if g.Want.IsMember() && p.Spec.Guests[g.Name] != nil {
+	if g.Want.IsMember() && g.Stated != nil {
 		p.note(g, block.Warning(fmt.Sprintf("the next apply joins it again, because it is still in the Spec; remove guests.%s.k3s, or set state: stopped", g.Name)))
 	}
 }

@@ -14,7 +14,7 @@ func stopGuest(p *planner, g *assess.Guest) block.Reason {
 		return block.Reason{}
 	}
 	warnOfStoppedVoter(p, g)
-	if !g.Want.Standby() && p.Spec.Guests[g.Name] != nil {
+	if !g.Want.Standby() && g.Stated != nil {
 		p.note(g, block.Warning(fmt.Sprintf("the next apply starts it again, because the Spec says state: running; to keep it off, set guests.%s.state: stopped", g.Name)))
 	}
 	p.add(Decision{Guest: g, Kind: Stop, Cause: Requested, Disrupts: StopsVM, Reason: requested})

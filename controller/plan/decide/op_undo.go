@@ -60,7 +60,7 @@ func mayUndo(p *planner, g *assess.Guest, back *assess.KeptDisk) block.Reason {
 	switch {
 	case back == nil:
 		return block.Refused("there is no old system disk of it; to see all old disks: hlctl status")
-	case p.Spec.Guests[g.Name] == nil:
+	case g.Stated == nil:
 		return block.Refused(putBackAdvice(g.Name))
 	case g.VM == nil:
 		return block.Refused("it has no VM; create it with hlctl apply, then hlctl guests undo " + g.Name)

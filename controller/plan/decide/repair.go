@@ -211,7 +211,7 @@ func removedFromCluster(p *planner, g *assess.Guest) string {
 // whyKeepDisk says why the guest's system disk may hold the only copy of something, or returns "". Such a disk is
 // destroyed only if a person names the guest.
 func whyKeepDisk(p *planner, g *assess.Guest) string {
-	inSpec := p.Spec.Guests[g.Name]
+	inSpec := g.Stated
 	switch {
 	case !g.Want.IsMember() || p.Spec.K3s == nil:
 		return "it is not a cluster member"

@@ -67,7 +67,7 @@ func holdBackAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
 // restart completes and adds a decision that restarts a guest's VM, its k3s, or both. A member's pods move away first.
 func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	g := d.Guest
-	r := &Restarting{VM: vm.reason, K3s: k3s.reason, NewAddress: vm.reason != "" && hasOtherAddress(p, g), DrainVia: drainVia(p, g)}
+	r := &Restarting{VM: vm.reason, K3s: k3s.reason, NewAddress: vm.reason != "" && hasOtherAddress(g), DrainVia: drainVia(p, g)}
 	d.Restarting, d.Changes, d.Disrupts = r, k3s.changes, RestartsK3s
 	if k3s.reason != "" {
 		d.Deletes = manifestDeletes(p, g)
@@ -93,8 +93,8 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 }
 
 // hasOtherAddress reports whether the Spec gives the guest's first interface another address than it has.
-func hasOtherAddress(p *planner, g *assess.Guest) bool {
-	want := p.Spec.Guests[g.Name]
+func hasOtherAddress(g *assess.Guest) bool {
+	want := g.Stated
 	return want != nil && want.NICs[0].Address != g.Want.NICs[0].Address
 }
 

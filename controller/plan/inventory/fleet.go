@@ -44,10 +44,14 @@ type Fleet struct {
 
 // New indexes what the hosts hold.
 func New(in Input) *Fleet {
+	vms := 0
+	for _, h := range in.Hosts {
+		vms += len(h.Observation.GetVms())
+	}
 	f := &Fleet{
 		Hosts: map[string]*Host{}, Order: Hosts(in.Spec, in.Hosts, in.Paused),
-		Ours: make(map[string][]Place, len(in.Spec.Guests)), Copies: map[string][]Place{}, Named: map[string][]Place{},
-		Lost: map[string][]Place{}, Used: make(map[int32][]Place, len(in.Spec.Guests)), Leftover: map[int32][]string{}, Last: map[int32]string{}, in: in,
+		Ours: make(map[string][]Place, vms), Copies: map[string][]Place{}, Named: map[string][]Place{},
+		Lost: map[string][]Place{}, Used: make(map[int32][]Place, vms), Leftover: map[int32][]string{}, Last: map[int32]string{}, in: in,
 	}
 	if in.VerifyMark == nil {
 		f.in.VerifyMark = func(*homelabv1.VirtualMachine, string) Ownership {

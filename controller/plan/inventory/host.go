@@ -64,7 +64,7 @@ func newHost(want *spec.Host, seen Observed, paused string) *Host {
 	for _, s := range h.Obs.GetStorages() {
 		h.Storages[s.GetName()] = s
 	}
-	h.VMs = map[int32]*homelabv1.VirtualMachine{}
+	h.VMs = make(map[int32]*homelabv1.VirtualMachine, len(h.Obs.GetVms()))
 	for _, vm := range h.Obs.GetVms() {
 		h.VMs[vm.GetVmid()] = vm
 	}

@@ -84,11 +84,14 @@ func (q *queue) push(t *Task) {
 	if g == nil {
 		return
 	}
-	q.last[g.Name], q.woken[g.Name] = t, q.woken[g.Name] || t.Starts
+	q.last[g.Name] = t
+	if t.Starts {
+		q.woken[g.Name] = true
+	}
 	if t.Boots {
 		q.booted[g.Name] = t
 	}
-	t.Urgent = q.st.Quorum.TooFewRun && q.st.Spec.Guests[g.Name] != nil && g.HoldsCluster()
+	t.Urgent = q.st.Quorum.TooFewRun && g.Stated != nil && g.HoldsCluster()
 }
 
 // await makes a task wait for a milestone of another task, which may be nil.
