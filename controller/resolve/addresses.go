@@ -77,22 +77,21 @@ func (r *resolver) chooseAddresses() {
 // keptAddress returns the address that an interface has, or dhcp, and takes it. It returns "" if it has none in its
 // network's subnet. taken says which guest has an address.
 func (r *resolver) keptAddress(g *guest, nic int, taken map[netip.Addr]string) string {
-	network, had := g.NICs[nic].Network, ""
+	var address netip.Prefix
+	byDHCP := false
 	if last := g.earlier.guest; last != nil {
 		if i := sameInterface(g.NICs, nic, last.NICs); i >= 0 {
-			if had = dhcp; last.NICs[i].Address.IsValid() {
-				had = last.NICs[i].Address.String()
-			}
+			address, byDHCP = last.NICs[i].Address, !last.NICs[i].Address.IsValid()
 		}
 	} else if nics := g.earlier.hardware.GetNics(); nic < len(nics) {
-		had = cmp.Or(nics[nic].GetAddress(), dhcp)
+		address, _ = netip.ParsePrefix(nics[nic].GetAddress())
+		byDHCP = cmp.Or(nics[nic].GetAddress(), dhcp) == dhcp
 	}
-	address, err := netip.ParsePrefix(had)
-	subnet := r.networks[network].Subnet
+	subnet := r.networks[g.NICs[nic].Network].Subnet
 	switch other := taken[address.Addr()]; {
-	case had == dhcp && g.earlier.exists() || had == dhcp && g.earlier.vmHost != "":
+	case byDHCP && (g.earlier.exists() || g.earlier.vmHost != ""):
 		return dhcp
-	case err != nil || !subnet.Contains(address.Addr()):
+	case !subnet.Contains(address.Addr()):
 		return ""
 	case other != "" && g.earlier.exists():
 		r.ask(fmt.Sprintf("%s has the address %s, which the Spec gives to %s\n  give one of them another address", g.Name, address.Addr(), other), "")
@@ -127,7 +126,7 @@ func sameInterface(nics []spec.NIC, i int, earlier []spec.NIC) int {
 
 // statedAddresses returns the addresses that the Spec gives to something, with their owners.
 func (r *resolver) statedAddresses() map[netip.Addr]string {
-	taken := map[netip.Addr]string{}
+	taken := make(map[netip.Addr]string, len(r.guests)+len(r.hosts))
 	for _, g := range r.guests {
 		for _, nic := range g.NICs {
 			taken[nic.Address.Addr()] = g.Name
@@ -154,7 +153,9 @@ func (r *resolver) statedAddresses() map[netip.Addr]string {
 func (r *resolver) addKnownAddresses(taken map[netip.Addr]string) {
 	add := func(addresses ...string) {
 		for _, text := range addresses {
-			text, _, _ = strings.Cut(text, "/")
+			if text, _, _ = strings.Cut(text, "/"); text == "" {
+				continue
+			}
 			if a, err := netip.ParseAddr(text); err == nil {
 				taken[a] = "a known machine"
 			}

@@ -31,7 +31,7 @@ func (r *resolver) lacks(h *host, g *guest) []string {
 			all = append(all, gap.fact)
 		}
 	}
-	all = append(all, assess.MissingDevices(h.Obs, &g.Guest)...)
+	all = append(all, assess.MissingDevices(h.Obs, g.Guest)...)
 	for _, device := range g.Exclusive() {
 		if other := h.devices[device]; other != "" {
 			all = append(all, other+" has "+device)
@@ -75,7 +75,8 @@ func (r *resolver) storageLacks(h *host, g *guest) (all []string) {
 			all = append(all, "it has no storage "+d.Storage)
 		}
 	}
-	need := space.OfVM(r.disksOn(h, g), 0, h.provisioning)
+	need := map[string]int64{}
+	r.addRoom(need, h, g)
 	need[h.Want.Storages[imagesKey.name]] += 0
 	need[h.Want.Storages[snippetsKey.name]] += 0
 	delete(need, "")
@@ -91,15 +92,12 @@ func (r *resolver) storageLacks(h *host, g *guest) (all []string) {
 	return all
 }
 
-// disksOn returns the disks that a guest would have on a host.
-func (r *resolver) disksOn(h *host, g *guest) *homelabv1.Hardware {
-	hw := &homelabv1.Hardware{SystemDisk: &homelabv1.Disk{Storage: h.Want.Storages[disksKey.name], SizeBytes: g.Disk}}
+// addRoom adds the bytes that a guest's disks would need on each storage of a host.
+func (r *resolver) addRoom(need map[string]int64, h *host, g *guest) {
+	storage := h.Want.Storages[disksKey.name]
+	need[storage] += space.SystemDisk(h.Storages[storage].GetProvisioning(), g.Disk, 0)
 	for _, d := range g.DataDisks {
-		hw.DataDisks = append(hw.DataDisks, &homelabv1.Disk{Storage: r.dataStorage(h, d.Storage), SizeBytes: d.Size})
+		storage := r.dataStorage(h, d.Storage)
+		need[storage] += space.DataDisk(h.Storages[storage].GetProvisioning(), d.Size)
 	}
-	return hw
-}
-
-func (h *host) provisioning(storage string) homelabv1.Provisioning {
-	return h.Storages[storage].GetProvisioning()
 }

@@ -16,9 +16,16 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// guest is a copy of a guest of the short Spec, whose open fields are filled in.
+// guest is a guest of the short Spec.
 type guest struct {
-	spec.Guest
+	*spec.Guest
+	// These hide the fields of the entry, and have the chosen values where those are open.
+	Image, User string
+	CPUs        int
+	Memory      spec.Memory
+	Disk        int64
+	NICs        []spec.NIC
+
 	open    spec.OpenGuest
 	entry   string // the name of its count, or its own
 	number  int
@@ -36,8 +43,8 @@ type earlier struct {
 	record   record
 	vm       *homelabv1.VirtualMachine
 	vmHost   string
-	hardware *homelabv1.Hardware // of the VM, or as it was last applied
-	holder   inventory.Place     // the VM that keeps its data disks
+	hardware *homelabv1.Hardware       // of the VM, or as it was last applied
+	holder   *homelabv1.VirtualMachine // the VM that keeps its data disks
 	host     string
 }
 
@@ -63,7 +70,8 @@ func (r *resolver) findGuests() {
 	r.guests = make([]*guest, len(all))
 	for i, stated := range ordered {
 		g := &all[i]
-		g.Guest, g.open, g.entry, g.number = *stated.Guest, r.open.Guests[stated.Name], stated.entry, stated.number
+		g.Guest, g.open, g.entry, g.number = stated.Guest, r.open.Guests[stated.Name], stated.entry, stated.number
+		g.Image, g.User, g.CPUs, g.Memory, g.Disk, g.NICs = stated.Image, stated.User, stated.CPUs, stated.Memory, stated.Disk, stated.NICs
 		if g.earlier = r.earlierOf(g, g.Name); g.Was != "" && !g.earlier.exists() && !r.OfOthers[g.Was] {
 			if renamed := r.earlierOf(g, g.Was); renamed.host != "" {
 				g.earlier = renamed
@@ -152,8 +160,8 @@ func (r *resolver) earlierOf(g *guest, name string) earlier {
 		}
 		return found
 	}
-	vm := here(r.fleet.Ours[name])
-	e.holder = here(r.fleet.Ours[assess.HolderName(name)])
+	vm, holder := here(r.fleet.Ours[name]), here(r.fleet.Ours[assess.HolderName(name)])
+	e.holder = holder.VM
 	e.vm, e.vmHost, e.hardware = vm.VM, vm.Host, cmp.Or(vm.VM.GetHardware(), e.record.Applied)
 	if uuid := cmp.Or(vm.VM.GetUuid(), e.record.UUID); e.hardware == nil && uuid != "" { // its host may have shown it before it went off
 		for _, seen := range r.Hosts[cmp.Or(vm.Host, e.record.Host)].Observation.GetVms() {
@@ -177,7 +185,7 @@ func (r *resolver) earlierOf(g *guest, name string) earlier {
 	if _, drained := r.Drained[e.host]; !drained && r.hostsBy[at] != nil && !r.Removed[at] && g.mayStayOn(at) {
 		e.host = at
 	}
-	e.host = cmp.Or(e.host, e.vmHost, e.holder.Host, e.record.Host)
+	e.host = cmp.Or(e.host, e.vmHost, holder.Host, e.record.Host)
 	if e.host == "" && !g.IsServer() && r.hostsBy[r.keptOn[name]] != nil { // servers must be spread first
 		e.host = r.keptOn[name]
 	}
@@ -196,6 +204,10 @@ func (g *guest) mayStayOn(host string) bool {
 func (e earlier) realised(written *spec.Guest, open *spec.Open) *spec.Guest {
 	hw := e.hardware
 	if written == nil || !e.exists() || hw.GetSystemDisk() == nil || e.vm.GetHalfBuilt() {
+		return e.guest
+	}
+	statesIP := open == nil || open.Guests[written.Name].IPs != 0
+	if written.CPUs == 0 && written.Memory.Bytes == 0 && written.Disk == 0 && written.Image == "" && !statesIP {
 		return e.guest
 	}
 	g := *e.guest

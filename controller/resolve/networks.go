@@ -34,7 +34,8 @@ func (r *resolver) chooseNetworks() {
 		r.networks[spec.DefaultNetwork] = &spec.Network{Name: spec.DefaultNetwork}
 		r.askAboutLeftNetworks()
 	}
-	for _, name := range slices.Sorted(maps.Keys(r.networks)) {
+	r.networkNames = slices.Sorted(maps.Keys(r.networks))
+	for _, name := range r.networkNames {
 		n := r.networks[name]
 		if !r.open.FromHosts(n) && !r.keepsAddresses(n) {
 			continue
@@ -221,7 +222,7 @@ func addressList(h *host) string {
 
 // chooseBridges gives a host the bridge of each network: the one on which it has an address in it.
 func (r *resolver) chooseBridges(h *host) {
-	for _, name := range slices.Sorted(maps.Keys(r.networks)) {
+	for _, name := range r.networkNames {
 		n, key := r.networks[name], hostKey{"bridges", name}
 		if last := r.Last.Networks[name]; last != nil && (last.Subnet == n.Subnet || len(r.attachments(h, n)) == 0) {
 			h.keep(key, r.lastHost(h.Name).Bridges[name])

@@ -3,12 +3,12 @@ package resolve
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/space"
 )
 
 // load is what the guests of the Spec take of a host.
@@ -37,7 +37,7 @@ func (r *resolver) place() {
 			r.put(g, r.hostsBy[g.Host])
 		case h == nil || h.removed || !g.mayStayOn(h.Name):
 			open = append(open, g)
-		case g.earlier.exists() || g.earlier.holder.VM != nil || g.earlier.vmHost != "":
+		case g.earlier.exists() || g.earlier.holder != nil || g.earlier.vmHost != "":
 			if last := g.earlier.guest; last != nil && last.Host != h.Name {
 				g.chose("host", h.Name, "its VM is there")
 			}
@@ -53,18 +53,11 @@ func (r *resolver) place() {
 			open = append(open, g)
 		}
 	}
-	entry := ""
+	ranking := ranking{hosts: slices.Clone(r.hosts)}
 	for _, g := range open {
-		if g.entry != entry {
-			entry = g.entry
-			for _, h := range r.hosts {
-				h.members = 0
-				if g.number > 0 {
-					h.members = h.entries[entry]
-				}
-			}
-		}
-		r.placeAgain(g)
+		ranking.sortFor(g)
+		r.placeAgain(g, ranking.hosts)
+		ranking.update(g.host)
 	}
 }
 
@@ -92,15 +85,16 @@ func (r *resolver) checkHostNames(g *guest) bool {
 }
 
 // placeAgain chooses the best host for a guest. Without one, a guest that exists stays where it was.
-func (r *resolver) placeAgain(g *guest) {
-	best, away := r.candidates(g)
+func (r *resolver) placeAgain(g *guest, ranked []*host) {
+	best := r.firstFit(g, ranked)
 	var why block.Reason
 	switch {
 	case len(r.fleet.Unseen) > 0 && g.earlier.host == "":
 		why = block.Skipped("it gets no host yet, because it may exist on one that cannot be checked: " + block.FewReasons(r.fleet.Unseen, 3))
 	case best == nil:
 		why = r.fitsNowhere(g)
-	case g.IsServer() && !g.Standby() && away != nil && away.servers < best.servers:
+	case g.IsServer() && !g.Standby() && r.awaitedFor(g, best) != nil:
+		away := r.awaitedFor(g, best)
 		why = block.Skipped(fmt.Sprintf("it waits for %s, because every other host that fits has a server already\n%s\nto place it without that host: guests.%s.hosts",
 			away.Name, away.away.Text, g.entryKey(r)))
 	default:
@@ -128,42 +122,24 @@ func (g *guest) mayGoTo(h *host) bool {
 	return h.listed && g.mayStayOn(h.Name)
 }
 
-// candidates returns the best host on which a guest fits, and the host with the fewest servers among those that may fit
-// later. Either may be nil.
-func (r *resolver) candidates(g *guest) (best, away *host) {
-	fits := func(h *host) bool { return len(r.lacks(h, g)) == 0 }
-	if best, away = r.bestHost(g, func(*host) bool { return true }); best == nil || fits(best) { // it usually does, and checking is slow
-		return best, away
-	}
-	return r.bestHost(g, fits)
-}
-
-func (r *resolver) bestHost(g *guest, fits func(*host) bool) (best, away *host) {
-	server := g.IsServer()
-	for _, h := range r.hosts {
-		switch {
-		case best != nil && !h.away.Blocks() && !h.better(best, server), !g.mayGoTo(h):
-		case h.away.Blocks():
-			if !h.removed && h.Want.Enabled && (away == nil || h.servers < away.servers) {
-				away = h
-			}
-		case g.Memory.Bytes <= h.free && fits(h):
-			best = h
+// firstFit returns the first of the hosts that takes a guest now, or nil.
+func (r *resolver) firstFit(g *guest, hosts []*host) *host {
+	for _, h := range hosts {
+		if !h.away.Blocks() && g.mayGoTo(h) && g.Memory.Bytes <= h.free && len(r.lacks(h, g)) == 0 {
+			return h
 		}
 	}
-	return best, away
+	return nil
 }
 
-// better reports whether h is a better place than other: it has fewer servers, fewer members of the count, or more
-// free memory.
-func (h *host) better(other *host, forServer bool) bool {
-	switch {
-	case forServer && h.servers != other.servers:
-		return h.servers < other.servers
-	case h.members != other.members:
-		return h.members < other.members
+// awaitedFor returns the host with the fewest servers among those that may take a server later, if it has fewer than best.
+func (r *resolver) awaitedFor(g *guest, best *host) (away *host) {
+	for _, h := range r.hosts {
+		if h.away.Blocks() && g.mayGoTo(h) && !h.removed && h.Want.Enabled && h.servers < cmp.Or(away, best).servers {
+			away = h
+		}
 	}
-	return h.free > other.free
+	return away
 }
 
 // whyThere gives the reason for a placement in a line.
@@ -240,9 +216,7 @@ func (r *resolver) put(g *guest, h *host) {
 	if !g.Standby() {
 		h.free -= memoryOn(h, g)
 	}
-	for storage, bytes := range space.OfVM(r.disksOn(h, g), 0, h.provisioning) {
-		h.claimed[storage] += bytes
-	}
+	r.addRoom(h.claimed, h, g)
 }
 
 // fillGaps asks for the bridges and storages that a guest needs on its host, and that could not be chosen. It reports

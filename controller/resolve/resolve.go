@@ -82,14 +82,15 @@ func (r Result) Settled() bool {
 // resolver holds the state of one call of Resolve.
 type resolver struct {
 	Input
-	open     *spec.Open
-	fleet    *inventory.Fleet
-	hosts    []*host // by name
-	hostsBy  map[string]*host
-	networks map[string]*spec.Network
-	guests   []*guest          // see inOrder
-	keptOn   map[string]string // the host with a guest's old system disk
-	result   Result
+	open         *spec.Open
+	fleet        *inventory.Fleet
+	hosts        []*host // by name
+	hostsBy      map[string]*host
+	networks     map[string]*spec.Network
+	networkNames []string          // sorted
+	guests       []*guest          // see inOrder
+	keptOn       map[string]string // the host with a guest's old system disk
+	result       Result
 }
 
 // Resolve returns the choices for a short Spec. It changes none of its input.
@@ -128,6 +129,11 @@ func Resolve(in Input) Result {
 
 // finish moves the choices of the hosts and guests into the result.
 func (r *resolver) finish() {
+	chosen := 0
+	for _, g := range r.guests {
+		chosen += len(g.chosen)
+	}
+	r.result.New = slices.Grow(r.result.New, chosen)
 	for _, g := range r.guests {
 		if g.waits.Blocks() {
 			r.note(g.Name, g.waits)

@@ -3,7 +3,6 @@ package resolve
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -198,8 +197,8 @@ func (r *resolver) chooseInterfaces(g *guest) {
 		}
 	}
 	if len(g.choice.Networks) == 0 {
-		names := slices.Sorted(maps.Keys(r.networks))
-		if g.choice.Networks = names[:1]; len(names) > 1 {
+		names := r.networkNames
+		if g.choice.Networks = names[:1:1]; len(names) > 1 {
 			r.ask(fmt.Sprintf("%s names no network, and the Spec has %d: %s", g.Name, len(names), strings.Join(names, ", ")), "["+names[0]+"]", "defaults", "networks")
 		}
 	}

@@ -103,7 +103,7 @@ func (r *resolver) hadDisks(g *guest) (had, held []spec.DataDisk) {
 		_, left := r.Last.LeftDisks[e.name][d.GetSlot()]
 		return !left
 	})
-	if held = add(add(nil, e.holder.VM.GetDisks()), leaving); e.guest == nil && e.vm == nil {
+	if held = add(add(nil, e.holder.GetDisks()), leaving); e.guest == nil && e.vm == nil {
 		return append(had, held...), nil // the guest returns as a whole
 	}
 	return had, held
