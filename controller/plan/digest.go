@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -74,7 +73,7 @@ func SpecDigest(sp *spec.Spec) string {
 	var restDigest [sha256.Size]byte
 	for _, name := range sp.GuestNames() {
 		line, rest = appendPlace(line[:0], sp.Guests[name], rest.NICs[:0])
-		if !reflect.DeepEqual(&rest, &before) { // many guests differ only in their places, and comparing is faster than encoding
+		if !rest.Equal(&before) { // many guests differ only in their places, and comparing is faster than encoding
 			text, restErr := json.Marshal(&rest)
 			before, restDigest, err = rest, sha256.Sum256(text), cmp.Or(err, restErr)
 			before.NICs = slices.Clone(rest.NICs)
