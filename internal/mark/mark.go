@@ -32,8 +32,8 @@ const (
 
 // Key is the fleet's key. It prints as ***, in logs too.
 type Key struct {
-	bytes []byte
-	macs  *sync.Pool // of HMACs with the key, because setting one up takes longer than using it
+	bytes   []byte
+	signers *sync.Pool // because setting one up takes longer than using it
 }
 
 // String hides the key.
@@ -64,7 +64,7 @@ func NewKey(raw []byte) (Key, error) {
 		return Key{}, fmt.Errorf("fleet key: %d bytes, want %d", len(raw), KeySize)
 	}
 	raw = bytes.Clone(raw)
-	return Key{raw, &sync.Pool{New: func() any { return hmac.New(sha256.New, raw) }}}, nil
+	return Key{raw, &sync.Pool{New: func() any { return newSigner(raw) }}}, nil
 }
 
 // Derive derives a 32-byte key for another purpose. The result reveals nothing about k.
@@ -103,7 +103,7 @@ func Parse(text string) (Mark, error) {
 	if fields[1] == "" || fields[2] == "" {
 		return Mark{}, errors.New("mark without fleet or guest")
 	}
-	if raw, err := hex.DecodeString(fields[4]); err != nil || len(raw) != macSize {
+	if raw, err := hex.AppendDecode(make([]byte, 0, macSize), []byte(fields[4])); err != nil || len(raw) != macSize {
 		return Mark{}, errors.New("mark cut short")
 	}
 	return Mark{Fleet: fields[1], Guest: fields[2], Generation: int32(generation), mac: strings.ToLower(fields[4])}, nil
@@ -134,16 +134,27 @@ func Verify(key Key, fleet, guest string, vmid int32, uuid, text string) (genera
 	return m.Generation, nil
 }
 
+// signer is an HMAC with room for its input.
+type signer struct {
+	hash.Hash
+	text []byte
+}
+
+func newSigner(key []byte) *signer { return &signer{Hash: hmac.New(sha256.New, key)} }
+
 func sum(key Key, guest string, vmid int32, uuid string, generation int32) string {
-	var h hash.Hash
-	if key.macs == nil {
-		h = hmac.New(sha256.New, nil)
+	var s *signer
+	if key.signers == nil {
+		s = newSigner(nil)
 	} else {
-		h = key.macs.Get().(hash.Hash)
-		defer key.macs.Put(h)
-		h.Reset()
+		s = key.signers.Get().(*signer)
+		defer key.signers.Put(s)
+		s.Reset()
 	}
-	text := fmt.Appendf(make([]byte, 0, 96), "%s\x00%d\x00%s\x00%d", guest, vmid, strings.ToLower(uuid), generation)
-	h.Write(text)
-	return hex.EncodeToString(h.Sum(text[:0])[:macSize])
+	s.text = append(append(s.text[:0], guest...), 0)
+	s.text = append(strconv.AppendInt(s.text, int64(vmid), 10), 0)
+	s.text = append(append(s.text, strings.ToLower(uuid)...), 0)
+	s.text = strconv.AppendInt(s.text, int64(generation), 10)
+	s.Write(s.text)
+	return hex.EncodeToString(s.Sum(s.text[:0])[:macSize])
 }

@@ -70,15 +70,13 @@ func sense(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 	if !fact.IsYes(vm.GetReadable()) || g.Want.Standby() {
 		return nil, allSignals
 	}
-	add := func(s Signal, format string, args ...any) {
-		seen = append(seen, Sighting{Signal: s, Text: fmt.Sprintf(format, args...)})
-	}
+	add := func(s Signal, text string) { seen = append(seen, Sighting{Signal: s, Text: text}) }
 	switch vm.GetPower() {
 	case homelabv1.Power_POWER_STOPPED:
 		text, since := g.howStopped()
 		return []Sighting{{Signal: SignalStopped, Text: text, Since: since}}, nil
 	case homelabv1.Power_POWER_PAUSED:
-		add(pausedSignal(vm), "%s", pausedText(vm))
+		add(pausedSignal(vm), pausedText(vm))
 		return seen, nil
 	case homelabv1.Power_POWER_RUNNING:
 	case homelabv1.Power_POWER_ABSENT, homelabv1.Power_POWER_UNSPECIFIED:
@@ -89,19 +87,19 @@ func sense(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 	look := g.Look
 	switch why := look.GetSshWhy(); {
 	case g.WhyLockedOut() != "":
-		add(SignalLockedOut, "%s", g.WhyLockedOut())
+		add(SignalLockedOut, g.WhyLockedOut())
 	case fact.IsYes(look.GetSsh()):
 	case unexpectedAddress(g) != "":
-		add(SignalWrongAddress, "%s", unexpectedAddress(g))
+		add(SignalWrongAddress, unexpectedAddress(g))
 	case look.GetSsh() == nil || !fact.IsNo(look.GetSsh()):
 		blind = append(blind, SignalSilent, SignalSSHRefused, SignalWrongMachine)
 	case why == sshHostKey || why == sshMachine:
-		add(SignalWrongMachine, "another machine answers at its address%s", block.Because(look.GetSsh()))
+		add(SignalWrongMachine, "another machine answers at its address"+block.Because(look.GetSsh()))
 	case why == sshRefused || why == SSHAuth:
-		add(SignalSSHRefused, "SSH refuses the connection%s", block.Because(look.GetSsh()))
+		add(SignalSSHRefused, "SSH refuses the connection"+block.Because(look.GetSsh()))
 	case !sshSilent(why):
 	case fact.IsNo(vm.GetGuestAgent()):
-		add(SignalSilent, "neither its guest agent nor SSH answers%s", block.Because(look.GetSsh()))
+		add(SignalSilent, "neither its guest agent nor SSH answers"+block.Because(look.GetSsh()))
 	case !fact.IsYes(vm.GetGuestAgent()):
 		blind = append(blind, SignalSilent)
 	}
@@ -112,14 +110,14 @@ func sense(st *State, g *Guest) (seen []Sighting, blind []Signal) {
 		if tail := look.GetCloudInit().GetReason(); len(tail) > len(reason) {
 			reason = "cloud-init failed: " + tail
 		}
-		add(SignalCloudInit, "%s", reason)
+		add(SignalCloudInit, reason)
 	case fact.IsNo(look.GetBooted()) && cause == homelabv1.Cause_CAUSE_WRONG_ADDRESS:
-		add(SignalWrongAddress, "%s", reason)
+		add(SignalWrongAddress, reason)
 	case !fact.IsNo(look.GetBooted()):
 		blind = append(blind, SignalCloudInit, SignalWrongAddress)
 	}
 	if u := g.Uses; u.Old != "" {
-		add(SignalWrongAddress, "%s", u.Why)
+		add(SignalWrongAddress, u.Why)
 	}
 	more, less := senseK3s(st, g)
 	return append(seen, more...), append(blind, less...)

@@ -74,14 +74,14 @@ func fetchTo(p *planner, h *inventory.Host, c *assess.ImageChoice, newest bool) 
 	case s == nil && fact.IsYes(h.Obs.GetStoragesKnown()):
 		v = block.Refused(fmt.Sprintf("storage %s does not exist on %s; it has %s\n  %s", storage, h.Name, assess.StorageList(h.Obs.GetStorages()), p.CorrectAdvice(key)))
 	case fact.IsNo(s.GetActive()):
-		v = block.Refused(fmt.Sprintf("storage %s of %s is not active%s\n  %s", storage, h.Name, block.Because(s.GetActive()), assess.ActivateAdvice(p.State, h, key)))
+		v = block.Refused(fmt.Sprintf("storage %s of %s is not active%s\n  %s", storage, h.Name, block.Because(s.GetActive()), assess.ActivateAdvice(p.State, h, kind)))
 	case !fact.IsYes(s.GetActive()):
 		v = block.Skipped(fmt.Sprintf("it is unknown whether storage %s of %s is active%s", storage, h.Name, block.Because(s.GetActive())))
 	case !newest && assess.HasImage(h, c):
 		v = block.Unchanged("has image " + c.Entry.Name + " already")
 	default:
 		var f block.Reasons
-		assess.CheckContent(p.State, h, s, kind, key, &f)
+		assess.CheckContent(p.State, h, s, kind, &f)
 		if newest {
 			assess.CheckSource(p.State, h, &assess.ImageChoice{Entry: c.Entry}, &f) // copies on other hosts do not count
 		} else {

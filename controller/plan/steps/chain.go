@@ -12,7 +12,7 @@ import (
 type builder struct {
 	entries []entry
 	last    map[string]string // by guest: the id of its latest step
-	ids     map[string]bool
+	added   map[string]int    // by id: the place of a step in entries
 }
 
 // chain holds the steps of one task.
@@ -26,11 +26,11 @@ type chain struct {
 // add adds a step as it is. If its id is taken, as by a second soak of one guest, the id gets a suffix.
 func (c *chain) add(s *homelabv1.Step) *homelabv1.Step {
 	b := c.builder
-	for b.ids[s.GetId()] {
+	for _, taken := b.added[s.GetId()]; taken; _, taken = b.added[s.GetId()] {
 		s.Id += "/again"
 	}
-	b.ids[s.GetId()] = true
-	b.entries, c.steps = append(b.entries, newEntry(s, c.Task)), append(c.steps, s)
+	b.added[s.GetId()] = len(b.entries)
+	b.entries, c.steps = append(b.entries, newEntry(s, c.Task, len(b.entries))), append(c.steps, s)
 	return s
 }
 

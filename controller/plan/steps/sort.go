@@ -16,12 +16,13 @@ import (
 type entry struct {
 	step                 *homelabv1.Step
 	task                 *rollout.Task
+	added                int // how many steps were added before it
 	urgency, order, rank int
 	id                   string
 }
 
-func newEntry(s *homelabv1.Step, t *rollout.Task) entry {
-	e := entry{step: s, task: t, urgency: 1, order: action.Order(s.GetAction(), homelabv1.Action_ACTION_UNSPECIFIED), id: s.GetId()}
+func newEntry(s *homelabv1.Step, t *rollout.Task, added int) entry {
+	e := entry{step: s, task: t, added: added, urgency: 1, order: action.Order(s.GetAction(), homelabv1.Action_ACTION_UNSPECIFIED), id: s.GetId()}
 	if t.Urgent && action.Of(s.GetAction()).Starts {
 		e.urgency = 0
 	}
@@ -43,19 +44,20 @@ func compare(a, b entry) int {
 	return strings.Compare(a.id, b.id)
 }
 
-// inRunOrder sorts the steps topologically. Of the steps that are ready, it takes the first by compare.
-func inRunOrder(entries []entry) []*homelabv1.Step {
+// inRunOrder sorts the steps topologically. Of the steps that are ready, it takes the first by compare. added
+// holds entry.added by id.
+func inRunOrder(entries []entry, added map[string]int) []*homelabv1.Step {
 	slices.SortFunc(entries, compare)
-	index := make(map[string]int, len(entries))
+	index := make([]int, len(entries))
 	for i, e := range entries {
-		index[e.id] = i
+		index[e.added] = i
 	}
 	waitsFor, dependents := make([]int, len(entries)), make([][]int, len(entries))
 	ready := &indexHeap{}
 	for i, e := range entries {
 		for _, id := range e.step.GetAfter() {
 			waitsFor[i]++
-			before := index[id]
+			before := index[added[id]]
 			dependents[before] = append(dependents[before], i)
 		}
 		if waitsFor[i] == 0 {

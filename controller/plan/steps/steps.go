@@ -78,7 +78,7 @@ func oneStep(do homelabv1.Action) func(*chain) {
 // the tasks wait for each other in a circle.
 func Build(tasks []*rollout.Task) (steps []*homelabv1.Step, ok bool) {
 	most := 2 * len(tasks) // a guess at the number of steps
-	b := &builder{entries: make([]entry, 0, most), last: make(map[string]string, len(tasks)), ids: make(map[string]bool, most)}
+	b := &builder{entries: make([]entry, 0, most), last: make(map[string]string, len(tasks)), added: make(map[string]int, most)}
 	chains := make(map[*decide.Decision]*chain, len(tasks))
 	for _, t := range tasks {
 		chains[t.Decision] = &chain{Task: t, builder: b, guest: t.Guest}
@@ -98,6 +98,6 @@ func Build(tasks []*rollout.Task) (steps []*homelabv1.Step, ok bool) {
 		slices.Sort(first.After)
 		first.After = slices.Compact(first.After)
 	}
-	steps = inRunOrder(b.entries)
+	steps = inRunOrder(b.entries, b.added)
 	return steps, len(steps) == len(b.entries)
 }
