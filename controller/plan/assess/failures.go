@@ -9,7 +9,7 @@ import (
 // Failures counts the unhealthy guests and silent hosts, for the safety limit. Guests and hosts that are off
 // on purpose do not count.
 type Failures struct {
-	Unhealthy []string // the unhealthy guests, of Guests in all
+	Unhealthy []string // the unhealthy guests, sorted, of Guests in all
 	Guests    int
 	Silent    []string // the hosts that do not answer, of Hosts in all
 	Hosts     int

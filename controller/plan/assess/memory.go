@@ -51,6 +51,15 @@ func (cp *Capacity) CheckMoreMemory(g *Guest, f *block.Reasons) {
 	cp.checkMemory(g, cp.claimWithout(g), f)
 }
 
+// ReserveMoreMemory reserves what an existing guest gets beyond its present memory, so that the next guest cannot count on it.
+func (cp *Capacity) ReserveMoreMemory(g *Guest) {
+	has, gets := g.VM.GetMemoryBytes(), g.Want.Memory.Bytes
+	if c := cp.claims[g.Host.Name]; gets > has && (!g.Want.Standby() || g.Want.OnBoot) {
+		c.memory += gets - has
+		c.balloons += ownBalloon(g, gets) - ownBalloon(g, has)
+	}
+}
+
 // FreeMemory returns the memory that a host has left for more guests, in bytes.
 func (cp *Capacity) FreeMemory(h *inventory.Host) int64 { return freeMemory(h, cp.claims[h.Name]) }
 

@@ -94,6 +94,9 @@ func (cp *Capacity) CheckDataDisks(g *Guest, f *block.Reasons) {
 	cp.checkStorages(g, cp.claims[g.Host.Name], room{}.withData(g), f)
 }
 
+// ReserveDataDisks reserves room for the guest's new or larger data disks.
+func (cp *Capacity) ReserveDataDisks(g *Guest) { cp.claims[g.Host.Name].storage.withData(g) }
+
 // ReserveBeside reserves room for the guest's new disks beside its old system disk. If there is none, it
 // returns the reason.
 func (cp *Capacity) ReserveBeside(g *Guest, old *homelabv1.Disk) string {

@@ -93,14 +93,21 @@ func safetyLimit(p *planner, g *assess.Guest, named bool) block.Reason {
 // pastSafetyLimit says how a person can still have an unhealthy guest recreated. A guest that is named, or stopped with
 // hlctl, does not count. Servers that still vote stay on, so there is no such advice while their votes are unknown.
 func pastSafetyLimit(p *planner, g *assess.Guest) string {
+	const mostNames = 30 // in one command
 	t := p.Failures
-	if !slices.Contains(t.Unhealthy, g.Name) || p.Want.Operation.Deletes() || p.Deletes(g.Name) || p.ClusterExists && !p.Cluster.HasQuorum() {
+	if _, unhealthy := slices.BinarySearch(t.Unhealthy, g.Name); !unhealthy || p.Want.Operation.Deletes() || p.Deletes(g.Name) || p.ClusterExists && !p.Cluster.HasQuorum() {
 		return ""
 	}
 	var stop []string
 	within := func() bool { return len(t.Unhealthy)-1-len(stop) <= max(1, (t.Guests-len(stop))/3) }
 	for _, name := range t.Unhealthy {
-		if other := p.Guest(name); !within() && name != g.Name && other.VM != nil && !fact.IsYes(p.EtcdMember(other).GetHealthy()) {
+		if within() {
+			break
+		}
+		if len(stop) == mostNames {
+			return "\nif they have no common cause: stop the others with hlctl guests stop, then: hlctl guests recreate " + g.Name
+		}
+		if other := p.Guest(name); name != g.Name && other.VM != nil && !fact.IsYes(p.EtcdMember(other).GetHealthy()) {
 			stop = append(stop, name)
 		}
 	}

@@ -38,6 +38,7 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 		return restartNeed{reason: pending}
 	}
 	warnOfChanges(p, g, slices.Concat(now, offline))
+	reserveChanges(p, g, slices.Concat(now, offline))
 	d := Decision{Guest: g, Kind: Change, Cause: SpecChanged, Details: Details{Changes: now}}
 	if !g.NotStopped() {
 		d.Offline = offlineChanges(p, g, offline)
@@ -52,15 +53,27 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 
 // warnOfChanges warns of the bridges and USB devices that the changes are about.
 func warnOfChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) {
-	sets := func(key string) bool {
-		return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return change.Key(c.GetSetting()) == key && c.GetTo() != "" })
-	}
-	if sets("networks") {
+	if setsKey(changes, "networks") {
 		warnOfBridges(p, g)
 	}
-	if sets("usb") {
+	if setsKey(changes, "usb") {
 		warnOfUSB(p, g)
 	}
+}
+
+// reserveChanges reserves the memory and storage that the changes take, so that the guests of a host must fit together.
+func reserveChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) {
+	if setsKey(changes, "memory") {
+		p.capacity.ReserveMoreMemory(g)
+	}
+	if setsKey(changes, "dataDisks") {
+		p.capacity.ReserveDataDisks(g)
+	}
+}
+
+// setsKey reports whether one of the changes gives a value to a key of the Spec.
+func setsKey(changes []*homelabv1.Change, key string) bool {
+	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return change.Key(c.GetSetting()) == key && c.GetTo() != "" })
 }
 
 func joinNonEmpty(texts ...string) string {
