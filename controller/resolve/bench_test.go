@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	"github.com/homeiac/homelab/controller/resolve"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -19,23 +20,8 @@ func TestALargeShortSpecIsResolvedAndPlannedInTime(t *testing.T) {
 	if os.Getenv("BENCH") == "" {
 		t.Skip("make bench measures it")
 	}
-	f := newFleet(t, 0)
-	for i := range 1000 {
-		h := f.addHost()
-		h.PVE, h.MemoryBytes = fmt.Sprintf("cluster-%d", i/20), 256<<30
-		h.Bridges[0].Networks = []*homelabv1.HostNetwork{{Address: fmt.Sprintf("10.0.%d.%d/16", 200+i/250, i%250+1), Gateway: "10.0.0.1"}}
-	}
-	text := func(workers int) string {
-		return head + "networks: {lan: {range: 10.0.1.1-10.0.99.254}}\n" + servers + fmt.Sprintf("  worker: {count: %d, k3s: {role: agent}}\n", workers)
-	}
-	f.Spec, _ = f.resolve(text(4997))
-	f.last, f.written = f.Spec, f.parse(text(4997))
-	for i, name := range f.Spec.GuestNames() {
-		vm := f.Make(name, int32(10000+i)) //nolint:gosec // small
-		f.Run(vm)
-		f.Join(vm)
-	}
-	short := f.parse(text(9997))
+	f := largeFleet(t, 4997)
+	short := f.parse(largeSpec(9997, ""))
 	in := f.input(short)
 	f.answer(in) // fills in.InUse
 	want, seen := f.Want(), f.Seen()
@@ -61,4 +47,73 @@ func TestALargeShortSpecIsResolvedAndPlannedInTime(t *testing.T) {
 	if best > time.Second || allocated > 300<<20 {
 		t.Errorf("it took %v and allocated %d MB, more than 1 s or 300 MB", best, allocated>>20)
 	}
+}
+
+// largeSpec has three servers, and workers with further keys.
+func largeSpec(workers int, keys string) string {
+	return head + "networks: {lan: {range: 10.0.1.1-10.0.99.254}}\n" + servers + fmt.Sprintf("  worker: {count: %d, %s k3s: {role: agent}}\n", workers, keys)
+}
+
+// largeFleet has 1,000 hosts that run the guests of largeSpec.
+func largeFleet(t *testing.T, workers int) *fleet {
+	t.Helper()
+	f := newFleet(t, 0)
+	for i := range 1000 {
+		h := f.addHost()
+		h.PVE, h.MemoryBytes = fmt.Sprintf("cluster-%d", i/20), 256<<30
+		h.Bridges[0].Networks = []*homelabv1.HostNetwork{{Address: fmt.Sprintf("10.0.%d.%d/16", 200+i/250, i%250+1), Gateway: "10.0.0.1"}}
+	}
+	f.Spec, _ = f.resolve(largeSpec(workers, ""))
+	f.last, f.written = f.Spec, f.parse(largeSpec(workers, ""))
+	for i, name := range f.Spec.GuestNames() {
+		vm := f.Make(name, int32(10000+i)) //nolint:gosec // small
+		f.Run(vm)
+		f.Join(vm)
+	}
+	return f
+}
+
+// One edit of a count touches all its members. A rule that looks at all guests for each of them takes minutes then.
+func TestAPlanForAllOfALargeFleetCostsLittleMoreThanAnEmptyOne(t *testing.T) {
+	if os.Getenv("BENCH") == "" {
+		t.Skip("make bench measures it")
+	}
+	const workers, most = 9997, 6
+	f := largeFleet(t, workers)
+	measure := func(text string, op *assess.Operation) (took time.Duration, steps int) {
+		short := f.parse(text)
+		in, want, seen := f.input(short), f.Want(), f.Seen()
+		runtime.GC()
+		start := plantest.ProcessorTime(t)
+		r := resolve.Resolve(in)
+		want.Spec, _ = short.Complete(r.Choices)
+		want.Last, want.Delete, want.Operation, want.Destroy = f.last, r.Surplus, op, map[string]bool{}
+		for name := range r.Surplus {
+			want.Destroy[name] = true
+		}
+		steps = len(plan.Make(want, seen, f.Now).GetSteps())
+		return plantest.ProcessorTime(t) - start, steps
+	}
+	same := largeSpec(workers, "")
+	empty, _ := measure(same, nil)
+	check := func(what, text string, op *assess.Operation) {
+		took, steps := measure(text, op)
+		ratio := float64(took) / float64(empty)
+		t.Logf("%s: %d steps, %v, %.1f times the empty plan", what, steps, took, ratio)
+		if steps < workers || ratio > most {
+			t.Errorf("%s: want a step for each worker, and at most %d times the empty plan", what, most)
+		}
+	}
+	check("more memory", largeSpec(workers, "memory: 6G,"), nil)
+	check("protection", largeSpec(workers, "options: {protection: 1},"), nil)
+	check("a lower count", largeSpec(1, ""), nil)
+	check("a teardown", same, &assess.Operation{Kind: assess.OpDestroy, All: true})
+	for _, h := range f.Hosts {
+		for _, vm := range h.VMs {
+			if vm.Agent {
+				vm.ShutDown()
+			}
+		}
+	}
+	check("all workers stopped", same, nil)
 }

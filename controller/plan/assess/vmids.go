@@ -141,10 +141,14 @@ type VMIDPool struct {
 	templates map[string]int32          // by TemplateKey
 	// No VMID below these is free for a holder, or for a template.
 	next, nextTemplate int
+	nextKeeper         int // no VMID above it is free
 }
 
 func newVMIDPool(st *State, taken map[int32]bool) *VMIDPool {
-	pool := &VMIDPool{st: st, taken: taken, next: st.Spec.VMIDs.First, nextTemplate: st.Spec.Templates.First, holders: map[string]records.Holder{}, templates: map[string]int32{}}
+	pool := &VMIDPool{
+		st: st, taken: taken, next: st.Spec.VMIDs.First, nextTemplate: st.Spec.Templates.First, nextKeeper: st.Spec.VMIDs.Last,
+		holders: map[string]records.Holder{}, templates: map[string]int32{},
+	}
 	for _, g := range st.Guests {
 		pool.taken[g.VMID], pool.taken[g.Holder.VMID] = true, true
 	}
@@ -191,8 +195,8 @@ func (pool *VMIDPool) Keeper(g *Guest) int32 {
 	if k, ok := mark.KeptOf(last.Name); ok && k.UUID == g.VM.GetUuid() && !pool.taken[last.VMID] {
 		return last.VMID
 	}
-	for id := pool.st.Spec.VMIDs.Last; pool.st.Spec.VMIDs.Contains(id); id-- {
-		if vmid, ok := pool.take(id); ok {
+	for ; pool.st.Spec.VMIDs.Contains(pool.nextKeeper); pool.nextKeeper-- {
+		if vmid, ok := pool.take(pool.nextKeeper); ok {
 			return vmid
 		}
 	}

@@ -28,9 +28,10 @@ func pruneImages(p *planner, _ assess.Operation) {
 			needed.names[name] = true
 		}
 	}
+	templates := templateNames(p)
 	for _, h := range prunableHosts(p) {
 		pruneFiles(p, h, needed)
-		pruneTemplates(p, h, needed)
+		pruneTemplates(p, h, templates, needed)
 	}
 }
 
@@ -84,16 +85,18 @@ func pruneFiles(p *planner, h *inventory.Host, needed *neededImages) {
 	}
 }
 
-func pruneTemplates(p *planner, h *inventory.Host, needed *neededImages) {
-	for _, name := range slices.Sorted(maps.Keys(p.Fleet.Ours)) {
-		digits, ok := mark.TemplateOf(name)
-		if !ok || needed.has(digits, "") {
+func pruneTemplates(p *planner, h *inventory.Host, names []string, needed *neededImages) {
+	for _, name := range names {
+		digits, _ := mark.TemplateOf(name)
+		if needed.has(digits, "") {
 			continue
 		}
 		for _, place := range p.Fleet.Ours[name] {
+			if place.Host != h.Name {
+				continue
+			}
 			first, clones := clonesOf(p, place, needed.goesWith)
 			switch vm, why := place.VM, whyKeepTemplate(p, place.VM, clones); {
-			case place.Host != h.Name:
 			case why != "":
 				p.noteHost(h.Name, block.Info(fmt.Sprintf("template %d%s is kept: %s", vm.GetVmid(), assess.InBrackets(vm.GetName()), why)))
 			default:
@@ -101,6 +104,14 @@ func pruneTemplates(p *planner, h *inventory.Host, needed *neededImages) {
 			}
 		}
 	}
+}
+
+// templateNames returns the names in the marks of our templates, sorted.
+func templateNames(p *planner) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.Fleet.Ours)), func(name string) bool {
+		_, ok := mark.TemplateOf(name)
+		return !ok
+	})
 }
 
 // clonesOf returns the decisions that destroy linked clones of a template, and the clones that stay.

@@ -73,9 +73,10 @@ func (t *teardown) removeTheRest() {
 	rollBackLeftovers(t.planner, func(name string) bool { return t.Spec.Guests[name] == nil && !t.Want.OfOthers[name] })
 	needed := imagesOfGuests(t.planner, t.gone)
 	needed.why, needed.goesWith = "no guest is left that uses it", t.removes
+	templates := templateNames(t.planner)
 	for _, h := range prunableHosts(t.planner) {
 		pruneFiles(t.planner, h, needed)
-		pruneTemplates(t.planner, h, needed)
+		pruneTemplates(t.planner, h, templates, needed)
 		t.sweep(h)
 	}
 }

@@ -124,8 +124,11 @@ func (q *queue) awaitPrerequisites(t *Task) {
 			}
 		}
 	case decide.Protect: // steps for other members may run through a server
+		if !t.Guest.Want.IsServer() {
+			return
+		}
 		for _, name := range slices.Sorted(maps.Keys(q.last)) {
-			if t.Guest.Want.IsServer() && q.last[name].Guest.Want.IsMember() && q.last[name].Kind != decide.Protect {
+			if q.last[name].Guest.Want.IsMember() && q.last[name].Kind != decide.Protect {
 				t.await(q.last[name], Done)
 			}
 		}

@@ -2,6 +2,7 @@ package steps
 
 import (
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/decide"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/rollout"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -11,8 +12,9 @@ import (
 // builder holds the steps of a plan while the recipes run.
 type builder struct {
 	entries []entry
-	last    map[string]string // by guest: the id of its latest step
-	added   map[string]int    // by id: the place of a step in entries
+	last    map[string]string            // by guest: the id of its latest step
+	changes map[string][]*homelabv1.Step // by guest: the steps of its tasks that change settings or mounts
+	added   map[string]int               // by id: the place of a step in entries
 }
 
 // chain holds the steps of one task.
@@ -31,6 +33,9 @@ func (c *chain) add(s *homelabv1.Step) *homelabv1.Step {
 	}
 	b.added[s.GetId()] = len(b.entries)
 	b.entries, c.steps = append(b.entries, newEntry(s, c.Task, len(b.entries))), append(c.steps, s)
+	if c.Kind == decide.Change || c.Kind == decide.Mount {
+		b.changes[s.GetGuest()] = append(b.changes[s.GetGuest()], s)
+	}
 	return s
 }
 

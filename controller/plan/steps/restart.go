@@ -43,8 +43,11 @@ func restart(c *chain) {
 
 // despiteLiveChanges lets a restart begin although the guest's live changes have failed: it does not need them.
 func despiteLiveChanges(c *chain) {
-	for _, e := range c.builder.entries {
-		if s := e.step; (e.task.Kind == decide.Change || e.task.Kind == decide.Mount) && s.GetGuest() == c.guest.Name && action.LiveOnly(s.GetChanges()) && c.Kind == decide.Restart {
+	if c.Kind != decide.Restart {
+		return
+	}
+	for _, s := range c.builder.changes[c.guest.Name] {
+		if action.LiveOnly(s.GetChanges()) {
 			c.steps[0].Despite = append(c.steps[0].Despite, s.GetId())
 		}
 	}

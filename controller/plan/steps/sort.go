@@ -12,17 +12,16 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 )
 
-// entry is a step with its task, and the keys by which it is sorted.
+// entry is a step with the keys by which it is sorted.
 type entry struct {
 	step                 *homelabv1.Step
-	task                 *rollout.Task
 	added                int // how many steps were added before it
 	urgency, order, rank int
 	id                   string
 }
 
 func newEntry(s *homelabv1.Step, t *rollout.Task, added int) entry {
-	e := entry{step: s, task: t, added: added, urgency: 1, order: action.Order(s.GetAction(), homelabv1.Action_ACTION_UNSPECIFIED), id: s.GetId()}
+	e := entry{step: s, added: added, urgency: 1, order: action.Order(s.GetAction(), homelabv1.Action_ACTION_UNSPECIFIED), id: s.GetId()}
 	if t.Urgent && action.Of(s.GetAction()).Starts {
 		e.urgency = 0
 	}

@@ -78,7 +78,10 @@ func oneStep(do homelabv1.Action) func(*chain) {
 // the tasks wait for each other in a circle.
 func Build(tasks []*rollout.Task) (steps []*homelabv1.Step, ok bool) {
 	most := 2 * len(tasks) // a guess at the number of steps
-	b := &builder{entries: make([]entry, 0, most), last: make(map[string]string, len(tasks)), added: make(map[string]int, most)}
+	b := &builder{
+		entries: make([]entry, 0, most), last: make(map[string]string, len(tasks)), added: make(map[string]int, most),
+		changes: map[string][]*homelabv1.Step{},
+	}
 	chains := make(map[*decide.Decision]*chain, len(tasks))
 	for _, t := range tasks {
 		chains[t.Decision] = &chain{Task: t, builder: b, guest: t.Guest}
