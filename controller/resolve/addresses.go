@@ -207,16 +207,16 @@ func (p *pool) take(taken map[netip.Addr]string, inUse map[netip.Addr]bool) neti
 
 func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]string) {
 	h, name := g.host, p.network.Name
-	const byHand = "or write its ip under guests.%[1]s.networks"
+	byHand := func() string { return "or write its ip under guests." + g.Name + ".networks" }
 	switch {
 	case h.Obs == nil:
 		r.leaveOut(g, block.Skipped("it gets no address yet, because its host must check that it is free\n"+h.away.Text))
 		return
 	case !h.Obs.GetReportsNetworks():
-		r.leaveOut(g, block.Refused(fmt.Sprintf("the agent of %[2]s is too old to check that an address is free\nhlctl hosts upgrade %[2]s, "+byHand, g.Name, h.Name)))
+		r.leaveOut(g, block.Refused(fmt.Sprintf("the agent of %s is too old to check that an address is free\nhlctl hosts upgrade %[1]s, %s", h.Name, byHand())))
 		return
 	case r.Unprobed[h.Name] != "":
-		r.leaveOut(g, block.Skipped(fmt.Sprintf("%[2]s cannot check that an address is free: %[3]s\ntry again, "+byHand, g.Name, h.Name, r.Unprobed[h.Name])))
+		r.leaveOut(g, block.Skipped(fmt.Sprintf("%s cannot check that an address is free: %s\ntry again, %s", h.Name, r.Unprobed[h.Name], byHand())))
 		return
 	case len(g.NICs) == 1 && g.K3s != nil && !p.network.Gateway.IsValid():
 		r.ask(fmt.Sprintf("k3s needs a default route, and no host has a gateway in network %s", name), p.network.Subnet.Addr().Next().String(), "networks", name, "gateway")

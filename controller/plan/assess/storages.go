@@ -43,7 +43,7 @@ func (cp *Capacity) checkStorages(g *Guest, c *claim, need map[string]int64, f *
 	for _, kind := range kinds {
 		name, ok := h.Want.Storage(kind)
 		if !ok {
-			f.Refuse("%s has no storage for %s\n  %s", h.Name, kind, cp.st.CorrectAdvice(storageKey(h, kind)))
+			f.Refuse("%s has no storage for %s\n  %s", h.Name, kind, cp.st.CorrectAdvice(StorageKey(h, kind)))
 			continue
 		}
 		checkStorage(cp.st, h, name, kind, f)
@@ -57,7 +57,7 @@ func (cp *Capacity) checkStorages(g *Guest, c *claim, need map[string]int64, f *
 func checkStorage(st *State, h *inventory.Host, name, kind string, f *block.Reasons) {
 	switch s := h.Storages[name]; {
 	case s == nil:
-		f.Refuse("storage %s (%s) does not exist on %s; it has %s\n  %s", name, kind, h.Name, StorageList(h.Obs.GetStorages()), st.CorrectAdvice(storageKey(h, kind)))
+		f.Refuse("storage %s (%s) does not exist on %s; it has %s\n  %s", name, kind, h.Name, StorageList(h.Obs.GetStorages()), st.CorrectAdvice(StorageKey(h, kind)))
 	case fact.IsNo(s.GetActive()):
 		f.Refuse("storage %s (%s) of %s is not active%s\n  %s", name, kind, h.Name, block.Because(s.GetActive()), ActivateAdvice(st, h, kind))
 	case !fact.IsYes(s.GetActive()):
@@ -67,8 +67,8 @@ func checkStorage(st *State, h *inventory.Host, name, kind string, f *block.Reas
 	}
 }
 
-// storageKey returns the key of the Spec that names a host's storage for a kind.
-func storageKey(h *inventory.Host, kind string) string { return "hosts." + h.Name + ".storage." + kind }
+// StorageKey returns the key of the Spec that names a host's storage for a kind.
+func StorageKey(h *inventory.Host, kind string) string { return "hosts." + h.Name + ".storage." + kind }
 
 // kindOf returns the kind for which a host has a storage of disks.
 func kindOf(h *inventory.Host, storage string) string {
@@ -107,18 +107,18 @@ func CheckContent(st *State, h *inventory.Host, s *homelabv1.Storage, kind strin
 	switch kind {
 	case KindImages: // image files go into a plain folder, which needs no content type
 		if s.GetPath() == "" {
-			f.Refuse("storage %s (images) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), st.CorrectAdvice(storageKey(h, kind)))
+			f.Refuse("storage %s (images) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), st.CorrectAdvice(StorageKey(h, kind)))
 		}
 		return
 	case KindSnippets, KindISO:
 		content = kind
 		if kind == KindISO && s.GetPath() == "" {
-			f.Refuse("storage %s (iso) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), st.CorrectAdvice(storageKey(h, kind)))
+			f.Refuse("storage %s (iso) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), st.CorrectAdvice(StorageKey(h, kind)))
 			return
 		}
 	}
 	if !slices.Contains(s.GetContent(), content) {
-		key := storageKey(h, kind)
+		key := StorageKey(h, kind)
 		f.Refuse("storage %s (%s) of %s does not allow content %q\n  allow it on the host (pvesm set %s --content %s), or correct %s in %s, then hlctl plan", s.GetName(), kind, h.Name, content,
 			s.GetName(), strings.Join(append(slices.Clone(s.GetContent()), content), ","), key, st.At(key))
 	}
@@ -133,7 +133,7 @@ func checkImageFits(st *State, g *Guest, f *block.Reasons) {
 
 // ActivateAdvice returns the last line of the refusal of an inactive storage.
 func ActivateAdvice(st *State, h *inventory.Host, kind string) string {
-	key := storageKey(h, kind)
+	key := StorageKey(h, kind)
 	return fmt.Sprintf("activate it in Proxmox, or correct %s in %s (%s has %s), then hlctl plan", key, st.At(key), h.Name, StorageList(h.Obs.GetStorages()))
 }
 

@@ -62,7 +62,7 @@ func fetchTo(p *planner, h *inventory.Host, c *assess.ImageChoice, newest bool) 
 	s := h.Storages[storage]
 	v := h.Blocked
 	kind := assess.StorageKindOf(c.Entry)
-	key := "hosts." + h.Name + ".storage." + kind
+	key := assess.StorageKey(h, kind)
 	switch {
 	case h.Obs == nil:
 		v = block.Skipped(h.Silence(p.Now))

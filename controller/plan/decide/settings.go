@@ -37,8 +37,9 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 		p.note(g, v.After(ChangeTexts(append(now, offline...))+" is left for later: "))
 		return restartNeed{reason: pending}
 	}
-	warnOfChanges(p, g, slices.Concat(now, offline))
-	reserveChanges(p, g, slices.Concat(now, offline))
+	all := slices.Concat(now, offline)
+	warnOfChanges(p, g, all)
+	reserveChanges(p, g, all)
 	d := Decision{Guest: g, Kind: Change, Cause: SpecChanged, Details: Details{Changes: now}}
 	if !g.NotStopped() {
 		d.Offline = offlineChanges(p, g, offline)
