@@ -44,6 +44,7 @@ func interrupts(s *homelabv1.Step) bool {
 func checkOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) {
 	waitsFor, last := map[string]map[string]bool{}, map[string]string{}
 	away, back := map[string]string{}, map[string]string{}
+	checkHostsOfMoves(t, p)
 	for _, s := range p.GetSteps() {
 		id, guest := s.GetId(), s.GetGuest()
 		if waitsFor[id] != nil {
@@ -74,6 +75,25 @@ func checkOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) {
 		for b := range away {
 			if a < b && !waitsFor[away[a]][back[b]] && !waitsFor[away[b]][back[a]] {
 				t.Fatalf("the voters %s and %s may be away at once:\n%s", a, b, render(p))
+			}
+		}
+	}
+}
+
+// checkHostsOfMoves demands that a step on a VM that migrates goes to the host that has the VM by then.
+func checkHostsOfMoves(t *rapid.T, p *homelabv1.Plan) {
+	for i, move := range p.GetSteps() {
+		if move.GetAction() != homelabv1.Action_ACTION_MIGRATE {
+			continue
+		}
+		for j, s := range p.GetSteps() {
+			host := move.GetHost()
+			if j > i {
+				host = move.GetTarget()
+			}
+			onVM := s.GetGuest() == move.GetGuest() && s.GetVmid() == move.GetVmid() && s.GetThrough() == "" && s.GetAction() != homelabv1.Action_ACTION_SNIPPET
+			if onVM && s.GetHost() != host {
+				t.Fatalf("%s runs while its VM is on %s:\n%s", s.GetId(), host, render(p))
 			}
 		}
 	}

@@ -148,6 +148,14 @@ func (g *Guest) NeverJoined() bool {
 	return g.FullyRecorded() && !g.Record.Joined && g.Record.ReadyAt.IsZero()
 }
 
+// AwaitsSetup reports whether the VM is known not to be at work yet. A lost or recovered record does not prove that.
+func (g *Guest) AwaitsSetup() bool {
+	if !g.Want.IsMember() {
+		return g.NeverJoined()
+	}
+	return !g.Record.Joined && (g.FullyRecorded() || g.Record.Recreating || !mayHoldK3s(g))
+}
+
 // WasHealthy reports whether this VM has ever been healthy.
 func (g *Guest) WasHealthy() bool {
 	if g.VM == nil || g.Record.UUID != g.VM.GetUuid() || g.Record.Generation != g.Owner.Generation {

@@ -25,12 +25,12 @@ func apply(p *planner) {
 	restartGuests(p, needs)
 	raiseQuota(p)
 	followServers(p, needs)
-	migrateGuests(p, needs)
-	startDroppedVoters(p)
-	dropped := deleteDeadServers(p, p.Deletions())
 	for _, g := range p.guests {
 		mountNow(p, g)
 	}
+	migrateGuests(p, needs)
+	startDroppedVoters(p)
+	dropped := deleteDeadServers(p, p.Deletions())
 	joinMembers(p, needs)
 	labelNodes(p)
 	uncordonNodes(p)

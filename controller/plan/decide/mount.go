@@ -9,8 +9,8 @@ import (
 	"github.com/homeiac/homelab/internal/diskslot"
 )
 
-// A guest that runs gets its mounts at once, so also before a restart takes a disk away. What remains follows its next
-// boot. Both precede its join.
+// A guest that runs gets its mounts at once: before a restart takes a disk away, and before it moves. What remains
+// follows its next boot. Both precede its join.
 
 // mountNow gives a running guest the Spec's mounts, as far as it has their disks.
 func mountNow(p *planner, g *assess.Guest) {
@@ -66,10 +66,11 @@ func mountAtBoot(p *planner, g *assess.Guest) {
 	}
 }
 
-// allowedMounts applies the policy. In a guest that has worked, heal only repeats the mounts that it has. Any other
-// guest gets all, or its k3s would write into the bare folders.
+// allowedMounts applies the policy. In a guest that may have worked, heal only repeats the mounts that it has. Any other
+// guest gets all, and so does one that joins anew, or its k3s would write into the bare folders.
 func allowedMounts(p *planner, g *assess.Guest, changes []*homelabv1.Change) []*homelabv1.Change {
-	if !p.policy.omits(SpecChanged) || !g.Record.Joined && (g.Want.IsMember() || g.Record.ReadyAt.IsZero()) {
+	joinsAnew := func(d *Decision) bool { return d.Kind == Join && !d.Joining.Returns && !g.Record.Joined }
+	if !p.policy.omits(SpecChanged) || g.AwaitsSetup() || p.last(g, joinsAnew) != nil {
 		return changes
 	}
 	return slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return c.GetFrom() != c.GetTo() })
