@@ -2,6 +2,7 @@ package resolve_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,7 +50,7 @@ func TestTheWayPastTheSafetyLimitStaysShortInALargeCount(t *testing.T) {
 		}
 	}
 	p, _ := f.Ask(assess.Operation{Kind: assess.OpRecreate, Guest: "worker-7"})
-	const want = "stop the others with hlctl guests stop, then: hlctl guests recreate worker-7"
+	const want = "stop the other unhealthy guests with hlctl guests stop, then: hlctl guests recreate worker-7"
 	if len(p.GetSteps()) > 0 || !strings.Contains(fmt.Sprint(p.GetNotes()), want) {
 		t.Errorf("%d steps and the notes %v, want none and %q", len(p.GetSteps()), p.GetNotes(), want)
 	}
@@ -59,9 +60,7 @@ func TestMembersThatGetADataDiskMustFitTogether(t *testing.T) {
 	f := newFleet(t, 1)
 	text := head + lan + "guests:\n  vm: {count: 3%s}\n"
 	f.apply(fmt.Sprintf(text, ""))
-	for _, s := range f.Hosts["pve1"].Storages {
-		s.Provisioning, s.FreeBytes = homelabv1.Provisioning_PROVISIONING_THICK, 100<<30
-	}
+	f.thick("pve1", 100)
 	for size, want := range map[string]int{"30G": 3, "40G": 2, "60G": 1} {
 		f.Spec, _ = f.resolve(fmt.Sprintf(text, ", dataDisks: [{size: "+size+"}]"))
 		changed := map[string]bool{}
@@ -73,4 +72,107 @@ func TestMembersThatGetADataDiskMustFitTogether(t *testing.T) {
 			t.Errorf("%s each with 100G free: %d get the disk, want %d; notes: %v", size, len(changed), want, p.GetNotes())
 		}
 	}
+}
+
+// notesOf returns the texts of a plan's notes of one kind.
+func notesOf(p *homelabv1.Plan, kind homelabv1.NoteKind) (texts []string) {
+	for _, n := range p.GetNotes() {
+		if n.GetKind() == kind {
+			texts = append(texts, n.GetText())
+		}
+	}
+	return texts
+}
+
+// stepsOf returns how many steps of a plan have the action.
+func stepsOf(p *homelabv1.Plan, do homelabv1.Action) (n int) {
+	for _, s := range p.GetSteps() {
+		if s.GetAction() == do {
+			n++
+		}
+	}
+	return n
+}
+
+// thick gives a host thick storage with so many GiB free.
+func (f *fleet) thick(host string, free int64) {
+	for _, s := range f.Hosts[host].Storages {
+		s.Provisioning, s.FreeBytes = homelabv1.Provisioning_PROVISIONING_THICK, free<<30
+	}
+}
+
+func TestARefusalForRoomNamesTheDiskThatGrows(t *testing.T) {
+	const text = head + lan + "guests:\n  vm: {count: 3, clone: full, %s}\n"
+	for _, c := range []struct {
+		keys, key string
+		grow      int
+	}{
+		{"disk: 50G", "", 3},
+		{"disk: 60G", ".disk ", 2},
+		{"disk: 20G, dataDisks: [{size: 60G}]", ".dataDisks ", 1},
+		{"disk: 30G, dataDisks: [{size: 30G}]", ".dataDisks ", 3}, // the third gets only the larger system disk
+	} {
+		f := newFleet(t, 1)
+		f.apply(fmt.Sprintf(text, "disk: 20G"))
+		f.thick("pve1", 100)
+		f.Spec, _ = f.resolve(fmt.Sprintf(text, c.keys))
+		p := f.Plan()
+		refused := notesOf(p, homelabv1.NoteKind_NOTE_KIND_REFUSED)
+		named := !slices.ContainsFunc(refused, func(text string) bool { return !strings.Contains(text, c.key) })
+		if got := stepsOf(p, homelabv1.Action_ACTION_CHANGE); got != c.grow || !named || (len(refused) == 0) != (c.key == "") {
+			t.Errorf("%s with 100G free: %d grow, want %d and refusals that name %q: %q", c.keys, got, c.grow, c.key, refused)
+		}
+	}
+}
+
+func TestMembersThatMoveAndGrowMustFitTogetherOnTheNewHost(t *testing.T) {
+	const text = head + lan + "guests:\n  vm: {count: 3, %s}\n"
+	for keys, want := range map[string]int{
+		"memory: 8G, disk: 20G": 3, "memory: 12G, disk: 20G": 2, "memory: 20G, disk: 20G": 1,
+		"memory: 4G, disk: 40G": 2, "memory: 4G, disk: 120G": 0,
+	} {
+		f := newFleet(t, 2)
+		f.Hosts["pve1"].MemoryBytes, f.Hosts["pve2"].MemoryBytes = 256<<30, 32<<30
+		f.apply(fmt.Sprintf(text, "host: pve1, memory: 4G, disk: 20G"))
+		f.thick("pve2", 100)
+		f.Spec, _ = f.resolve(fmt.Sprintf(text, "host: pve2, "+keys))
+		if p := f.Plan(); stepsOf(p, homelabv1.Action_ACTION_MIGRATE) != want {
+			t.Errorf("%s: %d move to a host with 32G and 100G, want %d; notes: %v", keys, stepsOf(p, homelabv1.Action_ACTION_MIGRATE), want, p.GetNotes())
+		}
+	}
+}
+
+func TestAGuestThatOutgrowsItsHostGrowsAfterItsMove(t *testing.T) {
+	const text = head + lan + "guests:\n  vm: {%s}\n"
+	for _, keys := range []string{"memory: 40G, disk: 20G", "memory: 4G, disk: 200G", "memory: 4G, disk: 20G, dataDisks: [{size: 200G, mount: /data}]"} {
+		f := newFleet(t, 2)
+		f.Hosts["pve1"].MemoryBytes, f.Hosts["pve2"].MemoryBytes = 32<<30, 256<<30
+		f.apply(fmt.Sprintf(text, "host: pve1, memory: 4G, disk: 20G"))
+		f.thick("pve1", 100)
+		moved := fmt.Sprintf(text, "host: pve2, "+keys)
+		f.Spec, _ = f.resolve(moved)
+		p := f.Plan()
+		skipped := notesOf(p, homelabv1.NoteKind_NOTE_KIND_SKIPPED)
+		if len(skipped) != 1 || !strings.Contains(skipped[0], "is left until it is on pve2") || len(notesOf(p, homelabv1.NoteKind_NOTE_KIND_REFUSED)) > 0 {
+			t.Errorf("%s: want one change that is left until the move, and no refusal: %v", keys, p.GetNotes())
+		}
+		f.apply(moved)
+		f.apply(moved)
+		if p = f.Plan(); len(p.GetSteps()) > 0 || len(notesOf(p, homelabv1.NoteKind_NOTE_KIND_UNCHANGED)) != len(p.GetNotes()) {
+			t.Errorf("%s: after two applies, the plan is %v", keys, p)
+		}
+	}
+}
+
+func TestAMemberGetsAMountAndMovesInOneApply(t *testing.T) {
+	f := newFleet(t, 2)
+	const text = head + lan + "guests:\n  vm: {host: %s, dataDisks: [{size: 10G%s}]}\n"
+	f.apply(fmt.Sprintf(text, "pve1", ""))
+	f.apply(fmt.Sprintf(text, "pve2", ", mount: /data"))
+	for _, vm := range f.Hosts["pve2"].VMs {
+		if vm.Guest == "vm" && vm.Mounts["scsi1"] == "/data" && len(f.Plan().GetSteps()) == 0 {
+			return
+		}
+	}
+	t.Errorf("it is not on pve2 with its mount; the next plan is %v", f.Plan())
 }

@@ -119,3 +119,17 @@ func ownsVIP(st *State, g *Guest) bool {
 	}
 	return !g.Want.IsServer() && slices.Contains(g.VM.GetAddresses(), vip)
 }
+
+// RunningAt returns, by address, the guests that have it and are not stopped.
+func (st *State) RunningAt() map[string][]string {
+	at := map[string][]string{}
+	for _, g := range st.Guests {
+		if g.VM == nil || !g.NotStopped() {
+			continue
+		}
+		for _, address := range g.Addresses() {
+			at[address] = append(at[address], g.Name)
+		}
+	}
+	return at
+}

@@ -158,7 +158,7 @@ func (cp *Capacity) CheckMigration(r *Route, f *block.Reasons) {
 func (cp *Capacity) ReserveMigration(r *Route) {
 	c := cp.claims[r.g.Target.Name]
 	if r.g.NotStopped() || r.g.VM.GetOnboot() {
-		c.memory += r.g.VM.GetMemoryBytes()
+		c.memory += max(r.g.VM.GetMemoryBytes(), r.g.Want.Memory.Bytes)
 	}
 	_, there := r.room()
 	for name, bytes := range there {

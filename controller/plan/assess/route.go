@@ -29,13 +29,14 @@ type Route struct {
 	Foreign []string
 
 	g       *Guest
+	grows   bool               // its disks get their sizes in the Spec first
 	local   []*homelabv1.Drive // the volumes that are copied
 	planned map[string]string  // for each storage of those, where they go
 }
 
 // RouteOf returns the route of a guest whose Target answers. stopped is true if the VM stops for another reason.
 func (st *State) RouteOf(g *Guest, stopped bool) *Route {
-	r := &Route{g: g, planned: map[string]string{}}
+	r := &Route{g: g, grows: st.Want.Operation == nil, planned: map[string]string{}}
 	stops := []string{otherCPU(g), r.checkDevices(), r.checkReplication()}
 	r.checkSnippets(st.Want.Fleet)
 	for _, d := range drivesOf(g) {

@@ -244,8 +244,12 @@ func (r *Route) room() (here, there map[string]int64) {
 	for _, d := range r.local {
 		from, _ := r.ends(d)
 		size := d.GetSizeBytes()
-		if !r.replicates(d) {
-			there[r.planned[from.GetName()]] += size
+		switch to := r.planned[from.GetName()]; {
+		case r.replicates(d):
+		case r.grows:
+			there[to] += max(size, r.g.Disks().WantedSize(d.GetSlot()))
+		default:
+			there[to] += size
 		}
 		if from.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN {
 			size = min(size, from.GetTotalBytes()-from.GetFreeBytes())

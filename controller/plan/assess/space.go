@@ -38,6 +38,16 @@ func (need room) withData(g *Guest) room {
 	return need
 }
 
+// withSystemGrowth adds what the guest's present system disk needs to reach its size in the Spec. A thin disk and a linked
+// clone need nothing.
+func (need room) withSystemGrowth(g *Guest) room {
+	d := g.Disks().System()
+	if has := space.Freed(g.Host.Storages[d.GetStorage()], g.VM, d); has > 0 && g.Want.Disk > has {
+		need[d.GetStorage()] += g.Want.Disk - has
+	}
+	return need
+}
+
 // withFullDisks adds what the guest's disks take when they are full. A copy may need that much, also on thin storage.
 func (need room) withFullDisks(g *Guest) room {
 	if name, ok := g.Host.Want.Storage(KindDisks); ok {
@@ -89,9 +99,17 @@ func claimImages(st *State, g *Guest, c *claim) {
 	}
 }
 
-// CheckDataDisks adds what the host's storages lack for the guest's new or larger data disks.
+// CheckSystemDisk adds what the host lacks for a larger system disk.
+func (cp *Capacity) CheckSystemDisk(g *Guest, f *block.Reasons) {
+	cp.checkRoom(g, cp.claims[g.Host.Name], room{}.withSystemGrowth(g), f)
+}
+
+// ReserveSystemDisk reserves room for a larger system disk.
+func (cp *Capacity) ReserveSystemDisk(g *Guest) { cp.claims[g.Host.Name].storage.withSystemGrowth(g) }
+
+// CheckDataDisks adds what the host's storages lack for the guest's new or larger data disks, beside a larger system disk.
 func (cp *Capacity) CheckDataDisks(g *Guest, f *block.Reasons) {
-	cp.checkStorages(g, cp.claims[g.Host.Name], room{}.withData(g), f)
+	cp.checkStorages(g, cp.claims[g.Host.Name], room{}.withSystemGrowth(g).withData(g), f)
 }
 
 // ReserveDataDisks reserves room for the guest's new or larger data disks.

@@ -91,7 +91,7 @@ func (cp *Capacity) checkRoom(g *Guest, c *claim, need map[string]int64, f *bloc
 		if !fact.IsYes(s.GetSpaceKnown()) {
 			f.Unknown("the free space of storage %s of %s is unknown%s", name, h.Name, block.Because(s.GetSpaceKnown()))
 		} else if there := s.GetFreeBytes() - c.storage[name]; need[name] > there {
-			way := cp.st.CorrectAdvice("guests." + g.Name + ".disk")
+			way := cp.st.CorrectAdvice("guests." + g.Name + "." + largestKey(g, name))
 			if s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN { // a smaller disk needs no less
 				way = "nothing was changed; make room there, then hlctl plan"
 			}
@@ -99,6 +99,18 @@ func (cp *Capacity) checkRoom(g *Guest, c *claim, need map[string]int64, f *bloc
 				usedFor("guests of this plan", c.storage[name]), way)
 		}
 	}
+}
+
+// largestKey returns the guest's key that asks for the most new room on a storage.
+func largestKey(g *Guest, storage string) string {
+	var system int64
+	if name, _ := g.Host.Want.Storage(KindDisks); name == storage {
+		system = max(g.Want.Disk-g.Disks().System().GetSizeBytes(), 0)
+	}
+	if (room{}).withData(g)[storage] > system {
+		return "dataDisks"
+	}
+	return "disk"
 }
 
 // CheckContent adds a refusal if a storage does not allow the content that its kind needs.

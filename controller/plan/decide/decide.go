@@ -13,6 +13,7 @@ package decide
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -81,9 +82,10 @@ func All(st *assess.State) Result {
 type planner struct {
 	*assess.State
 	*ledger
-	capacity *assess.Capacity
+	capacity  *assess.Capacity
+	runningAt func() map[string][]string // State.RunningAt, which few plans need
 }
 
 func newPlanner(st *assess.State) *planner {
-	return &planner{State: st, ledger: newLedger(st), capacity: st.Capacity()}
+	return &planner{State: st, ledger: newLedger(st), capacity: st.Capacity(), runningAt: sync.OnceValue(st.RunningAt)}
 }

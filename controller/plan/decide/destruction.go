@@ -105,7 +105,7 @@ func pastSafetyLimit(p *planner, g *assess.Guest) string {
 			break
 		}
 		if len(stop) == mostNames {
-			return "\nif they have no common cause: stop the others with hlctl guests stop, then: hlctl guests recreate " + g.Name
+			return "\nif they have no common cause: stop the other unhealthy guests with hlctl guests stop, then: hlctl guests recreate " + g.Name
 		}
 		if other := p.Guest(name); name != g.Name && other.VM != nil && !fact.IsYes(p.EtcdMember(other).GetHealthy()) {
 			stop = append(stop, name)

@@ -67,6 +67,9 @@ func reserveChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) {
 	if setsKey(changes, "memory") {
 		p.capacity.ReserveMoreMemory(g)
 	}
+	if setsKey(changes, "disk") {
+		p.capacity.ReserveSystemDisk(g)
+	}
 	if setsKey(changes, "dataDisks") {
 		p.capacity.ReserveDataDisks(g)
 	}
@@ -101,7 +104,12 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 			p.note(g, block.Info(text+" is left until it is on "+g.Target.Name+"; then: hlctl apply"))
 			continue
 		}
-		if v := mayApplyChange(p, g, c); v.Blocks() {
+		lacks := hostLacks(p, g, c)
+		if why, _, _ := strings.Cut(lacks.Text, "\n"); lacks.Blocks() && g.Target != nil {
+			p.note(g, block.Skipped(fmt.Sprintf("%s is left until it is on %s (%s); then: hlctl apply", text, g.Target.Name, strings.TrimPrefix(why, c.GetSetting()+": "))))
+			continue
+		}
+		if v := mayApplyChange(p, g, c, lacks); v.Blocks() {
 			v.Text = text + ": " + strings.TrimPrefix(v.Text, c.GetSetting()+": ")
 			p.note(g, v)
 			continue
@@ -173,8 +181,37 @@ func ChangeTexts(changes []*homelabv1.Change) string {
 	return strings.Join(texts, ", ")
 }
 
-// mayApplyChange returns what the host lacks for a change. Without it, the guest would not start again.
-func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reason {
+// hostLacks returns what the guest's present host lacks for a change. Without it, the guest would not start again.
+func hostLacks(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reason {
+	if c.GetTo() == "" || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
+		return block.Reason{}
+	}
+	var all block.Reasons
+	switch change.Key(c.GetSetting()) {
+	case "networks":
+		if !change.IsAddress(c.GetSetting()) || c.GetFrom() == "" { // the address of a new interface needs the interface
+			assess.CheckBridges(p.State, g, &all)
+		}
+	case "cpus":
+		assess.CheckHostCPUs(p.State, g, &all)
+	case "memory":
+		if g.Want.Memory.Bytes > g.VM.GetMemoryBytes() {
+			p.capacity.CheckMoreMemory(g, &all)
+		}
+	case "pci", "usb", "hookscript":
+		assess.CheckDevices(p.State, g, &all)
+	case "disk":
+		if c.GetSetting() == diskslot.System {
+			p.capacity.CheckSystemDisk(g, &all)
+		}
+	case "dataDisks":
+		p.capacity.CheckDataDisks(g, &all)
+	}
+	return all.Reason()
+}
+
+// mayApplyChange returns the reasons against a change. lacks is what hostLacks has found.
+func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks block.Reason) block.Reason {
 	var all block.Reasons
 	slot, _, _ := strings.Cut(c.GetSetting(), ".")
 	switch v := g.Disks().ForeignAt(slot); {
@@ -188,24 +225,12 @@ func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reas
 	if c.GetTo() == "" || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE {
 		return block.Reason{}
 	}
-	switch change.Key(c.GetSetting()) {
-	case "networks":
-		if change.IsAddress(c.GetSetting()) {
-			all.Add(addressTaken(p, g, c.GetTo()))
-		}
-		if !change.IsAddress(c.GetSetting()) || c.GetFrom() == "" { // the address of a new interface needs the interface
-			assess.CheckBridges(p.State, g, &all)
-		}
-	case "cpus":
-		assess.CheckHostCPUs(p.State, g, &all)
-	case "memory":
-		if g.Want.Memory.Bytes > g.VM.GetMemoryBytes() {
-			p.capacity.CheckMoreMemory(g, &all)
-		}
-	case "pci", "usb", "hookscript":
-		assess.CheckDevices(p.State, g, &all)
-	case "dataDisks":
-		p.capacity.CheckDataDisks(g, &all)
+	key := change.Key(c.GetSetting())
+	if key == "networks" && change.IsAddress(c.GetSetting()) { // not the gateway, which may be a guest
+		all.Add(addressTaken(p, g, c.GetTo()))
+	}
+	all.Add(lacks)
+	if key == "dataDisks" {
 		all.Add(heldElsewhere(g, []string{slot}))
 		if assess.DiskIn(g.Disks().InHolder(), slot) {
 			all.Add(mayUseHolder(p, g))
@@ -220,9 +245,9 @@ func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reas
 // addressTaken returns why a guest cannot get an address yet: another running guest has it.
 func addressTaken(p *planner, g *assess.Guest, address string) block.Reason {
 	address, _, _ = strings.Cut(address, "/")
-	for _, other := range p.guests {
-		if other.Name != g.Name && other.VM != nil && other.NotStopped() && slices.Contains(other.Addresses(), address) {
-			return block.Skipped(fmt.Sprintf("%s still has that address; once it has another one: hlctl apply", other.Name))
+	for _, other := range p.runningAt()[address] {
+		if other != g.Name {
+			return block.Skipped(fmt.Sprintf("%s still has that address; once it has another one: hlctl apply", other))
 		}
 	}
 	if name := p.DroppedAt(address); name != "" {
