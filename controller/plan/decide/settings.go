@@ -106,7 +106,7 @@ func sortChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change,
 		}
 		lacks := hostLacks(p, g, c)
 		if why, _, _ := strings.Cut(lacks.Text, "\n"); lacks.Blocks() && g.Target != nil {
-			p.note(g, block.Skipped(fmt.Sprintf("%s is left until it is on %s (%s); then: hlctl apply", text, g.Target.Name, strings.TrimPrefix(why, c.GetSetting()+": "))))
+			p.note(g, block.Skipped(fmt.Sprintf("%s is left until it is on %s: %s\nthen: hlctl apply", text, g.Target.Name, strings.TrimPrefix(why, c.GetSetting()+": "))))
 			continue
 		}
 		if v := mayApplyChange(p, g, c, lacks); v.Blocks() {
