@@ -168,7 +168,8 @@ func checkNewVM(p *planner, old *assess.Guest, f *block.Reasons) {
 }
 
 // refuseOnlyCopy returns why a VM that a person wants destroyed may hold the only copy of the cluster's data: it is
-// a server and no cluster is known, or its role is unknown because the cluster does not answer.
+// a server and no cluster is known, or its role is unknown because the cluster does not answer. Nor is an agent
+// destroyed while its cluster may only be out of sight, because it would not be drained.
 func refuseOnlyCopy(p *planner, g *assess.Guest) block.Reason {
 	if p.Spec.K3s == nil || g.VM == nil || g.NeverBooted() || g.Record.Recreating {
 		return block.Reason{}
@@ -179,6 +180,23 @@ func refuseOnlyCopy(p *planner, g *assess.Guest) block.Reason {
 			"\nstart it, so that it can be checked: hlctl guests start " + g.Name)
 	case g.Want.K3s == nil && g.Stated == nil && g.Record.NodeName == "" && !fact.IsYes(p.Cluster.API):
 		return block.Skipped("its role in the cluster is unknown, because the k3s API does not answer" + block.Because(p.Cluster.API))
+	case g.Want.IsAgent() && !p.InCluster(g) && !g.Record.GivenUp && !fact.IsNo(g.Look.GetK3S().GetAgentData()):
+		return mayHideCluster(p)
+	}
+	return block.Reason{}
+}
+
+// mayHideCluster returns why there may be a cluster although none is known.
+func mayHideCluster(p *planner) block.Reason {
+	const unknown = "no cluster is known, but it may be a member of one: "
+	if len(p.Fleet.Unseen) > 0 {
+		return block.Skipped(unknown + block.FewReasons(p.Fleet.Unseen, 3))
+	}
+	for _, s := range p.Servers {
+		exists := s.VM != nil && !s.NeverBooted() || s.Situation == assess.Unseen
+		if data := s.Look.GetK3S().GetServerData(); exists && !s.Record.GivenUp && !fact.IsNo(data) {
+			return block.Skipped(fmt.Sprintf("%sserver %s cannot be checked%s\nonce it runs and answers, run the same command again", unknown, s.Name, block.Because(data)))
+		}
 	}
 	return block.Reason{}
 }
