@@ -132,7 +132,7 @@ func TestHealRepairsOnlyWhatIsUnhealthy(t *testing.T) {
 		w.vm(down).ShutDown()
 		p := w.PlanWith(healing)
 		for _, s := range p.GetSteps() {
-			if s.GetGuest() != down && s.GetGuest() != "" && !strings.HasPrefix(s.GetReason(), "wait until") || changesSettings(p, s) {
+			if s.GetGuest() != down && s.GetGuest() != "" && !strings.HasPrefix(s.GetReason(), "wait until") || changesSettings(w.World, p, s) {
 				t.Fatalf("%s\n%s is down, and heal plans %s:\n%s", strings.Join(w.story, "\n"), down, s.GetId(), render(p))
 			}
 		}
@@ -144,11 +144,20 @@ func TestHealRepairsOnlyWhatIsUnhealthy(t *testing.T) {
 	})
 }
 
-// changesSettings reports whether a step gives a guest other settings. The mounts of a new VM, and those before a join,
-// belong to its setup.
-func changesSettings(p *homelabv1.Plan, s *homelabv1.Step) bool {
+// changesSettings reports whether a step gives a guest other settings. The mounts of a new VM, those before a join,
+// and those of a VM that has never worked belong to its setup.
+func changesSettings(w *plantest.World, p *homelabv1.Plan, s *homelabv1.Step) bool {
 	setup := s.GetAction() == homelabv1.Action_ACTION_MOUNT && slices.ContainsFunc(p.GetSteps(), func(o *homelabv1.Step) bool {
 		return o.GetGuest() == s.GetGuest() && (o.GetAction() == homelabv1.Action_ACTION_CREATE || action.Of(o.GetAction()).Joins && !strings.HasPrefix(o.GetReason(), "wait until"))
 	})
-	return len(s.GetChanges()) > 0 && !setup
+	return len(s.GetChanges()) > 0 && !setup && (s.GetAction() != homelabv1.Action_ACTION_MOUNT || mayHaveWorked(w, w.Hosts[s.GetHost()].VMs[s.GetVmid()]))
+}
+
+// mayHaveWorked is false for a member's VM without k3s, and for any other that is on record since its creation and was never ready.
+func mayHaveWorked(w *plantest.World, vm *plantest.VM) bool {
+	if g := w.Spec.Guests[vm.Guest]; g.IsMember() {
+		return vm.Data
+	}
+	r := w.Memory[vm.Guest]
+	return !r.Made || r.UUID != vm.UUID || !r.ReadyAt.IsZero()
 }

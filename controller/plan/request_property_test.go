@@ -144,7 +144,7 @@ func TestEveryRequestGetsAnOrderedPlanWithinItsPolicy(t *testing.T) {
 			checkOrder(t, w, p)
 		}
 		for _, s := range p.GetSteps() {
-			if want.HealOnly && (changesSettings(p, s) && s.GetThrough() == "" || s.GetTarget() != "") {
+			if want.HealOnly && (changesSettings(w, p, s) && s.GetThrough() == "" || s.GetTarget() != "") {
 				t.Fatalf("heal plans %s:\n%s", s.GetId(), render(p))
 			}
 			if h := state.Fleet.Hosts[s.GetHost()]; h.Drained && s.GetAction() != homelabv1.Action_ACTION_CHECK {

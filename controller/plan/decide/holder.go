@@ -152,7 +152,8 @@ func runsWithoutDisks(g *assess.Guest) block.Reason {
 	if !g.Disks().Missed() {
 		return block.Reason{}
 	}
-	return block.Refused(fmt.Sprintf("its data disks are in VM %d, and it runs without them\nstop it first: hlctl guests stop %s; then hlctl apply", g.Holder.VMID, g.Name))
+	return block.Refused(fmt.Sprintf("its data disks are in VM %d, and it runs without them (%s)\nstop it first: hlctl guests stop %s; then hlctl apply",
+		g.Holder.VMID, strings.Join(g.Disks().Waiting(), ", "), g.Name))
 }
 
 // noteDetached warns that a new data disk is empty while the guest's holder has a detached disk. That may be the old

@@ -25,6 +25,10 @@ func mountNow(p *planner, g *assess.Guest) {
 	if changes = withDisks(p, g, changes, false); len(changes) == 0 {
 		return
 	}
+	if g.Want.Standby() {
+		p.note(g, block.Info(ChangeTexts(changes)+" is left until its next start, because the Spec says state: stopped"))
+		return
+	}
 	var f block.Reasons
 	f.Add(assess.MayMount(g))
 	f.Add(mayChange(p, g))
