@@ -17,17 +17,12 @@ func TestMembersThatGetMoreMemoryMustFitTogether(t *testing.T) {
 	f.apply(fmt.Sprintf(text, "4G"))
 	for memory, want := range map[string]int{"8G": 3, "12G": 2, "20G": 1} {
 		f.Spec, _ = f.resolve(fmt.Sprintf(text, memory))
-		grown, refused := 0, 0
 		p := f.Plan()
-		for _, s := range p.GetSteps() {
-			if s.GetAction() == homelabv1.Action_ACTION_STOP {
-				grown++
-			}
-		}
-		for _, n := range p.GetNotes() {
-			if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED && strings.Contains(n.GetText(), "needed, pve1 has") {
+		grown, refused := stepsOf(p, homelabv1.Action_ACTION_STOP), 0
+		for _, text := range notesOf(p, homelabv1.NoteKind_NOTE_KIND_REFUSED) {
+			if strings.Contains(text, "needed, pve1 has") {
 				refused++
-				t.Log(n.GetText())
+				t.Log(text)
 			}
 		}
 		if grown != want || refused != 3-want {

@@ -71,10 +71,10 @@ func mountAtBoot(p *planner, g *assess.Guest) {
 }
 
 // allowedMounts applies the policy. In a guest that may have worked, heal only repeats the mounts that it has. Any other
-// guest gets all, and so does one that joins anew, or its k3s would write into the bare folders.
+// guest gets all, and so does one that joins as a new member, or its k3s would write into the bare folders.
 func allowedMounts(p *planner, g *assess.Guest, changes []*homelabv1.Change) []*homelabv1.Change {
-	joinsAnew := func(d *Decision) bool { return d.Kind == Join && !d.Joining.Returns && !g.Record.Joined }
-	if !p.policy.omits(SpecChanged) || g.AwaitsSetup() || p.last(g, joinsAnew) != nil {
+	joinsAsNew := func(d *Decision) bool { return d.Kind == Join && !d.Joining.Returns && !g.Record.Joined }
+	if !p.policy.omits(SpecChanged) || g.AwaitsSetup() || p.last(g, joinsAsNew) != nil {
 		return changes
 	}
 	return slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return c.GetFrom() != c.GetTo() })
