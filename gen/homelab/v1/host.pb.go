@@ -134,6 +134,63 @@ func (Provisioning) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_host_proto_rawDescGZIP(), []int{1}
 }
 
+// Assignment is what storage.cfg says about a storage on one node.
+type Assignment int32
+
+const (
+	// Not known: the agent is older than this field.
+	Assignment_ASSIGNMENT_UNSPECIFIED Assignment = 0
+	// It is disabled, or restricted to other nodes.
+	Assignment_ASSIGNMENT_NONE Assignment = 1
+	// It names no nodes. In a PVE cluster, a node may still lack it.
+	Assignment_ASSIGNMENT_ALL_NODES Assignment = 2
+	// It names this node.
+	Assignment_ASSIGNMENT_THIS_NODE Assignment = 3
+)
+
+// Enum value maps for Assignment.
+var (
+	Assignment_name = map[int32]string{
+		0: "ASSIGNMENT_UNSPECIFIED",
+		1: "ASSIGNMENT_NONE",
+		2: "ASSIGNMENT_ALL_NODES",
+		3: "ASSIGNMENT_THIS_NODE",
+	}
+	Assignment_value = map[string]int32{
+		"ASSIGNMENT_UNSPECIFIED": 0,
+		"ASSIGNMENT_NONE":        1,
+		"ASSIGNMENT_ALL_NODES":   2,
+		"ASSIGNMENT_THIS_NODE":   3,
+	}
+)
+
+func (x Assignment) Enum() *Assignment {
+	p := new(Assignment)
+	*p = x
+	return p
+}
+
+func (x Assignment) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Assignment) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_host_proto_enumTypes[2].Descriptor()
+}
+
+func (Assignment) Type() protoreflect.EnumType {
+	return &file_homelab_v1_host_proto_enumTypes[2]
+}
+
+func (x Assignment) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Assignment.Descriptor instead.
+func (Assignment) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{2}
+}
+
 // HostState is the state of a host, for people.
 type HostState int32
 
@@ -187,11 +244,11 @@ func (x HostState) String() string {
 }
 
 func (HostState) Descriptor() protoreflect.EnumDescriptor {
-	return file_homelab_v1_host_proto_enumTypes[2].Descriptor()
+	return file_homelab_v1_host_proto_enumTypes[3].Descriptor()
 }
 
 func (HostState) Type() protoreflect.EnumType {
-	return &file_homelab_v1_host_proto_enumTypes[2]
+	return &file_homelab_v1_host_proto_enumTypes[3]
 }
 
 func (x HostState) Number() protoreflect.EnumNumber {
@@ -200,7 +257,7 @@ func (x HostState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HostState.Descriptor instead.
 func (HostState) EnumDescriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{2}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{3}
 }
 
 // Bridge is one bridge of a host, to which Proxmox can connect a VM.
@@ -404,6 +461,10 @@ type Storage struct {
 	SpaceKnown *Fact `protobuf:"bytes,7,opt,name=space_known,json=spaceKnown,proto3" json:"space_known,omitempty"`
 	// Whether all nodes of the PVE cluster see the same volumes.
 	Shared bool `protobuf:"varint,8,opt,name=shared,proto3" json:"shared,omitempty"`
+	// Whether it is meant for this host, active or not.
+	Assignment Assignment `protobuf:"varint,170,opt,name=assignment,proto3,enum=homelab.v1.Assignment" json:"assignment,omitempty"`
+	// The IP addresses of the machines that serve it, such as a NAS; empty from older agents.
+	Servers []string `protobuf:"bytes,171,rep,name=servers,proto3" json:"servers,omitempty"`
 	// The folder of a directory storage, as a path on the host; empty for other types.
 	Path string `protobuf:"bytes,9,opt,name=path,proto3" json:"path,omitempty"`
 	// Folders of the content types (snippets, iso...) that do not use Proxmox's default folder, as paths on the host
@@ -510,6 +571,20 @@ func (x *Storage) GetShared() bool {
 	return false
 }
 
+func (x *Storage) GetAssignment() Assignment {
+	if x != nil {
+		return x.Assignment
+	}
+	return Assignment_ASSIGNMENT_UNSPECIFIED
+}
+
+func (x *Storage) GetServers() []string {
+	if x != nil {
+		return x.Servers
+	}
+	return nil
+}
+
 func (x *Storage) GetPath() string {
 	if x != nil {
 		return x.Path
@@ -573,7 +648,9 @@ type ClusterVmid struct {
 	// The VM's mark; empty when its configuration could not be read through /etc/pve.
 	Mark string `protobuf:"bytes,5,opt,name=mark,proto3" json:"mark,omitempty"`
 	// The VM's uuid; empty when its configuration could not be read through /etc/pve.
-	Uuid          string `protobuf:"bytes,6,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Uuid string `protobuf:"bytes,6,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	// The fixed IP addresses in its configuration, without prefix length; empty for a template, and from older agents.
+	Addresses     []string `protobuf:"bytes,170,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -648,6 +725,13 @@ func (x *ClusterVmid) GetUuid() string {
 		return x.Uuid
 	}
 	return ""
+}
+
+func (x *ClusterVmid) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
 }
 
 // PveNode is one node of a PVE cluster, from .members.
@@ -1184,7 +1268,9 @@ type Processor struct {
 	// The model's name, for people.
 	Model string `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
 	// SHA-256 in hex of its vendor, family, model and flags.
-	Features      string `protobuf:"bytes,2,opt,name=features,proto3" json:"features,omitempty"`
+	Features string `protobuf:"bytes,2,opt,name=features,proto3" json:"features,omitempty"`
+	// The N of the highest x86-64-vN that it supports, up to 3; 0 when not known.
+	Level         int32 `protobuf:"varint,170,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1231,6 +1317,86 @@ func (x *Processor) GetFeatures() string {
 		return x.Features
 	}
 	return ""
+}
+
+func (x *Processor) GetLevel() int32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+// MemoryUse is how a host uses its memory now. All sizes are in bytes.
+type MemoryUse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the kernel can give out without swapping, including what ZFS's cache gives back; 0 when not known.
+	AvailableBytes int64 `protobuf:"varint,1,opt,name=available_bytes,json=availableBytes,proto3" json:"available_bytes,omitempty"`
+	// The part of Observation.guests_memory_bytes that containers and other people's VMs do not use.
+	IdleBytes int64 `protobuf:"varint,2,opt,name=idle_bytes,json=idleBytes,proto3" json:"idle_bytes,omitempty"`
+	// The size to which ZFS's cache shrinks at most; 0 without a pool.
+	ZfsMinBytes int64 `protobuf:"varint,3,opt,name=zfs_min_bytes,json=zfsMinBytes,proto3" json:"zfs_min_bytes,omitempty"`
+	// The size to which ZFS's cache grows at most; 0 without a pool.
+	ZfsMaxBytes   int64 `protobuf:"varint,4,opt,name=zfs_max_bytes,json=zfsMaxBytes,proto3" json:"zfs_max_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemoryUse) Reset() {
+	*x = MemoryUse{}
+	mi := &file_homelab_v1_host_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemoryUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemoryUse) ProtoMessage() {}
+
+func (x *MemoryUse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_host_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemoryUse.ProtoReflect.Descriptor instead.
+func (*MemoryUse) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *MemoryUse) GetAvailableBytes() int64 {
+	if x != nil {
+		return x.AvailableBytes
+	}
+	return 0
+}
+
+func (x *MemoryUse) GetIdleBytes() int64 {
+	if x != nil {
+		return x.IdleBytes
+	}
+	return 0
+}
+
+func (x *MemoryUse) GetZfsMinBytes() int64 {
+	if x != nil {
+		return x.ZfsMinBytes
+	}
+	return 0
+}
+
+func (x *MemoryUse) GetZfsMaxBytes() int64 {
+	if x != nil {
+		return x.ZfsMaxBytes
+	}
+	return 0
 }
 
 // Observation is the state of one host at one time.
@@ -1288,6 +1454,11 @@ type Observation struct {
 	LeftoverVmids []int32 `protobuf:"varint,25,rep,packed,name=leftover_vmids,json=leftoverVmids,proto3" json:"leftover_vmids,omitempty"`
 	// Configured memory of all VMs and containers that run or that start with the host, in bytes.
 	GuestsMemoryBytes int64 `protobuf:"varint,26,opt,name=guests_memory_bytes,json=guestsMemoryBytes,proto3" json:"guests_memory_bytes,omitempty"`
+	// Unset from older agents. Those keep their own account: they count each guest's limit as used, and a linked clone as
+	// thick as its storage.
+	MemoryUse *MemoryUse `protobuf:"bytes,170,opt,name=memory_use,json=memoryUse,proto3" json:"memory_use,omitempty"`
+	// Whether the agent and its driver know ACTION_ALLOW.
+	AllowsContent bool `protobuf:"varint,171,opt,name=allows_content,json=allowsContent,proto3" json:"allows_content,omitempty"`
 	// Creations and destructions that have not ended.
 	Intents []*Intent `protobuf:"bytes,27,rep,name=intents,proto3" json:"intents,omitempty"`
 	// Steps that are running.
@@ -1354,7 +1525,7 @@ type Observation struct {
 
 func (x *Observation) Reset() {
 	*x = Observation{}
-	mi := &file_homelab_v1_host_proto_msgTypes[10]
+	mi := &file_homelab_v1_host_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1537,7 @@ func (x *Observation) String() string {
 func (*Observation) ProtoMessage() {}
 
 func (x *Observation) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[10]
+	mi := &file_homelab_v1_host_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1550,7 @@ func (x *Observation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Observation.ProtoReflect.Descriptor instead.
 func (*Observation) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{10}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Observation) GetHost() string {
@@ -1562,6 +1733,20 @@ func (x *Observation) GetGuestsMemoryBytes() int64 {
 		return x.GuestsMemoryBytes
 	}
 	return 0
+}
+
+func (x *Observation) GetMemoryUse() *MemoryUse {
+	if x != nil {
+		return x.MemoryUse
+	}
+	return nil
+}
+
+func (x *Observation) GetAllowsContent() bool {
+	if x != nil {
+		return x.AllowsContent
+	}
+	return false
 }
 
 func (x *Observation) GetIntents() []*Intent {
@@ -1782,7 +1967,7 @@ type K3SCache struct {
 
 func (x *K3SCache) Reset() {
 	*x = K3SCache{}
-	mi := &file_homelab_v1_host_proto_msgTypes[11]
+	mi := &file_homelab_v1_host_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1794,7 +1979,7 @@ func (x *K3SCache) String() string {
 func (*K3SCache) ProtoMessage() {}
 
 func (x *K3SCache) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[11]
+	mi := &file_homelab_v1_host_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1807,7 +1992,7 @@ func (x *K3SCache) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use K3SCache.ProtoReflect.Descriptor instead.
 func (*K3SCache) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{11}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *K3SCache) GetArch() string {
@@ -1847,7 +2032,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_homelab_v1_host_proto_msgTypes[12]
+	mi := &file_homelab_v1_host_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1859,7 +2044,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[12]
+	mi := &file_homelab_v1_host_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1872,7 +2057,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{12}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Fence) GetFleet() string {
@@ -1934,7 +2119,7 @@ type HostStatus struct {
 
 func (x *HostStatus) Reset() {
 	*x = HostStatus{}
-	mi := &file_homelab_v1_host_proto_msgTypes[13]
+	mi := &file_homelab_v1_host_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +2131,7 @@ func (x *HostStatus) String() string {
 func (*HostStatus) ProtoMessage() {}
 
 func (x *HostStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[13]
+	mi := &file_homelab_v1_host_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2144,7 @@ func (x *HostStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStatus.ProtoReflect.Descriptor instead.
 func (*HostStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{13}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *HostStatus) GetName() string {
@@ -2079,7 +2264,7 @@ type HostDrain struct {
 
 func (x *HostDrain) Reset() {
 	*x = HostDrain{}
-	mi := &file_homelab_v1_host_proto_msgTypes[14]
+	mi := &file_homelab_v1_host_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2091,7 +2276,7 @@ func (x *HostDrain) String() string {
 func (*HostDrain) ProtoMessage() {}
 
 func (x *HostDrain) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[14]
+	mi := &file_homelab_v1_host_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2104,7 +2289,7 @@ func (x *HostDrain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostDrain.ProtoReflect.Descriptor instead.
 func (*HostDrain) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{14}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HostDrain) GetHost() string {
@@ -2166,7 +2351,7 @@ type Orphan struct {
 
 func (x *Orphan) Reset() {
 	*x = Orphan{}
-	mi := &file_homelab_v1_host_proto_msgTypes[15]
+	mi := &file_homelab_v1_host_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2363,7 @@ func (x *Orphan) String() string {
 func (*Orphan) ProtoMessage() {}
 
 func (x *Orphan) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[15]
+	mi := &file_homelab_v1_host_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2376,7 @@ func (x *Orphan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orphan.ProtoReflect.Descriptor instead.
 func (*Orphan) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{15}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Orphan) GetHost() string {
@@ -2263,7 +2448,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\vHostNetwork\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x18\n" +
 	"\agateway\x18\x02 \x01(\tR\agateway\x12\x12\n" +
-	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\xec\x04\n" +
+	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\xc0\x05\n" +
 	"\aStorage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x18\n" +
@@ -2275,7 +2460,11 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"free_bytes\x18\x06 \x01(\x03R\tfreeBytes\x121\n" +
 	"\vspace_known\x18\a \x01(\v2\x10.homelab.v1.FactR\n" +
 	"spaceKnown\x12\x16\n" +
-	"\x06shared\x18\b \x01(\bR\x06shared\x12\x12\n" +
+	"\x06shared\x18\b \x01(\bR\x06shared\x127\n" +
+	"\n" +
+	"assignment\x18\xaa\x01 \x01(\x0e2\x16.homelab.v1.AssignmentR\n" +
+	"assignment\x12\x19\n" +
+	"\aservers\x18\xab\x01 \x03(\tR\aservers\x12\x12\n" +
 	"\x04path\x18\t \x01(\tR\x04path\x12:\n" +
 	"\afolders\x18\n" +
 	" \x03(\v2 .homelab.v1.Storage.FoldersEntryR\afolders\x12!\n" +
@@ -2286,14 +2475,15 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\fvolume_chain\x18e \x01(\bR\vvolumeChain\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x01\n" +
 	"\vClusterVmid\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
 	"\x04type\x18\x03 \x01(\tR\x04type\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x12\n" +
 	"\x04mark\x18\x05 \x01(\tR\x04mark\x12\x12\n" +
-	"\x04uuid\x18\x06 \x01(\tR\x04uuid\"O\n" +
+	"\x04uuid\x18\x06 \x01(\tR\x04uuid\x12\x1d\n" +
+	"\taddresses\x18\xaa\x01 \x03(\tR\taddresses\"O\n" +
 	"\aPveNode\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06online\x18\x02 \x01(\bR\x06online\x12\x18\n" +
@@ -2340,10 +2530,17 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"done_bytes\x18\x05 \x01(\x03R\tdoneBytes\x12\x14\n" +
 	"\x05bytes\x18\x06 \x01(\x03R\x05bytes\x12\x16\n" +
 	"\x06active\x18\a \x01(\bR\x06active\x12)\n" +
-	"\x04type\x18\b \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\"=\n" +
+	"\x04type\x18\b \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\"T\n" +
 	"\tProcessor\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x1a\n" +
-	"\bfeatures\x18\x02 \x01(\tR\bfeatures\"\x8a\x12\n" +
+	"\bfeatures\x18\x02 \x01(\tR\bfeatures\x12\x15\n" +
+	"\x05level\x18\xaa\x01 \x01(\x05R\x05level\"\x9b\x01\n" +
+	"\tMemoryUse\x12'\n" +
+	"\x0favailable_bytes\x18\x01 \x01(\x03R\x0eavailableBytes\x12\x1d\n" +
+	"\n" +
+	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
+	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xe9\x12\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2373,7 +2570,10 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\rcluster_vmids\x18\x17 \x03(\v2\x17.homelab.v1.ClusterVmidR\fclusterVmids\x12@\n" +
 	"\x13cluster_vmids_known\x18\x18 \x01(\v2\x10.homelab.v1.FactR\x11clusterVmidsKnown\x12%\n" +
 	"\x0eleftover_vmids\x18\x19 \x03(\x05R\rleftoverVmids\x12.\n" +
-	"\x13guests_memory_bytes\x18\x1a \x01(\x03R\x11guestsMemoryBytes\x12,\n" +
+	"\x13guests_memory_bytes\x18\x1a \x01(\x03R\x11guestsMemoryBytes\x125\n" +
+	"\n" +
+	"memory_use\x18\xaa\x01 \x01(\v2\x15.homelab.v1.MemoryUseR\tmemoryUse\x12&\n" +
+	"\x0eallows_content\x18\xab\x01 \x01(\bR\rallowsContent\x12,\n" +
 	"\aintents\x18\x1b \x03(\v2\x12.homelab.v1.IntentR\aintents\x12.\n" +
 	"\x05steps\x18\x1c \x03(\v2\x18.homelab.v1.StepInFlightR\x05steps\x12-\n" +
 	"\x06images\x18\x1d \x03(\v2\x15.homelab.v1.ImageCopyR\x06images\x12+\n" +
@@ -2464,7 +2664,13 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\fProvisioning\x12\x1c\n" +
 	"\x18PROVISIONING_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12PROVISIONING_THICK\x10\x01\x12\x15\n" +
-	"\x11PROVISIONING_THIN\x10\x02*\xba\x01\n" +
+	"\x11PROVISIONING_THIN\x10\x02*q\n" +
+	"\n" +
+	"Assignment\x12\x1a\n" +
+	"\x16ASSIGNMENT_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fASSIGNMENT_NONE\x10\x01\x12\x18\n" +
+	"\x14ASSIGNMENT_ALL_NODES\x10\x02\x12\x18\n" +
+	"\x14ASSIGNMENT_THIS_NODE\x10\x03*\xba\x01\n" +
 	"\tHostState\x12\x1a\n" +
 	"\x16HOST_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11HOST_STATE_ONLINE\x10\x01\x12\x15\n" +
@@ -2486,96 +2692,100 @@ func file_homelab_v1_host_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_host_proto_rawDescData
 }
 
-var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_homelab_v1_host_proto_goTypes = []any{
 	(BridgeKind)(0),               // 0: homelab.v1.BridgeKind
 	(Provisioning)(0),             // 1: homelab.v1.Provisioning
-	(HostState)(0),                // 2: homelab.v1.HostState
-	(*Bridge)(nil),                // 3: homelab.v1.Bridge
-	(*HostNetwork)(nil),           // 4: homelab.v1.HostNetwork
-	(*Storage)(nil),               // 5: homelab.v1.Storage
-	(*ClusterVmid)(nil),           // 6: homelab.v1.ClusterVmid
-	(*PveNode)(nil),               // 7: homelab.v1.PveNode
-	(*Intent)(nil),                // 8: homelab.v1.Intent
-	(*StepInFlight)(nil),          // 9: homelab.v1.StepInFlight
-	(*ImageCopy)(nil),             // 10: homelab.v1.ImageCopy
-	(*ImagePart)(nil),             // 11: homelab.v1.ImagePart
-	(*Processor)(nil),             // 12: homelab.v1.Processor
-	(*Observation)(nil),           // 13: homelab.v1.Observation
-	(*K3SCache)(nil),              // 14: homelab.v1.K3sCache
-	(*Fence)(nil),                 // 15: homelab.v1.Fence
-	(*HostStatus)(nil),            // 16: homelab.v1.HostStatus
-	(*HostDrain)(nil),             // 17: homelab.v1.HostDrain
-	(*Orphan)(nil),                // 18: homelab.v1.Orphan
-	nil,                           // 19: homelab.v1.Storage.FoldersEntry
-	nil,                           // 20: homelab.v1.HostStatus.StorageGrowthEntry
-	(*Fact)(nil),                  // 21: homelab.v1.Fact
-	(*Identity)(nil),              // 22: homelab.v1.Identity
-	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
-	(Verification)(0),             // 24: homelab.v1.Verification
-	(ImageType)(0),                // 25: homelab.v1.ImageType
-	(*VirtualMachine)(nil),        // 26: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 27: homelab.v1.GuestLook
+	(Assignment)(0),               // 2: homelab.v1.Assignment
+	(HostState)(0),                // 3: homelab.v1.HostState
+	(*Bridge)(nil),                // 4: homelab.v1.Bridge
+	(*HostNetwork)(nil),           // 5: homelab.v1.HostNetwork
+	(*Storage)(nil),               // 6: homelab.v1.Storage
+	(*ClusterVmid)(nil),           // 7: homelab.v1.ClusterVmid
+	(*PveNode)(nil),               // 8: homelab.v1.PveNode
+	(*Intent)(nil),                // 9: homelab.v1.Intent
+	(*StepInFlight)(nil),          // 10: homelab.v1.StepInFlight
+	(*ImageCopy)(nil),             // 11: homelab.v1.ImageCopy
+	(*ImagePart)(nil),             // 12: homelab.v1.ImagePart
+	(*Processor)(nil),             // 13: homelab.v1.Processor
+	(*MemoryUse)(nil),             // 14: homelab.v1.MemoryUse
+	(*Observation)(nil),           // 15: homelab.v1.Observation
+	(*K3SCache)(nil),              // 16: homelab.v1.K3sCache
+	(*Fence)(nil),                 // 17: homelab.v1.Fence
+	(*HostStatus)(nil),            // 18: homelab.v1.HostStatus
+	(*HostDrain)(nil),             // 19: homelab.v1.HostDrain
+	(*Orphan)(nil),                // 20: homelab.v1.Orphan
+	nil,                           // 21: homelab.v1.Storage.FoldersEntry
+	nil,                           // 22: homelab.v1.HostStatus.StorageGrowthEntry
+	(*Fact)(nil),                  // 23: homelab.v1.Fact
+	(*Identity)(nil),              // 24: homelab.v1.Identity
+	(*timestamppb.Timestamp)(nil), // 25: google.protobuf.Timestamp
+	(Verification)(0),             // 26: homelab.v1.Verification
+	(ImageType)(0),                // 27: homelab.v1.ImageType
+	(*VirtualMachine)(nil),        // 28: homelab.v1.VirtualMachine
+	(*GuestLook)(nil),             // 29: homelab.v1.GuestLook
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
-	21, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
-	21, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
-	21, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
+	23, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
+	23, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
+	23, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
 	0,  // 3: homelab.v1.Bridge.kind:type_name -> homelab.v1.BridgeKind
-	21, // 4: homelab.v1.Bridge.routed:type_name -> homelab.v1.Fact
-	4,  // 5: homelab.v1.Bridge.networks:type_name -> homelab.v1.HostNetwork
-	21, // 6: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
-	21, // 7: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
-	19, // 8: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
-	21, // 9: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
-	1,  // 10: homelab.v1.Storage.provisioning:type_name -> homelab.v1.Provisioning
-	22, // 11: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
-	21, // 12: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
-	23, // 13: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
-	22, // 14: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
-	23, // 15: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
-	24, // 16: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
-	25, // 17: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
-	25, // 18: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
-	23, // 19: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
-	21, // 20: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
-	21, // 21: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
-	7,  // 22: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
-	21, // 23: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
-	3,  // 24: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
-	21, // 25: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
-	5,  // 26: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
-	21, // 27: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
-	26, // 28: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
-	21, // 29: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
-	6,  // 30: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	21, // 31: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
-	8,  // 32: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
-	9,  // 33: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
-	10, // 34: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
-	27, // 35: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
-	21, // 36: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
-	15, // 37: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
-	11, // 38: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
-	21, // 39: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
-	12, // 40: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
-	14, // 41: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
-	10, // 42: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
-	11, // 43: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
-	2,  // 44: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	23, // 45: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
-	13, // 46: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	23, // 47: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
-	17, // 48: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	20, // 49: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	23, // 50: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	21, // 51: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	23, // 4: homelab.v1.Bridge.routed:type_name -> homelab.v1.Fact
+	5,  // 5: homelab.v1.Bridge.networks:type_name -> homelab.v1.HostNetwork
+	23, // 6: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
+	23, // 7: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
+	2,  // 8: homelab.v1.Storage.assignment:type_name -> homelab.v1.Assignment
+	21, // 9: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
+	23, // 10: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
+	1,  // 11: homelab.v1.Storage.provisioning:type_name -> homelab.v1.Provisioning
+	24, // 12: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
+	23, // 13: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
+	25, // 14: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
+	24, // 15: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
+	25, // 16: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
+	26, // 17: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
+	27, // 18: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
+	27, // 19: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
+	25, // 20: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
+	23, // 21: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
+	23, // 22: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
+	8,  // 23: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
+	23, // 24: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
+	4,  // 25: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
+	23, // 26: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
+	6,  // 27: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
+	23, // 28: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
+	28, // 29: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
+	23, // 30: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
+	7,  // 31: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	23, // 32: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
+	14, // 33: homelab.v1.Observation.memory_use:type_name -> homelab.v1.MemoryUse
+	9,  // 34: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
+	10, // 35: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
+	11, // 36: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
+	29, // 37: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
+	23, // 38: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
+	17, // 39: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
+	12, // 40: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
+	23, // 41: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
+	13, // 42: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
+	16, // 43: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
+	11, // 44: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
+	12, // 45: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
+	3,  // 46: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
+	25, // 47: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	15, // 48: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
+	25, // 49: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	19, // 50: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
+	22, // 51: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
+	25, // 52: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	23, // 53: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }
@@ -2590,8 +2800,8 @@ func file_homelab_v1_host_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_host_proto_rawDesc), len(file_homelab_v1_host_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   18,
+			NumEnums:      4,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -108,6 +108,8 @@ const (
 	Action_ACTION_SNIPPET Action = 100
 	// Remove the snippets and private host keys of guests that no longer exist from a host.
 	Action_ACTION_SWEEP Action = 101
+	// Add snippets to the content that a storage allows. No content is removed.
+	Action_ACTION_ALLOW Action = 170
 	// Mount data disks in the guest, now and at every boot, or stop mounting them. An empty disk is formatted first. Each
 	// change is SLOT.mount, from one folder to another; either can be empty.
 	Action_ACTION_MOUNT Action = 140
@@ -154,6 +156,7 @@ var (
 		91:  "ACTION_DISARM",
 		100: "ACTION_SNIPPET",
 		101: "ACTION_SWEEP",
+		170: "ACTION_ALLOW",
 		140: "ACTION_MOUNT",
 	}
 	Action_value = map[string]int32{
@@ -195,6 +198,7 @@ var (
 		"ACTION_DISARM":      91,
 		"ACTION_SNIPPET":     100,
 		"ACTION_SWEEP":       101,
+		"ACTION_ALLOW":       170,
 		"ACTION_MOUNT":       140,
 	}
 )
@@ -586,7 +590,7 @@ type Step struct {
 	TemplateVmid int32 `protobuf:"varint,19,opt,name=template_vmid,json=templateVmid,proto3" json:"template_vmid,omitempty"`
 	// The template's uuid; for create of a clone. Empty when the template does not exist yet.
 	TemplateUuid string `protobuf:"bytes,20,opt,name=template_uuid,json=templateUuid,proto3" json:"template_uuid,omitempty"`
-	// The storage of the image file; for prune of a file.
+	// The storage of the image file; for prune of a file. For allow: the storage that is changed.
 	Storage string `protobuf:"bytes,21,opt,name=storage,proto3" json:"storage,omitempty"`
 	// Whether to resolve the image's name again; for fetch.
 	Newest bool `protobuf:"varint,22,opt,name=newest,proto3" json:"newest,omitempty"`
@@ -1334,7 +1338,10 @@ type SpecChange struct {
 	// The name of the Spec that the fleet follows now; empty when it is the same.
 	Replaces string `protobuf:"bytes,2,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	// Guests that run, that the fleet follows now, and that this Spec does not have.
-	Missing       []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
+	Missing []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
+	// The name of the Spec whose guests and cluster this one takes over; empty when there is none. If the Spec says so
+	// with its key was, replaces is empty.
+	Renames       string `protobuf:"bytes,170,opt,name=renames,proto3" json:"renames,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1388,6 +1395,13 @@ func (x *SpecChange) GetMissing() []string {
 		return x.Missing
 	}
 	return nil
+}
+
+func (x *SpecChange) GetRenames() string {
+	if x != nil {
+		return x.Renames
+	}
+	return ""
 }
 
 var File_homelab_v1_plan_proto protoreflect.FileDescriptor
@@ -1493,12 +1507,13 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\bNextPart\x12*\n" +
 	"\apreview\x18\x01 \x01(\v2\x10.homelab.v1.PlanR\apreview\x12\x1c\n" +
 	"\trecreates\x18\x02 \x03(\tR\trecreates\x12\x18\n" +
-	"\arepairs\x18\x03 \x03(\tR\arepairs\"V\n" +
+	"\arepairs\x18\x03 \x03(\tR\arepairs\"q\n" +
 	"\n" +
 	"SpecChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\breplaces\x18\x02 \x01(\tR\breplaces\x12\x18\n" +
-	"\amissing\x18\x03 \x03(\tR\amissing*\xe4\x05\n" +
+	"\amissing\x18\x03 \x03(\tR\amissing\x12\x19\n" +
+	"\arenames\x18\xaa\x01 \x01(\tR\arenames*\xf7\x05\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -1539,6 +1554,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\rACTION_DISARM\x10[\x12\x12\n" +
 	"\x0eACTION_SNIPPET\x10d\x12\x10\n" +
 	"\fACTION_SWEEP\x10e\x12\x11\n" +
+	"\fACTION_ALLOW\x10\xaa\x01\x12\x11\n" +
 	"\fACTION_MOUNT\x10\x8c\x01*\xa0\x01\n" +
 	"\n" +
 	"ChangeCost\x12\x1b\n" +

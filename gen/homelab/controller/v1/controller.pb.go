@@ -743,6 +743,8 @@ type ApplyRequest struct {
 	NoRestart bool `protobuf:"varint,7,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
 	// The name of the Spec, if a person confirmed that the fleet follows it instead of one with another name.
 	NewSpec string `protobuf:"bytes,8,opt,name=new_spec,json=newSpec,proto3" json:"new_spec,omitempty"`
+	// Whether a person has confirmed SpecChange.renames. new_spec does not confirm that.
+	RenamesSpec bool `protobuf:"varint,170,opt,name=renames_spec,json=renamesSpec,proto3" json:"renames_spec,omitempty"`
 	// Guests that can lose their disk or their place in the cluster although pods stay on their Nodes.
 	IgnoreBudgets []string `protobuf:"bytes,80,rep,name=ignore_budgets,json=ignoreBudgets,proto3" json:"ignore_budgets,omitempty"`
 	// Whether the controller also runs what follows the plan (Plan.next), and holds the run lock in between. Each part is
@@ -843,6 +845,13 @@ func (x *ApplyRequest) GetNewSpec() string {
 		return x.NewSpec
 	}
 	return ""
+}
+
+func (x *ApplyRequest) GetRenamesSpec() bool {
+	if x != nil {
+		return x.RenamesSpec
+	}
+	return false
 }
 
 func (x *ApplyRequest) GetIgnoreBudgets() []string {
@@ -6332,7 +6341,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
 	"\x06guests\x18\x03 \x03(\v2\".homelab.controller.v1.GuestStatusR\x06guests\x12#\n" +
 	"\rcarries_goals\x18\x04 \x01(\bR\fcarriesGoals\x12\x16\n" +
-	"\x06prunes\x18Q \x01(\bR\x06prunes\"\x8c\x03\n" +
+	"\x06prunes\x18Q \x01(\bR\x06prunes\"\xb0\x03\n" +
 	"\fApplyRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12\x16\n" +
@@ -6342,7 +6351,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\toperation\x18\x06 \x01(\v2 .homelab.controller.v1.OperationR\toperation\x12\x1d\n" +
 	"\n" +
 	"no_restart\x18\a \x01(\bR\tnoRestart\x12\x19\n" +
-	"\bnew_spec\x18\b \x01(\tR\anewSpec\x12%\n" +
+	"\bnew_spec\x18\b \x01(\tR\anewSpec\x12\"\n" +
+	"\frenames_spec\x18\xaa\x01 \x01(\bR\vrenamesSpec\x12%\n" +
 	"\x0eignore_budgets\x18P \x03(\tR\rignoreBudgets\x12\x1b\n" +
 	"\tall_parts\x18\t \x01(\bR\ballParts\x12\x17\n" +
 	"\agoal_id\x18\n" +

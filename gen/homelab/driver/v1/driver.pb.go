@@ -78,6 +78,10 @@ type ObserveResponse struct {
 	Vms []*v1.VirtualMachine `protobuf:"bytes,1,rep,name=vms,proto3" json:"vms,omitempty"`
 	// Whether they could be listed.
 	VmsKnown *v1.Fact `protobuf:"bytes,2,opt,name=vms_known,json=vmsKnown,proto3" json:"vms_known,omitempty"`
+	// The part of guests_memory_bytes that containers and VMs without a mark do not use now; 0 when not known.
+	IdleMemoryBytes int64 `protobuf:"varint,170,opt,name=idle_memory_bytes,json=idleMemoryBytes,proto3" json:"idle_memory_bytes,omitempty"`
+	// Whether the driver has AllowContent.
+	AllowsContent bool `protobuf:"varint,171,opt,name=allows_content,json=allowsContent,proto3" json:"allows_content,omitempty"`
 	// VMIDs of the PVE cluster.
 	ClusterVmids []*v1.ClusterVmid `protobuf:"bytes,3,rep,name=cluster_vmids,json=clusterVmids,proto3" json:"cluster_vmids,omitempty"`
 	// Whether the cluster's list could be read.
@@ -132,6 +136,20 @@ func (x *ObserveResponse) GetVmsKnown() *v1.Fact {
 		return x.VmsKnown
 	}
 	return nil
+}
+
+func (x *ObserveResponse) GetIdleMemoryBytes() int64 {
+	if x != nil {
+		return x.IdleMemoryBytes
+	}
+	return 0
+}
+
+func (x *ObserveResponse) GetAllowsContent() bool {
+	if x != nil {
+		return x.AllowsContent
+	}
+	return false
 }
 
 func (x *ObserveResponse) GetClusterVmids() []*v1.ClusterVmid {
@@ -2345,6 +2363,107 @@ func (*CreateTemplateResponse_Event) isCreateTemplateResponse_Part() {}
 
 func (*CreateTemplateResponse_Vm) isCreateTemplateResponse_Part() {}
 
+// AllowContentRequest names a storage and a content type.
+type AllowContentRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The storage.
+	Storage string `protobuf:"bytes,1,opt,name=storage,proto3" json:"storage,omitempty"`
+	// The content type, such as snippets.
+	Content       string `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AllowContentRequest) Reset() {
+	*x = AllowContentRequest{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AllowContentRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AllowContentRequest) ProtoMessage() {}
+
+func (x *AllowContentRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AllowContentRequest.ProtoReflect.Descriptor instead.
+func (*AllowContentRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *AllowContentRequest) GetStorage() string {
+	if x != nil {
+		return x.Storage
+	}
+	return ""
+}
+
+func (x *AllowContentRequest) GetContent() string {
+	if x != nil {
+		return x.Content
+	}
+	return ""
+}
+
+// AllowContentResponse says that the storage allows the content.
+type AllowContentResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The events of the call.
+	Events        []*v1.Event `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AllowContentResponse) Reset() {
+	*x = AllowContentResponse{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AllowContentResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AllowContentResponse) ProtoMessage() {}
+
+func (x *AllowContentResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AllowContentResponse.ProtoReflect.Descriptor instead.
+func (*AllowContentResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *AllowContentResponse) GetEvents() []*v1.Event {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
 // StoragesRequest asks for the storages.
 type StoragesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2354,7 +2473,7 @@ type StoragesRequest struct {
 
 func (x *StoragesRequest) Reset() {
 	*x = StoragesRequest{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[30]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +2485,7 @@ func (x *StoragesRequest) String() string {
 func (*StoragesRequest) ProtoMessage() {}
 
 func (x *StoragesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[30]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +2498,7 @@ func (x *StoragesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoragesRequest.ProtoReflect.Descriptor instead.
 func (*StoragesRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{30}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{32}
 }
 
 // StoragesResponse holds the storages.
@@ -2393,7 +2512,7 @@ type StoragesResponse struct {
 
 func (x *StoragesResponse) Reset() {
 	*x = StoragesResponse{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[31]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2405,7 +2524,7 @@ func (x *StoragesResponse) String() string {
 func (*StoragesResponse) ProtoMessage() {}
 
 func (x *StoragesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[31]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2418,7 +2537,7 @@ func (x *StoragesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoragesResponse.ProtoReflect.Descriptor instead.
 func (*StoragesResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{31}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StoragesResponse) GetStorages() []*v1.Storage {
@@ -2447,7 +2566,7 @@ type CheckDestroyRequest struct {
 
 func (x *CheckDestroyRequest) Reset() {
 	*x = CheckDestroyRequest{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[32]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2459,7 +2578,7 @@ func (x *CheckDestroyRequest) String() string {
 func (*CheckDestroyRequest) ProtoMessage() {}
 
 func (x *CheckDestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[32]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2472,7 +2591,7 @@ func (x *CheckDestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckDestroyRequest.ProtoReflect.Descriptor instead.
 func (*CheckDestroyRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{32}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckDestroyRequest) GetIdentity() *v1.Identity {
@@ -2519,7 +2638,7 @@ type CheckDestroyResponse struct {
 
 func (x *CheckDestroyResponse) Reset() {
 	*x = CheckDestroyResponse{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[33]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2650,7 @@ func (x *CheckDestroyResponse) String() string {
 func (*CheckDestroyResponse) ProtoMessage() {}
 
 func (x *CheckDestroyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[33]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2663,7 @@ func (x *CheckDestroyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckDestroyResponse.ProtoReflect.Descriptor instead.
 func (*CheckDestroyResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{33}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{35}
 }
 
 // MigrateRequest asks to move a VM to another node.
@@ -2562,7 +2681,7 @@ type MigrateRequest struct {
 
 func (x *MigrateRequest) Reset() {
 	*x = MigrateRequest{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[34]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2574,7 +2693,7 @@ func (x *MigrateRequest) String() string {
 func (*MigrateRequest) ProtoMessage() {}
 
 func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[34]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2587,7 +2706,7 @@ func (x *MigrateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateRequest.ProtoReflect.Descriptor instead.
 func (*MigrateRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{34}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MigrateRequest) GetIdentity() *v1.Identity {
@@ -2627,7 +2746,7 @@ type MigrateResponse struct {
 
 func (x *MigrateResponse) Reset() {
 	*x = MigrateResponse{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[35]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2639,7 +2758,7 @@ func (x *MigrateResponse) String() string {
 func (*MigrateResponse) ProtoMessage() {}
 
 func (x *MigrateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[35]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2652,7 +2771,7 @@ func (x *MigrateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MigrateResponse.ProtoReflect.Descriptor instead.
 func (*MigrateResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{35}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *MigrateResponse) GetPart() isMigrateResponse_Part {
@@ -2704,10 +2823,12 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\n" +
 	"\x1ehomelab/driver/v1/driver.proto\x12\x11homelab.driver.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\"&\n" +
 	"\x0eObserveRequest\x12\x14\n" +
-	"\x05fresh\x18\x01 \x01(\bR\x05fresh\"\xc5\x02\n" +
+	"\x05fresh\x18\x01 \x01(\bR\x05fresh\"\x9a\x03\n" +
 	"\x0fObserveResponse\x12,\n" +
 	"\x03vms\x18\x01 \x03(\v2\x1a.homelab.v1.VirtualMachineR\x03vms\x12-\n" +
-	"\tvms_known\x18\x02 \x01(\v2\x10.homelab.v1.FactR\bvmsKnown\x12<\n" +
+	"\tvms_known\x18\x02 \x01(\v2\x10.homelab.v1.FactR\bvmsKnown\x12+\n" +
+	"\x11idle_memory_bytes\x18\xaa\x01 \x01(\x03R\x0fidleMemoryBytes\x12&\n" +
+	"\x0eallows_content\x18\xab\x01 \x01(\bR\rallowsContent\x12<\n" +
 	"\rcluster_vmids\x18\x03 \x03(\v2\x17.homelab.v1.ClusterVmidR\fclusterVmids\x12@\n" +
 	"\x13cluster_vmids_known\x18\x04 \x01(\v2\x10.homelab.v1.FactR\x11clusterVmidsKnown\x12%\n" +
 	"\x0eleftover_vmids\x18\x05 \x03(\x05R\rleftoverVmids\x12.\n" +
@@ -2851,7 +2972,12 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x16CreateTemplateResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part\"\x11\n" +
+	"\x04part\"I\n" +
+	"\x13AllowContentRequest\x12\x18\n" +
+	"\astorage\x18\x01 \x01(\tR\astorage\x12\x18\n" +
+	"\acontent\x18\x02 \x01(\tR\acontent\"A\n" +
+	"\x14AllowContentResponse\x12)\n" +
+	"\x06events\x18\x01 \x03(\v2\x11.homelab.v1.EventR\x06events\"\x11\n" +
 	"\x0fStoragesRequest\"C\n" +
 	"\x10StoragesResponse\x12/\n" +
 	"\bstorages\x18\x01 \x03(\v2\x13.homelab.v1.StorageR\bstorages\"\xc4\x01\n" +
@@ -2870,7 +2996,7 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x0fMigrateResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part2\xf5\v\n" +
+	"\x04part2\xd6\f\n" +
 	"\rDriverService\x12P\n" +
 	"\aObserve\x12!.homelab.driver.v1.ObserveRequest\x1a\".homelab.driver.v1.ObserveResponse\x12P\n" +
 	"\aInspect\x12!.homelab.driver.v1.InspectRequest\x1a\".homelab.driver.v1.InspectResponse\x12O\n" +
@@ -2886,7 +3012,8 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\bMoveDisk\x12\".homelab.driver.v1.MoveDiskRequest\x1a#.homelab.driver.v1.MoveDiskResponse0\x01\x12P\n" +
 	"\aOrphans\x12!.homelab.driver.v1.OrphansRequest\x1a\".homelab.driver.v1.OrphansResponse\x12M\n" +
 	"\x06Config\x12 .homelab.driver.v1.ConfigRequest\x1a!.homelab.driver.v1.ConfigResponse\x12g\n" +
-	"\x0eCreateTemplate\x12(.homelab.driver.v1.CreateTemplateRequest\x1a).homelab.driver.v1.CreateTemplateResponse0\x01\x12S\n" +
+	"\x0eCreateTemplate\x12(.homelab.driver.v1.CreateTemplateRequest\x1a).homelab.driver.v1.CreateTemplateResponse0\x01\x12_\n" +
+	"\fAllowContent\x12&.homelab.driver.v1.AllowContentRequest\x1a'.homelab.driver.v1.AllowContentResponse\x12S\n" +
 	"\bStorages\x12\".homelab.driver.v1.StoragesRequest\x1a#.homelab.driver.v1.StoragesResponse\x12_\n" +
 	"\fCheckDestroy\x12&.homelab.driver.v1.CheckDestroyRequest\x1a'.homelab.driver.v1.CheckDestroyResponse\x12R\n" +
 	"\aMigrate\x12!.homelab.driver.v1.MigrateRequest\x1a\".homelab.driver.v1.MigrateResponse0\x01B;Z9github.com/homeiac/homelab/gen/homelab/driver/v1;driverv1b\x06proto3"
@@ -2903,7 +3030,7 @@ func file_homelab_driver_v1_driver_proto_rawDescGZIP() []byte {
 	return file_homelab_driver_v1_driver_proto_rawDescData
 }
 
-var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*ObserveRequest)(nil),         // 0: homelab.driver.v1.ObserveRequest
 	(*ObserveResponse)(nil),        // 1: homelab.driver.v1.ObserveResponse
@@ -2935,135 +3062,140 @@ var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*ConfigResponse)(nil),         // 27: homelab.driver.v1.ConfigResponse
 	(*CreateTemplateRequest)(nil),  // 28: homelab.driver.v1.CreateTemplateRequest
 	(*CreateTemplateResponse)(nil), // 29: homelab.driver.v1.CreateTemplateResponse
-	(*StoragesRequest)(nil),        // 30: homelab.driver.v1.StoragesRequest
-	(*StoragesResponse)(nil),       // 31: homelab.driver.v1.StoragesResponse
-	(*CheckDestroyRequest)(nil),    // 32: homelab.driver.v1.CheckDestroyRequest
-	(*CheckDestroyResponse)(nil),   // 33: homelab.driver.v1.CheckDestroyResponse
-	(*MigrateRequest)(nil),         // 34: homelab.driver.v1.MigrateRequest
-	(*MigrateResponse)(nil),        // 35: homelab.driver.v1.MigrateResponse
-	nil,                            // 36: homelab.driver.v1.InspectResponse.UnlistedEntry
-	(*v1.VirtualMachine)(nil),      // 37: homelab.v1.VirtualMachine
-	(*v1.Fact)(nil),                // 38: homelab.v1.Fact
-	(*v1.ClusterVmid)(nil),         // 39: homelab.v1.ClusterVmid
-	(*v1.Volume)(nil),              // 40: homelab.v1.Volume
-	(*v1.Identity)(nil),            // 41: homelab.v1.Identity
-	(*v1.Hardware)(nil),            // 42: homelab.v1.Hardware
-	(*durationpb.Duration)(nil),    // 43: google.protobuf.Duration
-	(*v1.Event)(nil),               // 44: homelab.v1.Event
-	(*v1.Loss)(nil),                // 45: homelab.v1.Loss
-	(*v1.Orphan)(nil),              // 46: homelab.v1.Orphan
-	(*v1.Storage)(nil),             // 47: homelab.v1.Storage
-	(*v1.Destination)(nil),         // 48: homelab.v1.Destination
+	(*AllowContentRequest)(nil),    // 30: homelab.driver.v1.AllowContentRequest
+	(*AllowContentResponse)(nil),   // 31: homelab.driver.v1.AllowContentResponse
+	(*StoragesRequest)(nil),        // 32: homelab.driver.v1.StoragesRequest
+	(*StoragesResponse)(nil),       // 33: homelab.driver.v1.StoragesResponse
+	(*CheckDestroyRequest)(nil),    // 34: homelab.driver.v1.CheckDestroyRequest
+	(*CheckDestroyResponse)(nil),   // 35: homelab.driver.v1.CheckDestroyResponse
+	(*MigrateRequest)(nil),         // 36: homelab.driver.v1.MigrateRequest
+	(*MigrateResponse)(nil),        // 37: homelab.driver.v1.MigrateResponse
+	nil,                            // 38: homelab.driver.v1.InspectResponse.UnlistedEntry
+	(*v1.VirtualMachine)(nil),      // 39: homelab.v1.VirtualMachine
+	(*v1.Fact)(nil),                // 40: homelab.v1.Fact
+	(*v1.ClusterVmid)(nil),         // 41: homelab.v1.ClusterVmid
+	(*v1.Volume)(nil),              // 42: homelab.v1.Volume
+	(*v1.Identity)(nil),            // 43: homelab.v1.Identity
+	(*v1.Hardware)(nil),            // 44: homelab.v1.Hardware
+	(*durationpb.Duration)(nil),    // 45: google.protobuf.Duration
+	(*v1.Event)(nil),               // 46: homelab.v1.Event
+	(*v1.Loss)(nil),                // 47: homelab.v1.Loss
+	(*v1.Orphan)(nil),              // 48: homelab.v1.Orphan
+	(*v1.Storage)(nil),             // 49: homelab.v1.Storage
+	(*v1.Destination)(nil),         // 50: homelab.v1.Destination
 }
 var file_homelab_driver_v1_driver_proto_depIdxs = []int32{
-	37, // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
-	38, // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
-	39, // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	38, // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
-	37, // 4: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
-	40, // 5: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
-	38, // 6: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
-	36, // 7: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
-	41, // 8: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
-	42, // 9: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
-	43, // 10: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
-	41, // 11: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
-	44, // 12: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
-	37, // 13: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 14: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
-	42, // 15: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
-	43, // 16: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 17: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
-	37, // 18: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 19: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
-	43, // 20: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 21: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
-	37, // 22: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 23: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
-	43, // 24: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 25: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
-	37, // 26: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 27: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
-	43, // 28: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
-	41, // 29: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
-	45, // 30: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
-	44, // 31: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
-	37, // 32: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 33: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
-	43, // 34: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
-	41, // 35: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
-	43, // 36: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 37: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
-	37, // 38: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 39: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
-	43, // 40: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 41: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
-	37, // 42: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 43: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
-	43, // 44: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 45: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
-	37, // 46: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
-	41, // 47: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
-	41, // 48: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
-	43, // 49: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 50: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
-	37, // 51: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
-	46, // 52: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	38, // 53: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	41, // 54: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
-	41, // 55: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
-	43, // 56: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 57: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
-	37, // 58: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	47, // 59: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
-	41, // 60: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
-	41, // 61: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
-	41, // 62: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
-	48, // 63: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
-	43, // 64: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
-	44, // 65: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
-	37, // 66: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	0,  // 67: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
-	2,  // 68: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
-	4,  // 69: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
-	6,  // 70: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
-	8,  // 71: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
-	10, // 72: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
-	12, // 73: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
-	14, // 74: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
-	16, // 75: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
-	18, // 76: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
-	20, // 77: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
-	22, // 78: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
-	24, // 79: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
-	26, // 80: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
-	28, // 81: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
-	30, // 82: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
-	32, // 83: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
-	34, // 84: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
-	1,  // 85: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
-	3,  // 86: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
-	5,  // 87: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
-	7,  // 88: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
-	9,  // 89: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
-	11, // 90: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
-	13, // 91: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
-	15, // 92: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
-	17, // 93: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
-	19, // 94: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
-	21, // 95: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
-	23, // 96: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
-	25, // 97: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
-	27, // 98: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
-	29, // 99: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
-	31, // 100: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
-	33, // 101: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
-	35, // 102: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
-	85, // [85:103] is the sub-list for method output_type
-	67, // [67:85] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	39, // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
+	40, // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
+	41, // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	40, // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
+	39, // 4: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
+	42, // 5: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
+	40, // 6: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
+	38, // 7: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
+	43, // 8: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
+	44, // 9: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
+	45, // 10: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
+	43, // 11: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
+	46, // 12: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
+	39, // 13: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	43, // 14: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
+	44, // 15: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
+	45, // 16: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
+	46, // 17: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
+	39, // 18: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	43, // 19: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
+	45, // 20: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
+	46, // 21: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
+	39, // 22: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
+	43, // 23: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
+	45, // 24: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
+	46, // 25: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
+	39, // 26: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
+	43, // 27: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
+	45, // 28: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
+	43, // 29: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
+	47, // 30: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
+	46, // 31: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
+	39, // 32: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
+	43, // 33: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
+	45, // 34: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
+	43, // 35: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
+	45, // 36: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
+	46, // 37: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
+	39, // 38: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
+	43, // 39: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
+	45, // 40: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
+	46, // 41: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
+	39, // 42: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
+	43, // 43: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
+	45, // 44: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
+	46, // 45: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
+	39, // 46: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
+	43, // 47: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
+	43, // 48: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
+	45, // 49: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
+	46, // 50: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
+	39, // 51: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
+	48, // 52: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	40, // 53: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	43, // 54: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
+	43, // 55: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
+	45, // 56: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
+	46, // 57: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
+	39, // 58: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	46, // 59: homelab.driver.v1.AllowContentResponse.events:type_name -> homelab.v1.Event
+	49, // 60: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
+	43, // 61: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
+	43, // 62: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
+	43, // 63: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
+	50, // 64: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
+	45, // 65: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
+	46, // 66: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
+	39, // 67: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	0,  // 68: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
+	2,  // 69: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
+	4,  // 70: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
+	6,  // 71: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
+	8,  // 72: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
+	10, // 73: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
+	12, // 74: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
+	14, // 75: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
+	16, // 76: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
+	18, // 77: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
+	20, // 78: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
+	22, // 79: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
+	24, // 80: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
+	26, // 81: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
+	28, // 82: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
+	30, // 83: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
+	32, // 84: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
+	34, // 85: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
+	36, // 86: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
+	1,  // 87: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
+	3,  // 88: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
+	5,  // 89: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
+	7,  // 90: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
+	9,  // 91: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
+	11, // 92: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
+	13, // 93: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
+	15, // 94: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
+	17, // 95: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
+	19, // 96: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
+	21, // 97: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
+	23, // 98: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
+	25, // 99: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
+	27, // 100: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
+	29, // 101: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
+	31, // 102: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
+	33, // 103: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
+	35, // 104: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
+	37, // 105: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
+	87, // [87:106] is the sub-list for method output_type
+	68, // [68:87] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_homelab_driver_v1_driver_proto_init() }
@@ -3111,7 +3243,7 @@ func file_homelab_driver_v1_driver_proto_init() {
 		(*CreateTemplateResponse_Event)(nil),
 		(*CreateTemplateResponse_Vm)(nil),
 	}
-	file_homelab_driver_v1_driver_proto_msgTypes[35].OneofWrappers = []any{
+	file_homelab_driver_v1_driver_proto_msgTypes[37].OneofWrappers = []any{
 		(*MigrateResponse_Event)(nil),
 		(*MigrateResponse_Vm)(nil),
 	}
@@ -3121,7 +3253,7 @@ func file_homelab_driver_v1_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_driver_v1_driver_proto_rawDesc), len(file_homelab_driver_v1_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

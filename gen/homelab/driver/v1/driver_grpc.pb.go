@@ -36,6 +36,7 @@ const (
 	DriverService_Orphans_FullMethodName        = "/homelab.driver.v1.DriverService/Orphans"
 	DriverService_Config_FullMethodName         = "/homelab.driver.v1.DriverService/Config"
 	DriverService_CreateTemplate_FullMethodName = "/homelab.driver.v1.DriverService/CreateTemplate"
+	DriverService_AllowContent_FullMethodName   = "/homelab.driver.v1.DriverService/AllowContent"
 	DriverService_Storages_FullMethodName       = "/homelab.driver.v1.DriverService/Storages"
 	DriverService_CheckDestroy_FullMethodName   = "/homelab.driver.v1.DriverService/CheckDestroy"
 	DriverService_Migrate_FullMethodName        = "/homelab.driver.v1.DriverService/Migrate"
@@ -83,6 +84,8 @@ type DriverServiceClient interface {
 	// CreateTemplate creates a template with one disk, or finishes it. It succeeds when one with the same identity
 	// exists.
 	CreateTemplate(ctx context.Context, in *CreateTemplateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CreateTemplateResponse], error)
+	// AllowContent adds a content type to those that a storage allows. It succeeds when the storage allows it already.
+	AllowContent(ctx context.Context, in *AllowContentRequest, opts ...grpc.CallOption) (*AllowContentResponse, error)
 	// Storages returns the current state of the storages, from one pvesm status. It starts a process.
 	Storages(ctx context.Context, in *StoragesRequest, opts ...grpc.CallOption) (*StoragesResponse, error)
 	// CheckDestroy says whether Destroy and MoveDisk would refuse a VM that is still running. It changes nothing.
@@ -340,6 +343,16 @@ func (c *driverServiceClient) CreateTemplate(ctx context.Context, in *CreateTemp
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DriverService_CreateTemplateClient = grpc.ServerStreamingClient[CreateTemplateResponse]
 
+func (c *driverServiceClient) AllowContent(ctx context.Context, in *AllowContentRequest, opts ...grpc.CallOption) (*AllowContentResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AllowContentResponse)
+	err := c.cc.Invoke(ctx, DriverService_AllowContent_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *driverServiceClient) Storages(ctx context.Context, in *StoragesRequest, opts ...grpc.CallOption) (*StoragesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StoragesResponse)
@@ -421,6 +434,8 @@ type DriverServiceServer interface {
 	// CreateTemplate creates a template with one disk, or finishes it. It succeeds when one with the same identity
 	// exists.
 	CreateTemplate(*CreateTemplateRequest, grpc.ServerStreamingServer[CreateTemplateResponse]) error
+	// AllowContent adds a content type to those that a storage allows. It succeeds when the storage allows it already.
+	AllowContent(context.Context, *AllowContentRequest) (*AllowContentResponse, error)
 	// Storages returns the current state of the storages, from one pvesm status. It starts a process.
 	Storages(context.Context, *StoragesRequest) (*StoragesResponse, error)
 	// CheckDestroy says whether Destroy and MoveDisk would refuse a VM that is still running. It changes nothing.
@@ -482,6 +497,9 @@ func (UnimplementedDriverServiceServer) Config(context.Context, *ConfigRequest) 
 }
 func (UnimplementedDriverServiceServer) CreateTemplate(*CreateTemplateRequest, grpc.ServerStreamingServer[CreateTemplateResponse]) error {
 	return status.Error(codes.Unimplemented, "method CreateTemplate not implemented")
+}
+func (UnimplementedDriverServiceServer) AllowContent(context.Context, *AllowContentRequest) (*AllowContentResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AllowContent not implemented")
 }
 func (UnimplementedDriverServiceServer) Storages(context.Context, *StoragesRequest) (*StoragesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Storages not implemented")
@@ -713,6 +731,24 @@ func _DriverService_CreateTemplate_Handler(srv interface{}, stream grpc.ServerSt
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DriverService_CreateTemplateServer = grpc.ServerStreamingServer[CreateTemplateResponse]
 
+func _DriverService_AllowContent_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AllowContentRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServiceServer).AllowContent(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DriverService_AllowContent_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServiceServer).AllowContent(ctx, req.(*AllowContentRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _DriverService_Storages_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StoragesRequest)
 	if err := dec(in); err != nil {
@@ -786,6 +822,10 @@ var DriverService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Config",
 			Handler:    _DriverService_Config_Handler,
+		},
+		{
+			MethodName: "AllowContent",
+			Handler:    _DriverService_AllowContent_Handler,
 		},
 		{
 			MethodName: "Storages",
