@@ -1266,9 +1266,12 @@ type K3SRelease struct {
 	// The archive of k3s's container images.
 	ImagesSha256 string `protobuf:"bytes,2,opt,name=images_sha256,json=imagesSha256,proto3" json:"images_sha256,omitempty"`
 	// The install script.
-	ScriptSha256  string `protobuf:"bytes,3,opt,name=script_sha256,json=scriptSha256,proto3" json:"script_sha256,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ScriptSha256 string `protobuf:"bytes,3,opt,name=script_sha256,json=scriptSha256,proto3" json:"script_sha256,omitempty"`
+	// The archive of k3s's container images, if the Spec does not ask for it. A guest that cannot take it pulls the images
+	// by itself, as it does with an older agent.
+	OptionalImagesSha256 string `protobuf:"bytes,160,opt,name=optional_images_sha256,json=optionalImagesSha256,proto3" json:"optional_images_sha256,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *K3SRelease) Reset() {
@@ -1318,6 +1321,13 @@ func (x *K3SRelease) GetImagesSha256() string {
 func (x *K3SRelease) GetScriptSha256() string {
 	if x != nil {
 		return x.ScriptSha256
+	}
+	return ""
+}
+
+func (x *K3SRelease) GetOptionalImagesSha256() string {
+	if x != nil {
+		return x.OptionalImagesSha256
 	}
 	return ""
 }
@@ -1498,12 +1508,13 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\aservers\x18\x0f \x03(\tR\aservers\x12\x19\n" +
 	"\btoken_id\x182 \x01(\tR\atokenId\x12\x1a\n" +
 	"\breleases\x18\x10 \x01(\tR\breleases\x120\n" +
-	"\arelease\x18\x11 \x01(\v2\x16.homelab.v1.K3sReleaseR\arelease\"{\n" +
+	"\arelease\x18\x11 \x01(\v2\x16.homelab.v1.K3sReleaseR\arelease\"\xb2\x01\n" +
 	"\n" +
 	"K3sRelease\x12#\n" +
 	"\rbinary_sha256\x18\x01 \x01(\tR\fbinarySha256\x12#\n" +
 	"\rimages_sha256\x18\x02 \x01(\tR\fimagesSha256\x12#\n" +
-	"\rscript_sha256\x18\x03 \x01(\tR\fscriptSha256\"I\n" +
+	"\rscript_sha256\x18\x03 \x01(\tR\fscriptSha256\x125\n" +
+	"\x16optional_images_sha256\x18\xa0\x01 \x01(\tR\x14optionalImagesSha256\"I\n" +
 	"\aK3sFile\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x16\n" +

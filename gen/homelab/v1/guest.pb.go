@@ -1146,9 +1146,12 @@ type GuestWant struct {
 	Proxy []string `protobuf:"bytes,61,rep,name=proxy,proto3" json:"proxy,omitempty"`
 	// Whether the system disk may have booted before. The agent may then ask the guest agent for the host keys, the
 	// machine-id and the hostname, if they differ from those here. Unset from older controllers.
-	TakesBack     bool `protobuf:"varint,62,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TakesBack bool `protobuf:"varint,62,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
+	// Whether a new VM gets network data from the agent, which does not rename its interfaces. Otherwise it gets that of
+	// Proxmox. Only in the step that creates the VM; unset from older controllers.
+	OwnNetworkData bool `protobuf:"varint,160,opt,name=own_network_data,json=ownNetworkData,proto3" json:"own_network_data,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GuestWant) Reset() {
@@ -1366,6 +1369,13 @@ func (x *GuestWant) GetProxy() []string {
 func (x *GuestWant) GetTakesBack() bool {
 	if x != nil {
 		return x.TakesBack
+	}
+	return false
+}
+
+func (x *GuestWant) GetOwnNetworkData() bool {
+	if x != nil {
+		return x.OwnNetworkData
 	}
 	return false
 }
@@ -2250,9 +2260,13 @@ type GuestLook struct {
 	// The data disks that an agent has written into the guest's /etc/fstab; valid only when mounts_known is set.
 	Mounts []*Mount `protobuf:"bytes,140,rep,name=mounts,proto3" json:"mounts,omitempty"`
 	// Whether /etc/fstab was read. Unset from older agents.
-	MountsKnown   bool `protobuf:"varint,141,opt,name=mounts_known,json=mountsKnown,proto3" json:"mounts_known,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MountsKnown bool `protobuf:"varint,141,opt,name=mounts_known,json=mountsKnown,proto3" json:"mounts_known,omitempty"`
+	// Whether the guest has yet to install its guest agent, and goes on trying. Unset from older agents.
+	InstallsGuestAgent bool `protobuf:"varint,160,opt,name=installs_guest_agent,json=installsGuestAgent,proto3" json:"installs_guest_agent,omitempty"`
+	// The end of the output of its last attempt; empty when none has failed.
+	GuestAgentFailure string `protobuf:"bytes,161,opt,name=guest_agent_failure,json=guestAgentFailure,proto3" json:"guest_agent_failure,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GuestLook) Reset() {
@@ -2388,6 +2402,20 @@ func (x *GuestLook) GetMountsKnown() bool {
 		return x.MountsKnown
 	}
 	return false
+}
+
+func (x *GuestLook) GetInstallsGuestAgent() bool {
+	if x != nil {
+		return x.InstallsGuestAgent
+	}
+	return false
+}
+
+func (x *GuestLook) GetGuestAgentFailure() string {
+	if x != nil {
+		return x.GuestAgentFailure
+	}
+	return ""
 }
 
 // Mount is a data disk that a guest mounts at every boot.
@@ -2722,7 +2750,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\amirrors\x18\x06 \x03(\tR\amirrors\x12)\n" +
 	"\x04type\x18\a \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\x12<\n" +
 	"\fverification\x18\b \x01(\x0e2\x18.homelab.v1.VerificationR\fverification\x12\x14\n" +
-	"\x05bytes\x18\t \x01(\x03R\x05bytes\"\xb2\b\n" +
+	"\x05bytes\x18\t \x01(\x03R\x05bytes\"\xdd\b\n" +
 	"\tGuestWant\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x120\n" +
 	"\bhardware\x18\x02 \x01(\v2\x14.homelab.v1.HardwareR\bhardware\x12-\n" +
@@ -2755,7 +2783,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\aown_cni\x18< \x01(\bR\x06ownCni\x12\x14\n" +
 	"\x05proxy\x18= \x03(\tR\x05proxy\x12\x1d\n" +
 	"\n" +
-	"takes_back\x18> \x01(\bR\ttakesBack\"\x8c\x01\n" +
+	"takes_back\x18> \x01(\bR\ttakesBack\x12)\n" +
+	"\x10own_network_data\x18\xa0\x01 \x01(\bR\x0eownNetworkData\"\x8c\x01\n" +
 	"\x04Task\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +
@@ -2840,7 +2869,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\freplications\x18e \x03(\v2\x17.homelab.v1.ReplicationR\freplications\x12\x1a\n" +
 	"\bsnippets\x18f \x03(\tR\bsnippets\x12%\n" +
 	"\x0eother_settings\x18- \x03(\tR\rotherSettings\x12\x13\n" +
-	"\x04user\x18\x8c\x01 \x01(\tR\x04user\"\xe1\x04\n" +
+	"\x04user\x18\x8c\x01 \x01(\tR\x04user\"\xc5\x05\n" +
 	"\tGuestLook\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\"\n" +
@@ -2860,7 +2889,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x0fextra_boot_time\x18\f \x01(\v2\x19.google.protobuf.DurationR\rextraBootTime\x12\x18\n" +
 	"\adiffers\x18\r \x03(\tR\adiffers\x12*\n" +
 	"\x06mounts\x18\x8c\x01 \x03(\v2\x11.homelab.v1.MountR\x06mounts\x12\"\n" +
-	"\fmounts_known\x18\x8d\x01 \x01(\bR\vmountsKnown\"I\n" +
+	"\fmounts_known\x18\x8d\x01 \x01(\bR\vmountsKnown\x121\n" +
+	"\x14installs_guest_agent\x18\xa0\x01 \x01(\bR\x12installsGuestAgent\x12/\n" +
+	"\x13guest_agent_failure\x18\xa1\x01 \x01(\tR\x11guestAgentFailure\"I\n" +
 	"\x05Mount\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +

@@ -1501,6 +1501,8 @@ type Observation struct {
 	FollowsQmStart bool `protobuf:"varint,120,opt,name=follows_qm_start,json=followsQmStart,proto3" json:"follows_qm_start,omitempty"`
 	// Whether the agent lists snippets and mappings, and knows ACTION_SNIPPET.
 	PlacesSnippets bool `protobuf:"varint,100,opt,name=places_snippets,json=placesSnippets,proto3" json:"places_snippets,omitempty"`
+	// Whether the agent writes and updates the snippet with a VM's network data.
+	WritesNetworkData bool `protobuf:"varint,160,opt,name=writes_network_data,json=writesNetworkData,proto3" json:"writes_network_data,omitempty"`
 	// The resource mappings of the PVE cluster that have a device or folder on this node: pci:NAME, usb:NAME and dir:NAME.
 	Mappings []string `protobuf:"bytes,101,rep,name=mappings,proto3" json:"mappings,omitempty"`
 	// The guests for which the agent has written user-data, and still has the private host key: FLEET_GUEST_GENERATION.
@@ -1885,6 +1887,13 @@ func (x *Observation) GetFollowsQmStart() bool {
 func (x *Observation) GetPlacesSnippets() bool {
 	if x != nil {
 		return x.PlacesSnippets
+	}
+	return false
+}
+
+func (x *Observation) GetWritesNetworkData() bool {
+	if x != nil {
+		return x.WritesNetworkData
 	}
 	return false
 }
@@ -2540,7 +2549,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
 	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
-	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xe9\x12\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\x9a\x13\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2599,7 +2608,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x12moves_unused_disks\x18) \x01(\bR\x10movesUnusedDisks\x123\n" +
 	"\tprocessor\x18* \x01(\v2\x15.homelab.v1.ProcessorR\tprocessor\x12(\n" +
 	"\x10follows_qm_start\x18x \x01(\bR\x0efollowsQmStart\x12'\n" +
-	"\x0fplaces_snippets\x18d \x01(\bR\x0eplacesSnippets\x12\x1a\n" +
+	"\x0fplaces_snippets\x18d \x01(\bR\x0eplacesSnippets\x12/\n" +
+	"\x13writes_network_data\x18\xa0\x01 \x01(\bR\x11writesNetworkData\x12\x1a\n" +
 	"\bmappings\x18e \x03(\tR\bmappings\x12\x1b\n" +
 	"\thost_keys\x18f \x03(\tR\bhostKeys\x12\x16\n" +
 	"\x06sweeps\x18g \x01(\bR\x06sweeps\x12\x1d\n" +

@@ -322,7 +322,10 @@ type CreateRequest struct {
 	Cdrom string `protobuf:"bytes,9,opt,name=cdrom,proto3" json:"cdrom,omitempty"`
 	// The volume of the snippet with cloud-init's meta-data (local:snippets/x.meta); empty: Proxmox writes the
 	// meta-data.
-	MetaData      string `protobuf:"bytes,10,opt,name=meta_data,json=metaData,proto3" json:"meta_data,omitempty"`
+	MetaData string `protobuf:"bytes,10,opt,name=meta_data,json=metaData,proto3" json:"meta_data,omitempty"`
+	// The volume of the snippet with cloud-init's network data (local:snippets/x.net); empty: Proxmox writes the network
+	// data. A driver may ignore it, because hardware has the same addresses.
+	NetworkData   string `protobuf:"bytes,160,opt,name=network_data,json=networkData,proto3" json:"network_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -423,6 +426,13 @@ func (x *CreateRequest) GetCdrom() string {
 func (x *CreateRequest) GetMetaData() string {
 	if x != nil {
 		return x.MetaData
+	}
+	return ""
+}
+
+func (x *CreateRequest) GetNetworkData() string {
+	if x != nil {
+		return x.NetworkData
 	}
 	return ""
 }
@@ -2842,7 +2852,7 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\bunlisted\x18\x04 \x03(\v20.homelab.driver.v1.InspectResponse.UnlistedEntryR\bunlisted\x1a;\n" +
 	"\rUnlistedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf7\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x03\n" +
 	"\rCreateRequest\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x120\n" +
 	"\bhardware\x18\x02 \x01(\v2\x14.homelab.v1.HardwareR\bhardware\x12\x1d\n" +
@@ -2855,7 +2865,8 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x06linked\x18\b \x01(\bR\x06linked\x12\x14\n" +
 	"\x05cdrom\x18\t \x01(\tR\x05cdrom\x12\x1b\n" +
 	"\tmeta_data\x18\n" +
-	" \x01(\tR\bmetaData\"q\n" +
+	" \x01(\tR\bmetaData\x12\"\n" +
+	"\fnetwork_data\x18\xa0\x01 \x01(\tR\vnetworkData\"q\n" +
 	"\x0eCreateResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
