@@ -480,7 +480,11 @@ type Storage struct {
 	// places_snippets.
 	Snippets []string `protobuf:"bytes,100,rep,name=snippets,proto3" json:"snippets,omitempty"`
 	// Whether it keeps snapshots as a chain of volumes (snapshot-as-volume-chain).
-	VolumeChain   bool `protobuf:"varint,101,opt,name=volume_chain,json=volumeChain,proto3" json:"volume_chain,omitempty"`
+	VolumeChain bool `protobuf:"varint,101,opt,name=volume_chain,json=volumeChain,proto3" json:"volume_chain,omitempty"`
+	// Whether it is not active because its folder does not answer, like a share whose server is off.
+	Hangs bool `protobuf:"varint,150,opt,name=hangs,proto3" json:"hangs,omitempty"`
+	// Its LVM thin pool; unset for other types, when LVM does not answer, and from older agents.
+	ThinPool      *ThinPool `protobuf:"bytes,151,opt,name=thin_pool,json=thinPool,proto3" json:"thin_pool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -634,6 +638,111 @@ func (x *Storage) GetVolumeChain() bool {
 	return false
 }
 
+func (x *Storage) GetHangs() bool {
+	if x != nil {
+		return x.Hangs
+	}
+	return false
+}
+
+func (x *Storage) GetThinPool() *ThinPool {
+	if x != nil {
+		return x.ThinPool
+	}
+	return nil
+}
+
+// ThinPool is the state of an LVM thin pool. It can be a minute old.
+type ThinPool struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its volume group and name: pve/data.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Share of its data space in use, in percent.
+	DataPercent float64 `protobuf:"fixed64,2,opt,name=data_percent,json=dataPercent,proto3" json:"data_percent,omitempty"`
+	// Share of its metadata in use, in percent.
+	MetadataPercent float64 `protobuf:"fixed64,3,opt,name=metadata_percent,json=metadataPercent,proto3" json:"metadata_percent,omitempty"`
+	// The size of its metadata in bytes.
+	MetadataBytes int64 `protobuf:"varint,4,opt,name=metadata_bytes,json=metadataBytes,proto3" json:"metadata_bytes,omitempty"`
+	// LVM's thin_pool_autoextend_threshold, in percent. Above it, LVM creates no volume.
+	ThresholdPercent float64 `protobuf:"fixed64,5,opt,name=threshold_percent,json=thresholdPercent,proto3" json:"threshold_percent,omitempty"`
+	// Whether the kernel has made its metadata read-only, or the pool has failed.
+	ReadOnly      bool `protobuf:"varint,6,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ThinPool) Reset() {
+	*x = ThinPool{}
+	mi := &file_homelab_v1_host_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ThinPool) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ThinPool) ProtoMessage() {}
+
+func (x *ThinPool) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_host_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ThinPool.ProtoReflect.Descriptor instead.
+func (*ThinPool) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ThinPool) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ThinPool) GetDataPercent() float64 {
+	if x != nil {
+		return x.DataPercent
+	}
+	return 0
+}
+
+func (x *ThinPool) GetMetadataPercent() float64 {
+	if x != nil {
+		return x.MetadataPercent
+	}
+	return 0
+}
+
+func (x *ThinPool) GetMetadataBytes() int64 {
+	if x != nil {
+		return x.MetadataBytes
+	}
+	return 0
+}
+
+func (x *ThinPool) GetThresholdPercent() float64 {
+	if x != nil {
+		return x.ThresholdPercent
+	}
+	return 0
+}
+
+func (x *ThinPool) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
+}
+
 // ClusterVmid is a VMID that is in use in the PVE cluster, from .vmlist.
 type ClusterVmid struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -657,7 +766,7 @@ type ClusterVmid struct {
 
 func (x *ClusterVmid) Reset() {
 	*x = ClusterVmid{}
-	mi := &file_homelab_v1_host_proto_msgTypes[3]
+	mi := &file_homelab_v1_host_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -669,7 +778,7 @@ func (x *ClusterVmid) String() string {
 func (*ClusterVmid) ProtoMessage() {}
 
 func (x *ClusterVmid) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[3]
+	mi := &file_homelab_v1_host_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -682,7 +791,7 @@ func (x *ClusterVmid) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVmid.ProtoReflect.Descriptor instead.
 func (*ClusterVmid) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{3}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ClusterVmid) GetVmid() int32 {
@@ -749,7 +858,7 @@ type PveNode struct {
 
 func (x *PveNode) Reset() {
 	*x = PveNode{}
-	mi := &file_homelab_v1_host_proto_msgTypes[4]
+	mi := &file_homelab_v1_host_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -761,7 +870,7 @@ func (x *PveNode) String() string {
 func (*PveNode) ProtoMessage() {}
 
 func (x *PveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[4]
+	mi := &file_homelab_v1_host_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -774,7 +883,7 @@ func (x *PveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PveNode.ProtoReflect.Descriptor instead.
 func (*PveNode) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{4}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PveNode) GetName() string {
@@ -826,7 +935,7 @@ type Intent struct {
 
 func (x *Intent) Reset() {
 	*x = Intent{}
-	mi := &file_homelab_v1_host_proto_msgTypes[5]
+	mi := &file_homelab_v1_host_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -838,7 +947,7 @@ func (x *Intent) String() string {
 func (*Intent) ProtoMessage() {}
 
 func (x *Intent) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[5]
+	mi := &file_homelab_v1_host_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -851,7 +960,7 @@ func (x *Intent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intent.ProtoReflect.Descriptor instead.
 func (*Intent) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{5}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Intent) GetIdentity() *Identity {
@@ -936,7 +1045,7 @@ type StepInFlight struct {
 
 func (x *StepInFlight) Reset() {
 	*x = StepInFlight{}
-	mi := &file_homelab_v1_host_proto_msgTypes[6]
+	mi := &file_homelab_v1_host_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1057,7 @@ func (x *StepInFlight) String() string {
 func (*StepInFlight) ProtoMessage() {}
 
 func (x *StepInFlight) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[6]
+	mi := &file_homelab_v1_host_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1070,7 @@ func (x *StepInFlight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepInFlight.ProtoReflect.Descriptor instead.
 func (*StepInFlight) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{6}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StepInFlight) GetStep() string {
@@ -1034,7 +1143,7 @@ type ImageCopy struct {
 
 func (x *ImageCopy) Reset() {
 	*x = ImageCopy{}
-	mi := &file_homelab_v1_host_proto_msgTypes[7]
+	mi := &file_homelab_v1_host_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1046,7 +1155,7 @@ func (x *ImageCopy) String() string {
 func (*ImageCopy) ProtoMessage() {}
 
 func (x *ImageCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[7]
+	mi := &file_homelab_v1_host_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1059,7 +1168,7 @@ func (x *ImageCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImageCopy.ProtoReflect.Descriptor instead.
 func (*ImageCopy) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{7}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ImageCopy) GetName() string {
@@ -1178,7 +1287,7 @@ type ImagePart struct {
 
 func (x *ImagePart) Reset() {
 	*x = ImagePart{}
-	mi := &file_homelab_v1_host_proto_msgTypes[8]
+	mi := &file_homelab_v1_host_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1190,7 +1299,7 @@ func (x *ImagePart) String() string {
 func (*ImagePart) ProtoMessage() {}
 
 func (x *ImagePart) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[8]
+	mi := &file_homelab_v1_host_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1203,7 +1312,7 @@ func (x *ImagePart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePart.ProtoReflect.Descriptor instead.
 func (*ImagePart) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{8}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ImagePart) GetName() string {
@@ -1277,7 +1386,7 @@ type Processor struct {
 
 func (x *Processor) Reset() {
 	*x = Processor{}
-	mi := &file_homelab_v1_host_proto_msgTypes[9]
+	mi := &file_homelab_v1_host_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1289,7 +1398,7 @@ func (x *Processor) String() string {
 func (*Processor) ProtoMessage() {}
 
 func (x *Processor) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[9]
+	mi := &file_homelab_v1_host_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1302,7 +1411,7 @@ func (x *Processor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Processor.ProtoReflect.Descriptor instead.
 func (*Processor) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{9}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Processor) GetModel() string {
@@ -1343,7 +1452,7 @@ type MemoryUse struct {
 
 func (x *MemoryUse) Reset() {
 	*x = MemoryUse{}
-	mi := &file_homelab_v1_host_proto_msgTypes[10]
+	mi := &file_homelab_v1_host_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1355,7 +1464,7 @@ func (x *MemoryUse) String() string {
 func (*MemoryUse) ProtoMessage() {}
 
 func (x *MemoryUse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[10]
+	mi := &file_homelab_v1_host_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1368,7 +1477,7 @@ func (x *MemoryUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryUse.ProtoReflect.Descriptor instead.
 func (*MemoryUse) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{10}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MemoryUse) GetAvailableBytes() int64 {
@@ -1520,14 +1629,18 @@ type Observation struct {
 	// Whether the agent reports Bridge.networks and dns_servers, and knows ProbeAddresses. False from older agents.
 	ReportsNetworks bool `protobuf:"varint,133,opt,name=reports_networks,json=reportsNetworks,proto3" json:"reports_networks,omitempty"`
 	// Whether the agent knows ACTION_MOUNT, and reports GuestLook.mounts.
-	MountsDisks   bool `protobuf:"varint,140,opt,name=mounts_disks,json=mountsDisks,proto3" json:"mounts_disks,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MountsDisks bool `protobuf:"varint,140,opt,name=mounts_disks,json=mountsDisks,proto3" json:"mounts_disks,omitempty"`
+	// Whether the agent knows Step.trial_storages.
+	TriesStorages bool `protobuf:"varint,150,opt,name=tries_storages,json=triesStorages,proto3" json:"tries_storages,omitempty"`
+	// Whether the agent knows Step.ejects_cloud_init, and gives a VM that has arrived a new cloud-init drive.
+	ReplacesCloudInit bool `protobuf:"varint,151,opt,name=replaces_cloud_init,json=replacesCloudInit,proto3" json:"replaces_cloud_init,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Observation) Reset() {
 	*x = Observation{}
-	mi := &file_homelab_v1_host_proto_msgTypes[11]
+	mi := &file_homelab_v1_host_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1652,7 @@ func (x *Observation) String() string {
 func (*Observation) ProtoMessage() {}
 
 func (x *Observation) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[11]
+	mi := &file_homelab_v1_host_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1665,7 @@ func (x *Observation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Observation.ProtoReflect.Descriptor instead.
 func (*Observation) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{11}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Observation) GetHost() string {
@@ -1961,6 +2074,20 @@ func (x *Observation) GetMountsDisks() bool {
 	return false
 }
 
+func (x *Observation) GetTriesStorages() bool {
+	if x != nil {
+		return x.TriesStorages
+	}
+	return false
+}
+
+func (x *Observation) GetReplacesCloudInit() bool {
+	if x != nil {
+		return x.ReplacesCloudInit
+	}
+	return false
+}
+
 // K3sCache lists the files of k3s releases on a host. The storage of each file is the version of its release.
 type K3SCache struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1976,7 +2103,7 @@ type K3SCache struct {
 
 func (x *K3SCache) Reset() {
 	*x = K3SCache{}
-	mi := &file_homelab_v1_host_proto_msgTypes[12]
+	mi := &file_homelab_v1_host_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2115,7 @@ func (x *K3SCache) String() string {
 func (*K3SCache) ProtoMessage() {}
 
 func (x *K3SCache) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[12]
+	mi := &file_homelab_v1_host_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2128,7 @@ func (x *K3SCache) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use K3SCache.ProtoReflect.Descriptor instead.
 func (*K3SCache) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{12}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *K3SCache) GetArch() string {
@@ -2041,7 +2168,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_homelab_v1_host_proto_msgTypes[13]
+	mi := &file_homelab_v1_host_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2053,7 +2180,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[13]
+	mi := &file_homelab_v1_host_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2066,7 +2193,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{13}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Fence) GetFleet() string {
@@ -2128,7 +2255,7 @@ type HostStatus struct {
 
 func (x *HostStatus) Reset() {
 	*x = HostStatus{}
-	mi := &file_homelab_v1_host_proto_msgTypes[14]
+	mi := &file_homelab_v1_host_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2140,7 +2267,7 @@ func (x *HostStatus) String() string {
 func (*HostStatus) ProtoMessage() {}
 
 func (x *HostStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[14]
+	mi := &file_homelab_v1_host_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2153,7 +2280,7 @@ func (x *HostStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStatus.ProtoReflect.Descriptor instead.
 func (*HostStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{14}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HostStatus) GetName() string {
@@ -2273,7 +2400,7 @@ type HostDrain struct {
 
 func (x *HostDrain) Reset() {
 	*x = HostDrain{}
-	mi := &file_homelab_v1_host_proto_msgTypes[15]
+	mi := &file_homelab_v1_host_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2412,7 @@ func (x *HostDrain) String() string {
 func (*HostDrain) ProtoMessage() {}
 
 func (x *HostDrain) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[15]
+	mi := &file_homelab_v1_host_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2425,7 @@ func (x *HostDrain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostDrain.ProtoReflect.Descriptor instead.
 func (*HostDrain) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{15}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HostDrain) GetHost() string {
@@ -2360,7 +2487,7 @@ type Orphan struct {
 
 func (x *Orphan) Reset() {
 	*x = Orphan{}
-	mi := &file_homelab_v1_host_proto_msgTypes[16]
+	mi := &file_homelab_v1_host_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2499,7 @@ func (x *Orphan) String() string {
 func (*Orphan) ProtoMessage() {}
 
 func (x *Orphan) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[16]
+	mi := &file_homelab_v1_host_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2512,7 @@ func (x *Orphan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orphan.ProtoReflect.Descriptor instead.
 func (*Orphan) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{16}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Orphan) GetHost() string {
@@ -2457,7 +2584,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\vHostNetwork\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x18\n" +
 	"\agateway\x18\x02 \x01(\tR\agateway\x12\x12\n" +
-	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\xc0\x05\n" +
+	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\x8b\x06\n" +
 	"\aStorage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x18\n" +
@@ -2481,10 +2608,19 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x12hook_scripts_known\x18\f \x01(\v2\x10.homelab.v1.FactR\x10hookScriptsKnown\x12<\n" +
 	"\fprovisioning\x18\r \x01(\x0e2\x18.homelab.v1.ProvisioningR\fprovisioning\x12\x1a\n" +
 	"\bsnippets\x18d \x03(\tR\bsnippets\x12!\n" +
-	"\fvolume_chain\x18e \x01(\bR\vvolumeChain\x1a:\n" +
+	"\fvolume_chain\x18e \x01(\bR\vvolumeChain\x12\x15\n" +
+	"\x05hangs\x18\x96\x01 \x01(\bR\x05hangs\x122\n" +
+	"\tthin_pool\x18\x97\x01 \x01(\v2\x14.homelab.v1.ThinPoolR\bthinPool\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x01\n" +
+	"\bThinPool\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
+	"\fdata_percent\x18\x02 \x01(\x01R\vdataPercent\x12)\n" +
+	"\x10metadata_percent\x18\x03 \x01(\x01R\x0fmetadataPercent\x12%\n" +
+	"\x0emetadata_bytes\x18\x04 \x01(\x03R\rmetadataBytes\x12+\n" +
+	"\x11threshold_percent\x18\x05 \x01(\x01R\x10thresholdPercent\x12\x1b\n" +
+	"\tread_only\x18\x06 \x01(\bR\breadOnly\"\xa4\x01\n" +
 	"\vClusterVmid\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -2549,7 +2685,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
 	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
-	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\x9a\x13\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xf3\x13\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2620,7 +2756,9 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\vdns_servers\x18\x84\x01 \x03(\tR\n" +
 	"dnsServers\x12*\n" +
 	"\x10reports_networks\x18\x85\x01 \x01(\bR\x0freportsNetworks\x12\"\n" +
-	"\fmounts_disks\x18\x8c\x01 \x01(\bR\vmountsDisks\"x\n" +
+	"\fmounts_disks\x18\x8c\x01 \x01(\bR\vmountsDisks\x12&\n" +
+	"\x0etries_storages\x18\x96\x01 \x01(\bR\rtriesStorages\x12/\n" +
+	"\x13replaces_cloud_init\x18\x97\x01 \x01(\bR\x11replacesCloudInit\"x\n" +
 	"\bK3sCache\x12\x12\n" +
 	"\x04arch\x18\x01 \x01(\tR\x04arch\x12+\n" +
 	"\x05files\x18\x02 \x03(\v2\x15.homelab.v1.ImageCopyR\x05files\x12+\n" +
@@ -2703,7 +2841,7 @@ func file_homelab_v1_host_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_homelab_v1_host_proto_goTypes = []any{
 	(BridgeKind)(0),               // 0: homelab.v1.BridgeKind
 	(Provisioning)(0),             // 1: homelab.v1.Provisioning
@@ -2712,90 +2850,92 @@ var file_homelab_v1_host_proto_goTypes = []any{
 	(*Bridge)(nil),                // 4: homelab.v1.Bridge
 	(*HostNetwork)(nil),           // 5: homelab.v1.HostNetwork
 	(*Storage)(nil),               // 6: homelab.v1.Storage
-	(*ClusterVmid)(nil),           // 7: homelab.v1.ClusterVmid
-	(*PveNode)(nil),               // 8: homelab.v1.PveNode
-	(*Intent)(nil),                // 9: homelab.v1.Intent
-	(*StepInFlight)(nil),          // 10: homelab.v1.StepInFlight
-	(*ImageCopy)(nil),             // 11: homelab.v1.ImageCopy
-	(*ImagePart)(nil),             // 12: homelab.v1.ImagePart
-	(*Processor)(nil),             // 13: homelab.v1.Processor
-	(*MemoryUse)(nil),             // 14: homelab.v1.MemoryUse
-	(*Observation)(nil),           // 15: homelab.v1.Observation
-	(*K3SCache)(nil),              // 16: homelab.v1.K3sCache
-	(*Fence)(nil),                 // 17: homelab.v1.Fence
-	(*HostStatus)(nil),            // 18: homelab.v1.HostStatus
-	(*HostDrain)(nil),             // 19: homelab.v1.HostDrain
-	(*Orphan)(nil),                // 20: homelab.v1.Orphan
-	nil,                           // 21: homelab.v1.Storage.FoldersEntry
-	nil,                           // 22: homelab.v1.HostStatus.StorageGrowthEntry
-	(*Fact)(nil),                  // 23: homelab.v1.Fact
-	(*Identity)(nil),              // 24: homelab.v1.Identity
-	(*timestamppb.Timestamp)(nil), // 25: google.protobuf.Timestamp
-	(Verification)(0),             // 26: homelab.v1.Verification
-	(ImageType)(0),                // 27: homelab.v1.ImageType
-	(*VirtualMachine)(nil),        // 28: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 29: homelab.v1.GuestLook
+	(*ThinPool)(nil),              // 7: homelab.v1.ThinPool
+	(*ClusterVmid)(nil),           // 8: homelab.v1.ClusterVmid
+	(*PveNode)(nil),               // 9: homelab.v1.PveNode
+	(*Intent)(nil),                // 10: homelab.v1.Intent
+	(*StepInFlight)(nil),          // 11: homelab.v1.StepInFlight
+	(*ImageCopy)(nil),             // 12: homelab.v1.ImageCopy
+	(*ImagePart)(nil),             // 13: homelab.v1.ImagePart
+	(*Processor)(nil),             // 14: homelab.v1.Processor
+	(*MemoryUse)(nil),             // 15: homelab.v1.MemoryUse
+	(*Observation)(nil),           // 16: homelab.v1.Observation
+	(*K3SCache)(nil),              // 17: homelab.v1.K3sCache
+	(*Fence)(nil),                 // 18: homelab.v1.Fence
+	(*HostStatus)(nil),            // 19: homelab.v1.HostStatus
+	(*HostDrain)(nil),             // 20: homelab.v1.HostDrain
+	(*Orphan)(nil),                // 21: homelab.v1.Orphan
+	nil,                           // 22: homelab.v1.Storage.FoldersEntry
+	nil,                           // 23: homelab.v1.HostStatus.StorageGrowthEntry
+	(*Fact)(nil),                  // 24: homelab.v1.Fact
+	(*Identity)(nil),              // 25: homelab.v1.Identity
+	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(Verification)(0),             // 27: homelab.v1.Verification
+	(ImageType)(0),                // 28: homelab.v1.ImageType
+	(*VirtualMachine)(nil),        // 29: homelab.v1.VirtualMachine
+	(*GuestLook)(nil),             // 30: homelab.v1.GuestLook
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
-	23, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
-	23, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
-	23, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
+	24, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
+	24, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
+	24, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
 	0,  // 3: homelab.v1.Bridge.kind:type_name -> homelab.v1.BridgeKind
-	23, // 4: homelab.v1.Bridge.routed:type_name -> homelab.v1.Fact
+	24, // 4: homelab.v1.Bridge.routed:type_name -> homelab.v1.Fact
 	5,  // 5: homelab.v1.Bridge.networks:type_name -> homelab.v1.HostNetwork
-	23, // 6: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
-	23, // 7: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
+	24, // 6: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
+	24, // 7: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
 	2,  // 8: homelab.v1.Storage.assignment:type_name -> homelab.v1.Assignment
-	21, // 9: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
-	23, // 10: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
+	22, // 9: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
+	24, // 10: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
 	1,  // 11: homelab.v1.Storage.provisioning:type_name -> homelab.v1.Provisioning
-	24, // 12: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
-	23, // 13: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
-	25, // 14: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
-	24, // 15: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
-	25, // 16: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
-	26, // 17: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
-	27, // 18: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
-	27, // 19: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
-	25, // 20: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
-	23, // 21: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
-	23, // 22: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
-	8,  // 23: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
-	23, // 24: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
-	4,  // 25: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
-	23, // 26: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
-	6,  // 27: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
-	23, // 28: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
-	28, // 29: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
-	23, // 30: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
-	7,  // 31: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	23, // 32: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
-	14, // 33: homelab.v1.Observation.memory_use:type_name -> homelab.v1.MemoryUse
-	9,  // 34: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
-	10, // 35: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
-	11, // 36: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
-	29, // 37: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
-	23, // 38: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
-	17, // 39: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
-	12, // 40: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
-	23, // 41: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
-	13, // 42: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
-	16, // 43: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
-	11, // 44: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
-	12, // 45: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
-	3,  // 46: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	25, // 47: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
-	15, // 48: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	25, // 49: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
-	19, // 50: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	22, // 51: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	25, // 52: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	23, // 53: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	7,  // 12: homelab.v1.Storage.thin_pool:type_name -> homelab.v1.ThinPool
+	25, // 13: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
+	24, // 14: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
+	26, // 15: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
+	25, // 16: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
+	26, // 17: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
+	27, // 18: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
+	28, // 19: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
+	28, // 20: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
+	26, // 21: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
+	24, // 22: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
+	24, // 23: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
+	9,  // 24: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
+	24, // 25: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
+	4,  // 26: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
+	24, // 27: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
+	6,  // 28: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
+	24, // 29: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
+	29, // 30: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
+	24, // 31: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
+	8,  // 32: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	24, // 33: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
+	15, // 34: homelab.v1.Observation.memory_use:type_name -> homelab.v1.MemoryUse
+	10, // 35: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
+	11, // 36: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
+	12, // 37: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
+	30, // 38: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
+	24, // 39: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
+	18, // 40: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
+	13, // 41: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
+	24, // 42: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
+	14, // 43: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
+	17, // 44: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
+	12, // 45: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
+	13, // 46: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
+	3,  // 47: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
+	26, // 48: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	16, // 49: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
+	26, // 50: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	20, // 51: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
+	23, // 52: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
+	26, // 53: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	24, // 54: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }
@@ -2811,7 +2951,7 @@ func file_homelab_v1_host_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_host_proto_rawDesc), len(file_homelab_v1_host_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -638,7 +638,12 @@ type Step struct {
 	// See swept_snippets.
 	SweptKeys []string `protobuf:"bytes,104,rep,name=swept_keys,json=sweptKeys,proto3" json:"swept_keys,omitempty"`
 	// Whether the VM is ours already, and only the access to it or its record is repaired; for adopt.
-	TakesBack     bool `protobuf:"varint,105,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
+	TakesBack bool `protobuf:"varint,105,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
+	// Whether the VM moves without its cloud-init drive, and gets a new one on the target; for migrate.
+	EjectsCloudInit bool `protobuf:"varint,150,opt,name=ejects_cloud_init,json=ejectsCloudInit,proto3" json:"ejects_cloud_init,omitempty"`
+	// For a save on the host where a guest will be recreated: the storages that must create a volume. Nothing is saved
+	// there. Such a step is in no plan.
+	TrialStorages []string `protobuf:"bytes,151,rep,name=trial_storages,json=trialStorages,proto3" json:"trial_storages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -965,6 +970,20 @@ func (x *Step) GetTakesBack() bool {
 		return x.TakesBack
 	}
 	return false
+}
+
+func (x *Step) GetEjectsCloudInit() bool {
+	if x != nil {
+		return x.EjectsCloudInit
+	}
+	return false
+}
+
+func (x *Step) GetTrialStorages() []string {
+	if x != nil {
+		return x.TrialStorages
+	}
+	return nil
 }
 
 // Note says what the plan leaves unchanged, and why.
@@ -1423,8 +1442,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\astorage\x18\x05 \x01(\tR\astorage\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
-	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xcf\n" +
-	"\n" +
+	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xa4\v\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -1476,7 +1494,9 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\n" +
 	"swept_keys\x18h \x03(\tR\tsweptKeys\x12\x1d\n" +
 	"\n" +
-	"takes_back\x18i \x01(\bR\ttakesBack\x1a;\n" +
+	"takes_back\x18i \x01(\bR\ttakesBack\x12+\n" +
+	"\x11ejects_cloud_init\x18\x96\x01 \x01(\bR\x0fejectsCloudInit\x12&\n" +
+	"\x0etrial_storages\x18\x97\x01 \x03(\tR\rtrialStorages\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x01\n" +

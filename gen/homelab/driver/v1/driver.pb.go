@@ -90,8 +90,10 @@ type ObserveResponse struct {
 	LeftoverVmids []int32 `protobuf:"varint,5,rep,packed,name=leftover_vmids,json=leftoverVmids,proto3" json:"leftover_vmids,omitempty"`
 	// Configured memory of all VMs and containers that run or that start with the host, in bytes.
 	GuestsMemoryBytes int64 `protobuf:"varint,6,opt,name=guests_memory_bytes,json=guestsMemoryBytes,proto3" json:"guests_memory_bytes,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The thin pools, by storage.
+	ThinPools     map[string]*v1.ThinPool `protobuf:"bytes,150,rep,name=thin_pools,json=thinPools,proto3" json:"thin_pools,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ObserveResponse) Reset() {
@@ -178,6 +180,13 @@ func (x *ObserveResponse) GetGuestsMemoryBytes() int64 {
 		return x.GuestsMemoryBytes
 	}
 	return 0
+}
+
+func (x *ObserveResponse) GetThinPools() map[string]*v1.ThinPool {
+	if x != nil {
+		return x.ThinPools
+	}
+	return nil
 }
 
 // InspectRequest names a VM.
@@ -2827,13 +2836,306 @@ func (*MigrateResponse_Event) isMigrateResponse_Part() {}
 
 func (*MigrateResponse_Vm) isMigrateResponse_Part() {}
 
+// TryStoragesRequest asks whether storages create volumes.
+type TryStoragesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The VM that needs them. It need not be on this host.
+	Identity *v1.Identity `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	// The storages.
+	Storages      []string `protobuf:"bytes,2,rep,name=storages,proto3" json:"storages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TryStoragesRequest) Reset() {
+	*x = TryStoragesRequest{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TryStoragesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TryStoragesRequest) ProtoMessage() {}
+
+func (x *TryStoragesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TryStoragesRequest.ProtoReflect.Descriptor instead.
+func (*TryStoragesRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *TryStoragesRequest) GetIdentity() *v1.Identity {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
+}
+
+func (x *TryStoragesRequest) GetStorages() []string {
+	if x != nil {
+		return x.Storages
+	}
+	return nil
+}
+
+// TryStoragesResponse is an event or, at the end, the VM.
+type TryStoragesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Exactly one of them is set.
+	//
+	// Types that are valid to be assigned to Part:
+	//
+	//	*TryStoragesResponse_Event
+	//	*TryStoragesResponse_Vm
+	Part          isTryStoragesResponse_Part `protobuf_oneof:"part"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TryStoragesResponse) Reset() {
+	*x = TryStoragesResponse{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TryStoragesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TryStoragesResponse) ProtoMessage() {}
+
+func (x *TryStoragesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TryStoragesResponse.ProtoReflect.Descriptor instead.
+func (*TryStoragesResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *TryStoragesResponse) GetPart() isTryStoragesResponse_Part {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *TryStoragesResponse) GetEvent() *v1.Event {
+	if x != nil {
+		if x, ok := x.Part.(*TryStoragesResponse_Event); ok {
+			return x.Event
+		}
+	}
+	return nil
+}
+
+func (x *TryStoragesResponse) GetVm() *v1.VirtualMachine {
+	if x != nil {
+		if x, ok := x.Part.(*TryStoragesResponse_Vm); ok {
+			return x.Vm
+		}
+	}
+	return nil
+}
+
+type isTryStoragesResponse_Part interface {
+	isTryStoragesResponse_Part()
+}
+
+type TryStoragesResponse_Event struct {
+	// An event of the call.
+	Event *v1.Event `protobuf:"bytes,1,opt,name=event,proto3,oneof"`
+}
+
+type TryStoragesResponse_Vm struct {
+	// The VM after the call. It is the last message.
+	Vm *v1.VirtualMachine `protobuf:"bytes,2,opt,name=vm,proto3,oneof"`
+}
+
+func (*TryStoragesResponse_Event) isTryStoragesResponse_Part() {}
+
+func (*TryStoragesResponse_Vm) isTryStoragesResponse_Part() {}
+
+// SetCloudInitRequest asks to empty or to fill a cloud-init drive.
+type SetCloudInitRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The VM.
+	Identity *v1.Identity `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	// Whether to empty it.
+	Eject bool `protobuf:"varint,2,opt,name=eject,proto3" json:"eject,omitempty"`
+	// How long to wait for busy locks.
+	Deadline      *durationpb.Duration `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetCloudInitRequest) Reset() {
+	*x = SetCloudInitRequest{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetCloudInitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetCloudInitRequest) ProtoMessage() {}
+
+func (x *SetCloudInitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetCloudInitRequest.ProtoReflect.Descriptor instead.
+func (*SetCloudInitRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *SetCloudInitRequest) GetIdentity() *v1.Identity {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
+}
+
+func (x *SetCloudInitRequest) GetEject() bool {
+	if x != nil {
+		return x.Eject
+	}
+	return false
+}
+
+func (x *SetCloudInitRequest) GetDeadline() *durationpb.Duration {
+	if x != nil {
+		return x.Deadline
+	}
+	return nil
+}
+
+// SetCloudInitResponse is an event or, at the end, the VM.
+type SetCloudInitResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Exactly one of them is set.
+	//
+	// Types that are valid to be assigned to Part:
+	//
+	//	*SetCloudInitResponse_Event
+	//	*SetCloudInitResponse_Vm
+	Part          isSetCloudInitResponse_Part `protobuf_oneof:"part"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetCloudInitResponse) Reset() {
+	*x = SetCloudInitResponse{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetCloudInitResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetCloudInitResponse) ProtoMessage() {}
+
+func (x *SetCloudInitResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetCloudInitResponse.ProtoReflect.Descriptor instead.
+func (*SetCloudInitResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *SetCloudInitResponse) GetPart() isSetCloudInitResponse_Part {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *SetCloudInitResponse) GetEvent() *v1.Event {
+	if x != nil {
+		if x, ok := x.Part.(*SetCloudInitResponse_Event); ok {
+			return x.Event
+		}
+	}
+	return nil
+}
+
+func (x *SetCloudInitResponse) GetVm() *v1.VirtualMachine {
+	if x != nil {
+		if x, ok := x.Part.(*SetCloudInitResponse_Vm); ok {
+			return x.Vm
+		}
+	}
+	return nil
+}
+
+type isSetCloudInitResponse_Part interface {
+	isSetCloudInitResponse_Part()
+}
+
+type SetCloudInitResponse_Event struct {
+	// An event of the call.
+	Event *v1.Event `protobuf:"bytes,1,opt,name=event,proto3,oneof"`
+}
+
+type SetCloudInitResponse_Vm struct {
+	// The VM after the call. It is the last message.
+	Vm *v1.VirtualMachine `protobuf:"bytes,2,opt,name=vm,proto3,oneof"`
+}
+
+func (*SetCloudInitResponse_Event) isSetCloudInitResponse_Part() {}
+
+func (*SetCloudInitResponse_Vm) isSetCloudInitResponse_Part() {}
+
 var File_homelab_driver_v1_driver_proto protoreflect.FileDescriptor
 
 const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\n" +
 	"\x1ehomelab/driver/v1/driver.proto\x12\x11homelab.driver.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\"&\n" +
 	"\x0eObserveRequest\x12\x14\n" +
-	"\x05fresh\x18\x01 \x01(\bR\x05fresh\"\x9a\x03\n" +
+	"\x05fresh\x18\x01 \x01(\bR\x05fresh\"\xc1\x04\n" +
 	"\x0fObserveResponse\x12,\n" +
 	"\x03vms\x18\x01 \x03(\v2\x1a.homelab.v1.VirtualMachineR\x03vms\x12-\n" +
 	"\tvms_known\x18\x02 \x01(\v2\x10.homelab.v1.FactR\bvmsKnown\x12+\n" +
@@ -2842,7 +3144,12 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\rcluster_vmids\x18\x03 \x03(\v2\x17.homelab.v1.ClusterVmidR\fclusterVmids\x12@\n" +
 	"\x13cluster_vmids_known\x18\x04 \x01(\v2\x10.homelab.v1.FactR\x11clusterVmidsKnown\x12%\n" +
 	"\x0eleftover_vmids\x18\x05 \x03(\x05R\rleftoverVmids\x12.\n" +
-	"\x13guests_memory_bytes\x18\x06 \x01(\x03R\x11guestsMemoryBytes\"$\n" +
+	"\x13guests_memory_bytes\x18\x06 \x01(\x03R\x11guestsMemoryBytes\x12Q\n" +
+	"\n" +
+	"thin_pools\x18\x96\x01 \x03(\v21.homelab.driver.v1.ObserveResponse.ThinPoolsEntryR\tthinPools\x1aR\n" +
+	"\x0eThinPoolsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12*\n" +
+	"\x05value\x18\x02 \x01(\v2\x14.homelab.v1.ThinPoolR\x05value:\x028\x01\"$\n" +
 	"\x0eInspectRequest\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\"\xad\x02\n" +
 	"\x0fInspectResponse\x12*\n" +
@@ -3007,7 +3314,22 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x0fMigrateResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part2\xd6\f\n" +
+	"\x04part\"b\n" +
+	"\x12TryStoragesRequest\x120\n" +
+	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12\x1a\n" +
+	"\bstorages\x18\x02 \x03(\tR\bstorages\"v\n" +
+	"\x13TryStoragesResponse\x12)\n" +
+	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
+	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
+	"\x04part\"\x94\x01\n" +
+	"\x13SetCloudInitRequest\x120\n" +
+	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12\x14\n" +
+	"\x05eject\x18\x02 \x01(\bR\x05eject\x125\n" +
+	"\bdeadline\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\bdeadline\"w\n" +
+	"\x14SetCloudInitResponse\x12)\n" +
+	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
+	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
+	"\x04part2\x99\x0e\n" +
 	"\rDriverService\x12P\n" +
 	"\aObserve\x12!.homelab.driver.v1.ObserveRequest\x1a\".homelab.driver.v1.ObserveResponse\x12P\n" +
 	"\aInspect\x12!.homelab.driver.v1.InspectRequest\x1a\".homelab.driver.v1.InspectResponse\x12O\n" +
@@ -3027,7 +3349,9 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\fAllowContent\x12&.homelab.driver.v1.AllowContentRequest\x1a'.homelab.driver.v1.AllowContentResponse\x12S\n" +
 	"\bStorages\x12\".homelab.driver.v1.StoragesRequest\x1a#.homelab.driver.v1.StoragesResponse\x12_\n" +
 	"\fCheckDestroy\x12&.homelab.driver.v1.CheckDestroyRequest\x1a'.homelab.driver.v1.CheckDestroyResponse\x12R\n" +
-	"\aMigrate\x12!.homelab.driver.v1.MigrateRequest\x1a\".homelab.driver.v1.MigrateResponse0\x01B;Z9github.com/homeiac/homelab/gen/homelab/driver/v1;driverv1b\x06proto3"
+	"\aMigrate\x12!.homelab.driver.v1.MigrateRequest\x1a\".homelab.driver.v1.MigrateResponse0\x01\x12^\n" +
+	"\vTryStorages\x12%.homelab.driver.v1.TryStoragesRequest\x1a&.homelab.driver.v1.TryStoragesResponse0\x01\x12a\n" +
+	"\fSetCloudInit\x12&.homelab.driver.v1.SetCloudInitRequest\x1a'.homelab.driver.v1.SetCloudInitResponse0\x01B;Z9github.com/homeiac/homelab/gen/homelab/driver/v1;driverv1b\x06proto3"
 
 var (
 	file_homelab_driver_v1_driver_proto_rawDescOnce sync.Once
@@ -3041,7 +3365,7 @@ func file_homelab_driver_v1_driver_proto_rawDescGZIP() []byte {
 	return file_homelab_driver_v1_driver_proto_rawDescData
 }
 
-var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*ObserveRequest)(nil),         // 0: homelab.driver.v1.ObserveRequest
 	(*ObserveResponse)(nil),        // 1: homelab.driver.v1.ObserveResponse
@@ -3081,132 +3405,151 @@ var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*CheckDestroyResponse)(nil),   // 35: homelab.driver.v1.CheckDestroyResponse
 	(*MigrateRequest)(nil),         // 36: homelab.driver.v1.MigrateRequest
 	(*MigrateResponse)(nil),        // 37: homelab.driver.v1.MigrateResponse
-	nil,                            // 38: homelab.driver.v1.InspectResponse.UnlistedEntry
-	(*v1.VirtualMachine)(nil),      // 39: homelab.v1.VirtualMachine
-	(*v1.Fact)(nil),                // 40: homelab.v1.Fact
-	(*v1.ClusterVmid)(nil),         // 41: homelab.v1.ClusterVmid
-	(*v1.Volume)(nil),              // 42: homelab.v1.Volume
-	(*v1.Identity)(nil),            // 43: homelab.v1.Identity
-	(*v1.Hardware)(nil),            // 44: homelab.v1.Hardware
-	(*durationpb.Duration)(nil),    // 45: google.protobuf.Duration
-	(*v1.Event)(nil),               // 46: homelab.v1.Event
-	(*v1.Loss)(nil),                // 47: homelab.v1.Loss
-	(*v1.Orphan)(nil),              // 48: homelab.v1.Orphan
-	(*v1.Storage)(nil),             // 49: homelab.v1.Storage
-	(*v1.Destination)(nil),         // 50: homelab.v1.Destination
+	(*TryStoragesRequest)(nil),     // 38: homelab.driver.v1.TryStoragesRequest
+	(*TryStoragesResponse)(nil),    // 39: homelab.driver.v1.TryStoragesResponse
+	(*SetCloudInitRequest)(nil),    // 40: homelab.driver.v1.SetCloudInitRequest
+	(*SetCloudInitResponse)(nil),   // 41: homelab.driver.v1.SetCloudInitResponse
+	nil,                            // 42: homelab.driver.v1.ObserveResponse.ThinPoolsEntry
+	nil,                            // 43: homelab.driver.v1.InspectResponse.UnlistedEntry
+	(*v1.VirtualMachine)(nil),      // 44: homelab.v1.VirtualMachine
+	(*v1.Fact)(nil),                // 45: homelab.v1.Fact
+	(*v1.ClusterVmid)(nil),         // 46: homelab.v1.ClusterVmid
+	(*v1.Volume)(nil),              // 47: homelab.v1.Volume
+	(*v1.Identity)(nil),            // 48: homelab.v1.Identity
+	(*v1.Hardware)(nil),            // 49: homelab.v1.Hardware
+	(*durationpb.Duration)(nil),    // 50: google.protobuf.Duration
+	(*v1.Event)(nil),               // 51: homelab.v1.Event
+	(*v1.Loss)(nil),                // 52: homelab.v1.Loss
+	(*v1.Orphan)(nil),              // 53: homelab.v1.Orphan
+	(*v1.Storage)(nil),             // 54: homelab.v1.Storage
+	(*v1.Destination)(nil),         // 55: homelab.v1.Destination
+	(*v1.ThinPool)(nil),            // 56: homelab.v1.ThinPool
 }
 var file_homelab_driver_v1_driver_proto_depIdxs = []int32{
-	39, // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
-	40, // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
-	41, // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	40, // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
-	39, // 4: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
-	42, // 5: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
-	40, // 6: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
-	38, // 7: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
-	43, // 8: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
-	44, // 9: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
-	45, // 10: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
-	43, // 11: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
-	46, // 12: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
-	39, // 13: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	43, // 14: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
-	44, // 15: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
-	45, // 16: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
-	46, // 17: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
-	39, // 18: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	43, // 19: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
-	45, // 20: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
-	46, // 21: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
-	39, // 22: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
-	43, // 23: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
-	45, // 24: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
-	46, // 25: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
-	39, // 26: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
-	43, // 27: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
-	45, // 28: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
-	43, // 29: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
-	47, // 30: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
-	46, // 31: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
-	39, // 32: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
-	43, // 33: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
-	45, // 34: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
-	43, // 35: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
-	45, // 36: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
-	46, // 37: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
-	39, // 38: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
-	43, // 39: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
-	45, // 40: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
-	46, // 41: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
-	39, // 42: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
-	43, // 43: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
-	45, // 44: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
-	46, // 45: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
-	39, // 46: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
-	43, // 47: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
-	43, // 48: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
-	45, // 49: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
-	46, // 50: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
-	39, // 51: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
-	48, // 52: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	40, // 53: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	43, // 54: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
-	43, // 55: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
-	45, // 56: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
-	46, // 57: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
-	39, // 58: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	46, // 59: homelab.driver.v1.AllowContentResponse.events:type_name -> homelab.v1.Event
-	49, // 60: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
-	43, // 61: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
-	43, // 62: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
-	43, // 63: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
-	50, // 64: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
-	45, // 65: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
-	46, // 66: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
-	39, // 67: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	0,  // 68: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
-	2,  // 69: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
-	4,  // 70: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
-	6,  // 71: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
-	8,  // 72: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
-	10, // 73: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
-	12, // 74: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
-	14, // 75: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
-	16, // 76: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
-	18, // 77: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
-	20, // 78: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
-	22, // 79: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
-	24, // 80: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
-	26, // 81: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
-	28, // 82: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
-	30, // 83: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
-	32, // 84: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
-	34, // 85: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
-	36, // 86: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
-	1,  // 87: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
-	3,  // 88: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
-	5,  // 89: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
-	7,  // 90: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
-	9,  // 91: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
-	11, // 92: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
-	13, // 93: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
-	15, // 94: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
-	17, // 95: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
-	19, // 96: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
-	21, // 97: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
-	23, // 98: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
-	25, // 99: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
-	27, // 100: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
-	29, // 101: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
-	31, // 102: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
-	33, // 103: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
-	35, // 104: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
-	37, // 105: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
-	87, // [87:106] is the sub-list for method output_type
-	68, // [68:87] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	44, // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
+	45, // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
+	46, // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	45, // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
+	42, // 4: homelab.driver.v1.ObserveResponse.thin_pools:type_name -> homelab.driver.v1.ObserveResponse.ThinPoolsEntry
+	44, // 5: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
+	47, // 6: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
+	45, // 7: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
+	43, // 8: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
+	48, // 9: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
+	49, // 10: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
+	50, // 11: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
+	48, // 12: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
+	51, // 13: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
+	44, // 14: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	48, // 15: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
+	49, // 16: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
+	50, // 17: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
+	51, // 18: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
+	44, // 19: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	48, // 20: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
+	50, // 21: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
+	51, // 22: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
+	44, // 23: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
+	48, // 24: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
+	50, // 25: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
+	51, // 26: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
+	44, // 27: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
+	48, // 28: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
+	50, // 29: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
+	48, // 30: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
+	52, // 31: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
+	51, // 32: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
+	44, // 33: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
+	48, // 34: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
+	50, // 35: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
+	48, // 36: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
+	50, // 37: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
+	51, // 38: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
+	44, // 39: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
+	48, // 40: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
+	50, // 41: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
+	51, // 42: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
+	44, // 43: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
+	48, // 44: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
+	50, // 45: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
+	51, // 46: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
+	44, // 47: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
+	48, // 48: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
+	48, // 49: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
+	50, // 50: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
+	51, // 51: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
+	44, // 52: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
+	53, // 53: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	45, // 54: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	48, // 55: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
+	48, // 56: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
+	50, // 57: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
+	51, // 58: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
+	44, // 59: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	51, // 60: homelab.driver.v1.AllowContentResponse.events:type_name -> homelab.v1.Event
+	54, // 61: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
+	48, // 62: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
+	48, // 63: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
+	48, // 64: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
+	55, // 65: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
+	50, // 66: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
+	51, // 67: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
+	44, // 68: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	48, // 69: homelab.driver.v1.TryStoragesRequest.identity:type_name -> homelab.v1.Identity
+	51, // 70: homelab.driver.v1.TryStoragesResponse.event:type_name -> homelab.v1.Event
+	44, // 71: homelab.driver.v1.TryStoragesResponse.vm:type_name -> homelab.v1.VirtualMachine
+	48, // 72: homelab.driver.v1.SetCloudInitRequest.identity:type_name -> homelab.v1.Identity
+	50, // 73: homelab.driver.v1.SetCloudInitRequest.deadline:type_name -> google.protobuf.Duration
+	51, // 74: homelab.driver.v1.SetCloudInitResponse.event:type_name -> homelab.v1.Event
+	44, // 75: homelab.driver.v1.SetCloudInitResponse.vm:type_name -> homelab.v1.VirtualMachine
+	56, // 76: homelab.driver.v1.ObserveResponse.ThinPoolsEntry.value:type_name -> homelab.v1.ThinPool
+	0,  // 77: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
+	2,  // 78: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
+	4,  // 79: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
+	6,  // 80: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
+	8,  // 81: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
+	10, // 82: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
+	12, // 83: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
+	14, // 84: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
+	16, // 85: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
+	18, // 86: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
+	20, // 87: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
+	22, // 88: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
+	24, // 89: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
+	26, // 90: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
+	28, // 91: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
+	30, // 92: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
+	32, // 93: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
+	34, // 94: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
+	36, // 95: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
+	38, // 96: homelab.driver.v1.DriverService.TryStorages:input_type -> homelab.driver.v1.TryStoragesRequest
+	40, // 97: homelab.driver.v1.DriverService.SetCloudInit:input_type -> homelab.driver.v1.SetCloudInitRequest
+	1,  // 98: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
+	3,  // 99: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
+	5,  // 100: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
+	7,  // 101: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
+	9,  // 102: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
+	11, // 103: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
+	13, // 104: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
+	15, // 105: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
+	17, // 106: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
+	19, // 107: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
+	21, // 108: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
+	23, // 109: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
+	25, // 110: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
+	27, // 111: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
+	29, // 112: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
+	31, // 113: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
+	33, // 114: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
+	35, // 115: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
+	37, // 116: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
+	39, // 117: homelab.driver.v1.DriverService.TryStorages:output_type -> homelab.driver.v1.TryStoragesResponse
+	41, // 118: homelab.driver.v1.DriverService.SetCloudInit:output_type -> homelab.driver.v1.SetCloudInitResponse
+	98, // [98:119] is the sub-list for method output_type
+	77, // [77:98] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_homelab_driver_v1_driver_proto_init() }
@@ -3258,13 +3601,21 @@ func file_homelab_driver_v1_driver_proto_init() {
 		(*MigrateResponse_Event)(nil),
 		(*MigrateResponse_Vm)(nil),
 	}
+	file_homelab_driver_v1_driver_proto_msgTypes[39].OneofWrappers = []any{
+		(*TryStoragesResponse_Event)(nil),
+		(*TryStoragesResponse_Vm)(nil),
+	}
+	file_homelab_driver_v1_driver_proto_msgTypes[41].OneofWrappers = []any{
+		(*SetCloudInitResponse_Event)(nil),
+		(*SetCloudInitResponse_Vm)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_driver_v1_driver_proto_rawDesc), len(file_homelab_driver_v1_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   39,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -40,6 +40,8 @@ const (
 	DriverService_Storages_FullMethodName       = "/homelab.driver.v1.DriverService/Storages"
 	DriverService_CheckDestroy_FullMethodName   = "/homelab.driver.v1.DriverService/CheckDestroy"
 	DriverService_Migrate_FullMethodName        = "/homelab.driver.v1.DriverService/Migrate"
+	DriverService_TryStorages_FullMethodName    = "/homelab.driver.v1.DriverService/TryStorages"
+	DriverService_SetCloudInit_FullMethodName   = "/homelab.driver.v1.DriverService/SetCloudInit"
 )
 
 // DriverServiceClient is the client API for DriverService service.
@@ -50,7 +52,7 @@ const (
 // the change, the driver compares VMID, uuid and mark with the existing VM, and returns Refused when they differ.
 // Every call is safe to repeat. A driver knows nothing of k3s, tokens, plans or SSH.
 type DriverServiceClient interface {
-	// Observe lists the VMs of the host. It starts no process.
+	// Observe lists the VMs of the host. It does not start a process for each call.
 	Observe(ctx context.Context, in *ObserveRequest, opts ...grpc.CallOption) (*ObserveResponse, error)
 	// Inspect returns one VM with its volumes on all storages. It can start processes.
 	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (*InspectResponse, error)
@@ -93,6 +95,10 @@ type DriverServiceClient interface {
 	// Migrate moves a VM with its disks to another node of the PVE cluster, without stopping it. It succeeds when the
 	// VM is there already.
 	Migrate(ctx context.Context, in *MigrateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MigrateResponse], error)
+	// TryStorages allocates a small volume on each storage, and frees it. It returns Refused when one creates none.
+	TryStorages(ctx context.Context, in *TryStoragesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TryStoragesResponse], error)
+	// SetCloudInit empties the cloud-init drive of a VM, or fills the drive that it has emptied.
+	SetCloudInit(ctx context.Context, in *SetCloudInitRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SetCloudInitResponse], error)
 }
 
 type driverServiceClient struct {
@@ -392,6 +398,44 @@ func (c *driverServiceClient) Migrate(ctx context.Context, in *MigrateRequest, o
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DriverService_MigrateClient = grpc.ServerStreamingClient[MigrateResponse]
 
+func (c *driverServiceClient) TryStorages(ctx context.Context, in *TryStoragesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TryStoragesResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &DriverService_ServiceDesc.Streams[11], DriverService_TryStorages_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[TryStoragesRequest, TryStoragesResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type DriverService_TryStoragesClient = grpc.ServerStreamingClient[TryStoragesResponse]
+
+func (c *driverServiceClient) SetCloudInit(ctx context.Context, in *SetCloudInitRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SetCloudInitResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &DriverService_ServiceDesc.Streams[12], DriverService_SetCloudInit_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[SetCloudInitRequest, SetCloudInitResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type DriverService_SetCloudInitClient = grpc.ServerStreamingClient[SetCloudInitResponse]
+
 // DriverServiceServer is the server API for DriverService service.
 // All implementations must embed UnimplementedDriverServiceServer
 // for forward compatibility.
@@ -400,7 +444,7 @@ type DriverService_MigrateClient = grpc.ServerStreamingClient[MigrateResponse]
 // the change, the driver compares VMID, uuid and mark with the existing VM, and returns Refused when they differ.
 // Every call is safe to repeat. A driver knows nothing of k3s, tokens, plans or SSH.
 type DriverServiceServer interface {
-	// Observe lists the VMs of the host. It starts no process.
+	// Observe lists the VMs of the host. It does not start a process for each call.
 	Observe(context.Context, *ObserveRequest) (*ObserveResponse, error)
 	// Inspect returns one VM with its volumes on all storages. It can start processes.
 	Inspect(context.Context, *InspectRequest) (*InspectResponse, error)
@@ -443,6 +487,10 @@ type DriverServiceServer interface {
 	// Migrate moves a VM with its disks to another node of the PVE cluster, without stopping it. It succeeds when the
 	// VM is there already.
 	Migrate(*MigrateRequest, grpc.ServerStreamingServer[MigrateResponse]) error
+	// TryStorages allocates a small volume on each storage, and frees it. It returns Refused when one creates none.
+	TryStorages(*TryStoragesRequest, grpc.ServerStreamingServer[TryStoragesResponse]) error
+	// SetCloudInit empties the cloud-init drive of a VM, or fills the drive that it has emptied.
+	SetCloudInit(*SetCloudInitRequest, grpc.ServerStreamingServer[SetCloudInitResponse]) error
 	mustEmbedUnimplementedDriverServiceServer()
 }
 
@@ -509,6 +557,12 @@ func (UnimplementedDriverServiceServer) CheckDestroy(context.Context, *CheckDest
 }
 func (UnimplementedDriverServiceServer) Migrate(*MigrateRequest, grpc.ServerStreamingServer[MigrateResponse]) error {
 	return status.Error(codes.Unimplemented, "method Migrate not implemented")
+}
+func (UnimplementedDriverServiceServer) TryStorages(*TryStoragesRequest, grpc.ServerStreamingServer[TryStoragesResponse]) error {
+	return status.Error(codes.Unimplemented, "method TryStorages not implemented")
+}
+func (UnimplementedDriverServiceServer) SetCloudInit(*SetCloudInitRequest, grpc.ServerStreamingServer[SetCloudInitResponse]) error {
+	return status.Error(codes.Unimplemented, "method SetCloudInit not implemented")
 }
 func (UnimplementedDriverServiceServer) mustEmbedUnimplementedDriverServiceServer() {}
 func (UnimplementedDriverServiceServer) testEmbeddedByValue()                       {}
@@ -796,6 +850,28 @@ func _DriverService_Migrate_Handler(srv interface{}, stream grpc.ServerStream) e
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DriverService_MigrateServer = grpc.ServerStreamingServer[MigrateResponse]
 
+func _DriverService_TryStorages_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(TryStoragesRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(DriverServiceServer).TryStorages(m, &grpc.GenericServerStream[TryStoragesRequest, TryStoragesResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type DriverService_TryStoragesServer = grpc.ServerStreamingServer[TryStoragesResponse]
+
+func _DriverService_SetCloudInit_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(SetCloudInitRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(DriverServiceServer).SetCloudInit(m, &grpc.GenericServerStream[SetCloudInitRequest, SetCloudInitResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type DriverService_SetCloudInitServer = grpc.ServerStreamingServer[SetCloudInitResponse]
+
 // DriverService_ServiceDesc is the grpc.ServiceDesc for DriverService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -890,6 +966,16 @@ var DriverService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Migrate",
 			Handler:       _DriverService_Migrate_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "TryStorages",
+			Handler:       _DriverService_TryStorages_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "SetCloudInit",
+			Handler:       _DriverService_SetCloudInit_Handler,
 			ServerStreams: true,
 		},
 	},
