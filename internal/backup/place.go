@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -30,6 +32,9 @@ type Place interface {
 	// Delete deletes a backup. It returns nil if there is none of that name.
 	Delete(ctx context.Context, name string) error
 }
+
+// errAppendOnly is the answer of Delete where the owner of a bucket forbids it, as a guard against ransomware.
+var errAppendOnly = errors.New("the key may not delete")
 
 func checkName(name string) error {
 	if _, ok := ParseName(name); !ok {
@@ -60,15 +65,18 @@ func Keep(ctx context.Context, p Place, f File, from io.Reader, keep int) error 
 }
 
 // Prune deletes the backups that have expired now that latest is stored. It never deletes latest, or a file of
-// another series.
+// another series. It begins with the oldest, and ends without an error where a bucket forbids it.
 func Prune(ctx context.Context, p Place, latest string, keep int) error {
 	name, _ := ParseName(latest)
 	files, err := p.List(ctx)
 	if err != nil {
 		return fmt.Errorf("the copy is stored, but older ones cannot be listed: %w", err)
 	}
-	for _, f := range expired(files, name, max(keep, 1)) {
-		if err := p.Delete(ctx, f.Name); err != nil {
+	for _, f := range slices.Backward(expired(files, name, max(keep, 1))) {
+		switch err := p.Delete(ctx, f.Name); {
+		case errors.Is(err, errAppendOnly):
+			return nil
+		case err != nil:
 			return fmt.Errorf("the copy is stored, but an older one cannot be deleted: %w", err)
 		}
 	}

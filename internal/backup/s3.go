@@ -3,45 +3,27 @@ package backup
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"io"
+	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Credentials open a bucket.
-type Credentials struct {
-	keyID, secret, region string
-}
-
-const credentialsForm = "the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=..."
-
-// ParseCredentials reads lines of KEY=VALUE with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and optionally AWS_REGION.
-// An environment file and an AWS credentials file with one profile both have that form. Errors quote no value.
-func ParseCredentials(text []byte) (Credentials, error) {
-	var c Credentials
-	fields := map[string]*string{"AWS_ACCESS_KEY_ID": &c.keyID, "AWS_SECRET_ACCESS_KEY": &c.secret, "AWS_REGION": &c.region}
-	for line := range strings.Lines(string(text)) {
-		key, value, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(line), "export "), "=")
-		key = strings.ToUpper(strings.TrimSpace(key))
-		switch field := fields[key]; {
-		case field == nil:
-		case *field != "":
-			return Credentials{}, errdefs.Errorf(errdefs.ErrInvalid, "it sets %s twice; keep one", key)
-		default:
-			*field = strings.Trim(strings.TrimSpace(value), `"'`)
-		}
-	}
-	if c.keyID == "" || c.secret == "" {
-		return Credentials{}, errdefs.Errorf(errdefs.ErrInvalid, "it needs %s", credentialsForm)
-	}
-	return c, nil
-}
+const (
+	// partBytes is the most that one request uploads. It is held in memory, because its checksum is sent first.
+	partBytes = 32 << 20
+	// abortTimeout bounds the removal of the parts of an interrupted upload.
+	abortTimeout = 10 * time.Second
+)
 
 // bucket is a Place in S3.
 type bucket struct {
@@ -49,30 +31,36 @@ type bucket struct {
 	name, prefix string
 }
 
-// NewS3 returns the Place at https://HOST/BUCKET or https://HOST/BUCKET/FOLDER. It uses no other server and no other
-// credentials: not those of the environment, and no metadata service. It never creates the bucket.
+// NewS3 returns the Place at the URL of a bucket. It uses no other server and no other credentials: not those of the
+// environment, and no metadata service. It never creates the bucket.
 func NewS3(address string, c Credentials) (Place, error) {
-	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.RawQuery != "" || strings.Trim(u.Path, "/") == "" {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "write a bucket as https://HOST/BUCKET or https://HOST/BUCKET/FOLDER")
+	a, err := parseS3Address(address)
+	if err != nil {
+		return nil, err
 	}
-	secure := u.Scheme == "https"
-	transport, err := minio.DefaultTransport(secure)
+	transport, err := minio.DefaultTransport(a.secure)
 	if err != nil {
 		return nil, err
 	}
 	transport.DisableKeepAlives = true // a Place has no Close
-	b := new(bucket)
-	b.client, err = minio.New(u.Host, &minio.Options{
-		Creds: credentials.NewStaticV4(c.keyID, c.secret, ""), Region: c.region, Secure: secure, Transport: transport, MaxRetries: 2,
-	})
+	if a.secure && c.caBundle != "" {
+		if transport.TLSClientConfig.RootCAs, err = c.roots(); err != nil {
+			return nil, err
+		}
+	}
+	o := &minio.Options{Creds: credentials.NewStaticV4(c.keyID, c.secret, ""), Region: c.region, Secure: a.secure, Transport: transport, MaxRetries: 2}
+	// At AWS, the library finds out the bucket's region and how to address it.
+	if !s3utils.IsAmazonEndpoint(url.URL{Host: a.server}) {
+		o.Region = cmp.Or(c.region, c.defaultRegion)
+		if a.bucketInHost || c.addressing == "virtual" {
+			o.BucketLookup = minio.BucketLookupDNS
+		}
+	}
+	client, err := minio.New(a.server, o)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%w", err)
 	}
-	if b.name, b.prefix, _ = strings.Cut(strings.Trim(u.Path, "/"), "/"); b.prefix != "" {
-		b.prefix += "/"
-	}
-	return b, nil
+	return &bucket{client: client, name: a.bucket, prefix: a.prefix}, nil
 }
 
 func (b *bucket) List(ctx context.Context) ([]File, error) {
@@ -91,15 +79,24 @@ func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 		return nil, err
 	}
 	body, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "the bucket has no such backup")
+	}
 	return body, s3Error(err)
 }
 
-// Put sends one request, because an upload in parts needs a buffer, and leaves its parts behind when it is interrupted.
+// Put sends Content-MD5, without which a bucket with Object Lock takes nothing.
 func (b *bucket) Put(ctx context.Context, f File, from io.Reader) error {
 	if err := checkName(f.Name); err != nil {
 		return err
 	}
-	_, err := b.client.PutObject(ctx, b.name, b.prefix+f.Name, from, f.Bytes, minio.PutObjectOptions{DisableMultipart: true})
+	_, err := b.client.PutObject(ctx, b.name, b.prefix+f.Name, from, f.Bytes, minio.PutObjectOptions{SendContentMd5: true, PartSize: partBytes})
+	if err != nil && ctx.Err() != nil && f.Bytes >= partBytes {
+		// The library removes the parts itself, unless its context has ended.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+		defer cancel()
+		_ = b.client.RemoveIncompleteUpload(ctx, b.name, b.prefix+f.Name)
+	}
 	return s3Error(err)
 }
 
@@ -107,7 +104,20 @@ func (b *bucket) Delete(ctx context.Context, name string) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
-	return s3Error(b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
+	err := b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
+	if minio.ToErrorResponse(err).StatusCode == http.StatusForbidden {
+		return errAppendOnly
+	}
+	return s3Error(err)
+}
+
+const regionAdvice = "; name the bucket's region in the credentials file: AWS_REGION=..."
+
+// s3Advice has the way out for the answers that a setting causes.
+var s3Advice = map[string]string{
+	minio.AuthorizationHeaderMalformed: regionAdvice,
+	minio.InvalidRegion:                regionAdvice,
+	minio.NoSuchKey:                    "; if the host name begins with the bucket, write the URL as https://HOST/BUCKET/FOLDER",
 }
 
 // s3Error gives an error its kind, and says whether the server has answered.
@@ -115,10 +125,11 @@ func s3Error(err error) error {
 	if err == nil {
 		return nil
 	}
-	if answer := minio.ToErrorResponse(err); answer.Code == minio.NoSuchKey {
-		return errdefs.Errorf(errdefs.ErrNotFound, "the bucket has no such backup")
-	} else if answer.Code != "" {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "the S3 server answers %s: %.200s", answer.Code, strings.TrimSuffix(cmp.Or(answer.Message, "no reason"), "."))
+	if answer := minio.ToErrorResponse(err); answer.Code != "" {
+		return errdefs.Errorf(errdefs.ErrUnavailable, "the S3 server answers %s: %.200s%s", answer.Code, strings.TrimSuffix(cmp.Or(answer.Message, "no reason"), "."), s3Advice[answer.Code])
+	}
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return errdefs.Errorf(errdefs.ErrUnavailable, "the S3 server's certificate is from an unknown CA; if that is yours, add to the credentials file: AWS_CA_BUNDLE=/path/to/ca.pem")
 	}
 	if request, ok := errors.AsType[*url.Error](err); ok {
 		err = request.Err

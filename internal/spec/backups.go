@@ -19,7 +19,8 @@ const DefaultBackupsKeep = 14
 
 var (
 	hostPathPattern = regexp.MustCompile(`^/[^\x00-\x1f\x7f]*$`)
-	bucketPattern   = regexp.MustCompile(`^https?://[A-Za-z0-9.:\[\]-]+/[A-Za-z0-9][A-Za-z0-9._-]{2,62}(/[A-Za-z0-9._-]+)*/?$`)
+	// bucketPattern matches HOST/BUCKET or BUCKET.HOST, and then folders.
+	bucketPattern = regexp.MustCompile(`^https?://([A-Za-z0-9.:\[\]-]+/[A-Za-z0-9][A-Za-z0-9._-]{2,62}|[a-z0-9-]{3,63}\.[a-z0-9.-]*[a-z](:[0-9]+)?)(/[A-Za-z0-9._-]+)*/?$`)
 )
 
 func (p *parser) backups(key, n *yaml.Node) {

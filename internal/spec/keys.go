@@ -85,7 +85,7 @@ var Keys = []Key{
 	{"guests.*.clone", oneOf(CloneAuto, CloneLinked, CloneFull, CloneOff).withDefault("auto"), "how the system disk is made", Live, "for new guests"},
 	{"guests.*.cdrom", text("key of `images`", "tools", nil), "ISO file in its drive", Recreate, ""},
 	{"guests.*.user", text("name", "debian", userPattern).withDefault("ubuntu"), "login user; an image by name brings its own", Recreate, ""},
-	{"guests.*.sshKeys", text("public key or file", "~/.ssh/id_ed25519.pub", nil).list(), "who may log in; your keys in `~/.ssh` unless stated", Live, "keys that people added in the guest stay"},
+	{"guests.*.sshKeys", text("public key or file", "~/.ssh/id_ed25519.pub", nil).list(), "who may log in; your keys in `~/.ssh` or your SSH agent unless stated", Live, "keys that people added in the guest stay"},
 	{"guests.*.cloudInit", orKeys(text("file", "./nfs.yaml", nil)), "what is added to its user-data: cloud-init's own keys (`packages`, `write_files`...), or a file with them", Recreate, ""},
 	{"guests.*.networks", text("key of `networks`", "lan", nil).list(), "its interfaces, the first for the cluster: the network's name, or a mapping with the keys below. The only network unless stated", Live, "removed, or moved to another bridge; a restart for a new one; MACs stay"},
 	{"guests.*.networks[].network", text("key of `networks`", "lan", nil).required(), "the network", Live, ""},
@@ -172,7 +172,7 @@ var Keys = []Key{
 	{"backups", section, "off-site places for [backups of the fleet](backups.md)", "", ""},
 	{"backups.folder", text("path on a host", "/mnt/pve/nas/homelab", hostPathPattern), "a folder on a share or a USB disk, with the file `.homelab-backups` in it", Live, "earlier copies stay where they are"},
 	{"backups.s3", section, "a bucket", "", ""},
-	{"backups.s3.url", text("server, bucket and folder", "https://s3.example.org/bucket/homelab", bucketPattern).required(), "its address", Live, "earlier copies stay where they are"},
+	{"backups.s3.url", text("server, bucket and folder", "https://s3.example.org/bucket/homelab", bucketPattern).required(), "its address; the bucket may be [in the host name](backups.md#settings-of-a-bucket)", Live, "earlier copies stay where they are"},
 	{"backups.s3.credentials", text("path on a host", "/var/lib/homelab/s3.env", hostPathPattern).required(), "the file with its keys, below the agent's `fileRoots`", Live, ""},
 	{"backups.keep", number(1, 1000).withDefault("14"), "how many of the newest stay in each place, and for how many days the last one of the day", Live, "at the next backup"},
 }

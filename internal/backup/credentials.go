@@ -1,0 +1,65 @@
+package backup
+
+import (
+	"crypto/x509"
+	"strings"
+
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/textfile"
+)
+
+// Credentials open a bucket.
+type Credentials struct {
+	keyID, secret string
+	region        string
+	defaultRegion string // of the user's profile, so the bucket may be elsewhere
+	caBundle      string // the path of further CA certificates
+	addressing    string // "virtual" if the server wants the bucket in its host name
+}
+
+const credentialsForm = "the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=..."
+
+// ParseCredentials reads lines of KEY=VALUE. An environment file, one profile of AWS's tools, and one remote of rclone
+// all have that form. Errors quote no value.
+func ParseCredentials(text []byte) (Credentials, error) {
+	var c Credentials
+	fields := map[string]*string{
+		"AWS_ACCESS_KEY_ID": &c.keyID, "ACCESS_KEY_ID": &c.keyID,
+		"AWS_SECRET_ACCESS_KEY": &c.secret, "SECRET_ACCESS_KEY": &c.secret,
+		"AWS_REGION": &c.region, "AWS_DEFAULT_REGION": &c.defaultRegion, "REGION": &c.defaultRegion,
+		"AWS_CA_BUNDLE": &c.caBundle, "CA_BUNDLE": &c.caBundle,
+		"ADDRESSING_STYLE": &c.addressing,
+	}
+	for line := range strings.Lines(string(text)) {
+		key, value, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(line), "export "), "=")
+		key, value = strings.ToUpper(strings.TrimSpace(key)), strings.Trim(strings.TrimSpace(value), `"'`)
+		switch field := fields[key]; {
+		case field == nil:
+		case *field != "":
+			return Credentials{}, errdefs.Errorf(errdefs.ErrInvalid, "it sets %s twice; keep one", key)
+		default:
+			*field = value
+		}
+	}
+	if c.keyID == "" || c.secret == "" {
+		return Credentials{}, errdefs.Errorf(errdefs.ErrInvalid, "it needs %s", credentialsForm)
+	}
+	return c, nil
+}
+
+// roots returns the system's CAs and those of caBundle. It returns ErrRefused if this machine lacks that file, so that
+// the next host is tried.
+func (c Credentials) roots() (*x509.CertPool, error) {
+	text, err := textfile.Read(c.caBundle)
+	if err != nil {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "AWS_CA_BUNDLE of the credentials file: %v", err)
+	}
+	pool, err := x509.SystemCertPool()
+	if err != nil {
+		pool = x509.NewCertPool()
+	}
+	if !pool.AppendCertsFromPEM(text) {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "AWS_CA_BUNDLE of the credentials file: %s has no certificate in PEM format", c.caBundle)
+	}
+	return pool, nil
+}
