@@ -12,6 +12,7 @@ import (
 
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/remote"
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -31,6 +32,7 @@ type request struct {
 	spec          []byte // empty for the Spec that was applied last
 	specName      string
 	short         bool                    // the Spec leaves keys open
+	sshKeys       []string                // the user's, for a short Spec; askPlan finds them
 	warnings      []spec.Fault            // of the Spec; apply shows them once, before it creates a VM or changes manifests
 	operation     *controllerv1.Operation // nil to apply the Spec
 	destroy       []string                // names that the command line confirms
@@ -90,7 +92,7 @@ func (q *request) useSpecFile(ctx context.Context, term *terminal.Terminal, file
 func (q *request) applyRequest(p *homelabv1.Plan, o applyOptions) *controllerv1.ApplyRequest {
 	return &controllerv1.ApplyRequest{
 		Spec: q.spec, SpecName: q.specName, Operation: q.operation, Digest: p.GetDigest(), Yes: o.yes, Destroy: o.destroy, NoRestart: q.noRestart,
-		NewSpec: o.newSpec, IgnoreBudgets: q.ignoreBudgets, AllParts: true, SshKeys: client.PublicKeys(), Prune: q.prune,
+		NewSpec: o.newSpec, IgnoreBudgets: q.ignoreBudgets, AllParts: true, SshKeys: q.sshKeys, Prune: q.prune,
 	}
 }
 
@@ -100,9 +102,12 @@ func askPlan(ctx context.Context, env *command.Env, q *request) (*client.Control
 	if err != nil {
 		return nil, nil, err
 	}
+	if q.short || len(q.spec) == 0 {
+		q.sshKeys = remote.PublicKeys(ctx)
+	}
 	resp, err := client.Ask(ctx, c.Plan, &controllerv1.PlanRequest{
 		Spec: q.spec, SpecName: q.specName, Operation: q.operation, Destroy: q.destroy, NoRestart: q.noRestart, IgnoreBudgets: q.ignoreBudgets,
-		AllParts: true, ToConfirm: q.toConfirm, SshKeys: client.PublicKeys(), Prune: q.prune,
+		AllParts: true, ToConfirm: q.toConfirm, SshKeys: q.sshKeys, Prune: q.prune,
 	})
 	if err != nil {
 		c.Close()

@@ -16,8 +16,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/remote"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/pki"
@@ -88,7 +88,7 @@ func serve(ctx context.Context, env *command.Env, o options) error {
 		if _, _, err := o.readSpec(ctx, env.Terminal, o.file); err != nil {
 			return err
 		}
-		pages.SSHKeys = client.PublicKeys()
+		pages.SSHKeys = remote.PublicKeys(ctx)
 		pages.Spec = func() (string, []byte, error) { return o.readSpec(ctx, env.Terminal, o.file) }
 	}
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(o.port))))
