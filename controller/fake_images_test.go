@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -35,6 +36,13 @@ func (a *fakeAgent) carryImage(req *agentv1.RunRequest, result *agentv1.StepResu
 		a.images = slices.DeleteFunc(a.images, func(c *homelabv1.ImageCopy) bool { return c.GetSha256() == req.GetImage().GetSha256() })
 	}
 	return nil, nil
+}
+
+// ResolveImage reads a list of checksums, which names what the source has now.
+func (a *fakeAgent) ResolveImage(context.Context, *agentv1.ResolveImageRequest) (*agentv1.ResolveImageResponse, error) {
+	a.f.mu.Lock()
+	defer a.f.mu.Unlock()
+	return &agentv1.ResolveImageResponse{Sha256: a.f.source}, nil
 }
 
 // fetch gives the host the image that is asked for: what a peer holds, else what

@@ -296,6 +296,38 @@ func TestWhenNeitherImageCanBeHadNothingIsDestroyed(t *testing.T) {
 	}
 }
 
+func TestAListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
+	listed := func(n int) []byte {
+		return bytes.Replace(moving(n), []byte(`noble.img"`), []byte(`noble.img", checksums: "http://images.lan/SHA256SUMS"`), 1)
+	}
+	f := newFleet(t, hostNames(3)...)
+	f.source = oldDigest
+	c := f.up()
+	c.apply(t.Context(), listed(1), "", true).did(t)
+	f.source = newDigest
+	c.apply(t.Context(), listed(2), "", true).did(t)
+	if got := f.fetches()["pve2"].GetImage().GetSha256(); got != oldDigest {
+		t.Errorf("pve1 has the first build, but pve2 got %s", got)
+	}
+	f.mu.Lock()
+	for _, a := range f.agents {
+		a.images = nil
+	}
+	f.mu.Unlock()
+	o := c.apply(t.Context(), listed(3), "", true)
+	o.did(t)
+	if got := f.agents["pve3"].asked["create/pve3/k3s-3"].GetWant().GetImage().GetSha256(); got != newDigest {
+		t.Errorf("created from %s", got)
+	}
+	planned, told := f.fetches()["pve3"].GetStep().GetReason(), o.texts(homelabv1.EventKind_EVENT_KIND_NOTE)
+	if !strings.Contains(planned, "no host has the build") || !strings.Contains(told, "has a new file") {
+		t.Errorf("the plan says %q, and the run %q", planned, told)
+	}
+	if o := c.apply(t.Context(), listed(3), "", true); len(o.plan.GetSteps()) != 0 {
+		t.Errorf("the next apply does something: %v", o.plan)
+	}
+}
+
 func TestASourceAtFaultIsReadByOneHostOnly(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	f.fault = "it is an HTML page, not an image"

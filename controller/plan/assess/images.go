@@ -1,28 +1,33 @@
 package assess
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/mark"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
 // From its first fetch on, an image's name stands for one digest in the whole fleet. A recreated guest gets
-// the image that it had, if any host still has that. All other guests get the name's current digest.
+// the image that it had, if any host still has that. All other guests get the name's current digest. If that build
+// is on no host any more, an image with a list of checksums moves on to the build in that list.
 
 // Images answers which images and templates the hosts have, and which ones the guests need.
 type Images struct {
 	st      *State
 	current map[string]*ImageChoice         // by name
+	gone    map[string]*ImageChoice         // by name: what replaces a current build that no host has
 	copies  map[string]*homelabv1.ImageCopy // by digest: the first complete copy on a host that answers
 	guests  map[[2]string]int               // the number of guests in the Spec, by host and image
 }
 
 func imagesOf(st *State) *Images {
-	im := &Images{st: st, current: map[string]*ImageChoice{}, copies: map[string]*homelabv1.ImageCopy{}, guests: map[[2]string]int{}}
+	im := &Images{st: st, current: map[string]*ImageChoice{}, gone: map[string]*ImageChoice{}, copies: map[string]*homelabv1.ImageCopy{}, guests: map[[2]string]int{}}
 	for _, i := range st.Spec.Images {
 		im.current[i.Name] = &ImageChoice{Entry: i, Image: st.Want.Present(i)}
 	}
@@ -36,8 +41,31 @@ func imagesOf(st *State) *Images {
 	for _, g := range st.Spec.Guests {
 		im.guests[[2]string{g.Host, g.Image}]++
 	}
+	for name, c := range im.current {
+		followsList := c.Entry.Checksums != "" && c.Entry.SHA256 == "" && c.Entry.SHA512 == ""
+		if followsList && c.SHA256 != "" && im.onNoHost(c) {
+			// The sizes of the last build are the best estimate for the next.
+			im.gone[name] = &ImageChoice{Entry: c.Entry, Replaces: c.SHA256, Image: records.Image{Bytes: c.Bytes, VirtualBytes: c.VirtualBytes, UnpackedBytes: c.UnpackedBytes}}
+		}
+	}
 	return im
 }
+
+// onNoHost reports whether it is certain that no host has a build, as a file or as a template.
+func (im *Images) onNoHost(c *ImageChoice) bool {
+	template := mark.TemplateName(c.SHA256)
+	if im.copyOf(c.SHA256) != nil || len(im.st.Fleet.Ours[template]) > 0 || len(im.st.Work.Intents[template]) > 0 {
+		return false
+	}
+	return !slices.ContainsFunc(im.st.Fleet.Order, func(h *inventory.Host) bool {
+		storage := h.Storages[ImageStorage(h.Want, c.Entry)]
+		unseen := !fact.IsYes(h.Obs.GetStoragesKnown()) || storage != nil && !fact.IsYes(storage.GetActive())
+		return unseen && h.Want.Enabled && !h.Removed
+	})
+}
+
+// ForNew returns the build that a new guest or host gets of an image, or nil if the Spec has no such image.
+func (im *Images) ForNew(name string) *ImageChoice { return cmp.Or(im.gone[name], im.current[name]) }
 
 // Present returns the current version of an image in the Spec. Its SHA256 is empty until the first fetch,
 // unless the Spec sets it.
@@ -65,6 +93,7 @@ type ImageChoice struct {
 	Entry         *spec.Image
 	records.Image        // SHA256 is empty while it is unknown
 	Old           bool   // this is not the name's current digest
+	Replaces      string // the name's current digest if no host has that build, so that the list of checksums is read again
 	Why           string // why the guest does not get the image that it had; empty if it does
 }
 
@@ -90,13 +119,13 @@ func (im *Images) For(g *Guest, cdrom bool) *ImageChoice {
 	if cdrom {
 		name, was, wasName = g.Want.CDROM, g.Record.CDROMSHA256, g.Record.CDROM
 	}
-	now := im.current[name]
+	now := im.ForNew(name)
 	if now == nil {
 		return nil
 	}
 	image := now.Entry
 	switch {
-	case was == "" || was == now.SHA256 || wasName != "" && wasName != name, !cdrom && im.st.Want.Operation.Is(OpRecreateOutdated):
+	case was == "" || was == im.Current(image).SHA256 || wasName != "" && wasName != name, !cdrom && im.st.Want.Operation.Is(OpRecreateOutdated):
 		return now
 	case im.copyOf(was) != nil:
 		c := im.copyOf(was)
@@ -108,7 +137,7 @@ func (im *Images) For(g *Guest, cdrom bool) *ImageChoice {
 		return &ImageChoice{Entry: image, Old: true, Image: records.Image{SHA256: was}}
 	}
 	why := fmt.Sprintf("the image that it was created from (%s, sha256 %s…) is on no host that answers, and its source has another one now", name, Short(was))
-	return &ImageChoice{Entry: image, Image: now.Image, Why: why}
+	return &ImageChoice{Entry: image, Image: now.Image, Replaces: now.Replaces, Why: why}
 }
 
 // copyOf returns a complete copy of an image on any host that answers, or nil.

@@ -53,16 +53,22 @@ func fetch(p *planner, h *inventory.Host, c *assess.ImageChoice) []*Decision {
 	}
 	key := c.FetchID(h.Name)
 	if p.shared[key] == nil {
-		reason := h.Name + " does not have it yet"
+		reason, newest := h.Name+" does not have it yet", c.Replaces != ""
 		switch {
 		case c.Old:
 			reason = fmt.Sprintf("a guest of %s was created from this older image (sha256 %s…)", h.Name, assess.Short(c.SHA256))
+		case c.Replaces != "":
+			reason = buildGoneText(c)
 		case c.SHA256 == "" && c.Entry.SHA512 == "" && c.Entry.Checksums == "":
 			reason += "; the Spec has no checksum, so the first download is trusted"
 		}
-		p.shared[key] = p.add(Decision{Kind: Fetch, Cause: Missing, Reason: reason, Details: Details{Host: h, Image: &ImageWork{ImageChoice: c, Missing: !c.Old}}})
+		p.shared[key] = p.add(Decision{Kind: Fetch, Cause: Missing, Reason: reason, Details: Details{Host: h, Image: &ImageWork{ImageChoice: c, Missing: !c.Old && !newest, Newest: newest}}})
 	}
 	return []*Decision{p.shared[key]}
+}
+
+func buildGoneText(c *assess.ImageChoice) string {
+	return fmt.Sprintf("no host has the build that was fetched before (sha256 %s…), so this takes the one in its list of checksums", assess.Short(c.Replaces))
 }
 
 // buildTemplate creates or completes the template that a guest needs, once for all guests that can be cloned from it.

@@ -38,7 +38,7 @@ func fetchImages(p *planner, op assess.Operation) {
 			p.noteHost(op.Host, block.Reason{Kind: cannot, Text: fmt.Sprintf("no guest on an enabled host uses image %s; name a host: hlctl images fetch %s --host HOST", name, name)})
 		}
 		for _, h := range hosts {
-			fetchTo(p, h, &assess.ImageChoice{Entry: image, Image: p.Images.Current(image)}, op.Newest)
+			fetchTo(p, h, p.Images.ForNew(name), op.Newest)
 		}
 	}
 }
@@ -94,7 +94,9 @@ func fetchTo(p *planner, h *inventory.Host, c *assess.ImageChoice, newest bool) 
 		return
 	}
 	reason := requested
-	if newest {
+	if c.Replaces != "" {
+		reason, newest = buildGoneText(c), true
+	} else if newest {
 		reason = "its source is read again"
 		if c.SHA256 != "" {
 			reason += fmt.Sprintf("; now it is sha256 %s…", assess.Short(c.SHA256))
