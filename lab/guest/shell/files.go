@@ -380,12 +380,15 @@ func readlink(_ context.Context, c *Call) int {
 	code := 0
 	for _, n := range o.args {
 		var s string
-		if c.Name() == "realpath" || o.has("f", "e", "m") {
+		switch {
+		case o.has("m"):
+			s = realAsFarAsItExists(c, c.Abs(n))
+		case c.Name() == "realpath" || o.has("f", "e"):
 			s, err = c.FS().Real(c.Abs(n))
 			if err == nil && o.has("e") {
 				_, err = c.FS().Stat(s)
 			}
-		} else {
+		default:
 			s, err = c.FS().Readlink(c.Abs(n))
 		}
 		if err != nil {
@@ -398,6 +401,14 @@ func readlink(_ context.Context, c *Call) int {
 		c.Printf("%s\n", s)
 	}
 	return code
+}
+
+// realAsFarAsItExists resolves the links of a path whose folders may be missing.
+func realAsFarAsItExists(c *Call, name string) string {
+	if resolved, err := c.FS().Real(name); err == nil || name == "/" {
+		return resolved
+	}
+	return path.Join(realAsFarAsItExists(c, path.Dir(name)), path.Base(name))
 }
 
 func truncate(_ context.Context, c *Call) int {

@@ -86,6 +86,7 @@ func TestScripts(t *testing.T) {
 		{"awk", "printf 'a b c\\nd e f\\n' | awk 'NR==2 {print $3, $1}'", "", "f d\n", 0},
 		{"mode and owner", "install -m 600 /dev/null /tmp/m; stat -c '%a %U' /tmp/m; chmod u=r /tmp/m; stat -c %a /tmp/m", "", "600 root\n400\n", 0},
 		{"checksums", "printf abc | sha256sum | cut -c1-8; printf abc | base64", "", "ba7816bf\nYWJj\n", 0},
+		{"readlink -m needs no folder", "readlink -m /bin/no/such/folder", "", "/usr/bin/no/such/folder\n", 0},
 		{"globs", "mkdir /tmp/g; touch /tmp/g/a.yaml /tmp/g/b.yaml; echo /tmp/g/*.yaml", "", "/tmp/g/a.yaml /tmp/g/b.yaml\n", 0},
 		{"substitution of the environment", "A=1 env | grep ^A; env -i sh -c 'echo ${HOME:-}'", "", "A=1\n/root\n", 0},
 		{"tilde of a user of the guest", "echo ~joe ~nobodyhere", "", "/home/joe ~nobodyhere\n", 0},
