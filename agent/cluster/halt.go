@@ -10,6 +10,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sh"
 )
 
 // halt stops and disables k3s in the guest, and verifies that it has stopped. In a cluster of two
@@ -159,6 +160,15 @@ func (j *joining) leftovers(ctx context.Context) (leftover, error) {
 	return leftovers(p)
 }
 
+// notRemoved returns the error for an uninstall that was not begun, or left something behind.
+func (j *joining) notRemoved(c k3s.Stopped) error {
+	if len(c.Mounted) == 0 {
+		return errdefs.Errorf(errdefs.ErrUnavailable, "k3s could not be removed: %s", c.Reason)
+	}
+	return errdefs.Errorf(errdefs.ErrRefused, "k3s is stopped, but not removed: %s\nunmount that, then run the same command again: hlctl exec %s -- umount --lazy %s",
+		c.Reason, j.want.GetIdentity().GetGuest(), sh.Typed(c.Mounted))
+}
+
 // wipe runs the existing uninstall scripts and verifies the result.
 func (j *joining) wipe(ctx context.Context, l leftover) error {
 	roles := l.roles
@@ -177,8 +187,8 @@ func (j *joining) wipe(ctx context.Context, l leftover) error {
 			}
 			if c := k3s.ParseWiped(res.Stdout); !c.Stopped {
 				return res.Exit, errdefs.Errorf(errdefs.ErrUnavailable, "%s did not stop: %s", role.Unit(), c.Reason)
-			} else if !c.Cleaned && len(roles) == 1 {
-				return res.Exit, errdefs.Errorf(errdefs.ErrUnavailable, "k3s could not be removed: %s", c.Reason)
+			} else if len(c.Mounted) > 0 || !c.Cleaned && len(roles) == 1 {
+				return res.Exit, j.notRemoved(c)
 			}
 			return 0, nil
 		})

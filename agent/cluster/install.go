@@ -442,7 +442,7 @@ func (j *joining) clean(ctx context.Context, role k3s.Role) error {
 			return 0, err
 		}
 		if c := k3s.ParseStopped(res.Stdout, true); !c.Cleaned {
-			return res.Exit, errdefs.Errorf(errdefs.ErrUnavailable, "k3s could not be removed: %s", c.Reason)
+			return res.Exit, j.notRemoved(c)
 		}
 		j.began, j.learner = false, false
 		return 0, nil

@@ -193,7 +193,7 @@ func TestTheInstallScriptIsRunWithNothingButTheRole(t *testing.T) {
 
 func TestAUnitIsSeenToStop(t *testing.T) {
 	g := &guest{commands: map[string]reply{"systemctl": {}, "systemctl is-active k3s": {"inactive\n", 3}}}
-	if got := ParseStopped(g.run(t, StopScript(Server)), false); got != (Stopped{Stopped: true, Unit: "inactive"}) {
+	if got := ParseStopped(g.run(t, StopScript(Server)), false); !got.Stopped || got.Unit != "inactive" || got.Reason != "" {
 		t.Errorf("%+v", got)
 	}
 	if slices.Contains(g.ran, "systemctl kill --signal=KILL k3s") {
@@ -220,7 +220,7 @@ const gone = "ls: cannot access '/usr/local/bin/k3s': No such file or directory\
 	"ls: cannot access '/usr/local/bin/k3s-agent-uninstall.sh': No such file or directory\n"
 
 func TestAGuestIsSeenToBeClean(t *testing.T) {
-	base := map[string]reply{"systemctl": {}, "systemctl is-active k3s-agent": {"inactive\n", 3}, "journalctl": {}}
+	base := map[string]reply{"systemctl": {}, "systemctl is-active k3s-agent": {"inactive\n", 3}, "findmnt": {"/\n", 0}}
 	with := func(more map[string]reply) *guest {
 		g := &guest{commands: map[string]reply{}}
 		for _, m := range []map[string]reply{base, more} {
@@ -241,11 +241,40 @@ func TestAGuestIsSeenToBeClean(t *testing.T) {
 		"fails":           {with(map[string]reply{uninstall: {"umount: busy\n", 1}, "ls": {gone, 2}}), false, "uninstall: exit 1: umount: busy"},
 		"leaves data":     {with(map[string]reply{uninstall: {}, "ls": {strings.Replace(gone, "ls: cannot access '/var/lib/rancher/k3s/server/db/state.db': No such file or directory", SQLite, 1), 2}}), false, SQLite + " is still there"},
 		"cannot look":     {with(map[string]reply{uninstall: {}}), false, "files: ls does not list " + EtcdMember},
+		"mounts unknown":  {with(map[string]reply{uninstall: {}, "findmnt": {"", 124}, "ls": {gone, 2}}), false, "it is unknown what is mounted below its folders: mounted: exit 1"},
 		"still running":   {with(map[string]reply{"systemctl is-active k3s-agent": {"active\n", 0}}), false, "the unit is still active"},
 	} {
 		got := ParseStopped(c.guest.run(t, CleanScript(Agent)), true)
 		if got.Cleaned != c.cleaned || got.Reason != c.reason {
 			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestNothingIsDeletedThroughAMount(t *testing.T) {
+	const volume = "/var/lib/kubelet/pods/1/volumes/kubernetes.io~nfs/photos"
+	for name, c := range map[string]struct {
+		mounts, rancher string
+		blocking        []string
+		killsPods       bool
+	}{
+		"a busy share":                 {mounts: volume, blocking: []string{volume}, killsPods: true},
+		"a share below the volumes":    {mounts: StorageDir + "\n" + StorageDir + `/my\x20nas`, blocking: []string{StorageDir + "/my nas"}, killsPods: true},
+		"behind a link":                {mounts: "/data/k3s/server/db/snapshots", rancher: "/data", blocking: []string{"/data/k3s/server/db/snapshots"}, killsPods: true},
+		"a share that is there twice":  {mounts: volume + "\n" + volume, blocking: []string{volume}},
+		"where k3s-killall.sh deletes": {mounts: "/var/lib/cni/x", blocking: []string{"/var/lib/cni/x"}},
+		"disks for k3s, and beside it": {mounts: "/var/lib/rancher\n/var/lib/kubelet\n/var/lib/kubelet-old/x\n" + StorageDir, killsPods: true},
+	} {
+		g := &guest{commands: map[string]reply{"systemctl": {"inactive\n", 0}, "findmnt": {"/\n" + c.mounts + "\n", 0}, "ls": {gone, 2}}}
+		if c.rancher != "" {
+			g.commands["readlink"] = reply{c.rancher, 0}
+		}
+		got, free := ParseWiped(g.run(t, WipeScript(Server))), c.blocking == nil
+		if !slices.Equal(got.Mounted, c.blocking) || got.Cleaned != free {
+			t.Errorf("%s: %+v", name, got)
+		}
+		if slices.Contains(g.ran, Server.Uninstall()) != free || slices.Contains(g.ran, "k3s-killall.sh") != c.killsPods {
+			t.Errorf("%s: %q", name, g.ran)
 		}
 	}
 }

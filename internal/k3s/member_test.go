@@ -102,7 +102,7 @@ func TestAWipedGuestHasNotEvenItsNodesPassword(t *testing.T) {
 		gone += "ls: cannot access '" + f + "': No such file or directory\n"
 	}
 	commands := map[string]reply{
-		"systemctl stop k3s": {}, "systemctl disable k3s": {}, "systemctl is-active k3s": {"unknown\n", 4}, Server.Uninstall(): {}, "rm -f " + NodePass: {}, "ls": {gone, 2},
+		"systemctl stop k3s": {}, "systemctl disable k3s": {}, "systemctl is-active k3s": {"unknown\n", 4}, Server.Uninstall(): {}, "rm -f " + NodePass: {}, "findmnt": {}, "ls": {gone, 2},
 	}
 	if got := ParseWiped((&guest{commands: commands}).run(t, WipeScript(Server))); !got.Cleaned {
 		t.Errorf("%+v", got)

@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"fmt"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -141,7 +142,7 @@ var stopSh string
 //
 // The uninstall script would delete the pods' volumes, so CleanScript first moves them aside, or
 // unmounts them if they are on a separate disk. If that fails, nothing is removed. InstallScript
-// puts them back.
+// puts them back. Nor is anything removed while something else stays mounted below k3s's folders.
 func CleanScript(r Role) string {
 	return stopAndUninstall(r) + lookForFiles + "exit 0\n"
 }
@@ -159,6 +160,8 @@ type Stopped struct {
 	Unit    string // state from systemctl; "" if unknown
 	Cleaned bool   // CleanScript only: k3s is uninstalled, and its data is confirmed gone
 	Reason  string // why Stopped or Cleaned is false
+	// Mounted are the mounts below k3s's folders that kept CleanScript from uninstalling.
+	Mounted []string
 }
 
 // ParseStopped reads the output of StopScript or, with clean, of CleanScript.
@@ -174,6 +177,10 @@ func ParseStopped(out []byte, clean bool) Stopped {
 		s.Reason = "the unit is still " + s.Unit
 	}
 	if !clean || !s.Stopped {
+		return s
+	}
+	if _, there := sections["mounted"]; there {
+		s.Mounted, s.Reason = readMounted(sections)
 		return s
 	}
 	if aside, there := sections["aside"]; there && (aside.Exit != 0 || aside.Reason != "") {
@@ -198,6 +205,21 @@ func ParseStopped(out []byte, clean bool) Stopped {
 	}
 	s.Cleaned = true
 	return s
+}
+
+// readMounted returns the mounts that stopped an uninstall, inner ones first, and the reason for people.
+func readMounted(sections map[string]Section) (folders []string, reason string) {
+	text, reason := read(sections, "mounted", 0)
+	if reason != "" {
+		return nil, "it is unknown what is mounted below its folders: " + reason
+	}
+	for _, folder := range slices.Backward(strings.Fields(text)) {
+		if plain, err := strconv.Unquote(`"` + folder + `"`); err == nil { // findmnt writes a space as \x20
+			folder = plain
+		}
+		folders = append(folders, folder)
+	}
+	return folders, "its uninstall script would delete the files of what is still mounted below its folders"
 }
 
 // DeleteNodeScript deletes a Node through a server, and succeeds if the Node is already gone. It

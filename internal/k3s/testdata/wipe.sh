@@ -21,17 +21,61 @@ section disable 20 systemctl disable "$unit"
 section unit 5 systemctl is-active "$unit"
 set -- '/usr/local/bin/k3s-uninstall.sh'
 uninstall=$1
-storage=/var/lib/rancher/k3s/storage aside=/var/lib/rancher/hl-storage
-code=0
-if mountpoint -q $storage; then
+rancher=$(readlink -m /var/lib/rancher) || rancher=/var/lib/rancher
+storage=$rancher/k3s/storage aside=$rancher/hl-storage
+
+# mounted_below prints the mounts below the given folders, except the disk for the volumes of pods.
+mounted_below() {
+	table=$(timeout -k 1 10 findmnt -rno TARGET) || return 1
+	printf '%s\n' "$table" | while read -r target; do
+		for folder in "$@"; do
+			case $target in
+			"$storage") ;;
+			"$folder"/*) printf '%s\n' "$target" ;;
+			esac
+		done
+	done
+}
+
+# stacked prints each volume of a pod that is mounted on top of another mount.
+stacked() {
+	seen=
+	mounted_below /var/lib/kubelet | while read -r target; do
+		case "$seen " in *" $target "*) printf '%s\n' "$target" ;; esac
+		seen="$seen $target"
+	done
+}
+
+# finds_none succeeds if its command prints no mount. Otherwise it reports the mounts.
+finds_none() {
+	found=$("$@" 2>&1)
+	code=$?
+	if [ "$code" != 0 ] || [ -n "$found" ]; then
+		printf '@@hl begin mounted\n%s\n@@hl end mounted %s\n' "$found" "$code"
+		return 1
+	fi
+}
+
+put_volumes_aside() {
+	code=0
+	if mountpoint -q "$storage"; then
+		section aside 20 umount "$storage"
+		if [ "$code" = 0 ] && mountpoint -q "$storage"; then finds_none echo "$storage" || return 1; fi
+	elif [ -d "$storage" ]; then
+		section aside 20 mv -T "$storage" "$aside"
+	fi
+	[ "$code" = 0 ]
+}
+
+# Both scripts of k3s delete folders through whatever is mounted there. k3s-killall.sh deletes /var/lib/cni, and each
+# folder that it has unmounted once. It ignores an unmount that fails.
+stacked | while read -r target; do timeout -k 1 10 umount "$target"; done
+if finds_none stacked && finds_none mounted_below /var/lib/cni; then
 	section killall 60 k3s-killall.sh
-	section aside 20 umount $storage
-elif [ -d $storage ]; then
-	section aside 20 mv -T $storage $aside
-fi
-if [ "$code" = 0 ]; then
-	section uninstall 120 "$uninstall"
-	rm -rf /var/lib/hl/k3s-before
+	if finds_none mounted_below /var/lib/kubelet "$rancher/k3s" /etc/rancher/k3s /run/k3s /run/flannel && put_volumes_aside; then
+		section uninstall 120 "$uninstall"
+		rm -rf /var/lib/hl/k3s-before
+	fi
 fi
 section password 3 rm -f /etc/rancher/node/password
 section files 5 ls -d /usr/local/bin/k3s /var/lib/rancher/k3s/server/db/etcd/member /var/lib/rancher/k3s/server/db/state.db /var/lib/rancher/k3s/agent/client-ca.crt /etc/rancher/node/password /usr/local/bin/k3s-uninstall.sh /usr/local/bin/k3s-agent-uninstall.sh

@@ -166,16 +166,17 @@ func (o *OS) mountDisk(device, folder string) error {
 }
 
 func (o *OS) findmnt(_ context.Context, c *shell.Call) int {
-	if strings.Join(c.Argv[1:], " ") != "-rnvo SOURCE,TARGET,FSTYPE" {
+	line, known := map[string]string{"-rnvo SOURCE,TARGET,FSTYPE": "%s %s %s\n", "-rno TARGET": "%[2]s\n"}[strings.Join(c.Argv[1:], " ")]
+	if !known {
 		return c.Refuse(strings.Join(c.Argv, " "))
 	}
 	o.mu.Lock()
 	mounted := maps.Clone(o.mounted)
 	o.mu.Unlock()
-	c.Printf("/dev/sda1 / ext4\n")
+	c.Printf(line, "/dev/sda1", "/", "ext4")
 	for _, folder := range slices.Sorted(maps.Keys(mounted)) {
 		if o.tree.Mounted(folder) {
-			c.Printf("%s %s %s\n", mounted[folder].device, folder, mounted[folder].kind)
+			c.Printf(line, mounted[folder].device, folder, mounted[folder].kind)
 		}
 	}
 	return 0

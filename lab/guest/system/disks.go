@@ -82,11 +82,14 @@ func (o *OS) mount(_ context.Context, c *shell.Call) int {
 }
 
 func (o *OS) umount(_ context.Context, c *shell.Call) int {
-	if len(c.Argv) != 2 {
+	folders := slices.DeleteFunc(slices.Clone(c.Argv[1:]), func(a string) bool { return a == "--lazy" })
+	if len(folders) == 0 {
 		return c.Refuse(strings.Join(c.Argv, " "))
 	}
-	if err := o.tree.Unmount(c.Argv[1]); err != nil {
-		return c.Fail("%s: %v.", c.Argv[1], err)
+	for _, folder := range folders {
+		if err := o.tree.Unmount(folder); err != nil {
+			return c.Fail("%s: %v.", folder, err)
+		}
 	}
 	return 0
 }
