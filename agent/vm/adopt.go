@@ -38,7 +38,7 @@ func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	r := step.Done(changed || req.GetStep().GetTakesBack(), "VM %d (%s) is guest %s", id.GetVmid(), vm.GetName(), id.GetGuest())
 	text, locked := s.learn(ctx, vm, want, r.GetLearned(), e)
 	// The snippet comes after the reading, because a wrong hostname or instance-id in it would change the guest.
-	if err := s.restoreUserData(ctx, s.observe(), guest.Corrected(want, r.GetLearned()), e); err != nil {
+	if err := s.restoreSnippets(ctx, vm, guest.Corrected(want, r.GetLearned()), e); err != nil {
 		return nil, err
 	}
 	switch {

@@ -45,17 +45,18 @@ func (s *creation) create(ctx context.Context, req *agentv1.RunRequest, e step.E
 	if err != nil {
 		return nil, err
 	}
-	hw := want.GetHardware()
+	hw := withResolvers(o, want.GetHardware(), e)
 	intent, err := s.beginCreate(ctx, id, req.GetStep().GetId(), storagesOf(append([]*homelabv1.Disk{hw.GetSystemDisk()}, hw.GetDataDisks()...)...), from.template)
 	if err != nil {
 		return nil, err
 	}
-	snip, err = s.writeUserData(want, snip, key, there, e)
+	network, networkText := firstNetworkData(want, hw, snip)
+	snip, err = s.writeUserData(want, snip, key, networkText, there, e)
 	if err != nil {
 		return nil, err
 	}
 	vm, err := step.ChangeVM(ctx, s.driver.Create, &driverv1.CreateRequest{
-		Identity: id, Hardware: want.GetHardware(), ImagePath: from.path, UserData: snip.volume, MetaData: snip.meta().volume,
+		Identity: id, Hardware: hw, ImagePath: from.path, UserData: snip.volume, MetaData: snip.meta().volume, NetworkData: network,
 		User: want.GetUser(), Deadline: step.Remaining(ctx),
 		Template: from.template, Linked: want.GetClone() == homelabv1.CloneKind_CLONE_KIND_LINKED, Cdrom: from.cdrom,
 	}, e)

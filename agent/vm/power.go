@@ -162,7 +162,7 @@ func (s *power) resume(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	return step.Done(true, "VM %d is running again", id.GetVmid()), nil
 }
 
-// start checks the VM's bridges, restores its user-data if that is missing, and starts the VM.
+// start checks the VM's bridges, restores its snippets, and starts the VM.
 func (s *power) start(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	vm, err := s.guests.VMNow(ctx, id)
@@ -179,7 +179,7 @@ func (s *power) start(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	if err := networksReady(o, req.GetWant().GetHardware().GetNics()); err != nil {
 		return nil, err
 	}
-	if err := s.restoreUserData(ctx, o, req.GetWant(), e); err != nil {
+	if err := s.restoreSnippets(ctx, vm, req.GetWant(), e); err != nil {
 		return nil, err
 	}
 	vm, err = step.ChangeVM(ctx, s.driver.Start, &driverv1.StartRequest{Identity: id, Deadline: step.Remaining(ctx)}, e)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -49,6 +50,10 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 			c.later = append(c.later, addressSettings(c.addresses, req.GetWant().GetHardware())...)
 		}
 	}
+	if c.unplugs { // the driver renews the cloud-init drive as it removes an interface
+		nics := vm.GetHardware().GetNics()
+		failures = append(failures, s.updateNetworkData(req.GetWant(), vm, nics[:min(len(nics), len(req.GetWant().GetHardware().GetNics()))], e))
+	}
 	runs := vm.GetPower() != homelabv1.Power_POWER_STOPPED
 	for _, part := range []struct {
 		settings []string
@@ -57,6 +62,9 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 		slices.Sort(part.settings)
 		changed, err := s.update(ctx, req.GetWant(), slices.Compact(part.settings), part.atOnce, e)
 		vm, failures = cmp.Or(changed, vm), append(failures, err)
+	}
+	if c.network {
+		failures = append(failures, s.updateNetworkData(req.GetWant(), vm, vm.GetHardware().GetNics(), e))
 	}
 	failures = append(failures, s.changeInside(ctx, req.GetWant(), c.inside, c.removedKeys, e))
 	changed := slices.Concat(c.now, c.later, slices.Sorted(maps.Keys(c.inside)))
@@ -84,11 +92,15 @@ type sortedChanges struct {
 	removedKeys []string // SSH keys
 	addresses   []*homelabv1.Change
 	unplugs     bool // an interface is removed
+	network     bool // the network data may change
 }
+
+var networkSetting = regexp.MustCompile(`^(net\d+(\.ip)?|gateway|dns|search)$`)
 
 func sortChanges(changes []*homelabv1.Change) sortedChanges {
 	all := sortedChanges{inside: map[string]bool{}}
 	for _, c := range changes {
+		all.network = all.network || networkSetting.MatchString(c.GetSetting())
 		switch s := c.GetSetting(); {
 		case s == "sshKeys" || s == "dns" || s == "search":
 			all.inside[s] = true

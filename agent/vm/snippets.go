@@ -42,7 +42,7 @@ func (s *site) placeSnippet(ctx context.Context, req *agentv1.RunRequest, e step
 			want = guest.Corrected(want, &agentv1.Learned{NodeName: system.Name, DiskUuid: system.DiskUUID, DiskGeneration: system.DiskGeneration})
 		}
 	}
-	if err := s.restoreUserData(ctx, s.observe(), want, e); err != nil {
+	if err := s.restoreSnippets(ctx, vm, want, e); err != nil {
 		return nil, err
 	}
 	return step.Done(true, "wrote %s", volid), nil

@@ -22,7 +22,7 @@ import (
 	"github.com/homeiac/homelab/internal/pveparse"
 )
 
-// snippet is the user-data file for one generation of a guest. The meta-data file is next to it.
+// snippet is the user-data file for one generation of a guest. Its meta-data and network data are next to it.
 type snippet struct {
 	volume  string // Proxmox volume id, such as local:snippets/x.yaml
 	local   string // path with the host's root prepended
@@ -31,9 +31,26 @@ type snippet struct {
 }
 
 // meta returns the snippet's meta-data file.
-func (s snippet) meta() snippet {
-	other := func(name string) string { return strings.TrimSuffix(name, ".yaml") + ".meta" }
+func (s snippet) meta() snippet { return s.beside(mark.MetaDataOf) }
+
+// network returns the file with the snippet's network data. A VM need not have one.
+func (s snippet) network() snippet { return s.beside(mark.NetworkDataOf) }
+
+func (s snippet) beside(other func(string) string) snippet {
 	return snippet{volume: other(s.volume), local: other(s.local), host: other(s.host)}
+}
+
+func (s snippet) missing() bool {
+	_, err := os.Stat(s.local)
+	return os.IsNotExist(err)
+}
+
+// write replaces the file, unless it has that text.
+func (s snippet) write(text []byte, e step.Emit) error {
+	if old, err := os.ReadFile(s.local); err == nil && slices.Equal(old, text) {
+		return nil
+	}
+	return e.Call(step.CallSnippet, []string{"write", s.host}, func() (int, error) { return 0, durable.Write(s.local, text) })
 }
 
 // metaData returns meta-data with an instance-id that changes only with the guest's system disk.
@@ -99,10 +116,10 @@ func (s *site) snippetInUse(ctx context.Context, o *homelabv1.Observation, want 
 	return &snip, nil
 }
 
-// writeUserData writes the snippet and its meta-data. It does not change an existing VM's snippet:
+// writeUserData writes the snippet, its meta-data and any network data. It does not change an existing VM's snippet:
 // a VM without our meta-data would run all of cloud-init again if its user-data changed. If the VM
 // does not exist yet, it replaces a snippet from an earlier attempt.
-func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.HostKey, vmThere bool, e step.Emit) (_ snippet, err error) {
+func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.HostKey, network []byte, vmThere bool, e step.Emit) (_ snippet, err error) {
 	var custom *cloudinit.Config
 	if want.GetCloudInit() != "" {
 		if custom, err = cloudinit.ParseFromController(want.GetCloudInit(), want.GetUser()); err != nil {
@@ -119,8 +136,11 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 	meta := metaData(want)
 	old, err := os.ReadFile(snip.local)
 	oldMeta, _ := os.ReadFile(snip.meta().local) // an unreadable file is rewritten
+	stays := err == nil && (vmThere || string(old) == string(text) && string(oldMeta) == meta)
 	switch {
-	case err == nil && (vmThere || string(old) == string(text) && string(oldMeta) == meta):
+	case stays && network != nil:
+		return snip, snip.network().write(network, e)
+	case stays:
 		return snip, nil
 	case err != nil && !os.IsNotExist(err):
 		return snippet{}, err
@@ -131,6 +151,11 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 		}
 		if err := durable.Write(snip.meta().local, []byte(meta)); err != nil {
 			return 0, err
+		}
+		if network != nil {
+			if err := durable.Write(snip.network().local, network); err != nil {
+				return 0, err
+			}
 		}
 		return 0, durable.Write(snip.local, text) // 0600: it holds the guest's private host key
 	})
@@ -159,7 +184,7 @@ func (s *site) writeKeptDiskMetaData(ctx context.Context, want *homelabv1.GuestW
 			return err
 		}
 	}
-	return e.Call(step.CallSnippet, []string{"write", meta.host}, func() (int, error) { return 0, durable.Write(meta.local, []byte(text)) })
+	return meta.write([]byte(text), e)
 }
 
 // holdK3s changes the user-data so that the k3s server does not start at the next boot.
@@ -172,35 +197,44 @@ func holdK3s(snip snippet, id string, e step.Emit) error {
 	if err != nil {
 		return err
 	}
-	return e.Call(step.CallSnippet, []string{"write", snip.host}, func() (int, error) { return 0, durable.Write(snip.local, text) })
+	return snip.write(text, e)
 }
 
-// restoreUserData writes the missing user-data of a VM that Proxmox migrated here. Proxmox leaves
+// restoreSnippets writes the missing snippets of a VM, and updates its network data. Proxmox leaves
 // snippets on the old host, and the VM cannot start without them. The instance-id is unchanged, so
-// a guest that has booted before ignores the new file and keeps its SSH host key.
-func (s *site) restoreUserData(ctx context.Context, o *homelabv1.Observation, want *homelabv1.GuestWant, e step.Emit) error {
+// a guest that has booted before ignores the new user-data and keeps its SSH host key.
+func (s *site) restoreSnippets(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
+	snip, err := s.snippetInUse(ctx, s.observe(), want)
+	switch {
+	case snip == nil:
+		return err
+	case snip.missing():
+		err = s.restoreUserData(want, *snip, e)
+	case snip.meta().missing() && slices.Contains(vm.GetSnippets(), snip.meta().volume):
+		err = snip.meta().write([]byte(metaData(want)), e)
+	}
+	if err != nil {
+		return err
+	}
+	return s.updateNetworkData(want, vm, vm.GetHardware().GetNics(), e)
+}
+
+func (s *site) restoreUserData(want *homelabv1.GuestWant, snip snippet, e step.Emit) error {
 	id := want.GetIdentity()
-	snip, err := s.snippetInUse(ctx, o, want)
-	if snip == nil {
-		return err
-	}
-	if _, err := os.Stat(snip.local); !os.IsNotExist(err) {
-		return err
-	}
 	key, err := s.guests.Keys.MakeHostKey(id.GetFleet(), id.GetGuest(), id.GetGeneration())
 	if err == nil {
-		_, err = s.writeUserData(want, *snip, key, true, e)
+		_, err = s.writeUserData(want, snip, key, nil, true, e)
 	}
 	return err
 }
 
-// remove deletes the snippet and its meta-data, if the snippet exists.
+// remove deletes the snippet with its meta-data and network data.
 func (s snippet) remove(e step.Emit) error {
-	if _, err := os.Stat(s.local); os.IsNotExist(err) {
+	if s.missing() && s.meta().missing() && s.network().missing() {
 		return nil
 	}
 	return e.Call(step.CallSnippet, []string{"remove", s.host}, func() (int, error) {
-		return 0, errors.Join(durable.Remove(s.meta().local), durable.Remove(s.local))
+		return 0, errors.Join(durable.Remove(s.network().local), durable.Remove(s.meta().local), durable.Remove(s.local))
 	})
 }
 

@@ -26,6 +26,8 @@ type creator struct {
 	macs     *macPool
 	memory   map[string]int64          // in bytes, by guest
 	lost     map[string]*assess.LostVM // by guest
+	// olderAgents is true if some host could not start a VM with our network data after a migration.
+	olderAgents bool
 }
 
 func newCreator(r *run, guests *guestRecords, progress *progress, images *images, macs *macPool) *creator {
@@ -35,7 +37,11 @@ func newCreator(r *run, guests *guestRecords, progress *progress, images *images
 			lost[g.Name] = g.Lost
 		}
 	}
-	return &creator{run: r, guests: guests, progress: progress, images: images, macs: macs, memory: st.MemorySizes(), lost: lost}
+	older := slices.ContainsFunc(r.sp.HostNames(), func(name string) bool {
+		o := r.state.Hosts[name].Observation
+		return o != nil && !o.GetWritesNetworkData()
+	})
+	return &creator{run: r, guests: guests, progress: progress, images: images, macs: macs, memory: st.MemorySizes(), lost: lost, olderAgents: older}
 }
 
 // prepare stores the record of a guest before its VM is created. Every further attempt then creates the same VM,
@@ -108,6 +114,7 @@ func (c *creator) fill(s *homelabv1.Step, rec records.Guest, want *homelabv1.Gue
 		h.Options = maps.Clone(h.GetOptions())
 		delete(h.Options, change.Protection)
 	}
+	want.OwnNetworkData = !c.olderAgents && !c.run.sp.NeedsEthNames(c.run.sp.Guests[s.GetGuest()])
 	return c.images.fillGuest(s, rec, want)
 }
 

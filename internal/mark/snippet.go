@@ -3,6 +3,7 @@ package mark
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -49,6 +50,20 @@ func OwnSnippet(volids []string, fleet string, generation int32) Snippet {
 		}
 	}
 	return Snippet{}
+}
+
+// MetaDataOf returns the name, path or volume of the meta-data beside that of our user-data.
+func MetaDataOf(userData string) string { return strings.TrimSuffix(userData, ".yaml") + ".meta" }
+
+// NetworkDataOf is like MetaDataOf, for the network data.
+func NetworkDataOf(userData string) string { return strings.TrimSuffix(userData, ".yaml") + ".net" }
+
+// OwnNetworkData returns the one of a VM's snippets that holds our network data, or "".
+func OwnNetworkData(volids []string, fleet string, generation int32) string {
+	if volid := NetworkDataOf(OwnSnippet(volids, fleet, generation).Volume); slices.Contains(volids, volid) {
+		return volid
+	}
+	return ""
 }
 
 // HostKeyNames returns the names under which an agent may store the snippet's host key. An agent that wrote the snippet

@@ -41,6 +41,7 @@ func (p *parser) check() {
 		p.checkRoute(e)
 		p.checkBalloon(e)
 		p.warnOfOverwritten(e)
+		p.warnOfInterfaceName(e)
 		if g.K3s != nil {
 			at := p.at(e, "k3s.name", "k3s")
 			claim(p, nodes, g.NodeName(), e, at, "k3s", "the node name %s is already used by %s (line %d): choose another", g.NodeName())

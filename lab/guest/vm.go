@@ -116,7 +116,7 @@ func (v *vm) machine() (system.Machine, error) {
 	}
 	m := system.Machine{
 		Host: host, LabDir: dir, OwnHost: v.c.root == "/", VMID: v.c.vmid, Name: v.c.name, UUID: v.c.uuid, CPUs: v.c.cpus, Memory: v.c.memory,
-		Tree: disk.Tree(v.disk.volume), Settings: s,
+		Tree: disk.Tree(v.disk.volume), Image: disk.ImageName(v.disk.volume), Settings: s,
 	}
 	for _, d := range v.drives() {
 		if file := filepath.Join(v.c.root, d.file); !d.cdrom && file != v.disk.volume && strings.HasPrefix(d.id, "scsi") {

@@ -93,6 +93,7 @@ func checkMigration(p *planner, g *assess.Guest, route *assess.Route, f *block.R
 		f.Add(mayInterrupt(p, g))
 	}
 	f.Add(mayUseDisks(g))
+	checkNetworkData(p, g, f)
 	p.capacity.CheckMigration(route, f)
 	if fact.IsYes(g.Target.Obs.GetStoragesKnown()) {
 		for _, why := range route.Obstacles {

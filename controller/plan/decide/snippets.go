@@ -24,7 +24,7 @@ func placeSnippets(p *planner, _ assess.Operation) {
 		}
 		vm, h := places[0].VM, p.Fleet.Hosts[places[0].Host]
 		if volid := mark.OwnSnippet(vm.GetSnippets(), p.Want.Fleet, g.Record.Generation).Volume; volid != "" && vm.GetLock() != "migrate" && !h.Blocked.Blocks() {
-			placeSnippet(p, assess.AsFound(g, places[0]), SnippetWork{Volume: volid, VMHost: h}, holders[volid])
+			placeSnippet(p, assess.AsFound(g, places[0]), vm, SnippetWork{Volume: volid, VMHost: h}, holders[volid])
 		}
 	}
 }
@@ -45,10 +45,15 @@ func snippetHolders(p *planner) map[string][]*inventory.Host {
 }
 
 // placeSnippet writes a missing snippet, and removes it from the hosts that the VM has left.
-func placeSnippet(p *planner, g *assess.Guest, work SnippetWork, holders []*inventory.Host) {
+func placeSnippet(p *planner, g *assess.Guest, vm *homelabv1.VirtualMachine, work SnippetWork, holders []*inventory.Host) {
 	name, file := pveparse.Snippet(work.Volume)
 	s := work.VMHost.Storages[name]
-	has := slices.Contains(s.GetSnippets(), file)
+	lacks := func(beside func(string) string) bool {
+		return slices.Contains(vm.GetSnippets(), beside(work.Volume)) && !slices.Contains(s.GetSnippets(), beside(file)) && !slices.Contains(s.GetHookScripts(), beside(file))
+	}
+	writesEach := work.VMHost.Obs.GetWritesNetworkData() // an older agent acts only if the user-data is missing
+	incomplete := writesEach && (lacks(mark.MetaDataOf) || lacks(mark.NetworkDataOf))
+	has := slices.Contains(s.GetSnippets(), file) && !incomplete
 	add := func(h *inventory.Host, reason string) {
 		p.add(Decision{Guest: g, Kind: PlaceSnippet, Cause: Cleanup, Reason: reason, Details: Details{Host: h, Snippet: &work}})
 	}
@@ -59,6 +64,9 @@ func placeSnippet(p *planner, g *assess.Guest, work SnippetWork, holders []*inve
 		p.noteOn(g.Name, work.VMHost.Name, block.Warning(fmt.Sprintf("it cannot start on %s, because storage %s with its cloud-init snippet is not active there\nenable the storage there in Proxmox", work.VMHost.Name, name)))
 		return
 	case s.GetShared() || !fact.IsYes(s.GetHookScriptsKnown()) || !work.VMHost.Obs.GetPlacesSnippets() || slices.Contains(s.GetHookScripts(), file):
+		return
+	case !writesEach && lacks(mark.NetworkDataOf):
+		p.noteOn(g.Name, work.VMHost.Name, block.Warning(fmt.Sprintf("it cannot start on %s, because the agent there is too old to write its network data\nto upgrade it: hlctl hosts upgrade %[1]s", work.VMHost.Name)))
 		return
 	case !has:
 		add(work.VMHost, "it is missing on "+work.VMHost.Name+", and the VM cannot start without it")
@@ -81,4 +89,11 @@ func hasLeft(p *planner, g *assess.Guest, h *inventory.Host, volid string) bool 
 		return !fact.IsYes(vm.GetReadable()) || slices.Contains(vm.GetSnippets(), volid)
 	}
 	return !h.Blocked.Blocks() && fact.IsYes(h.Obs.GetVmsKnown()) && !slices.ContainsFunc(h.Obs.GetVms(), uses) && slices.ContainsFunc(keys, wrote)
+}
+
+// checkNetworkData refuses to migrate a VM with our network data to a host whose agent would not write that snippet.
+func checkNetworkData(p *planner, g *assess.Guest, f *block.Reasons) {
+	if mark.OwnNetworkData(g.VM.GetSnippets(), p.Want.Fleet, g.Generation) != "" && !g.Target.Obs.GetWritesNetworkData() {
+		f.Refuse("the agent of %s is too old to write its network data\nto upgrade it: hlctl hosts upgrade %[1]s", g.Target.Name)
+	}
 }

@@ -101,8 +101,8 @@ config:
 		t.Fatal(err)
 	}
 	want := []Interface{
-		{Name: "eth0", MAC: "bc:24:11:3b:42:8d", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/24")}, Gateway: "10.0.0.1", DNS: []string{"10.0.0.53"}},
-		{Name: "eth1", MAC: "bc:24:11:3b:42:8e", DHCP: true, DNS: []string{"10.0.0.53"}},
+		{Name: "eth0", MAC: "bc:24:11:3b:42:8d", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/24")}, Gateway: "10.0.0.1", DNS: []string{"10.0.0.53"}, Search: []string{"lab.test"}},
+		{Name: "eth1", MAC: "bc:24:11:3b:42:8e", DHCP: true, DNS: []string{"10.0.0.53"}, Search: []string{"lab.test"}},
 	}
 	if d := cmp.Diff(want, got, cmpopts.EquateComparable(netip.Prefix{})); d != "" {
 		t.Error(d)

@@ -13,12 +13,13 @@ import (
 
 // Interface is how one NIC is to be set up.
 type Interface struct {
-	Name      string
+	Name      string // with a MAC, what the NIC is renamed to; "" leaves its name
 	MAC       string // lower case, "" if the name alone says it
 	DHCP      bool
 	Addresses []netip.Prefix
 	Gateway   string
 	DNS       []string
+	Search    []string
 }
 
 // ParseNetwork reads network configuration, version 1 as Proxmox makes it or
@@ -72,6 +73,7 @@ type item struct {
 	MAC     string    `yaml:"mac_address"`
 	Subnets []subnet  `yaml:"subnets"`
 	Address yaml.Node `yaml:"address"`
+	Search  []string  `yaml:"search"`
 }
 
 type subnet struct {
@@ -83,7 +85,7 @@ type subnet struct {
 
 func version1(items []item) ([]Interface, error) {
 	var out []Interface
-	var dns []string
+	var dns, search []string
 	var errs []error
 	for _, i := range items {
 		switch i.Type {
@@ -115,13 +117,13 @@ func version1(items []item) ([]Interface, error) {
 			} else if err := i.Address.Decode(&list); err != nil {
 				errs = append(errs, err)
 			}
-			dns = append(dns, list...)
+			dns, search = append(dns, list...), append(search, i.Search...)
 		default:
 			errs = append(errs, fmt.Errorf("network-config: type %q is not simulated by hl-lab", i.Type))
 		}
 	}
 	for i := range out {
-		out[i].DNS = dns
+		out[i].DNS, out[i].Search = dns, search
 	}
 	return out, errors.Join(errs...)
 }
@@ -160,6 +162,7 @@ type ethernet struct {
 	} `yaml:"match"`
 	Nameservers struct {
 		Addresses []string `yaml:"addresses"`
+		Search    []string `yaml:"search"`
 	} `yaml:"nameservers"`
 	Routes []struct {
 		To  string `yaml:"to"`
@@ -170,8 +173,8 @@ type ethernet struct {
 func version2(eths map[string]ethernet) ([]Interface, error) {
 	var out []Interface
 	for name, e := range eths {
-		n := Interface{Name: name, MAC: strings.ToLower(e.Match.MAC), DHCP: e.DHCP4, Gateway: e.Gateway4, DNS: e.Nameservers.Addresses}
-		if e.SetName != "" {
+		n := Interface{Name: name, MAC: strings.ToLower(e.Match.MAC), DHCP: e.DHCP4, Gateway: e.Gateway4, DNS: e.Nameservers.Addresses, Search: e.Nameservers.Search}
+		if n.MAC != "" {
 			n.Name = e.SetName
 		}
 		for _, a := range e.Addresses {

@@ -27,6 +27,7 @@ const (
 // kubeVIP is the pod that gives the shared address to the server that holds its lease. It outlives k3s.
 type kubeVIP struct {
 	address netip.Addr
+	iface   string // "" for that of the default route
 	// local: it talks to its own server only. Otherwise it reaches any server through the Service
 	// kubernetes, and so keeps its lease while its own k3s is stopped.
 	local bool
@@ -55,6 +56,7 @@ func readKubeVIP(manifest []byte) (k kubeVIP) {
 				env[e.Name] = e.Value
 			}
 			k.address, _ = netip.ParseAddr(env["address"])
+			k.iface = env["vip_interface"]
 			k.local = env["KUBERNETES_SERVICE_HOST"] == "127.0.0.1" && env["KUBERNETES_SERVICE_PORT"] == fmt.Sprint(portAPI)
 		}
 	}
@@ -67,7 +69,7 @@ func (s *server) shareAddress(ctx context.Context, api *http.Server) {
 	defer at.release()
 	for sleep.For(ctx, controllerTick) {
 		manifest, _ := s.v.ReadFile(vipManifest) // without it there is no pod
-		if k := readKubeVIP(manifest); k.address.IsValid() {
+		if k := readKubeVIP(manifest); k.address.IsValid() && (k.iface == "" || s.o.HasInterface(k.iface)) {
 			s.o.RunPod(vipPod, fmt.Sprint(k.address, k.local), func(ctx context.Context) { k.run(ctx, s.process) })
 		} else {
 			s.o.StopPod(vipPod, 15)

@@ -61,6 +61,9 @@ func newProcess(c *shell.Call, o *system.OS, role string, args []string) (*proce
 	if p.addr = o.Address(); p.addr == "" {
 		return p, errors.New("no default routes found in \"/proc/net/route\" or \"/proc/net/ipv6_route\"")
 	}
+	if name := cfg.get("flannel-iface"); name != "" && !p.o.HasInterface(name) {
+		return p, fmt.Errorf("unable to find interface %s: no such network interface", name)
+	}
 	if ip := cfg.list("node-ip"); len(ip) > 0 && !slices.Contains(ip, p.addr) {
 		return p, fmt.Errorf("node-ip %s is not an address of this host", strings.Join(ip, ","))
 	}

@@ -6,6 +6,7 @@ package system
 
 import (
 	"net/netip"
+	"strings"
 
 	"github.com/homeiac/homelab/lab/disk"
 )
@@ -23,11 +24,17 @@ type Machine struct {
 	CPUs    int
 	Memory  int64 // bytes
 	Tree    string
+	Image   string // the named image that it behaves like, or ""
 	Disks   []DataDisk
 	NICs    []NIC
 	// CloudInit is what the cloud-init drive says, nil without one.
 	CloudInit *disk.CloudInit
 	Settings  Settings
+}
+
+// likeRHEL reports whether the image is of Rocky Linux or AlmaLinux.
+func (m Machine) likeRHEL() bool {
+	return strings.HasPrefix(m.Image, "rocky-") || strings.HasPrefix(m.Image, "alma")
 }
 
 // NIC is a network card.

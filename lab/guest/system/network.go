@@ -1,6 +1,7 @@
 package system
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -21,16 +23,22 @@ import (
 // for a lease, as cloud-init's fallback does.
 func (o *OS) network(_ context.Context, cfg []cloudinit.Interface) error {
 	if cfg == nil && len(o.m.NICs) > 0 {
-		cfg = []cloudinit.Interface{{Name: "eth0", MAC: strings.ToLower(o.m.NICs[0].MAC), DHCP: true}}
+		cfg = []cloudinit.Interface{{MAC: strings.ToLower(o.m.NICs[0].MAC), DHCP: true}}
 	}
 	var out []iface
 	var errs []error
 	for n, nic := range o.m.NICs {
-		i := iface{name: fmt.Sprintf("eth%d", n), mac: strings.ToLower(nic.MAC), net: nic.Net}
+		i := iface{name: o.m.nicName(n), mac: strings.ToLower(nic.MAC), net: nic.Net}
 		for _, c := range cfg {
 			if c.MAC != "" && c.MAC != i.mac || c.MAC == "" && c.Name != i.name {
 				continue
 			}
+			if renames := c.Name != "" && c.Name != i.name; renames && n == 0 && o.m.Image == "ubuntu-26.04" {
+				// Its initramfs has a lease by now. The interface keeps that and its name (cloud-init#6887).
+				o.Console(fmt.Sprintf("cloud-init: cannot rename %s to %s: it is busy", i.name, c.Name))
+				c = cloudinit.Interface{DHCP: true}
+			}
+			i.name = cmp.Or(c.Name, i.name)
 			i.addrs = append(i.addrs, c.Addresses...)
 			if c.DHCP && nic.Net.IsValid() {
 				a, err := o.lease(i.mac, nic.Net)
@@ -49,7 +57,41 @@ func (o *OS) network(_ context.Context, cfg []cloudinit.Interface) error {
 	for _, i := range out {
 		o.Console(fmt.Sprintf("%s: %s %v", i.name, i.mac, i.addrs))
 	}
-	return errors.Join(append(errs, o.announce(out))...)
+	return errors.Join(append(errs, o.writeResolvConf(cfg), o.announce(out))...)
+}
+
+// nicName is what the image calls an interface. Those of the RHEL family boot with net.ifnames=0.
+func (m Machine) nicName(n int) string {
+	if m.likeRHEL() {
+		return fmt.Sprintf("eth%d", n)
+	}
+	return fmt.Sprintf("ens%d", 18+n)
+}
+
+// HasInterface reports whether an interface has that name.
+func (o *OS) HasInterface(name string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.ContainsFunc(o.ifaces, func(i iface) bool { return i.name == name })
+}
+
+// writeResolvConf shows the DNS servers and search domains of the network data.
+func (o *OS) writeResolvConf(cfg []cloudinit.Interface) error {
+	var text string
+	add := func(line string) {
+		if !strings.Contains(text, line) {
+			text += line
+		}
+	}
+	for _, c := range cfg {
+		for _, server := range c.DNS {
+			add("nameserver " + server + "\n")
+		}
+		if len(c.Search) > 0 {
+			add("search " + strings.Join(c.Search, " ") + "\n")
+		}
+	}
+	return o.FS().Put("/etc/resolv.conf", []byte(text), 0o644)
 }
 
 // The lab's DHCP pool in each /24.

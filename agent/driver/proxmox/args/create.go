@@ -120,6 +120,9 @@ func settings(req *driverv1.CreateRequest, system string) []string {
 		if req.GetMetaData() != "" {
 			custom += ",meta=" + req.GetMetaData()
 		}
+		if req.GetNetworkData() != "" {
+			custom += ",network=" + req.GetNetworkData()
+		}
 		argv = append(argv, "--cicustom", custom)
 	}
 	for i, dev := range hw.GetPci() {
@@ -296,6 +299,7 @@ func checkCreate(req *driverv1.CreateRequest) error {
 	fault(bad(volumeID, req.GetCdrom()), "ISO file %q", req.GetCdrom())
 	fault(bad(volumeID, req.GetUserData()), "user-data %q", req.GetUserData())
 	fault(bad(volumeID, req.GetMetaData()), "meta-data %q", req.GetMetaData())
+	fault(bad(volumeID, req.GetNetworkData()), "network data %q", req.GetNetworkData())
 	fault(bad(volumeID, hw.GetHookscript()), "hook script %q", hw.GetHookscript())
 	fault(bad(userName, req.GetUser()), "user %q", req.GetUser())
 	fault(bad(machineText, hw.GetMachine()), "machine %q", hw.GetMachine())

@@ -27,6 +27,7 @@ func TestAHostileTextIsNoArgument(t *testing.T) {
 		"machine":      func(r *driverv1.CreateRequest, s string) { r.Hardware.Machine = s },
 		"user":         func(r *driverv1.CreateRequest, s string) { r.User = s },
 		"meta-data":    func(r *driverv1.CreateRequest, s string) { r.MetaData = s },
+		"network data": func(r *driverv1.CreateRequest, s string) { r.NetworkData = s },
 		"user-data":    func(r *driverv1.CreateRequest, s string) { r.UserData = s },
 		"hook script":  func(r *driverv1.CreateRequest, s string) { r.Hardware.Hookscript = s },
 		"ISO file":     func(r *driverv1.CreateRequest, s string) { r.Cdrom = s },

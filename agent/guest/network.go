@@ -1,0 +1,71 @@
+package guest
+
+import (
+	"fmt"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// NetworkData is the input for a guest's cloud-init network data. That of Proxmox renames each interface, which fails
+// where the initramfs has brought it up (Ubuntu 26.04, cloud-init#6887). It also has the host's search domain, which
+// pods inherit.
+type NetworkData struct {
+	Nics        []*homelabv1.Nic
+	DNS, Search []string
+}
+
+// Render returns network data of version 2, which finds each interface by its MAC. All values are quoted, because
+// cloud-init's YAML reads a MAC without letters as a number.
+func (n NetworkData) Render() []byte {
+	var b strings.Builder
+	b.WriteString("version: 2\nethernets:\n")
+	for i, nic := range n.Nics {
+		// The key renames nothing. Without netplan, old versions of cloud-init take it for the interface's present name.
+		fmt.Fprintf(&b, "  eth%d:\n    match:\n      macaddress: %q\n", i, strings.ToLower(nic.GetMac()))
+		writeAddresses(&b, nic)
+		if len(n.DNS)+len(n.Search) > 0 {
+			b.WriteString("    nameservers:\n" + listLine("      addresses", n.DNS) + listLine("      search", n.Search))
+		}
+	}
+	return []byte(b.String())
+}
+
+func writeAddresses(b *strings.Builder, nic *homelabv1.Nic) {
+	if nic.GetAddress() == "" {
+		b.WriteString("    dhcp4: true\n")
+	}
+	b.WriteString(listLine("    addresses", strings.Fields(nic.GetAddress()+" "+nic.GetAddress6())))
+	if routes := defaultRoute(nic.GetAddress(), nic.GetGateway()) + defaultRoute(nic.GetAddress6(), nic.GetGateway6()); routes != "" {
+		b.WriteString("    routes:\n" + routes)
+	}
+}
+
+// defaultRoute returns the entry of routes for a gateway, or "". It avoids the word default, which not every renderer
+// of cloud-init reads, and gateway4, which makes cloud-init warn.
+func defaultRoute(address, gateway string) string {
+	own, _ := netip.ParsePrefix(address) // empty with DHCP
+	via, _ := netip.ParseAddr(gateway)
+	if !own.IsValid() || !via.IsValid() {
+		return ""
+	}
+	route := fmt.Sprintf("      - to: %q\n        via: %q\n", netip.PrefixFrom(via, 0).Masked(), via)
+	if !own.Contains(via) {
+		route += "        on-link: true\n"
+	}
+	return route
+}
+
+// listLine returns a key with its list, or "" for an empty list.
+func listLine(key string, values []string) string {
+	if len(values) == 0 {
+		return ""
+	}
+	quoted := make([]string, len(values))
+	for i, v := range values {
+		quoted[i] = strconv.Quote(v)
+	}
+	return key + ": [" + strings.Join(quoted, ", ") + "]\n"
+}

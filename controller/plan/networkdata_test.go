@@ -1,0 +1,34 @@
+package plan_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+func TestOnlyANewerAgentWritesNetworkData(t *testing.T) {
+	for _, c := range []struct {
+		name, host string
+		newer      bool
+		want       string
+	}{
+		{"a move", "pve2", true, "ACTION_MIGRATE"},
+		{"a move to an older agent", "pve2", false, "hlctl hosts upgrade pve2"},
+		{"the file is lost", "pve1", true, "ACTION_SNIPPET"},
+		{"an older agent lacks the file", "pve1", false, "hlctl hosts upgrade pve1"},
+	} {
+		m := newMover(t)
+		m.want.Spec.Guests["db"].Host = c.host
+		m.vm.Snippets = []string{"local:snippets/hl-lab-db-1.net", "local:snippets/hl-lab-db-1.yaml"}
+		m.from.WritesNetworkData, m.to.WritesNetworkData, m.from.PlacesSnippets = c.newer, c.newer, c.host == "pve1"
+		local := m.storage(m.from, "local")
+		local.Snippets, local.HookScriptsKnown = []string{"hl-lab-db-1.yaml"}, fact.Yes("")
+		p := plan.Make(m.want, m.seen, m.now)
+		if acts := len(p.GetSteps()) > 0; acts != c.newer || !strings.Contains(fmt.Sprint(p), c.want) {
+			t.Errorf("%s: %v", c.name, p)
+		}
+	}
+}

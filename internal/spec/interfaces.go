@@ -1,0 +1,61 @@
+package spec
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// The network data of Proxmox renames a guest's interfaces to eth0, eth1 and so on. With our own, they keep the names
+// that the image gives them, such as ens18.
+var (
+	ethName   = regexp.MustCompile(`\beth\d\b`)
+	imageName = regexp.MustCompile(`\ben(p\d+)?s\d+\b`)
+	// failsToRename matches the address of an image whose initramfs brings the first interface up (cloud-init#6887).
+	failsToRename = regexp.MustCompile(`ubuntu-26\.04|resolute`)
+)
+
+// NeedsEthNames reports whether the Spec relies on names like eth0 in a guest, and its image can give them. The keys
+// that take an interface decide. Without them, any mention in the guest's texts counts.
+func (s *Spec) NeedsEthNames(g *Guest) bool {
+	if s.cannotRename(g) {
+		return false
+	}
+	if stated := s.statedInterfaces(g); ethName.MatchString(stated) || imageName.MatchString(stated) {
+		return ethName.MatchString(stated)
+	}
+	texts := append([]string{g.CloudInit}, g.Verify...)
+	if g.K3s != nil && s.K3s != nil {
+		texts = slices.AppendSeq(texts, maps.Values(s.K3s.Manifests))
+	}
+	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "eth") && ethName.MatchString(text) })
+}
+
+func (s *Spec) cannotRename(g *Guest) bool {
+	image := s.Images[g.Image]
+	return image != nil && failsToRename.MatchString(image.URL)
+}
+
+// statedInterfaces returns a text with the interfaces that the Spec names for flannel and kube-vip in a guest.
+func (s *Spec) statedInterfaces(g *Guest) (names string) {
+	if g.K3s == nil || s.K3s == nil {
+		return ""
+	}
+	if name, stated := s.K3s.ConfigOf(g.K3s)["flannel-iface"]; stated {
+		names = fmt.Sprint(name, " ")
+	}
+	if g.IsServer() {
+		names += s.K3s.Interface
+	}
+	return names
+}
+
+// warnOfInterfaceName warns of an interface that a guest will not have.
+func (p *parser) warnOfInterfaceName(e guestEntry) {
+	if name := ethName.FindString(p.spec.statedInterfaces(e.guest)); name != "" && p.spec.cannotRename(e.guest) {
+		p.warn(p.at(e, "image", "k3s"), "guests."+e.guest.Name,
+			"image %s has no interface %s: leave out flannel-iface and k3s.endpoint.interface, or write the image's own name, such as ens18", e.guest.Image, name)
+	}
+}
