@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/guest/guesttest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
@@ -97,7 +98,7 @@ func (i *inside) answer(c sshtest.Command) int {
 		fmt.Fprintf(c.Stdout, "%s\n%s\n", i.hostname, i.machineID)
 	case ok && strings.HasPrefix(script, "tail "):
 		_, _ = io.WriteString(c.Stdout, "E: Unable to locate package qemu-guest-agent\n")
-	case ok && script == "true":
+	case ok && script == guest.LocalPath+"true":
 	default:
 		_, _ = io.WriteString(c.Stderr, "not found\n")
 		return 127
@@ -326,7 +327,7 @@ func TestExecKeepsStreamsAndExitCode(t *testing.T) {
 	w.hyp.vms[201] = running(w)
 	in := goodInside()
 	w.guestOS(func(c sshtest.Command) int {
-		if !strings.HasPrefix(c.Line, `sudo -n sh -c 'exec "$@"' sh 'wc' '-c'`) {
+		if !strings.HasPrefix(c.Line, `sudo -n sh -c 'PATH=$PATH:/usr/local/sbin:/usr/local/bin; exec "$@"' sh 'wc' '-c'`) {
 			return in.answer(c)
 		}
 		data, _ := io.ReadAll(c.Stdin)

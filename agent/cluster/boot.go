@@ -272,7 +272,7 @@ func (s *Steps) verify(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		var res guest.Result
 		err := e.Call(step.CallGuest, []string{"verify", command}, func() (int, error) {
 			var err error
-			res, err = sh.Run(ctx, command, nil)
+			res, err = sh.Run(ctx, guest.LocalPath+command, nil)
 			return res.Exit, err
 		})
 		if err != nil {

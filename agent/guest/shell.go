@@ -170,17 +170,32 @@ func (s *Shell) runBySSH(ctx context.Context, script string, stdin io.Reader, ou
 	return Result{Stdout: out.Bytes(), Stderr: errs.Bytes(), Exit: exit}, err
 }
 
-// Command runs argv unchanged as root, and streams its output. Through the guest agent, the output
+// LocalPath is a command that completes the PATH. That of sudo on Rocky and AlmaLinux 9 lacks the folder of k3s.
+const LocalPath = "PATH=$PATH:/usr/local/sbin:/usr/local/bin; "
+
+// withoutSudo drops a leading sudo that has no options. The command runs as root anyway, and sudo would undo LocalPath.
+func withoutSudo(argv []string) []string {
+	if len(argv) < 2 || argv[0] != "sudo" {
+		return argv
+	}
+	if isForSudo := strings.HasPrefix(argv[1], "-") || strings.Contains(argv[1], "="); isForSudo {
+		return argv
+	}
+	return argv[1:]
+}
+
+// Command runs argv as root, and streams its output. Through the guest agent, the output
 // arrives in full after the command has exited.
 func (s *Shell) Command(ctx context.Context, argv []string, stdin io.Reader, stdout, stderr io.Writer) (exit int, err error) {
 	if len(argv) == 0 || argv[0] == "" {
 		return 0, errdefs.Errorf(errdefs.ErrInvalid, "no command")
 	}
-	if s.conn == nil {
+	argv = withoutSudo(argv)
+	if s.conn == nil { // the guest agent has systemd's PATH, which is complete
 		return s.commandByAgent(ctx, argv, stdin, stdout, stderr)
 	}
 	// Run through sh, because sudo would take a leading A=b or -x as its own argument.
-	line := s.conn.sudo() + `sh -c 'exec "$@"' sh ` + sh.Line(argv)
+	line := s.conn.sudo() + `sh -c '` + LocalPath + `exec "$@"' sh ` + sh.Line(argv)
 	return s.conn.Exec(ctx, line, stdin, stdout, stderr)
 }
 

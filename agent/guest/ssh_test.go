@@ -160,7 +160,7 @@ func TestArgumentsReachACommandAsTheyAre(t *testing.T) {
 	if err != nil || exit != 0 {
 		t.Fatal(exit, err)
 	}
-	want := `sudo -n sh -c 'exec "$@"' sh 'A=b' '-x' 'two words' 'it'\''s' '$HOME;rm *' ''`
+	want := `sudo -n sh -c 'PATH=$PATH:/usr/local/sbin:/usr/local/bin; exec "$@"' sh 'A=b' '-x' 'two words' 'it'\''s' '$HOME;rm *' ''`
 	if out.String() != want {
 		t.Errorf("got  %s\nwant %s", out.String(), want)
 	}

@@ -202,6 +202,9 @@ func (o *OS) sudo(ctx context.Context, c *shell.Call) int {
 		args = args[1:]
 	}
 	env := shell.Login(target).Env
+	if o.m.likeRHEL() {
+		env["PATH"] = "/sbin:/bin:/usr/sbin:/usr/bin" // its secure_path
+	}
 	if keep {
 		for k, v := range c.Env {
 			if k != "HOME" && k != "PATH" && k != "USER" && k != "LOGNAME" {
