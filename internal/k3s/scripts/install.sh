@@ -5,7 +5,8 @@ unset K3S_URL K3S_TOKEN K3S_TOKEN_FILE K3S_AGENT_TOKEN K3S_CONFIG_FILE
 unset INSTALL_K3S_COMMIT INSTALL_K3S_PR INSTALL_K3S_CHANNEL INSTALL_K3S_NAME INSTALL_K3S_SKIP_START INSTALL_K3S_SKIP_ENABLE
 export INSTALL_K3S_VERSION="$version" INSTALL_K3S_EXEC="$role" INSTALL_K3S_FORCE_RESTART=true
 [ -z "$skip" ] || export INSTALL_K3S_SKIP_DOWNLOAD="$skip"
-[ -z "$releases" ] || export GITHUB_URL="$releases"
+# Older install scripts read the first variable, newer ones the second (k3s#13367).
+[ -z "$releases" ] || export GITHUB_URL="$releases" INSTALL_K3S_ARTIFACT_URL="$releases/download"
 [ "$no_start" = false ] || export INSTALL_K3S_SKIP_START=true
 
 # Bring back the volumes of pods that uninstall.sh has put aside.

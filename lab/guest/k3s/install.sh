@@ -1,12 +1,12 @@
 #!/bin/sh
 # The lab's stand-in for k3s's install script. It follows the official one in
 # order, variables, files and messages (k3s.io); none of its text is
-# taken from there. It downloads only from a GITHUB_URL on the lab's WAN. For
+# taken from there. It downloads only from an address on the lab's WAN. For
 # GitHub itself, it makes up the release of the version asked for.
 set -e
 set -o noglob
 
-GITHUB_URL=${GITHUB_URL:-https://github.com/k3s-io/k3s/releases}
+INSTALL_K3S_ARTIFACT_URL=${INSTALL_K3S_ARTIFACT_URL:-https://github.com/k3s-io/k3s/releases/download}
 
 info() { echo '[INFO] ' "$@"; }
 warn() { echo '[WARN] ' "$@" >&2; }
@@ -103,10 +103,10 @@ hash_of() { sha256sum "$1" | cut -d ' ' -f 1; }
 
 # download writes the file $2 of the release to $1.
 download() {
-    case "${GITHUB_URL} ${VERSION_K3S} $2" in
+    case "${INSTALL_K3S_ARTIFACT_URL} ${VERSION_K3S} $2" in
         https://github.com/*" "v[0-9]*+k3s[0-9]*" k3s") echo "#!hl-lab-k3s ${VERSION_K3S}" > "$1" ;;
         https://github.com/*" "v[0-9]*+k3s[0-9]*) echo "$(echo "#!hl-lab-k3s ${VERSION_K3S}" | hash_of -)  k3s" > "$1" ;;
-        *) curl -o "$1" -sfL "${GITHUB_URL}/download/${VERSION_K3S}/$2" || fatal 'Download failed' ;;
+        *) curl -o "$1" -sfL "${INSTALL_K3S_ARTIFACT_URL}/${VERSION_K3S}/$2" || fatal 'Download failed' ;;
     esac
 }
 
@@ -133,7 +133,7 @@ download_and_verify() {
         info "Using ${VERSION_K3S} as release"
     fi
     TMP_BIN=$(mktemp)
-    info "Downloading hash ${GITHUB_URL}/download/${VERSION_K3S}/sha256sum-${ARCH}.txt"
+    info "Downloading hash ${INSTALL_K3S_ARTIFACT_URL}/${VERSION_K3S}/sha256sum-${ARCH}.txt"
     download "${TMP_BIN}" "sha256sum-${ARCH}.txt"
     published=$(grep ' k3s$' "${TMP_BIN}" | cut -d ' ' -f 1)
     if [ -x "${BIN_DIR}/k3s" ] && [ "$(hash_of "${BIN_DIR}/k3s")" = "$published" ]; then
@@ -141,7 +141,7 @@ download_and_verify() {
         rm -f "${TMP_BIN}"
         return
     fi
-    info "Downloading binary ${GITHUB_URL}/download/${VERSION_K3S}/k3s"
+    info "Downloading binary ${INSTALL_K3S_ARTIFACT_URL}/${VERSION_K3S}/k3s"
     download "${TMP_BIN}" k3s
     info 'Verifying binary download'
     got=$(hash_of "${TMP_BIN}")
