@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/lab/wan"
 )
 
-// The bytes from the WAN for six members, with k3s's images: for a new cluster, and for an upgrade.
+// The bytes from the WAN for six members, with the images that they get by default: for a new cluster, and for an upgrade.
 func TestBenchK3sFromTheWAN(t *testing.T) {
 	const (
 		first, next = "v1.35.0+k3s1", "v1.35.1+k3s1"
@@ -27,7 +27,7 @@ func TestBenchK3sFromTheWAN(t *testing.T) {
 	server := wan.Start(site)
 	t.Cleanup(server.Close)
 	b := newBench(t, "--hosts", "6")
-	source := fmt.Sprintf("source: {script: %[1]s%[2]s, releases: %[1]s%[3]s, images: release}", server.URL, wan.K3sScript, wan.K3sReleases)
+	source := fmt.Sprintf("source: {script: %[1]s%[2]s, releases: %[1]s%[3]s}", server.URL, wan.K3sScript, wan.K3sReleases)
 	spec := regexp.MustCompile(`source: \{.*\}`).ReplaceAllLiteralString(read(t, b.spec), source)
 	for _, round := range []struct{ what, version string }{{"a new cluster", first}, {"an upgrade", next}} {
 		binary := append(labk3s.StandInBinary(round.version), strings.Repeat("k", 8<<20)...)
@@ -43,7 +43,7 @@ func TestBenchK3sFromTheWAN(t *testing.T) {
 		if times < 1 {
 			t.Fatalf("%s took %d bytes from the WAN, less than the release", round.what, sent)
 		}
-		figure(times <= bound, "k3s to six members, %s: %d bytes from the WAN, %.3f times one release of 24 MiB (bound %.2f), in %.1f s",
+		figure(times <= bound, "k3s and its container images to six members, %s: %d bytes from the WAN, %.3f times one release of 24 MiB (bound %.2f), in %.1f s",
 			round.what, sent, times, bound, took.Seconds())
 	}
 }

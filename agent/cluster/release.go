@@ -50,11 +50,14 @@ func (s *Steps) Stage(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 			return nil, err
 		}
 	}
+	if err := j.offerImages(ctx, j.stageFile); err != nil {
+		return nil, err
+	}
 	return step.Done(true, "has k3s %s", j.k3s.GetVersion()), nil
 }
 
 // supply does one thing to each file of the host's release. If that fails for the binary, the install script will
-// download it. The images have no other way, and a guest without internet cannot run k3s without them.
+// download it. Images that the Spec asks for must arrive, because a guest without internet cannot run k3s without them.
 func (j *joining) supply(ctx context.Context, do func(context.Context, releaseFile) error) error {
 	binary := j.releaseBinary()
 	err := do(ctx, binary)
@@ -64,7 +67,28 @@ func (j *joining) supply(ctx context.Context, do func(context.Context, releaseFi
 	if err := do(ctx, j.releaseImages()); err != nil {
 		return fmt.Errorf("the images of k3s (k3s.source.images): %w", err)
 	}
+	if err := j.offerImages(ctx, do); err != nil && ctx.Err() == nil {
+		j.e.Warn(fmt.Sprintf("%s pulls the container images of k3s by itself: %v", j.want.GetIdentity().GetGuest(), err))
+	}
 	return ctx.Err()
+}
+
+// imagesSpace is the free space, in bytes, from which a guest gets images that the Spec does not ask for. k3s unpacks
+// all of the archive, also the images of components that are disabled.
+const imagesSpace = 3 << 30
+
+// offerImages does one thing to the images that the Spec does not ask for. It skips a guest with little space, and one
+// without SSH, because the guest agent would take longer than the internet.
+func (j *joining) offerImages(ctx context.Context, do func(context.Context, releaseFile) error) error {
+	f := j.releaseImages()
+	if f.sha256 = j.k3s.GetRelease().GetOptionalImagesSha256(); f.sha256 == "" || j.sh.Conn() == nil {
+		return nil
+	}
+	room, err := j.room(ctx, "")
+	if err != nil || room.Free < imagesSpace && !j.isStaged(ctx, f) {
+		return err
+	}
+	return do(ctx, f)
 }
 
 // placeFile puts a file in its place in the guest.

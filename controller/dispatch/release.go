@@ -17,11 +17,12 @@ import (
 // beside the steps of the plan, and a step that installs k3s waits for it. It is no step itself, because its failure
 // need not fail the run: a guest can still download k3s by itself.
 type Release struct {
-	run     *run
-	guests  *guestRecords
-	files   *releaseFiles
-	hosts   map[string]*hostSupply  // by host
-	members map[string]*guestSupply // by guest: those that install k3s in this run
+	run          *run
+	guests       *guestRecords
+	files        *releaseFiles
+	hosts        map[string]*hostSupply  // by host
+	members      map[string]*guestSupply // by guest: those that install k3s in this run
+	offersImages bool                    // see releaseFiles.offersImages
 
 	begun   sync.Once
 	cancel  context.CancelFunc
@@ -52,6 +53,7 @@ func newRelease(r *run, guests *guestRecords, files *releaseFiles) *Release {
 	if !files.wanted() {
 		return rel
 	}
+	rel.offersImages = files.offersImages()
 	type guestAction struct {
 		guest string
 		does  homelabv1.Action
@@ -167,9 +169,22 @@ func (r *Release) supplyHost(ctx context.Context, h *hostSupply) {
 	case binaryErr == nil:
 		// After an error, the agent reads the script from its source, and reports what is wrong with it.
 		h.release.ScriptSha256, _ = r.files.fetch(ctx, h.name, scriptFile, emit)
+		h.release.OptionalImagesSha256 = r.fetchOptionalImages(ctx, h, emit)
 	case ctx.Err() == nil:
 		r.warn(h, fmt.Sprintf("members download k3s %s by themselves where their host cannot fetch it: %v", version, binaryErr))
 	}
+}
+
+// fetchOptionalImages returns the SHA-256 of the archive of images, or "" if members pull the images by themselves.
+func (r *Release) fetchOptionalImages(ctx context.Context, h *hostSupply, emit func(*homelabv1.Event)) string {
+	if !r.offersImages {
+		return ""
+	}
+	digest, err := r.files.fetch(ctx, h.name, optionalImagesFile, emit)
+	if err != nil && ctx.Err() == nil {
+		r.warn(h, fmt.Sprintf("members pull the container images of k3s by themselves where their host cannot fetch them: %v", err))
+	}
+	return digest
 }
 
 const sourceHint = "check k3s.version, k3s.source and the hosts' access to the internet"

@@ -82,3 +82,22 @@ func TestAStepThatFetchesNothingGetsTheFilesOfItsHostsArchitecture(t *testing.T)
 		t.Errorf("%v, %v", got, err)
 	}
 }
+
+func TestANewClusterGetsItsImagesFromTheHostsAndKeepsGettingThem(t *testing.T) {
+	const founding, upgrade = homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_CHECK
+	for _, c := range []struct {
+		name, images, cached string
+		does                 homelabv1.Action
+		want                 bool
+	}{
+		{"a new cluster", "", "", founding, true},
+		{"one with its own archive", "/srv/images.tar", "", founding, false},
+		{"a cluster that never got them", "", k3s.AMD64.Binary(), upgrade, false},
+		{"one that did", "", k3s.AMD64.Images(), upgrade, true},
+	} {
+		cache := &homelabv1.K3SCache{Arch: string(k3s.AMD64), Files: []*homelabv1.ImageCopy{{Url: k3s.ReleaseURL(k3s.OfficialReleases, "v1.34.1+k3s1", c.cached)}}}
+		if rel, _ := releaseRun(t, spec.Source{Script: spec.DefaultScript, Images: c.images}, cache, c.does); rel.offersImages != c.want {
+			t.Errorf("%s: want the images: %t", c.name, c.want)
+		}
+	}
+}

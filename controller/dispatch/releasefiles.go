@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -27,6 +29,7 @@ const (
 	binaryFile releaseFile = iota
 	imagesFile
 	scriptFile
+	optionalImagesFile // the same archive as imagesFile, where the Spec does not ask for it
 )
 
 // releaseFiles distributes the files of the Spec's k3s release to hosts. Each file has a transfer, as an image has.
@@ -51,6 +54,20 @@ func (f *releaseFiles) wanted() bool {
 	return k != nil && (k.Source.ReleaseBinary() || k.Source.ReleaseImages)
 }
 
+// offersImages reports whether members get k3s's container images although the Spec names none. A new cluster gets them.
+// It goes on getting them while a host has an archive, because k3s would import an outdated one at every start.
+func (f *releaseFiles) offersImages() bool {
+	if from := f.run.sp.K3s.Source; from.ReleaseImages || from.Images != "" {
+		return false
+	}
+	founds := func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_INIT }
+	hasArchive := func(host string) bool {
+		name := k3s.Arch(f.cacheOf(host).GetArch()).Images()
+		return slices.ContainsFunc(f.cacheOf(host).GetFiles(), func(c *homelabv1.ImageCopy) bool { return path.Base(c.GetUrl()) == name })
+	}
+	return slices.ContainsFunc(f.run.steps, founds) || slices.ContainsFunc(f.run.sp.HostNames(), hasArchive)
+}
+
 func (f *releaseFiles) cacheOf(host string) *homelabv1.K3SCache {
 	return f.run.state.Hosts[host].Observation.GetK3SCache()
 }
@@ -65,7 +82,7 @@ func (f *releaseFiles) source(host string, file releaseFile) *spec.Image {
 	switch {
 	case file == binaryFile && k.Source.ReleaseBinary():
 		return &spec.Image{Name: arch.Binary(), URL: url(arch.Binary()), Checksums: url(arch.Checksums())}
-	case file == imagesFile && k.Source.ReleaseImages:
+	case file == imagesFile && k.Source.ReleaseImages, file == optionalImagesFile:
 		return &spec.Image{Name: arch.Images(), URL: url(arch.Images()), Checksums: url(arch.Checksums())}
 	case file == scriptFile && k.Source.ReleaseBinary() && strings.HasPrefix(k.Source.Script, "https://"):
 		return &spec.Image{Name: "install.sh", URL: k.Source.Script}

@@ -47,7 +47,7 @@ func TestK3sComesFromTheInternetOnce(t *testing.T) {
 	const archivesAndStaged = "cat /var/lib/rancher/k3s/agent/images*/*; ls /var/lib/hl/k3s-next"
 
 	site.File(first, wan.K3sBinary).Change(func(s *wan.Server) { s.DropEvery = 400 << 10 })
-	l.mustTell(l.mustApply(spec(first, true), 0), "downloaded k3s of release "+first)
+	l.mustTell(l.mustApply(spec(first, false), 0), "downloaded k3s of release "+first)
 	once(first)
 	prints("k3s-2", archivesAndStaged, "the images of "+first)
 	l.mustChangeNothing(spec(first, true))
