@@ -176,6 +176,10 @@ func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *home
 		}
 	})
 	fillLook(seen, want, p)
+	seen.InstallsGuestAgent = p.GuestAgent.Pending
+	if said := p.GuestAgent.Failure; said != "" {
+		seen.GuestAgentFailure = "its last attempt ended with:\n" + said // viewers get only the first line
+	}
 	seen.MountsKnown = p.Mounts.Known
 	for _, m := range p.Mounts.Value {
 		seen.Mounts = append(seen.Mounts, &homelabv1.Mount{Slot: m.Slot, Path: m.Path, Mounted: m.Mounted})

@@ -18,7 +18,6 @@ import (
 func TestWhatTheImageHasNeedsNoInternet(t *testing.T) {
 	const (
 		agent = "systemctl start qemu-guest-agent"
-		apt   = "apt-get -o DPkg::Lock::Timeout=300 "
 		extra = "dnf install -y kernel-modules-extra"
 	)
 	rest := []string{"modprobe overlay", "sysctl --system"}
@@ -29,9 +28,6 @@ func TestWhatTheImageHasNeedsNoInternet(t *testing.T) {
 		want  []string
 	}{
 		{"all is there", []string{"apt-get", "qemu-ga"}, nil, append([]string{agent, "modprobe br_netfilter"}, rest...)},
-		{"no guest agent", []string{"apt-get"}, nil, append([]string{apt + "update", apt + "install -y qemu-guest-agent", agent, "modprobe br_netfilter"}, rest...)},
-		{"no guest agent and no internet", []string{"apt-get"}, []string{apt + "update", apt + "install -y qemu-guest-agent", agent},
-			append([]string{apt + "update", apt + "install -y qemu-guest-agent", agent, "modprobe br_netfilter"}, rest...)},
 		{"RHEL 10", []string{"dnf", "qemu-ga"}, []string{"modprobe br_netfilter"},
 			append([]string{agent, "modprobe br_netfilter", extra + "-6.12.0-1.el10.x86_64", "modprobe br_netfilter"}, rest...)},
 		{"RHEL 10 whose kernel is no longer the latest", []string{"dnf", "qemu-ga"}, []string{"modprobe br_netfilter", extra + "-6.12.0-1.el10.x86_64"},

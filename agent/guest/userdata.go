@@ -26,6 +26,7 @@ type UserData struct {
 	HostKey        HostKey
 	K3s            bool      // prepare the kernel for k3s
 	Proxy          k3s.Proxy // for the packages of the first boot
+	AwaitsAgent    bool      // see BootNeedsAgent
 	// Custom is the user's own cloud-init configuration, or nil. See package cloudinit.
 	Custom *cloudinit.Config
 }
@@ -79,13 +80,6 @@ const (
 // during the first boot, because nothing would update it later. cloud-init's own key apt overrides it.
 const aptProxyFile = "/etc/apt/apt.conf.d/80hl-proxy"
 
-// agentScript starts the guest agent, and installs it only if the image lacks it. cloud-init's own
-// package list needs the internet even for installed packages, and fails without it. A guest
-// without the agent is still reachable over SSH.
-//
-//go:embed scripts/userdata-guest-agent.sh
-var agentScript string
-
 // kernelScript loads the kernel modules and settings for k3s. RHEL 10 and its derivatives ship
 // br_netfilter in a separate package for each kernel. If the package for the running kernel is
 // gone, the latest one brings a newer kernel, which needs a reboot.
@@ -109,13 +103,14 @@ func (u UserData) Render() ([]byte, error) {
 		}},
 		SSHDeletekeys: true,
 		SSHKeys:       sshKeys{Ed25519Private: u.HostKey.Private, Ed25519Public: u.HostKey.Public},
-		Runcmd:        [][]string{{"sh", "-c", u.Proxy.Export() + agentScript}},
+		WriteFiles:    u.agentFiles(),
+		Runcmd:        [][]string{u.agentCommand()},
 	}
 	if u.K3s {
-		c.WriteFiles = []cloudFile{
-			{Path: cloudinit.ModulesFile, Permissions: "0644", Content: k3sModules},
-			{Path: cloudinit.SysctlFile, Permissions: "0644", Content: k3sSysctls},
-		}
+		c.WriteFiles = append(c.WriteFiles,
+			cloudFile{Path: cloudinit.ModulesFile, Permissions: "0644", Content: k3sModules},
+			cloudFile{Path: cloudinit.SysctlFile, Permissions: "0644", Content: k3sSysctls},
+		)
 		c.Runcmd = append(c.Runcmd, []string{"sh", "-c", u.Proxy.Export() + kernelScript}) // must be last, because it may reboot
 	}
 	if len(u.Proxy) > 0 {

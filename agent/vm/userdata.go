@@ -128,7 +128,7 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 	}
 	text, err := guest.UserData{
 		Hostname: want.GetNodeName(), User: want.GetUser(), HostKey: key, K3s: want.GetK3S(), Custom: custom, Proxy: want.GetProxy(),
-		AuthorizedKeys: append(slices.Clone(want.GetAuthorizedKeys()), s.guests.Keys.AgentLine()),
+		AuthorizedKeys: append(slices.Clone(want.GetAuthorizedKeys()), s.guests.Keys.AgentLine()), AwaitsAgent: guest.BootNeedsAgent(want),
 	}.Render()
 	if err != nil {
 		return snippet{}, err

@@ -46,6 +46,15 @@ func (c *Config) Merge(own *yaml.Node, login string) {
 	}
 }
 
+// Has reports whether c, which may be nil, gives a value to a top-level key.
+func (c *Config) Has(key string) bool {
+	if c == nil {
+		return false
+	}
+	value := yamlnode.Get(c.root, key)
+	return value != nil && !yamlnode.IsNull(value)
+}
+
 // mergeLogin sets one setting of the login user. SSH keys are appended instead of replaced.
 func mergeLogin(user *yaml.Node, key string, v *yaml.Node) {
 	switch key {

@@ -34,7 +34,7 @@ fi
 	identityChecks = `section hostname 5 cat /proc/sys/kernel/hostname
 section machine-id 5 cat /etc/machine-id
 section addresses 5 ip -j addr
-` + mountsCheck
+` + mountsCheck + guestAgentCheck
 
 	// K3sScript checks k3s itself: its units, files, version, configuration and Needs.
 	K3sScript = prologue + k3sChecks + needChecks + "exit 0\n"
@@ -90,6 +90,7 @@ type Probe struct {
 	NodePassword    Reading[bool]
 	ServerUninstall Reading[bool]
 	AgentUninstall  Reading[bool]
+	GuestAgent      GuestAgentInstall
 	// Needs is filled only by K3sScript and K3sIfAnyScript.
 	Needs Needs
 	// Config is config.yaml without secrets; "" when nothing else is in it.
@@ -122,6 +123,7 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.CloudInit = readCloudInit(sections)
 	p.Addresses = readAddresses(sections)
 	p.Mounts = readMounts(sections)
+	p.GuestAgent = readGuestAgent(sections)
 	found := readFiles(sections)
 	p.Version = readVersion(sections, found[BinaryPath])
 	p.ServerUnit = readUnit(sections, "unit-server")

@@ -241,6 +241,9 @@ func (j *judge) risks(g *controllerv1.GuestStatus) {
 	name, k := g.GetName(), g.GetLook().GetK3S()
 	restart := act("if no firewall is the cause", Restart, name)
 	switch api := k.GetNodes().GetKnown(); {
+	case g.GetPartlySilent() != "" && g.GetLook().GetInstallsGuestAgent():
+		p := j.add(PartlySilent, guestSubject(g), hlctl("to see why", "exec", name, "-- journalctl -u hl-guest-agent"), "%s has no guest agent", name)
+		p.Detail = evidence(g.GetPartlySilent())
 	case g.GetPartlySilent() != "":
 		p := j.add(PartlySilent, guestSubject(g), restart, "%s answers only in part", name)
 		p.Detail = evidence(g.GetPartlySilent())

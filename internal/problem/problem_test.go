@@ -169,6 +169,9 @@ var states = []struct {
 		"etcd-full critical: hlctl k3s defrag", "  guest-unknown:k3s-1 warning", "  guest-unknown:k3s-2 warning", "  guest-unknown:k3s-3 warning",
 		"  guest-unknown:k3s-4 warning", "  guest-unknown:k3s-5 warning",
 	}},
+	{"a guest stays without its guest agent", func(f *fleet) {
+		f.Guest(4).PartlySilent, f.Guest(4).Look = "qemu-guest-agent is not installed yet", &homelabv1.GuestLook{InstallsGuestAgent: true}
+	}, "", []string{"guest-partly-silent:k3s-4 warning: hlctl exec k3s-4 -- journalctl -u hl-guest-agent"}},
 	{"etcd nears its quota", func(f *fleet) { f.Status.Cluster.EtcdSpace = &homelabv1.EtcdSpace{Bytes: 85, QuotaBytes: 100} }, "", []string{
 		"etcd-filling warning: hlctl k3s defrag",
 	}},

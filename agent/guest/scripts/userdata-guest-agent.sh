@@ -1,13 +1,10 @@
-if ! command -v qemu-ga >/dev/null; then
-	if command -v apt-get >/dev/null; then
-		apt-get -o DPkg::Lock::Timeout=300 update
-		DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -y qemu-guest-agent
-	elif command -v dnf >/dev/null; then
-		dnf install -y qemu-guest-agent
-	elif command -v zypper >/dev/null; then
-		zypper --non-interactive install qemu-guest-agent
-	elif command -v pacman >/dev/null; then
-		pacman -Sy --noconfirm qemu-guest-agent
-	fi
+unit=$1 install=$2 pending=$3 waits=$4
+if command -v qemu-ga >/dev/null; then
+	systemctl start qemu-guest-agent || echo 'WARNING: qemu-guest-agent does not run'
+	exit 0
 fi
-systemctl start qemu-guest-agent || echo 'WARNING: qemu-guest-agent does not run'
+: >"$pending"
+if ! systemctl enable "$unit" || [ "$waits" = true ]; then
+	sh "$install" "$pending" once
+fi
+[ ! -e "$pending" ] || systemctl start --no-block "$unit" || echo 'WARNING: qemu-guest-agent is not installed'

@@ -285,6 +285,9 @@ func PowerUnknownText(g *Guest) string {
 // it returns "".
 func partlySilent(st *State, g *Guest) string {
 	switch {
+	case lacksGuestAgent(st, g):
+		return strings.TrimSpace("qemu-guest-agent is not installed yet, and the guest keeps trying\n"+g.Look.GetGuestAgentFailure()) +
+			"\nto see why: hlctl exec " + g.Name + " -- journalctl -u hl-guest-agent"
 	case g.Look == nil || g.NeverBooted() || justStarted(st, g): // the observation may be a few seconds old
 	case fact.IsYes(g.Look.GetBooted()) && fact.IsNo(g.Look.GetGuestAgent()) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING:
 		return "its guest agent does not answer, but SSH does" + block.Because(g.Look.GetGuestAgent())
@@ -292,6 +295,12 @@ func partlySilent(st *State, g *Guest) string {
 		return "SSH does not answer, but its guest agent does" + block.Because(g.Look.GetSsh())
 	}
 	return ""
+}
+
+// lacksGuestAgent reports whether the installation of a booted guest's guest agent has failed, or takes long.
+func lacksGuestAgent(st *State, g *Guest) bool {
+	pending := g.Look.GetInstallsGuestAgent() && fact.IsYes(g.Look.GetBooted()) && !fact.IsYes(g.Look.GetGuestAgent())
+	return pending && (g.Look.GetGuestAgentFailure() != "" || !justStarted(st, g))
 }
 
 // justStarted reports whether the guest's process is too young for its silence to count.

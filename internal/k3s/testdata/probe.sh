@@ -42,6 +42,7 @@ printf '%s\n' "$table" | while read -r device folder _ options _; do
 	esac
 done
 printf '@@hl end mounts %s\n' "$code"
+[ ! -e /var/lib/hl/guest-agent-pending ] || section guest-agent 5 tail -c 300 /var/lib/hl/guest-agent-pending
 section cloud-init 5 cat /run/cloud-init/status.json
 section cloud-init-result 5 cat /run/cloud-init/result.json
 section cloud-init-files 5 ls -d /run/cloud-init/disabled /etc/cloud/cloud-init.disabled /etc/cloud /usr/bin/cloud-init /var/lib/cloud/instance/sem/config_ssh_authkey_fingerprints

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/lab/guest/shell"
 )
 
-func (o *OS) apt(_ context.Context, c *shell.Call) int {
+func (o *OS) apt(ctx context.Context, c *shell.Call) int {
 	var args []string
 	for i := 1; i < len(c.Argv); i++ {
 		switch a := c.Argv[i]; {
@@ -27,6 +27,10 @@ func (o *OS) apt(_ context.Context, c *shell.Call) int {
 	}
 	if c.User.UID != 0 {
 		fmt.Fprintln(c.Stderr, "E: Could not open lock file /var/lib/dpkg/lock-frontend - open (13: Permission denied)\nE: Unable to acquire the dpkg frontend lock (/var/lib/dpkg/lock-frontend), are you root?")
+		return 100
+	}
+	if !o.askMirror(ctx, args[0]) {
+		fmt.Fprintln(c.Stderr, "E: Failed to fetch: Temporary failure resolving 'archive.ubuntu.com'")
 		return 100
 	}
 	switch args[0] {
@@ -47,7 +51,20 @@ func (o *OS) apt(_ context.Context, c *shell.Call) int {
 	return 0
 }
 
+// askMirror waits for the package mirror, and reports whether a command of apt can go on. As in life, an update does
+// not fail for lack of a mirror.
+func (o *OS) askMirror(ctx context.Context, command string) bool {
+	now, _ := ReadSettings(o.m.LabDir) // the defaults, if it cannot be read
+	if command == "update" {
+		o.Wait(ctx, "package mirror", ms(now.MirrorMs))
+	}
+	return command != "install" || !now.MirrorDown
+}
+
 func (o *OS) dpkg(_ context.Context, c *shell.Call) int {
+	if slices.Equal(c.Argv[1:], []string{"--configure", "-a"}) {
+		return 0
+	}
 	names := slices.DeleteFunc(slices.Clone(c.Argv[1:]), func(a string) bool { return strings.HasPrefix(a, "-") })
 	if !slices.ContainsFunc(c.Argv[1:], func(a string) bool { return a == "-s" || a == "-W" || a == "--status" || a == "-l" }) {
 		return c.Refuse("anything but -s")

@@ -25,6 +25,10 @@ type Settings struct {
 	CloudInitMs int `json:"cloudInitMs"` // cloud-init's last stage
 	ShutdownMs  int `json:"shutdownMs"`  // a clean shutdown
 	K3sStartMs  int `json:"k3sStartMs"`  // k3s from its start to its ports
+	// MirrorMs is how long apt-get update waits for the package mirror. With MirrorDown, apt-get installs nothing.
+	// A guest that runs sees a change of both.
+	MirrorMs   int  `json:"mirrorMs"`
+	MirrorDown bool `json:"mirrorDown"`
 	// LearnerTickMs is how often a leader looks at learners; 15000 in life.
 	LearnerTickMs int `json:"learnerTickMs"`
 	// LearnerStallMs is after which time without progress a learner is removed;

@@ -1,0 +1,51 @@
+package guest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/cloudinit"
+)
+
+func TestOnlyABootThatNeedsTheGuestAgentWaitsForIt(t *testing.T) {
+	const fixed = "192.0.2.20/24"
+	for _, c := range []struct {
+		address, verify, cloudInit string
+		waits                      bool
+	}{
+		{fixed, "test -e /dev/dri", "packages: [git]", false},
+		{"", "true", "packages: [git]", true},
+		{fixed, "systemctl is-active qemu-guest-agent", "packages: [git]", true},
+		{fixed, "true", "runcmd: [apt-get install -y git]", true},
+	} {
+		custom, err := cloudinit.ParseFromController(c.cloudInit, "ubuntu")
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := &homelabv1.GuestWant{Verify: []string{c.verify}, Hardware: &homelabv1.Hardware{Nics: []*homelabv1.Nic{{Address: c.address}}}}
+		script := UserData{AwaitsAgent: BootNeedsAgent(want), Custom: custom}.agentCommand()[2]
+		const programs = "command() { false; }; sh() { echo installs; }; systemctl() { echo $1; }\n"
+		out, err := exec.CommandContext(t.Context(), "sh", "-c", programs+strings.ReplaceAll(script, "/var/lib/hl", t.TempDir())).Output()
+		if err != nil || string(out) != map[bool]string{true: "enable\ninstalls\nstart\n", false: "enable\nstart\n"}[c.waits] {
+			t.Errorf("%+v: %v %q", c, err, out)
+		}
+	}
+}
+
+func TestTheGuestAgentIsInstalledOnceTheMirrorIsBack(t *testing.T) {
+	const programs = `command() { [ "$2" = dnf ]; }; systemctl() { [ "$1" = start ]; }
+dnf() { echo no mirror; [ "$waited" = 10 ]; }
+sleep() { waited=$1; echo "$1 s after: $(cat "$pending")"; }
+`
+	for attempts, want := range map[string]string{"once": "no mirror\n", "": "no mirror\n5 s after: no mirror\nno mirror\n10 s after: no mirror\n"} {
+		pending := filepath.Join(t.TempDir(), "pending")
+		out, err := exec.CommandContext(t.Context(), "sh", "-c", programs+installScript, "sh", pending, attempts).Output()
+		if _, gone := os.Stat(pending); err != nil || string(out) != want || (gone == nil) != (attempts == "once") {
+			t.Errorf("%q: %v, %v, %q", attempts, err, gone, out)
+		}
+	}
+}
