@@ -1,0 +1,114 @@
+// Package stall limits the wait for a file system. A call below a hard NFS mount whose server is off never returns, and
+// cannot be cancelled. So it runs on a thread of its own, and no further call for that folder starts until it is back.
+// Threads belong to the process, and so does the list of those calls.
+package stall
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// Glance is how long a look at a storage's folder may take. Proxmox allows the same.
+const Glance = 2 * time.Second
+
+// Patience is the limit for an access that may have to wake a disk.
+const Patience = 20 * time.Second
+
+// ErrHangs ends the error of a call that did not return in time. That error is also ErrUnavailable.
+var ErrHangs = errors.New("does not answer")
+
+type call struct {
+	began time.Time
+	done  chan struct{}
+}
+
+// overdue has, for each folder, a *call that was given up and has not returned.
+var overdue sync.Map
+
+// Call returns the result of access, or ErrHangs after limit. access then goes on, so it must write to nothing that the
+// caller uses. While an earlier call for the folder hangs, the limit counts from the start of that call.
+func Call[T any](folder string, limit time.Duration, access func() (T, error)) (none T, _ error) {
+	if earlier, ok := overdue.Load(folder); ok {
+		if !earlier.(*call).endsWithin(limit) {
+			return none, hangs(folder)
+		}
+		overdue.CompareAndDelete(folder, earlier)
+	}
+	c := &call{began: time.Now(), done: make(chan struct{})}
+	var value T
+	var err error
+	go func() {
+		defer close(c.done)
+		value, err = access()
+	}()
+	if !c.endsWithin(limit) {
+		overdue.Store(folder, c)
+		return none, hangs(folder)
+	}
+	return value, err
+}
+
+// Do is Call for an access without a result.
+func Do(folder string, limit time.Duration, access func() error) error {
+	_, err := Call(folder, limit, func() (struct{}, error) { return struct{}{}, access() })
+	return err
+}
+
+func hangs(folder string) error {
+	return errdefs.Errorf(errdefs.ErrUnavailable, "%s %w", folder, ErrHangs)
+}
+
+func (c *call) endsWithin(limit time.Duration) bool {
+	select {
+	case <-c.done:
+	case <-time.After(time.Until(c.began.Add(limit))):
+	}
+	select {
+	case <-c.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// Hangs reports whether a folder does not answer within limit. One that is missing answers.
+func Hangs(folder string, limit time.Duration) bool {
+	return errors.Is(Do(folder, limit, func() error { return Reach(folder) }), ErrHangs)
+}
+
+// Reach returns an error unless there is a folder at the path. It has no limit. It opens the folder, because NFS answers
+// a stat from its cache.
+func Reach(folder string) error {
+	f, err := os.Open(folder)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err == nil && !info.IsDir() {
+		return fmt.Errorf("%s is not a folder", folder)
+	}
+	return err
+}
+
+// Reader limits each access to a file in the folder to Patience.
+func Reader(folder string, file io.ReadCloser) io.ReadCloser { return &reader{folder, file} }
+
+type reader struct {
+	folder string
+	file   io.ReadCloser
+}
+
+func (r *reader) Read(p []byte) (int, error) {
+	own := make([]byte, len(p)) // a late read must not write to p
+	n, err := Call(r.folder, Patience, func() (int, error) { return r.file.Read(own) })
+	return copy(p, own[:n]), err
+}
+
+func (r *reader) Close() error { return Do(r.folder, Patience, r.file.Close) }

@@ -1,0 +1,34 @@
+package stall
+
+import (
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+func TestAHungFolderCostsOneWaitAndOneThread(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		back, began := make(chan struct{}), time.Now()
+		var started atomic.Int32
+		access := func() error { started.Add(1); <-back; return nil }
+		for range 100 {
+			if err := Do("/mnt/nas", Glance, access); !errors.Is(err, ErrHangs) || !errors.Is(err, errdefs.ErrUnavailable) {
+				t.Fatal(err)
+			}
+		}
+		if started.Load() != 1 || time.Since(began) != Glance {
+			t.Errorf("%d calls in %s", started.Load(), time.Since(began))
+		}
+		if err := Do("/mnt/other", Glance, func() error { return nil }); err != nil {
+			t.Errorf("another folder: %v", err)
+		}
+		time.AfterFunc(10*time.Second, func() { close(back) })
+		if err := Do("/mnt/nas", Patience, access); err != nil {
+			t.Errorf("a patient call does not wait for a disk that wakes: %v", err)
+		}
+	})
+}
