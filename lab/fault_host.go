@@ -48,41 +48,6 @@ func (l *Lab) faultBridgeDown(target string, values []string) error {
 	return err
 }
 
-func (l *Lab) faultStorageFull(target string, values []string) error {
-	h, storage, off, err := l.part(target, values)
-	if err != nil {
-		return err
-	}
-	found := false
-	err = h.Update(func(c *node.Config) {
-		for i, s := range c.Storages {
-			if s.Name != storage {
-				continue
-			}
-			found = true
-			c.Storages[i].ForeignBytes = s.TotalBytes
-			if off {
-				c.Storages[i].ForeignBytes = foreignBytes
-			}
-		}
-	})
-	switch {
-	case err != nil:
-		return err
-	case !found:
-		return fmt.Errorf("the host has no storage %s", storage)
-	}
-	return h.WriteStat(h.Now())
-}
-
-func (l *Lab) faultStorageOff(target string, values []string) error {
-	h, storage, off, err := l.part(target, values)
-	if err != nil {
-		return err
-	}
-	return h.TakeStorage(storage, !off)
-}
-
 // onHost opens a host for a fault that is switched on and off.
 func (l *Lab) onHost(target string, values []string) (h *pve.Host, off bool, err error) {
 	if _, err := l.hostIndex(target); err != nil {

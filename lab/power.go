@@ -96,6 +96,9 @@ func (l *Lab) hostOn(name string, uptime, onbootDelay time.Duration) error {
 	if err != nil {
 		return err
 	}
+	if err := h.Storages().Deactivate(); err != nil {
+		return err
+	}
 	if err := h.Update(func(c *node.Config) { c.Boot = time.Now().Add(-uptime) }); err != nil {
 		return err
 	}

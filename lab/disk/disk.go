@@ -19,6 +19,9 @@ const (
 	MarkerOffset = 1024
 )
 
+// NoSpace is a folder at the top of a storage. While it exists, the guests' writes there fail.
+const NoSpace = ".no-space"
+
 // GuestHead returns the first bytes of a disk with the lab's guest OS: an MBR signature
 // and the marker, so that checks which look for a bootable disk are content too.
 func GuestHead() []byte {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/homeiac/homelab/lab/disk"
 )
 
 // diskPoll is how often a machine looks whether its disks can be reached. In life
@@ -38,17 +40,18 @@ func (v *vm) watchDisks(ctx context.Context) {
 	}
 }
 
-// lostDisk finds a disk whose storage is not there. A single missing volume is none:
+// lostDisk finds a disk whose storage is not there, or has no space. A single missing volume is none:
 // a disk that was unplugged may be freed while the machine runs.
 func (v *vm) lostDisk() (id string, gone bool) {
 	for _, d := range v.drives() {
-		file := filepath.Join(v.c.root, d.file)
-		if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		base := filepath.Dir(file)
+		base := filepath.Dir(filepath.Join(v.c.root, d.file))
+		top := base
 		if filepath.Base(filepath.Dir(base)) == "images" {
 			base = filepath.Dir(base) // the folder of one VM goes with its last volume
+			top = filepath.Dir(base)
+		}
+		if _, err := os.Stat(filepath.Join(top, disk.NoSpace)); err == nil {
+			return d.id, true
 		}
 		if _, err := os.Stat(base); errors.Is(err, fs.ErrNotExist) {
 			return d.id, true

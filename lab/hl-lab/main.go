@@ -17,7 +17,7 @@ import (
 
 func main() {
 	switch filepath.Base(os.Args[0]) {
-	case "qm", "pvesm", "pvesh", "pveversion":
+	case "qm", "pvesm", "pvesh", "pveversion", "lvs", "zfs":
 		os.Exit(pve.Main(os.Args, os.Stdin, os.Stdout, os.Stderr))
 	case "lab-arp":
 		os.Exit(lab.ARP(os.Args, os.Stdout, os.Stderr))

@@ -43,6 +43,13 @@ func (h *Host) Run(ctx context.Context, argv []string, stdin io.Reader, stdout, 
 	begin := h.Now()
 	r := h.program(h.NewCall(ctx, stdin, stdout, stderr))
 	name := filepath.Base(argv[0])
+	if tool, ok := r.Tools()[name]; ok { // not Proxmox's: it loads no modules, and is not in calls.jsonl
+		err := tool(argv[1:])
+		if err != nil {
+			fmt.Fprintln(stderr, err)
+		}
+		return fail.Code(err)
+	}
 	cost := h.Cost(name, argv[1:])
 	if h.loaded {
 		cost.Startup = max(0, cost.Startup-h.Cost("qm", nil).Startup) // pvesh has more than qm
@@ -85,6 +92,9 @@ func (h *Host) TakeStorage(id string, off bool) error {
 	}
 	return h.dropStat("storage", h.Config().NodeName+"/"+id)
 }
+
+// Storages are the host's storages, for the lab's faults.
+func (h *Host) Storages() *storage.Storages { return storage.New(h.DaemonCall()) }
 
 // Dump writes a backup of a VM into a folder, as vzdump does.
 func (h *Host) Dump(vmid, dir string) error { return qm.New(h.DaemonCall()).Dump(vmid, dir) }

@@ -22,6 +22,10 @@ type Trouble struct {
 	Die string `json:"die,omitempty"`
 	// StorageOff are storages that are away.
 	StorageOff []string `json:"storageOff,omitempty"`
+	// MetadataFull are storages whose thin pool has used up its metadata.
+	MetadataFull []string `json:"metadataFull,omitempty"`
+	// Held are snapshots of ZFS that have a hold: tank/vm-200-disk-0@repl.
+	Held []string `json:"held,omitempty"`
 	// NoNodeSSH keeps the other nodes from reaching this one by SSH.
 	NoNodeSSH bool `json:"noNodeSSH,omitempty"`
 	// OtherCPU gives the host a processor of another maker than the other hosts have.

@@ -336,6 +336,9 @@ func (r *VMs) cloneLinked(d *drive, newid string, m *made) error {
 	if err != nil {
 		return err
 	}
+	if err := r.CheckPool(v); err != nil {
+		return err
+	}
 	size := r.VolumeSize(base)
 	r.Announce(base.Store, v, size, below)
 	if err := os.MkdirAll(filepath.Dir(r.Path(v.Path())), 0o750); err != nil {
@@ -345,7 +348,7 @@ func (r *VMs) cloneLinked(d *drive, newid string, m *made) error {
 	if err := disk.Create(r.Path(v.Path()), "qcow2", size, below); err != nil {
 		return err
 	}
-	d.file = v.ID
+	d.file, d.opts["size"] = v.ID, schema.FormatSize(size)
 	return disk.CopyTree(r.Path(base.Path()), r.Path(v.Path()))
 }
 
@@ -397,6 +400,7 @@ func (r *VMs) templateLocked(vmid, only string, c *conf) error {
 		if err := disk.Rename(r.Path(v.Path()), r.Path(base.Path())); err != nil {
 			return err
 		}
+		r.AnnounceRename(v, &base)
 		r.Reached("template renamed")
 		d.file = base.ID
 		c.main[d.key] = d.String()

@@ -82,7 +82,7 @@ func (r *VMs) grow(vmid string, d drive, v *storage.Volume, want int64) error {
 		return fail.With(255, "command '/usr/bin/qemu-img resize '--preallocation=%s' -f %s %s %d' failed: exit code 1",
 			map[bool]string{true: "metadata", false: "off"}[v.Format == "qcow2"], v.Format, path, want)
 	}
-	if err := disk.Resize(r.Path(path), want); err != nil {
+	if err := r.Grow(v, want); err != nil {
 		return err
 	}
 	if r.Running(vmid) != 0 {

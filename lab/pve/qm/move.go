@@ -190,7 +190,7 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 	if err != nil {
 		return err
 	}
-	v, err := r.ExistingVolume(d.file)
+	v, err := r.ParseVolume(d.file)
 	if err != nil {
 		return err
 	}
@@ -206,12 +206,20 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 	if err != nil {
 		return err
 	}
+	if gone, err := r.ExistingVolume(d.file); err != nil {
+		if vg := filepath.Base(filepath.Dir(v.Path())); gone != nil && v.Store.Kind().Called == "lvm" {
+			return fail.With(255, "lvrename '%s/%s' to '%s' error:   Existing logical volume %[2]q not found in volume group %[1]q", vg, v.Name, moved.Name)
+		}
+		return err
+	}
 	if err := os.MkdirAll(filepath.Dir(r.Path(moved.Path())), 0o750); err != nil {
 		return err
 	}
 	if err := disk.Rename(r.Path(v.Path()), r.Path(moved.Path())); err != nil {
 		return fmt.Errorf("rename '%s' to '%s' failed - %w", v.Path(), moved.Path(), err)
 	}
+	r.AnnounceRename(v, moved)
+	r.Reached("reassign renamed")
 	r.Printf("removing disk '%s' from VM '%s' config\n", key, vmid)
 	delete(src.main, key)
 	r.dropFromBoot(src, key)

@@ -90,6 +90,9 @@ func (r *VMs) snapshotLocked(vmid, name string, p schema.Params) error {
 		if running && v.Store.Files() {
 			r.Printf("%s qemu snapshot\n", kind)
 		}
+		if v.Store.Type == "lvmthin" {
+			r.AnnounceLV(v.Store, "snap_"+v.Name+"_"+name, r.VolumeSize(v))
+		}
 		if err := take(r.Path(v.Path()), name); err != nil {
 			return err
 		}

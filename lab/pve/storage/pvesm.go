@@ -111,13 +111,13 @@ type content struct {
 func (r *Storages) contents(s *Storage) ([]content, error) {
 	var list []content
 	add := func(v *Volume) {
-		info, err := os.Stat(r.Path(v.Path()))
+		info, err := os.Stat(r.file(v))
 		if err != nil {
 			return
 		}
 		c := content{Volume: v, size: info.Size(), ctime: info.ModTime().Unix(), used: allocated(info)}
 		if v.Content == "images" {
-			_, c.size, _ = disk.Info(r.Path(v.Path()))
+			_, c.size, _ = disk.Info(r.file(v))
 		}
 		list = append(list, c)
 	}
@@ -217,7 +217,7 @@ func (r *Storages) pvesmAlloc(p schema.Params) error {
 	return nil
 }
 
-// pvesmFree is pvesm free: freeing what is not there succeeds.
+// pvesmFree is pvesm free: freeing what is not there succeeds, and a failure of its task has exit code 0.
 func (r *Storages) pvesmFree(p schema.Params) error {
 	v, err := r.ParseVolume(p["volume"])
 	if err != nil {
@@ -227,13 +227,17 @@ func (r *Storages) pvesmFree(p schema.Params) error {
 	if v.VMID != "" {
 		id = v.VMID + "@" + v.Store.ID
 	}
-	return r.Task("imgdel", id, func(t *node.Call) error {
+	err = r.Task("imgdel", id, func(t *node.Call) error {
 		if err := New(t).FreeVolume(v.ID); err != nil {
 			return err
 		}
 		t.Printf("Removed volume '%s'\n", v.ID)
 		return nil
 	})
+	if err != nil {
+		fmt.Fprintln(r.Stderr, err)
+	}
+	return nil
 }
 
 // pvesmPath is pvesm path. The volume need not exist.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/lab/disk"
 	"github.com/homeiac/homelab/lab/pve/fail"
 	"github.com/homeiac/homelab/lab/pve/node"
 	"github.com/homeiac/homelab/lab/pve/schema"
@@ -120,6 +121,9 @@ func (r *Storages) ExistingVolume(volid string) (*Volume, error) {
 		return nil, err
 	}
 	if _, err := os.Stat(r.Path(v.Path())); err != nil {
+		if v.Store.Type == "lvmthin" {
+			return v, fail.With(2, "no such logical volume %s", v.lv())
+		}
 		return v, fail.With(2, "volume '%s' does not exist", volid)
 	}
 	return v, nil
@@ -143,6 +147,14 @@ func (s *Storage) thick() bool {
 	return s.Type == "lvm" || s.Type == "zfspool" && s.get("sparse") != "1"
 }
 
+// reserves is what an empty volume takes on a thick storage.
+func (s *Storage) reserves(size int64) int64 {
+	if s.Type == "zfspool" {
+		return reservation(size)
+	}
+	return size
+}
+
 // usage counts what the volumes of a storage really take, and what others use.
 func (r *Storages) usage(s *Storage) Usage {
 	u := Usage{Total: defaultTotal}
@@ -161,8 +173,8 @@ func (r *Storages) usage(s *Storage) Usage {
 		case d.IsDir():
 			return nil
 		}
-		if info, err := d.Info(); err == nil && s.thick() {
-			u.Used += info.Size()
+		if info, err := d.Info(); err == nil && s.thick() && disk.Backing(path) == "" { // a linked clone reserves nothing
+			u.Used += s.reserves(info.Size())
 		} else if err == nil {
 			u.Used += allocated(info)
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/internal/stall"
 	"github.com/homeiac/homelab/lab/pve/fail"
 	"github.com/homeiac/homelab/lab/pve/node"
 	"github.com/homeiac/homelab/lab/pve/schema"
@@ -125,6 +126,8 @@ func (r *Storages) activate(s *Storage) error {
 		return fail.NotSimulated("storages of type %s", s.Type)
 	case s.Type == "dir" && m != "" && !slices.Contains(r.Config().Mounts, m):
 		return notMounted(s)
+	case s.Files() && stall.Hangs(r.Path(s.base()), stall.Glance):
+		return unreachable(s)
 	case s.Type == "lvmthin" && !r.hasDevices(s):
 		return noThinPool(s)
 	case s.Type == "zfspool" && !r.hasDevices(s):
@@ -170,7 +173,11 @@ func (r *Storages) away(s *Storage) error {
 	case s.mountpoint() != "":
 		return notMounted(s)
 	}
-	return fail.With(255, "unable to activate storage '%s' - directory '%s' does not exist or is unreachable", s.ID, s.get("path"))
+	return unreachable(s)
+}
+
+func unreachable(s *Storage) error {
+	return fail.With(255, "unable to activate storage '%s' - directory '%s' does not exist or is unreachable", s.ID, s.base())
 }
 
 // Take moves a storage with all that is on it out of the host's root, or brings it back.

@@ -21,7 +21,7 @@ import (
 
 // VolumeSize is a volume's virtual size, 0 when it cannot be read.
 func (r *Storages) VolumeSize(v *Volume) int64 {
-	_, size, err := disk.Info(r.Path(v.Path()))
+	_, size, err := disk.Info(r.file(v))
 	if err != nil {
 		return 0
 	}
@@ -84,7 +84,7 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 	if err := os.MkdirAll(r.Path(filepath.Dir(v.Path())), 0o750); err != nil {
 		return nil, err
 	}
-	if _, err := os.Lstat(r.Path(v.Path())); err == nil {
+	if _, err := os.Lstat(r.file(v)); err == nil {
 		switch s.Kind().Called {
 		case "directory":
 			return nil, fail.With(25, "disk image '%s' already exists", v.Path())
@@ -94,26 +94,59 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 		return nil, fail.With(5, "  Logical Volume \"%s\" already exists in volume group \"%s\"\nlvcreate '%s/%s' error:   Logical Volume \"%s\" already exists in volume group \"%s\"",
 			v.Name, s.get("vgname"), s.get("vgname"), v.Name, v.Name, s.get("vgname"))
 	}
-	size = RoundUp(size, 512)
-	switch free := r.usage(s).Free(); {
-	case !s.thick() || size <= free:
-	case s.Type == "lvm":
-		return nil, fail.With(5, "lvcreate '%s/%s' error:   Volume group \"%[1]s\" has insufficient free space (%[3]d extents): %[4]d required.", s.get("vgname"), v.Name, free>>22, size>>22)
-	default:
-		return nil, fail.With(255, "zfs error: cannot create '%s/%s': out of space", s.get("pool"), v.Name)
+	if size = RoundUp(size, 512); s.lvm() && size%extent != 0 {
+		size = RoundUp(size, extent)
+		r.Printf("  Rounding up size to full physical extent %s\n", lvmSize(size))
+	}
+	if err := r.checkRoom(v, size); err != nil {
+		return nil, err
 	}
 	r.Announce(s, v, size, "")
 	if format == "qcow2" && r.usage(s).Free() == 0 {
 		return nil, fail.With(2, "unable to create image: qemu-img: %s: Could not write qcow2 header: No space left on device", v.Path())
 	}
-	return v, disk.Create(r.Path(v.Path()), format, size, "")
+	if err := disk.Create(r.Path(v.Path()), format, size, ""); err != nil {
+		return nil, err
+	}
+	return v, r.leaveOldBytes(v)
+}
+
+// checkRoom fails as the storage does if it cannot take a new volume.
+func (r *Storages) checkRoom(v *Volume, size int64) error {
+	s, free := v.Store, r.usage(v.Store).Free()
+	tooLarge := s.thick() && s.reserves(size) > free
+	switch {
+	case s.Type == "lvm" && tooLarge:
+		return fail.With(5, "lvcreate '%s' error:   Volume group %q has insufficient free space (%d extents): %d required.", v.lv(), s.get("vgname"), free/extent, size/extent)
+	case s.Type == "zfspool" && (tooLarge || free == 0):
+		return fail.With(1, "zfs error: cannot create '%s': out of space", v.dataset())
+	}
+	return r.CheckPool(v)
+}
+
+// Grow gives a volume at least the wanted size.
+func (r *Storages) Grow(v *Volume, want int64) error {
+	s := v.Store
+	reserved := s.thick() && disk.Backing(r.file(v)) == ""
+	tooLarge := reserved && s.reserves(want)-s.reserves(r.VolumeSize(v)) > r.usage(s).Free()
+	switch {
+	case tooLarge && s.lvm():
+		return fail.With(5, "error resizing volume '%s':   Insufficient free space", v.Path())
+	case tooLarge:
+		return fail.With(255, "zfs error: cannot set property for '%s': size is greater than available space", v.dataset())
+	case s.lvm():
+		want = r.extendLV(v, want)
+	}
+	return disk.Resize(r.file(v), want)
 }
 
 // Announce prints what the storage's own program says when it makes a volume.
 func (r *Storages) Announce(s *Storage, v *Volume, size int64, backing string) {
 	switch {
 	case s.Kind().Called == "lvm":
-		r.Printf("  Logical volume \"%s\" created.\n", v.Name)
+		if r.AnnounceLV(s, v.Name, size); s.Type == "lvmthin" {
+			r.Printf("  Logical volume %s changed.\n", v.lv())
+		}
 	case !s.Files():
 	case v.Format == "raw":
 		r.Printf("Formatting '%s', fmt=raw size=%d preallocation=off\n", v.Path(), size)
@@ -169,6 +202,9 @@ func (r *Storages) freeLocked(v *Volume) error {
 			return fail.With(255, "base volume '%s' is still in use by linked clones", name)
 		}
 	}
+	if held := r.heldSnapshot(v.dataset()); held != "" {
+		return fail.With(255, "zfs error: cannot destroy snapshot %s: it's being held. Run 'zfs holds -r %[1]s' to see holders.", held)
+	}
 	snapshots := disk.Chained(r.Path(v.Path()))
 	err := disk.Remove(r.Path(v.Path()))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -177,6 +213,9 @@ func (r *Storages) freeLocked(v *Volume) error {
 	}
 	if err == nil && v.Store.Kind().Called == "lvm" {
 		r.Printf("  Logical volume \"%s\" successfully removed.\n", v.Name)
+	}
+	if err == nil && v.Store.Type == "lvm" {
+		err = os.MkdirAll(r.Path(v.Store.base(), usedFolder), 0o755)
 	}
 	if err == nil && v.Store.Chained() {
 		err = disk.ChainRemove(r.Path(v.Path()), snapshots)

@@ -37,7 +37,7 @@ func (v *Volume) OnBase(name string) string {
 	return v.base + "/" + name
 }
 
-// ParseVolume takes a volume ID apart. It need not exist.
+// ParseVolume takes a volume ID apart. It need not exist. Its callers use the volume, so it gets its device.
 func (r *Storages) ParseVolume(volid string) (*Volume, error) {
 	id, name := schema.SplitVolume(volid)
 	if id == "" {
@@ -47,7 +47,11 @@ func (r *Storages) ParseVolume(volid string) (*Volume, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.Parse(name)
+	v, err := s.Parse(name)
+	if err == nil {
+		r.activateLV(s, v.Name)
+	}
+	return v, err
 }
 
 var (
@@ -176,7 +180,8 @@ func (r *Storages) GuestVolumes(s *Storage, vmid string) ([]*Volume, error) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		for _, e := range entries {
+		inactive, _ := os.ReadDir(r.Path(s.base(), inactiveFolder)) // missing before the first boot
+		for _, e := range append(entries, inactive...) {
 			if e.IsDir() {
 				continue
 			}

@@ -14,7 +14,7 @@ import (
 
 func main() {
 	switch name := filepath.Base(os.Args[0]); name {
-	case "qm", "pvesm", "pvesh", "pveversion":
+	case "qm", "pvesm", "pvesh", "pveversion", "lvs", "zfs":
 		hold(os.Args)
 		os.Exit(pve.Main(os.Args, os.Stdin, os.Stdout, os.Stderr))
 	case "kvm":

@@ -1,0 +1,100 @@
+package lab
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/homeiac/homelab/lab/disk"
+	"github.com/homeiac/homelab/lab/pve/node"
+)
+
+func (l *Lab) faultStorageFull(target string, values []string) error {
+	writing := slices.Equal(values, []string{"writing"})
+	if writing {
+		values = nil
+	}
+	h, storage, off, err := l.part(target, values)
+	if err != nil {
+		return err
+	}
+	found := false
+	err = h.Update(func(c *node.Config) {
+		for i, s := range c.Storages {
+			if s.Name != storage {
+				continue
+			}
+			found = true
+			c.Storages[i].ForeignBytes = s.TotalBytes
+			if off {
+				c.Storages[i].ForeignBytes = foreignBytes
+			}
+		}
+	})
+	switch {
+	case err != nil:
+		return err
+	case !found:
+		return fmt.Errorf("the host has no storage %s", storage)
+	}
+	all := h.Storages()
+	s, err := all.FindStorage(storage)
+	if err != nil {
+		return err
+	}
+	marker := filepath.Join(all.Folder(s), disk.NoSpace)
+	if err = os.RemoveAll(marker); writing {
+		err = os.MkdirAll(marker, 0o755)
+	}
+	return errors.Join(err, all.NoteChange(s), h.WriteStat(h.Now()))
+}
+
+func (l *Lab) faultStorageOff(target string, values []string) error {
+	h, storage, off, err := l.part(target, values)
+	if err != nil {
+		return err
+	}
+	return h.TakeStorage(storage, !off)
+}
+
+func (l *Lab) faultMetadataFull(target string, values []string) error {
+	h, storage, off, err := l.part(target, values)
+	if err != nil {
+		return err
+	}
+	return h.Storages().FillMetadata(storage, !off)
+}
+
+// faultStorageHang puts a named pipe in the place of a storage's folder. Opening that blocks a thread as a hard NFS mount
+// does, and needs no root.
+func (l *Lab) faultStorageHang(target string, values []string) error {
+	h, storage, off, err := l.part(target, values)
+	if err != nil {
+		return err
+	}
+	s, err := h.Storages().EnabledStorage(storage)
+	if err != nil {
+		return err
+	}
+	folder := h.Storages().Folder(s)
+	info, err := os.Lstat(folder)
+	switch hangs := err == nil && info.Mode()&fs.ModeNamedPipe != 0; {
+	case !s.Files():
+		return fmt.Errorf("storage %s has no folder", storage)
+	case hangs != off:
+		return nil
+	case !off:
+		return errors.Join(h.TakeStorage(storage, true), os.MkdirAll(filepath.Dir(folder), 0o755), unix.Mkfifo(folder, 0o600))
+	}
+	writer, err := os.OpenFile(folder, os.O_RDWR, 0) // lets all readers go on
+	if err != nil {
+		return err
+	}
+	defer writer.Close()
+	return errors.Join(os.Remove(folder), h.TakeStorage(storage, false))
+}

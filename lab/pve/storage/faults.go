@@ -1,0 +1,38 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/lab/pve/schema"
+)
+
+// Folder returns where a storage keeps its volumes, as a path of the lab's machine.
+func (r *Storages) Folder(s *Storage) string { return r.Path(s.base()) }
+
+// FillMetadata uses up the metadata of a storage's thin pool, or extends it.
+func (r *Storages) FillMetadata(id string, full bool) error {
+	s, err := r.EnabledStorage(id)
+	if err != nil {
+		return err
+	}
+	if s.Type != "lvmthin" {
+		return fmt.Errorf("storage %s is no thin pool of LVM", id)
+	}
+	err = r.Update(func(c *node.Config) {
+		if c.Trouble.MetadataFull = schema.Without(c.Trouble.MetadataFull, id); full {
+			c.Trouble.MetadataFull = append(c.Trouble.MetadataFull, id)
+		}
+	})
+	return errors.Join(err, r.NoteChange(s))
+}
+
+// NoteChange writes the file that LVM writes after each change of a volume group.
+func (r *Storages) NoteChange(s *Storage) error {
+	if !s.lvm() {
+		return nil
+	}
+	return errors.Join(os.MkdirAll(r.Path("etc/lvm/backup"), 0o700), node.ReplaceFile(r.Path("etc/lvm/backup", s.get("vgname")), nil, 0o600))
+}
