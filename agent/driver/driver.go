@@ -44,7 +44,7 @@ type Report func(*homelabv1.Event)
 //
 // Errors have a Kind; see Errorf. Busy, Refused and so on below stand for ErrBusy, ErrRefused and so on.
 type Driver interface {
-	// Observe lists the VMs of the host. It starts no process. What could not be
+	// Observe lists the VMs of the host. It does not start a process each time. What could not be
 	// read is unknown in the answer, not an error: it fails only when ctx ends.
 	// With fresh it asks QEMU and the guest agents now, else it may tell what they
 	// said some seconds ago.

@@ -32,6 +32,9 @@ var noiseLines = []*regexp.Regexp{
 	regexp.MustCompile(`^OK$`),
 	regexp.MustCompile(`: successfully (created|imported) disk '`),
 	regexp.MustCompile(`^(qm|pvesm|pvesh) .*(<vmid>|<storage>|\[OPTIONS\])`),
+	// LVM prints these for each volume, also when all is well.
+	regexp.MustCompile(`^WARNING: (You have not turned on protection|Set activation/thin_pool_autoextend|Sum of all thin volume sizes)`),
+	regexp.MustCompile(`^Logical volume \S+ (created|changed|successfully removed)\.$|^Rounding (up )?size to |^Wiping \S+ signature on `),
 	regexp.MustCompile(`^perl: warning:`),
 	regexp.MustCompile(`^\s+(LANGUAGE|LC_ALL|LANG) =`),
 	regexp.MustCompile(`^\s+are supported and installed`),
@@ -57,11 +60,18 @@ func Reason(stdout, stderr string) string {
 			lines = append(lines, trimmed)
 		}
 	}
+	// LVM warns before it fails, but a narrow column shows only the beginning.
+	isWarning := func(line string) bool { return strings.HasPrefix(line, "WARNING: ") }
+	var warning []string
+	if i := slices.IndexFunc(lines, isWarning); i >= 0 {
+		warning = []string{lines[i]}
+	}
+	lines = slices.DeleteFunc(lines, isWarning)
 	// Keep the last lines: they hold the reason, and QEMU can print a lot before them.
 	if len(lines) > 6 {
 		lines = append([]string{"..."}, lines[len(lines)-6:]...)
 	}
-	return strings.Join(lines, "; ")
+	return strings.Join(append(lines, warning...), "; ")
 }
 
 // Warnings returns the warnings of a task that succeeded only partly, such as "WARN: Could not
@@ -87,7 +97,7 @@ var kinds = []struct {
 	{regexp.MustCompile(`VM is locked \([^)]+\)|CT is locked \([^)]+\)`), errdefs.ErrBusy},
 	{regexp.MustCompile(`can't lock file '.*' - got timeout|can't acquire lock|cfs-lock .* (got lock request timeout|error)|got lock timeout`), errdefs.ErrBusy},
 	{regexp.MustCompile(`checksum mismatch|detected modified configuration`), errdefs.ErrBusy},
-	{regexp.MustCompile(`(?i)No space left on device|not enough (free )?space|out of space|insufficient free space`), errdefs.ErrRefused},
+	{regexp.MustCompile(`(?i)No space left on device|not enough (free )?space|out of space|insufficient free space|thin pool \S+ reached threshold`), errdefs.ErrRefused},
 	{regexp.MustCompile(`unable to create (VM|CT) \d+ - (VM|CT) \d+ already exists|config file already exists`), errdefs.ErrExists},
 	{regexp.MustCompile(`bridge '.*' does not exist`), errdefs.ErrRefused},
 	{regexp.MustCompile(`storage '.*' (does not exist|is disabled|is not available|does not support)|unable to activate storage`), errdefs.ErrRefused},

@@ -208,7 +208,7 @@ cephfs: ceph
 	want := []pveparse.StorageConfig{
 		{Name: "local", Type: "dir", Thin: true, Path: "/var/lib/vz", Content: []string{"iso", "vztmpl", "images", "snippets"}},
 		{Name: "local-zfs", Type: "zfspool", Thin: true, Pool: "rpool/data", Content: []string{"images", "rootdir"}},
-		{Name: "local-lvm", Type: "lvmthin", Thin: true, VG: "pve", Content: []string{"images", "rootdir"}, Nodes: []string{"pve1", "pve2"}},
+		{Name: "local-lvm", Type: "lvmthin", Thin: true, VG: "pve", ThinPool: "data", Content: []string{"images", "rootdir"}, Nodes: []string{"pve1", "pve2"}},
 		{Name: "backup", Type: "nfs", Thin: true, Path: "/mnt/pve/backup", Content: []string{"images"}, Disabled: true, Shared: true},
 		{Name: "usb", Type: "dir", Thin: true, Path: "/mnt/usb", MountPoint: "/mnt/usb", Content: []string{"images", "rootdir"}, Shared: true,
 			Folders: map[string]string{"images": "disks", "iso": "isos"}},

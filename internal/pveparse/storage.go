@@ -18,8 +18,8 @@ type StorageConfig struct {
 	Path string
 	// Pool is a ZFS pool or dataset.
 	Pool string
-	// VG is a volume group.
-	VG string
+	// VG is a volume group, and ThinPool a thin pool in it.
+	VG, ThinPool string
 	// Content lists the allowed content types.
 	Content []string
 	// Folders maps content types to custom subfolders of Path (content-dirs).
@@ -114,6 +114,8 @@ func (s *StorageConfig) set(key, value string) {
 		s.Pool = value
 	case "vgname":
 		s.VG = value
+	case "thinpool":
+		s.ThinPool = value
 	case "content":
 		s.Content = list(value)
 	case "content-dirs":

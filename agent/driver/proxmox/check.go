@@ -41,7 +41,10 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 	if err := d.checkTemplateNode(ctx, req.GetTemplate()); err != nil {
 		return err
 	}
-	return s.checkStoragesActive(ctx, c)
+	if err := s.checkStoragesActive(ctx, c); err != nil {
+		return err
+	}
+	return s.checkHolds(c, req.GetMoveSlots()...)
 }
 
 // unmovable returns why a disk cannot be reassigned to another VM, or "" if it can. It checks the

@@ -100,6 +100,9 @@ func (s *session) claim(ctx context.Context, req *driverv1.DestroyRequest) (*pve
 			if err := s.checkStoragesActive(ctx, c); err != nil {
 				return args.Call{}, true, err
 			}
+			if err := s.checkHolds(c); err != nil {
+				return args.Call{}, true, err
+			}
 			return args.Describe(vmid, c.Main.Description, c.Digest), false, nil
 		})
 		if seen == nil {

@@ -2,13 +2,16 @@ package proxmox
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
 	"github.com/homeiac/homelab/agent/driver/proxmox/files"
+	"github.com/homeiac/homelab/agent/driver/proxmox/programs"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/stall"
 )
 
 // checkStoragesActive refuses a VM that has a volume on an inactive storage, because qm destroy would leave the
@@ -23,12 +26,12 @@ func (s *session) checkStoragesActive(ctx context.Context, c *pveparse.Config) e
 	if len(used) == 0 {
 		return nil
 	}
-	out, err := s.d.programs.Run(ctx, args.Storages(), nil, s.report)
+	all, _, err := s.d.storageStatus(ctx, s.report)
 	if err != nil {
 		return err
 	}
 	status := map[string]string{}
-	for _, st := range pveparse.PvesmStatus(out.Stdout) {
+	for _, st := range all {
 		status[st.Name] = st.Status
 	}
 	slices.Sort(used)
@@ -51,8 +54,9 @@ func (s *session) freed(ctx context.Context, own, warnings []string) error {
 		return err
 	}
 	for _, v := range left {
-		if _, err := s.d.programs.Run(ctx, args.Free(v, s.id.GetVmid()), nil, s.report); err != nil {
-			warnings = append(warnings, err.Error())
+		why := freeFailure(s.d.programs.Run(ctx, args.Free(v, s.id.GetVmid()), nil, s.report))
+		if why != "" && !strings.Contains(strings.Join(warnings, "\n"), why) {
+			warnings = append(warnings, why)
 		}
 	}
 	if left, err = s.remainingVolumes(ctx, left); err != nil || len(left) == 0 {
@@ -62,16 +66,53 @@ func (s *session) freed(ctx context.Context, own, warnings []string) error {
 		s.id.GetVmid(), strings.Join(left, ", "), strings.Join(warnings, "; "), left[0])
 }
 
+// freeFailure returns what pvesm free complained of, or "". It exits with 0 when its task fails.
+func freeFailure(out programs.Output, err error) string {
+	if err != nil {
+		return err.Error()
+	}
+	return pveparse.Reason("", out.Stderr)
+}
+
+// checkHolds refuses a VM if ZFS holds a snapshot of one of its volumes, as replication tools make it do. qm destroy would
+// remove the VM, and leave that volume in the way of the next one. The disks in the slots in moved leave the VM first.
+func (s *session) checkHolds(c *pveparse.Config, moved ...string) error {
+	var datasets []string
+	for _, v := range c.Volumes() {
+		leaves := slices.ContainsFunc(c.Main.Drives(), func(d pveparse.Drive) bool { return d.Volid == v && slices.Contains(moved, d.Slot) })
+		if leaves || pveparse.Owner(v) != s.id.GetVmid() {
+			continue
+		}
+		if st, err := s.d.storage(pveparse.Storage(v)); err == nil && st.Type == "zfspool" {
+			datasets = append(datasets, st.Pool+"/"+pveparse.VolumeName(v))
+		}
+	}
+	if len(datasets) == 0 {
+		return nil
+	}
+	// zfs fails for a volume that is gone, and still lists the others.
+	out, err := s.d.programs.Query("zfs", append([]string{"list", "-Hp", "-r", "-t", "snapshot", "-o", "name,userrefs"}, datasets...)...)
+	if errors.Is(err, stall.ErrHangs) {
+		return err
+	}
+	var held []string
+	for line := range strings.Lines(out) {
+		if name, holds, ok := strings.Cut(strings.TrimSpace(line), "\t"); ok && holds != "0" {
+			held = append(held, name)
+		}
+	}
+	if len(held) == 0 {
+		return nil
+	}
+	return s.refuse(c, "ZFS holds a snapshot of its volumes\nto see the tag, on its host: zfs holds %s\nif nothing needs the snapshot: zfs release TAG %[1]s", strings.Join(held, " "))
+}
+
 // remainingVolumes returns the subset of volumes that still exist.
 func (s *session) remainingVolumes(ctx context.Context, volumes []string) ([]string, error) {
 	if len(volumes) == 0 {
 		return nil, nil
 	}
-	m, err := s.d.host.Members()
-	if err != nil {
-		return nil, err
-	}
-	storages, err := s.d.host.Storages(m.NodeName)
+	storages, err := s.d.ownStorages()
 	if err != nil {
 		return nil, err
 	}

@@ -27,13 +27,20 @@ func TestARunningVMMigratesWithItsDisks(t *testing.T) {
 	if _, err := d.Migrate(t.Context(), req, quiet); err == nil || !strings.Contains(err.Error(), "unsupported format 'qcow2' for storage type zfspool") {
 		t.Fatalf("with its cloud-init drive: %v", err)
 	}
-	h.qm("set", "201", "--scsi30", "none,media=cdrom")
+	if vm, err := d.SetCloudInit(t.Context(), &driverv1.SetCloudInitRequest{Identity: id, Eject: true}, quiet); err != nil || len(vm.GetPending()) > 0 {
+		t.Fatalf("%v, %v", vm, err)
+	}
 	for range 2 { // again, it is there already
 		if vm, err := d.Migrate(t.Context(), req, quiet); err != nil || vm.GetPower() != homelabv1.Power_POWER_ABSENT {
 			t.Fatalf("%v, %v", vm, err)
 		}
 	}
-	if conf := other.read(other.conf(201)); !strings.Contains(conf, "scsi0: local-zfs:") {
+	for range 2 {
+		if _, err := other.driver().SetCloudInit(t.Context(), &driverv1.SetCloudInitRequest{Identity: id}, quiet); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if conf := other.read(other.conf(201)); !strings.Contains(conf, "scsi0: local-zfs:") || !strings.Contains(conf, "scsi30: local-zfs:vm-201-cloudinit") {
 		t.Errorf("its configuration there:\n%s", conf)
 	}
 	seen, err := other.driver().Inspect(t.Context(), 201)

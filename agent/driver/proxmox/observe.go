@@ -20,7 +20,7 @@ import (
 // hungAfter is how long an observation may take before the file system counts as hung.
 const hungAfter = 5 * time.Second
 
-// Observe implements driver.Driver. It only reads files and sockets. If a file system hangs,
+// Observe implements driver.Driver. It reads files, sockets and a recent answer of lvs. If a file system hangs,
 // Observe returns when ctx ends. While an observation has hung for longer than hungAfter, Observe
 // starts no new one.
 func (d *Driver) Observe(ctx context.Context, now bool) (*driverv1.ObserveResponse, error) {
@@ -66,7 +66,7 @@ func (d *Driver) observe(ctx context.Context, now bool) *driverv1.ObserveRespons
 	s.ClusterVmidsKnown = known
 	s.GuestsMemoryBytes = memory(s.Vms) + d.host.ContainerMemory(members.NodeName, guests)
 	if s.VmsKnown.GetTruth() == homelabv1.Truth_TRUTH_YES {
-		s.LeftoverVmids = d.host.LeftoverVMIDs(members.NodeName, configs, guests)
+		d.observeStorages(s, members.NodeName, configs, guests)
 	}
 	// pmxcfs may have stopped during the observation.
 	if _, err := d.host.Members(); err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/pveparse"
 	"github.com/homeiac/homelab/internal/space"
+	"github.com/homeiac/homelab/internal/stall"
 )
 
 // preflight refuses a create that would fail halfway or when the VM starts, and lists all reasons
@@ -122,8 +123,10 @@ func (d *Driver) fileFault(what, volid, content string, storages []pveparse.Stor
 		return fmt.Sprintf("storage %s has no folder for %s", name, content)
 	}
 	_, file, _ := strings.Cut(volid, "/")
-	there, err := files.Exists(d.host.Path(storages[i].Folder(content), file))
-	if err != nil || !there || file == "" {
+	switch _, err := d.host.Stat(storages[i], content, file); {
+	case errors.Is(err, stall.ErrHangs):
+		return fmt.Sprintf("storage %s does not answer", name)
+	case err != nil || file == "":
 		return fmt.Sprintf("%s %s is not there", what, volid)
 	}
 	return ""
@@ -137,7 +140,7 @@ func (d *Driver) hookFault(volid string, storages []pveparse.StorageConfig) stri
 	}
 	i := slices.IndexFunc(storages, func(s pveparse.StorageConfig) bool { return s.Name == pveparse.Storage(volid) })
 	path := filepath.Join(storages[i].Folder("snippets"), volid[strings.LastIndexByte(volid, '/')+1:])
-	if info, err := os.Stat(d.host.Path(path)); err != nil || info.Mode()&0o111 == 0 {
+	if info, err := d.host.Stat(storages[i], "snippets", filepath.Base(path)); err != nil || info.Mode()&0o111 == 0 {
 		return fmt.Sprintf("%s %s is not executable (chmod +x %s)", what, volid, path)
 	}
 	return ""
@@ -147,14 +150,16 @@ func (d *Driver) hookFault(volid string, storages []pveparse.StorageConfig) stri
 // volume makes every create fail.
 func (d *Driver) cloudInitFault(req *driverv1.CreateRequest, storages []pveparse.StorageConfig) string {
 	for _, s := range storages {
-		if path, _ := files.Folder(s); path == "" || s.Name != req.GetHardware().GetSystemDisk().GetStorage() {
+		path, _ := files.Folder(s)
+		if path == "" || s.Name != req.GetHardware().GetSystemDisk().GetStorage() {
 			continue
 		}
-		all, err := d.host.Visible(s, req.GetIdentity().GetVmid())
+		vmid := req.GetIdentity().GetVmid()
+		all, err := stall.Call(d.host.Path(path), stall.Patience, func() ([]pveparse.ListedVolume, error) { return d.host.Visible(s, vmid) })
 		if err != nil {
 			return fmt.Sprintf("storage %s cannot be checked: %v", s.Name, err)
 		}
-		for _, v := range all {
+		for _, v := range append(all, d.inactiveOf(s, vmid)...) {
 			if strings.HasPrefix(pveparse.VolumeName(v.Volid), fmt.Sprintf("vm-%d-cloudinit", v.VMID)) {
 				return fmt.Sprintf("a cloud-init volume of an earlier VM %d is left over; remove it first: pvesm free %s", v.VMID, v.Volid)
 			}

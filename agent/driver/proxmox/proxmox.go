@@ -20,7 +20,7 @@
 //
 // Before a create or destroy, the agent writes an intent: the identity, and the volumes that the
 // VMID already had. If the program is killed, the intent determines which volumes may be freed by
-// name. Without an open intent, no volume is ever freed.
+// name. Without an open intent, only the volume of TryStorages is ever freed.
 //
 // Data disks are moved to a holder VM while their guest is recreated. The holder's mark has
 // holder@GUEST as the guest name, so it can be found even if the controller's store is lost.
@@ -65,6 +65,7 @@ type Driver struct {
 	programs *programs.Runner
 	state    string
 	space    recentSpace
+	lvm      recentLVM
 
 	mu      sync.Mutex
 	turns   map[int32]chan struct{} // allows one mutating call per VMID at a time
@@ -73,7 +74,10 @@ type Driver struct {
 	execWait time.Duration // the constant execWait, except in tests
 }
 
-var _ driver.Full = (*Driver)(nil)
+var (
+	_ driver.Full    = (*Driver)(nil)
+	_ driver.Volumes = (*Driver)(nil)
+)
 
 // Timeouts and intervals.
 const (

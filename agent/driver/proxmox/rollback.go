@@ -161,17 +161,22 @@ func (s *session) freeNew(ctx context.Context, req *driverv1.DestroyRequest) err
 		}
 		free = append(free, v.Volid)
 	}
+	failures := map[string]string{}
 	for _, v := range free {
-		if _, err := s.attempt(ctx, func() (args.Call, bool, error) {
+		out, err := s.attempt(ctx, func() (args.Call, bool, error) {
 			_, err := s.remains(req)
 			return args.Free(v, vmid), err != nil, err
-		}); err != nil {
+		})
+		if err != nil {
 			return err
+		}
+		if why := freeFailure(out, nil); why != "" {
+			failures[v] = ": " + why
 		}
 	}
 	left, err := s.remainingVolumes(ctx, free)
 	if err != nil || len(left) == 0 {
 		return err
 	}
-	return errdefs.Errorf(errdefs.ErrUnavailable, "half-built VM %d is rolled back, but its volume %s is still there (pvesm free %s)", vmid, left[0], left[0])
+	return errdefs.Errorf(errdefs.ErrUnavailable, "half-built VM %d is rolled back, but its volume %s is still there%s (pvesm free %[2]s)", vmid, left[0], failures[left[0]])
 }

@@ -152,7 +152,7 @@ func (s *session) attempt(ctx context.Context, next func() (call args.Call, done
 		if done || err != nil {
 			return programs.Output{}, err
 		}
-		out, err := s.d.programs.Run(ctx, call, nil, s.report)
+		out, err := s.runAndBlank(ctx, call)
 		if !busyText(out, err) {
 			return out, err
 		}

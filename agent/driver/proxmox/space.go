@@ -10,7 +10,6 @@ import (
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
-	"github.com/homeiac/homelab/agent/driver/proxmox/programs"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/pveparse"
@@ -39,12 +38,40 @@ func (r *recentSpace) lock(ctx context.Context) error {
 func (r *recentSpace) unlock() { <-r.turn }
 
 // measure runs pvesm status, and keeps its answer. The caller holds the lock. It returns the program's standard error.
-func (r *recentSpace) measure(ctx context.Context, run *programs.Runner, report driver.Report) (string, error) {
-	out, err := run.Run(ctx, args.Storages(), nil, report)
+func (r *recentSpace) measure(ctx context.Context, d *Driver, report driver.Report) (string, error) {
+	status, stderr, err := d.storageStatus(ctx, report)
 	if err == nil {
-		r.at, r.status, r.claimed = time.Now(), pveparse.PvesmStatus(out.Stdout), map[string]int64{}
+		r.at, r.status, r.claimed = time.Now(), status, map[string]int64{}
 	}
-	return out.Stderr, err
+	return stderr, err
+}
+
+// storageStatus runs pvesm status. That waits for every storage, so while one hangs, it asks for each of the others.
+func (d *Driver) storageStatus(ctx context.Context, report driver.Report) (status []pveparse.StorageStatus, stderr string, err error) {
+	storages, err := d.ownStorages()
+	if err != nil {
+		return nil, "", err
+	}
+	var calls []args.Call
+	for _, s := range storages {
+		switch {
+		case d.host.Hangs(s):
+			status = append(status, pveparse.StorageStatus{Name: s.Name, Type: s.Type, Status: "not answering"})
+		case s.Path != "" || s.Holds("images"):
+			calls = append(calls, args.StorageStatus(s.Name))
+		}
+	}
+	if len(status) == 0 {
+		calls = []args.Call{args.Storages()}
+	}
+	for _, call := range calls {
+		out, err := d.programs.Run(ctx, call, nil, report)
+		if err != nil {
+			return nil, "", err
+		}
+		status, stderr = append(status, pveparse.PvesmStatus(out.Stdout)...), stderr+out.Stderr
+	}
+	return status, stderr, nil
 }
 
 // claimSpace returns the faults of the storages for the needed bytes. A recent answer of pvesm status can allow a
@@ -65,7 +92,7 @@ func (d *Driver) claimSpace(ctx context.Context, need map[string]int64, storages
 			return nil, nil
 		}
 	}
-	stderr, err := r.measure(ctx, d.programs, report)
+	stderr, err := r.measure(ctx, d, report)
 	if err != nil {
 		return nil, err
 	}

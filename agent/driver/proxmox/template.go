@@ -156,7 +156,7 @@ func (d *Driver) Storages(ctx context.Context) ([]*homelabv1.Storage, error) {
 		return nil, err
 	}
 	defer d.space.unlock()
-	stderr, err := d.space.measure(ctx, d.programs, func(*homelabv1.Event) {})
+	stderr, err := d.space.measure(ctx, d, func(*homelabv1.Event) {})
 	if err != nil {
 		return nil, err
 	}

@@ -13,17 +13,14 @@ import (
 	"github.com/homeiac/homelab/agent/driver/proxmox/files"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/stall"
 )
 
 // volumes lists the volumes of a VMID (or all, if vmid is 0) on this node's storages for disk
 // images. unlisted maps each storage that could not be listed to the reason. All nodes share
 // storage.cfg and a node often lacks some storages, so the caller decides which failures matter.
 func (d *Driver) volumes(ctx context.Context, vmid int32, report driver.Report) (all []pveparse.ListedVolume, unlisted map[string]string, err error) {
-	m, err := d.host.Members()
-	if err != nil {
-		return nil, nil, err
-	}
-	storages, err := d.host.Storages(m.NodeName)
+	storages, err := d.ownStorages()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -59,18 +56,11 @@ func reasons(unlisted map[string]string, matter ...string) string {
 
 // volumesOn lists the disk images of a VMID (or all, if vmid is 0) on one storage.
 func (d *Driver) volumesOn(ctx context.Context, s pveparse.StorageConfig, vmid int32, report driver.Report) ([]pveparse.ListedVolume, error) {
+	if d.host.Hangs(s) {
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s: its folder %s does not answer", s.Name, s.Path)
+	}
 	if s.Type == "dir" && s.MountPoint == "" {
-		if info, err := os.Stat(d.host.Path(s.Path)); err != nil || !info.IsDir() {
-			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s: its folder %s is not there", s.Name, s.Path)
-		}
-		all, err := d.host.Visible(s, vmid)
-		if err != nil {
-			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s: %w", s.Name, err)
-		}
-		for i := range all {
-			all[i].SizeBytes, _ = files.ImageSize(d.host.Path(s.Folder("images"), strings.TrimPrefix(all[i].Volid, s.Name+":")))
-		}
-		return all, nil
+		return stall.Call(d.host.Path(s.Path), stall.Patience, func() ([]pveparse.ListedVolume, error) { return d.filesOn(s, vmid) })
 	}
 	out, err := d.programs.Run(ctx, args.Volumes(s.Name, vmid), nil, report)
 	if err != nil {
@@ -84,4 +74,41 @@ func (d *Driver) volumesOn(ctx context.Context, s pveparse.StorageConfig, vmid i
 		}
 	}
 	return all, nil
+}
+
+// filesOn is volumesOn for a directory storage. It starts no process.
+func (d *Driver) filesOn(s pveparse.StorageConfig, vmid int32) ([]pveparse.ListedVolume, error) {
+	if info, err := os.Stat(d.host.Path(s.Path)); err != nil || !info.IsDir() {
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s: its folder %s is not there", s.Name, s.Path)
+	}
+	all, err := d.host.Visible(s, vmid)
+	if err != nil {
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s: %w", s.Name, err)
+	}
+	for i := range all {
+		all[i].SizeBytes, _ = files.ImageSize(d.host.Path(s.Folder("images"), strings.TrimPrefix(all[i].Volid, s.Name+":")))
+	}
+	return all, nil
+}
+
+// ownStorages returns the storages that are enabled on this node.
+func (d *Driver) ownStorages() ([]pveparse.StorageConfig, error) {
+	m, err := d.host.Members()
+	if err != nil {
+		return nil, err
+	}
+	return d.host.Storages(m.NodeName)
+}
+
+// storage returns one of them.
+func (d *Driver) storage(name string) (pveparse.StorageConfig, error) {
+	storages, err := d.ownStorages()
+	if err != nil {
+		return pveparse.StorageConfig{}, err
+	}
+	i := slices.IndexFunc(storages, func(s pveparse.StorageConfig) bool { return s.Name == name })
+	if i < 0 {
+		return pveparse.StorageConfig{}, errdefs.Errorf(errdefs.ErrRefused, "there is no storage %q for this host (there are %s)", name, names(storages))
+	}
+	return storages[i], nil
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync"
 
 	"github.com/homeiac/homelab/internal/pveparse"
 )
@@ -22,7 +23,7 @@ type Host struct {
 	configs    *cache[*pveparse.Config]
 	containers *cache[pveparse.Container]
 	ended      *cache[[]pveparse.EndedTask]
-	leftover   leftovers
+	visible    sync.Map // the last listing of each storage
 }
 
 // New returns a Host whose paths are below root ("/" on a real host) and whose procfs is at proc

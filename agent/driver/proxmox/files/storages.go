@@ -11,6 +11,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/stall"
 )
 
 // Storages returns the storages in storage.cfg that are enabled for the node.
@@ -48,6 +49,16 @@ func Folder(s pveparse.StorageConfig) (path string, nested bool) {
 		}
 	}
 	return "", false
+}
+
+// Hangs reports whether a storage has a folder that does not answer.
+func (h *Host) Hangs(s pveparse.StorageConfig) bool {
+	return s.Path != "" && stall.Hangs(h.Path(s.Path), stall.Glance)
+}
+
+// Stat returns the metadata of a file on a storage.
+func (h *Host) Stat(s pveparse.StorageConfig, content, name string) (os.FileInfo, error) {
+	return stall.Call(h.Path(s.Path), stall.Patience, func() (os.FileInfo, error) { return os.Stat(h.Path(s.Folder(content), name)) })
 }
 
 // Visible lists the volumes of a VMID (or all, if vmid is 0) in a storage's folder.
@@ -110,6 +121,10 @@ func (h *Host) visibleIn(s pveparse.StorageConfig, path, prefix string, vmid int
 // ImageSize returns the virtual size of a disk image: the size in the header of a qcow2 or vmdk
 // file, otherwise the file size.
 func ImageSize(path string) (int64, error) {
+	return stall.Call(filepath.Dir(path), stall.Patience, func() (int64, error) { return imageSize(path) })
+}
+
+func imageSize(path string) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return 0, err

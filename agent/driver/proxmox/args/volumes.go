@@ -1,0 +1,43 @@
+package args
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// StorageStatus lists the status and space of one storage, and touches no other.
+func StorageStatus(storage string) Call {
+	return Call{Program: "pvesm", Args: []string{"status", "--storage", storage}}
+}
+
+// AllocSmall allocates a raw volume of the size of a cloud-init drive.
+func AllocSmall(storage string, vmid int32, name string) Call {
+	return Call{Program: "pvesm", Args: []string{"alloc", storage, strconv.Itoa(int(vmid)), name, Size(CloudInitBytes), "--format", "raw"}}
+}
+
+// EjectCloudInit empties a cloud-init drive. Proxmox frees its volume.
+func EjectCloudInit(vmid int32, slot, digest string) Call {
+	return qm(vmid, "set", "--"+slot, "none,media=cdrom", "--digest", digest)
+}
+
+// InsertCloudInit makes an empty CD drive the cloud-init drive.
+func InsertCloudInit(vmid int32, slot, storage, digest string) Call {
+	return qm(vmid, "set", "--"+slot, storage+":cloudinit", "--digest", digest)
+}
+
+var (
+	diskOption = regexp.MustCompile(`^--((?:scsi|virtio|sata|ide)\d+)$`)
+	emptyDisk  = regexp.MustCompile(`^[\w.-]+:[\d.]+(,|$)`)
+)
+
+// EmptyDisks returns the slots for which the call allocates a disk without content.
+func (c Call) EmptyDisks() (slots []string) {
+	for i := 1; i < len(c.Args); i++ {
+		m, value := diskOption.FindStringSubmatch(c.Args[i-1]), c.Args[i]
+		if m != nil && emptyDisk.MatchString(value) && !strings.Contains(value, "import-from") {
+			slots = append(slots, m[1])
+		}
+	}
+	return slots
+}

@@ -1,0 +1,77 @@
+package proxmox
+
+import (
+	"context"
+	"strings"
+
+	"github.com/homeiac/homelab/agent/driver"
+	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/diskslot"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pveparse"
+)
+
+// SetCloudInit implements driver.Volumes. A change of the medium works on every bus, and needs no hotplug.
+func (d *Driver) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
+	edits := []edit{unbootEjected, insertCloudInit}
+	if req.GetEject() {
+		edits = []edit{ejectCloudInit, unbootEjected}
+	}
+	return d.change(ctx, "updating", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
+		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
+			for _, e := range edits {
+				if err := s.edit(ctx, e); err != nil {
+					return nil, err
+				}
+			}
+			return d.look(ctx, s.id.GetVmid())
+		})
+}
+
+// edit returns the call for one change of a configuration, or done if that has it.
+type edit func(vmid int32, c *pveparse.Config) (call args.Call, done bool)
+
+// edit makes a change, and checks that the configuration has it.
+func (s *session) edit(ctx context.Context, change edit) error {
+	next := func() (args.Call, bool, error) {
+		c, err := s.ownConfig()
+		if err != nil {
+			return args.Call{}, true, err
+		}
+		call, done := change(s.id.GetVmid(), c)
+		return call, done, nil
+	}
+	out, err := s.attempt(ctx, next)
+	if err != nil {
+		return err
+	}
+	call, done, err := next()
+	if done {
+		return err
+	}
+	return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s (qm pending %[1]d)", s.id.GetVmid(), strings.Join(call.Keys(), ", "), pveparse.Reason(out.Stdout, out.Stderr))
+}
+
+func ejectCloudInit(vmid int32, c *pveparse.Config) (args.Call, bool) {
+	for _, d := range c.Main.Drives() {
+		if d.CloudInit() {
+			return args.EjectCloudInit(vmid, d.Slot, c.Digest), false
+		}
+	}
+	return args.Call{}, true
+}
+
+// unbootEjected takes the empty drive out of the boot order, to which Proxmox appends every new CD.
+func unbootEjected(vmid int32, c *pveparse.Config) (args.Call, bool) {
+	order := strings.TrimPrefix(c.AtNextStart().Main.Keys["boot"], "order=")
+	before, appended := strings.CutSuffix(order, ";"+c.EjectedCloudInit())
+	return args.BootFrom(vmid, strings.Split(before, ";"), c.Digest), !appended
+}
+
+func insertCloudInit(vmid int32, c *pveparse.Config) (args.Call, bool) {
+	slot := c.EjectedCloudInit()
+	system, _ := c.Drive(diskslot.System)
+	return args.InsertCloudInit(vmid, slot, pveparse.Storage(system.Volid), c.Digest), slot == ""
+}

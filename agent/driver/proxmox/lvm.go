@@ -1,0 +1,138 @@
+package proxmox
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pveparse"
+	"github.com/homeiac/homelab/internal/space"
+)
+
+// No file shows the metadata of a thin pool, or the volumes that have no device. So lvs runs beside the observations.
+const (
+	// lvmLasts is how long its answer is used on an idle host, and lvmLastsBusy after LVM or Proxmox changed something.
+	lvmLasts, lvmLastsBusy = time.Minute, 10 * time.Second
+	// lvmWait is how long after its start observations wait for it.
+	lvmWait = time.Second
+)
+
+// lvmListing is one answer of lvs.
+type lvmListing struct {
+	volumes   []pveparse.LogicalVolume
+	threshold float64 // percent
+}
+
+// recentLVM keeps the latest lvmListing.
+type recentLVM struct {
+	mu      sync.Mutex
+	listing lvmListing
+	began   time.Time
+	changed time.Time     // of files.LVMChanged, when lvs began
+	running chan struct{} // closed when lvs has ended; nil if none runs
+}
+
+// observeStorages adds the thin pools and the leftovers. Bad news from before a change is read again at once, because a
+// person may have just removed the cause.
+func (d *Driver) observeStorages(s *driverv1.ObserveResponse, node string, configs map[int32]*pveparse.Config, guests []pveparse.ClusterGuest) {
+	storages, err := d.host.Storages(node)
+	if err != nil {
+		return
+	}
+	leftovers := d.host.Leftovers(storages, configs, guests)
+	visible := leftovers(d.host.AllVisible(storages))
+	var hidden []int32
+	fill := func(l lvmListing) (bad bool) {
+		s.ThinPools, hidden = l.pools(storages), leftovers(l.inactive(storages))
+		for _, p := range s.GetThinPools() {
+			bad = bad || space.LackOf(p).Why != ""
+		}
+		return bad || len(hidden) > 0
+	}
+	hasLVM := slices.ContainsFunc(storages, func(st pveparse.StorageConfig) bool { return st.VG != "" })
+	if hasLVM && fill(d.listLVM(lvmLastsBusy)) {
+		fill(d.listLVM(0))
+	}
+	s.LeftoverVmids = slices.Compact(slices.Sorted(slices.Values(append(visible, hidden...))))
+}
+
+// listLVM returns a recent listing. One from before a change may have the given age.
+func (d *Driver) listLVM(lastsAfterChange time.Duration) lvmListing {
+	r, changed := &d.lvm, d.host.LVMChanged()
+	r.mu.Lock()
+	age := time.Since(r.began)
+	outdated := age >= lvmLasts || age >= lastsAfterChange && !changed.Equal(r.changed)
+	if outdated && r.running == nil {
+		r.began, r.changed, r.running = time.Now(), changed, make(chan struct{})
+		go func() { r.store(d.readLVM()) }()
+	}
+	running, until := r.running, r.began.Add(lvmWait)
+	r.mu.Unlock()
+	if running != nil {
+		select {
+		case <-running:
+		case <-time.After(time.Until(until)):
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.listing
+}
+
+func (d *Driver) readLVM() lvmListing {
+	// lvs fails if one volume group is broken, and still lists the others.
+	out, _ := d.programs.Query("lvs", "--noheadings", "--separator", ":", "--units", "b", "--nosuffix", "--options", pveparse.LVSColumns)
+	return lvmListing{pveparse.LogicalVolumes(out), d.host.ThinThreshold()}
+}
+
+func (r *recentLVM) store(listing lvmListing) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	close(r.running)
+	r.listing, r.running = listing, nil
+}
+
+// pools returns the active thin pools, by storage.
+func (l lvmListing) pools(storages []pveparse.StorageConfig) map[string]*homelabv1.ThinPool {
+	pools := map[string]*homelabv1.ThinPool{}
+	for _, s := range storages {
+		for _, lv := range l.volumes {
+			if lv.VG == s.VG && lv.Name == s.ThinPool && lv.Active {
+				pools[s.Name] = &homelabv1.ThinPool{
+					Name: lv.VG + "/" + lv.Name, DataPercent: lv.DataPercent, MetadataPercent: lv.MetadataPercent,
+					MetadataBytes: lv.MetadataBytes, ThresholdPercent: l.threshold, ReadOnly: lv.ReadOnly,
+				}
+			}
+		}
+	}
+	return pools
+}
+
+// inactive returns the guests' volumes that have no device.
+func (l lvmListing) inactive(storages []pveparse.StorageConfig) (all []pveparse.ListedVolume) {
+	for _, s := range storages {
+		for _, lv := range l.volumes {
+			if lv.Active || lv.VG != s.VG || lv.Pool != s.ThinPool || !s.Holds("images") {
+				continue
+			}
+			volid := s.Name + ":" + lv.Name
+			if owner := pveparse.Owner(volid); owner != 0 {
+				all = append(all, pveparse.ListedVolume{Volid: volid, VMID: owner})
+			}
+		}
+	}
+	return all
+}
+
+// inactiveOf returns the volumes of a VMID on a storage that have no device.
+func (d *Driver) inactiveOf(s pveparse.StorageConfig, vmid int32) []pveparse.ListedVolume {
+	among := func(l lvmListing) []pveparse.ListedVolume {
+		return slices.DeleteFunc(l.inactive([]pveparse.StorageConfig{s}), func(v pveparse.ListedVolume) bool { return v.VMID != vmid })
+	}
+	if s.VG == "" || len(among(d.listLVM(lvmLastsBusy))) == 0 {
+		return nil
+	}
+	return among(d.readLVM()) // they may just have been destroyed
+}

@@ -1,0 +1,19 @@
+package programs
+
+import (
+	"os/exec"
+
+	"github.com/homeiac/homelab/internal/stall"
+)
+
+// Query runs a program in /usr/sbin that only reads and is not Proxmox's, such as lvs, and returns its standard output,
+// also after a failure. Such a program cannot be killed while it waits for a disk, so no second one starts while it hangs.
+func (r *Runner) Query(program string, argv ...string) (string, error) {
+	path := r.host.Path("usr/sbin", program)
+	return stall.Call(path, stall.Patience, func() (string, error) {
+		cmd := exec.Command(path, argv...)
+		cmd.Env, cmd.Dir = environment, "/"
+		out, err := cmd.Output()
+		return string(out), err
+	})
+}

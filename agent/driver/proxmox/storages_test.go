@@ -1,0 +1,122 @@
+package proxmox_test
+
+import (
+	"bytes"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/homeiac/homelab/agent/driver/drivertest"
+	"github.com/homeiac/homelab/agent/driver/proxmox"
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/lab/pve/node"
+)
+
+func (h *host) check(_ any, err error) {
+	h.t.Helper()
+	if err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+func (h *host) observed(d *proxmox.Driver) *driverv1.ObserveResponse {
+	seen, err := d.Observe(h.t.Context(), false)
+	h.check(seen, err)
+	return seen
+}
+
+func TestAPoolWithFullMetadataIsSeenAndFailsItsTrial(t *testing.T) {
+	h := newHost(t)
+	d := h.driver()
+	h.check(nil, h.pve.Storages().FillMetadata("local-lvm", true))
+	readOnly := func() bool { return h.observed(d).GetThinPools()["local-lvm"].GetReadOnly() }
+	eventually(t, "the pool's state", readOnly)
+	req := &driverv1.TryStoragesRequest{Identity: drivertest.Identity(201), Storages: []string{"local", "local-zfs", "local-lvm"}}
+	_, err := d.TryStorages(t.Context(), req, quiet)
+	wantRefused(t, err, "storage local-lvm creates no volume: lvcreate")
+
+	h.check(nil, h.pve.Storages().FillMetadata("local-lvm", false))
+	eventually(t, "the extended pool", func() bool { return !readOnly() })
+	var allocs [][]string
+	h.check(d.TryStorages(t.Context(), req, func(e *homelabv1.Event) {
+		if argv := e.GetCall().GetArgs(); slices.Contains(argv, "alloc") {
+			allocs = append(allocs, argv)
+		}
+	}))
+	for _, argv := range allocs { // what an interrupted trial leaves
+		h.program("pvesm", argv...)
+	}
+	h.check(d.TryStorages(t.Context(), req, quiet))
+	if left := h.observed(d).GetLeftoverVmids(); len(allocs) != 3 || len(left) > 0 {
+		t.Errorf("allocated %v, and left %v", allocs, left)
+	}
+}
+
+func TestLeftoversWithoutADeviceAreFound(t *testing.T) {
+	h := newHost(t)
+	d := h.driver()
+	h.qm("create", "300", "--scsi0", "local-lvm:1")
+	h.program("pvesm", "alloc", "local-lvm", "201", "vm-201-cloudinit", "4M")
+	h.check(nil, h.pve.Storages().Deactivate())
+	eventually(t, "the leftover", func() bool { return slices.Equal(h.observed(d).GetLeftoverVmids(), []int32{201}) })
+	_, err := d.Create(t.Context(), drivertest.Request(h.world(d, "local-lvm"), 201), quiet)
+	wantRefused(t, err, "pvesm free local-lvm:vm-201-cloudinit")
+	h.program("pvesm", "free", "local-lvm:vm-201-cloudinit")
+	eventually(t, "its end", func() bool { return len(h.observed(d).GetLeftoverVmids()) == 0 })
+}
+
+func TestObservationsShareOneLVS(t *testing.T) {
+	h := newHost(t)
+	d := h.driver()
+	eventually(t, "the pool", func() bool { return len(h.observed(d).GetThinPools()) == 1 })
+	h.check(nil, os.Remove(h.path("usr/sbin/lvs")))
+	if seen, err := d.Observe(t.Context(), true); err != nil || len(seen.GetThinPools()) != 1 {
+		t.Errorf("%v, %v", seen, err)
+	}
+}
+
+func TestAHoldOfZFSIsFoundBeforeTheDestruction(t *testing.T) {
+	h := newHost(t)
+	d, id := h.driver(), drivertest.Identity(201)
+	h.check(d.Create(t.Context(), drivertest.Request(h.world(d, "local-zfs"), 201), quiet))
+	h.program("zfs", "hold", "keep", "rpool/data/vm-201-disk-0@repl")
+	wantRefused(t, d.CheckDestroy(t.Context(), &driverv1.CheckDestroyRequest{Identity: id}), "zfs holds rpool/data/vm-201-disk-0@repl")
+	wantRefused(t, destroy(t, d), "zfs release")
+	h.check(nil, d.CheckDestroy(t.Context(), &driverv1.CheckDestroyRequest{Identity: id, MoveSlots: []string{"scsi0"}}))
+
+	h.qm("destroy", "201")
+	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id, HalfBuilt: true}, quiet)
+	if err == nil || !strings.Contains(err.Error(), "it's being held") {
+		t.Errorf("the error of pvesm free is not shown: %v", err)
+	}
+}
+
+func TestOnlyANewDiskOnThickLVMIsBlanked(t *testing.T) {
+	h := newHost(t, func(c *node.Config) {
+		c.Storages = append(c.Storages, node.StorageConfig{Name: "thick", Type: "lvm", VG: "thick", TotalBytes: freeBytes})
+	})
+	d, req := h.driver(), request(h)
+	h.program("pvesm", "free", h.alloc("thick", 150))
+	blank := func(name string) bool {
+		f, err := os.Open(h.path("dev/thick", name))
+		h.check(f, err)
+		defer f.Close()
+		head := make([]byte, 1<<20)
+		h.check(f.ReadAt(head, 0))
+		return len(bytes.Trim(head, "\x00")) == 0
+	}
+	data := []*homelabv1.Disk{{Slot: "scsi1"}, {Slot: "scsi2"}, {Slot: "scsi3"}}
+	for _, one := range data {
+		one.Storage, one.SizeBytes = "thick", 1<<30
+	}
+	req.Hardware.DataDisks = data[:1]
+	h.check(d.Create(t.Context(), req, quiet))
+	h.qm("set", "201", "--scsi2", "thick:1")
+	req.Hardware.DataDisks = data
+	h.check(d.Update(t.Context(), &driverv1.UpdateRequest{Identity: req.GetIdentity(), Hardware: req.GetHardware(), Settings: []string{"scsi2", "scsi3"}}, quiet))
+	if created, byHand, added := blank("vm-201-disk-0"), blank("vm-201-disk-1"), blank("vm-201-disk-2"); !created || byHand || !added {
+		t.Errorf("blank: created %t, by hand %t, added %t", created, byHand, added)
+	}
+}

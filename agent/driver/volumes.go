@@ -1,0 +1,68 @@
+package driver
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// Volumes has further changing calls that a driver may lack. They are not in Optional, so that a driver which defines all
+// of that keeps working.
+type Volumes interface {
+	// TryStorages allocates a small volume for the VM on each storage, and frees it. A storage that creates none is
+	// Refused. The VM need not be on this host, and is not changed.
+	TryStorages(ctx context.Context, req *driverv1.TryStoragesRequest, report Report) (*homelabv1.VirtualMachine, error)
+	// SetCloudInit with eject frees the volume of the VM's cloud-init drive, and leaves the drive empty. Without, it
+	// gives such a drive a new volume beside the system disk. The VM may run.
+	SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitRequest, report Report) (*homelabv1.VirtualMachine, error)
+}
+
+// VolumesOf returns those calls of a driver. If it lacks them, they answer Unsupported.
+func VolumesOf(d Driver) Volumes {
+	if v, ok := d.(Volumes); ok {
+		return v
+	}
+	return Unimplemented{}
+}
+
+// TryStorages implements Volumes.
+func (Unimplemented) TryStorages(context.Context, *driverv1.TryStoragesRequest, Report) (*homelabv1.VirtualMachine, error) {
+	return nil, errUnsupported
+}
+
+func (c *client) TryStorages(ctx context.Context, req *driverv1.TryStoragesRequest, report Report) (*homelabv1.VirtualMachine, error) {
+	return follow(ctx, req, c.service.TryStorages, report)
+}
+
+func (s *server) TryStorages(req *driverv1.TryStoragesRequest, stream grpc.ServerStreamingServer[driverv1.TryStoragesResponse]) error {
+	vm, err := VolumesOf(s.driver).TryStorages(stream.Context(), req, func(e *homelabv1.Event) {
+		_ = stream.Send(&driverv1.TryStoragesResponse{Part: &driverv1.TryStoragesResponse_Event{Event: e}})
+	})
+	if err != nil {
+		return rpc.ToStatus(err)
+	}
+	return stream.Send(&driverv1.TryStoragesResponse{Part: &driverv1.TryStoragesResponse_Vm{Vm: vm}})
+}
+
+// SetCloudInit implements Volumes.
+func (Unimplemented) SetCloudInit(context.Context, *driverv1.SetCloudInitRequest, Report) (*homelabv1.VirtualMachine, error) {
+	return nil, errUnsupported
+}
+
+func (c *client) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitRequest, report Report) (*homelabv1.VirtualMachine, error) {
+	return follow(ctx, req, c.service.SetCloudInit, report)
+}
+
+func (s *server) SetCloudInit(req *driverv1.SetCloudInitRequest, stream grpc.ServerStreamingServer[driverv1.SetCloudInitResponse]) error {
+	vm, err := VolumesOf(s.driver).SetCloudInit(stream.Context(), req, func(e *homelabv1.Event) {
+		_ = stream.Send(&driverv1.SetCloudInitResponse{Part: &driverv1.SetCloudInitResponse_Event{Event: e}})
+	})
+	if err != nil {
+		return rpc.ToStatus(err)
+	}
+	return stream.Send(&driverv1.SetCloudInitResponse{Part: &driverv1.SetCloudInitResponse_Vm{Vm: vm}})
+}

@@ -1,0 +1,55 @@
+package space
+
+import (
+	"fmt"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// PoolLack says why a thin pool creates no volume, and which command helps. It is zero for a pool that does.
+type PoolLack struct {
+	Why, Purpose, Command string
+	// StopsWrites is true if the guests on the pool cannot write either.
+	StopsWrites bool
+}
+
+// LackOf applies the rules of lvcreate to a pool, which may be nil.
+func LackOf(p *homelabv1.ThinPool) PoolLack {
+	data, metadata := p.GetDataPercent(), p.GetMetadataPercent()
+	switch {
+	case p == nil:
+	case metadata >= MetadataLimit(p), metadata > p.GetThresholdPercent():
+		return PoolLack{MetadataUse(p), "to extend it", ExtendMetadata(p), p.GetReadOnly() || metadata >= 100}
+	case p.GetReadOnly():
+		return PoolLack{"thin pool " + p.GetName() + " is read-only or has failed", "to see why", "journalctl -k -g thin", true}
+	case data >= 100:
+		return PoolLack{"thin pool " + p.GetName() + " is full", "to extend it", "lvextend -l +10%LV " + p.GetName(), true}
+	case data > p.GetThresholdPercent():
+		why := fmt.Sprintf("thin pool %s is %.0f %% full, above LVM's thin_pool_autoextend_threshold of %.0f %%", p.GetName(), data, p.GetThresholdPercent())
+		return PoolLack{Why: why, Purpose: "to extend it", Command: "lvextend --use-policies " + p.GetName()}
+	}
+	return PoolLack{}
+}
+
+// MetadataLimit returns the use of a pool's metadata, in percent, from which LVM creates no volume. It keeps 4 MiB free,
+// and at most a quarter.
+func MetadataLimit(p *homelabv1.ThinPool) float64 {
+	return 100 - 100*(4<<20)/float64(max(p.GetMetadataBytes(), 16<<20))
+}
+
+// MetadataUse says how full a pool's metadata is.
+func MetadataUse(p *homelabv1.ThinPool) string {
+	return fmt.Sprintf("the metadata of thin pool %s is %.0f %% full", p.GetName(), p.GetMetadataPercent())
+}
+
+// ExtendMetadata returns the command that doubles a pool's metadata.
+func ExtendMetadata(p *homelabv1.ThinPool) string {
+	return fmt.Sprintf("lvextend --poolmetadatasize +%dM %s", max(p.GetMetadataBytes()>>20, 4), p.GetName())
+}
+
+// Exhausted reports whether a storage has next to no room. A share of its size would not tell, because the size of a ZFS
+// dataset shrinks as others grow.
+func Exhausted(s *homelabv1.Storage) bool {
+	return fact.IsYes(s.GetSpaceKnown()) && s.GetTotalBytes() > 0 && s.GetFreeBytes() < 16<<20
+}
