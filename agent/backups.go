@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/sh"
+	"github.com/homeiac/homelab/internal/stall"
 	"github.com/homeiac/homelab/internal/textfile"
 )
 
@@ -41,11 +42,11 @@ func (s *Service) backupPlace(p *homelabv1.BackupPlace) (backup.Place, error) {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "folder %q: the path is not absolute", p.GetFolder())
 	}
 	marker := filepath.Join(p.GetFolder(), folderMarker)
-	_, err := os.Lstat(marker)
+	_, err := stall.Call(filepath.Dir(marker), stall.Patience, func() (os.FileInfo, error) { return os.Lstat(marker) })
 	if os.IsNotExist(err) {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "the folder is not mounted, or not marked for backups; to mark it: touch %s", sh.Typed([]string{marker}))
 	}
-	return backup.Folder(filepath.Dir(marker)), err
+	return backup.Share(filepath.Dir(marker)), err
 }
 
 func (s *Service) s3Credentials(path string) (backup.Credentials, error) {

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/homeiac/homelab/agent/guest"
-	"github.com/homeiac/homelab/agent/image"
 	"github.com/homeiac/homelab/agent/vm"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
@@ -33,6 +32,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	o.MovesUnusedDisks, o.PlacesSnippets, o.HostKeys = true, true, s.guests.Keys.HostKeyNames()
 	o.TakesSshSettings, o.MountsDisks = true, true
 	o.Sweeps, o.TakesBack, o.SharesTemplates, o.ReportsNetworks = true, true, true, true
+	o.TriesStorages, o.ReplacesCloudInit = true, true
 	seen, err := s.driver.Observe(ctx, req.GetFresh())
 	if err != nil {
 		if ctx.Err() != nil {
@@ -52,13 +52,11 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 		i.Worker = s.worker(i, seen)
 		o.Intents = append(o.Intents, i)
 	}
-	// List partial downloads first. A download that completes meanwhile is then listed twice
-	// instead of not at all.
-	folders := s.images.Folders(o)
-	o.ImageParts = s.images.Store.Parts(folders)
-	o.Images = image.List(folders)
-	releases := s.images.Releases.Folders()
-	o.K3SCache = &homelabv1.K3SCache{Arch: string(s.cluster.Arch), Parts: s.images.Store.Parts(releases), Files: image.List(releases)}
+	for _, st := range o.GetStorages() {
+		st.ThinPool = seen.GetThinPools()[st.GetName()]
+	}
+	s.images.AddTo(o)
+	o.K3SCache.Arch = string(s.cluster.Arch)
 	o.Looks = s.looks(ctx, req.GetLooks(), seen, o.GetCpuLoad())
 	return &agentv1.ObserveResponse{Observation: o}, nil
 }

@@ -42,6 +42,8 @@ func UsableStorage(o *homelabv1.Observation, name, content string) (*homelabv1.S
 			continue
 		}
 		switch {
+		case st.GetHangs(): // it may be waking up, so the step is tried again
+			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s is not active: %s", name, st.GetActive().GetReason())
 		case fact.IsNo(st.GetActive()):
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "storage %s is not active: %s", name, st.GetActive().GetReason())
 		case !fact.IsYes(st.GetActive()):

@@ -1,6 +1,12 @@
 package host
 
-import "golang.org/x/sys/unix"
+import (
+	"errors"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/homeiac/homelab/internal/stall"
+)
 
 // RootSpace returns the used and total bytes of the root file system, as df counts them. ok is
 // false on error.
@@ -17,8 +23,9 @@ func (h *Host) RootSpace() (used, all int64, ok bool) {
 // tell.
 func (h *Host) OnRoot(path string) bool {
 	var root, at unix.Stat_t
-	if unix.Stat(h.root, &root) != nil || unix.Stat(h.Path(path), &at) != nil {
-		return true
+	err := stall.Do(h.Path(path), stall.Glance, func() error { return unix.Stat(h.Path(path), &at) })
+	if errors.Is(err, stall.ErrHangs) {
+		return false // the root file system answers
 	}
-	return root.Dev == at.Dev
+	return err != nil || unix.Stat(h.root, &root) != nil || root.Dev == at.Dev
 }

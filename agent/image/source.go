@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/stall"
 )
 
 // Roots are the folders from which a Spec may read files. The author of a Spec is not entitled to
@@ -19,6 +20,10 @@ type Roots []string
 // Open opens a regular file below one of the roots. It returns ErrRefused for a symlink that leaves
 // the root. The path is not relative to a simulated host's root.
 func (r Roots) Open(name string) (*os.File, error) {
+	return stall.Call(filepath.Dir(name), stall.Patience, func() (*os.File, error) { return r.open(name) })
+}
+
+func (r Roots) open(name string) (*os.File, error) {
 	if !filepath.IsAbs(name) {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "file %s: the path is not absolute", name)
 	}
@@ -82,7 +87,11 @@ func Masked(address string) string {
 // bytes, or 0 if unknown.
 func (s *Store) Open(ctx context.Context, address string) (io.ReadCloser, int64, error) {
 	if p, ok := LocalPath(address); ok {
-		return s.openFile(p)
+		f, size, err := s.openFile(p)
+		if err != nil {
+			return nil, 0, err
+		}
+		return stall.Reader(filepath.Dir(p), f), size, nil
 	}
 	got, err := s.get(ctx, address, 0, "")
 	if err != nil {

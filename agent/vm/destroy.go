@@ -152,7 +152,7 @@ func (s *destruction) checkReplaceable(o *homelabv1.Observation, seen *driverv1.
 // checkRecreation checks everything that the later steps of a recreation or deletion need on this
 // host, before the guest is touched. A foreseeable failure must not leave the guest stopped or out
 // of the cluster.
-func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunRequest) error {
+func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
 	want, id := req.GetWant(), req.GetWant().GetIdentity()
 	o := s.observe()
 	if err := s.checkImage(ctx, o, want); err != nil {
@@ -192,7 +192,10 @@ func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunReque
 	if err := s.driver.CheckDestroy(ctx, check); err != nil && !errors.Is(err, errdefs.ErrUnsupported) {
 		return err
 	}
-	return nil
+	if !again {
+		return nil
+	}
+	return s.tryStorages(ctx, id, storagesToTry(o, vm, want.GetHardware()), e)
 }
 
 // volumesUsable returns an error if one of the VM's volumes is on an unavailable storage, where its
@@ -301,13 +304,16 @@ func (s *destruction) checkImage(ctx context.Context, o *homelabv1.Observation, 
 
 // save checks that the following steps can succeed, and backs up the VM's configuration: in the
 // agent's state folder, and in the result for the controller.
-func (s *destruction) save(ctx context.Context, req *agentv1.RunRequest, _ step.Emit) (*agentv1.StepResult, error) {
+func (s *destruction) save(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
+	if storages := req.GetStep().GetTrialStorages(); len(storages) > 0 { // the VM is on another host
+		return step.Done(false, "its storages create volumes"), s.tryStorages(ctx, id, storages, e)
+	}
 	name := fmt.Sprintf("%s-%d-%d.conf", id.GetGuest(), id.GetGeneration(), id.GetVmid())
 	if !filepath.IsLocal(name) || strings.ContainsRune(name, filepath.Separator) {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "guest %q", id.GetGuest())
 	}
-	if err := s.checkRecreation(ctx, req); err != nil {
+	if err := s.checkRecreation(ctx, req, e); err != nil {
 		return nil, fmt.Errorf("nothing was done to it: %w", err)
 	}
 	path := filepath.Join(s.saved, name)

@@ -35,8 +35,7 @@ func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step
 	if err := s.ready(); err != nil {
 		return nil, err
 	}
-	_, err = step.ChangeVM(ctx, s.driver.Migrate, &driverv1.MigrateRequest{Identity: id, Destination: to, Deadline: step.Remaining(ctx)}, e)
-	switch {
+	switch err := s.send(ctx, req, e); {
 	case err != nil && stopped:
 		return nil, s.startAgain(ctx, req, e, err)
 	case err != nil:
@@ -48,6 +47,21 @@ func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step
 		}
 	}
 	return step.Done(true, "VM %d is on %s", id.GetVmid(), to.GetNode()), nil
+}
+
+// send migrates the VM, if need be without its cloud-init drive. A VM that stays gets that back.
+func (s *migration) send(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
+	id := req.GetWant().GetIdentity()
+	if req.GetStep().GetEjectsCloudInit() {
+		if err := s.setCloudInit(ctx, id, true, e); err != nil {
+			return err
+		}
+	}
+	_, err := step.ChangeVM(ctx, s.driver.Migrate, &driverv1.MigrateRequest{Identity: id, Destination: req.GetDestination(), Deadline: step.Remaining(ctx)}, e)
+	if err != nil {
+		s.refillCloudInit(ctx, req.GetWant(), e)
+	}
+	return err
 }
 
 // startAgain starts a VM that was stopped for a migration that failed. The error is then ErrRefused, because a retry

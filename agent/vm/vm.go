@@ -34,7 +34,7 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 	destruction := &destruction{open, c.Images, c.Saved}
 	holders, templates, power := &holders{open}, &templates{open, c.Images}, &power{open}
 	return map[homelabv1.Action]step.Handler{
-		homelabv1.Action_ACTION_FETCH:    c.Images.fetch,
+		homelabv1.Action_ACTION_FETCH:    c.Images.fetchUnlessHung,
 		homelabv1.Action_ACTION_TEMPLATE: templates.create,
 		homelabv1.Action_ACTION_PRUNE: func(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 			if req.GetTemplate() != nil {
@@ -44,12 +44,12 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 		},
 		homelabv1.Action_ACTION_CREATE:   (&creation{open, c.Images}).create,
 		homelabv1.Action_ACTION_ROLLBACK: open.rollback,
-		homelabv1.Action_ACTION_ADOPT:    (&adoption{open}).adopt,
+		homelabv1.Action_ACTION_ADOPT:    (&adoption{open}).adoptAndRefill,
 		homelabv1.Action_ACTION_MIGRATE:  (&migration{open}).migrate,
 		homelabv1.Action_ACTION_SNIPPET:  open.placeSnippet,
 		homelabv1.Action_ACTION_CHANGE:   (&settings{open}).change,
 		homelabv1.Action_ACTION_MOUNT:    (&settings{open}).mount,
-		homelabv1.Action_ACTION_START:    power.start,
+		homelabv1.Action_ACTION_START:    power.refillAndStart,
 		homelabv1.Action_ACTION_STOP:     power.stop,
 		homelabv1.Action_ACTION_RESET:    power.reset,
 		homelabv1.Action_ACTION_RESUME:   power.resume,

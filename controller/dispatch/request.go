@@ -126,7 +126,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		// A save changes nothing in the VM. The agent uses it to check what the later steps need.
 		req.DataDisks = d.disks.dataDisks(guest, append(slotsOf(rec.DataDisks), d.run.stepOf(guest, homelabv1.Action_ACTION_DETACH).GetSlots()...))
 		req.Named, req.Purge = d.run.namedForDestroy(guest), op.Deletes() || d.run.purges(guest)
-		err = errors.Join(d.images.fillNextGeneration(s, rec, req.GetWant()), d.joiner.fillRejoinCheck(s, req))
+		err = errors.Join(d.images.fillNextGeneration(s, rec, req.GetWant()), d.joiner.fillRejoinCheck(s, req), tryNewHost(ctx, d.run, s, req.GetWant().GetIdentity()))
 	case homelabv1.Action_ACTION_ROLLBACK:
 		// Named lets the agent also free the leftovers of a VM that a person removed.
 		req.Named = op != nil && op.Kind == assess.OpClearOrphans

@@ -1,0 +1,35 @@
+package vm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/agent/driver"
+	"github.com/homeiac/homelab/agent/host"
+	"github.com/homeiac/homelab/agent/step"
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/space"
+)
+
+// tryStorages proves that the storages create a volume for the VM's successor.
+func (s *site) tryStorages(ctx context.Context, id *homelabv1.Identity, storages []string, e step.Emit) error {
+	_, err := step.ChangeVM(ctx, driver.VolumesOf(s.driver).TryStorages, &driverv1.TryStoragesRequest{Identity: id, Storages: storages}, e)
+	if err == nil || errors.Is(err, errdefs.ErrUnsupported) {
+		return nil
+	}
+	return fmt.Errorf("it could not be created again: %w", err)
+}
+
+// storagesToTry returns the storages on which the successor of vm gets new disks. It leaves out a thick storage that has
+// room only after the destruction.
+func storagesToTry(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, hw *homelabv1.Hardware) []string {
+	added := slices.DeleteFunc(slices.Clone(hw.GetDataDisks()), func(d *homelabv1.Disk) bool { return slotOf(vm, d.GetSlot()) != "" })
+	return slices.DeleteFunc(storagesOf(append(added, hw.GetSystemDisk())...), func(name string) bool {
+		st, err := host.UsableStorage(o, name, "")
+		return err == nil && st.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THICK && space.Exhausted(st)
+	})
+}

@@ -1,0 +1,40 @@
+package backup
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/homeiac/homelab/internal/stall"
+)
+
+// Share is a Folder that may be on another machine. No access to it waits without limit.
+type Share string
+
+// List implements Source.
+func (d Share) List(ctx context.Context) ([]File, error) {
+	return stall.Call(string(d), stall.Patience, func() ([]File, error) { return Folder(d).List(ctx) })
+}
+
+// Get implements Source.
+func (d Share) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	file, err := stall.Call(string(d), stall.Patience, func() (io.ReadCloser, error) { return Folder(d).Get(ctx, name) })
+	if err != nil {
+		return nil, err
+	}
+	return stall.Reader(string(d), file), nil
+}
+
+// Put implements Place. It waits until the deadline of ctx, or else for an hour.
+func (d Share) Put(ctx context.Context, f File, from io.Reader) error {
+	limit := time.Hour
+	if end, ok := ctx.Deadline(); ok {
+		limit = time.Until(end)
+	}
+	return stall.Do(string(d), limit, func() error { return Folder(d).Put(ctx, f, from) })
+}
+
+// Delete implements Place.
+func (d Share) Delete(ctx context.Context, name string) error {
+	return stall.Do(string(d), stall.Patience, func() error { return Folder(d).Delete(ctx, name) })
+}
