@@ -31,6 +31,7 @@ const (
 	BridgeDown      Kind = "bridge-down"
 	RootFull        Kind = "root-full"
 	StorageInactive Kind = "storage-inactive"
+	StorageHangs    Kind = "storage-hangs"
 	StorageFull     Kind = "storage-full"
 	StorageFilling  Kind = "storage-filling"
 
@@ -150,8 +151,9 @@ var Kinds = []KindInfo{
 	{BridgeDown, CheckHosts, "", Critical, shortly, "A bridge that a guest uses is down", "on the host: `ifup BRIDGE`"},
 	{RootFull, CheckStorages, "", Warning, 0, "The host's root file system is more than 95 % full, so no step runs there", "`hlctl images prune`, or free other space"},
 	{StorageInactive, CheckStorages, TopicStorage, Critical, shortly, "A storage with a disk of a guest is not active", "on the host: `pvesm status`"},
-	{StorageFull, CheckStorages, TopicStorage, Critical, 0, "A storage has less than 2 % and less than 20 GiB free. Only a warning if no guest has a disk there", "on the host: `pvesm list STORAGE`; `hlctl images prune`"},
-	{StorageFilling, CheckStorages, TopicStorage, Warning, later, "A storage or thin pool has less than 10 % free, or its growth fills it within 14 days", "as for `storage-full`"},
+	{StorageHangs, CheckStorages, TopicStorage, Critical, shortly, "A storage's folder does not answer within 2 s, like a share whose server is off. Only a warning if no guest has a disk there", "switch the server on; or, on a host: `pvesm set STORAGE --disable 1`"},
+	{StorageFull, CheckStorages, TopicStorage, Critical, 0, "A storage has less than 2 % and less than 20 GiB free, or its thin pool creates no volume. Only a warning if no guest has a disk there", "on the host: `pvesm list STORAGE`, or `lvextend`; `hlctl images prune`"},
+	{StorageFilling, CheckStorages, TopicStorage, Warning, later, "A storage or thin pool has less than 10 % of its space or 20 % of its metadata free, or its growth fills it within 14 days", "as for `storage-full`"},
 
 	{GuestStopped, CheckGuests, TopicGuest, Critical, 0, "The VM crashed, or was stopped in Proxmox. Intended after `hlctl guests stop`", "`hlctl guests start NAME` keeps its disk; `hlctl apply` follows [its policy](guarantees.md#what-happens-to-an-unhealthy-guest)"},
 	{GuestPaused, CheckGuests, TopicGuest, Critical, 0, "The VM was suspended, or QEMU paused it after an I/O error", "`hlctl guests start NAME`"},

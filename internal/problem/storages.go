@@ -16,6 +16,8 @@ const (
 	fullPercent, fullBytes = 2, 20 << 30
 	// A storage is filling with less free space than this, or with fewer days left.
 	fillingPercent, fillingDays = 10, 14
+	// A thin pool is filling when it uses this share of the metadata that LVM allows.
+	fillingMetadata = 0.8
 )
 
 var prune = hlctl("to remove images that no guest needs", "images prune")
@@ -25,10 +27,14 @@ func (j *judge) storages(h *homelabv1.HostStatus) {
 	var onRoot *Problem
 	for _, s := range h.GetObservation().GetStorages() {
 		switch {
+		case s.GetHangs():
+			j.hung(h, s)
 		case fact.IsNo(s.GetActive()) && j.holdsGuests(h.GetName(), s.GetName()):
 			about := Subject{Type: Storage, Name: h.GetName() + "/" + s.GetName(), Host: h.GetName()}
 			p := j.add(StorageInactive, about, onHost(h.GetName(), "to see why", "pvesm status --storage "+s.GetName()), "Storage %s on %s is not active", s.GetName(), h.GetName())
 			p.Detail = evidence(s.GetActive().GetReason())
+		case space.LackOf(s.GetThinPool()).Why != "" && !space.Exhausted(s):
+			j.closedPool(h, s)
 		case !fact.IsNo(s.GetActive()) && fact.IsYes(s.GetSpaceKnown()) && s.GetTotalBytes() > 0:
 			if p := j.space(h, s); s.GetPath() == "/var/lib/vz" {
 				onRoot = p
@@ -39,6 +45,52 @@ func (j *judge) storages(h *homelabv1.HostStatus) {
 		p := j.add(RootFull, hostSubject(h), prune, "The root file system of %s is %.0f %% full", h.GetName(), used)
 		p.Detail, p.Else = "no step runs there", onHost(h.GetName(), "to see what takes the space", "du -xh -d 2 -t 1G /")
 		j.blame(p, onRoot)
+	}
+}
+
+// hung adds a storage whose folder does not answer. It is one problem, however many hosts mount it.
+func (j *judge) hung(h *homelabv1.HostStatus, s *homelabv1.Storage) {
+	name := s.GetName()
+	if j.find(name, StorageHangs) != nil {
+		return
+	}
+	hosts := j.hungHosts(name)
+	where := h.GetName()
+	if len(hosts) > 1 {
+		where = count(len(hosts), "host")
+	}
+	look := onHost(h.GetName(), "switch its server on; to see which that is", "grep "+s.GetPath()+" /proc/mounts")
+	p := j.add(StorageHangs, Subject{Type: Storage, Name: name, Host: h.GetName()}, look, "Storage %s does not answer on %s", name, where)
+	if !slices.ContainsFunc(hosts, func(host string) bool { return j.holdsGuests(host, name) }) {
+		p.Severity, p.Detail = Warning, "no guest has a disk there"
+	}
+}
+
+// hungHosts returns the hosts on which a storage does not answer.
+func (j *judge) hungHosts(storage string) (hosts []string) {
+	for _, h := range j.status.GetHosts() {
+		if slices.ContainsFunc(h.GetObservation().GetStorages(), func(s *homelabv1.Storage) bool { return s.GetName() == storage && s.GetHangs() }) {
+			hosts = append(hosts, h.GetName())
+		}
+	}
+	return hosts
+}
+
+// hungOn returns the problem of a storage that does not answer on the host, or nil.
+func (j *judge) hungOn(host, storage string) *Problem {
+	if p := j.find(storage, StorageHangs); p != nil && slices.Contains(j.hungHosts(storage), host) {
+		return p
+	}
+	return nil
+}
+
+// closedPool adds a thin pool that has free space, and yet creates no volume.
+func (j *judge) closedPool(h *homelabv1.HostStatus, s *homelabv1.Storage) {
+	host, lack := h.GetName(), space.LackOf(s.GetThinPool())
+	about := Subject{Type: Storage, Name: StorageName(h, s), Host: host}
+	p := j.add(StorageFull, about, onHost(host, lack.Purpose, lack.Command), "Storage %s on %s creates no volume", s.GetName(), host)
+	if p.Detail = lack.Why; !lack.StopsWrites || !j.holdsGuests(host, s.GetName()) {
+		p.Severity = Warning
 	}
 }
 
@@ -57,11 +109,15 @@ func (j *judge) space(h *homelabv1.HostStatus, s *homelabv1.Storage) *Problem {
 	look := onHost(host, "to see what takes the space", "pvesm list "+s.GetName())
 	days, grows := DaysLeft(h, s)
 	var p *Problem
-	switch {
-	case free*100 < total*fullPercent && free < fullBytes:
+	switch pool := s.GetThinPool(); {
+	case free*100 < total*fullPercent && free < fullBytes, s.GetType() == "zfspool" && space.Exhausted(s):
 		if p, grows = j.add(StorageFull, about, look, "Storage %s is full", name), false; !used {
 			p.Severity = Warning
 		}
+	case pool.GetMetadataPercent() >= fillingMetadata*space.MetadataLimit(pool):
+		p = j.add(StorageFilling, about, onHost(host, "to extend it", space.ExtendMetadata(pool)), "Storage %s is running out of metadata", name)
+		p.Detail = space.MetadataUse(pool) + "; its guests get I/O errors when none is left"
+		return p
 	case grows && days < 1:
 		p = j.add(StorageFilling, about, look, "Storage %s will be full within a day", name)
 	case grows && (days < fillingDays || free*100 < total*fillingPercent):

@@ -85,6 +85,8 @@ var outside = []faultCase{
 	{[]string{"clock-skew pve3 1m"}, "clock-wrong:pve3", []string{"clock-skew pve3 off"}},
 	{[]string{"storage-full pve1/local"}, "storage-full:pve1/local", []string{"storage-full pve1/local off"}},
 	{[]string{"storage-off pve2/local-zfs"}, "storage-inactive:pve2/local-zfs", []string{"storage-off pve2/local-zfs off"}},
+	{[]string{"storage-hang pve2/local", "storage-hang pve3/local"}, "storage-hangs:local", []string{"storage-hang pve2/local off", "storage-hang pve3/local off"}},
+	{[]string{"metadata-full pve3/local-lvm"}, "storage-full:pve3/local-lvm", []string{"metadata-full pve3/local-lvm off"}},
 	{[]string{"bridge-down pve3/vmbr0"}, "bridge-down:pve3/vmbr0", []string{"bridge-down pve3/vmbr0 off"}},
 	{[]string{"ssh-refuse k3s-3"}, "ssh-refused:k3s-3", []string{"ssh-refuse k3s-3 off"}},
 	{[]string{"ssh-filter k3s-3"}, "guest-partly-silent:k3s-3", []string{"ssh-filter k3s-3 off"}},

@@ -185,6 +185,7 @@ func (r *Route) checkTransfers(live bool) {
 		from, to := r.ends(d)
 		switch format := r.format(d); {
 		case to == nil || live && attached(d): // CheckMigration refuses a storage that does not exist
+		case r.ejects(d):
 		case d.GetInSnapshot() && !d.GetCdrom() && stream(from, format, true) == "":
 			r.refuse("Proxmox does not migrate snapshots on storage %s (%s)\n  %s", from.GetName(), from.GetType(), r.toDeleteSnapshots())
 		case stream(from, format, d.GetInSnapshot() && !d.GetCdrom()) != stream(to, format, d.GetInSnapshot() && !d.GetCdrom()):
@@ -206,6 +207,20 @@ func (r *Route) checkTransfers(live bool) {
 		}
 		r.refuse("Proxmox cannot send %s from %s (%s) to %s (%s) of %s\n  %s", describeDrive(d), from.GetName(), from.GetType(), to.GetName(), to.GetType(), g.Target.Name, way)
 	}
+}
+
+// EjectsCloudInit reports whether the VM moves without its cloud-init drive, and gets a new one on the Target.
+func (r *Route) EjectsCloudInit() bool { return slices.ContainsFunc(r.local, r.ejects) }
+
+// ejects reports whether a drive is our own cloud-init drive, and its new storage cannot import it.
+func (r *Route) ejects(d *homelabv1.Drive) bool {
+	own := isCloudInit(d) && !r.g.Adopted() && pveparse.OwnCloudInitSlot(d.GetSlot())
+	agentsCan := r.g.Host.Obs.GetReplacesCloudInit() && r.g.Target.Obs.GetReplacesCloudInit()
+	if !own || !agentsCan || d.GetInSnapshot() {
+		return false
+	}
+	from, to := r.ends(d)
+	return stream(from, r.format(d), false) != stream(to, r.format(d), false)
 }
 
 // ends returns the storage of a volume that is copied, and its storage on the Target.

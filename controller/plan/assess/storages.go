@@ -11,6 +11,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/space"
 )
 
 // The keys below hosts.NAME.storage.
@@ -62,6 +63,9 @@ func checkStorage(st *State, h *inventory.Host, name, kind string, f *block.Reas
 		f.Refuse("storage %s (%s) of %s is not active%s\n  %s", name, kind, h.Name, block.Because(s.GetActive()), ActivateAdvice(st, h, kind))
 	case !fact.IsYes(s.GetActive()):
 		f.Unknown("it is unknown whether storage %s (%s) of %s is active%s", name, kind, h.Name, block.Because(s.GetActive()))
+	case space.LackOf(s.GetThinPool()).Why != "":
+		lack := space.LackOf(s.GetThinPool())
+		f.Refuse("storage %s of %s creates no volume: %s\n  %s, on %[2]s: %[5]s", name, h.Name, lack.Why, lack.Purpose, lack.Command)
 	default:
 		CheckContent(st, h, s, kind, f)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/space"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -58,6 +59,14 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 	if v := mayRepair(p, g); v.Blocks() {
 		return repair{blocked: v}
 	}
+	if c.Signal == assess.SignalIOError && !named {
+		if v := awaitRoom(p, g); v.Blocks() {
+			return repair{blocked: v}
+		}
+		if attempts(g, Resume) < assess.MaxAttempts { // the storage failed, not the guest
+			return repair{kind: Resume}
+		}
+	}
 	if (g.Off() || g.Hangs() && g.HoldsCluster()) && g.Want.IsMember() && (g.Record.Joined || g.WasHealthy()) && p.Quorum.TooFewRun {
 		return nextAttempt(p, g, "its cluster needs it", "its cluster needs it: "+p.Quorum.Text(nil))
 	}
@@ -70,6 +79,18 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 		return nextAttempt(p, g, "", "")
 	}
 	return nextAttempt(p, g, keeps, fmt.Sprintf("it keeps its disk, since %s; to recreate it instead: hlctl guests recreate %s", keeps, g.Name))
+}
+
+// awaitRoom blocks the repair of a paused guest while one of its storages is full. It would pause again at once.
+func awaitRoom(p *planner, g *assess.Guest) block.Reason {
+	for _, name := range volumeStorages(g.VM) {
+		s := g.Host.Storages[name]
+		writesNeedRoom := s.GetType() != "lvm"
+		if writesNeedRoom && space.Exhausted(s) || space.LackOf(s.GetThinPool()).StopsWrites {
+			return block.Refused(fmt.Sprintf("%s; storage %s of %s is full\nmake room there; then, to resume it: hlctl apply", g.Condition.Text(p.Now), name, g.Host.Name))
+		}
+	}
+	return block.Reason{}
 }
 
 // onlyNeedsStart reports whether a guest is stopped for a reason that is no fault of its own.

@@ -36,7 +36,12 @@ func moveVM(c *chain, reason string) {
 	for _, from := range slices.Sorted(maps.Keys(c.Route.Storages)) {
 		reason += fmt.Sprintf("; its disks on %s go to %s", from, c.Route.Storages[from])
 	}
+	ejects := c.Route.EjectsCloudInit()
+	if ejects {
+		reason += "; its cloud-init drive is generated again there"
+	}
 	s := c.step(homelabv1.Action_ACTION_MIGRATE, reason)
+	s.EjectsCloudInit = ejects
 	s.Target, s.Slots, s.Storages, s.Restarts = c.guest.Target.Name, c.Route.Unlinks, c.Route.Storages, c.Restarting != nil
 	c.guest = c.Becomes
 }

@@ -1,0 +1,50 @@
+package plan_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/homeiac/homelab/controller/plan"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+func TestOurCloudInitDriveBlocksNoMove(t *testing.T) {
+	for _, c := range [][2]string{{"lvmthin", "zfspool"}, {"zfspool", "local"}, {"local", "lvmthin"}} {
+		m := newMover(t)
+		m.on(c[0], c[1])
+		m.from.ReplacesCloudInit = true
+		if got := m.outcome(); !strings.Contains(got, "cannot send its cloud-init drive") {
+			t.Errorf("to an older agent: %s", got)
+		}
+		m.to.ReplacesCloudInit = true
+		if got := m.outcome(); got != "live, "+c[0]+" to "+c[1] {
+			t.Error(got)
+		}
+	}
+}
+
+func TestNoGuestMovesToAPoolWithoutMetadata(t *testing.T) {
+	m := newMover(t)
+	m.on("lvmthin", "lvmthin")
+	m.storage(m.to, "lvmthin").ThinPool = &homelabv1.ThinPool{Name: "pve/data", MetadataPercent: 76, MetadataBytes: 4 << 20, ThresholdPercent: 100}
+	if got := m.outcome(); !strings.Contains(got, "to extend it, on pve2: lvextend --poolmetadatasize +4M pve/data") {
+		t.Error(got)
+	}
+}
+
+func TestAGuestThatAFullPoolPausedWaitsForRoom(t *testing.T) {
+	m := newMover(t)
+	db := m.want.Spec.Guests["db"]
+	db.Host, db.OnUnhealthy = "pve1", spec.PolicyRecreate
+	m.vm.Power, m.vm.QemuStatus = homelabv1.Power_POWER_PAUSED, "io-error"
+	m.vm.Volumes = []*homelabv1.Volume{{Slot: "scsi0", Volid: "local:201/vm-201-disk-0.raw"}}
+	m.storage(m.from, "local").TotalBytes, m.storage(m.from, "local").FreeBytes = 200<<30, 0
+	if p := plan.Make(m.want, m.seen, m.now); len(p.GetSteps()) > 0 || !strings.Contains(p.String(), "storage local of pve1 is full") {
+		t.Errorf("without room: %v", p)
+	}
+	m.storage(m.from, "local").FreeBytes = 100 << 30
+	if p := plan.Make(m.want, m.seen, m.now); len(p.GetSteps()) == 0 || p.GetSteps()[0].GetId() != "resume/pve1/db" {
+		t.Errorf("with room: %v", p)
+	}
+}
