@@ -55,7 +55,7 @@ func (s *session) tryStorage(ctx context.Context, st pveparse.StorageConfig) err
 	case errors.Is(err, errdefs.ErrBusy), errors.Is(err, errdefs.ErrUnavailable):
 		return err
 	case err != nil:
-		return errdefs.Errorf(errdefs.ErrRefused, "storage %s creates no volume: %s\nmake room there, then run the same command again", st.Name, pveparse.Reason(out.Stdout, out.Stderr))
+		return errdefs.Errorf(errdefs.ErrRefused, "storage %s creates no volume: %s", st.Name, pveparse.Reason(out.Stdout, out.Stderr))
 	}
 	why := freeFailure(run(free))
 	if why == "" {
