@@ -168,6 +168,9 @@ func symptomOf(g *controllerv1.GuestStatus) symptom {
 		}
 		return symptom{GuestStopped, "%s is stopped", []string{"stopped"}, act("to start it", Start, name), afterStart}
 	case "paused", "io-error":
+		if g.GetSignal() == "io-error" && g.GetPolicy() == "recreate" { // apply resumes it too
+			afterStart = Fix{}
+		}
 		return symptom{GuestPaused, "%s is paused", []string{"paused by", "paused"}, act("to resume it", Start, name), afterStart}
 	case "half-built":
 		return symptom{kind: GuestAbsent, title: "%s is not complete", fix: act("to finish it", Apply)}
@@ -227,7 +230,7 @@ func (j *judge) causeOnHost(g *controllerv1.GuestStatus, p *Problem) *Problem {
 	var cause *Problem
 	if off || slices.Contains([]Kind{GuestPaused, GuestHangs, K3sDown}, p.Kind) {
 		for _, s := range storagesOf(g) {
-			cause = cmp.Or(cause, j.find(g.GetHost()+"/"+s, StorageInactive, StorageFull), j.find(s, StorageFull))
+			cause = cmp.Or(cause, j.find(g.GetHost()+"/"+s, StorageInactive, StorageFull), j.find(s, StorageFull), j.hungOn(g.GetHost(), s))
 		}
 	}
 	return cmp.Or(cause, j.downBridge(g))

@@ -137,6 +137,28 @@ var states = []struct {
 		f.Storage(4).FreeBytes = 0
 		f.Signal(4, "io-error", "paused by an I/O error of its disk")
 	}, "Storage local on pve4 is full", []string{"storage-full:pve4/local critical: pvesm list local", "  guest-paused:k3s-4 critical"}},
+	{"a NAS for backups is off", func(f *fleet) {
+		for n := 1; n <= 5; n++ {
+			o := f.Host(n).GetObservation()
+			o.Storages = append(o.Storages, &homelabv1.Storage{Name: "nas", Path: "/mnt/pve/nas", Hangs: true, Active: fact.Nof("")})
+		}
+	}, "Storage nas does not answer on 5 hosts", []string{"storage-hangs:nas warning: grep /mnt/pve/nas /proc/mounts"}},
+	{"a guest hangs with its storage", func(f *fleet) {
+		f.Storage(4).Hangs, f.Storage(4).Path = true, "/mnt/disks"
+		f.Signal(4, "silent", "silent")
+	}, "", []string{"storage-hangs:local critical: grep /mnt/disks /proc/mounts", "  guest-hangs:k3s-4 critical"}},
+	{"a thin pool's metadata is filling", func(f *fleet) {
+		f.Storage(4).ThinPool = &homelabv1.ThinPool{Name: "pve/data", MetadataPercent: 81, MetadataBytes: 1 << 30, ThresholdPercent: 100}
+	}, "Storage local on pve4 is running out of metadata", []string{"storage-filling:pve4/local warning: lvextend --poolmetadatasize +1024M pve/data"}},
+	{"a thin pool's metadata is full", func(f *fleet) {
+		f.Storage(4).ThinPool = &homelabv1.ThinPool{Name: "pve/data", MetadataPercent: 100, MetadataBytes: 4 << 20, ThresholdPercent: 100, ReadOnly: true}
+	}, "Storage local on pve4 creates no volume", []string{"storage-full:pve4/local critical: lvextend --poolmetadatasize +4M pve/data"}},
+	{"a thin pool is above its threshold", func(f *fleet) {
+		f.Storage(4).ThinPool = &homelabv1.ThinPool{Name: "pve/data", DataPercent: 84, ThresholdPercent: 80}
+	}, "", []string{"storage-full:pve4/local warning: lvextend --use-policies pve/data"}},
+	{"other datasets have filled a ZFS pool", func(f *fleet) {
+		f.Storage(4).Type, f.Storage(4).TotalBytes, f.Storage(4).FreeBytes = "zfspool", 15<<20, 3<<20
+	}, "Storage local on pve4 is full", []string{"storage-full:pve4/local critical: pvesm list local"}},
 	{"a full storage without guests", func(f *fleet) { f.Storage(4).FreeBytes, f.Storage(4).Name = 0, "backups" }, "", []string{
 		"storage-full:pve4/backups warning: pvesm list backups",
 	}},
