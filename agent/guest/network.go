@@ -38,20 +38,22 @@ func writeAddresses(b *strings.Builder, nic *homelabv1.Nic) {
 		b.WriteString("    dhcp4: true\n")
 	}
 	b.WriteString(listLine("    addresses", strings.Fields(nic.GetAddress()+" "+nic.GetAddress6())))
-	if routes := defaultRoute(nic.GetAddress(), nic.GetGateway()) + defaultRoute(nic.GetAddress6(), nic.GetGateway6()); routes != "" {
-		b.WriteString("    routes:\n" + routes)
-	}
+	b.WriteString(defaultRoute(nic.GetAddress(), nic.GetGateway()) + defaultRoute(nic.GetAddress6(), nic.GetGateway6()))
 }
 
-// defaultRoute returns the entry of routes for a gateway, or "". It avoids the word default, which not every renderer
-// of cloud-init reads, and gateway4, which makes cloud-init warn.
+// defaultRoute returns the lines for a gateway, or "". It avoids the word default, which not every renderer of
+// cloud-init reads, and the deprecated gateway4. gateway6 is deprecated too, but without netplan, cloud-init 22.4
+// turns a route to ::/0 into one to ::/64.
 func defaultRoute(address, gateway string) string {
 	own, _ := netip.ParsePrefix(address) // empty with DHCP
 	via, _ := netip.ParseAddr(gateway)
-	if !own.IsValid() || !via.IsValid() {
+	switch {
+	case !own.IsValid() || !via.IsValid():
 		return ""
+	case via.Is6():
+		return fmt.Sprintf("    gateway6: %q\n", via)
 	}
-	route := fmt.Sprintf("      - to: %q\n        via: %q\n", netip.PrefixFrom(via, 0).Masked(), via)
+	route := fmt.Sprintf("    routes:\n      - to: %q\n        via: %q\n", "0.0.0.0/0", via)
 	if !own.Contains(via) {
 		route += "        on-link: true\n"
 	}

@@ -23,9 +23,7 @@ ethernets:
     routes:
       - to: "0.0.0.0/0"
         via: "192.0.2.1"
-      - to: "::/0"
-        via: "fe80::1"
-        on-link: true
+    gateway6: "fe80::1"
     nameservers:
       addresses: ["192.0.2.53"]
   eth1:
