@@ -57,8 +57,8 @@ func TestARenamedGuestMovesAndStartsAgain(t *testing.T) {
 		found, _ := filepath.Glob(l.path("hosts", "pve1", "root/var/lib/vz/snippets/hl-homelab-k3s-2-*"))
 		return found
 	}
-	if len(userData()) != 2 {
-		t.Errorf("user-data and meta-data on the new host: %v", userData())
+	if len(userData()) != 3 {
+		t.Errorf("user-data, meta-data and network data on the new host: %v", userData())
 	}
 	l.mustDo(0, "guests", "delete", "files", "--confirm", "files")
 	if left := userData(); len(left) > 0 {
