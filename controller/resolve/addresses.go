@@ -62,7 +62,7 @@ func (r *resolver) chooseAddresses() {
 	r.addKnownAddresses(taken)
 	pools := map[string]*pool{}
 	for name, addresses := range r.open.Ranges {
-		pools[name] = &pool{network: r.networks[name], addresses: addresses, next: addresses.First, probes: map[string]*Probe{}}
+		pools[name] = &pool{network: r.networks[name], addresses: addresses, next: addresses.First(), probes: map[string]*Probe{}}
 	}
 	for _, w := range open {
 		if p := pools[w.g.NICs[w.nic].Network]; !w.g.waits.Blocks() && p.network.Subnet.IsValid() {
@@ -192,7 +192,7 @@ func (r *resolver) addKnownAddresses(taken map[netip.Addr]string) {
 
 // take returns the next address at which no machine is known or answers, or the zero address.
 func (p *pool) take(taken map[netip.Addr]string, inUse map[netip.Addr]bool) netip.Addr {
-	for ; p.next.IsValid() && !p.addresses.Last.Less(p.next); p.next = p.next.Next() {
+	for ; p.next.IsValid(); p.next = p.addresses.After(p.next) {
 		switch a := p.next; {
 		case taken[a] != "" || !spec.Usable(p.network.Subnet, a):
 		case inUse[a]:

@@ -120,7 +120,7 @@ func (r *resolver) attachments(h *host, n *spec.Network) []attachment {
 		for _, own := range b.GetNetworks() {
 			address, err := netip.ParsePrefix(own.GetAddress())
 			gateway, _ := netip.ParseAddr(own.GetGateway())
-			named := n.Subnet.IsValid() || ranged.First.IsValid() || stated != "" || n.VLAN != 0
+			named := n.Subnet.IsValid() || len(ranged) > 0 || stated != "" || n.VLAN != 0
 			if err == nil && int(own.GetVlan()) == n.VLAN && cmp.Or(stated, b.GetName()) == b.GetName() &&
 				cmp.Or(n.Subnet, address.Masked()) == address.Masked() && ranged.Within(address.Masked()) && (named || gateway.IsValid()) {
 				all = append(all, attachment{h, b.GetName(), address.Masked(), gateway})
@@ -200,7 +200,7 @@ func (r *resolver) askForSubnet(n *spec.Network) {
 		what = fmt.Sprintf("in VLAN %d", n.VLAN)
 	}
 	if ranged, ok := r.open.Ranges[n.Name]; ok {
-		what, example = "in a subnet with "+ranged.String(), netip.PrefixFrom(ranged.First, 24).Masked().String()
+		what, example = "in a subnet with "+ranged.String(), netip.PrefixFrom(ranged.First(), 24).Masked().String()
 	}
 	r.ask(fmt.Sprintf("network %s: no host has an address %s\n  %s", n.Name, what, cmp.Or(block.FewReasons(has, 3), "the fleet has no host yet: hlctl hosts add")),
 		example, "networks", n.Name, "subnet")

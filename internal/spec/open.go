@@ -2,8 +2,6 @@ package spec
 
 import (
 	"net/netip"
-	"regexp"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -61,17 +59,6 @@ func (o *Open) FromHosts(n *Network) bool {
 	return ranged || !n.Subnet.IsValid()
 }
 
-// AddressRange holds the IPv4 addresses from First to Last.
-type AddressRange struct{ First, Last netip.Addr }
-
-// String formats the range in the Spec's syntax.
-func (r AddressRange) String() string { return r.First.String() + "-" + r.Last.String() }
-
-// Within reports whether a subnet has the whole range. That is true for the zero range.
-func (r AddressRange) Within(subnet netip.Prefix) bool {
-	return !r.First.IsValid() || subnet.Contains(r.First) && subnet.Contains(r.Last)
-}
-
 // Usable reports whether a machine in a subnet can have an address.
 func Usable(subnet netip.Prefix, a netip.Addr) bool { return unusable(subnet, a) == "" }
 
@@ -82,35 +69,6 @@ func (p *parser) mayLeaveOpen() bool {
 		p.spec.Open = p.open
 	}
 	return !p.complete
-}
-
-var addressRangeForm = regexp.MustCompile(`^(\d+\.\d+\.\d+\.)(\d+)\s*(?:-|–|\.\.)\s*((?:\d+\.\d+\.\d+\.)?\d+)$`)
-
-// addressRange reads 192.0.2.20-192.0.2.49 or 192.0.2.20-49.
-func (p *parser) addressRange(n *yaml.Node, path string, net *Network) {
-	s, ok := p.scalar(n, path)
-	if !ok {
-		return
-	}
-	var r AddressRange
-	if found := addressRangeForm.FindStringSubmatch(s); found != nil {
-		if !strings.Contains(found[3], ".") {
-			found[3] = found[1] + found[3]
-		}
-		r.First, _ = netip.ParseAddr(found[1] + found[2])
-		r.Last, _ = netip.ParseAddr(found[3])
-	}
-	switch {
-	case !r.First.IsValid() || !r.Last.IsValid():
-		p.fault(n, path, "%s is not a range of IPv4 addresses (e.g. 192.0.2.20-192.0.2.49)", show(s))
-	case r.Last.Less(r.First):
-		p.fault(n, path, "%s ends before it begins", show(s))
-	case net.Subnet.IsValid() && !r.Within(net.Subnet):
-		p.fault(n, path, "%s is not within the subnet %s", r, net.Subnet)
-	default:
-		p.mayLeaveOpen()
-		p.open.Ranges[net.Name], p.nodes[path] = r, n
-	}
 }
 
 // narrowHosts reads the key hosts of a guest or of defaults.
@@ -159,32 +117,4 @@ func (p *parser) noteOpenGuest(e guestEntry) {
 // Image returns the entry of images that a name stands for.
 func (n NamedImage) Image() *Image {
 	return &Image{Name: n.Name, Type: ImageDisk, URL: n.URL, Checksums: n.Checksums}
-}
-
-// checkRanges warns of a range with fewer addresses than guests. That is no fault, because a guest may have an address
-// from an earlier range.
-func (p *parser) checkRanges() {
-	if len(p.open.Ranges) == 0 {
-		return
-	}
-	need := map[string]int{}
-	for _, e := range p.guests {
-		for i, nic := range e.guest.NICs {
-			if !p.open.Guests[e.guest.Name].StatesIP(i) {
-				need[nic.Network]++
-			}
-		}
-		if len(e.guest.NICs) == 0 && len(p.spec.Networks) == 1 {
-			need[p.spec.NetworkNames()[0]]++
-		}
-	}
-	for name, r := range p.open.Ranges {
-		has := 0
-		for a := r.First; has < need[name] && a.IsValid() && !r.Last.Less(a); a = a.Next() {
-			has++
-		}
-		if path := "networks." + name + ".range"; has < need[name] {
-			p.warn(p.nodes[path], path, "has %d addresses, but %d guests need one", has, need[name])
-		}
-	}
 }
