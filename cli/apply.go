@@ -42,7 +42,8 @@ is report. Add --destroy NAME,NAME for them. The same holds for an object with d
 leaves k3s.manifests: --destroy namespace/db. On a terminal without --yes, apply asks.
 
 homelab manages one Spec: the one that was applied last. If yours has another name,
-apply asks for that name, or needs --new-spec NAME with --yes. It gets its own cluster.
+apply asks for that name, or needs --new-spec NAME with --yes. It gets its own cluster,
+so its guests need other names. To rename a Spec instead, write was: OLD into it.
 The guests of the old Spec keep running, but are no longer managed. Without -f, apply
 uses homelab.yaml in this folder, and asks before it switches to it. If there is none,
 it uses the Spec that was applied last.

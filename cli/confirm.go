@@ -107,7 +107,7 @@ func (c confirmer) manyNames(ctx context.Context, names []string) error {
 // --yes is enough, except for another name.
 func (c confirmer) spec(ctx context.Context, p *homelabv1.Plan) (string, error) {
 	o := c.options
-	change, asks := p.GetSpecChange(), c.printer.Format == "table" && c.printer.InIsTerm && !o.yes
+	change, asks := p.GetSpecChange(), c.asks()
 	text, renamed := show.SpecChange(change), change.GetReplaces() != ""
 	planShown := len(p.GetSteps()) > 0 || p.GetForgetsCluster()
 	switch {
@@ -137,6 +137,24 @@ func (c confirmer) spec(ctx context.Context, p *homelabv1.Plan) (string, error) 
 		err = errors.New("nothing was done: it was not confirmed")
 	}
 	return change.GetName(), err
+}
+
+// rename asks whether the Spec that was applied last gets a new name. No flag confirms that, because a copy of the file
+// looks the same. If nobody is asked, the controller refuses with the line that does.
+func (c confirmer) rename(ctx context.Context, change *homelabv1.SpecChange) (bool, error) {
+	if !c.asks() || c.options.newSpec != "" {
+		return false, nil
+	}
+	answer, err := c.ask(ctx, show.SpecChange(change)+"\nRename it? Type its old name: ")
+	if err == nil && !strings.EqualFold(answer, change.GetRenames()) {
+		err = errors.New("nothing was done: it was not confirmed\n  for a second cluster, give the guests other names")
+	}
+	return err == nil, err
+}
+
+// asks reports whether a person answers the questions.
+func (c confirmer) asks() bool {
+	return c.printer.Format == "table" && c.printer.InIsTerm && !c.options.yes
 }
 
 // ask asks on standard error, so that a person sees it even when the plan goes to a file.

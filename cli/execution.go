@@ -66,7 +66,12 @@ func (e *execution) confirmAndRun(ctx context.Context) (err error) {
 		if confirmed.destroy, err = confirm.plan(ctx, e.plan); err != nil {
 			return err
 		}
-		if confirmed.newSpec, err = confirm.spec(ctx, e.plan); err != nil {
+		if change := e.plan.GetSpecChange(); change.GetRenames() != "" && change.GetReplaces() != "" {
+			confirmed.renamesSpec, err = confirm.rename(ctx, change)
+		} else {
+			confirmed.newSpec, err = confirm.spec(ctx, e.plan)
+		}
+		if err != nil {
 			return err
 		}
 		changed, err := e.run(ctx, e.request.applyRequest(e.plan, confirmed))

@@ -92,7 +92,7 @@ func (q *request) useSpecFile(ctx context.Context, term *terminal.Terminal, file
 func (q *request) applyRequest(p *homelabv1.Plan, o applyOptions) *controllerv1.ApplyRequest {
 	return &controllerv1.ApplyRequest{
 		Spec: q.spec, SpecName: q.specName, Operation: q.operation, Digest: p.GetDigest(), Yes: o.yes, Destroy: o.destroy, NoRestart: q.noRestart,
-		NewSpec: o.newSpec, IgnoreBudgets: q.ignoreBudgets, AllParts: true, SshKeys: q.sshKeys, Prune: q.prune,
+		NewSpec: o.newSpec, RenamesSpec: o.renamesSpec, IgnoreBudgets: q.ignoreBudgets, AllParts: true, SshKeys: q.sshKeys, Prune: q.prune,
 	}
 }
 

@@ -16,6 +16,7 @@ type applyOptions struct {
 	verbose       bool
 	destroy       []string
 	ignoreBudgets []string // guests that are removed although pods stay on their Nodes
+	renamesSpec   bool     // a person has confirmed that the Spec is renamed
 	newSpec       string   // --new-spec: the name of a Spec that replaces a Spec with another name
 	confirm       string   // --confirm: the name of the Spec or guest that may be destroyed
 

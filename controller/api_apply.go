@@ -74,7 +74,7 @@ func (s *service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 		return err
 	}
 	what, _ := operationText(in)
-	req.Digest, req.Yes, req.NewSpec = in.GetDigest(), in.GetYes(), in.GetNewSpec()
+	req.Digest, req.Yes, req.NewSpec, req.RenamesSpec = in.GetDigest(), in.GetYes(), in.GetNewSpec(), in.GetRenamesSpec()
 	req.GoalID, req.By, req.What = in.GetGoalId(), caller.String(), cut(what, maxAuditText)
 	return s.c.engine.Apply(ctx, req, stream.Send)
 }

@@ -104,7 +104,9 @@ func (c *Controller) engineRequest(ctx context.Context, in planFields) (engine.R
 	}
 	switch {
 	case len(req.Text) > 0:
-		req.Spec, err = parseSpec(req.File, req.Text)
+		if req.Spec, err = parseSpec(req.File, req.Text); err == nil {
+			err = c.refuseTakeover(ctx, req.Spec, op == nil)
+		}
 	case op == nil: // only an apply makes new choices for the last Spec
 		req.Spec, err = c.WrittenSpec(ctx)
 	default:

@@ -3,6 +3,7 @@ package controller
 import (
 	"bytes"
 	"errors"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -43,6 +44,9 @@ func TestASecondSpecHasAClusterOfItsOwn(t *testing.T) {
 	if o := c.operate(t, opDelete, "k3s-1"); o.summary.GetRefused() != 1 || len(o.plan.GetSteps()) != 0 {
 		t.Errorf("production's server is deleted from the staging Spec: %v, %v", o.summary, stepIDs(o))
 	}
+	if o := confirmed(bytes.ReplaceAll(staging, []byte("stage-1"), []byte("k3s-2")), ""); !errors.Is(o.err, errdefs.ErrRefused) {
+		t.Errorf("the staging Spec takes a guest of production: %v, %v", o.err, o.summary)
+	}
 	o = confirmed(production, "lab")
 	if o.err != nil || len(o.plan.GetSteps()) != 0 || o.summary.GetUnchanged() != 3 || !proto.Equal(must(c.Store.Cluster.Get(t.Context())), cluster) {
 		t.Errorf("back to production: %v, %v, %v", o.err, o.summary, o.plan)
@@ -58,9 +62,37 @@ func TestASpecThatLacksRunningGuestsSaysSo(t *testing.T) {
 	if err != nil || !proto.Equal(planned.GetPlan().GetSpecChange(), want) {
 		t.Fatalf("%v, %v", err, planned.GetPlan().GetSpecChange())
 	}
-	renamed := bytes.Replace(fleettest.Spec(4), []byte("\nname: lab"), []byte("\nname: home"), 1)
-	o := c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: renamed, SpecName: "homelab.yaml", Yes: true, NewSpec: "home"})
-	if o.err != nil || len(o.plan.GetSteps()) != 0 || o.summary.GetUnchanged() != 4 || must(c.Store.Cluster.Get(t.Context())) == nil {
-		t.Errorf("only renamed: %v, %v, %v", o.err, o.summary, o.plan)
+}
+
+func TestACopyOfASpecNeverTakesOverItsGuests(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	c := f.up()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
+	edited := func(pairs ...string) []byte {
+		return []byte(strings.NewReplacer(pairs...).Replace(string(fleettest.Spec(3))))
+	}
+	const old, trial = "\nname: lab", "\nname: trial"
+	for name, req := range map[string]*controllerv1.ApplyRequest{
+		"only another name":      {Spec: edited(old, trial), NewSpec: "trial"},
+		"another address":        {Spec: edited(old, trial, "10.0.0.11/", "10.0.0.17/"), NewSpec: "trial", RenamesSpec: true},
+		"one name in common":     {Spec: edited(old, trial, "k3s-1", "a", "k3s-2", "b"), NewSpec: "trial"},
+		"was names a third Spec": {Spec: edited(old, trial+"\nwas: other"), NewSpec: "trial"},
+		"destroy with the copy": {
+			Spec: edited(old, trial), NewSpec: "trial", Destroy: []string{"trial"},
+			Operation: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL},
+		},
+	} {
+		req.Yes = true
+		if o := c.ask(t.Context(), req); !errors.Is(o.err, errdefs.ErrRefused) || !strings.Contains(o.err.Error(), "was: lab") || must(c.LastSpec(t.Context())).Name != "lab" {
+			t.Fatalf("%s: %v, %v", name, o.err, o.summary)
+		}
+	}
+	for _, req := range []*controllerv1.ApplyRequest{
+		{Spec: edited(old, trial), Yes: true, RenamesSpec: true},
+		{Spec: edited(old, "\nname: home\nwas: trial"), Yes: true},
+	} {
+		if o := c.ask(t.Context(), req); o.err != nil || len(o.plan.GetSteps()) != 0 || o.summary.GetUnchanged() != 3 || must(c.Store.Cluster.Get(t.Context())) == nil {
+			t.Errorf("only renamed: %v, %v, %v", o.err, o.summary, o.plan)
+		}
 	}
 }

@@ -112,18 +112,17 @@ func homesOf(p *homelabv1.Plan) map[string]string {
 // SpecChange describes which Spec a new Spec replaces, and which guests are no longer managed. It returns "" if
 // there is neither.
 func SpecChange(c *homelabv1.SpecChange) string {
-	missing := c.GetMissing()
-	if c.GetReplaces() == "" && len(missing) == 0 {
-		return ""
-	}
-	left := fmt.Sprintf("%s %s not in this Spec: still running, but no longer managed", human.Enumerate(missing), IsAre(len(missing)))
+	var lines []string
 	switch {
-	case c.GetReplaces() == "":
-		return left
-	case len(missing) == 0:
-		return fmt.Sprintf("this Spec is named %s, the one applied last is named %s", c.GetName(), c.GetReplaces())
+	case c.GetRenames() != "":
+		lines = append(lines, fmt.Sprintf("this renames Spec %s to %s, with the same guests and the same cluster", c.GetRenames(), c.GetName()))
+	case c.GetReplaces() != "":
+		lines = append(lines, fmt.Sprintf("this Spec is named %s, the one applied last is named %s", c.GetName(), c.GetReplaces()))
 	}
-	return fmt.Sprintf("this Spec is named %s, the one applied last is named %s\n  %s", c.GetName(), c.GetReplaces(), left)
+	if missing := c.GetMissing(); len(missing) > 0 {
+		lines = append(lines, fmt.Sprintf("%s %s not in this Spec: still running, but no longer managed", human.Enumerate(missing), IsAre(len(missing))))
+	}
+	return strings.Join(lines, "\n  ")
 }
 
 // ShowPlan prints a plan grouped by guest, with the reasons and with what it leaves alone. It ends with a summary,

@@ -17,7 +17,7 @@ import (
 // checkConfirmation compares p with what was confirmed. It returns an error if p must not run. If the caller must see
 // and confirm p first, it returns changed.
 func (r *run) checkConfirmation(p *homelabv1.Plan) (changed bool, err error) {
-	if err := checkNewSpec(p.GetSpecChange(), r.req.NewSpec); err != nil {
+	if err := checkNewSpec(p.GetSpecChange(), r.req); err != nil {
 		return false, err
 	}
 	if r.number > 1 {

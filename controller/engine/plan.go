@@ -37,7 +37,7 @@ func (e *Engine) makePlan(sp *spec.Spec, w fleet.State) *homelabv1.Plan {
 	want, seen := e.plannerInput(sp, w)
 	p := e.MakePlan(want, seen, e.fleet.Now())
 	if w.Request.Op == nil && !w.Request.Heal {
-		p.SpecChange = specChange(sp, w.LastSpec, w.Guests, e.fleet.Observer.All())
+		p.SpecChange = specChange(sp, w.Stored, e.fleet.Observer.All())
 	}
 	if change := p.GetSpecChange(); change != nil { // the plan itself says what it deletes
 		change.Missing = slices.DeleteFunc(change.Missing, func(name string) bool { return slices.Contains(p.GetByName(), name) })

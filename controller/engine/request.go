@@ -30,6 +30,8 @@ type Request struct {
 	Yes bool
 	// NewSpec is the name of the Spec, if it is confirmed to replace a Spec with another name.
 	NewSpec string
+	// RenamesSpec is true if a person has confirmed that the Spec takes over the guests of the last one.
+	RenamesSpec bool
 	// GoalID, By and What go into the record of each run.
 	GoalID, By, What string
 }

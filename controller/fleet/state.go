@@ -34,9 +34,9 @@ type Stored struct {
 }
 
 // ReplacedSpec returns the Spec that the fleet would stop following if sp were applied. It returns nil if sp is a
-// new version of that Spec. A Spec with another name that shares a guest counts as a new version.
+// new version of that Spec, under any name.
 func (s Stored) ReplacedSpec(sp *spec.Spec) *spec.Spec {
-	if s.LastSpec == nil || s.LastSpec.Name == sp.Name || slices.ContainsFunc(s.LastSpec.GuestNames(), func(name string) bool { return sp.Guests[name] != nil }) {
+	if s.LastSpec == nil || s.LastSpec.Name == sp.Name || s.Renames(sp) {
 		return nil
 	}
 	return s.LastSpec
@@ -52,7 +52,7 @@ func (s Stored) GuestsOfOtherSpecs(sp *spec.Spec) map[string]bool {
 	}
 	if last := s.ReplacedSpec(sp); last != nil {
 		for _, guest := range last.GuestNames() {
-			others[guest] = true
+			others[guest] = sp.Guests[guest] == nil
 		}
 	}
 	return others

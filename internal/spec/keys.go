@@ -39,6 +39,7 @@ type Key struct {
 var Keys = []Key{
 	{"apiVersion", oneOf(APIVersion).required(), "version of this format", "", ""},
 	{"name", text("name", "home", labelPattern).required(), "name of the fleet's Spec", Fixed, "another name is another Spec: apply asks first"},
+	{"was", text("name", "lab", labelPattern), "its earlier name, of a Spec that gets another one", Live, "it keeps its guests and its cluster"},
 	{"protect", vmidRange.list(), "VMIDs that nothing may touch", Live, ""},
 	{"vmids", vmidRange.withDefault(DefaultVMIDs.String()), "range for guests that name no VMID", Live, "for new guests"},
 	{"templates", vmidRange.withDefault(DefaultTemplates.String()), "range for templates", Live, "for new templates"},
@@ -46,7 +47,7 @@ var Keys = []Key{
 
 	{"networks", section.byName(), "logical networks", "", ""},
 	{"networks.*.subnet", text("subnet", "192.0.2.0/24", subnetForm), "addresses of the network; [from the hosts](short.md#what-comes-from-the-hosts) unless stated", Recreate, ""},
-	{"networks.*.range", text("addresses", "192.0.2.20-192.0.2.49", addressRangeForm), "guests without an `ip` get [one of these](short.md#addresses)", Live, "for new guests"},
+	{"networks.*.range", orList(text("addresses", "192.0.2.20-192.0.2.49", addressRangeForm)), "guests without an `ip` get [one of these](short.md#addresses); also a CIDR, or a list", Live, "for new guests"},
 	{"networks.*.gateway", ipAddress, "its router", Restart, "for guests with a static address"},
 	{"networks.*.dns", ipAddress.list(), "DNS servers", Live, "none at all takes effect when the guest is recreated"},
 	{"networks.*.search", text("domain", "home.example.org", nil).list(), "domains in which guests look up short names", Live, ""},

@@ -84,6 +84,11 @@ func (p *parser) top(root *yaml.Node) {
 	} else if !m.has("name") {
 		p.fault(root, "", "has no name%s", exampleAt("name"))
 	}
+	if n := m.value("was"); n != nil {
+		if v, ok := p.text(n, "was"); ok && p.label(n, "was", v) {
+			p.spec.Was = v
+		}
+	}
 	p.protect(m)
 	if n := m.value("vmids"); n != nil {
 		if r, ok := p.vmidRange(n, "vmids"); ok {

@@ -28,6 +28,7 @@ type Spec struct {
 	File       string // name given to Parse, for messages
 	APIVersion string
 	Name       string
+	Was        string      `json:"-"` // the earlier name of a Spec that is renamed
 	Protect    []VMIDRange // VMIDs that nothing may touch, sorted
 	VMIDs      VMIDRange   // for guests without a vmid; zero if unset
 	Templates  VMIDRange   // for templates; DefaultTemplates if unset

@@ -88,7 +88,7 @@ func newPlanView(a selection, offer proposal) *planView {
 	}
 	if c := p.GetSpecChange(); c != nil {
 		v.Spec = specText(c)
-		if c.GetReplaces() != "" {
+		if c.GetReplaces() != "" && c.GetRenames() == "" {
 			v.NewSpec = c.GetName()
 		}
 	}
@@ -221,7 +221,9 @@ func destroys(s *homelabv1.Step) bool {
 // specText describes the consequences of a change of the Spec.
 func specText(c *homelabv1.SpecChange) string {
 	text := "This Spec differs from the one that was applied last."
-	if c.GetReplaces() != "" {
+	if c.GetRenames() != "" {
+		text = fmt.Sprintf("This renames Spec %s to %s, with the same guests and the same cluster.", c.GetRenames(), c.GetName())
+	} else if c.GetReplaces() != "" {
 		text = fmt.Sprintf("This Spec is named %s. It replaces %s.", c.GetName(), c.GetReplaces())
 	}
 	if len(c.GetMissing()) > 0 {
