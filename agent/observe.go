@@ -44,6 +44,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	} else {
 		o.Driver = fact.Yes("")
 		vm.MarkHalfBuilt(s.intents, seen)
+		o.MemoryUse.IdleBytes, o.AllowsContent = seen.GetIdleMemoryBytes(), seen.GetAllowsContent()
 		o.Vms, o.VmsKnown = seen.GetVms(), seen.GetVmsKnown()
 		o.ClusterVmids, o.ClusterVmidsKnown = seen.GetClusterVmids(), seen.GetClusterVmidsKnown()
 		o.LeftoverVmids, o.GuestsMemoryBytes = seen.GetLeftoverVmids(), seen.GetGuestsMemoryBytes()

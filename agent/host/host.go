@@ -39,7 +39,6 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 		PveVersion:      h.pveVersion(),
 		UptimeSeconds:   h.uptime(now),
 		ShuttingDown:    h.shuttingDown(),
-		MemoryBytes:     h.memory(),
 		Cpus:            h.cpus(),
 		Processor:       h.processor(),
 		CpuLoad:         -1,
@@ -47,6 +46,7 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 		PciDevices:      h.pciDevices(),
 		UsbDevices:      h.usbDevices(),
 	}
+	o.MemoryBytes, o.MemoryUse = h.memory()
 	h.cluster(o)
 	stat := h.stat()
 	if n, ok := stat.nodes[o.NodeName]; ok && now.Sub(n.at) < statStale {

@@ -197,11 +197,12 @@ func TestAHostIsReadFromItsFiles(t *testing.T) {
 	}
 	o.RootUsedPercent, o.At = 0, nil
 	const thin = homelabv1.Provisioning_PROVISIONING_THIN
+	const all, none = homelabv1.Assignment_ASSIGNMENT_ALL_NODES, homelabv1.Assignment_ASSIGNMENT_NONE
 	want := &homelabv1.Observation{
 		NodeName: "pve1", PveVersion: "9.2.11", PveCluster: fact(yes, ""), Quorate: fact(yes, ""), PveClusterName: "home",
 		PveNodes:      []*homelabv1.PveNode{{Name: "pve1", Online: true, Address: "10.0.0.1"}, {Name: "pve2", Address: "10.0.0.2"}},
 		UptimeSeconds: 7932, ShuttingDown: fact(no, "no shutdown is scheduled"),
-		MemoryBytes: 25276502016, Cpus: 2, CpuLoad: 0.229458917835671, MemoryUsedBytes: 834637824,
+		MemoryBytes: 25276502016, Cpus: 2, CpuLoad: 0.229458917835671, MemoryUsedBytes: 834637824, MemoryUse: &homelabv1.MemoryUse{},
 		Bridges: []*homelabv1.Bridge{
 			{Name: "vmbr0", Kind: homelabv1.BridgeKind_BRIDGE_KIND_LINUX, Ports: []string{"eno1"}, Routed: fact(yes, ""), Up: fact(yes, ""), Carrier: fact(yes, "eno1"), VlanAware: fact(yes, ""), Mtu: 9000},
 			{Name: "vmbr1", Kind: homelabv1.BridgeKind_BRIDGE_KIND_LINUX, Ports: []string{"eno2"}, Routed: fact(no, "no route"), Up: fact(no, "vmbr1 is down"), Carrier: fact(no, "no carrier on eno2"), VlanAware: fact(no, "vlan_filtering is 0"), Mtu: 1500},
@@ -211,28 +212,28 @@ func TestAHostIsReadFromItsFiles(t *testing.T) {
 		BridgesKnown: fact(yes, ""),
 		Storages: []*homelabv1.Storage{
 			{
-				Name: "local", Type: "dir", Provisioning: thin, Content: []string{"backup", "images", "iso", "snippets", "vztmpl"}, Active: fact(yes, ""),
+				Name: "local", Assignment: all, Type: "dir", Provisioning: thin, Content: []string{"backup", "images", "iso", "snippets", "vztmpl"}, Active: fact(yes, ""),
 				TotalBytes: 300000000000, FreeBytes: 300000000000 - 27315736576, SpaceKnown: fact(yes, "7s old"), Path: "/var/lib/vz",
 				HookScripts: []string{"gpu.sh"}, Snippets: []string{"user-data.yaml"}, HookScriptsKnown: fact(yes, ""),
 			},
 			{
-				Name: "local-zfs", Type: "zfspool", Provisioning: thin, Content: []string{"images", "rootdir"},
+				Name: "local-zfs", Assignment: all, Type: "zfspool", Provisioning: thin, Content: []string{"images", "rootdir"},
 				Active: fact(no, "pvestatd reports other storages, but not this one (pvesm status)"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 			{
-				Name: "gone", Type: "dir", Provisioning: thin, Content: []string{"images"}, Path: "/mnt/gone",
+				Name: "gone", Assignment: all, Type: "dir", Provisioning: thin, Content: []string{"images"}, Path: "/mnt/gone",
 				Active: fact(no, "its folder /mnt/gone is not there"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 			{
-				Name: "elsewhere", Type: "dir", Provisioning: thin, Content: []string{"images", "rootdir"}, Path: "/var/lib/vz",
+				Name: "elsewhere", Assignment: none, Type: "dir", Provisioning: thin, Content: []string{"images", "rootdir"}, Path: "/var/lib/vz",
 				Active: fact(no, "storage.cfg restricts it to pve2, pve3"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 			{
-				Name: "off", Type: "lvmthin", Provisioning: thin, Content: []string{"images", "rootdir"},
+				Name: "off", Assignment: none, Type: "lvmthin", Provisioning: thin, Content: []string{"images", "rootdir"},
 				Active: fact(no, "disabled in storage.cfg"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 			{
-				Name: "nas", Type: "nfs", Provisioning: thin, Content: []string{"images"}, Shared: true, Path: "/var/lib/vz",
+				Name: "nas", Assignment: all, Servers: []string{"10.0.0.9"}, Type: "nfs", Provisioning: thin, Content: []string{"images"}, Shared: true, Path: "/var/lib/vz",
 				Active: fact(no, "pvestatd reports other storages, but not this one (pvesm status)"), SpaceKnown: fact(unknown, "pvestatd has not reported its size"),
 			},
 		},

@@ -16,22 +16,9 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/hardware"
 	"github.com/homeiac/homelab/internal/pveparse"
 )
-
-// memory returns MemTotal in bytes, or 0 if it cannot be read.
-func (h *Host) memory() int64 {
-	for line := range h.lines("proc/meminfo") {
-		if rest, ok := strings.CutPrefix(line, "MemTotal:"); ok {
-			kib, err := strconv.ParseInt(strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(rest), "kB")), 10, 64)
-			if err != nil {
-				return 0
-			}
-			return kib << 10
-		}
-	}
-	return 0
-}
 
 // cpus returns the number of logical CPUs, or 0 if it cannot be read.
 func (h *Host) cpus() int32 {
@@ -60,7 +47,7 @@ func (h *Host) processor() *homelabv1.Processor {
 	}
 	slices.Sort(flags)
 	sum := sha256.Sum256([]byte(strings.Join(append(flags, info["vendor_id"], info["cpu family"], info["model"]), " ")))
-	return &homelabv1.Processor{Model: info["model name"], Features: hex.EncodeToString(sum[:])}
+	return &homelabv1.Processor{Model: info["model name"], Features: hex.EncodeToString(sum[:]), Level: hardware.LevelOfFlags(flags)}
 }
 
 // uptime returns the seconds since boot, or 0 if the boot time cannot be read.

@@ -119,6 +119,7 @@ var tailnet = netip.MustParsePrefix("100.64.0.0/10")
 
 // dnsServers returns the host's DNS servers that a guest with an IPv4 address on one of the bridges can ask too.
 func (h *Host) dnsServers(bridges []*homelabv1.Bridge) []string {
+	routes, _ := h.routes() // without them, no server is known to be behind a tunnel
 	for _, file := range resolverFiles {
 		text, _ := h.text(file) // a missing file names none
 		var out []string
@@ -128,7 +129,8 @@ func (h *Host) dnsServers(bridges []*homelabv1.Bridge) []string {
 				continue
 			}
 			a, err := netip.ParseAddr(f[1])
-			if err == nil && a.Is4() && (onBridge(bridges, a) || a.IsGlobalUnicast() && !tailnet.Contains(a)) {
+			routed := a.IsGlobalUnicast() && !tailnet.Contains(a) && !onOwnLink(routes, a)
+			if err == nil && a.Is4() && (onBridge(bridges, a) || routed) {
 				out = append(out, f[1])
 			}
 		}
@@ -137,6 +139,21 @@ func (h *Host) dnsServers(bridges []*homelabv1.Bridge) []string {
 		}
 	}
 	return nil
+}
+
+// onOwnLink reports whether the host reaches an address through another interface than that of its default route, such as
+// a VPN's or Docker's.
+func onOwnLink(routes []route, a netip.Addr) bool {
+	var best, usual route
+	for _, r := range slices.Backward(routes) {
+		if r.to.Contains(a) && r.to.Bits() >= best.to.Bits() {
+			best = r
+		}
+		if r.to.Bits() == 0 {
+			usual = r
+		}
+	}
+	return best.dev != usual.dev
 }
 
 // onBridge reports whether an address is in a network of one of the bridges.

@@ -109,6 +109,14 @@ func TestOnlyDNSServersThatAGuestCanAskAreReported(t *testing.T) {
 	}
 }
 
+func TestADNSServerInDockerOrBehindAVPNIsNotReported(t *testing.T) {
+	const files = "-- proc/net/route --\nvmbr0 00000000 010200C0 0003 0 0 0 00000000\nwg0 006433C6 00000000 0001 0 0 0 00FFFFFF\n" +
+		"-- etc/resolv.conf --\nnameserver 198.51.100.53\nnameserver 203.0.113.53\n"
+	if got := strings.Join(lay(t, files).Observe(now).GetDnsServers(), " "); got != "203.0.113.53" {
+		t.Error(got)
+	}
+}
+
 func TestProbesReachEveryMachineOfAVLAN(t *testing.T) {
 	h := lay(t, networked)
 	for _, want := range [][]arp.Port{

@@ -12,6 +12,16 @@ import (
 	"github.com/homeiac/homelab/internal/space"
 )
 
+func assignment(s pveparse.StorageConfig, node string) homelabv1.Assignment {
+	switch enabled, _ := onNode(s, node); {
+	case !enabled:
+		return homelabv1.Assignment_ASSIGNMENT_NONE
+	case len(s.Nodes) == 0:
+		return homelabv1.Assignment_ASSIGNMENT_ALL_NODES
+	}
+	return homelabv1.Assignment_ASSIGNMENT_THIS_NODE
+}
+
 // onNode reports whether the storage is enabled for the node, and the reason if it is not.
 func onNode(s pveparse.StorageConfig, node string) (bool, string) {
 	switch {
@@ -39,7 +49,7 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 		folder := folders[i]
 		one := &homelabv1.Storage{
 			Name: s.Name, Type: s.Type, Content: slices.Sorted(slices.Values(s.Content)), Shared: s.Shared, Path: s.Path, Provisioning: space.Provisioning(s.Thin),
-			VolumeChain: s.VolumeChain,
+			VolumeChain: s.VolumeChain, Assignment: assignment(s, o.GetNodeName()), Servers: s.Servers,
 		}
 		for content := range s.Folders {
 			if one.Folders == nil {

@@ -57,6 +57,7 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_DETACH:   holders.detach,
 		homelabv1.Action_ACTION_DESTROY:  destruction.destroy,
 		homelabv1.Action_ACTION_ATTACH:   holders.attach,
+		homelabv1.Action_ACTION_ALLOW:    open.allowSnippets,
 		homelabv1.Action_ACTION_SWEEP:    open.sweep,
 		homelabv1.Action_ACTION_FREE:     holders.free,
 	}

@@ -83,6 +83,9 @@ func groups(p *homelabv1.Plan) []*group {
 
 // placeOf returns the heading for a step without a guest. The files of a host get their own, apart from a snapshot there.
 func placeOf(s *homelabv1.Step) string {
+	if s.GetAction() == homelabv1.Action_ACTION_ALLOW {
+		return s.GetStorage() + " on " + s.GetHost()
+	}
 	if action.Of(s.GetAction()).Subject == action.Host {
 		return "files on " + s.GetHost()
 	}

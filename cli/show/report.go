@@ -172,6 +172,7 @@ func (s *Story) tally(sum *homelabv1.Summary) []string {
 	for _, g := range s.guests {
 		switch {
 		case g.image != "" && g.failed == "" && !images:
+		case g.failed == "" && len(g.Steps) == 1 && g.Steps[0].GetAction() == homelabv1.Action_ACTION_ALLOW: // it only prepares a guest
 		case g.failed != "":
 			n["failed"]++
 		case g.note == "refused" || g.note == "waiting":

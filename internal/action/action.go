@@ -27,7 +27,7 @@ const (
 	Cluster
 	// Etcd steps read the cluster's data through a server. They may have no guest.
 	Etcd
-	// Host steps act on files of a host. They have no guest.
+	// Host steps act on files or storages of a host. They have no guest.
 	Host
 )
 
@@ -122,6 +122,10 @@ var table = []struct {
 	Action homelabv1.Action
 	Info
 }{
+	{homelabv1.Action_ACTION_ALLOW, Info{
+		Subject: Host, Mark: "~", Sentence: "allow snippets in storage %s", Phase: "allowing snippets", ShortPhase: "allowing", Done: "snippets allowed",
+		Sum: "storage to change", Limit: 5 * time.Minute,
+	}},
 	{homelabv1.Action_ACTION_FETCH, Info{
 		Subject: Image, Mark: "+", Minor: true, Sentence: "fetch %s", Phase: "fetching", Done: "fetched",
 		Limit: 30 * 24 * time.Hour, // a connection can be slow; a stall ends the step
@@ -276,6 +280,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_DETACH,
 	homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MOUNT, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_DRAIN,
 	homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_SWEEP, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
+	homelabv1.Action_ACTION_ALLOW,
 }
 
 // lockLimit is the time limit for quick steps that may have to wait for a Proxmox lock.
@@ -335,6 +340,8 @@ func Describe(s *homelabv1.Step) string {
 		what = fmt.Sprintf("template %d of image %s", s.GetVmid(), s.GetImage())
 	case i.Subject == Image:
 		what = "image " + s.GetImage()
+	case i.Subject == Host:
+		what = s.GetStorage()
 	case i.Subject == Etcd && (what == "" || what == s.GetThrough()):
 		return fmt.Sprintf("take an etcd snapshot through %s on %s", s.GetThrough(), s.GetHost())
 	case s.GetKept() != nil && i.OldDiskSentence != "":

@@ -110,25 +110,35 @@ func HAManaged(text []byte) map[int32]bool {
 	return managed
 }
 
-// RunningGuests parses /etc/pve/.rrd, and reports for each VMID whether pvestatd saw it running.
-// Lines of deleted guests stay for minutes. PVE 9 uses the prefix pve-vm-9.0/ and older versions
-// use pve2.3-vm/, with the same leading fields. If a guest has two lines, the newer line wins.
-func RunningGuests(text []byte) map[int32]bool {
-	running, latest := map[int32]bool{}, map[int32]int64{}
+// RunningGuests reads /etc/pve/.rrd. It returns the VMs and containers that pvestatd last saw running, with the bytes of
+// memory that each used, or 0 if that is unknown.
+func RunningGuests(text []byte) map[int32]int64 {
+	running, latest := map[int32]int64{}, map[int32]int64{}
 	for line := range strings.Lines(string(text)) {
 		kind, rest, ok := strings.Cut(strings.TrimSpace(line), "/")
 		if !ok || !strings.HasPrefix(kind, "pve-vm-") && kind != "pve2.3-vm" && kind != "pve2-vm" {
 			continue
 		}
-		// VMID:UPTIME:NAME:STATUS:TEMPLATE:TIME:...
+		// VMID:UPTIME:NAME:STATUS:TEMPLATE:TIME:CPUS:CPU:MAXMEM:MEM:MAXDISK:DISK:NETIN:NETOUT:READ:WRITE, and since PVE 9 MEMHOST
 		f := strings.Split(rest, ":")
 		if len(f) < 6 {
 			continue
 		}
 		vmid := number(f[0], 0)
 		if at, err := strconv.ParseInt(f[5], 10, 64); err == nil && at >= latest[vmid] {
-			running[vmid], latest[vmid] = f[3] == "running", at
+			latest[vmid] = at
+			if delete(running, vmid); f[3] == "running" {
+				running[vmid] = max(bytesAt(f, 9), bytesAt(f, 16))
+			}
 		}
 	}
 	return running
+}
+
+// bytesAt returns a field of a line of .rrd, or 0 if it is missing or U.
+func bytesAt(fields []string, i int) (bytes int64) {
+	if i < len(fields) {
+		bytes, _ = strconv.ParseInt(fields[i], 10, 64)
+	}
+	return bytes
 }

@@ -18,6 +18,8 @@ type Container struct {
 	Volumes []string
 	// Paths are the host folders and devices that the container mounts.
 	Paths []string
+	// Addresses are its fixed IP addresses.
+	Addresses []string
 }
 
 var mountKey = regexp.MustCompile(`^(rootfs|mp\d+|unused\d+)$`)
@@ -25,7 +27,7 @@ var mountKey = regexp.MustCompile(`^(rootfs|mp\d+|unused\d+)$`)
 // LXC parses a container's configuration file, which has the same syntax as a VM's.
 func LXC(text []byte) Container {
 	c := VM(text)
-	ct := Container{Name: c.Main.Keys["hostname"], MemoryBytes: mebibytes(c.Main.Keys["memory"], 512), OnBoot: c.OnBoot()}
+	ct := Container{Name: c.Main.Keys["hostname"], MemoryBytes: mebibytes(c.Main.Keys["memory"], 512), OnBoot: c.OnBoot(), Addresses: c.FixedAddresses()}
 	for _, s := range c.Sections() {
 		for key, value := range s.Keys {
 			if !mountKey.MatchString(key) {

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -209,7 +210,7 @@ cephfs: ceph
 		{Name: "local", Type: "dir", Thin: true, Path: "/var/lib/vz", Content: []string{"iso", "vztmpl", "images", "snippets"}},
 		{Name: "local-zfs", Type: "zfspool", Thin: true, Pool: "rpool/data", Content: []string{"images", "rootdir"}},
 		{Name: "local-lvm", Type: "lvmthin", Thin: true, VG: "pve", ThinPool: "data", Content: []string{"images", "rootdir"}, Nodes: []string{"pve1", "pve2"}},
-		{Name: "backup", Type: "nfs", Thin: true, Path: "/mnt/pve/backup", Content: []string{"images"}, Disabled: true, Shared: true},
+		{Name: "backup", Type: "nfs", Thin: true, Path: "/mnt/pve/backup", Content: []string{"images"}, Disabled: true, Servers: []string{"10.0.0.9"}, Shared: true},
 		{Name: "usb", Type: "dir", Thin: true, Path: "/mnt/usb", MountPoint: "/mnt/usb", Content: []string{"images", "rootdir"}, Shared: true,
 			Folders: map[string]string{"images": "disks", "iso": "isos"}},
 		{Name: "thick", Type: "lvm", VG: "data", Content: []string{"images"}},
@@ -259,8 +260,8 @@ acl:1:/vms:ann@pve:PVEVMAdmin:
 // minutes.
 func TestTheLatestLineOfAGuestCounts(t *testing.T) {
 	running := pveparse.RunningGuests([]byte("pve2.3-vm/101:9:a:running:0:1795379477:1\npve-vm-9.0/101:0:a:stopped:0:1795379487:1\n" +
-		"pve-vm-9.0/102:9:b:running:0:1795379487:1\npve2.3-vm/102:0:b:stopped:0:1795379477:1\npve2.3-vm/103:9:c:running:0:1795379477:1\n"))
-	if running[101] || !running[102] || !running[103] {
+		"pve-vm-9.0/102:9:b:running:0:1795379487:1\npve2.3-vm/102:0:b:stopped:0:1795379477:1\npve2.3-vm/103:9:c:running:0:1795379477:1:0.1:2048:700\n"))
+	if !maps.Equal(running, map[int32]int64{102: 0, 103: 700}) {
 		t.Errorf("running: %v", running)
 	}
 }
@@ -331,7 +332,7 @@ func TestClusterFiles(t *testing.T) {
 	if !ha[201] || !ha[300] || ha[202] {
 		t.Errorf("%v", ha)
 	}
-	if running := pveparse.RunningGuests([]byte(recorded(t, "727").Stdout + "pve2-vm/9:50:x:running:0:1\n")); !running[9] || running[172] {
+	if running := pveparse.RunningGuests([]byte(recorded(t, "727").Stdout + "pve2-vm/9:50:x:running:0:1\n")); !maps.Equal(running, map[int32]int64{9: 0}) {
 		t.Errorf("%v", running)
 	}
 }

@@ -27,6 +27,8 @@ type StorageConfig struct {
 	// Nodes restricts the storage to these nodes. Empty means all nodes.
 	Nodes    []string
 	Disabled bool
+	// Servers are the IP addresses of the machines that serve it.
+	Servers []string
 	// Shared is true if all nodes see the same volumes.
 	Shared bool
 	// MountPoint, if set, must be mounted for the storage to be active (is_mountpoint). It is Path
@@ -79,6 +81,10 @@ var subfolders = map[string]string{
 	"backup": "dump", "snippets": "snippets", "import": "import",
 }
 
+// CreatesDisks reports whether Proxmox can create disks on a type of storage. An iSCSI target has the content images, but
+// only offers the LUNs that it has.
+func CreatesDisks(kind string) bool { return kind != "iscsi" && kind != "iscsidirect" }
+
 // Storages reads storage.cfg.
 func Storages(text []byte) []StorageConfig {
 	var all []StorageConfig
@@ -125,6 +131,8 @@ func (s *StorageConfig) set(key, value string) {
 				s.Folders[content] = folder
 			}
 		}
+	case "server", "server2", "portal", "monhost":
+		s.Servers = append(s.Servers, addressesIn(value)...)
 	case "nodes":
 		s.Nodes = list(value)
 	case "disable":

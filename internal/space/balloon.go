@@ -11,7 +11,7 @@ import (
 // setting balloon. It takes none with shares 0, and none from a VM with a PCI device, whose memory is pinned.
 func Balloon(hw *homelabv1.Hardware) int64 {
 	least, _ := strconv.ParseInt(cmp.Or(hw.GetOptions()["balloon"], "0"), 10, 32) // MiB; 0 without ballooning
-	if least <= 0 || hw.GetOptions()["shares"] == "0" || hw.GetOptions()["hugepages"] != "" || len(hw.GetPci()) > 0 {
+	if least <= 0 || hw.GetOptions()["shares"] == "0" || Pinned(hw) {
 		return 0
 	}
 	return max(hw.GetMemoryBytes()-least<<20, 0)

@@ -59,12 +59,12 @@ func (d *Driver) observe(ctx context.Context, now bool) *driverv1.ObserveRespons
 	if err != nil {
 		return &driverv1.ObserveResponse{VmsKnown: fact.Unknownf("%v", err), ClusterVmidsKnown: fact.Unknownf("%v", err)}
 	}
-	s := &driverv1.ObserveResponse{}
+	s := &driverv1.ObserveResponse{AllowsContent: true}
 	configs := map[int32]*pveparse.Config{}
 	s.Vms, s.VmsKnown = d.observeVMs(ctx, now, configs)
 	guests, known := d.observeCluster(s, members)
 	s.ClusterVmidsKnown = known
-	s.GuestsMemoryBytes = memory(s.Vms) + d.host.ContainerMemory(members.NodeName, guests)
+	s.GuestsMemoryBytes, s.IdleMemoryBytes = d.memory(s.Vms, members.NodeName, guests)
 	if s.VmsKnown.GetTruth() == homelabv1.Truth_TRUTH_YES {
 		d.observeStorages(s, members.NodeName, configs, guests)
 	}
@@ -156,10 +156,10 @@ func (d *Driver) observeCluster(s *driverv1.ObserveResponse, m pveparse.Members)
 		v := &homelabv1.ClusterVmid{Vmid: g.VMID, Node: g.Node, Type: g.Type}
 		if g.Type == "lxc" {
 			if ct, err := d.host.CachedContainer(g.Node, g.VMID); err == nil {
-				v.Name = ct.Name
+				v.Name, v.Addresses = ct.Name, ct.Addresses
 			}
 		} else if c, err := d.host.CachedVM(g.Node, g.VMID); err == nil {
-			v.Name, v.Mark, v.Uuid = c.Name(), c.Mark(), c.UUID()
+			v.Name, v.Mark, v.Uuid, v.Addresses = c.Name(), c.Mark(), c.UUID(), c.FixedAddresses()
 		}
 		s.ClusterVmids = append(s.ClusterVmids, v)
 	}
@@ -167,17 +167,4 @@ func (d *Driver) observeCluster(s *driverv1.ObserveResponse, m pveparse.Members)
 		return guests, fact.Unknownf("%v", err)
 	}
 	return guests, fact.Yes("")
-}
-
-// memory returns the total memory in bytes of the VMs that run or start at boot. A VM with an
-// unknown power state counts as running.
-func memory(vms []*homelabv1.VirtualMachine) int64 {
-	var sum int64
-	for _, vm := range vms {
-		if vm.GetTemplate() || vm.GetPower() == homelabv1.Power_POWER_STOPPED && !vm.GetOnboot() {
-			continue
-		}
-		sum += vm.GetMemoryBytes()
-	}
-	return sum
 }

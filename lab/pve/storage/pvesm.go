@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"crypto/sha1"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -291,12 +292,15 @@ func (r *Storages) pvesmSet(p schema.Params) error {
 		if i < 0 {
 			return nil, fail.With(255, "update storage failed: storage '%s' does not exist", p["storage"])
 		}
+		if text, _ := os.ReadFile(r.Path("etc/pve/storage.cfg")); p["digest"] != "" && p["digest"] != fmt.Sprintf("%x", sha1.Sum(text)) {
+			return nil, fail.With(255, "update storage failed: detected modified configuration - file changed by other user? Try again.")
+		}
 		for k := range strings.FieldsFuncSeq(p["delete"], schema.ListSeparator) {
 			list[i].unset(k)
 		}
 		for _, k := range slices.Sorted(maps.Keys(p)) {
 			switch {
-			case k == "storage" || k == "delete":
+			case k == "storage" || k == "delete" || k == "digest":
 			case k == "disable" && !p.On(k):
 				list[i].unset(k)
 			case k == "disable":

@@ -241,6 +241,11 @@ func GuestExecStatus(vmid int32, pid int64) Call {
 // Storages lists the status and space of all storages.
 func Storages() Call { return Call{Program: "pvesm", Args: []string{"status"}} }
 
+// SetContent sets the content types of a storage, if storage.cfg still has the digest.
+func SetContent(storage string, content []string, digest string) Call {
+	return Call{Program: "pvesm", Args: []string{"set", storage, "--content", strings.Join(content, ","), "--digest", digest}}
+}
+
 // Volumes lists the volumes of a VMID (or all, if vmid is 0) on a storage.
 func Volumes(storage string, vmid int32) Call {
 	if vmid == 0 {

@@ -188,28 +188,3 @@ func (h *Host) Elsewhere(vmid int32) (string, error) {
 	}
 	return "", nil
 }
-
-// ContainerMemory returns the total memory in bytes of this host's containers that run or start at
-// boot. A container counts as running if it has a cgroup or pvestatd saw it running.
-func (h *Host) ContainerMemory(node string, guests []pveparse.ClusterGuest) int64 {
-	var sum int64
-	var running map[int32]bool
-	for _, g := range guests {
-		if g.Type != "lxc" || g.Node != node {
-			continue
-		}
-		ct, err := h.CachedContainer(node, g.VMID)
-		if err != nil {
-			continue
-		}
-		if running == nil {
-			text, _ := os.ReadFile(h.PVE(".rrd"))
-			running = pveparse.RunningGuests(text)
-		}
-		grouped, _ := Exists(h.Path("sys/fs/cgroup/lxc", fmt.Sprint(g.VMID)))
-		if ct.OnBoot || grouped || running[g.VMID] {
-			sum += ct.MemoryBytes
-		}
-	}
-	return sum
-}

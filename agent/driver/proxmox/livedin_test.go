@@ -1,0 +1,43 @@
+package proxmox_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+func TestAllowingSnippetsKeepsTheOtherContentAndRunsOnce(t *testing.T) {
+	h := newHost(t)
+	h.program("pvesm", "set", "local", "--content", "iso,vztmpl,backup,import")
+	d, changes := h.driver(), 0
+	for range 2 {
+		if err := d.AllowContent(t.Context(), &driverv1.AllowContentRequest{Storage: "local", Content: "snippets"}, func(e *homelabv1.Event) {
+			if e.GetCall().GetMutating() {
+				changes++
+			}
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if text := h.read("etc/pve/storage.cfg"); changes != 1 || !strings.Contains(text, "content iso,vztmpl,backup,import,snippets\n") || strings.Contains(text, "digest") {
+		t.Errorf("%d changes:\n%s", changes, text)
+	}
+}
+
+func TestContainersShowTheirIdleMemoryAndTheirAddresses(t *testing.T) {
+	h := newHost(t)
+	for vmid, more := range map[int]string{400: "", 401: "", 402: "onboot: 1\n", 403: "net0: name=eth0,gw=192.0.2.1,ip=192.0.2.20/24,ip6=auto\n"} {
+		h.write(fmt.Sprintf("etc/pve/lxc/%d.conf", vmid), "memory: 2048\n"+more)
+	}
+	h.write("sys/fs/cgroup/lxc/401/cgroup.procs", "") // it has only just started
+	h.program("pvesm", "status")
+	h.write("etc/pve/.rrd", "pve-vm-9.0/400:9:a:running:0:1795379477:1:0.01:2147483648:1073741824\n")
+	seen := observe(t, h.driver())
+	if seen.GetGuestsMemoryBytes() != 6<<30 || seen.GetIdleMemoryBytes() != 3<<30 || !slices.Equal(seen.GetClusterVmids()[3].GetAddresses(), []string{"192.0.2.20"}) {
+		t.Error(seen)
+	}
+}

@@ -1,0 +1,27 @@
+package vm
+
+import (
+	"context"
+
+	"github.com/homeiac/homelab/agent/driver"
+	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// allowSnippets lets a storage hold snippets. Proxmox's installer gives no storage that content.
+func (s *site) allowSnippets(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	if err := s.ready(); err != nil {
+		return nil, err
+	}
+	storage, changed := req.GetStep().GetStorage(), false
+	err := driver.AllowContent(ctx, s.driver, &driverv1.AllowContentRequest{Storage: storage, Content: "snippets"}, func(event *homelabv1.Event) {
+		changed = changed || event.GetCall().GetMutating()
+		e(event)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return step.Done(changed, "storage %s allows snippets", storage), nil
+}
