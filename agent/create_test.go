@@ -79,7 +79,7 @@ func TestWhatACreateNeedsIsCheckedBeforeAnyChange(t *testing.T) {
 		{"bridge down", "bridge vmbr0 is down", func(w *world, _ *homelabv1.GuestWant) { w.put("sys/class/net/vmbr0/operstate", "down\n") }},
 		{"trunks", "bridge vmbr0 is not VLAN-aware", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Nics[0].Options = map[string]string{"trunks": "30"} }},
 		{"MTU", `bridge vmbr0 has MTU 1500, but network "lan" needs 9000`, func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Nics[0].Mtu = 9000 }},
-		{"memory", "memory: 4 GiB needed, 3 GiB available (16 GiB in all, 1 GiB reserved, 12 GiB for other guests)", func(w *world, _ *homelabv1.GuestWant) { w.hyp.guests = 12 << 30 }},
+		{"memory", "memory: 20 GiB needed, the host has 16 GiB", func(_ *world, want *homelabv1.GuestWant) { want.Hardware.MemoryBytes = 20 << 30 }},
 		{"CPUs", "CPUs: 3 needed, the host has 2", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Cpus = 3 }},
 		{"no such storage", "storage tank does not exist; the host has local", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.SystemDisk.Storage = "tank" }},
 		{"content", "storage local may not hold snippets", func(w *world, _ *homelabv1.GuestWant) {

@@ -53,7 +53,7 @@ func TestNothingIsDestroyedThatCouldNotBeMadeAgain(t *testing.T) {
 		{"no storage for the system disk", "storage tank does not exist", false, func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware.SystemDisk.Storage = "tank" }},
 		{"no storage for the data disk", "storage tank does not exist", false, func(_ *world, r *agentv1.RunRequest) { r.DataDisks[0].Storage = "tank" }},
 		{"no storage for the user-data", "storage tank does not exist", false, func(_ *world, r *agentv1.RunRequest) { r.Want.SnippetsStorage = "tank" }},
-		{"no memory", "memory: 4 GiB needed, 3 GiB available", false, func(w *world, _ *agentv1.RunRequest) { w.hyp.guests = 12 << 30 }},
+		{"no memory", "memory: 20 GiB needed, the host has 16 GiB", false, func(_ *world, req *agentv1.RunRequest) { req.Want.Hardware.MemoryBytes = 20 << 30 }},
 		{"no word of how it is made", "does not say how guest k3s-1 is created again", false, func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware = nil }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

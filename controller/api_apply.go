@@ -17,6 +17,9 @@ const maxGoalID = 64
 // Plan observes all hosts that answer, and returns the plan. It changes nothing.
 func (s *service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (*controllerv1.PlanResponse, error) {
 	req, err := s.c.engineRequest(ctx, in)
+	if err == nil {
+		err = s.c.probeStated(ctx, &req, false)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -67,6 +70,9 @@ func (s *service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 		ctx = detached
 	}
 	req, err := s.c.engineRequest(ctx, in)
+	if err == nil {
+		err = s.c.probeStated(ctx, &req, in.GetDigest() != "")
+	}
 	if err != nil {
 		return err
 	}

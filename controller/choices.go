@@ -2,18 +2,14 @@ package controller
 
 import (
 	"context"
-	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/resolve"
-	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
@@ -66,7 +62,7 @@ func (c *Controller) resolveInput(ctx context.Context, short *spec.Spec) (in res
 		return in, nil, err
 	}
 	in = resolve.Input{
-		Spec: short, Last: mem.LastSpec, Records: mem.Guests, OfOthers: mem.GuestsOfOtherSpecs(short), Reserved: mem.EndpointsOfOtherSpecs(short),
+		Spec: short, Last: mem.LastSpec, Records: mem.Guests, Images: mem.Images, OfOthers: mem.GuestsOfOtherSpecs(short), Reserved: mem.EndpointsOfOtherSpecs(short),
 		Removed: mem.Removed, Drained: mem.Drained, VerifyMark: c.Verifier(mem), Now: c.Now(),
 	}
 	if mem.ReplacedSpec(short) != nil {
@@ -108,7 +104,7 @@ func (c *Controller) resolveFully(ctx context.Context, in resolve.Input, hosts m
 		case questions != "":
 			return result, errdefs.Errorf(errdefs.ErrInvalid, "nothing was changed, because the Spec leaves open what is not clear:\n  %s", strings.ReplaceAll(questions, "\n", "\n  "))
 		case len(result.Needs.Probes) > 0:
-			c.probe(ctx, result.Needs.Probes, hosts, &in.Answers)
+			c.answerProbes(ctx, result.Needs.Probes, hosts, &in.Answers)
 		case result.Needs.Channel != "":
 			if err = c.answerVersion(ctx, &in, result); err != nil {
 				return result, err
@@ -118,48 +114,6 @@ func (c *Controller) resolveFully(ctx context.Context, in resolve.Input, hosts m
 		}
 	}
 	return result, ctx.Err()
-}
-
-// probe asks the agents whether machines answer at addresses, and adds that to the answers.
-func (c *Controller) probe(ctx context.Context, probes []resolve.Probe, hosts map[string]fleet.HostState, answers *resolve.Answers) {
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, p := range probes {
-		wg.Go(func() {
-			inUse, err := c.probeOne(ctx, p, hosts[p.Host].Address)
-			mu.Lock()
-			defer mu.Unlock()
-			if maps.Copy(answers.InUse, inUse); err != nil {
-				answers.Unprobed[p.Host] = err.Error()
-			}
-		})
-	}
-	wg.Wait()
-}
-
-func (c *Controller) probeOne(ctx context.Context, p resolve.Probe, agent string) (map[netip.Addr]bool, error) {
-	client, err := c.Agents.Client(p.Host, agent)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
-	defer cancel()
-	req, inUse := &agentv1.ProbeAddressesRequest{Bridge: p.Bridge, Vlan: int32(p.VLAN)}, map[netip.Addr]bool{} //nolint:gosec // checked by the Spec
-	for _, a := range p.Addresses {
-		req.Addresses, inUse[a] = append(req.Addresses, a.String()), false
-	}
-	resp, err := client.ProbeAddresses(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-	for _, used := range resp.GetInUse() {
-		a, err := netip.ParseAddr(used.GetAddress())
-		if err != nil {
-			return nil, fmt.Errorf("its answer is not valid: %w", err)
-		}
-		inUse[a] = true
-	}
-	return inUse, nil
 }
 
 // newWarnings returns the warnings that only the complete Spec has. hlctl shows the others.

@@ -61,6 +61,7 @@ type Controller struct {
 	mqtt      *homeassistant.Publisher // nil without a broker
 	firstSeen firstSeen
 	channels  channels
+	probed    atomic.Pointer[probed]
 	latest    atomic.Pointer[controllerv1.StatusResponse] // for metrics and MQTT; nil before the first check
 
 	// Tests change these.

@@ -251,11 +251,7 @@ func (s *destruction) checkCreatable(o *homelabv1.Observation, seen *driverv1.Ob
 		if err := spaceFor(o, vm, req, img.Record.Virtual); err != nil {
 			return err
 		}
-		others := seen.GetGuestsMemoryBytes()
-		if vm.GetOnboot() || vm.GetPower() != homelabv1.Power_POWER_STOPPED {
-			others -= vm.GetMemoryBytes() // this VM's memory is freed by the destroy
-		}
-		return roomFor(o, seen, want, others)
+		return fitsHost(o, want.GetHardware())
 	}()
 	if err != nil {
 		return fmt.Errorf("it is not destroyed, because it could not be created again: %w", err)

@@ -32,9 +32,9 @@ func checkCreate(o *homelabv1.Observation, seen *driverv1.ObserveResponse, want 
 		return there, err
 	}
 	if there {
-		return there, nil // its memory is already counted
+		return there, nil
 	}
-	return there, roomFor(o, seen, want, seen.GetGuestsMemoryBytes())
+	return there, fitsHost(o, hw)
 }
 
 // resources checks the bridges, storages and devices that a VM needs.
@@ -50,14 +50,18 @@ func resources(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 	return devicesThere(o, hw)
 }
 
-// roomFor checks that the host has enough CPUs and memory. others is the memory of the other
-// guests.
-func roomFor(o *homelabv1.Observation, seen *driverv1.ObserveResponse, want *homelabv1.GuestWant, others int64) error {
-	if n := want.GetHardware().GetCpus(); o.GetCpus() > 0 && n > o.GetCpus() {
-		return errdefs.Errorf(errdefs.ErrRefused, "CPUs: %d needed, the host has %d", n, o.GetCpus())
+// fitsHost checks that a VM is no larger than the host. Whether it fits beside the other guests is for the planner to say: a
+// second account could refuse a guest whose predecessor was just destroyed.
+func fitsHost(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
+	switch {
+	case o.GetCpus() > 0 && hw.GetCpus() > o.GetCpus():
+		return errdefs.Errorf(errdefs.ErrRefused, "CPUs: %d needed, the host has %d", hw.GetCpus(), o.GetCpus())
+	case o.GetMemoryBytes() == 0:
+		return errdefs.Errorf(errdefs.ErrUnavailable, "the host's memory is unknown")
+	case hw.GetMemoryBytes() > o.GetMemoryBytes():
+		return errdefs.Errorf(errdefs.ErrRefused, "memory: %s needed, the host has %s", human.Size(hw.GetMemoryBytes()), human.Less(o.GetMemoryBytes(), hw.GetMemoryBytes()))
 	}
-	ballooned := space.Balloon(want.GetHardware()) + space.Balloons(seen.GetVms(), want.GetIdentity().GetVmid())
-	return memoryFor(o, want, max(others-ballooned, 0))
+	return nil
 }
 
 // spaceFor checks that there is space for the system disk of the VM that replaces vm. image is the
@@ -70,7 +74,8 @@ func spaceFor(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, req *agent
 	if err != nil {
 		return err
 	}
-	need, free := space.SystemDisk(st.GetProvisioning(), system.GetSizeBytes(), image), st.GetFreeBytes()
+	linked := req.GetWant().GetClone() == homelabv1.CloneKind_CLONE_KIND_LINKED
+	need, free := space.SystemDisk(st.GetProvisioning(), linked, system.GetSizeBytes(), image), st.GetFreeBytes()
 	for _, d := range vm.GetDisks() {
 		if d.GetSlot() == system.GetSlot() && d.GetStorage() == system.GetStorage() && req.GetStep().GetKept() == nil {
 			free += space.Freed(st, vm, d)
@@ -128,20 +133,6 @@ func networksReady(o *homelabv1.Observation, nics []*homelabv1.Nic) error {
 		if why := bridge.Refusal(o.GetBridges()[i], n, position == 0); why != "" {
 			return errdefs.Errorf(errdefs.ErrRefused, "bridge %s %s", n.GetBridge(), why)
 		}
-	}
-	return nil
-}
-
-// memoryFor checks that the wanted memory fits into the host's total, minus the reserve and the
-// other guests.
-func memoryFor(o *homelabv1.Observation, want *homelabv1.GuestWant, others int64) error {
-	if o.GetMemoryBytes() == 0 {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "the host's memory is unknown")
-	}
-	free := o.GetMemoryBytes() - want.GetReserveMemoryBytes() - others
-	if need := want.GetHardware().GetMemoryBytes(); need > free {
-		return errdefs.Errorf(errdefs.ErrRefused, "memory: %s needed, %s available (%s in all, %s reserved, %s for other guests)",
-			human.Size(need), human.Less(free, need), human.Size(o.GetMemoryBytes()), human.Size(want.GetReserveMemoryBytes()), human.Size(others))
 	}
 	return nil
 }

@@ -148,7 +148,8 @@ func storageNeeds(r *run, s *homelabv1.Step, digest records.Image) (needs []*age
 			if g == nil {
 				continue
 			}
-			needs = append(needs, &agentv1.StorageNeed{Storage: disks, Bytes: space.SystemDisk(provisioning[disks], g.Disk, digest.VirtualBytes), What: "guest " + g.Name})
+			linked := step.GetClone() == homelabv1.CloneKind_CLONE_KIND_LINKED
+			needs = append(needs, &agentv1.StorageNeed{Storage: disks, Bytes: space.SystemDisk(provisioning[disks], linked, g.Disk, digest.VirtualBytes), What: "guest " + g.Name})
 			for _, data := range g.DataDisks {
 				if storage, ok := host.Storage(data.Storage); ok && !slices.Contains(step.GetSlots(), data.Slot) {
 					needs = append(needs, &agentv1.StorageNeed{Storage: storage, Bytes: space.DataDisk(provisioning[storage], data.Size), What: data.Slot + " of guest " + g.Name})

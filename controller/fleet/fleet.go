@@ -7,6 +7,7 @@ package fleet
 
 import (
 	"log/slog"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -65,6 +66,8 @@ type Request struct {
 	IgnoreBudgets map[string]bool
 	// Delete are guests that left the Spec and that this apply deletes, each with the reason for people.
 	Delete map[string]string
+	// Answering has the MACs of the machines that answer at addresses which the Spec uses for the first time.
+	Answering map[netip.Addr]string
 	// Prune makes this apply delete all guests that left the Spec.
 	Prune bool
 }

@@ -30,8 +30,8 @@ func TestWhyAnOldSystemDiskIsNotKept(t *testing.T) {
 			"storage local has no room for both: 9 GiB free"},
 		{"thin, and room for the image", "keeps_disks: true", "keeps_disks: true, storages: [{name: local, type: dir, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 9GiB, provisioning: thin, path: /var/lib/vz}]",
 			"kept"},
-		{"a storage that cannot rename", "keeps_disks: true", "keeps_disks: true, storages: [{name: local, type: iscsidirect, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 90GiB, path: /x}]",
-			"storage local (iscsidirect) cannot give a disk to another VM"},
+		{"a storage that cannot rename", "keeps_disks: true", "keeps_disks: true, storages: [{name: local, type: zfs, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 90GiB, path: /x}]",
+			"storage local (zfs) cannot give a disk to another VM"},
 		{"snapshots", disk, disk + ", snapshots: [before]", "the VM has snapshots"},
 		{"no VMID", "vmids: 200-299", "vmids: 251-251", "no VMID is free in vmids: 251-251"},
 	} {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/change"
+	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -24,6 +25,7 @@ const (
 type pool struct {
 	network   *spec.Network
 	addresses spec.AddressRange
+	promised  spec.AddressRange // to load balancers and other machines that the Spec names
 	next      netip.Addr
 	answering []string          // the addresses that were left out because a machine answers there
 	probes    map[string]*Probe // by host
@@ -60,9 +62,9 @@ func (r *resolver) chooseAddresses() {
 		return
 	}
 	r.addKnownAddresses(taken)
-	pools := map[string]*pool{}
+	pools, promised := map[string]*pool{}, r.Spec.PromisedAddresses()
 	for name, addresses := range r.open.Ranges {
-		pools[name] = &pool{network: r.networks[name], addresses: addresses, next: addresses.First(), probes: map[string]*Probe{}}
+		pools[name] = &pool{network: r.networks[name], addresses: addresses, promised: promised, next: addresses.First(), probes: map[string]*Probe{}}
 	}
 	for _, w := range open {
 		if p := pools[w.g.NICs[w.nic].Network]; !w.g.waits.Blocks() && p.network.Subnet.IsValid() {
@@ -149,7 +151,7 @@ func (r *resolver) statedAddresses() map[netip.Addr]string {
 	return taken
 }
 
-// addKnownAddresses adds the addresses of DNS servers, hosts and VMs, also of those that are off now and so answer no probe.
+// addKnownAddresses adds the addresses of DNS servers, gateways and other machines, also of those that are off now and so answer no probe.
 func (r *resolver) addKnownAddresses(taken map[netip.Addr]string) {
 	add := func(addresses ...string) {
 		for _, text := range addresses {
@@ -164,20 +166,12 @@ func (r *resolver) addKnownAddresses(taken map[netip.Addr]string) {
 	for _, n := range r.networks {
 		add(texts(n.DNS)...)
 	}
+	inventory.EachAddress(r.Hosts, func(a netip.Addr, _ inventory.Machine) { taken[a] = "a known machine" })
 	for _, h := range r.Hosts {
 		add(h.Observation.GetDnsServers()...)
-		for _, node := range h.Observation.GetPveNodes() {
-			add(node.GetAddress())
-		}
 		for _, b := range h.Observation.GetBridges() {
 			for _, own := range b.GetNetworks() {
-				add(own.GetAddress(), own.GetGateway())
-			}
-		}
-		for _, vm := range h.Observation.GetVms() {
-			add(vm.GetAddresses()...)
-			for _, nic := range vm.GetHardware().GetNics() {
-				add(nic.GetAddress())
+				add(own.GetGateway())
 			}
 		}
 	}
@@ -194,7 +188,7 @@ func (r *resolver) addKnownAddresses(taken map[netip.Addr]string) {
 func (p *pool) take(taken map[netip.Addr]string, inUse map[netip.Addr]bool) netip.Addr {
 	for ; p.next.IsValid(); p.next = p.addresses.After(p.next) {
 		switch a := p.next; {
-		case taken[a] != "" || !spec.Usable(p.network.Subnet, a):
+		case taken[a] != "" || p.promised.Contains(a) || !spec.Usable(p.network.Subnet, a):
 		case inUse[a]:
 			p.answering = append(p.answering, a.String())
 		default:

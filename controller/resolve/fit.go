@@ -3,21 +3,39 @@ package resolve
 import (
 	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/homeiac/homelab/controller/plan/account"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/bridge"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/space"
+	"github.com/homeiac/homelab/internal/spec"
 )
+
+// takes reports whether a host takes a guest now.
+func (r *resolver) takes(h *host, g *guest) bool {
+	if h.away.Blocks() || !g.mayGoTo(h) {
+		return false
+	}
+	return g.Memory.Bytes <= r.account.Free(h.Host, r.memoryOn(h, g)) && len(r.lacks(h, g)) == 0
+}
 
 // lacks lists what a host that answers lacks for a guest. A key with several candidates is no lack, because a person is
 // asked for it. Ballooning does not count: it makes room only for a guest that names its host.
 func (r *resolver) lacks(h *host, g *guest) []string {
 	var all []string
-	if need := memoryOn(h, g); need > h.free || need < assess.LeastMemory && g.Memory.Percent > 0 {
-		all = append(all, fmt.Sprintf("%s of memory needed, %s free", human.Size(max(need, assess.LeastMemory)), human.Less(max(h.free, 0), need)))
+	m := r.memoryOn(h, g)
+	if need, free := m.Needs, r.account.Free(h.Host, m); need > free || g.Memory.Percent > 0 && need < account.LeastShare {
+		need = max(need, account.LeastShare)
+		all = append(all, fmt.Sprintf("%s of memory needed, %s free (%s)", human.Size(need), human.Less(max(free, 0), need), r.account.MemoryText(h.Host, m)))
+	}
+	if image := r.file(g.Image); image != nil {
+		if why := assess.WhyHostTooOld(h.Obs, image.Entry); why != "" {
+			all = append(all, why)
+		}
 	}
 	cpus := int(h.Obs.GetCpus()) - h.Want.Reserve.CPUs
 	if limit := h.Want.Limits.CPUs; limit > 0 {
@@ -49,10 +67,6 @@ func (g *guest) hostKeys() []hostKey {
 	return keys
 }
 
-func memoryOn(h *host, g *guest) int64 {
-	return g.Memory.Bytes + max(h.free, 0)*int64(g.Memory.Percent)/100
-}
-
 func (r *resolver) bridgeLacks(h *host, g *guest) (all []string) {
 	for i, nic := range g.NICs {
 		name, n := h.Want.Bridges[nic.Network], r.networks[nic.Network]
@@ -75,8 +89,18 @@ func (r *resolver) storageLacks(h *host, g *guest) (all []string) {
 			all = append(all, "it has no storage "+d.Storage)
 		}
 	}
-	need := map[string]int64{}
-	r.addRoom(need, h, g)
+	if disks := h.Storages[h.Want.Storages[disksKey.name]]; g.Clone == spec.CloneLinked && !assess.HoldsTemplates(disks) {
+		all = append(all, "storage "+disks.GetName()+" cannot hold linked clones")
+	}
+	if storage, name, ok := strings.Cut(g.HookScript, ":snippets/"); ok {
+		if s := h.Storages[storage]; s == nil || fact.IsYes(s.GetHookScriptsKnown()) && !slices.Contains(s.GetHookScripts(), name) {
+			all = append(all, "it has no hook script "+name)
+		}
+	}
+	need := account.Room{}
+	if isNew := r.addDisks(need, h, g); isNew {
+		r.account.AddNewVM(need, h.Host, new(r.newVM(h, g)))
+	}
 	need[h.Want.Storages[imagesKey.name]] += 0
 	need[h.Want.Storages[snippetsKey.name]] += 0
 	delete(need, "")
@@ -84,20 +108,12 @@ func (r *resolver) storageLacks(h *host, g *guest) (all []string) {
 		switch s := h.Storages[name]; {
 		case !fact.IsYes(s.GetActive()):
 			all = append(all, "storage "+name+" is not active")
-		case bytes > 0 && fact.IsYes(s.GetSpaceKnown()) && bytes > s.GetFreeBytes()-h.claimed[name]:
-			all = append(all, fmt.Sprintf("%s needed on %s, %s free", human.Size(bytes), name, human.Less(max(s.GetFreeBytes()-h.claimed[name], 0), bytes)))
+		case space.LackOf(s.GetThinPool()).Why != "":
+			all = append(all, space.LackOf(s.GetThinPool()).Why)
+		case bytes > 0 && fact.IsYes(s.GetSpaceKnown()) && bytes > r.account.Left(h.Host, name):
+			all = append(all, fmt.Sprintf("%s needed on %s, %s free", human.Size(bytes), name, human.Less(max(r.account.Left(h.Host, name), 0), bytes)))
 		}
 	}
 	slices.Sort(all)
 	return all
-}
-
-// addRoom adds the bytes that a guest's disks would need on each storage of a host.
-func (r *resolver) addRoom(need map[string]int64, h *host, g *guest) {
-	storage := h.Want.Storages[disksKey.name]
-	need[storage] += space.SystemDisk(h.Storages[storage].GetProvisioning(), g.Disk, 0)
-	for _, d := range g.DataDisks {
-		storage := r.dataStorage(h, d.Storage)
-		need[storage] += space.DataDisk(h.Storages[storage].GetProvisioning(), d.Size)
-	}
 }

@@ -39,6 +39,8 @@ type fleet struct {
 	version       string          // what the channel server says
 	answering     map[string]bool // the addresses of other machines
 	oldAgents     bool
+	shows         func(*homelabv1.Observation) // adds what the model lacks; may be nil
+	images        map[string]records.Image
 }
 
 func newFleet(t tester, hosts int) *fleet {
@@ -82,10 +84,13 @@ func (f *fleet) input(short *spec.Spec) resolve.Input {
 			delete(hosts, name)
 		} else if h.Observation != nil {
 			h.Observation.ReportsNetworks, h.Observation.DnsServers = !f.oldAgents, []string{"192.0.2.2", "2001:db8::53"}
+			if f.shows != nil {
+				f.shows(h.Observation)
+			}
 		}
 	}
 	return resolve.Input{
-		Spec: short, Last: f.last, Written: f.written, Records: maps.Clone(f.Memory), Hosts: hosts, Removed: f.removed, VerifyMark: f.Want().VerifyMark, SSHKeys: f.keys, Now: f.Now,
+		Spec: short, Last: f.last, Written: f.written, Records: maps.Clone(f.Memory), Images: f.images, Hosts: hosts, Removed: f.removed, VerifyMark: f.Want().VerifyMark, SSHKeys: f.keys, Now: f.Now,
 		Answers: resolve.Answers{InUse: map[netip.Addr]bool{}},
 	}
 }

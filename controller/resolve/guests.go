@@ -30,6 +30,7 @@ type guest struct {
 	entry   string // the name of its count, or its own
 	number  int
 	earlier earlier
+	takers  int // how many hosts would take it, up to manyHosts
 	host    *host
 	waits   block.Reason // why it is left out of the complete Spec
 	choice  spec.GuestChoice

@@ -21,9 +21,10 @@ type attachment struct {
 	bridge  string
 	subnet  netip.Prefix
 	gateway netip.Addr
+	vlan    int
 }
 
-// chooseNetworks gives each network its subnet, its gateway and its DNS servers.
+// chooseNetworks gives each network its VLAN, its subnet, its gateway and its DNS servers.
 func (r *resolver) chooseNetworks() {
 	r.networks = map[string]*spec.Network{}
 	for name, stated := range r.Spec.Networks {
@@ -37,6 +38,10 @@ func (r *resolver) chooseNetworks() {
 	r.networkNames = slices.Sorted(maps.Keys(r.networks))
 	for _, name := range r.networkNames {
 		n := r.networks[name]
+		var c spec.NetworkChoice
+		if c.VLAN = r.chooseVLAN(n); c.VLAN != 0 {
+			n.VLAN, r.result.Choices.Networks[name] = c.VLAN, c
+		}
 		if !r.open.FromHosts(n) && !r.keepsAddresses(n) {
 			continue
 		}
@@ -44,7 +49,6 @@ func (r *resolver) chooseNetworks() {
 		if settled := r.keepNetwork(n); !settled {
 			r.networkFromHosts(n)
 		}
-		var c spec.NetworkChoice
 		if !stated.Subnet.IsValid() && n.Subnet.IsValid() {
 			c.Subnet = n.Subnet.String()
 		}
@@ -61,7 +65,7 @@ func (r *resolver) chooseNetworks() {
 // askAboutLeftNetworks asks if the Spec no longer has the networks of its guests, and the default cannot stand for them.
 func (r *resolver) askAboutLeftNetworks() {
 	for _, g := range r.guests {
-		if last := g.earlier.guest; last != nil && g.earlier.exists() && (len(last.NICs) > 1 || r.Last.Networks[last.NICs[0].Network].VLAN != 0) {
+		if last := g.earlier.guest; last != nil && g.earlier.exists() && (len(last.NICs) > 1 || r.statedVLAN(last.NICs[0].Network) != 0) {
 			r.ask("the Spec has no networks, but "+g.Name+" has a VLAN or several interfaces\n  write them again; to see them: hlctl spec --resolved", "")
 			return
 		}
@@ -111,19 +115,24 @@ func (r *resolver) keepNetwork(n *spec.Network) (settled bool) {
 	return false
 }
 
-// attachments returns the addresses of a host that can be in a network. Without a subnet, a range or a bridge, that is the
-// one with the default route.
+// attachments returns the addresses of a host that can be in a network.
 func (r *resolver) attachments(h *host, n *spec.Network) []attachment {
+	return slices.DeleteFunc(r.inAnyVLAN(h, n), func(a attachment) bool { return a.vlan != n.VLAN })
+}
+
+// inAnyVLAN is attachments without regard to the tag. Without a subnet, a range, a bridge or a tag, it returns the address
+// with the default route.
+func (r *resolver) inAnyVLAN(h *host, n *spec.Network) []attachment {
 	var all []attachment
 	stated, ranged := h.Want.Bridges[n.Name], r.open.Ranges[n.Name]
+	named := n.Subnet.IsValid() || len(ranged) > 0 || stated != "" || n.VLAN != 0
 	for _, b := range h.Obs.GetBridges() {
 		for _, own := range b.GetNetworks() {
 			address, err := netip.ParsePrefix(own.GetAddress())
 			gateway, _ := netip.ParseAddr(own.GetGateway())
-			named := n.Subnet.IsValid() || len(ranged) > 0 || stated != "" || n.VLAN != 0
-			if err == nil && int(own.GetVlan()) == n.VLAN && cmp.Or(stated, b.GetName()) == b.GetName() &&
-				cmp.Or(n.Subnet, address.Masked()) == address.Masked() && ranged.Within(address.Masked()) && (named || gateway.IsValid()) {
-				all = append(all, attachment{h, b.GetName(), address.Masked(), gateway})
+			inSubnet := err == nil && cmp.Or(n.Subnet, address.Masked()) == address.Masked() && ranged.Within(address.Masked())
+			if inSubnet && cmp.Or(stated, b.GetName()) == b.GetName() && (named || gateway.IsValid()) {
+				all = append(all, attachment{h, b.GetName(), address.Masked(), gateway, int(own.GetVlan())})
 			}
 		}
 	}
@@ -169,16 +178,13 @@ func (r *resolver) networkFromHosts(n *spec.Network) {
 		n.Gateway = first.gateway
 		chose("gateway", n.Gateway.String(), first.host)
 	}
-	if len(n.DNS) > 0 {
-		return
-	}
-	for _, server := range first.host.Obs.GetDnsServers() {
-		if a, err := netip.ParseAddr(server); err == nil && a.Is4() { // a guest may have no IPv6 address
-			n.DNS = append(n.DNS, a)
+	for _, a := range routed {
+		if len(n.DNS) > 0 {
+			return
 		}
-	}
-	if len(n.DNS) > 0 {
-		chose("dns", strings.Join(texts(n.DNS), " "), first.host)
+		if n.DNS = resolversOf(a.host, n); len(n.DNS) > 0 {
+			chose("dns", strings.Join(texts(n.DNS), " "), a.host)
+		}
 	}
 }
 
@@ -214,7 +220,11 @@ func addressList(h *host) string {
 	var all []string
 	for _, b := range h.Obs.GetBridges() {
 		for _, own := range b.GetNetworks() {
-			all = append(all, own.GetAddress()+" on "+b.GetName())
+			text := own.GetAddress() + " on " + b.GetName()
+			if own.GetVlan() != 0 {
+				text += fmt.Sprintf(" in VLAN %d", own.GetVlan())
+			}
+			all = append(all, text)
 		}
 	}
 	return cmp.Or(strings.Join(all, ", "), "no address on a bridge")
@@ -236,6 +246,9 @@ func (r *resolver) chooseBridges(h *host) {
 			continue
 		}
 		none := fmt.Sprintf("it has no address in %s, so hosts.%s.bridges.%s must name the bridge", n.Subnet, h.Name, name)
+		if other := r.inAnyVLAN(h, n); len(other) > 0 && other[0].vlan != 0 {
+			none = fmt.Sprintf("it has %s in VLAN %d, which network %s is not in (networks.%[3]s.vlan)", other[0].subnet, other[0].vlan, name)
+		}
 		if !h.Obs.GetReportsNetworks() {
 			none = tooOld(h)
 		}

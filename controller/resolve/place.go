@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/controller/plan/account"
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
@@ -13,26 +14,28 @@ import (
 
 // load is what the guests of the Spec take of a host.
 type load struct {
-	used    bool     // a guest of the complete Spec is on it
-	had     []*guest // the guests whose VMs are there
-	servers int
-	members int               // of the count that is being placed
-	entries map[string]int    // its guests, by the name of their count
-	free    int64             // memory, in bytes
-	claimed map[string]int64  // bytes for new disks, by storage
-	devices map[string]string // the guest that has a device
+	used       bool     // a guest of the complete Spec is on it
+	had        []*guest // the guests whose VMs are there
+	servers    int
+	members    int               // of the count that is being placed
+	entries    map[string]int    // its guests, by the name of their count
+	images     map[string]int    // its guests, by the name of their image
+	unpromised int64             // memory, in bytes
+	devices    map[string]string // the guest that has a device
 }
 
 // place gives each guest a host. Guests that have one come first, so that the others see what is left.
 func (r *resolver) place() {
 	for _, h := range r.hosts {
-		h.entries, h.claimed, h.devices = map[string]int{}, map[string]int64{}, map[string]string{}
-		h.free = h.Obs.GetMemoryBytes() - h.Want.Reserve.Memory - h.Obs.GetGuestsMemoryBytes()
+		h.entries, h.images, h.devices = map[string]int{}, map[string]int{}, map[string]string{}
+		h.unpromised = r.account.Unpromised(h.Host)
 	}
-	var promised, open []*guest
+	var named, promised, open []*guest
 	for _, g := range r.guests {
 		switch h := r.hostsBy[g.earlier.host]; {
 		case !r.checkHostNames(g):
+		case g.Host != "" && g.earlier.vm == nil:
+			named = append(named, g)
 		case g.Host != "":
 			r.put(g, r.hostsBy[g.Host])
 		case h == nil || h.removed || !g.mayStayOn(h.Name):
@@ -46,6 +49,13 @@ func (r *resolver) place() {
 			promised = append(promised, g)
 		}
 	}
+	for _, g := range named { // the planner says what its host lacks
+		h := r.hostsBy[g.Host]
+		if r.trial && !h.away.Blocks() && len(r.lacks(h, g)) > 0 {
+			r.misfits = append(r.misfits, g)
+		}
+		r.put(g, h)
+	}
 	for _, g := range promised { // it has no VM yet, so it may go elsewhere if it no longer fits
 		if h := r.hostsBy[g.earlier.host]; h.away.Blocks() || len(r.lacks(h, g)) == 0 {
 			r.put(g, h)
@@ -54,7 +64,7 @@ func (r *resolver) place() {
 		}
 	}
 	ranking := ranking{hosts: slices.Clone(r.hosts)}
-	for _, g := range open {
+	for _, g := range r.mostConstrainedFirst(open) {
 		ranking.sortFor(g)
 		r.placeAgain(g, ranking.hosts)
 		ranking.update(g.host)
@@ -88,11 +98,15 @@ func (r *resolver) checkHostNames(g *guest) bool {
 func (r *resolver) placeAgain(g *guest, ranked []*host) {
 	best := r.firstFit(g, ranked)
 	var why block.Reason
-	switch {
+	switch unclear := r.whyDeviceUnclear(g); {
 	case len(r.fleet.Unseen) > 0 && g.earlier.host == "":
 		why = block.Skipped("it gets no host yet, because it may exist on one that cannot be checked: " + block.FewReasons(r.fleet.Unseen, 3))
+	case unclear.Blocks():
+		why = unclear
 	case best == nil:
-		why = r.fitsNowhere(g)
+		if why = r.fitsNowhere(g); !g.earlier.exists() {
+			r.misfits = append(r.misfits, g)
+		}
 	case g.IsServer() && !g.Standby() && r.awaitedFor(g, best) != nil:
 		away := r.awaitedFor(g, best)
 		why = block.Skipped(fmt.Sprintf("it waits for %s, because every other host that fits has a server already\n%s\nto place it without that host: guests.%s.hosts",
@@ -125,7 +139,7 @@ func (g *guest) mayGoTo(h *host) bool {
 // firstFit returns the first of the hosts that takes a guest now, or nil.
 func (r *resolver) firstFit(g *guest, hosts []*host) *host {
 	for _, h := range hosts {
-		if !h.away.Blocks() && g.mayGoTo(h) && g.Memory.Bytes <= h.free && len(r.lacks(h, g)) == 0 {
+		if r.takes(h, g) {
 			return h
 		}
 	}
@@ -162,7 +176,7 @@ func (r *resolver) whyThere(g *guest, h *host) string {
 	default:
 		why = append(why, "no host that fits has more memory")
 	}
-	return strings.Join(append(why, human.Size(h.free)+" free"), ", ")
+	return strings.Join(append(why, human.Size(r.account.Free(h.Host, account.Memory{}))+" free"), ", ")
 }
 
 // fitsNowhere says what each host lacks. It is a refusal unless a host is only away.
@@ -210,13 +224,9 @@ func (r *resolver) put(g *guest, h *host) {
 	for _, device := range g.Exclusive() {
 		h.devices[device] = g.Name
 	}
-	if g.earlier.vmHost == h.Name {
-		return // the host counts it already
-	}
-	if !g.Standby() {
-		h.free -= memoryOn(h, g)
-	}
-	r.addRoom(h.claimed, h, g)
+	r.take(h, g)
+	h.images[g.Image]++
+	h.unpromised = r.account.Unpromised(h.Host)
 }
 
 // fillGaps asks for the bridges and storages that a guest needs on its host, and that could not be chosen. It reports

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // ranking holds the hosts in the order in which the guests of one entry prefer them.
@@ -13,15 +15,15 @@ type ranking struct {
 	server bool
 }
 
-// compare prefers the host with fewer servers, then with fewer members of the count, then with more free memory.
+// compare prefers the host with fewer servers, then with fewer members of the count, then with more memory that no guest may take.
 func (k *ranking) compare(a, b *host) int {
 	switch {
 	case k.server && a.servers != b.servers:
 		return a.servers - b.servers
 	case a.members != b.members:
 		return a.members - b.members
-	case a.free != b.free:
-		return cmp.Compare(b.free, a.free)
+	case a.unpromised != b.unpromised:
+		return cmp.Compare(b.unpromised, a.unpromised)
 	}
 	return strings.Compare(a.Name, b.Name)
 }
@@ -49,4 +51,46 @@ func (k *ranking) update(h *host) {
 		i, _ = slices.BinarySearchFunc(k.hosts, h, k.compare)
 		k.hosts = slices.Insert(k.hosts, i, h)
 	}
+}
+
+// manyHosts is the number of hosts from which a guest counts as not constrained.
+const manyHosts = 8
+
+// mostConstrainedFirst sorts guests by the number of hosts that would take them. Among equals, servers come first, so that
+// they are spread, and then the larger guests. A share of memory is of what the others leave.
+func (r *resolver) mostConstrainedFirst(guests []*guest) []*guest {
+	for i, g := range guests {
+		if i > 0 && g.needsTheSameAs(guests[i-1]) {
+			g.takers = guests[i-1].takers
+			continue
+		}
+		for _, h := range r.hosts {
+			if g.takers < manyHosts && r.takes(h, g) {
+				g.takers++
+			}
+		}
+	}
+	first := func(is bool) int {
+		if is {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(guests, func(a, b *guest) int {
+		return cmp.Or(first(a.Memory.Percent == 0)-first(b.Memory.Percent == 0), a.takers-b.takers,
+			first(a.IsServer())-first(b.IsServer()), cmp.Compare(b.Memory.Bytes, a.Memory.Bytes), cmp.Compare(b.Disk, a.Disk))
+	})
+	return guests
+}
+
+// needsTheSameAs reports whether two guests are known to fit on the same hosts.
+func (g *guest) needsTheSameAs(other *guest) bool {
+	plain := func(g *guest) bool { return len(g.DataDisks)+len(g.PCI)+len(g.USB)+len(g.HookScript) == 0 }
+	sameNetworks := slices.EqualFunc(g.NICs, other.NICs, func(a, b spec.NIC) bool { return a.Network == b.Network })
+	samePlaces := sameNetworks && slices.Equal(g.open.Hosts, other.open.Hosts) && g.Image == other.Image
+	return samePlaces && g.hasSizesOf(other) && plain(g) && plain(other)
+}
+
+func (g *guest) hasSizesOf(other *guest) bool {
+	return g.CPUs == other.CPUs && g.Memory == other.Memory && g.Disk == other.Disk
 }

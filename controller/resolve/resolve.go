@@ -15,6 +15,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/homeiac/homelab/controller/plan/account"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/records"
@@ -31,6 +33,7 @@ type Input struct {
 	// Written is Last as it was written. It shows which values were stated, and which were chosen.
 	Written  *spec.Spec
 	Records  map[string]records.Guest
+	Images   map[string]records.Image
 	OfOthers map[string]bool               // the guests of Specs with other names
 	Hosts    map[string]inventory.Observed // all hosts of the fleet
 	Removed  map[string]bool               // the hosts that a person removed for good
@@ -90,12 +93,34 @@ type resolver struct {
 	networkNames []string          // sorted
 	guests       []*guest          // see inOrder
 	keptOn       map[string]string // the host with a guest's old system disk
+	account      *account.Account
+	files        map[string]*assess.ImageChoice // by the name of the image
+	misfits      []*guest                       // the new guests that fit on no host
+	trial        bool                           // it only tries other numbers
 	result       Result
 }
 
 // Resolve returns the choices for a short Spec. It changes none of its input.
 func Resolve(in Input) Result {
-	r := &resolver{Input: in, open: in.Spec.Open}
+	r := newResolver(in)
+	r.place()
+	r.adviseMisfits()
+	r.chooseAddresses()
+	r.askForDNS()
+	r.holdBackAgents()
+	r.chooseVMIDs()
+	r.chooseVersion()
+	r.rememberLeftDisks()
+	r.finish()
+	if len(r.result.Questions.all) > 0 {
+		return Result{Questions: r.result.Questions}
+	}
+	return r.result
+}
+
+// newResolver makes the choices that placement depends on.
+func newResolver(in Input) *resolver {
+	r := &resolver{Input: in, open: in.Spec.Open, account: account.New(), files: map[string]*assess.ImageChoice{}}
 	if r.Last == nil {
 		r.Last, r.Written = &spec.Spec{}, &spec.Spec{}
 	}
@@ -114,17 +139,7 @@ func Resolve(in Input) Result {
 		r.chooseStorages(h)
 	}
 	r.chooseSettings()
-	r.place()
-	r.chooseAddresses()
-	r.holdBackAgents()
-	r.chooseVMIDs()
-	r.chooseVersion()
-	r.rememberLeftDisks()
-	r.finish()
-	if len(r.result.Questions.all) > 0 {
-		return Result{Questions: r.result.Questions}
-	}
-	return r.result
+	return r
 }
 
 // finish moves the choices of the hosts and guests into the result.

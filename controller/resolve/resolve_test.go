@@ -73,7 +73,7 @@ func TestWhatIsChosenForANewFleet(t *testing.T) {
 			change: func(f *fleet) {
 				f.Hosts["pve1"].MemoryBytes, f.Hosts["pve2"].CPUs, f.Hosts["pve2"].Storages[0].FreeBytes = 32<<30, 8, 100<<30
 			},
-			said: "REFUSED ai: it fits on no host\n  pve1: 48 GiB of memory needed, 32 GiB free; it has no PCI device 0000:01:00.0\n" +
+			said: "REFUSED ai: it fits on no host\n  pve1: 48 GiB of memory needed, 30.5 GiB free (of 32 GiB, 1.5 GiB for reserve); it has no PCI device 0000:01:00.0\n" +
 				"  pve2: 12 CPUs needed, 8 allowed; it has no PCI device 0000:01:00.0; 500 GiB needed on local, 100 GiB free\n" +
 				"change guests.ai in homelab.yaml:6, make room, or add a host; then hlctl plan",
 		},
@@ -95,8 +95,8 @@ func TestWhatIsChosenForANewFleet(t *testing.T) {
 		},
 		{
 			name: "agents wait for a server", text: lan + "guests:\n  server: {hosts: [pve3], k3s: {role: server}}\n  worker: {k3s: {role: agent}}\n",
-			change: func(f *fleet) { f.Hosts["pve3"].Storages[0].Content = []string{"images"} },
-			said: "REFUSED server: it fits on no host\n  pve3: no storage has the content snippets (on it: pvesm set local --content images,snippets)\n" +
+			change: func(f *fleet) { f.Hosts["pve3"].Storages[0].Content = []string{"snippets"} },
+			said: "REFUSED server: it fits on no host\n  pve3: no active storage has the content images\n" +
 				"change guests.server in homelab.yaml:6, make room, or add a host; then hlctl plan\nSKIPPED worker: it is not created, because no server has a place yet",
 		},
 		{

@@ -21,10 +21,10 @@ func Provisioning(thin bool) homelabv1.Provisioning {
 	return homelabv1.Provisioning_PROVISIONING_THICK
 }
 
-// OfVM returns the bytes that a new VM's disks need on each storage. image is as for SystemDisk.
-func OfVM(hw *homelabv1.Hardware, image int64, of func(storage string) homelabv1.Provisioning) map[string]int64 {
+// OfVM returns the bytes that a new VM's disks need on each storage. linked and image are as for SystemDisk.
+func OfVM(hw *homelabv1.Hardware, linked bool, image int64, of func(storage string) homelabv1.Provisioning) map[string]int64 {
 	system := hw.GetSystemDisk()
-	need := map[string]int64{system.GetStorage(): SystemDisk(of(system.GetStorage()), system.GetSizeBytes(), image)}
+	need := map[string]int64{system.GetStorage(): SystemDisk(of(system.GetStorage()), linked, system.GetSizeBytes(), image)}
 	for _, d := range hw.GetDataDisks() {
 		need[d.GetStorage()] += DataDisk(of(d.GetStorage()), d.GetSizeBytes())
 	}
@@ -32,8 +32,11 @@ func OfVM(hw *homelabv1.Hardware, image int64, of func(storage string) homelabv1
 }
 
 // SystemDisk returns the bytes that a new system disk needs. image is the size of the disk in the
-// image file, or 0 if it is not known yet.
-func SystemDisk(p homelabv1.Provisioning, size, image int64) int64 {
+// image file, or 0 if it is not known yet. A linked clone is thin on every storage.
+func SystemDisk(p homelabv1.Provisioning, linked bool, size, image int64) int64 {
+	if linked {
+		p = homelabv1.Provisioning_PROVISIONING_THIN
+	}
 	return needs(p, size, image)
 }
 

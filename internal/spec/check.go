@@ -53,6 +53,7 @@ func (p *parser) check() {
 	p.checkFree(unnamed, vmids)
 	p.checkRanges()
 	p.checkCluster()
+	p.warnOfOverlap()
 	p.warnOfSecrets()
 }
 

@@ -32,6 +32,7 @@ type NetworkChoice struct {
 	Subnet  string   `json:"subnet,omitempty"`
 	Gateway string   `json:"gateway,omitempty"`
 	DNS     []string `json:"dns,omitempty"`
+	VLAN    int      `json:"vlan,omitempty"`
 }
 
 // HostChoice holds the open keys of a host.
@@ -73,6 +74,9 @@ func (s *Spec) Complete(c *Choices) (*Spec, Faults) {
 		setText(n, "subnet", c.Subnet)
 		setText(n, "gateway", c.Gateway)
 		setTexts(n, "dns", c.DNS)
+		if c.VLAN != 0 {
+			setText(n, "vlan", strconv.Itoa(c.VLAN))
+		}
 		return n
 	})
 	completeSection(root, "hosts", c.Hosts, func(n *yaml.Node, c HostChoice) *yaml.Node {

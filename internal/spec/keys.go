@@ -60,7 +60,7 @@ var Keys = []Key{
 	{"hosts.*.bridges", text("bridge", "vmbr0", bridgePattern).byName(), "the bridge for each network", Live, ""},
 	{"hosts.*.storage", text("storage", "local-zfs", storagePattern).byName(), "the Proxmox storage for each kind: `disks`, `images`, `snippets`, `iso`, and kinds of your own", Live, "for new disks; existing ones stay where they are"},
 	{"hosts.*.reserve", section, "what stays free for the host", "", ""},
-	{"hosts.*.reserve.memory", size("2GiB"), "memory", Live, "for new guests"},
+	{"hosts.*.reserve.memory", size("2GiB"), "memory; unless stated, [1.5 GiB and ZFS's cache](short.md#capacity)", Live, "for new guests"},
 	{"hosts.*.reserve.cpus", number(0, 4096), "number of CPUs", Live, "for new guests"},
 	{"hosts.*.limits", section, "limits of each guest", "", ""},
 	{"hosts.*.limits.cpus", number(1, 4096), "most CPUs of one guest", Live, "for new guests"},

@@ -15,6 +15,12 @@ const (
 	DefaultDisk   = 32 * GiB
 )
 
+// The smallest guest that homelab proposes: k3s needs that much.
+const (
+	SmallMemory = 2 * GiB
+	SmallDisk   = 8 * GiB
+)
+
 // DefaultNetwork is the network of a Spec that names none.
 const DefaultNetwork = "lan"
 

@@ -349,7 +349,7 @@ func (p *parser) host(e entry, path string) {
 	}
 	if n := m.value("reserve"); n != nil {
 		r := p.mapping(n, m.at("reserve"))
-		h.Reserve.Memory, _ = r.size("memory", parseMemorySize, 0)
+		h.Reserve.Memory, h.Reserve.StatesMemory = r.size("memory", parseMemorySize, 0)
 		h.Reserve.CPUs, _ = r.integer("cpus")
 		r.reportUnknownKeys()
 	}

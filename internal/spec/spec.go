@@ -94,7 +94,9 @@ type Host struct {
 // Reserve is the memory and CPUs that a host keeps for itself.
 type Reserve struct {
 	Memory int64 // bytes
-	CPUs   int
+	// StatesMemory is false if the host keeps the default, which depends on its hardware.
+	StatesMemory bool `json:"-"`
+	CPUs         int
 }
 
 // Limits restrict the guests and image transfers on a host.

@@ -28,7 +28,7 @@ func (d *Driver) preflight(ctx context.Context, req *driverv1.CreateRequest, rep
 		content, _ = d.importable(req.GetImagePath()) // imageFault reports a fault
 	}
 	node, faults, storages, err := d.storageCheck(ctx, func(of func(string) homelabv1.Provisioning) map[string]int64 {
-		return space.OfVM(req.GetHardware(), content, of)
+		return space.OfVM(req.GetHardware(), req.GetTemplate() != nil && req.GetLinked(), content, of)
 	}, report)
 	if err != nil {
 		return err

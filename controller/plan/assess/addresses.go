@@ -89,10 +89,13 @@ func mayServeAt(st *State, address string) bool {
 	})
 }
 
-// vipOwner names a host or guest that has k3s.endpoint.vip as its own address, or returns "".
+// vipOwner names a machine that has k3s.endpoint.vip as its own address, or returns "".
 func vipOwner(st *State) (owner string) {
 	if st.Spec.K3s == nil || !st.Spec.K3s.VIP.IsValid() {
 		return ""
+	}
+	if NewVIP(st.Spec, st.Want.Guests) {
+		owner = st.Stranger(st.Spec.K3s.VIP)
 	}
 	for _, h := range st.Fleet.Order {
 		if h.Want.Address == st.Spec.K3s.VIP {

@@ -2,6 +2,7 @@ package assess
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/block"
@@ -61,6 +62,8 @@ func BridgeWarnings(st *State, g *Guest) (warnings []string) {
 			text = "is down\nto bring it up, on " + g.Host.Name + ": ifup " + name
 		case !bridge.Isolated(b) && fact.IsNo(b.GetCarrier()):
 			text = "has no connected port"
+		case hostsVLAN(b, st.Spec.Networks[nic.Network]) != 0:
+			text = fmt.Sprintf("has this subnet in VLAN %d, but the guest gets no tag\nif it needs one, write networks.%s.vlan: %[1]d", hostsVLAN(b, st.Spec.Networks[nic.Network]), nic.Network)
 		case !bridge.Isolated(b) || i > 0:
 		case fact.IsNo(b.GetRouted()):
 			text = "has no port, and the host has no address on it\nits agent reaches the guest only if a router leads there"
@@ -72,6 +75,16 @@ func BridgeWarnings(st *State, g *Guest) (warnings []string) {
 		}
 	}
 	return slices.Compact(warnings)
+}
+
+// hostsVLAN returns the tag with which a host is in the subnet of an untagged network, or 0.
+func hostsVLAN(b *homelabv1.Bridge, n *spec.Network) int32 {
+	for _, own := range b.GetNetworks() {
+		if address, _ := netip.ParsePrefix(own.GetAddress()); n != nil && n.VLAN == 0 && address.Masked() == n.Subnet {
+			return own.GetVlan()
+		}
+	}
+	return 0
 }
 
 // spansHosts reports whether the cluster may have a member on another host than the guest's.

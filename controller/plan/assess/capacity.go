@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/homeiac/homelab/controller/plan/account"
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -15,47 +16,41 @@ import (
 type Capacity struct {
 	VMIDs *VMIDPool
 
-	st     *State
-	claims map[string]*claim // by host
-}
-
-// claim is what a plan reserves on one host, beyond what the host reports as used.
-type claim struct {
-	memory   int64
-	balloons int64 // the part of memory that ballooning can take back
-	storage  room
-	images   map[string]bool // images and templates that storage already includes
-}
-
-func (c *claim) clone() *claim {
-	return &claim{memory: c.memory, balloons: c.balloons, storage: maps.Clone(c.storage), images: maps.Clone(c.images)}
+	st      *State
+	account *account.Account
 }
 
 // Capacity returns a copy of the State's reservations, which the caller may add to.
 func (st *State) Capacity() *Capacity {
-	cp := &Capacity{VMIDs: st.capacity.VMIDs.clone(), st: st, claims: map[string]*claim{}}
-	for host, c := range st.capacity.claims {
-		cp.claims[host] = c.clone()
-	}
-	return cp
+	return &Capacity{VMIDs: st.capacity.VMIDs.clone(), st: st, account: st.capacity.account.Clone()}
 }
 
-// claimCapacity reserves memory and storage for the guests that must be created or started, and sets what
-// they lack. Guests with a fixed amount of memory come before those with a share.
+// claimCapacity reserves memory and storage for the guests that must be created or started, and sets what they lack.
 func claimCapacity(st *State, vmids *VMIDPool) *Capacity {
-	cp := &Capacity{VMIDs: vmids, st: st, claims: map[string]*claim{}}
-	for _, h := range st.Fleet.Order {
-		cp.claims[h.Name] = &claim{storage: room{}, images: map[string]bool{}}
-	}
+	cp := &Capacity{VMIDs: vmids, st: st, account: account.New()}
 	cp.reserveTemplates()
-	for _, share := range []bool{false, true} {
+	for turn := range lastTurn + 1 {
 		for _, g := range st.Guests {
-			if (g.Want.Memory.Percent > 0 && g.Record.MemoryBytes == 0) == share {
+			if turnOf(g) == turn {
 				cp.claimFor(g)
 			}
 		}
 	}
 	return cp
+}
+
+const lastTurn = 2
+
+// turnOf orders the claims, so that the names of guests that all fit do not matter. A standby takes no memory, and comes
+// first. A share is of what the others leave.
+func turnOf(g *Guest) int {
+	switch {
+	case g.Want.Memory.Percent > 0 && g.Record.MemoryBytes == 0:
+		return lastTurn
+	case TakesMemory(g.Want):
+		return 1
+	}
+	return 0
 }
 
 // claimFor reserves for one guest. A guest that is only waiting keeps its reservation; a refused one has none.
@@ -64,28 +59,26 @@ func (cp *Capacity) claimFor(g *Guest) {
 		return
 	}
 	var f block.Reasons
-	c := cp.claims[g.Host.Name]
-	starts := !g.Want.Standby()
 	var memory int64
 	switch g.Situation {
 	case Absent, HalfBuilt, InFlight, Unseen:
 		if len(cp.st.Fleet.Ours[g.Name]) > 0 && g.Situation != HalfBuilt {
-			c.memory += uncountedMemory(g)
+			cp.reserveMemory(g, g.VM.GetMemoryBytes())
 			return
 		}
-		g.Memory = cp.checkNewVM(g, c, &f)
+		g.Memory = cp.checkNewVM(g, nil, &f)
 		memory = g.Memory
 	case Stopped, Unfinished:
-		if !starts || g.VM.GetPower() != homelabv1.Power_POWER_STOPPED {
+		if g.Want.Standby() || g.VM.GetPower() != homelabv1.Power_POWER_STOPPED {
 			return
 		}
 		CheckBridges(cp.st, g, &f)
 		if !g.VM.GetOnboot() { // the host already counts a VM that starts at boot
 			memory = g.VM.GetMemoryBytes()
-			checkMemoryFits(cp.st, g, c, memory, &f)
+			cp.checkMemoryFits(g, memory, &f)
 		}
 	case Unreadable:
-		c.memory += uncountedMemory(g)
+		cp.reserveMemory(g, g.VM.GetMemoryBytes())
 		return
 	default:
 		return
@@ -95,38 +88,40 @@ func (cp *Capacity) claimFor(g *Guest) {
 		return
 	}
 	if g.Situation != Stopped && g.Situation != Unfinished {
-		c.storage.withNewVM(cp, g, c)
-		claimImages(cp.st, g, c)
+		cp.reserveNewVM(g)
+	} else {
+		g.reservedToStart = true
 	}
-	if starts || g.Want.OnBoot {
-		c.memory += memory
-		c.balloons += ownBalloon(g, memory)
-	}
+	cp.reserveMemory(g, memory)
 }
 
-// checkNewVM adds what the host lacks to create the guest, and returns the guest's memory in bytes.
-func (cp *Capacity) checkNewVM(g *Guest, c *claim, f *block.Reasons) int64 {
+// checkNewVM adds what the host lacks to create the guest, and returns the guest's memory in bytes. freed is the room
+// that its old VM gives up.
+func (cp *Capacity) checkNewVM(g *Guest, freed account.Room, f *block.Reasons) int64 {
 	CheckBridges(cp.st, g, f)
 	CheckDevices(cp.st, g, f)
 	checkCloudInit(g, f)
 	f.Add(MayMount(g))
-	cp.checkStorages(g, c, room{}.withNewVM(cp, g, c), f)
-	return cp.checkMemory(g, c, f)
+	CheckProcessor(cp.st, g, f)
+	cp.checkStorages(g, cp.roomForNewVM(g), freed, f)
+	return cp.checkMemory(g, f)
 }
 
 // CheckRecreation adds what the host lacks to create the guest again, and returns the guest's memory in
 // bytes. The new VM may use what the old one frees.
 func (cp *Capacity) CheckRecreation(g *Guest, f *block.Reasons) int64 {
-	return cp.checkNewVM(g, cp.claimWithout(g), f)
+	old := g.Disks().System()
+	return cp.checkNewVM(g, account.Room{old.GetStorage(): space.Freed(g.Host.Storages[old.GetStorage()], g.VM, old)}, f)
 }
 
-// ReserveRecreation reserves what a guest needs that is created again on another host. g is the guest there.
+// ReserveRecreation reserves what a guest needs that is created again, on its host or its Target.
 func (cp *Capacity) ReserveRecreation(g *Guest, memory int64) {
-	c := cp.claims[g.Host.Name]
-	c.storage.withNewVM(cp, g, c)
-	claimImages(cp.st, g, c)
-	if !g.Want.Standby() || g.Want.OnBoot {
-		c.memory += memory
+	switch next := cp.st.AtTarget(g); {
+	case g.Target != nil:
+		cp.reserveNewVM(next)
+		cp.reserveMemory(next, memory)
+	case g.VM != nil:
+		cp.ReserveMoreMemory(g)
 	}
 }
 
@@ -141,7 +136,8 @@ func (cp *Capacity) CheckMigration(r *Route, f *block.Reasons) {
 	}
 	checkCPUs(cp.st, next, f)
 	checkHookScript(cp.st, next, f)
-	cp.checkMemory(next, cp.claims[next.Host.Name], f)
+	CheckProcessor(cp.st, next, f)
+	cp.checkMemory(next, f)
 	if !fact.IsYes(g.Host.Obs.GetStoragesKnown()) || !fact.IsYes(next.Host.Obs.GetStoragesKnown()) {
 		f.Unknown("the storages of %s or %s are unknown", g.Host.Name, next.Host.Name)
 		return
@@ -150,30 +146,15 @@ func (cp *Capacity) CheckMigration(r *Route, f *block.Reasons) {
 	for _, name := range slices.Sorted(maps.Keys(there)) {
 		checkStorage(cp.st, next.Host, name, kindOf(next.Host, name), f)
 	}
-	cp.checkRoom(g, cp.claims[g.Host.Name], here, f)
-	cp.checkRoom(next, cp.claims[next.Host.Name], there, f)
+	cp.checkRoom(g, here, nil, f)
+	cp.checkRoom(next, there, nil, f)
 }
 
 // ReserveMigration reserves what a guest needs on its Target.
 func (cp *Capacity) ReserveMigration(r *Route) {
-	c := cp.claims[r.g.Target.Name]
-	if r.g.NotStopped() || r.g.VM.GetOnboot() {
-		c.memory += max(r.g.VM.GetMemoryBytes(), r.g.Want.Memory.Bytes)
+	if space.Counted(r.g.VM) {
+		cp.account.TakeMemory(r.g.Target, account.Memory{Needs: max(r.g.VM.GetMemoryBytes(), r.g.Want.Memory.Bytes)})
 	}
 	_, there := r.room()
-	for name, bytes := range there {
-		c.storage[name] += bytes
-	}
-}
-
-// claimWithout returns the claim of the guest's host, less what the guest's VM would free.
-func (cp *Capacity) claimWithout(g *Guest) *claim {
-	r := cp.claims[g.Host.Name].clone()
-	if g.VM.GetPower() == homelabv1.Power_POWER_RUNNING || g.VM.GetPower() == homelabv1.Power_POWER_PAUSED || g.VM.GetOnboot() {
-		r.memory -= g.VM.GetMemoryBytes()
-	}
-	if d := g.Disks().System(); d != nil {
-		r.storage[d.GetStorage()] -= space.Freed(g.Host.Storages[d.GetStorage()], g.VM, d)
-	}
-	return r
+	cp.account.Take(r.g.Target, there)
 }

@@ -201,6 +201,3 @@ func SlotsOf(disks []*homelabv1.Disk) []string {
 	slices.Sort(slots)
 	return slots
 }
-
-// GiB rounds bytes up to whole GiB, as Proxmox does for disks.
-func GiB(bytes int64) int64 { return (bytes + 1<<30 - 1) >> 30 }

@@ -110,7 +110,7 @@ func (dr Drift) Unmanaged() []string {
 		differs("memory", human.Size(vm.GetMemoryBytes()), human.Size(memory))
 	}
 	for _, disk := range vm.GetDisks() {
-		if wanted := dr.g.Disks().WantedSize(disk.GetSlot()); wanted != 0 && disk.GetSizeBytes() != 0 && GiB(wanted) != GiB(disk.GetSizeBytes()) {
+		if wanted := dr.g.Disks().WantedSize(disk.GetSlot()); wanted != 0 && disk.GetSizeBytes() != 0 && !change.HasSize(disk.GetSizeBytes(), wanted) {
 			differs("disk "+disk.GetSlot(), human.Size(disk.GetSizeBytes()), human.Size(wanted))
 		}
 	}

@@ -39,12 +39,13 @@ type Guest struct {
 	Uses      UsedAddresses
 
 	// VMID, UUID and Generation identify the VM, or the VM to create.
-	VMID       int32
-	UUID       string
-	Generation int32
-	NoVMID     string       // why a new VM gets no VMID
-	Memory     int64        // the memory of a new VM, in bytes
-	Lacks      block.Reason // what the host lacks to create or start the VM
+	VMID            int32
+	UUID            string
+	Generation      int32
+	NoVMID          string       // why a new VM gets no VMID
+	Memory          int64        // the memory of a new VM, in bytes
+	Lacks           block.Reason // what the host lacks to create or start the VM
+	reservedToStart bool         // the State has reserved the memory of its stopped VM
 
 	Holder       records.Holder    // the VM that holds its data disks; zero if there is none
 	Holders      []inventory.Place // its holder VMs on its host

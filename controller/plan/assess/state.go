@@ -25,6 +25,7 @@ package assess
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -55,16 +56,17 @@ type State struct {
 	// UnhealthyMembers are the members on enabled hosts that have joined and are not healthy now.
 	UnhealthyMembers []*Guest
 	Kept             []KeptDisk // sorted by guest, oldest first
-	VIPTaken         string     // the host or guest that has k3s.endpoint.vip as its own address, if any
+	VIPTaken         string     // the machine that has k3s.endpoint.vip as its own address, if any
 
 	capacity       *Capacity
 	noRecord       records.Guest // shared by the guests without one
 	byName, byNode map[string]*Guest
-	droppedAt      map[string]string // running guests that left the Spec, by address
-	left           []string          // the names of the records that the Spec lacks, sorted
-	formerNames    map[string]bool   // the names in "was" of guests that have no VM under their new name
-	k3sSettings    k3s.KnownSettings // cache of parsed config.yaml files
-	manifests      k3s.Manifests     // cache of the Spec's parsed manifests
+	droppedAt      map[string]string                  // running guests that left the Spec, by address
+	left           []string                           // the names of the records that the Spec lacks, sorted
+	formerNames    map[string]bool                    // the names in "was" of guests that have no VM under their new name
+	machines       map[netip.Addr][]inventory.Machine // cache for Stranger
+	k3sSettings    k3s.KnownSettings                  // cache of parsed config.yaml files
+	manifests      k3s.Manifests                      // cache of the Spec's parsed manifests
 }
 
 // Of assesses a fleet. Each part below reads only the parts above it.

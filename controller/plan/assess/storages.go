@@ -6,11 +6,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/controller/plan/account"
 	"github.com/homeiac/homelab/controller/plan/block"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/pveparse"
 	"github.com/homeiac/homelab/internal/space"
 )
 
@@ -25,8 +27,8 @@ const (
 // contentImages is Proxmox's content type for VM disks.
 const contentImages = "images"
 
-// checkStorages adds what is wrong with the storages that the guest uses. need holds bytes by storage.
-func (cp *Capacity) checkStorages(g *Guest, c *claim, need map[string]int64, f *block.Reasons) {
+// checkStorages adds what is wrong with the storages that the guest uses. need and freed are as for checkRoom.
+func (cp *Capacity) checkStorages(g *Guest, need, freed account.Room, f *block.Reasons) {
 	h := g.Host
 	if !fact.IsYes(h.Obs.GetStoragesKnown()) {
 		f.Unknown("the storages of %s are unknown%s", h.Name, block.Because(h.Obs.GetStoragesKnown()))
@@ -51,7 +53,7 @@ func (cp *Capacity) checkStorages(g *Guest, c *claim, need map[string]int64, f *
 	}
 	cp.checkClone(g, f)
 	checkImageFits(cp.st, g, f)
-	cp.checkRoom(g, c, need, f)
+	cp.checkRoom(g, need, freed, f)
 }
 
 // checkStorage adds what is wrong with the storage that a host has for a kind.
@@ -84,8 +86,8 @@ func kindOf(h *inventory.Host, storage string) string {
 	return KindDisks
 }
 
-// checkRoom adds the storages of the guest's host that lack the bytes in need.
-func (cp *Capacity) checkRoom(g *Guest, c *claim, need map[string]int64, f *block.Reasons) {
+// checkRoom adds the storages of the guest's host that lack the bytes in need, although they get those in freed.
+func (cp *Capacity) checkRoom(g *Guest, need, freed account.Room, f *block.Reasons) {
 	h := g.Host
 	for _, name := range slices.Sorted(maps.Keys(need)) {
 		s := h.Storages[name]
@@ -94,13 +96,13 @@ func (cp *Capacity) checkRoom(g *Guest, c *claim, need map[string]int64, f *bloc
 		}
 		if !fact.IsYes(s.GetSpaceKnown()) {
 			f.Unknown("the free space of storage %s of %s is unknown%s", name, h.Name, block.Because(s.GetSpaceKnown()))
-		} else if there := s.GetFreeBytes() - c.storage[name]; need[name] > there {
+		} else if there := cp.account.Left(h, name) + freed[name]; need[name] > there {
 			way := cp.st.CorrectAdvice("guests." + g.Name + "." + largestKey(g, name))
 			if s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN { // a smaller disk needs no less
 				way = "nothing was changed; make room there, then hlctl plan"
 			}
 			f.Refuse("storage %s of %s: %s needed, %s free%s\n  %s", name, h.Name, human.Size(need[name]), human.Less(there, need[name]),
-				usedFor("guests of this plan", c.storage[name]), way)
+				account.UsedFor("guests of this plan", cp.account.Taken(h, name)), way)
 		}
 	}
 }
@@ -111,7 +113,7 @@ func largestKey(g *Guest, storage string) string {
 	if name, _ := g.Host.Want.Storage(KindDisks); name == storage {
 		system = max(g.Want.Disk-g.Disks().System().GetSizeBytes(), 0)
 	}
-	if (room{}).withData(g)[storage] > system {
+	if roomForData(g)[storage] > system {
 		return "dataDisks"
 	}
 	return "disk"
@@ -128,12 +130,17 @@ func CheckContent(st *State, h *inventory.Host, s *homelabv1.Storage, kind strin
 		return
 	case KindSnippets, KindISO:
 		content = kind
-		if kind == KindISO && s.GetPath() == "" {
-			f.Refuse("storage %s (iso) of %s is not a directory (%s)\n  %s", s.GetName(), h.Name, s.GetType(), st.CorrectAdvice(StorageKey(h, kind)))
+		if s.GetPath() == "" && (kind == KindISO || !slices.Contains(s.GetContent(), kind)) {
+			f.Refuse("storage %s (%s) of %s is not a directory (%s)\n  %s", s.GetName(), kind, h.Name, s.GetType(), st.CorrectAdvice(StorageKey(h, kind)))
 			return
 		}
 	}
-	if !slices.Contains(s.GetContent(), content) {
+	if !pveparse.CreatesDisks(s.GetType()) {
+		f.Refuse("storage %s (%s) of %s is an iSCSI target, on which Proxmox creates no disks\n  %s", s.GetName(), kind, h.Name, st.CorrectAdvice(StorageKey(h, kind)))
+		return
+	}
+	planAddsIt := kind == KindSnippets && h.Obs.GetAllowsContent() && !st.Want.HealOnly // only a person changes a host's settings
+	if !slices.Contains(s.GetContent(), content) && !planAddsIt {
 		key := StorageKey(h, kind)
 		f.Refuse("storage %s (%s) of %s does not allow content %q\n  allow it on the host (pvesm set %s --content %s), or correct %s in %s, then hlctl plan", s.GetName(), kind, h.Name, content,
 			s.GetName(), strings.Join(append(slices.Clone(s.GetContent()), content), ","), key, st.At(key))

@@ -113,38 +113,40 @@ func TemplateKey(g *Guest, c *ImageChoice) string {
 // Otherwise it returns "".
 func WithoutTemplates(g *Guest) string {
 	disks, _ := g.Host.Want.Storage(KindDisks)
-	kind := g.Host.Storages[disks].GetType()
-	if slices.Contains(linkingStorages, kind) || kind == "zfs" {
-		return ""
+	if s := g.Host.Storages[disks]; !HoldsTemplates(s) {
+		return s.GetType()
 	}
-	return kind
+	return ""
 }
 
-func canLink(g *Guest) bool {
-	disks, _ := g.Host.Want.Storage(KindDisks)
-	return slices.Contains(linkingStorages, g.Host.Storages[disks].GetType())
+// HoldsTemplates reports whether a storage can hold templates. One that is not known may.
+func HoldsTemplates(s *homelabv1.Storage) bool {
+	return s == nil || slices.Contains(linkingStorages, s.GetType()) || s.GetType() == "zfs"
+}
+
+// CloneKindOn returns how a system disk is created on a storage. shares is true if another guest of the host has the same image.
+func CloneKindOn(s *homelabv1.Storage, g *spec.Guest, shares bool) homelabv1.CloneKind {
+	auto := g.Clone != spec.CloneFull && g.Clone != spec.CloneOff
+	switch {
+	case g.Clone == spec.CloneLinked, auto && shares && slices.Contains(linkingStorages, s.GetType()):
+		return homelabv1.CloneKind_CLONE_KIND_LINKED
+	case g.Clone == spec.CloneFull && HoldsTemplates(s):
+		return homelabv1.CloneKind_CLONE_KIND_FULL
+	}
+	return homelabv1.CloneKind_CLONE_KIND_IMPORT
 }
 
 // CloneKind returns how the guest's system disk is created.
 func (cp *Capacity) CloneKind(g *Guest) homelabv1.CloneKind {
-	switch g.Want.Clone {
-	case spec.CloneLinked:
-		return homelabv1.CloneKind_CLONE_KIND_LINKED
-	case spec.CloneFull:
-		if WithoutTemplates(g) != "" {
-			return homelabv1.CloneKind_CLONE_KIND_IMPORT
-		}
-		return homelabv1.CloneKind_CLONE_KIND_FULL
-	case spec.CloneOff:
-		return homelabv1.CloneKind_CLONE_KIND_IMPORT
-	}
-	if cp.st.Images.sharing(g) < 2 || !canLink(g) {
-		return homelabv1.CloneKind_CLONE_KIND_IMPORT
+	disks, _ := g.Host.Want.Storage(KindDisks)
+	kind := CloneKindOn(g.Host.Storages[disks], g.Want, cp.st.Images.sharing(g) > 1)
+	if kind != homelabv1.CloneKind_CLONE_KIND_LINKED || g.Want.Clone == spec.CloneLinked {
+		return kind
 	}
 	if c := cp.st.Images.For(g, false); c == nil || cp.VMIDs.Template(g, c) == 0 {
 		return homelabv1.CloneKind_CLONE_KIND_IMPORT
 	}
-	return homelabv1.CloneKind_CLONE_KIND_LINKED
+	return kind
 }
 
 // reserveTemplates reserves a VMID for every template that may be needed, also on hosts that do not answer.

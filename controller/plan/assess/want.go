@@ -1,6 +1,8 @@
 package assess
 
 import (
+	"net/netip"
+
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -41,6 +43,8 @@ type Want struct {
 	IgnoreBudgets map[string]bool
 	// Delete are guests that left the Spec and that this apply deletes, each with the reason for people.
 	Delete map[string]string
+	// Answering has the MACs of the machines that answer at addresses which the Spec uses for the first time.
+	Answering map[netip.Addr]string
 	// Prune makes this apply delete all guests that left the Spec.
 	Prune bool
 	// Operation is nil for an apply.

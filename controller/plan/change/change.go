@@ -127,15 +127,22 @@ func (l *list) dataDisks(target, have []*homelabv1.Disk) {
 	}
 }
 
-// disk compares size and options. Proxmox makes disks of whole GiB, and an image can be a
-// little larger than what was asked for.
+// HasSize reports whether a disk has the wanted size. It may be larger up to the next whole GiB, because Proxmox creates
+// data disks in that unit. A Spec cannot state a part of a MiB, so hlctl import rounds such a size up to that GiB.
+func HasSize(has, wanted int64) bool {
+	canBeStated := has%(1<<20) == 0
+	return gib(has) == gib(wanted) && (wanted <= has || !canBeStated)
+}
+
+// disk compares size and options.
 func (l *list) disk(key string, want, have *homelabv1.Disk) {
 	if have.GetSizeBytes() != 0 && have.GetSizeBytes() != want.GetSizeBytes() {
 		from, to := DiskSizes(have.GetSizeBytes(), want.GetSizeBytes())
-		switch w, h := gib(want.GetSizeBytes()), gib(have.GetSizeBytes()); {
+		switch w, h := want.GetSizeBytes(), have.GetSizeBytes(); {
+		case HasSize(h, w):
 		case w > h:
 			l.differ(want.GetSlot(), key+".size", from, to)
-		case w < h:
+		default:
 			l.add(want.GetSlot(), from, to, homelabv1.ChangeCost_CHANGE_COST_REFUSED)
 		}
 	}

@@ -41,7 +41,9 @@ func TestDiff(t *testing.T) {
 			[]string{"cpus 2 -> 4 RESTART", "memory 4 GiB -> 8 GiB RESTART"}},
 		{"disks", func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes, h.DataDisks[0].SizeBytes = 9*gib, 10*gib }, nil,
 			[]string{"scsi0 8 GiB -> 9 GiB LIVE", "scsi1 20 GiB -> 10 GiB REFUSED"}},
-		{"an image that is a little larger", nil, func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*gib - 5 }, nil},
+		{"a disk that Proxmox rounded up", func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*gib - 5<<20 }, nil, nil},
+		{"a disk that is a little too small", nil, func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*gib - 1<<20 }, []string{"scsi0 8191 MiB -> 8192 MiB LIVE"}},
+		{"a size that import rounded up", nil, func(h *homelabv1.Hardware) { h.SystemDisk.SizeBytes = 8*gib - 5 }, nil},
 		{"a disk more", func(h *homelabv1.Hardware) {
 			h.DataDisks = append(h.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "bulk", SizeBytes: gib})
 		}, nil, []string{"scsi2  -> 1 GiB on bulk LIVE"}},

@@ -57,11 +57,8 @@ func describeVM(g *assess.Guest, memory int64) string {
 	return text
 }
 
-// noteNewDisks warns of thin storages that the guest could overfill, and notes a clone that becomes an import.
+// noteNewDisks notes a clone that becomes an import.
 func noteNewDisks(p *planner, g *assess.Guest) {
-	for _, text := range assess.ThinWarnings(g) {
-		p.note(g, block.Warning(text))
-	}
 	if kind := assess.WithoutTemplates(g); g.Want.Clone == spec.CloneFull && kind != "" {
 		storage, _ := g.Host.Want.Storage(assess.KindDisks)
 		p.note(g, block.Info(fmt.Sprintf("its disk is imported from the image and not cloned: storage %s (%s) has no templates", storage, kind)))
@@ -104,6 +101,10 @@ func mayCreate(p *planner, g *assess.Guest) block.Reason {
 	}
 	if why := addressOfDropped(p, g); why != "" {
 		f.Refuse("%s", why)
+	}
+	checkNewAddresses(p, g, &f)
+	if g.Want.IsMember() && !p.ClusterExists {
+		f.Add(refuseClusterAddresses(p))
 	}
 	if g.NoVMID != "" {
 		f.Refuse("%s", g.NoVMID)

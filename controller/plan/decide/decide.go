@@ -73,6 +73,8 @@ func All(st *assess.State) Result {
 		mountAtBoot(p, g)
 	}
 	warnOfDeletes(p)
+	warnOfMemory(p)
+	warnOfThinStorages(p)
 	noteFullEtcd(p)
 	p.result.ByName = slices.Compact(slices.Sorted(slices.Values(p.result.ByName)))
 	return p.result
@@ -84,8 +86,9 @@ type planner struct {
 	*ledger
 	capacity  *assess.Capacity
 	runningAt func() map[string][]string // State.RunningAt, which few plans need
+	overlap   func() string              // State.ClusterOverlap
 }
 
 func newPlanner(st *assess.State) *planner {
-	return &planner{State: st, ledger: newLedger(st), capacity: st.Capacity(), runningAt: sync.OnceValue(st.RunningAt)}
+	return &planner{State: st, ledger: newLedger(st), capacity: st.Capacity(), runningAt: sync.OnceValue(st.RunningAt), overlap: sync.OnceValue(st.ClusterOverlap)}
 }

@@ -82,7 +82,8 @@ const (
 	Soak
 	Verify
 
-	// These are about images and old disks.
+	// These are about storages, images and old disks.
+	AllowSnippets // let a storage hold snippets
 	Fetch
 	Template
 	Prune

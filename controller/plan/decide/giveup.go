@@ -67,6 +67,7 @@ func mayStartOver(p *planner) block.Reason {
 	if warnOfVIP(p); p.VIPTaken != "" {
 		f.Refuse("k3s.endpoint.vip is the address of %s: choose a free one (%s)", p.VIPTaken, p.At("k3s.endpoint.vip"))
 	}
+	f.Add(refuseOverlap(p))
 	can := false
 	for _, g := range p.guests {
 		if !g.Want.IsMember() || g.Host == nil || !g.Host.Want.Enabled || g.Host.Obs == nil {

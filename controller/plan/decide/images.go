@@ -19,6 +19,7 @@ func provideImages(p *planner, g *assess.Guest, reason string) (c *Creation, nee
 	}
 	disk := p.Images.For(g, false)
 	needs, c.Clone = fetch(p, g.Host, p.Images.For(g, true)), p.capacity.CloneKind(g)
+	needs = append(needs, allowSnippets(p, g.Host)...)
 	if disk == nil {
 		return c, needs
 	}

@@ -16,10 +16,7 @@ import (
 // initCluster creates the cluster on the first server that can do it. It returns that server, or why there is none.
 func initCluster(p *planner, members []*assess.Guest) (*assess.Guest, block.Reason) {
 	unchecked, v := mayInit(p, nil)
-	if p.VIPTaken != "" {
-		v = block.Refused("k3s.endpoint.vip is the address of " + p.VIPTaken)
-	}
-	if v.Blocks() {
+	if v = cmp.Or(refuseClusterAddresses(p), v); v.Blocks() {
 		return nil, v.After("no new cluster is started: ")
 	}
 	begun, from := p.Want.Cluster.GetFirstGuest(), p.Want.Cluster.GetRestoration().GetSnapshot()

@@ -60,7 +60,7 @@ func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *O
 // growth returns the change that gives a data disk its size in the Spec, or none.
 func growth(g *assess.Guest, d *homelabv1.Disk) []*homelabv1.Change {
 	has, wanted := d.GetSizeBytes(), g.Disks().WantedSize(d.GetSlot())
-	if has == 0 || assess.GiB(wanted) <= assess.GiB(has) {
+	if has == 0 || wanted <= has || change.HasSize(has, wanted) {
 		return nil
 	}
 	from, to := change.DiskSizes(has, wanted)

@@ -129,7 +129,7 @@ func bestRoute(p *planner, g *assess.Guest) (best *assess.Route, moved *assess.G
 		}
 		route := p.RouteOf(moving, false)
 		live := route.Stops == ""
-		if best == nil || live && best.Stops != "" || live == (best.Stops == "") && p.capacity.FreeMemory(h) > p.capacity.FreeMemory(moved.Target) {
+		if best == nil || live && best.Stops != "" || live == (best.Stops == "") && p.capacity.UnpromisedMemory(h) > p.capacity.UnpromisedMemory(moved.Target) {
 			best, moved = route, moving
 		}
 	}

@@ -64,9 +64,7 @@ func recreate(p *planner, g *assess.Guest, l cluster.Leaving, soaking *assess.Gu
 	}
 	memory := p.capacity.CheckRecreation(p.AtTarget(g), new(block.Reasons))
 	c, needs := provideImages(p, p.AtTarget(g), "again, with the same "+same+": "+describeVM(next, memory))
-	if g.Target != nil {
-		p.capacity.ReserveRecreation(p.AtTarget(g), memory)
-	}
+	p.capacity.ReserveRecreation(g, memory)
 	c.Slots = next.Disks().Returning()
 	noteNewDisks(p, next)
 

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -187,6 +188,9 @@ func hostLacks(p *planner, g *assess.Guest, c *homelabv1.Change) block.Reason {
 		return block.Reason{}
 	}
 	var all block.Reasons
+	if c.GetSetting() == "options.cpu" && g.Record.Image == g.Want.Image {
+		assess.CheckProcessor(p.State, g, &all)
+	}
 	switch change.Key(c.GetSetting()) {
 	case "networks":
 		if !change.IsAddress(c.GetSetting()) || c.GetFrom() == "" { // the address of a new interface needs the interface
@@ -242,7 +246,7 @@ func mayApplyChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks bloc
 	return all.Reason()
 }
 
-// addressTaken returns why a guest cannot get an address yet: another running guest has it.
+// addressTaken returns why a guest cannot get an address yet: another running guest or a stranger has it.
 func addressTaken(p *planner, g *assess.Guest, address string) block.Reason {
 	address, _, _ = strings.Cut(address, "/")
 	for _, other := range p.runningAt()[address] {
@@ -253,7 +257,8 @@ func addressTaken(p *planner, g *assess.Guest, address string) block.Reason {
 	if name := p.DroppedAt(address); name != "" {
 		return block.Refused(fmt.Sprintf("%s has that address, and is no longer in the Spec\nto delete it: hlctl guests delete %[1]s", name))
 	}
-	return block.Reason{}
+	a, _ := netip.ParseAddr(address) // nobody has the zero address, which dhcp gives
+	return refuseStrangersAddress(p, g, a)
 }
 
 // detachedDisk returns an unused disk of the VM on the storage of a new data disk, or nil. People who write a disk

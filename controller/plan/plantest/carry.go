@@ -62,6 +62,8 @@ func (w *World) Carry(s *homelabv1.Step, how Outcome) error {
 	}
 	var err error
 	switch s.GetAction() {
+	case homelabv1.Action_ACTION_ALLOW:
+		w.allowSnippets(h, s, how)
 	case homelabv1.Action_ACTION_FETCH:
 		w.fetch(h, s, how)
 	case homelabv1.Action_ACTION_TEMPLATE:
@@ -87,6 +89,17 @@ func (w *World) Carry(s *homelabv1.Step, how Outcome) error {
 
 func (w *World) violate(format string, args ...any) {
 	w.Violations = append(w.Violations, fmt.Sprintf(format, args...))
+}
+
+func (w *World) allowSnippets(h *Host, s *homelabv1.Step, how Outcome) {
+	for _, other := range w.Hosts {
+		sameCluster := h.PVE != "" && other.PVE == h.PVE
+		for _, storage := range other.Storages {
+			if how != Fails && storage.GetName() == s.GetStorage() && (other == h || sameCluster) {
+				storage.Content = append(slices.Clone(storage.GetContent()), "snippets")
+			}
+		}
+	}
 }
 
 func (w *World) rollback(h *Host, s *homelabv1.Step, how Outcome) {

@@ -61,7 +61,7 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 		RootUsedPercent: h.RootPercent, Bridges: h.Bridges, BridgesKnown: Yes(), Storages: h.Storages, StoragesKnown: Yes(),
 		VmsKnown: Yes(), ClusterVmidsKnown: Yes(), LeftoverVmids: slices.Clone(h.Leftovers), Intents: h.Intents,
 		Images: h.Images, Driver: Yes(), Paused: h.Paused, Steps: h.Steps, FollowsQmStart: true, MountsDisks: true, TakesCloudInit: true, TakesSshSettings: true, KeepsDisks: true, MovesUnusedDisks: true,
-		Processor: &homelabv1.Processor{Model: h.Processor, Features: h.Processor},
+		Processor: &homelabv1.Processor{Model: h.Processor, Features: h.Processor}, AllowsContent: true,
 	}
 	if h.Lost {
 		o.Quorate = No("1 of 2 votes")
@@ -83,6 +83,10 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 			o.GuestsMemoryBytes += vm.Memory
 		}
 	}
+	o.MemoryUse = &homelabv1.MemoryUse{
+		AvailableBytes: max(h.MemoryBytes-o.GetGuestsMemoryBytes()-h.ContainerUse-h.Programs, 1), IdleBytes: h.ContainerLimits - h.ContainerUse, ZfsMaxBytes: h.ZFSCache,
+	}
+	o.GuestsMemoryBytes += h.ContainerLimits
 	if h.PVE == "" {
 		o.ClusterVmids = lines(h)
 		return o

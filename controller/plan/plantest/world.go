@@ -65,13 +65,16 @@ type Host struct {
 	Processor       string
 	VMs             map[int32]*VM
 	Containers      []int32
-	Leftovers       []int32
-	Intents         []*homelabv1.Intent
-	Images          []*homelabv1.ImageCopy
-	Bridges         []*homelabv1.Bridge
-	Storages        []*homelabv1.Storage
-	Steps           []*homelabv1.StepInFlight
-	LastSeen        *homelabv1.Observation
+	// ContainerLimits is the memory that its containers may take, and ContainerUse what they take. ZFSCache is the limit
+	// of that cache, and Programs what else runs on it. All are in bytes.
+	ContainerLimits, ContainerUse, ZFSCache, Programs int64
+	Leftovers                                         []int32
+	Intents                                           []*homelabv1.Intent
+	Images                                            []*homelabv1.ImageCopy
+	Bridges                                           []*homelabv1.Bridge
+	Storages                                          []*homelabv1.Storage
+	Steps                                             []*homelabv1.StepInFlight
+	LastSeen                                          *homelabv1.Observation
 }
 
 // VM is a VM, ours or not.

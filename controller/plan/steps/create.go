@@ -3,6 +3,7 @@ package steps
 import (
 	"fmt"
 
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -16,6 +17,11 @@ func create(c *chain) {
 	returnDisks(c)
 	start(c, "the new VM")
 	comeBack(c)
+}
+
+func allowSnippets(c *chain) {
+	storage, _ := c.Host.Want.Storage(assess.KindSnippets)
+	c.add(&homelabv1.Step{Id: "allow/" + c.Host.Name + "/" + storage, Action: homelabv1.Action_ACTION_ALLOW, Host: c.Host.Name, Reason: c.Reason, Storage: storage})
 }
 
 func recreate(c *chain) {

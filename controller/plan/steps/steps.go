@@ -27,7 +27,8 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Restart:  restart,
 	decide.Migrate:  migrate,
 
-	decide.PlaceSnippet: placeSnippet,
+	decide.PlaceSnippet:  placeSnippet,
+	decide.AllowSnippets: allowSnippets,
 
 	decide.Start:      wake(homelabv1.Action_ACTION_START),
 	decide.Resume:     wake(homelabv1.Action_ACTION_RESUME),

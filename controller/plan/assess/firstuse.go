@@ -1,0 +1,95 @@
+package assess
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/change"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// An address is checked before its first use, and not later: a stranger that takes it must not stop the repair of a guest.
+
+// NewAddress reports whether an interface has a fixed address that its guest has not had so far.
+func NewAddress(g *spec.Guest, nic int, rec *records.Guest) bool {
+	a := g.NICs[nic].Address
+	if !a.IsValid() || rec.UUID == "" || rec.Deleted {
+		return a.IsValid()
+	}
+	had, _, _ := strings.Cut(rec.Inside[change.AddressOf(nic)], "/")
+	return had != a.Addr().String() && !slices.Contains(rec.Addresses, a.Addr().String())
+}
+
+// NewVIP reports whether the Spec has a k3s.endpoint.vip that no server has got yet. The other servers of a cluster in
+// k3s.existing may have it.
+func NewVIP(sp *spec.Spec, guests map[string]records.Guest) bool {
+	if sp.K3s == nil || !sp.K3s.VIP.IsValid() || sp.K3s.Existing != nil {
+		return false
+	}
+	const setting = "endpoint"
+	sum := k3s.Sums(k3s.Extras{VIP: sp.K3s.VIP, Interface: sp.K3s.Interface}.Files(k3s.Server))[setting]
+	for name, rec := range guests {
+		if sp.Guests[name] != nil && !rec.Deleted && rec.K3sFiles[setting] == sum {
+			return false
+		}
+	}
+	return true
+}
+
+// Stranger names the machine that has an address, unless that is a guest of this Spec. Otherwise it returns "".
+func (st *State) Stranger(a netip.Addr) string {
+	if st.machines == nil {
+		st.machines = map[netip.Addr][]inventory.Machine{}
+		hosts := make(map[string]inventory.Observed, len(st.Fleet.Order))
+		for _, h := range st.Fleet.Order {
+			if !h.Removed {
+				hosts[h.Name] = h.Seen
+			}
+		}
+		inventory.EachAddress(hosts, func(a netip.Addr, m inventory.Machine) { st.machines[a] = append(st.machines[a], m) })
+	}
+	for _, m := range st.machines[a] {
+		if !st.ofThisSpec(&homelabv1.VirtualMachine{Vmid: m.Guest.GetVmid(), Uuid: m.Guest.GetUuid(), Mark: m.Guest.GetMark()}) {
+			return m.String()
+		}
+	}
+	mac, answers := st.Want.Answering[a]
+	isOurs := func(vm *homelabv1.VirtualMachine) bool {
+		return slices.ContainsFunc(vm.GetMacs(), func(own string) bool { return strings.EqualFold(own, mac) }) && st.ofThisSpec(vm)
+	}
+	if !answers || slices.ContainsFunc(st.Fleet.Order, func(h *inventory.Host) bool { return slices.ContainsFunc(h.Seen.Observation.GetVms(), isOurs) }) {
+		return ""
+	}
+	return "the machine with MAC " + mac
+}
+
+// ofThisSpec reports whether a VM is or was a guest of this Spec. Other rules keep the addresses of those apart.
+func (st *State) ofThisSpec(vm *homelabv1.VirtualMachine) bool {
+	claimed, err := mark.Parse(vm.GetMark())
+	if err != nil || st.Want.VerifyMark == nil || st.Want.OfOthers[claimed.Guest] {
+		return false
+	}
+	owner := st.Want.VerifyMark(vm, claimed.Guest)
+	return owner.Ours || owner.Replaced
+}
+
+// ClusterOverlap is Spec.ClusterOverlap with the networks from which the hosts reach their guests.
+func (st *State) ClusterOverlap() string {
+	var ofHosts []netip.Prefix
+	for _, h := range st.Fleet.Order {
+		for _, b := range h.Obs.GetBridges() {
+			for _, own := range b.GetNetworks() {
+				if address, err := netip.ParsePrefix(own.GetAddress()); err == nil && own.GetGateway() != "" {
+					ofHosts = append(ofHosts, address.Masked())
+				}
+			}
+		}
+	}
+	return st.Spec.ClusterOverlap(ofHosts...)
+}

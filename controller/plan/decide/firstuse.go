@@ -1,0 +1,48 @@
+package decide
+
+import (
+	"fmt"
+	"net/netip"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+)
+
+// checkNewAddresses refuses the addresses that a new VM would share with another machine.
+func checkNewAddresses(p *planner, g *assess.Guest, f *block.Reasons) {
+	if g.Stated == nil {
+		return
+	}
+	for i, nic := range g.Stated.NICs {
+		if assess.NewAddress(g.Stated, i, g.Record) {
+			f.Add(refuseStrangersAddress(p, g, nic.Address.Addr()))
+		}
+	}
+}
+
+func refuseStrangersAddress(p *planner, g *assess.Guest, a netip.Addr) block.Reason {
+	owner := p.Stranger(a)
+	if owner == "" {
+		return block.Reason{}
+	}
+	key := "guests." + g.Name + ".networks"
+	return block.Refused(fmt.Sprintf("%s is the address of %s\n  give that machine another one, or write another ip under %s in %s; then hlctl plan", a, owner, key, p.At(key)))
+}
+
+// refuseClusterAddresses refuses a new cluster, and VMs for it, while its addresses are those of something else.
+func refuseClusterAddresses(p *planner) block.Reason {
+	if p.VIPTaken != "" {
+		return block.Refused("k3s.endpoint.vip is the address of " + p.VIPTaken)
+	}
+	return refuseOverlap(p)
+}
+
+// refuseOverlap refuses a new cluster whose members would lose a real network when k3s starts. A cluster that is restored
+// keeps the networks that it had.
+func refuseOverlap(p *planner) block.Reason {
+	restores := p.Want.Cluster.GetRestoration() != nil || p.Want.Operation.Is(assess.OpRestore)
+	if restores || p.overlap() == "" {
+		return block.Reason{}
+	}
+	return block.Refused(p.overlap())
+}

@@ -1,0 +1,94 @@
+package resolve
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/account"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/space"
+)
+
+// take takes from the account what a guest will need on its host: to be created, moved, started or enlarged.
+func (r *resolver) take(h *host, g *guest) {
+	if awaitsAdoption := g.earlier.vm == nil && g.earlier.vmHost == h.Name; awaitsAdoption {
+		return
+	}
+	if assess.TakesMemory(g.Guest) {
+		r.account.TakeMemory(h.Host, r.memoryOn(h, g))
+	}
+	need := account.Room{}
+	if isNew := r.addDisks(need, h, g); isNew {
+		r.account.TakeNewVM(h.Host, new(r.newVM(h, g)))
+	}
+	r.account.Take(h.Host, need)
+}
+
+func (r *resolver) memoryOn(h *host, g *guest) account.Memory {
+	vm := g.earlier.vm
+	m := account.Memory{Needs: max(g.Memory.Bytes, vm.GetMemoryBytes()), Exists: vm != nil}
+	if g.earlier.vmHost == h.Name && space.Counted(vm) {
+		m.Has = vm.GetMemoryBytes()
+	}
+	if m.Needs == 0 {
+		m.Needs = cmp.Or(r.Records[g.Name].MemoryBytes, r.account.Share(h.Host, m, g.Memory.Percent))
+	}
+	return m
+}
+
+// addDisks adds what a guest's disks need on a host. If it gets a new VM there, that leaves out the system disk.
+func (r *resolver) addDisks(need account.Room, h *host, g *guest) (isNew bool) {
+	e, from := g.earlier, r.hostsBy[g.earlier.vmHost]
+	migrates := e.vm != nil && from != h && r.fleet.SamePVE(from.Host, h.Host)
+	copied := func(storage string, size int64) { // a copy may need the full size, also on thin storage
+		if !h.Storages[storage].GetShared() {
+			need[storage] += size
+		}
+	}
+	for i, d := range g.DataDisks {
+		if i < len(g.choice.Slots) {
+			d.Slot = cmp.Or(d.Slot, g.choice.Slots[i])
+		}
+		has := cmp.Or(assess.DiskAt(e.vm.GetDisks(), d.Slot), assess.DiskAt(e.holder.GetDisks(), d.Slot))
+		if storage := r.dataStorage(h, d.Storage); migrates {
+			copied(storage, d.Size)
+		} else {
+			need.AddDataDisk(h.Host, storage, d.Size, has.GetSizeBytes())
+		}
+	}
+	switch {
+	case migrates:
+		copied(h.Want.Storages[disksKey.name], g.Disk)
+	case from == h:
+		need.AddGrowth(h.Host, e.vm, e.hardware.GetSystemDisk(), g.Disk)
+	default:
+		return true
+	}
+	return false
+}
+
+// newVM describes a guest's new VM on a host. The first guest of an image there counts as imported, which needs no less
+// room than the clone that it may become.
+func (r *resolver) newVM(h *host, g *guest) account.NewVM {
+	vm := account.NewVM{Storage: h.Want.Storages[disksKey.name], Size: g.Disk, Image: r.file(g.Image).FileOn(h.Host), CD: r.file(g.CDROM).FileOn(h.Host)}
+	vm.Clone = assess.CloneKindOn(h.Storages[vm.Storage], g.Guest, h.images[g.Image] > 0)
+	vm.HasTemplate = vm.Image.VirtualBytes > 0 && slices.ContainsFunc(r.fleet.Ours[mark.TemplateName(vm.Image.SHA256)], func(p inventory.Place) bool {
+		disks := p.VM.GetDisks()
+		return p.Host == h.Name && len(disks) > 0 && disks[0].GetStorage() == vm.Storage && disks[0].GetSizeBytes() <= g.Disk
+	})
+	return vm
+}
+
+// file returns an image with what the records know of its file, or nil if there is no such image.
+func (r *resolver) file(name string) *assess.ImageChoice {
+	c, known := r.files[name]
+	if !known {
+		if image := r.image(name); image != nil {
+			c = &assess.ImageChoice{Entry: image, Image: assess.Want{Images: r.Images}.Present(image)}
+		}
+		r.files[name] = c
+	}
+	return c
+}

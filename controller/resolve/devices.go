@@ -1,0 +1,56 @@
+package resolve
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// socketOf returns the first PCI address or USB port of a guest, or "". Those name no device: another host may have its
+// disk controller there.
+func socketOf(g *guest) string {
+	for _, d := range g.PCI {
+		if addresses := spec.DeviceAddresses(d); len(addresses) > 0 {
+			return "PCI address " + addresses[0]
+		}
+	}
+	for _, d := range g.USB {
+		if addresses := spec.DeviceAddresses(d); len(addresses) > 0 && strings.Contains(addresses[0], "-") {
+			return "USB port " + addresses[0]
+		}
+	}
+	return ""
+}
+
+// whyDeviceUnclear refuses to choose among hosts that may each have another device in a guest's socket. Nothing is chosen
+// if a count names its hosts, and has a member for each.
+func (r *resolver) whyDeviceUnclear(g *guest) block.Reason {
+	socket := socketOf(g)
+	if socket == "" {
+		return block.Reason{}
+	}
+	var may []string
+	for _, h := range r.hosts {
+		hasIt := h.Obs != nil && len(assess.MissingDevices(h.Obs, g.Guest)) == 0
+		unseen := h.Obs == nil && (!h.removed || h.Name == g.earlier.host)
+		if g.mayStayOn(h.Name) && (h.listed || h.Name == g.earlier.host) && (hasIt || unseen) {
+			may = append(may, h.Name)
+		}
+	}
+	differs := func(other *guest) bool { return other.entry == g.entry && socketOf(other) != socket }
+	oneEach := len(g.open.Hosts) > 0 && r.open.Counts[g.entry] >= len(may) && !slices.ContainsFunc(r.guests, differs)
+	if len(may) < 2 || oneEach {
+		return block.Reason{}
+	}
+	key := "guests." + g.Name + ".host"
+	if r.open.Counts[g.entry] > 1 {
+		key += " (or guests." + g.entry + ".hosts, with one host for each member)"
+	}
+	line, _ := r.Spec.Line("guests." + g.Name)
+	return block.Refused(fmt.Sprintf("its host is not clear: %s may each have another device at the %s\nwrite %s into %s:%d, or use a resource mapping; then hlctl plan",
+		block.Few(may, 5), socket, key, r.Spec.File, line))
+}

@@ -1,0 +1,116 @@
+package resolve_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/homeiac/homelab/controller/plan/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// livedIn returns up to so many unequal hosts with containers, and with any kind of storage.
+func livedIn(t *rapid.T, most int) *fleet {
+	f := installed(t, rapid.SliceOfN(rapid.SampledFrom([]int64{16, 8, 32, 12, 64}), 1, most).Draw(t, "memory")...)
+	size := rapid.Int64Range(20, 400)
+	san := storage("san", "lvm", thick, size.Draw(t, "san")*gib)
+	san.Shared = true
+	vlan := rapid.SampledFrom([]int32{0, 99}).Draw(t, "vlan")
+	for _, name := range slices.Sorted(maps.Keys(f.Hosts)) {
+		h, free := f.Hosts[name], size.Draw(t, "pool")*gib
+		h.CPUs, h.Bridges[0].Networks[0].Vlan = rapid.SampledFrom([]int32{4, 2, 8}).Draw(t, "cpus"), vlan
+		h.ContainerLimits, h.Programs = rapid.Int64Range(0, 24).Draw(t, "limits")*gib, rapid.Int64Range(1, 3).Draw(t, "programs")*gib
+		h.ContainerUse = h.ContainerLimits * rapid.Int64Range(0, 30).Draw(t, "use") / 100
+		h.Storages[1] = []*homelabv1.Storage{
+			storage("local-lvm", "lvmthin", thin, free), storage("local-zfs", "zfspool", thin, free), storage("tank", "zfspool", thick, free), storage("vg", "lvm", thick, free), san,
+		}[rapid.IntRange(0, 4).Draw(t, "layout")]
+		if h.Storages[1].GetType() == "zfspool" {
+			h.ZFSCache = h.MemoryBytes / 10
+		}
+	}
+	if image, _ := spec.NamedImageOf(spec.DefaultImage); rapid.Bool().Draw(t, "fetched before") {
+		f.images = map[string]records.Image{image.Name: {Source: records.SourceOf(image.Image()), SHA256: strings.Repeat("a", 64), Bytes: gib / 2, VirtualBytes: 7 * gib / 2}}
+	}
+	return f
+}
+
+// entry returns the line of a count with random sizes.
+func entry(t *rapid.T, name string, most int) string {
+	extra := rapid.SampledFrom([]string{"", ", dataDisks: [{size: 30G}]", ", clone: full", ", state: stopped, onboot: false", ", onboot: false"}).Draw(t, "extra")
+	if name == "server" {
+		extra = ", k3s: {role: server}"
+	}
+	return fmt.Sprintf("  %s: {count: %d, cpus: %d, memory: %dG, disk: %dG%s}\n", name, rapid.IntRange(1, most).Draw(t, "count"), rapid.IntRange(1, 4).Draw(t, "cpus"),
+		rapid.SampledFrom([]int{4, 2, 8, 6, 12, 24}).Draw(t, "memory"), rapid.SampledFrom([]int{32, 10, 80}).Draw(t, "disk"), extra)
+}
+
+// refusals returns what the planner refuses of the guests that got a place, and how many got none.
+func (f *fleet) refusals(text string) (refused []string, unplaced int) {
+	sp, r := f.resolve(text)
+	if sp == nil {
+		f.t.Fatalf("%s", r.Questions)
+	}
+	for _, n := range f.planOf(sp, r, nil).GetNotes() {
+		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED {
+			refused = append(refused, n.GetGuest()+": "+n.GetText())
+		}
+	}
+	return refused, len(r.Notes)
+}
+
+func TestThePlannerAcceptsWhateverIsChosen(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		f := livedIn(t, 5)
+		text := head + lan + "guests:\n" + entry(t, "server", 3) + entry(t, "app", 4)
+		if refused, _ := f.refusals(text); len(refused) > 0 {
+			t.Fatalf("%s\n%s", text, refused)
+		}
+		if f.apply(text); f.last.Guests["app-1"] != nil { // it grows, if that fits by itself
+			grown := text + fmt.Sprintf("  app-1: {memory: %dG, disk: 90G}\n", f.last.Guests["app-1"].Memory.Bytes/gib+3)
+			if refused, _ := f.refusals(grown); len(refused) == 0 && !f.last.Guests["app-1"].Standby() {
+				text = grown
+			}
+		}
+		text += entry(t, "added", 3) + entry(t, "zone", 2)
+		if refused, _ := f.refusals(text); len(refused) > 0 {
+			t.Fatalf("%s\n%s", text, refused)
+		}
+	})
+}
+
+// fitsByForce reports whether the planner accepts any assignment of the guests to the hosts.
+func (f *fleet) fitsByForce(text string, guests []string) bool {
+	if len(guests) == 0 {
+		refused, unplaced := f.refusals(text)
+		return len(refused)+unplaced == 0
+	}
+	for host := range f.Hosts {
+		if f.fitsByForce(text+fmt.Sprintf("  %s: {host: %s}\n", guests[0], host), guests[1:]) {
+			return true
+		}
+	}
+	return false
+}
+
+// With -v it prints the figure of docs/short.md.
+func TestPlacementSeldomMissesWhatBruteForceFinds(t *testing.T) {
+	placed, missed := 0, 0
+	rapid.Check(t, func(t *rapid.T) {
+		f := livedIn(t, 3)
+		text := head + lan + "guests:\n" + entry(t, "server", 1) + entry(t, "app", 2) + entry(t, "db", 2)
+		if _, unplaced := f.refusals(text); unplaced == 0 {
+			placed++
+		} else if f.fitsByForce(text, f.parse(text).GuestNames()) {
+			missed++
+		}
+	})
+	t.Logf("%d of %d fleets that have a placement are refused", missed, placed+missed)
+	if missed*5 > placed {
+		t.Error("that is too many")
+	}
+}

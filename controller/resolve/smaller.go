@@ -1,0 +1,134 @@
+package resolve
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// mostAdvised is the size of the largest fleet, in guests and hosts, for which smaller numbers are searched.
+const mostAdvised = 100
+
+// numberKey is a key of an entry whose value can be lowered.
+type numberKey string
+
+const (
+	cpusKey   numberKey = "cpus"
+	countKey  numberKey = "count"
+	memoryKey numberKey = "memory"
+	diskKey   numberKey = "disk"
+)
+
+// number is the value of a key in the file, and the lower one that is tried. That changes by whole steps.
+type number struct {
+	entry               string
+	key                 numberKey
+	wanted, tried, step int64
+}
+
+// adviseMisfits tells the guests that fit on no host which numbers would make the whole Spec fit.
+func (r *resolver) adviseMisfits() {
+	refused := func(g *guest) bool { return g.waits.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED }
+	if !slices.ContainsFunc(r.misfits, refused) || len(r.guests)+len(r.hosts) > mostAdvised {
+		return
+	}
+	numbers := r.leastNumbers()
+	if !r.fitsWith(numbers) {
+		return
+	}
+	var edits []string
+	for i := range numbers {
+		if n := r.raise(numbers, i); n.tried < n.wanted {
+			edits = append(edits, n.String())
+		}
+	}
+	slices.Sort(edits)
+	for _, g := range r.misfits {
+		g.waits.Text += "\nall guests fit with:\n  " + strings.Join(edits, "\n  ")
+	}
+}
+
+func (n number) String() string {
+	value := strconv.FormatInt(n.tried, 10)
+	if n.key == memoryKey || n.key == diskKey {
+		value = spec.FormatSize(n.tried)
+	}
+	return "guests." + n.entry + "." + string(n.key) + ": " + value
+}
+
+// leastNumbers returns the numbers that can be lowered without a change to a guest that exists, at their lowest. Those
+// that matter most come first. Several servers matter least where they cannot have a host each.
+func (r *resolver) leastNumbers() []number {
+	var cpus, counts, memory, disks, crowded []number
+	for i := 0; i < len(r.guests); {
+		first, entry, existing, alike := r.guests[i], r.guests[i].entryKey(r), 0, true
+		members := 0
+		for ; i < len(r.guests) && r.guests[i].entryKey(r) == entry; i++ {
+			members, alike = members+1, alike && r.guests[i].hasSizesOf(first)
+			if r.guests[i].earlier.exists() {
+				existing = members
+			}
+		}
+		count := number{entry, countKey, int64(members), int64(max(existing, 1)), 1}
+		if first.IsServer() {
+			count.step = 2
+		}
+		switch whole := members == max(r.open.Counts[entry], 1); {
+		case !whole: // its members have different roles
+			continue
+		case first.IsServer() && len(r.hosts) < members:
+			crowded = append(crowded, count)
+		default:
+			counts = append(counts, count)
+		}
+		if existing == 0 && alike {
+			cpus = append(cpus, number{entry, cpusKey, int64(first.CPUs), 1, 1})
+			memory = append(memory, number{entry, memoryKey, first.Memory.Bytes, spec.SmallMemory, spec.GiB})
+			disks = append(disks, number{entry, diskKey, first.Disk, spec.SmallDisk, spec.GiB})
+		}
+	}
+	return slices.DeleteFunc(slices.Concat(cpus, counts, memory, disks, crowded), func(n number) bool { return n.tried >= n.wanted })
+}
+
+// raise raises one of the numbers as far as all guests still fit, and returns it.
+func (r *resolver) raise(numbers []number, i int) number {
+	n := &numbers[i]
+	fits, fails := n.tried, n.wanted
+	if n.tried = n.wanted; r.fitsWith(numbers) {
+		return *n
+	}
+	for fits+n.step < fails {
+		if n.tried = fits + max((fails-fits)/n.step/2, 1)*n.step; r.fitsWith(numbers) {
+			fits = n.tried
+		} else {
+			fails = n.tried
+		}
+	}
+	n.tried = fits
+	return *n
+}
+
+// fitsWith reports whether every guest would get a host if the file had those numbers.
+func (r *resolver) fitsWith(numbers []number) bool {
+	trial := newResolver(r.Input)
+	trial.trial = true
+	for _, n := range numbers {
+		trial.guests = slices.DeleteFunc(trial.guests, func(g *guest) bool { return n.key == countKey && g.entryKey(r) == n.entry && int64(g.number) > n.tried })
+		for _, g := range trial.guests {
+			switch {
+			case g.entryKey(r) != n.entry:
+			case n.key == cpusKey:
+				g.CPUs = int(n.tried)
+			case n.key == memoryKey:
+				g.Memory.Bytes = n.tried
+			case n.key == diskKey:
+				g.Disk = n.tried
+			}
+		}
+	}
+	trial.place()
+	return len(trial.misfits) == 0
+}

@@ -1,0 +1,44 @@
+package resolve
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/records"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// StatedProbes returns the probes for the addresses that a complete Spec states, and uses for the first time. chosen holds
+// the choices that completed it, or is nil. Resolve has those addresses probed.
+func StatedProbes(sp *spec.Spec, chosen *spec.Choices, guests map[string]records.Guest) (probes []Probe) {
+	places := map[[2]string]int{} // in probes, by host and network
+	add := func(host, network string, a netip.Addr) {
+		h := sp.Hosts[host]
+		if !a.Is4() || h == nil || h.Bridges[network] == "" {
+			return
+		}
+		i, ok := places[[2]string{host, network}]
+		if !ok {
+			i, places[[2]string{host, network}] = len(probes), len(probes)
+			probes = append(probes, Probe{Host: host, Bridge: h.Bridges[network], VLAN: sp.Networks[network].VLAN})
+		}
+		if !slices.Contains(probes[i].Addresses, a) {
+			probes[i].Addresses = append(probes[i].Addresses, a)
+		}
+	}
+	newVIP := assess.NewVIP(sp, guests)
+	for _, name := range sp.GuestNames() {
+		g, rec := sp.Guests[name], guests[name]
+		for i, nic := range g.NICs {
+			isChosen := chosen != nil && slices.Contains(chosen.Guests[name].IPs, nic.Address.String())
+			if !isChosen && assess.NewAddress(g, i, &rec) {
+				add(g.Host, nic.Network, nic.Address.Addr())
+			}
+			if newVIP && g.IsServer() && sp.Networks[nic.Network].Subnet.Contains(sp.K3s.VIP) {
+				add(g.Host, nic.Network, sp.K3s.VIP)
+			}
+		}
+	}
+	return probes
+}
