@@ -15,8 +15,8 @@ type Host struct {
 	// Version is the version of Proxmox VE.
 	Version string
 	CPUs    int
-	// Memory is in bytes.
-	Memory int64
+	// Memory and the part of it that is in use are in bytes.
+	Memory, UsedMemory int64
 	// Machine is the kernel's name of the architecture, such as x86_64, or empty.
 	Machine string
 	// NoKVM means that the CPU offers no hardware virtualization. NoQuorum means that /etc/pve is read-only.

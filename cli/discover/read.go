@@ -129,6 +129,7 @@ func (o outputs) status(h *Host) error {
 		} `json:"cpuinfo"`
 		Memory struct {
 			Total number `json:"total"`
+			Used  number `json:"used"`
 		} `json:"memory"`
 		Kernel struct {
 			Machine string `json:"machine"`
@@ -140,7 +141,7 @@ func (o outputs) status(h *Host) error {
 	if h.Version, _, _ = strings.Cut(strings.TrimPrefix(s.Manager, "pve-manager/"), "/"); !versionForm.MatchString(h.Version) {
 		return errors.New("it is not a Proxmox VE host: its status has no version")
 	}
-	h.CPUs, h.Memory = int(s.CPU.CPUs.upTo(4096)), s.Memory.Total.upTo(maxBytes)
+	h.CPUs, h.Memory, h.UsedMemory = int(s.CPU.CPUs.upTo(4096)), s.Memory.Total.upTo(maxBytes), s.Memory.Used.upTo(maxBytes)
 	h.Machine, h.NoKVM = Plain(s.Kernel.Machine), s.CPU.HVM != nil && *s.CPU.HVM == 0
 	return nil
 }

@@ -293,13 +293,7 @@ func (w *specText) guests(d *Dotenv, hosts []EnvHost, f *Found) {
 	w.put(0, true, "guests:", "")
 	seen := w.envGuests(d, hosts, f)
 	if len(hosts) == 0 {
-		servers, workers := 3, cmp.Or(len(f.List()), 3)
-		if workers < servers { // more servers than hosts survive the loss of no host
-			servers = 1
-		}
-		w.put(1, true, fmt.Sprintf("server: {count: %d, k3s: {role: server}}", servers), "")
-		w.put(1, true, fmt.Sprintf("worker: {count: %d, cpus: %d, memory: %s, disk: %s, k3s: {role: agent}}",
-			workers, spec.DefaultCPUs, spec.FormatSize(spec.DefaultMemory), spec.FormatSize(spec.DefaultDisk)), "")
+		w.newCluster(clusterFor(f.List()))
 		seen["server"], seen["worker"] = true, true
 	}
 	w.commented = true

@@ -8,6 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/cli/discover"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/pveparse"
 )
 
 // storageNote describes a storage's type and free space.
@@ -17,7 +18,7 @@ func storageNote(s discover.Storage) string {
 
 func forDisks(s discover.Storage) int {
 	switch {
-	case !s.Holds("images"):
+	case !s.Holds("images") || !pveparse.CreatesDisks(s.Type):
 		return -1
 	case s.Folder:
 		return 0
@@ -51,7 +52,19 @@ func Storages(all []discover.Storage) map[string]string {
 			kinds[kind] = name
 		}
 	}
+	if kinds["snippets"] == "" && kinds["images"] != "" { // the first plan adds that content
+		kinds["snippets"] = kinds["images"]
+	}
+	if h.poolsAreOff() {
+		delete(kinds, "disks")
+	}
 	return kinds
+}
+
+// poolsAreOff reports whether the host has pools for disks, and none is active. A directory is no substitute for them.
+func (h *Host) poolsAreOff() bool {
+	isPool := func(s discover.Storage) bool { return forDisks(s) > 0 }
+	return slices.ContainsFunc(h.Storages, isPool) && !slices.ContainsFunc(h.suitable(forDisks), isPool)
 }
 
 // unclearStorages returns the storages that the .env file names, and a choice for each kind with several candidates.
@@ -67,7 +80,6 @@ func (h *Host) unclearStorages(d *Dotenv, e *EnvHost) (keys []hostKey) {
 	}{
 		{"disks", "IMG_STORAGE", forDisks, func(s discover.Storage) bool { return !s.Folder }},
 		{"images", "STORAGE", forImages, isLocal},
-		{"snippets", "", forSnippets, isLocal},
 	} {
 		name, note := h.choose(d, e, kind.env, kind.rank)
 		candidates := h.suitable(kind.rank)
@@ -75,6 +87,9 @@ func (h *Host) unclearStorages(d *Dotenv, e *EnvHost) (keys []hostKey) {
 			candidates = slices.DeleteFunc(candidates, func(s discover.Storage) bool { return !kind.preferred(s) })
 		}
 		named := e != nil && name != "" && d.Values[e.key(kind.env)] == name
+		if kind.name == "disks" && h.poolsAreOff() && !named {
+			continue
+		}
 		if len(candidates) > 1 || named && candidates[0].Name != name {
 			keys = append(keys, hostKey{name: kind.name, value: name, note: note})
 		}
@@ -90,13 +105,13 @@ func (h *Host) storageRemarks() (remarks []string) {
 	if h.Hidden.Storages {
 		return nil
 	}
-	if kinds["disks"] == "" {
+	if h.poolsAreOff() {
+		remarks = append(remarks, "its pool for disks is not active; activate it, or write storage: {disks: NAME}")
+	} else if kinds["disks"] == "" {
 		remarks = append(remarks, "it has no active storage with the content images")
 	}
 	if kinds["images"] == "" {
 		remarks = append(remarks, "it has no active directory storage")
-	} else if kinds["snippets"] == "" {
-		remarks = append(remarks, "it has no storage for snippets; on it: "+h.AllowSnippets(kinds["images"]))
 	}
 	return remarks
 }
@@ -113,15 +128,6 @@ func OwnKind(name string) string {
 		kind += "-storage"
 	}
 	return kind
-}
-
-// AllowSnippets returns the command that lets a storage hold snippets, or "" if the host has no such storage.
-func (h *Host) AllowSnippets(storage string) string {
-	i := slices.IndexFunc(h.Storages, func(s discover.Storage) bool { return s.Name == storage })
-	if i < 0 {
-		return ""
-	}
-	return fmt.Sprintf("pvesm set %s --content %s", storage, strings.Join(append(slices.Clone(h.Storages[i].Content), "snippets"), ","))
 }
 
 // choose returns the storage that the .env file names, if it is suitable. Otherwise it returns the active storage

@@ -58,7 +58,12 @@ func (n *names) network(vm VM, nic *homelabv1.Nic) string {
 	}
 	var all []string
 	for _, name := range n.spec.NetworkNames() {
-		if w := n.spec.Networks[name]; slices.Contains([]link{l, exact}, link{l.bridge, w.VLAN, w.MTU}) && n.leadsTo(vm.Host, nic, w) {
+		w := n.spec.Networks[name]
+		vlan := w.VLAN
+		if vlan == 0 && n.open.FromHosts(w) && n.hostIsIn(vm.Host, nic, w) { // the network gets the tag of the hosts
+			vlan = l.vlan
+		}
+		if slices.Contains([]link{l, exact}, link{l.bridge, vlan, w.MTU}) && n.leadsTo(vm.Host, nic, w) {
 			all = append(all, name)
 		}
 	}
@@ -81,6 +86,11 @@ func (n *names) leadsTo(host *homelabv1.HostStatus, nic *homelabv1.Nic, w *spec.
 	if h := n.spec.Hosts[host.GetName()]; h != nil && h.Bridges[w.Name] != "" {
 		return h.Bridges[w.Name] == nic.GetBridge()
 	}
+	return n.hostIsIn(host, nic, w)
+}
+
+// hostIsIn reports whether a host has an address of a network on the bridge and in the VLAN of an interface.
+func (n *names) hostIsIn(host *homelabv1.HostStatus, nic *homelabv1.Nic, w *spec.Network) bool {
 	ranged, hasRange := n.open.Ranges[w.Name]
 	return slices.ContainsFunc(networksAt(host, nic), func(own *homelabv1.HostNetwork) bool {
 		address, err := netip.ParsePrefix(own.GetAddress())
@@ -202,6 +212,10 @@ func (n *names) host(host *homelabv1.HostStatus) *yaml.Node {
 func storages(host *homelabv1.HostStatus) map[string]string {
 	var all []discover.Storage
 	for _, s := range host.GetObservation().GetStorages() {
+		meantForIt := s.GetAssignment() == homelabv1.Assignment_ASSIGNMENT_THIS_NODE || s.GetAssignment() == homelabv1.Assignment_ASSIGNMENT_ALL_NODES
+		if !meantForIt && !fact.IsYes(s.GetActive()) {
+			continue
+		}
 		all = append(all, discover.Storage{
 			Name: s.GetName(), Type: s.GetType(), Content: s.GetContent(), Active: fact.IsYes(s.GetActive()), Folder: s.GetPath() != "" || discover.IsFolder(s.GetType()), Free: s.GetFreeBytes(),
 		})

@@ -71,7 +71,6 @@ func lacks(h *firstspec.Host) (all []string) {
 	kinds := firstspec.Storages(h.Storages)
 	note(kinds["disks"] == "", "an active storage for VM disks; on the host: pvesm status")
 	note(kinds["images"] == "", "an active directory storage for images and snippets; on the host: pvesm status")
-	note(kinds["images"] != "" && kinds["snippets"] == "", "a storage for cloud-init snippets; on the host:\n"+h.AllowSnippets(kinds["images"]))
 	return all
 }
 

@@ -177,7 +177,7 @@ func TestInitSaysWhatAHostLacks(t *testing.T) {
 		{Name: "local", Type: "dir", Folder: true, Active: true, Content: []string{"iso"}},
 	}}
 	got := lacks(&firstspec.Host{Host: h})
-	for i, want := range []string{"8.4 or later", "amd64", "virtualization", "quorum", "bridge", "VM disks", "pvesm set local --content iso,snippets"} {
+	for i, want := range []string{"8.4 or later", "amd64", "virtualization", "quorum", "bridge", "VM disks"} {
 		if i >= len(got) || !strings.Contains(got[i], want) {
 			t.Fatalf("%q lacks %q", got, want)
 		}

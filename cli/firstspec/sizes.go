@@ -1,0 +1,83 @@
+package firstspec
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/cli/discover"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/space"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// newCluster holds the numbers of a first cluster. All its guests have the same sizes, in bytes.
+type newCluster struct {
+	servers, workers, cpus int
+	memory, disk           int64
+	tooLarge               bool // even the smallest server fits on no host
+}
+
+// clusterFor returns a cluster that fits the hosts: a worker for each, and three servers if each gets a host of its own.
+// More servers than hosts would survive the loss of no host.
+func clusterFor(hosts []*Host) newCluster {
+	c := newCluster{servers: 3, workers: 3, cpus: spec.DefaultCPUs, memory: spec.DefaultMemory, disk: spec.DefaultDisk}
+	if len(hosts) == 0 {
+		return c
+	}
+	most := slices.MaxFunc(hosts, func(a, b *Host) int { return cmp.Compare(a.freeMemory(), b.freeMemory()) }).freeMemory()
+	c.memory = min(c.memory, max(most/spec.GiB*spec.GiB, spec.SmallMemory))
+	places, able := 0, 0
+	for _, h := range hosts {
+		guests := min(h.freeMemory()/c.memory, 2)
+		if guests < 1 {
+			continue
+		}
+		places, able, c.cpus = places+int(guests), able+1, min(c.cpus, cmp.Or(h.CPUs, c.cpus))
+		disks := Storages(h.Storages)["disks"]
+		if i := slices.IndexFunc(h.Storages, func(s discover.Storage) bool { return s.Name == disks }); i >= 0 {
+			c.disk = min(c.disk, max(h.Storages[i].Free/guests/spec.SmallDisk, 1)*spec.SmallDisk)
+		}
+	}
+	if able < c.servers {
+		c.servers = 1
+	}
+	c.workers, c.tooLarge = max(min(able, places-c.servers), 0), able == 0
+	return c
+}
+
+// freeMemory returns the bytes that a host has for new guests, and rather too few than too many. A host whose memory is
+// hidden counts as large enough.
+func (h *Host) freeMemory() int64 {
+	if h.Memory == 0 {
+		return 2 * spec.DefaultMemory
+	}
+	var use homelabv1.MemoryUse
+	if slices.ContainsFunc(h.Storages, func(s discover.Storage) bool { return s.Active && s.Type == "zfspool" }) {
+		use.ZfsMaxBytes = h.Memory // its limit is not known
+	}
+	var vms int64
+	for _, g := range h.Guests {
+		if !g.Template && (g.OnBoot || g.Power != discover.PowerStopped) {
+			vms += g.Memory
+		}
+	}
+	const leastOfProxmox = spec.GiB // the rest of the used memory may be that of containers
+	return h.Memory - space.Reserve(h.Memory, &use) - max(vms, h.UsedMemory-leastOfProxmox)
+}
+
+func (w *specText) newCluster(c newCluster) {
+	sizes := fmt.Sprintf("cpus: %d, memory: %s, disk: %s, ", c.cpus, spec.FormatSize(c.memory), spec.FormatSize(c.disk))
+	serverSizes, serverNote, workerNote := sizes, "", ""
+	if c.cpus == spec.DefaultCPUs && c.memory == spec.DefaultMemory && c.disk == spec.DefaultDisk {
+		serverSizes = ""
+	}
+	if c.tooLarge {
+		serverNote = "no host seems to have that memory free"
+	}
+	if c.workers == 0 {
+		workerNote = "no memory is left for it; servers run pods too"
+	}
+	w.put(1, true, fmt.Sprintf("server: {count: %d, %sk3s: {role: server}}", c.servers, serverSizes), serverNote)
+	w.put(1, true, fmt.Sprintf("worker: {count: %d, %sk3s: {role: agent}}", c.workers, sizes), workerNote)
+}

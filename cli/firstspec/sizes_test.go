@@ -1,0 +1,47 @@
+package firstspec
+
+import (
+	"testing"
+
+	"github.com/homeiac/homelab/cli/discover"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+func TestTheFirstClusterFitsTheHosts(t *testing.T) {
+	host := func(cpus int, memoryMiB, usedMiB, freeGiB int64, pool string) *Host {
+		return &Host{Host: &discover.Host{CPUs: cpus, Memory: memoryMiB << 20, UsedMemory: usedMiB << 20, Storages: []discover.Storage{
+			{Name: "pool", Type: pool, Active: true, Content: []string{"images"}, Free: freeGiB << 30},
+		}}}
+	}
+	usual, small := host(4, 15700, 1300, 140, "lvmthin"), host(2, 3800, 1200, 20, "lvmthin")
+	const gib = spec.GiB
+	for name, c := range map[string]struct {
+		hosts []*Host
+		want  newCluster
+	}{
+		"one host":           {[]*Host{usual}, newCluster{1, 1, 2, 4 * gib, 32 * gib, false}},
+		"8 GiB with ZFS":     {[]*Host{host(4, 7700, 1900, 100, "zfspool")}, newCluster{1, 0, 2, 4 * gib, 32 * gib, false}},
+		"a thin client":      {[]*Host{small}, newCluster{1, 0, 2, 2 * gib, 16 * gib, false}},
+		"full of containers": {[]*Host{host(1, 15700, 11500, 140, "lvmthin")}, newCluster{1, 0, 1, 3 * gib, 32 * gib, false}},
+		"full":               {[]*Host{host(4, 15700, 15000, 140, "lvmthin")}, newCluster{1, 0, 2, 2 * gib, 32 * gib, true}},
+		"three hosts":        {[]*Host{usual, usual, usual}, newCluster{3, 3, 2, 4 * gib, 32 * gib, false}},
+		"two and a tiny one": {[]*Host{usual, small, usual}, newCluster{1, 2, 2, 4 * gib, 32 * gib, false}},
+	} {
+		if got := clusterFor(c.hosts); got != c.want {
+			t.Errorf("%s: %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func TestDisksGoNeitherOnAnISCSITargetNorBesideAPoolThatIsOff(t *testing.T) {
+	images := []string{"images"}
+	local := discover.Storage{Name: "local", Type: "dir", Folder: true, Active: true, Content: []string{"images", "iso"}}
+	for want, other := range map[string]discover.Storage{
+		"local": {Name: "lun", Type: "iscsi", Active: true, Content: images},
+		"":      {Name: "tank", Type: "zfspool", Content: images},
+	} {
+		if got := Storages([]discover.Storage{local, other}); got["disks"] != want || got["snippets"] != "local" {
+			t.Errorf("beside %s: %v", other.Name, got)
+		}
+	}
+}
