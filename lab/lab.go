@@ -27,6 +27,10 @@ type Config struct {
 	Controllers int    `json:"controllers"`
 	// Cluster says whether the hosts are one PVE cluster or each stands alone.
 	Cluster bool `json:"cluster"`
+	// Layout is that of all hosts; empty if the layouts take turns.
+	Layout Layout `json:"layout,omitempty"`
+	// LivedIn gives the hosts containers, unequal memory, a NAS, a VLAN and a local resolver.
+	LivedIn bool `json:"livedIn,omitempty"`
 	// QMCost is real or none: whether simulated programs take the real ones' time.
 	QMCost  string `json:"qmCost"`
 	SSHPort int    `json:"sshPort"`
@@ -53,6 +57,8 @@ type Options struct {
 	Controllers int
 	QMCost      string
 	PVE         string
+	Layout      Layout
+	LivedIn     bool
 	// LearnerTick is how often a leader of the simulated k3s promotes learners; 15 s as in life.
 	LearnerTick time.Duration
 	// NodeGrace is until a Node whose kubelet is silent is not Ready; 5 s, 40 s in life.

@@ -84,10 +84,6 @@ func (l *Lab) furnish(now time.Time) error {
 	return errors.Join(l.internet().Create(now), l.writeHostsSSH(), l.writeClient())
 }
 
-// disksStorage is where the guests of host i have their disks: the three kinds
-// of storage take turns.
-func disksStorage(i int) string { return []string{"local", "local-zfs", "local-lvm"}[(i-1)%3] }
-
 // havePerl tells whether hosts can have programs in Perl, as real ones have. Without it the
 // agents start each program by itself.
 func havePerl() bool {
@@ -101,20 +97,11 @@ func (l *Lab) layHost(i int, name string, now time.Time) error {
 			Name: name, NodeName: name, LabDir: l.Dir, Address: l.hostAddress(i),
 			QMCost: l.QMCost, Binary: l.bin + "/hl-lab", Perl: havePerl(),
 			MemoryBytes: hostMemory, CPUs: hostCPUs, Boot: now.Add(-firstUptime),
-			Bridges: []node.BridgeConfig{{Name: "vmbr0", Ports: []string{"eno1"}, CIDR: l.hostAddress(i) + "/24", Gateway: l.address(254)}},
-			Storages: []node.StorageConfig{
-				{Name: "local", Type: "dir", Path: "/var/lib/vz", TotalBytes: localBytes, ForeignBytes: foreignBytes},
-			},
+			Bridges:  []node.BridgeConfig{{Name: "vmbr0", Ports: []string{"eno1"}, CIDR: l.hostAddress(i) + "/24", Gateway: l.address(254)}},
+			Storages: l.layoutOf(i).storages(),
 		}
-		switch disksStorage(i) {
-		case "local-zfs":
-			cfg.Storages = append(cfg.Storages, node.StorageConfig{
-				Name: "local-zfs", Type: "zfspool", Pool: "rpool/data", TotalBytes: poolBytes, ForeignBytes: foreignBytes,
-			})
-		case "local-lvm":
-			cfg.Storages = append(cfg.Storages, node.StorageConfig{
-				Name: "local-lvm", Type: "lvmthin", VG: "pve", ThinPool: "data", TotalBytes: poolBytes, ForeignBytes: foreignBytes,
-			})
+		if l.LivedIn {
+			l.liveIn(i, &cfg)
 		}
 		if l.Cluster {
 			cfg.Cluster = "lab"
@@ -122,6 +109,9 @@ func (l *Lab) layHost(i int, name string, now time.Time) error {
 		err := pve.NewHost(cfg)
 		if err == nil {
 			err = writeFile(filepath.Join(l.hostRoot(name), "etc/resolv.conf"), []byte("nameserver "+l.address(254)+"\n"), 0o644)
+		}
+		if err == nil && l.LivedIn {
+			err = l.writeLivedIn(i, cfg)
 		}
 		if err == nil && (i == 1 || !l.Cluster) {
 			err = l.addTokens(name)
@@ -171,7 +161,7 @@ func (l *Lab) layOwnHost(name string, now time.Time) error {
 		Name: name, LabDir: l.Dir, Address: l.hostAddress(i), QMCost: l.QMCost, Binary: l.bin + "/hl-lab", Own: true, Boot: now,
 		MemoryBytes: int64(machine.Totalram) * int64(machine.Unit), CPUs: runtime.NumCPU(), //nolint:gosec // less than 2^63
 		Bridges:  []node.BridgeConfig{{Name: "vmbr0", Ports: []string{"eno1"}}},
-		Storages: []node.StorageConfig{{Name: "local", Type: "dir", Path: "/var/lib/vz", TotalBytes: localBytes, ForeignBytes: foreignBytes}},
+		Storages: LayoutDir.storages(),
 	}
 	if l.Cluster {
 		cfg.Cluster = "lab"

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strconv"
 	"strings"
 	"text/template"
 )
@@ -22,14 +23,14 @@ vmids: 201-299
 
 networks:
   # DHCP gives out the addresses that end in 150 to 199.
-  lan: {subnet: {{.Subnet}}, gateway: {{.Gateway}}}
+  lan: {subnet: {{.Subnet}}, gateway: {{.Gateway}}{{if .LivedIn}}, vlan: ` + strconv.Itoa(livedInVLAN) + `, dns: [{{.Gateway}}]{{end}}}
 
 hosts:
 {{- range .Hosts}}
   {{.Name}}:
     address: {{.Address}}
     bridges: {lan: vmbr0}
-    storage: {disks: {{.Disks}}, images: local, snippets: local}
+    storage: {disks: {{.Disks}}, images: {{.Files}}, snippets: {{.Files}}}
     reserve: {memory: 2GiB}
 {{- end}}
 
@@ -69,7 +70,7 @@ k3s:
     write-kubeconfig-mode: "0644"
 `))
 
-type specHost struct{ Name, Address, Disks string }
+type specHost struct{ Name, Address, Disks, Files string }
 
 type specGuest struct {
 	Name, Host, Address, Role string
@@ -108,7 +109,8 @@ func (l *Lab) specFor(n int) ([]byte, error) {
 		Script: l.path("files", "install.sh"), Binary: l.path("files", "k3s"),
 	}
 	for i, name := range l.HostNames()[:n] {
-		data.Hosts = append(data.Hosts, specHost{Name: name, Address: l.hostAddress(i + 1), Disks: disksStorage(i + 1)})
+		disks, files := l.layoutOf(i + 1).storageNames()
+		data.Hosts = append(data.Hosts, specHost{Name: name, Address: l.hostAddress(i + 1), Disks: disks, Files: files})
 		role := "agent"
 		if i < servers(n) {
 			role = "server"

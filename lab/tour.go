@@ -62,8 +62,8 @@ func Tour(ctx context.Context, bin string, out io.Writer) (err error) {
 	defer func() {
 		err = errors.Join(err, t.end(err != nil))
 	}()
-	fmt.Fprintln(out, "# Starting three simulated Proxmox hosts. The rest is the real homelab.")
-	if text, err := t.run(ctx, "hl-lab up --hosts 3 --detach", io.Discard); err != nil {
+	fmt.Fprintln(out, "# Starting three simulated Proxmox hosts, as the installer leaves them.\n# The rest is the real homelab.")
+	if text, err := t.run(ctx, "hl-lab up --hosts 3 --layout lvm --detach", io.Discard); err != nil {
 		return fmt.Errorf("%w\n%s", err, text)
 	}
 	if err := t.writeSpec(); err != nil {

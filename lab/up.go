@@ -69,6 +69,12 @@ func prepare(o Options) (*Lab, error) {
 	case o.Controllers != 0 && l.Controllers != 0 && o.Controllers != l.Controllers:
 		return nil, fmt.Errorf("the lab in %s has %d controllers, which cannot be changed", o.Dir, l.Controllers)
 	}
+	if isNew := l.Hosts == 0; isNew {
+		l.Layout, l.LivedIn = o.Layout, o.LivedIn
+	}
+	if cmp.Or(o.Layout, l.Layout) != l.Layout || o.LivedIn && !l.LivedIn {
+		return nil, fmt.Errorf("the hosts in %s are installed already; --layout and --lived-in need a new folder", o.Dir)
+	}
 	set(&l.Hosts, o.Hosts, 5)
 	set(&l.Controllers, o.Controllers, 1)
 	set(&l.LearnerTickMs, int(o.LearnerTick.Milliseconds()), 15000)
@@ -118,6 +124,9 @@ func fresh(o Options) (*Lab, error) {
 	case "", "cluster", "standalone":
 	default:
 		return nil, fmt.Errorf("--pve %q: cluster or standalone", o.PVE)
+	}
+	if o.Layout != "" && !slices.Contains(layouts, o.Layout) {
+		return nil, fmt.Errorf("--layout %q: dir, zfs, lvm or btrfs", o.Layout)
 	}
 	bin, err := ownFolder()
 	if err != nil {

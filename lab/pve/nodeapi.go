@@ -141,7 +141,7 @@ func (r *program) iface(b node.BridgeConfig) map[string]any {
 	if b.VNet {
 		return map[string]any{"iface": b.Name, "type": "vnet", "active": "1"}
 	}
-	if b.CIDR != "" {
+	if b.CIDR != "" && b.VLAN == 0 {
 		address, bits, _ := strings.Cut(b.CIDR, "/")
 		m["method"], m["cidr"], m["address"], m["netmask"], m["gateway"] = "static", b.CIDR, address, bits, b.Gateway
 	}
@@ -162,6 +162,10 @@ func (r *program) apiNetworks(p schema.Params) (any, error) {
 		}
 		if p["type"] == "any_bridge" || !b.VNet && (p["type"] == "" || p["type"] == "bridge") {
 			out = append(out, r.iface(b))
+		}
+		if p["type"] == "" && b.VLAN != 0 {
+			out = append(out, map[string]any{"iface": b.Addressed(), "type": "vlan", "active": 1, "families": []any{"inet"}, "method": "static",
+				"cidr": b.CIDR, "gateway": b.Gateway, "vlan-id": strconv.Itoa(b.VLAN), "vlan-raw-device": b.Name})
 		}
 	}
 	return out, nil

@@ -122,6 +122,10 @@ func (h *Host) rrdLines(now time.Time) ([]string, error) {
 		}
 		lines = append(lines, h.rrdVM(s, stamp))
 	}
+	for _, ct := range cfg.Containers {
+		used += ct.UsedBytes
+		lines = append(lines, fmt.Sprintf("%s:%d:app%d:running:0:%d:1:0.01:%d:%d:0:0:0:0:0:0", h.rrdKey("vm", fmt.Sprint(ct.VMID)), h.Uptime(now), ct.VMID, stamp, ct.LimitBytes, ct.UsedBytes))
+	}
 	used = min(used, cfg.MemoryBytes)
 	root := r.RootUsage()
 	node := fmt.Sprintf("%s:%d::%d:%.2f:%d:%s:%s:%d:%d:0:0:%d:%d:%d:%d", h.rrdKey("node", cfg.NodeName),

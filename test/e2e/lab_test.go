@@ -21,8 +21,9 @@ import (
 
 // options of a lab; zero values are those of most tests.
 type options struct {
-	hosts       int // 3
-	controllers int // 1
+	unprepared  bool // no storage has the content snippets, as after the installation
+	hosts       int  // 3
+	controllers int  // 1
 	// standalone hosts are no PVE cluster.
 	standalone bool
 	// real makes the simulated programs take their time.
@@ -37,8 +38,9 @@ type options struct {
 
 // lab is a running lab in a folder of its own.
 type lab struct {
-	t   *testing.T
-	dir string
+	unprepared bool
+	t          *testing.T
+	dir        string
 	// config is hlctl's configuration, spec the Spec that hl-lab wrote.
 	config, spec string
 	net          string // 127.X.Y
@@ -60,7 +62,7 @@ func newLab(t *testing.T, o options) *lab {
 		t.Fatal(err)
 	}
 	fmt.Fprintln(undertaker, dir)
-	l := &lab{t: t, dir: dir, config: filepath.Join(dir, "hlctl.yaml"), spec: filepath.Join(dir, "homelab.yaml")}
+	l := &lab{t: t, dir: dir, unprepared: o.unprepared, config: filepath.Join(dir, "hlctl.yaml"), spec: filepath.Join(dir, "homelab.yaml")}
 	t.Cleanup(l.end)
 	if o.hosts == 0 {
 		o.hosts = 3
@@ -92,6 +94,26 @@ func (l *lab) up(args ...string) {
 	r := run(l.t, "hl-lab", append([]string{"up", "--dir", l.dir, "--detach"}, args...)...)
 	if r.exit != 0 || strings.TrimSpace(r.stdout) != "ready" {
 		l.t.Fatalf("hl-lab up: %s", r)
+	}
+	if !l.unprepared {
+		allowSnippets(l.t, l.dir)
+	}
+}
+
+// allowSnippets does on the hosts of a lab what a first apply would, so that plans hold only the steps that a test is about.
+func allowSnippets(t *testing.T, dir string) {
+	t.Helper()
+	links, _ := filepath.Glob(filepath.Join(dir, "hosts", "*", "root", "etc", "pve", "storage.cfg"))
+	for _, link := range links {
+		file, _ := filepath.EvalSymlinks(link)
+		text, err := os.ReadFile(file)
+		if err == nil && !strings.Contains(string(text), "snippets") {
+			text = []byte(strings.Replace(string(text), ",import", ",import,snippets", 1))
+			err = errors.Join(os.WriteFile(file+".new", text, 0o640), os.Rename(file+".new", file))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

@@ -47,6 +47,7 @@ func releasedPrograms(t *testing.T) *programs {
 	}
 	t.Cleanup(func() { p.run(0, filepath.Join(p.bin, "hl-lab"), "down", "--dir", p.dir) })
 	p.run(0, filepath.Join(p.bin, "hl-lab"), "up", "--dir", p.dir, "--detach", "--learner-tick", "500ms")
+	allowSnippets(t, p.dir) // the release cannot
 	return p
 }
 

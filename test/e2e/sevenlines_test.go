@@ -19,10 +19,10 @@ guests:
   worker: {count: 3, memory: 8G, k3s: {role: agent}}
 `
 
-// Seven lines become a cluster. Its version stays whatever the channel does, until k3s upgrade moves it.
+// Seven lines become a cluster, on hosts that are in use. Its version stays whatever the channel does, until k3s upgrade moves it.
 func TestSevenLinesBecomeAClusterThatKeepsItsVersion(t *testing.T) {
 	begin(t)
-	l := newLab(t, options{hosts: 3})
+	l := newLab(t, options{hosts: 3, unprepared: true, more: []string{"--layout", "lvm", "--lived-in"}})
 	spec := l.path("short.yaml")
 	write := func(more string) {
 		if err := os.WriteFile(spec, append(fmt.Appendf(nil, sevenLines, l.net), more...), 0o600); err != nil {

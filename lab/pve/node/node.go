@@ -41,6 +41,8 @@ type Config struct {
 	Bridges     []BridgeConfig  `json:"bridges"`
 	MemoryBytes int64           `json:"memoryBytes"`
 	CPUs        int             `json:"cpus"`
+	// Containers are those that run. Their configurations are only files.
+	Containers []Container `json:"containers,omitempty"`
 	// Boot is when the host was switched on; its uptime counts from there.
 	Boot time.Time `json:"boot"`
 	// Mounts are the paths that count as mounted file systems, for storages
@@ -55,6 +57,13 @@ type Config struct {
 	Trouble Trouble `json:"trouble,omitzero"`
 }
 
+// Container is a running container, with its memory.
+type Container struct {
+	VMID       int   `json:"vmid"`
+	LimitBytes int64 `json:"limitBytes"`
+	UsedBytes  int64 `json:"usedBytes"`
+}
+
 // StorageConfig is one storage as the host has it. Which storages exist is in
 // storage.cfg, as on a real host; this adds how big they are here.
 type StorageConfig struct {
@@ -67,6 +76,8 @@ type StorageConfig struct {
 	VG       string   `json:"vg,omitempty"`
 	ThinPool string   `json:"thinPool,omitempty"`
 	Content  []string `json:"content,omitempty"`
+	Server   string   `json:"server,omitempty"` // of an nfs
+	Disabled bool     `json:"disabled,omitempty"`
 	// TotalBytes is its size, ForeignBytes what others use of it. A storage is
 	// full when ForeignBytes is TotalBytes.
 	TotalBytes   int64 `json:"totalBytes"`
@@ -86,9 +97,19 @@ type BridgeConfig struct {
 	// CIDR and Gateway are the host's address on the bridge, and its default route.
 	CIDR    string `json:"cidr,omitempty"`
 	Gateway string `json:"gateway,omitempty"`
+	// VLAN puts that address on an interface with this tag, such as vmbr0.99.
+	VLAN int `json:"vlan,omitempty"`
 	// OVS makes it an Open vSwitch bridge, and VNet a VNet of the SDN.
 	OVS  bool `json:"ovs,omitempty"`
 	VNet bool `json:"vnet,omitempty"`
+}
+
+// Addressed returns the name of the interface that has the host's address.
+func (b BridgeConfig) Addressed() string {
+	if b.VLAN == 0 {
+		return b.Name
+	}
+	return fmt.Sprintf("%s.%d", b.Name, b.VLAN)
 }
 
 // Config returns the host's settings.

@@ -3,6 +3,8 @@ package node
 import (
 	"fmt"
 	"math"
+	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,6 +38,11 @@ func (h *Node) WriteProc(now time.Time) error {
 	if h.cfg.Own {
 		return nil
 	}
+	unlock, err := LockFile(h.Outside(".proc.lock"))
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	total := h.cfg.MemoryBytes
 	available := max(total-BaseMemory(total)-h.runningMemory(), 0)
 	kib := func(n int64) int64 { return n >> 10 }
@@ -51,7 +58,7 @@ func (h *Node) WriteProc(now time.Time) error {
 	}
 	for i := range h.cfg.CPUs {
 		line(fmt.Sprintf("cpu%d", i), 1)
-		fmt.Fprintf(&cpuinfo, "processor\t: %d\nvendor_id\t: %s\nmodel name\t: %s\ncpu MHz\t\t: 2596.134\nphysical id\t: 0\nsiblings\t: %d\ncore id\t\t: %d\ncpu cores\t: %d\nflags\t\t: fpu vme %s sse4_2 aes hypervisor\n\n",
+		fmt.Fprintf(&cpuinfo, "processor\t: %d\nvendor_id\t: %s\nmodel name\t: %s\ncpu MHz\t\t: 2596.134\nphysical id\t: 0\nsiblings\t: %d\ncore id\t\t: %d\ncpu cores\t: %d\nflags\t\t: fpu vme %s cx16 lahf_lm popcnt ssse3 sse4_1 sse4_2 aes abm avx avx2 bmi1 bmi2 f16c fma movbe xsave hypervisor\n\n",
 			i, vendor, model, h.cfg.CPUs, i, h.cfg.CPUs, virtualization)
 	}
 	fmt.Fprintf(&stat, "btime %d\nprocesses 4242\nprocs_running 1\nprocs_blocked 0\n", h.cfg.Boot.Add(h.cfg.Trouble.ClockSkew).Unix())
@@ -67,16 +74,31 @@ func (h *Node) WriteProc(now time.Time) error {
 			return err
 		}
 	}
-	return nil
+	return h.writeARC()
 }
 
-// runningMemory is what the running guests were given, in bytes.
+// writeARC writes the figures of ZFS's cache on a host with a pool. It has the installer's limit, and its least size.
+func (h *Node) writeARC() error {
+	if !slices.ContainsFunc(h.cfg.Storages, func(s StorageConfig) bool { return s.Type == "zfspool" }) {
+		return nil
+	}
+	if err := os.MkdirAll(h.Path("proc/spl/kstat/zfs"), 0o755); err != nil {
+		return err
+	}
+	text := fmt.Sprintf("name type data\nc_min 4 %d\nc_max 4 %d\nsize 4 %[1]d\n", h.cfg.MemoryBytes/32, h.cfg.MemoryBytes/10)
+	return ReplaceFile(h.Path("proc/spl/kstat/zfs/arcstats"), []byte(text), 0o444)
+}
+
+// runningMemory is what the running VMs were given and the containers use, in bytes.
 func (h *Node) runningMemory() int64 {
 	ids, err := h.Guests()
 	if err != nil {
 		return 0
 	}
 	var sum int64
+	for _, ct := range h.cfg.Containers {
+		sum += ct.UsedBytes
+	}
 	for _, vmid := range ids {
 		if pid := h.Running(vmid); pid != 0 {
 			sum += schema.IntOr(argument(argvOf(pid), "-m"), 0) << 20

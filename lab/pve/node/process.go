@@ -59,7 +59,11 @@ func (h *Node) RemoveRunFiles(vmid string) error {
 			errs = errors.Join(errs, err)
 		}
 	}
-	return errors.Join(errs, h.RemoveTaps(vmid))
+	now, err := Open(h.dir) // the settings may have changed
+	if err == nil {
+		err = now.WriteProc(h.Now()) // the kernel has the VM's memory back at once
+	}
+	return errors.Join(errs, err, h.RemoveTaps(vmid))
 }
 
 // Cleanup does what qmeventd does: it removes the run files and network links

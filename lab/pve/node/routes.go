@@ -16,7 +16,8 @@ func MAC(a netip.Addr) net.HardwareAddr { return append(net.HardwareAddr{2, 0}, 
 // writeRoutes writes the kernel's tables of routes and addresses. A bridge that is down keeps its address and loses
 // its routes.
 func (h *Node) writeRoutes() error {
-	var routes, trie strings.Builder
+	var routes, trie, vlans strings.Builder
+	vlans.WriteString("VLAN Dev name\t | VLAN ID\nName-Type: VLAN_NAME_TYPE_RAW_PLUS_VID_NO_PAD\n")
 	routes.WriteString("Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n")
 	trie.WriteString("Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 127.0.0.1\n        /32 host LOCAL\n")
 	route := func(dev string, to netip.Prefix, gateway netip.Addr, flags int) {
@@ -31,17 +32,21 @@ func (h *Node) writeRoutes() error {
 			continue
 		}
 		fmt.Fprintf(&trie, "     |-- %s\n        /32 host LOCAL\n", own.Addr())
+		if b.VLAN != 0 {
+			fmt.Fprintf(&vlans, "%-15s| %d  | %s\n", b.Addressed(), b.VLAN, b.Name)
+		}
 		if b.Down {
 			continue
 		}
 		if gateway, err := netip.ParseAddr(b.Gateway); err == nil {
-			route(b.Name, netip.PrefixFrom(netip.IPv4Unspecified(), 0), gateway, up|viaGateway)
+			route(b.Addressed(), netip.PrefixFrom(netip.IPv4Unspecified(), 0), gateway, up|viaGateway)
 		}
-		route(b.Name, own.Masked(), netip.IPv4Unspecified(), up)
+		route(b.Addressed(), own.Masked(), netip.IPv4Unspecified(), up)
 	}
-	if err := os.MkdirAll(h.Path("proc/net"), 0o755); err != nil {
+	if err := os.MkdirAll(h.Path("proc/net/vlan"), 0o755); err != nil {
 		return err
 	}
 	return errors.Join(ReplaceFile(h.Path("proc/net/route"), []byte(routes.String()), 0o644),
+		ReplaceFile(h.Path("proc/net/vlan/config"), []byte(vlans.String()), 0o644),
 		ReplaceFile(h.Path("proc/net/fib_trie"), []byte(trie.String()), 0o644))
 }

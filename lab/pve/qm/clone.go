@@ -324,6 +324,8 @@ func (r *VMs) cloneLinked(d *drive, newid string, m *made) error {
 	name := r.FreeVolumeName(base.Store, newid, "disk")
 	full, below := name, base.Name
 	switch {
+	case base.Store.Type == "btrfs": // a snapshot of the subvolume, which does not name its base
+		full, below = newid+"/"+name+".raw", "../"+base.VMID+"/"+base.Name
 	case base.Store.Files():
 		name, below = name+".qcow2", "../"+base.VMID+"/"+base.Name
 		_, baseName := schema.SplitVolume(base.ID)

@@ -166,7 +166,9 @@ func (r *VMs) makeCloudInit(vmid string, cur section, d *drive, m *made) error {
 	}
 	name, format := "vm-"+vmid+"-cloudinit", "raw"
 	if s.Files() {
-		if format = d.opts["format"]; format == "" {
+		if format = d.opts["format"]; format == "" && s.Type == "btrfs" {
+			format = "raw"
+		} else if format == "" {
 			format = "qcow2"
 		}
 		name += "." + format

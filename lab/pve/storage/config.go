@@ -37,7 +37,7 @@ func WriteConfig(h *node.Node) error {
 		} else if nodes := list[i].get("nodes"); nodes != "" && !slices.Contains(strings.Split(nodes, ","), h.Config().NodeName) {
 			list[i].set("nodes", nodes+","+h.Config().NodeName)
 		}
-		if s.Type == "dir" {
+		if s.Path != "" {
 			for _, d := range []string{"images", "snippets", "import", "template/iso"} {
 				if err := os.MkdirAll(h.Path(s.Path, d), 0o755); err != nil {
 					return err
@@ -52,7 +52,11 @@ func WriteConfig(h *node.Node) error {
 func newStorage(s node.StorageConfig) *Storage {
 	st := &Storage{ID: s.Name, Type: s.Type}
 	switch s.Type {
-	case "dir":
+	case "nfs":
+		st.set("path", s.Path)
+		st.set("server", s.Server)
+		st.set("export", "/export/"+s.Name)
+	case "dir", "btrfs":
 		st.set("path", s.Path)
 	case "zfspool":
 		st.set("pool", s.Pool)
@@ -62,6 +66,9 @@ func newStorage(s node.StorageConfig) *Storage {
 		st.set("vgname", s.VG)
 	case "lvm":
 		st.set("vgname", s.VG)
+	}
+	if s.Disabled {
+		st.set("disable", "")
 	}
 	content := s.Content
 	if len(content) == 0 {

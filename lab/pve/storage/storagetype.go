@@ -38,7 +38,9 @@ var (
 
 // storageTypes are the types that the lab simulates.
 var storageTypes = map[string]Type{
-	"dir":     {files: true, Called: "directory", need: []string{"path"}, content: schema.Everything, holds: "images rootdir", formats: "raw qcow2 vmdk subvol", can: fileFeatures},
+	"dir": {files: true, Called: "directory", need: []string{"path"}, content: schema.Everything, holds: "images rootdir", formats: "raw qcow2 vmdk subvol", can: fileFeatures},
+	// Its subvolumes are simulated as raw files.
+	"btrfs":   {files: true, Called: "directory", need: []string{"path"}, content: schema.Everything, holds: "images rootdir", formats: "raw subvol", can: thinFeatures},
 	"nfs":     {files: true, Called: "directory", need: []string{"server", "export"}, content: schema.Everything, holds: "images", formats: "raw qcow2 vmdk", can: fileFeatures},
 	"cifs":    {files: true, Called: "directory", need: []string{"server", "share"}, content: schema.Everything, holds: "images", formats: "raw qcow2 vmdk", can: fileFeatures},
 	"lvmthin": {Called: "lvm", need: []string{"vgname", "thinpool"}, content: "images rootdir", holds: "images rootdir", formats: "raw", can: thinFeatures},
