@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/version"
 )
 
-// Observe returns the host's state without starting a process. A fact that cannot be read is
+// Observe returns the host's state, from files and recent answers. A fact that cannot be read is
 // reported as unknown, not as an error.
 func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*agentv1.ObserveResponse, error) {
 	s.images.Store.SetRate(req.GetImagesRate())
