@@ -45,6 +45,7 @@ func (d *Driver) preflight(ctx context.Context, req *driverv1.CreateRequest, rep
 	for _, fault := range []string{
 		d.fileFault("the user-data", req.GetUserData(), "snippets", storages),
 		d.fileFault("the meta-data", req.GetMetaData(), "snippets", storages),
+		d.fileFault("the network data", req.GetNetworkData(), "snippets", storages),
 		d.hookFault(req.GetHardware().GetHookscript(), storages),
 		d.fileFault("the ISO file", req.GetCdrom(), "iso", storages),
 		d.cloudInitFault(req, storages),
