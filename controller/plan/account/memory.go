@@ -40,8 +40,8 @@ func idle(h *inventory.Host, m Memory) int64 {
 }
 
 // Unpromised returns the memory that a host has left if every guest reaches its limit. It is negative on an overcommitted
-// host. Unlike Free, it does not change from one observation to the next.
-func (a *Account) Unpromised(h *inventory.Host) int64 { return a.unpromised(h, Memory{}) }
+// host. Unlike Free, it does not change from one observation to the next, so it ranks hosts. It includes the default reserve.
+func (a *Account) Unpromised(h *inventory.Host) int64 { return a.unpromised(h, Memory{Exists: true}) }
 
 func (a *Account) unpromised(h *inventory.Host, m Memory) int64 {
 	return h.Obs.GetMemoryBytes() - reserve(h, m) - h.Obs.GetGuestsMemoryBytes() - a.memory[h.Name].bytes + m.Has
@@ -117,7 +117,7 @@ func (a *Account) OnlyDefaultReserveLacks(h *inventory.Host, m Memory) bool {
 // MemoryWarning describes a host whose guests use its default reserve, or that the plan overcommits. Otherwise it returns "".
 func (a *Account) MemoryWarning(h *inventory.Host) string {
 	total, old := h.Obs.GetMemoryBytes(), Memory{Exists: true}
-	if total == 0 || a.Unpromised(h) >= 0 {
+	if total == 0 || a.unpromised(h, Memory{}) >= 0 {
 		return ""
 	}
 	kept, promised := reserve(h, Memory{}), h.Obs.GetGuestsMemoryBytes()+a.memory[h.Name].bytes
