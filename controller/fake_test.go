@@ -49,7 +49,8 @@ type fakeFleet struct {
 	// apart says that each host is a PVE cluster by itself.
 	apart bool
 
-	observed atomic.Int64 // how often an agent was asked what it sees
+	writesNetworkData atomic.Bool
+	observed          atomic.Int64 // how often an agent was asked what it sees
 
 	mu      sync.Mutex
 	agents  map[string]*fakeAgent
@@ -177,7 +178,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		Host: a.Name, NodeName: a.Name, At: timestamppb.Now(), PveVersion: "9.2.11", AgentVersion: "test",
 		PveCluster: yesFact(), PveClusterName: "lab", Quorate: yesFact(), Driver: yesFact(), VmsKnown: yesFact(), ClusterVmidsKnown: yesFact(),
 		BridgesKnown: yesFact(), StoragesKnown: yesFact(), ShuttingDown: noFact(), UptimeSeconds: 86400,
-		KeepsDisks: f.keeps, MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
+		KeepsDisks: f.keeps, WritesNetworkData: f.writesNetworkData.Load(), MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
 		Bridges: []*homelabv1.Bridge{{Name: "vmbr0", Up: yesFact(), Carrier: yesFact(), VlanAware: yesFact(), Mtu: 1500}},
 		Storages: []*homelabv1.Storage{{
 			Name: "local", Type: "dir", Content: []string{"images", "snippets", "iso"}, Active: yesFact(), SpaceKnown: yesFact(),

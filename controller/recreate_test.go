@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -358,5 +359,27 @@ func TestADiskThatComesAfterThePlanStopsTheRecreationBeforeTheDrain(t *testing.T
 	defer f.mu.Unlock()
 	if failed := o.texts(homelabv1.EventKind_EVENT_KIND_STEP_FAILED); slices.Contains(f.steps, "drain/pve1/k3s-2") || !strings.Contains(failed, "what the plan did not name") {
 		t.Errorf("%v, did %v, failed: %s", o.err, f.steps, failed)
+	}
+}
+
+// Something in the cluster may rely on the name eth0, which only the network data of Proxmox gives.
+func TestARepairKeepsTheNetworkDataOfAnEarlierRelease(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	c := whole(t, f)
+	f.writesNetworkData.Store(true)
+	gotOurs := func() bool { return f.agents["pve2"].asked["create/pve2/k3s-2"].GetWant().GetOwnNetworkData() }
+	repair := func() {
+		f.stopped()
+		c.apply(t.Context(), withDisk(), "", true).did(t)
+	}
+	if repair(); gotOurs() {
+		t.Error("a repair renames its interface")
+	}
+	o := c.operate(t, opRecreate, "k3s-2")
+	if !gotOurs() || !strings.Contains(fmt.Sprint(o.plan.GetNotes()), "flannel-iface: eth0") {
+		t.Errorf("a recreation that a person asked for: %v, %v", o.err, o.plan.GetNotes())
+	}
+	if repair(); !gotOurs() {
+		t.Error("the next repair goes back to the data of Proxmox")
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // creator prepares the steps that create VMs.
@@ -62,6 +64,7 @@ func (c *creator) prepare(ctx context.Context, s *homelabv1.Step) (records.Guest
 		if lost != nil && rec.UUID == lost.UUID {
 			rec.Holder, rec.Keeper, rec.KeptHostKeys, rec.KeptSystems = records.Holder{}, records.Keeper{}, nil, nil // they were on the same host
 		}
+		rec.OwnNetworkData = c.getsOwnNetworkData(g, *rec)
 		// A record that was recovered from a mark proves nothing about the VM's contents, and must not start to.
 		if s.GetUuid() != "" && rec.UUID == s.GetUuid() && rec.Generation == s.GetGeneration() && !rec.Made {
 			return nil
@@ -74,6 +77,7 @@ func (c *creator) prepare(ctx context.Context, s *homelabv1.Step) (records.Guest
 			c.progress.newUUIDs.set(s.GetGuest(), next.UUID)
 		}
 		next.SetNodeName(g.NodeName(), *rec)
+		next.OwnNetworkData = rec.OwnNetworkData
 		*rec = next
 		rec.Role, rec.User = fleet.RoleOf(g), g.User
 		rec.Inside = change.Inside(sp, g)
@@ -98,6 +102,18 @@ func (c *creator) prepare(ctx context.Context, s *homelabv1.Step) (records.Guest
 	return rec, nil
 }
 
+// getsOwnNetworkData reports whether a guest's next VM gets our network data. That renames no interface, and something in the
+// cluster may rely on eth0. So a guest that had Proxmox's data keeps it, until a person asks for its recreation.
+func (c *creator) getsOwnNetworkData(g *spec.Guest, rec records.Guest) bool {
+	if c.olderAgents || c.run.sp.NeedsEthNames(g) {
+		return false
+	}
+	old := fleet.VMOf(c.run.state.Hosts[rec.Host], rec)
+	hadIt := rec.OwnNetworkData || mark.OwnNetworkData(old.GetSnippets(), c.run.fleet.Name, rec.Generation) != ""
+	isNew := rec.UUID == "" || rec.Deleted
+	return isNew || hadIt || c.run.state.Request.Op.Recreates() || c.run.sp.CannotRename(g)
+}
+
 // fill adds the images, and leaves out the data disks that a later step attaches. A recreated VM keeps the settings
 // that people made in Proxmox, except disks: the disks of the Spec are moved, and a VM with other disks is only
 // recreated when a person names it.
@@ -114,7 +130,7 @@ func (c *creator) fill(s *homelabv1.Step, rec records.Guest, want *homelabv1.Gue
 		h.Options = maps.Clone(h.GetOptions())
 		delete(h.Options, change.Protection)
 	}
-	want.OwnNetworkData = !c.olderAgents && !c.run.sp.NeedsEthNames(c.run.sp.Guests[s.GetGuest()])
+	want.OwnNetworkData = rec.OwnNetworkData
 	return c.images.fillGuest(s, rec, want)
 }
 

@@ -20,7 +20,7 @@ var (
 // NeedsEthNames reports whether the Spec relies on names like eth0 in a guest, and its image can give them. The keys
 // that take an interface decide. Without them, any mention in the guest's texts counts.
 func (s *Spec) NeedsEthNames(g *Guest) bool {
-	if s.cannotRename(g) {
+	if s.CannotRename(g) {
 		return false
 	}
 	if stated := s.statedInterfaces(g); ethName.MatchString(stated) || imageName.MatchString(stated) {
@@ -33,7 +33,8 @@ func (s *Spec) NeedsEthNames(g *Guest) bool {
 	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "eth") && ethName.MatchString(text) })
 }
 
-func (s *Spec) cannotRename(g *Guest) bool {
+// CannotRename reports whether a guest's image misses its fixed address with the network data of Proxmox.
+func (s *Spec) CannotRename(g *Guest) bool {
 	image := s.Images[g.Image]
 	return image != nil && failsToRename.MatchString(image.URL)
 }
@@ -54,7 +55,7 @@ func (s *Spec) statedInterfaces(g *Guest) (names string) {
 
 // warnOfInterfaceName warns of an interface that a guest will not have.
 func (p *parser) warnOfInterfaceName(e guestEntry) {
-	if name := ethName.FindString(p.spec.statedInterfaces(e.guest)); name != "" && p.spec.cannotRename(e.guest) {
+	if name := ethName.FindString(p.spec.statedInterfaces(e.guest)); name != "" && p.spec.CannotRename(e.guest) {
 		p.warn(p.at(e, "image", "k3s"), "guests."+e.guest.Name,
 			"image %s has no interface %s: leave out flannel-iface and k3s.endpoint.interface, or write the image's own name, such as ens18", e.guest.Image, name)
 	}

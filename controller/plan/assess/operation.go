@@ -105,3 +105,6 @@ func (op *Operation) Names(guest string) bool { return slices.Contains(op.On(), 
 
 // Maintains reports whether the operation drains the host or ends its drain.
 func (op *Operation) Maintains(host string) bool { return op.Is(OpDrain, OpUndrain) && op.Host == host }
+
+// Recreates reports whether a person asks for the recreation of guests. op may be nil.
+func (op *Operation) Recreates() bool { return op.Is(OpRecreate, OpRecreateOutdated) }

@@ -67,6 +67,7 @@ func recreate(p *planner, g *assess.Guest, l cluster.Leaving, soaking *assess.Gu
 	p.capacity.ReserveRecreation(g, memory)
 	c.Slots = next.Disks().Returning()
 	noteNewDisks(p, next)
+	warnOfInterfaceNames(p, next)
 
 	d := Decision{Guest: g, Kind: Recreate, Cause: cause, Disrupts: StopsVM, Reason: reason, Becomes: next}
 	d.Needs, d.Creation = needs, c

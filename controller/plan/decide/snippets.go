@@ -97,3 +97,12 @@ func checkNetworkData(p *planner, g *assess.Guest, f *block.Reasons) {
 		f.Refuse("the agent of %s is too old to write its network data\nto upgrade it: hlctl hosts upgrade %[1]s", g.Target.Name)
 	}
 }
+
+// warnOfInterfaceNames warns if a recreation replaces Proxmox's network data with ours. g is the next generation.
+func warnOfInterfaceNames(p *planner, g *assess.Guest) {
+	hasOurs := mark.OwnNetworkData(g.VM.GetSnippets(), p.Want.Fleet, g.Owner.Generation) != ""
+	getsOurs := p.Want.Operation.Recreates() && g.Host.Obs.GetWritesNetworkData() && !p.Spec.NeedsEthNames(g.Want)
+	if g.VM != nil && g.Want.IsMember() && getsOurs && !hasOurs {
+		p.note(g, block.Warning("its interface eth0 gets the image's own name, such as ens18\nif something in the cluster needs eth0, first write flannel-iface: eth0 into k3s.config"))
+	}
+}

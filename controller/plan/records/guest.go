@@ -46,6 +46,8 @@ type Guest struct {
 	CDROMSHA256 string `json:"cdromSHA256,omitempty"`
 	// MemoryBytes is its memory as resolved at creation, in bytes.
 	MemoryBytes int64 `json:"memoryBytes,omitempty"`
+	// OwnNetworkData is true if the VM was created with our network data, and not with that of Proxmox.
+	OwnNetworkData bool `json:"ownNetworkData,omitempty"`
 	// Joined is true once the guest was seen as a member of the cluster.
 	Joined bool `json:"joined,omitempty"`
 	// EtcdMembers are the names that the server's etcd member has had in the fleet's cluster, the latest last.
