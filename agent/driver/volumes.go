@@ -13,6 +13,9 @@ import (
 // Volumes has further changing calls that a driver may lack. They are not in Optional, so that a driver which defines all
 // of that keeps working.
 type Volumes interface {
+	// AllowContent adds a content type to those that a storage allows, and removes none. If the storage allows it
+	// already, it changes nothing. No such storage: NotFound. A driver with it sets ObserveResponse.allows_content.
+	AllowContent(ctx context.Context, req *driverv1.AllowContentRequest, report Report) error
 	// TryStorages allocates a small volume for the VM on each storage, and frees it. A storage that creates none is
 	// Refused. The VM need not be on this host, and is not changed.
 	TryStorages(ctx context.Context, req *driverv1.TryStoragesRequest, report Report) (*homelabv1.VirtualMachine, error)
@@ -65,4 +68,25 @@ func (s *server) SetCloudInit(req *driverv1.SetCloudInitRequest, stream grpc.Ser
 		return rpc.ToStatus(err)
 	}
 	return stream.Send(&driverv1.SetCloudInitResponse{Part: &driverv1.SetCloudInitResponse_Vm{Vm: vm}})
+}
+
+// AllowContent implements Volumes.
+func (Unimplemented) AllowContent(context.Context, *driverv1.AllowContentRequest, Report) error {
+	return errUnsupported
+}
+
+func (c *client) AllowContent(ctx context.Context, req *driverv1.AllowContentRequest, report Report) error {
+	resp, err := c.service.AllowContent(ctx, req)
+	for _, e := range resp.GetEvents() {
+		report(e)
+	}
+	return fromStatus(ctx, err)
+}
+
+func (s *server) AllowContent(ctx context.Context, req *driverv1.AllowContentRequest) (*driverv1.AllowContentResponse, error) {
+	resp := &driverv1.AllowContentResponse{}
+	if err := VolumesOf(s.driver).AllowContent(ctx, req, func(e *homelabv1.Event) { resp.Events = append(resp.Events, e) }); err != nil {
+		return nil, rpc.ToStatus(err)
+	}
+	return resp, nil
 }

@@ -16,7 +16,7 @@ func (s *site) allowSnippets(ctx context.Context, req *agentv1.RunRequest, e ste
 		return nil, err
 	}
 	storage, changed := req.GetStep().GetStorage(), false
-	err := driver.AllowContent(ctx, s.driver, &driverv1.AllowContentRequest{Storage: storage, Content: "snippets"}, func(event *homelabv1.Event) {
+	err := driver.VolumesOf(s.driver).AllowContent(ctx, &driverv1.AllowContentRequest{Storage: storage, Content: "snippets"}, func(event *homelabv1.Event) {
 		changed = changed || event.GetCall().GetMutating()
 		e(event)
 	})
