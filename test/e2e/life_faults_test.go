@@ -24,7 +24,7 @@ var mishaps = []mishap{
 	until("guest-console GUEST"), until("ssh-refuse GUEST"), until("ssh-filter GUEST"), until("ssh-wrong GUEST"), until("k3s-silent MEMBER"),
 	until("qm-fail HOST"), until("qm-hang HOST"), until("pve-cluster-down HOST"), until("corosync-down HOST"), until("other-cpu HOST"),
 	until("storage-full HOST/local"), until("storage-off HOST/local"), until("bridge-down HOST/vmbr0"), until("api-close HOST"),
-	until("api-cert HOST"), until("wan-down HOST"),
+	until("api-cert HOST"), until("wan-down HOST"), until("storage-hang HOST/local"), until("metadata-full pve3/local-lvm"),
 	until("network-cut HOST"), {"clock-skew HOST 2m", "clock-skew HOST off"}, {"host-off HOST", "host-on HOST 20m"},
 }
 
