@@ -3,6 +3,7 @@ package controller
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -94,5 +95,29 @@ func TestACopyOfASpecNeverTakesOverItsGuests(t *testing.T) {
 		if o := c.ask(t.Context(), req); o.err != nil || len(o.plan.GetSteps()) != 0 || o.summary.GetUnchanged() != 3 || must(c.Store.Cluster.Get(t.Context())) == nil {
 			t.Errorf("only renamed: %v, %v, %v", o.err, o.summary, o.plan)
 		}
+	}
+}
+
+func TestTheTeardownOfASpecLeavesTheKeptDataDisksOfAnother(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	c := f.up()
+	text := func(name, guests string) []byte {
+		base := string(fleettest.Spec(3))
+		return []byte(strings.Replace(base[:strings.Index(base, "\nguests:")], "\nname: lab", "\nname: "+name, 1) + "\nguests:\n" + guests)
+	}
+	guest := func(name, vmid, more string) string {
+		return "  " + name + ": {host: pve1, vmid: " + vmid + ", networks: [{network: lan, ip: 10.0.0." + vmid + "/24}]" + more + "}\n"
+	}
+	web, db := guest("web", "201", ""), guest("db", "202", ", dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]")
+	c.apply(t.Context(), text("lab", web+db), "", true).did(t)
+	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text("lab", web), Yes: true, Prune: true, Destroy: []string{"db"}}).did(t)
+	c.apply(t.Context(), text("lab", web), "", true)
+	if o := c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text("trial", db), Yes: true, NewSpec: "trial"}); !errors.Is(o.err, errdefs.ErrRefused) {
+		t.Fatalf("the trial gets the data disk of db: %v, %v", o.err, o.summary)
+	}
+	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text("trial", guest("toy", "207", "")), Yes: true, NewSpec: "trial"}).did(t)
+	o := c.operate(t, controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL, "", "trial")
+	if steps := fmt.Sprint(stepIDs(o)); !strings.Contains(steps, "destroy/pve1/toy") || strings.Contains(steps, "/db") {
+		t.Errorf("%v: %s", o.err, steps)
 	}
 }

@@ -89,7 +89,7 @@ func (r *run) storeSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan) e
 		return err
 	}
 	if last := w.ReplacedSpec(sp); last != nil {
-		return r.fleet.Store.Specs.Switch(ctx, r.lock, text, last.Name, sp.Name, fleet.Inactive(last))
+		return r.fleet.Store.Specs.Switch(ctx, r.lock, text, last.Name, sp.Name, w.Inactive())
 	}
 	return r.fleet.Store.Specs.Put(ctx, r.lock, text)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/inventory"
@@ -28,56 +29,10 @@ type Stored struct {
 	replaced      map[string]records.ReplacedVM // by uuid
 	histories     map[string]assess.History     // by guest
 	inactiveSpecs map[string]store.InactiveSpec // the Specs that the fleet followed earlier, by name
+	keptDisks     func() map[string]bool        // see Fleet.keptDisks
 	Request       Request
 	// LastSpec is the Spec that the fleet follows. It is nil if there is none, or if it was not loaded.
 	LastSpec *spec.Spec
-}
-
-// ReplacedSpec returns the Spec that the fleet would stop following if sp were applied. It returns nil if sp is a
-// new version of that Spec, under any name.
-func (s Stored) ReplacedSpec(sp *spec.Spec) *spec.Spec {
-	if s.LastSpec == nil || s.LastSpec.Name == sp.Name || s.Renames(sp) {
-		return nil
-	}
-	return s.LastSpec
-}
-
-// GuestsOfOtherSpecs returns the guests that belong to other Specs, and so to other clusters.
-func (s Stored) GuestsOfOtherSpecs(sp *spec.Spec) map[string]bool {
-	others := make(map[string]bool)
-	for name, aside := range s.inactiveSpecs {
-		for _, guest := range aside.Guests {
-			others[guest] = name != sp.Name && sp.Guests[guest] == nil
-		}
-	}
-	if last := s.ReplacedSpec(sp); last != nil {
-		for _, guest := range last.GuestNames() {
-			others[guest] = sp.Guests[guest] == nil
-		}
-	}
-	return others
-}
-
-// EndpointsOfOtherSpecs returns the addresses or names that the servers of other Specs share.
-func (s Stored) EndpointsOfOtherSpecs(sp *spec.Spec) (all []string) {
-	for name, aside := range s.inactiveSpecs {
-		if name != sp.Name {
-			all = append(all, aside.Endpoint)
-		}
-	}
-	if last := s.ReplacedSpec(sp); last != nil {
-		all = append(all, Inactive(last).Endpoint)
-	}
-	return all
-}
-
-// Inactive returns what the store keeps of a Spec that is replaced, without its cluster.
-func Inactive(sp *spec.Spec) store.InactiveSpec {
-	left := store.InactiveSpec{Guests: sp.GuestNames()}
-	if sp.K3s != nil {
-		left.Endpoint = sp.K3s.Endpoint
-	}
-	return left
 }
 
 // State is the fleet at one moment: its records and its observations.
@@ -126,7 +81,7 @@ func (f *Fleet) Stored(ctx context.Context) (Stored, error) {
 	}
 	return Stored{
 		Guests: guests, Images: images, Cluster: cluster, Paused: paused, Drained: drained, Removed: f.Observer.removed(ctx), replaced: replaced,
-		histories: f.Tracker.histories(), inactiveSpecs: asides,
+		histories: f.Tracker.histories(), inactiveSpecs: asides, keptDisks: sync.OnceValue(f.keptDisks),
 	}, nil
 }
 
