@@ -90,10 +90,13 @@ func (r *resolver) keptAddress(g *guest, nic int, taken map[netip.Addr]string) s
 		byDHCP = cmp.Or(nics[nic].GetAddress(), dhcp) == dhcp
 	}
 	subnet := r.networks[g.NICs[nic].Network].Subnet
+	ranged := r.open.Ranges[g.NICs[nic].Network]
+	hasNoVM := g.earlier.vmHost == "" && (g.earlier.record.Deleted || g.earlier.record.Host == "")
+	leftTheRange := hasNoVM && len(ranged) > 0 && !ranged.Contains(address.Addr())
 	switch other := taken[address.Addr()]; {
 	case byDHCP && (g.earlier.exists() || g.earlier.vmHost != ""):
 		return dhcp
-	case !subnet.Contains(address.Addr()):
+	case !subnet.Contains(address.Addr()), leftTheRange:
 		return ""
 	case other != "" && g.earlier.exists():
 		r.ask(fmt.Sprintf("%s has the address %s, which the Spec gives to %s\n  give one of them another address", g.Name, address.Addr(), other), "")

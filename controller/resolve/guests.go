@@ -53,7 +53,7 @@ type earlier struct {
 type record struct {
 	Host, UUID, Image, User, SSHKeys string
 	Applied                          *homelabv1.Hardware
-	Recreating                       bool
+	Recreating, Deleted              bool
 }
 
 // exists reports whether the guest has or may have a VM. Such a guest is never left out, because it would count as dropped.
@@ -151,7 +151,7 @@ func (r *resolver) askAboutUnseenVMs() {
 func (r *resolver) earlierOf(g *guest, name string) earlier {
 	e := earlier{name: name, guest: r.Last.Guests[name]}
 	if rec, ok := r.Records[name]; ok {
-		e.record = record{rec.Host, rec.UUID, rec.Image, rec.User, rec.Inside[change.SSHKeys], rec.Applied, rec.Recreating}
+		e.record = record{rec.Host, rec.UUID, rec.Image, rec.User, rec.Inside[change.SSHKeys], rec.Applied, rec.Recreating, rec.Deleted}
 	}
 	here := func(places []inventory.Place) (found inventory.Place) {
 		for _, p := range places {

@@ -203,6 +203,15 @@ func TestPlansOnHostsAsPeopleHaveThem(t *testing.T) {
 			text: lan + "guests: {s: {k3s: {role: server}}}\nk3s:\n  manifests:\n    pool: |\n      apiVersion: metallb.io/v1beta1\n      kind: IPAddressPool\n" +
 				"      metadata: {name: lan}\n      spec: {addresses: [192.0.2.20-192.0.2.29]}\n",
 		},
+		{
+			name: "another range after a deletion", memory: one, before: web, text: strings.Replace(web, ".20-", ".40-", 1), steps: "web@pve1", says: "ip=192.0.2.40;",
+			change: func(f *fleet) {
+				rec := f.Memory["web"]
+				rec.Deleted = true
+				f.Memory["web"] = rec
+				delete(f.Hosts["pve1"].VMs, rec.VMID)
+			},
+		},
 		{name: "the ip of a host", memory: one, text: at("192.0.2.11"), says: "192.0.2.11 is the address of host pve1"},
 		{name: "the ip of a container", memory: one, text: at("192.0.2.20"), change: silentOwners, says: "is the address of container 110 (dns) on pve1"},
 		{name: "an ip that answers", memory: one, text: at("192.0.2.62"), change: silentOwners, says: "is the address of the machine with MAC"},

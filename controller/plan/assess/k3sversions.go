@@ -21,7 +21,7 @@ func (st *State) MemberVersions() (all []k3s.Version, unseen []string) {
 				all = append(all, v)
 			}
 		}
-		if len(all) == had && g.Record.UUID != "" && !fact.IsYes(g.Look.GetK3S().GetLooked()) {
+		if len(all) == had && g.Record.UUID != "" && !g.Record.Deleted && !fact.IsYes(g.Look.GetK3S().GetLooked()) {
 			unseen = append(unseen, name)
 		}
 	}
