@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 bin=$PWD/bin
 tmp=$(mktemp -d)
 trap '"$bin/hl-lab" down --dir "$tmp/lab"; rm -rf "$tmp"' EXIT
-"$bin/hl-lab" up --dir "$tmp/lab" --hosts 3 --learner-tick 500ms --detach >"$tmp/ready" 2>&1
+"$bin/hl-lab" up --dir "$tmp/lab" --hosts 3 --layout lvm --learner-tick 500ms --detach >"$tmp/ready" 2>&1
 net=$(sed -n 's/.*"net": "\(.*\)".*/\1/p' "$tmp/lab/lab.json")
 cat >"$tmp/homelab.yaml" <<SPEC
 apiVersion: homelab/v1
