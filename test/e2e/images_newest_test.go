@@ -271,10 +271,10 @@ func TestWhatAHostLacksForAnImageIsRefusedBeforeItIsFetched(t *testing.T) {
 	}, guests, func(d doc) { at(d, "guests", "disc")["clone"] = "off" })
 	config := l.path("pmxcfs/storage.cfg")
 	text := l.read("pmxcfs/storage.cfg")
-	if !strings.Contains(text, ",iso,") {
+	if !strings.Contains(text, " iso,") {
 		t.Fatalf("storage.cfg: %s", text)
 	}
-	if err := os.WriteFile(config, []byte(strings.Replace(text, ",iso,", ",", 1)), 0o640); err != nil {
+	if err := os.WriteFile(config, []byte(strings.Replace(text, " iso,", " ", 1)), 0o640); err != nil {
 		t.Fatal(err)
 	}
 	l.fault("storage-full", "pve2/local")

@@ -209,7 +209,7 @@ func (r *Storages) GuestVolumes(s *Storage, vmid string) ([]*Volume, error) {
 			}
 			name := o.Name() + "/" + e.Name()
 			// A linked clone is named with the volume it stands on.
-			if b, ok := strings.CutPrefix(disk.Backing(r.Path(s.folder("images"), name)), "../"); ok {
+			if b, ok := strings.CutPrefix(disk.Backing(r.Path(s.folder("images"), name)), "../"); ok && s.Type != "btrfs" { // a snapshot names no base
 				name = b + "/" + name
 			}
 			add(name)
