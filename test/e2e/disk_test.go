@@ -144,11 +144,15 @@ func (l *lab) volumes(host string) []string {
 	for prefix, pattern := range map[string]string{
 		"local":     "var/lib/vz/images/*/*",
 		"local-zfs": "dev/zvol/rpool/data/*",
-		"local-lvm": "dev/pve/*",
+		"local-lvm": "dev/pve/[^.]*",
 	} {
 		files, err := filepath.Glob(l.host(host, pattern))
 		if err != nil {
 			l.t.Fatal(err)
+		}
+		if prefix == "local-lvm" { // after a boot, volumes have no device
+			inactive, _ := filepath.Glob(l.host(host, "dev/pve/.inactive/*"))
+			files = append(files, inactive...)
 		}
 		for _, file := range files {
 			name := filepath.Base(file)
