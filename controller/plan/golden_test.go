@@ -91,6 +91,18 @@ func TestARestoreWithoutAFirstServerIsAFinding(t *testing.T) {
 	}
 }
 
+func TestARestoreWarnsOfTheSnapshotOfAnotherSpec(t *testing.T) {
+	archive, err := txtar.ParseFile("testdata/op-restore.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	story := tell(t, archive)
+	story.want.Operation.Snapshot.Guest, story.want.OfOthers = "trial-1", map[string]bool{"trial-1": true}
+	if text := prose(plan.Make(story.want, story.seen, story.now)); !strings.Contains(text, "of another cluster: it was taken from trial-1") {
+		t.Error(text)
+	}
+}
+
 // compareSection compares one section of a golden file, or replaces it with -update.
 func compareSection(t *testing.T, archive *txtar.Archive, name, got string) {
 	t.Helper()

@@ -212,6 +212,10 @@ func TestPlansOnHostsAsPeopleHaveThem(t *testing.T) {
 				delete(f.Hosts["pve1"].VMs, rec.VMID)
 			},
 		},
+		{
+			name: "the room of guests that go", memory: one, before: lan + "guests: {old: {count: 3}}", text: lan + "guests: {old: {count: 1}, web: {}}",
+			says: "to use their room afterwards: hlctl apply",
+		},
 		{name: "the ip of a host", memory: one, text: at("192.0.2.11"), says: "192.0.2.11 is the address of host pve1"},
 		{name: "the ip of a container", memory: one, text: at("192.0.2.20"), change: silentOwners, says: "is the address of container 110 (dns) on pve1"},
 		{name: "an ip that answers", memory: one, text: at("192.0.2.62"), change: silentOwners, says: "is the address of the machine with MAC"},

@@ -202,6 +202,9 @@ func (r *resolver) fitsNowhere(g *guest) block.Reason {
 	if more > 0 {
 		lines = append(lines, fmt.Sprintf("  and %d more hosts", more))
 	}
+	if len(r.result.Surplus) > 0 {
+		lines = append(lines, "the guests that this plan deletes still count; to use their room afterwards: hlctl apply")
+	}
 	line, _ := r.Spec.Line("guests." + g.Name)
 	why.Text = strings.Join(append(lines, fmt.Sprintf("change guests.%s in %s:%d, make room, or add a host; then hlctl plan", g.entryKey(r), r.Spec.File, line)), "\n")
 	return why

@@ -36,6 +36,9 @@ func restore(p *planner, op assess.Operation) {
 		p.noteFleet(block.Info(fmt.Sprintf("the snapshot is of k3s %s, and the cluster will run %s, as the Spec says, which can read its data; to run %[1]s instead, first write that into k3s.version (%[3]s)",
 			had, p.Spec.K3s.Version, p.At("k3s.version"))))
 	}
+	if p.Want.OfOthers[snap.GetGuest()] {
+		p.noteFleet(block.Warning("this snapshot is of another cluster: it was taken from " + snap.GetGuest() + ", a guest of another Spec"))
+	}
 	warnOfAbsentQuorum(p)
 	giveUpCluster(p)
 }
