@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -57,7 +58,8 @@ func (k *ranking) update(h *host) {
 const manyHosts = 8
 
 // mostConstrainedFirst sorts guests by the number of hosts that would take them. Among equals, servers come first, so that
-// they are spread, and then the larger guests. A share of memory is of what the others leave.
+// they are spread, and then the larger guests. As in the planner, a standby is checked before all of them, because it takes no
+// memory, and a share of memory is of what the others leave.
 func (r *resolver) mostConstrainedFirst(guests []*guest) []*guest {
 	for i, g := range guests {
 		if i > 0 && g.needsTheSameAs(guests[i-1]) {
@@ -77,7 +79,8 @@ func (r *resolver) mostConstrainedFirst(guests []*guest) []*guest {
 		return 1
 	}
 	slices.SortStableFunc(guests, func(a, b *guest) int {
-		return cmp.Or(first(a.Memory.Percent == 0)-first(b.Memory.Percent == 0), a.takers-b.takers,
+		return cmp.Or(first(a.Memory.Percent == 0)-first(b.Memory.Percent == 0),
+			first(!assess.TakesMemory(a.Guest))-first(!assess.TakesMemory(b.Guest)), a.takers-b.takers,
 			first(a.IsServer())-first(b.IsServer()), cmp.Compare(b.Memory.Bytes, a.Memory.Bytes), cmp.Compare(b.Disk, a.Disk))
 	})
 	return guests
