@@ -51,7 +51,7 @@ func (c confirmer) plan(ctx context.Context, p *homelabv1.Plan) ([]string, error
 	need(p.GetByName(), o.nameFlag, o.consequence)
 	need(p.GetNext().GetPreview().GetByName(), "", "")
 	onlyDestroys := !slices.ContainsFunc(unconfirmed, func(name string) bool { return consequences[name] != "" })
-	asks := !o.yes && c.printer.Format == "table" && c.printer.InIsTerm
+	asks := c.asks()
 	switch {
 	case !asks && len(unconfirmed) > 0 && onlyDestroys && o.command != "":
 		return nil, fmt.Errorf("nothing was done: the destruction of %s must be confirmed by name:\n  %s --yes --destroy %s",

@@ -9,7 +9,7 @@ import (
 // FixedAddresses returns the sorted IP addresses in a VM's ipconfigN or a container's netN. A template has none, because
 // it never runs.
 func (c *Config) FixedAddresses() (all []string) {
-	if parseBool(c.Main.Keys["template"]) {
+	if c.Template() {
 		return nil
 	}
 	for key, value := range c.Main.Keys {
