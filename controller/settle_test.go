@@ -2,7 +2,6 @@ package controller
 
 import (
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -29,16 +28,20 @@ func waits(ripe func(now time.Time) time.Time) func(assess.Want, assess.Seen, ti
 	}
 }
 
+// waitsInFirst returns a planner that waits in its first plans, however slow the machine is.
+func waitsInFirst(plans int32) func(assess.Want, assess.Seen, time.Time) *homelabv1.Plan {
+	var made atomic.Int32
+	return waits(func(now time.Time) time.Time {
+		if made.Add(1) > plans {
+			return now
+		}
+		return now.Add(time.Minute)
+	})
+}
+
 func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
 	f := newFleet(t, "pve1")
-	var once sync.Once
-	var ripe time.Time
-	f.tune = func(c *Controller) {
-		c.engine.MakePlan = waits(func(now time.Time) time.Time {
-			once.Do(func() { ripe = now.Add(300 * time.Millisecond) })
-			return ripe
-		})
-	}
+	f.tune = func(c *Controller) { c.engine.MakePlan = waitsInFirst(2) } // that of Plan, and the first of Apply
 	c := f.up()
 	planned, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: fleettest.Spec(1)})
 	if err != nil || len(planned.GetPlan().GetNotes()) != 1 || planned.GetPlan().GetNotes()[0].GetKind() != homelabv1.NoteKind_NOTE_KIND_WAITING {
@@ -59,14 +62,7 @@ func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
 
 func TestAnotherPlanAfterTheWaitIsShownFirst(t *testing.T) {
 	f := newFleet(t, "pve1")
-	var once sync.Once
-	var ripe time.Time
-	f.tune = func(c *Controller) {
-		c.engine.MakePlan = waits(func(now time.Time) time.Time {
-			once.Do(func() { ripe = now.Add(50 * time.Millisecond) })
-			return ripe
-		})
-	}
+	f.tune = func(c *Controller) { c.engine.MakePlan = waitsInFirst(1) }
 	c := f.up()
 	o := c.apply(t.Context(), fleettest.Spec(1), "waits", false)
 	if o.err != nil || o.changed == nil || len(o.changed.GetSteps()) == 0 || f.calls != 0 {
