@@ -171,8 +171,8 @@ e2e-system: build $(NFPM) $(GOTESTSUM)
 
 # One line per figure, with its bound.
 bench: build $(NFPM)
-	go test -tags bench,e2e -count 1 -timeout 25m -v -run '^TestBench' ./test/... ./internal/gossip
-	BENCH=1 go test -count 1 -v -run '^(TestALargeFleetIsPlannedInTime|TestALargeShortSpecIsResolvedAndPlannedInTime|TestAPlanForAllOfALargeFleetCostsLittleMoreThanAnEmptyOne|TestGrowth)$$' -p 1 ./controller/plan ./controller/resolve ./controller
+	CGO_ENABLED=0 go test -trimpath -tags grpcnotrace,e2e,bench -count 1 -timeout 25m -p 1 -v -run '^TestBench' \
+		./test/... ./internal/gossip ./controller/plan ./controller/resolve ./controller
 
 # An hour under CPU load: no false alarm of the gossip. And a third of a million
 # random fleets and faults against the planner, and 50,000 with changed Specs, which take
