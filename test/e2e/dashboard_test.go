@@ -327,9 +327,9 @@ func (b *browser) onEachScreen(name string, check func(page string, width int64)
 // looksGood opens a page on each screen. axe-core must find nothing serious.
 func (b *browser) looksGood(name, path string) {
 	b.t.Helper()
-	axe, err := os.ReadFile("testdata/axe/axe.min.js")
+	axe, err := os.ReadFile(filepath.Join(bin, "axe.min.js"))
 	if err != nil {
-		b.t.Fatal(err)
+		b.t.Fatalf("%v; make test-deps fetches it", err)
 	}
 	b.open(path)
 	b.says("live", 5*time.Second)
