@@ -1,0 +1,59 @@
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  checks:
+    uses: ./.github/workflows/checks.yml
+
+  # The same machine as in checks.yml, which gives the reasons.
+  release-check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init
+      volumes: [/tmp]
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          path: homelab
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - run: make test-deps
+        working-directory: homelab
+      - run: make release-check
+        working-directory: homelab
+
+  publish:
+    needs: [checks, release-check]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          check-latest: true
+          cache: false # a release takes nothing from other runs
+      # The tag is named, because git describe may choose another tag of the same commit.
+      - run: make dist-all VERSION="$GITHUB_REF_NAME"
+      - run: make publish VERSION="$GITHUB_REF_NAME"
+        env:
+          GH_TOKEN: ${{ github.token }}
