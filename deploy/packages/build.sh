@@ -15,8 +15,7 @@ version=${VERSION:?is set by make dist}
 
 # The daemons run here to write their man pages, and they exist only for Linux.
 if [ "$(uname -s)" != Linux ]; then
-	echo "The packages can only be built on Linux. Use hlctl's archive for this machine, or:" >&2
-	echo "  go install $module/cli/hlctl@latest" >&2
+	echo "The packages can only be built on Linux. Run make dist-all there, and copy hlctl's archive from dist/." >&2
 	exit 1
 fi
 
