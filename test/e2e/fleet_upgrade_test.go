@@ -131,9 +131,7 @@ func (s *site) exchangesInMidApply() {
 	next := s.pack("1.0.1")
 	deb := filepath.Join(next[1], "homelab_1.0.1_amd64.deb")
 	m.copy(deb, "/var/cache/homelab/")
-	if out, err := s.inside("ip", "-n", m.name, "address", "add", siteNet+".112/32", "dev", "vmbr0").CombinedOutput(); err != nil {
-		t.Fatalf("ip: %v\n%s", err, out)
-	}
+	m.answerAt(112)
 	spec := s.edited(s.spec, func(d doc) {
 		at(d, "guests")["k3s-4"] = doc{"host": m.name, "vmid": 204, "k3s": doc{"role": "agent"}, "networks": []any{doc{"network": "lan", "ip": siteNet + ".112/24"}}}
 	})

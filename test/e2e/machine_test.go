@@ -82,6 +82,18 @@ WantedBy=multi-user.target
 	return m
 }
 
+// answerAt makes the machine answer at the address of a guest, since a guest is a process here. As an address of the
+// bridge, or as a local route of its own, it would count as the host's. So a pair is local, and its other half is not.
+func (m *machine) answerAt(guest int) {
+	m.s.t.Helper()
+	for _, route := range []string{
+		fmt.Sprintf("local %s.%d/31 dev vmbr0", siteNet, guest&^1),
+		fmt.Sprintf("%s.%d/32 dev vmbr0 table local", siteNet, guest^1),
+	} {
+		m.root("ip route add " + route)
+	}
+}
+
 // file is a file of the machine, in the layer that is its own.
 func (m *machine) file(name string) string { return m.s.path(m.name, "upper", name) }
 

@@ -73,6 +73,7 @@ func newSite(t *testing.T, hosts int, more ...string) *site {
 	}
 	for _, m := range s.machines {
 		m.awaitUp()
+		m.answerAt(100 + m.number)
 	}
 	return s
 }

@@ -10,8 +10,7 @@ done
 cd "/run/site/$name" || exit
 if ! mountpoint -q root; then
 	mount -t overlay overlay -o lowerdir=/run/site/base,upperdir=upper,workdir=work root
-	# The network as a Proxmox host has it: a bridge with the card in it. The guest's
-	# address is the bridge's too, since a guest is a process here.
+	# The network as a Proxmox host has it: a bridge with the card in it.
 	ip netns add "$name"
 	ip link add "$name" type veth peer name eno1 netns "$name"
 	ip link set "$name" master lan
@@ -19,7 +18,6 @@ if ! mountpoint -q root; then
 	ip -n "$name" link add vmbr0 type bridge
 	ip -n "$name" link set eno1 master vmbr0 up
 	ip -n "$name" address add "$net.$number/24" dev vmbr0
-	ip -n "$name" address add "$net.$((100 + number))/32" dev vmbr0
 	ip -n "$name" link set vmbr0 up
 	ip -n "$name" route add default via "$net.254"
 fi
