@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -27,6 +26,7 @@ import (
 	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 	"github.com/homeiac/homelab/lab/disk"
 	"github.com/homeiac/homelab/lab/guest"
 	labk3s "github.com/homeiac/homelab/lab/guest/k3s"
@@ -61,23 +61,13 @@ type lab struct {
 	run    int64
 }
 
-// subnets counts the labs of this process.
-var subnets atomic.Int64
-
 func newLab(t *testing.T, hosts int) *lab {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts simulated guests as processes")
-	}
 	dir, err := os.MkdirTemp("", "hl") //nolint:usetesting // a short path: sockets lie below it
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Its own network for every lab of every test process: nothing else uses 127.77
-	// and up.
-	const labs = 32 // of one process
-	number := os.Getpid()*labs + int(subnets.Add(1))%labs
-	l := &lab{t: t, dir: dir, subnet: fmt.Sprintf("127.%d.%d", 77+number/250%100, number%250), run: 1}
+	l := &lab{t: t, dir: dir, subnet: loopbacktest.Network(t), run: 1}
 	l.settings()
 	l.write("files/install.sh", labk3s.InstallScript)
 	l.write("files/k3s", labk3s.StandInBinary(release))

@@ -40,7 +40,7 @@ and nothing outside the folder is touched. It needs no root.
   hl-lab down --dir /tmp/lab`,
 		SilenceUsage: true, SilenceErrors: true,
 	}
-	root.AddCommand(upCommand(), downCommand(), qmCommand(), faultCommand(), tourCommand(), demoCommand(), hostCommand(), etcdCommand(), impostorCommand(), furnishCommand())
+	root.AddCommand(upCommand(), downCommand(), qmCommand(), faultCommand(), tourCommand(), demoCommand(), networkCommand(), hostCommand(), etcdCommand(), impostorCommand(), furnishCommand())
 	return root
 }
 
@@ -215,7 +215,14 @@ func furnishCommand() *cobra.Command {
 	return cmd
 }
 
-// hostCommand, etcdCommand and impostorCommand are the lab's own daemons.
+// networkCommand, hostCommand, etcdCommand and impostorCommand are the lab's own daemons.
+func networkCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "network --dir DIR", Hidden: true, Args: cobra.NoArgs}
+	dirFlag(cmd)
+	cmd.Run = func(cmd *cobra.Command, _ []string) { <-cmd.Context().Done() } // it has inherited the claim
+	return cmd
+}
+
 func hostCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "host --dir DIR NAME", Hidden: true, Args: cobra.ExactArgs(1)}
 	dir := dirFlag(cmd)

@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 	"github.com/homeiac/homelab/lab/disk"
 	"github.com/homeiac/homelab/lab/guest/system"
 	"github.com/homeiac/homelab/lab/pve"
@@ -36,10 +37,7 @@ func testLab(t *testing.T) *Lab {
 	if err != nil {
 		t.Fatal(err)
 	}
-	prefix, err := freeNet(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	prefix := loopbacktest.Network(t)
 	l := &Lab{Dir: dir, bin: filepath.Join(dir, "bin"), Config: Config{
 		Fleet: "test", Net: prefix, Subnet: prefix + ".0/24", Hosts: 1, Controllers: 1, Cluster: true, QMCost: "none", SSHPort: guestSSHPort,
 		BootMs: 5, CloudInitMs: 5, LearnerTickMs: 500,

@@ -108,6 +108,8 @@ type Lab struct {
 	Config
 	bin        string
 	imageBytes int
+	// claim keeps the network of a new lab until holdNetwork.
+	claim *os.File
 }
 
 // Open reads the lab in dir. A folder without one is fs.ErrNotExist.

@@ -60,11 +60,16 @@ func (l *Lab) processes(folder string) ([]process, error) {
 // daemon starts a program of the lab in a session of its own, so that it
 // goes on when the process that started it ends.
 func (l *Lab) daemon(name, program string, args ...string) error {
-	return l.daemonWith(nil, name, program, args...)
+	return l.daemonWith(inherited{}, name, program, args...)
 }
 
-// daemonWith also sets variables.
-func (l *Lab) daemonWith(env []string, name, program string, args ...string) error {
+// inherited is what a daemon gets besides its arguments.
+type inherited struct {
+	env   []string
+	files []*os.File
+}
+
+func (l *Lab) daemonWith(with inherited, name, program string, args ...string) error {
 	if err := os.MkdirAll(l.path("log"), 0o755); err != nil {
 		return err
 	}
@@ -75,7 +80,7 @@ func (l *Lab) daemonWith(env []string, name, program string, args ...string) err
 	defer log.Close()
 	cmd := exec.Command(filepath.Join(l.bin, program), args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = l.Dir, log, log
-	cmd.Env = append(cmd.Environ(), env...)
+	cmd.Env, cmd.ExtraFiles = append(cmd.Environ(), with.env...), with.files
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w (build it with: make build)", program, err)

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +14,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/loopback"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
 )
@@ -132,44 +131,23 @@ func fresh(o Options) (*Lab, error) {
 	if err != nil {
 		return nil, err
 	}
-	prefix := o.Net
-	if prefix == "" {
-		if prefix, err = freeNet(dir); err != nil {
+	network := loopback.Network{Prefix: o.Net}
+	if o.Net == "" {
+		if network, err = loopback.Pick(); err != nil {
 			return nil, err
 		}
 	}
-	return &Lab{Dir: dir, bin: bin, Config: Config{
-		Fleet: fleetName, Net: prefix, Subnet: prefix + ".0/24",
+	return &Lab{Dir: dir, bin: bin, claim: network.Claim, Config: Config{
+		Fleet: fleetName, Net: network.Prefix, Subnet: network.Prefix + ".0/24",
 		Cluster: o.PVE != "standalone", SSHPort: cmp.Or(o.SSHPort, guestSSHPort), K3sVersion: k3sVersion,
 	}}, nil
 }
 
-// freeNet finds 127.X.Y. that no other lab uses. Which one depends on the
-// folder, so that labs started at the same moment do not try the same.
-func freeNet(dir string) (string, error) {
-	h := fnv.New32a()
-	_, _ = h.Write([]byte(dir))
-	seed := h.Sum32()
-	for i := range uint32(2000) {
-		n := seed + i*7919
-		prefix := fmt.Sprintf("127.%d.%d", 1+n%254, (n>>8)%256)
-		if portFree(prefix+".1", agentPort) && portFree(prefix+".201", controllerPort) {
-			return prefix, nil
-		}
-	}
-	return "", errors.New("no free 127.x network: are there hundreds of labs? hl-lab down --dir DIR ends one")
-}
-
-func portFree(address string, port int) bool {
-	ln, err := net.Listen("tcp", net.JoinHostPort(address, fmt.Sprint(port)))
-	if err != nil {
-		return false
-	}
-	return ln.Close() == nil
-}
-
 // start starts what does not run.
 func (l *Lab) start() error {
+	if err := l.holdNetwork(); err != nil {
+		return err
+	}
 	if l.Controllers > 1 {
 		if _, ok := l.etcdProcess(); !ok {
 			if err := l.daemon("etcd", "hl-lab", "etcd", "--dir", l.Dir); err != nil {
@@ -218,7 +196,7 @@ func (l *Lab) startAgent(name string) error {
 	if err != nil {
 		return err
 	}
-	return l.daemonWith(l.internet().Env(proxy), "agent-"+name, "hl-agent", "--config", l.agentConfig(name))
+	return l.daemonWith(inherited{env: l.internet().Env(proxy)}, "agent-"+name, "hl-agent", "--config", l.agentConfig(name))
 }
 
 // awaitReady asks the controllers until each of them sees every host that is
@@ -304,7 +282,7 @@ func (l *Lab) Down() error {
 }
 
 // daemons are the commands of hl-lab that up and faults start.
-var daemons = []string{"host", "etcd", "impostor"}
+var daemons = []string{"network", "host", "etcd", "impostor"}
 
 // withoutCallers leaves out the lab's own commands in the foreground (up, tour),
 // which may be the ones that call Down.

@@ -170,9 +170,6 @@ const hangsAfter = 5 * time.Minute
 // The main job once, in real processes: three hosts, one file in, a cluster
 // out, and the second run does nothing.
 func TestMainJob(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts some twenty processes")
-	}
 	dir, err := os.MkdirTemp("", "hl") //nolint:usetesting // the sockets in it need a short path
 	if err != nil {
 		t.Fatal(err)

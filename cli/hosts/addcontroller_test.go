@@ -2,7 +2,6 @@ package hosts
 
 import (
 	"maps"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/cli/onhost"
 	"github.com/homeiac/homelab/cli/onhost/onhosttest"
 	"github.com/homeiac/homelab/cli/trust"
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 	"github.com/homeiac/homelab/internal/pki"
 )
 
@@ -28,12 +28,7 @@ func newBeginning(t *testing.T) (*adder, *onhosttest.Host) {
 	a, h := adding(t)
 	// The context's address is the real one; until the service runs nobody answers there.
 	at := a.Address
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	silent := closed.Addr().String()
-	_ = closed.Close()
+	silent := loopbacktest.Address(t)
 	a.beginFleet()
 	// 8401 is where the folder's controller would be; a test has no port of its own.
 	a.Configure(silent, "127.0.0.1:8401")

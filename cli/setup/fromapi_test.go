@@ -21,6 +21,7 @@ import (
 	"github.com/homeiac/homelab/cli/discover"
 	"github.com/homeiac/homelab/cli/firstspec"
 	"github.com/homeiac/homelab/cli/fromapi"
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
@@ -47,7 +48,7 @@ func newVisitor(t *testing.T, role string) *visitor {
 	v.must(err)
 	cert, err := tls.X509KeyPair(text, text)
 	v.must(err)
-	v.listener, err = tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{cert}})
+	v.listener, err = tls.Listen("tcp", loopbacktest.Address(t), &tls.Config{Certificates: []tls.Certificate{cert}})
 	v.must(err)
 	t.Cleanup(func() { _ = v.listener.Close() })
 	go func() {

@@ -16,6 +16,7 @@ import (
 	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/gossip"
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
 )
@@ -54,7 +55,7 @@ func (a *Agent) Start(service agentv1.AgentServiceServer, methods ...string) {
 	defer a.mu.Unlock()
 	a.creds = creds
 	if a.address == "" {
-		a.address = "127.0.0.1:0"
+		a.address = loopbacktest.Address(t)
 	}
 	allow := make(rpc.Allow)
 	for _, m := range append(methods, agentv1.AgentService_SetTrust_FullMethodName) {
@@ -72,7 +73,6 @@ func (a *Agent) Start(service agentv1.AgentServiceServer, methods ...string) {
 		defer close(done)
 		_ = server.Run(ctx)
 	}()
-	a.address = server.Addr().String()
 	a.stop = func() { cancel(); <-done }
 	a.f.SetPeer(a.Name, gossip.Peer{Name: a.Name, Role: pki.RoleAgent, Address: a.address, Alive: true, Since: time.Now(), Started: time.Now()})
 }

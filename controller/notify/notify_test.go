@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 	"github.com/homeiac/homelab/internal/problem/problemtest"
 )
 
@@ -208,9 +209,7 @@ func TestATestSaysWhichServiceDoesNotWork(t *testing.T) {
 
 // Nothing of a URL may be in a log: the library puts URLs into its errors, and a token can be anywhere.
 func TestErrorsHoldNoSecrets(t *testing.T) {
-	closed := httptest.NewServer(http.NotFoundHandler())
-	address := strings.TrimPrefix(closed.URL, "http://")
-	closed.Close()
+	address := loopbacktest.Address(t) // nobody listens there
 	for _, u := range []string{
 		"ntfy://anna:hunter2@" + address + "/secret-topic?scheme=http",
 		"generic+http://" + address + "/hooks/secret-hook?token=hunter2",

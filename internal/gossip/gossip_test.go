@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 	"github.com/homeiac/homelab/internal/pki"
 )
 
@@ -32,7 +32,7 @@ type network struct {
 func newNetwork(t *testing.T) *network {
 	return &network{
 		t: t, keys: [][]byte{NewKey()},
-		prefix: fmt.Sprintf("127.%d.%d.", 64+rand.IntN(128), rand.IntN(256)),
+		prefix: loopbacktest.Network(t) + ".",
 	}
 }
 

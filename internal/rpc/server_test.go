@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
 )
@@ -185,14 +186,7 @@ func TestOnlyReadsAreRepeated(t *testing.T) {
 
 func TestNobodyThereIsUnavailable(t *testing.T) {
 	f := newFleet(t, "home")
-	s, err := rpc.Listen(t.Context(), rpc.ServerConfig{Address: "127.0.0.1:0", Credentials: f.creds(pki.RoleAgent, "pve1")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	_, err = call(t, dial(t, rpc.Target{Address: s.Addr().String(), Credentials: f.creds(pki.RoleAdmin, "me")}), echo, "")
+	_, err := call(t, dial(t, rpc.Target{Address: loopbacktest.Address(t), Credentials: f.creds(pki.RoleAdmin, "me")}), echo, "")
 	if !errors.Is(err, errdefs.ErrUnavailable) || !strings.Contains(err.Error(), "connection refused") {
 		t.Error(err)
 	}
@@ -202,22 +196,14 @@ func TestNobodyThereIsUnavailable(t *testing.T) {
 func TestAReadReachesAPeerThatHasJustComeBack(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "home")
-	cfg := rpc.ServerConfig{Address: "127.0.0.1:0", Credentials: f.creds(pki.RoleAgent, "pve1"), Log: quiet}
-	s, err := rpc.Listen(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg.Address = s.Addr().String()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	conn := dial(t, rpc.Target{Address: cfg.Address, Credentials: f.creds(pki.RoleAdmin, "me"), ReadMethods: []string{look}})
+	address := loopbacktest.Address(t)
+	conn := dial(t, rpc.Target{Address: address, Credentials: f.creds(pki.RoleAdmin, "me"), ReadMethods: []string{look}})
 	for range 3 {
 		if _, err := call(t, conn, look, ""); !errors.Is(err, errdefs.ErrUnavailable) {
 			t.Fatal(err)
 		}
 	}
-	serveAt(t, cfg.Address, cfg.Credentials, handlers{unary: func(context.Context, string, string) (string, error) { return "here", nil }}, quiet)
+	serveAt(t, address, f.creds(pki.RoleAgent, "pve1"), handlers{unary: func(context.Context, string, string) (string, error) { return "here", nil }}, quiet)
 	if got, err := call(t, conn, look, ""); got != "here" || err != nil {
 		t.Error(got, err)
 	}

@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"math/big"
 	"net"
 	"net/netip"
 	"os"
@@ -20,6 +19,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 	"github.com/homeiac/homelab/lab/disk"
 	"github.com/homeiac/homelab/lab/guest/k3s"
 	"github.com/homeiac/homelab/lab/guest/system"
@@ -49,13 +49,6 @@ type testLab struct {
 
 func newLab(t *testing.T) *testLab {
 	t.Helper()
-	octet := func() int64 {
-		n, err := rand.Int(rand.Reader, big.NewInt(200))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return n.Int64() + 20
-	}
 	// t.TempDir has the test's name in it, which is too long for socket paths.
 	dir, err := os.MkdirTemp("", "hl") //nolint:usetesting // see above
 	if err != nil {
@@ -66,7 +59,7 @@ func newLab(t *testing.T) *testLab {
 			t.Error(err)
 		}
 	})
-	l := &testLab{t: t, dir: dir, prefix: fmt.Sprintf("127.%d.%d", octet(), octet())}
+	l := &testLab{t: t, dir: dir, prefix: loopbacktest.Network(t)}
 	_, priv, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,6 +21,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 )
 
 // apiServer is a real kube-apiserver with its etcd, on loopback. No controller and no kubelet runs.
@@ -49,7 +51,7 @@ func startAPIServer(t *testing.T) *apiServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ports, token := freePorts(t, 3), rand.Text()
+	ports, token := ownPorts(t, 3), rand.Text()
 	for name, text := range map[string]string{
 		"accounts.key": string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der})),
 		"tokens.csv":   token + ",admin,1,system:masters\n",
@@ -72,15 +74,11 @@ func startAPIServer(t *testing.T) *apiServer {
 	return a
 }
 
-func freePorts(t *testing.T, n int) (ports []int) {
+// ownPorts are ports of 127.0.0.1 that are the test's.
+func ownPorts(t *testing.T, n int) (ports []uint16) {
 	t.Helper()
 	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
+		ports = append(ports, netip.MustParseAddrPort(loopbacktest.Address(t)).Port())
 	}
 	return ports
 }

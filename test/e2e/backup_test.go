@@ -141,7 +141,7 @@ func startSeaweed(t *testing.T) *seaweed {
 	if err != nil {
 		lacks(t, "weed")
 	}
-	dir, ports := t.TempDir(), freePorts(t, 8)
+	dir, ports := t.TempDir(), ownPorts(t, 8)
 	mustWrite(t, filepath.Join(dir, "s3.json"), `{"identities": [{"name": "test", "credentials": [{"accessKey": "id", "secretKey": "hunter2"}], "actions": ["Admin", "Read", "Write", "List"]}]}`)
 	args := []string{
 		"server", "-dir=.", "-ip=127.0.0.1", "-master.telemetry=false", "-master.raftHashicorp", "-master.electionTimeout=1s", "-master.volumeSizeLimitMB=16",

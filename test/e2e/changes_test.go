@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 )
 
 // mustHave wants lines in the configuration of a guest's VM.
@@ -165,10 +167,10 @@ func TestWhatTheSpecDoesNotNameIsKept(t *testing.T) {
 func TestChangesEndAsThePlanSaid(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 1})
-	first := doc{"network": "lan", "ip": l.net + ".120/24"}
+	first, second := doc{"network": "lan", "ip": l.net + ".120/24"}, loopbacktest.Network(t)
 	spec := l.edited(l.hasty(l.spec), func(d doc) {
 		delete(d, "k3s")
-		at(d, "networks")["servers"], at(d, "hosts", "pve1", "bridges")["servers"] = doc{"subnet": "127.99.0.0/24", "vlan": 20}, "vmbr0"
+		at(d, "networks")["servers"], at(d, "hosts", "pve1", "bridges")["servers"] = doc{"subnet": second + ".0/24", "vlan": 20}, "vmbr0"
 		d["guests"] = doc{"web": doc{"host": "pve1", "clone": "linked", "networks": []doc{first}}}
 	})
 	set := func(keys doc) { spec = l.edited(spec, func(d doc) { maps.Copy(at(d, "guests", "web"), keys) }) }
@@ -195,12 +197,12 @@ func TestChangesEndAsThePlanSaid(t *testing.T) {
 	}
 
 	set(doc{
-		"options": doc{"balloon": 0}, "networks": []doc{first, {"network": "servers", "ip": "127.99.0.10/24"}},
+		"options": doc{"balloon": 0}, "networks": []doc{first, {"network": "servers", "ip": second + ".10/24"}},
 		"dataDisks": []doc{{"slot": "scsi1", "storage": "disks", "size": "1GiB", "backup": "exclude"}},
 	})
 	l.mustApply(spec, 0)
 	l.mustHave("web", "balloon: 0\n", "tag=20")
-	if r := l.hlctl("exec", "web", "--", "ip", "-j", "addr"); !strings.Contains(r.stdout, "127.99.0.10") {
+	if r := l.hlctl("exec", "web", "--", "ip", "-j", "addr"); !strings.Contains(r.stdout, second+".10") {
 		t.Errorf("the new interface has no address: %s", r)
 	}
 	mustLeaveOut(2)

@@ -15,16 +15,15 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"go.etcd.io/etcd/server/v3/embed"
 
 	"github.com/homeiac/homelab/agent/guest/guesttest"
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 )
 
 // CA maps file names to the PEM certificates and keys of an etcd cluster.
@@ -103,7 +102,9 @@ type Node struct {
 func Cluster(t *testing.T, p CA, hosts ...string) []*Node {
 	t.Helper()
 	dir := p.put(t)
-	free := func(scheme, host string) url.URL { return url.URL{Scheme: scheme, Host: freeAddress(t, host)} }
+	free := func(scheme, host string) url.URL {
+		return url.URL{Scheme: scheme, Host: loopbacktest.AddressOn(t, host)}
+	}
 	var nodes []*Node
 	var configs []*embed.Config
 	var initial []string
@@ -137,24 +138,6 @@ func Cluster(t *testing.T, p CA, hosts ...string) []*Node {
 		}
 	}
 	return nodes
-}
-
-// portsTried counts the ports that this process has handed out or found taken.
-var portsTried atomic.Int32
-
-// freeAddress returns an address that etcd can bind a moment later. Its port is below the range from which the kernel
-// serves other sockets meanwhile.
-func freeAddress(t *testing.T, host string) string {
-	t.Helper()
-	for range 100 {
-		port := 20000 + (os.Getpid()*500+int(portsTried.Add(1)))%12000
-		if l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port))); err == nil {
-			defer l.Close()
-			return l.Addr().String()
-		}
-	}
-	t.Fatalf("no port is free on %s", host)
-	return ""
 }
 
 // Files writes to w the output that k3s.EtcdFilesScript would print.

@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"golang.org/x/crypto/ssh"
+
+	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
 )
 
 // Command is one command line that the server is asked to run.
@@ -60,7 +62,7 @@ func Start(t testing.TB, keys ...ssh.Signer) *Server {
 	if len(keys) == 0 {
 		keys = []ssh.Signer{NewKey(t)}
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", loopbacktest.Address(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,34 @@
+package lab
+
+import (
+	"fmt"
+	"net"
+	"os"
+
+	"github.com/homeiac/homelab/internal/loopback"
+)
+
+// holdNetwork hands the claim of the lab's network to a process that does nothing else. So the network stays the
+// lab's until Down, also while all its machines are off.
+func (l *Lab) holdNetwork() error {
+	if _, ok := l.find(func(argv []string) bool { return len(argv) > 1 && argv[1] == "network" }); ok {
+		return nil
+	}
+	if l.claim == nil {
+		n, err := loopback.Claim(l.Net)
+		if err != nil {
+			return fmt.Errorf("%w; end that one, or start this lab in a new folder", err)
+		}
+		l.claim = n.Claim
+	}
+	defer l.claim.Close()
+	return l.daemonWith(inherited{files: []*os.File{l.claim}}, "network", "hl-lab", "network", "--dir", l.Dir)
+}
+
+func portFree(address string, port int) bool {
+	ln, err := net.Listen("tcp", net.JoinHostPort(address, fmt.Sprint(port)))
+	if err != nil {
+		return false
+	}
+	return ln.Close() == nil
+}
