@@ -1,7 +1,7 @@
 version: "2"
 run:
   timeout: 30m
-  build-tags: [e2e, bench, soak]
+  build-tags: [grpcnotrace, e2e, bench, soak, dist]
 linters:
   default: none
   enable:

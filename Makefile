@@ -1,9 +1,16 @@
-# Needs Go, git, make and gcc (for the race detector). Everything else is built
-# into bin/, in the versions given here.
+# Needs Go, git and make. The tools are built into bin/, in the versions given here.
+# CONTRIBUTING.md says what each target is for, and what else it needs.
 
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 BIN     := $(CURDIR)/bin
 LDFLAGS := -s -w -X github.com/homeiac/homelab/internal/version.version=$(VERSION)
+
+# Programs, tests and linters compile with the same settings, so each uses what another has compiled, also in another
+# checkout. grpcnotrace leaves out gRPC's debug pages, which nothing serves. A -tags of a command must repeat it.
+export CGO_ENABLED := 0
+export GOFLAGS := $(GOFLAGS) -trimpath -tags=grpcnotrace
+# What make test-deps has installed. Mosquitto is in /usr/sbin.
+export PATH := $(BIN)/deps/bin:$(PATH):/usr/sbin
 
 BUF_VERSION                := v1.75.0
 PROTOC_GEN_GO_VERSION      := v1.36.12
@@ -13,6 +20,7 @@ NFPM_VERSION               := v2.45.2
 CYCLONEDX_GOMOD_VERSION    := v1.10.0
 DEADCODE_VERSION           := v0.54.0
 GOTESTSUM_VERSION          := v1.13.0
+GOVULNCHECK_VERSION        := v1.10.0
 
 BUF                := bin/.buf-$(BUF_VERSION)
 PROTOC_GEN_GO      := bin/.protoc-gen-go-$(PROTOC_GEN_GO_VERSION)
@@ -22,15 +30,16 @@ NFPM               := bin/.nfpm-$(NFPM_VERSION)
 CYCLONEDX_GOMOD    := bin/.cyclonedx-gomod-$(CYCLONEDX_GOMOD_VERSION)
 DEADCODE           := bin/.deadcode-$(DEADCODE_VERSION)
 GOTESTSUM          := bin/.gotestsum-$(GOTESTSUM_VERSION)
+GOVULNCHECK        := bin/.govulncheck-$(GOVULNCHECK_VERSION)
 
-.PHONY: all build dist dist-all dist-check install uninstall tools generate check-generated web-assets screenshots lint lint-scripts test test-long test-takes fuzz e2e e2e-system bench soak demo scenarios clean
+.PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
+	web-assets screenshots lint lint-scripts test test-race test-long test-deps fuzz e2e e2e-system ci release-check \
+	nightly vulncheck bench soak demo demo-as-nobody scenarios clean
 
 all: generate lint test test-long
 
-# grpcnotrace leaves out gRPC's debug pages, which nothing serves.
 build:
-	CGO_ENABLED=0 go build -trimpath -tags grpcnotrace -ldflags '$(LDFLAGS)' -o bin/ \
-		./cli/hlctl ./agent/hl-agent ./controller/hl-controller ./lab/hl-lab
+	go build -ldflags '$(LDFLAGS)' -o bin/ ./cli/hlctl ./agent/hl-agent ./controller/hl-controller ./lab/hl-lab
 
 # Into dist/: the package for Proxmox VE hosts, and hlctl for this machine, alone and with that package.
 dist: $(NFPM)
@@ -39,6 +48,10 @@ dist: $(NFPM)
 # All that is released, for every platform, with bills of materials.
 dist-all: $(NFPM) $(CYCLONEDX_GOMOD)
 	VERSION='$(VERSION)' deploy/packages/build.sh all
+
+# A release on GitHub, of what dist-all has built from a tag.
+publish:
+	VERSION='$(VERSION)' deploy/packages/publish.sh
 
 # hlctl below PREFIX, with the package that hlctl hosts add installs on a host.
 PREFIX := $(if $(filter 0,$(shell id -u)),/usr/local,$(HOME)/.local)
@@ -49,10 +62,9 @@ uninstall:
 	rm -f '$(PREFIX)'/bin/hlctl '$(PREFIX)'/lib/homelab/hlctl '$(PREFIX)'/lib/homelab/homelab_*.deb \
 		'$(PREFIX)'/share/man/man1/hlctl.1 '$(PREFIX)'/share/man/man1/hlctl-*.1 '$(PREFIX)'/share/bash-completion/completions/hlctl
 
-# The commit, built in two folders, must give the same bytes, and what was built must be
-# whole: programs, packages, checksums, bills of materials. Each way to install hlctl must add a host.
-dist-check: build $(NFPM) $(CYCLONEDX_GOMOD)
-	deploy/packages/twice.sh
+# dist, built in two folders, must give the same bytes, and be whole. release-check does that for dist-all.
+dist-check: build $(NFPM) $(GOTESTSUM)
+	deploy/packages/twice.sh dist -skip '$(release_check)'
 
 generate: $(BUF) $(PROTOC_GEN_GO) $(PROTOC_GEN_GO_GRPC)
 	bin/buf generate
@@ -62,6 +74,14 @@ check-generated: generate
 	git diff --exit-code -- gen
 	@left=$$(git ls-files --others --exclude-standard -- gen); \
 	if [ -n "$$left" ]; then echo "generated but not checked in:"; echo "$$left"; exit 1; fi
+
+# Fails when the protos break a release.
+check-breaking: $(BUF)
+	proto/breaking.sh
+
+# The programs of each release, in bin/releases/. The tests of the two promises run them.
+releases:
+	for commit in $$(sed 's/#.*//' test/releases.txt); do test/build-release.sh $$commit || exit; done
 
 # The library of the web pages, as npm has it.
 IDIOMORPH := idiomorph@0.8.0
@@ -75,7 +95,7 @@ web-assets:
 # The pictures of docs/dashboard.md, from a lab. Needs Chromium.
 screenshots: build
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && mkdir -p docs/images && \
-	SCREENSHOTS="$$dir" go test -tags e2e -count 1 -run '^TestTheDashboardFollows' ./test/e2e && \
+	SCREENSHOTS="$$dir" go test -tags grpcnotrace,e2e -count 1 -run '^TestTheDashboardFollows' ./test/e2e && \
 	for scheme in light dark; do cp "$$dir/problem-1440-$$scheme.png" "docs/images/dashboard-$$scheme.png"; done
 
 # Packages that only tests use. Functions in them need no program that calls them.
@@ -84,8 +104,10 @@ test_support := ^([^:]*test|lab/wan)/
 # A script without a #! line is sent to sh as text.
 scripts = $(shell git ls-files --cached --others --exclude-standard '*.sh') .ci/run $(addprefix deploy/packages/,postinst postrm prerm)
 lint-scripts:
-	@command -v shellcheck >/dev/null || { echo "shellcheck is not installed, so the shell scripts are not checked"; exit 0; }; \
-	shellcheck $$(grep -l '^#!' $(scripts)) && shellcheck --shell=sh $$(grep -L '^#!' $(scripts))
+	@command -v shellcheck >/dev/null && command -v actionlint >/dev/null || \
+		{ echo "make lint needs shellcheck and actionlint on PATH. make test-deps installs them"; exit 1; }
+	@shellcheck $$(grep -l '^#!' $(scripts)) && shellcheck --shell=sh $$(grep -L '^#!' $(scripts))
+	actionlint
 
 lint: lint-scripts $(BUF) $(GOLANGCI_LINT) $(DEADCODE)
 	bin/buf lint
@@ -93,43 +115,44 @@ lint: lint-scripts $(BUF) $(GOLANGCI_LINT) $(DEADCODE)
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go' ':!gen')); \
 	if [ -n "$$unformatted" ]; then echo "not gofmt'ed:"; echo "$$unformatted"; exit 1; fi
 	go vet ./...
-	go vet -tags e2e,bench,soak,dist ./test/... ./internal/gossip
-	go vet -tags manual ./internal/manual
+	go vet -tags grpcnotrace,e2e,bench,soak,dist,manual ./...
 	bin/golangci-lint run ./...
 	@all=$$(bin/deadcode ./...) || exit 1; \
 	dead=$$(echo "$$all" | grep -vE '$(test_support)'); \
 	if [ -n "$$dead" ]; then echo "no program calls:"; echo "$$dead"; exit 1; fi
 
-long = ($(shell grep '^Test' test/long.txt | paste -sd '|' -))
+# named FILE is a pattern for the tests that a file names.
+named = ^($(shell grep '^Test' $(1) | paste -sd '|' -))$$
+long = $(call named,test/long.txt)
+release_check = $(call named,test/release-check.txt)
 
-# Random tests try the same each time, so that only a change can fail them; make soak tries others.
-# The compiler, the linker and the tests are faster when they collect garbage less often.
-test test-long: export RAPID_SEED = 1
-test test-long: export GOGC = 400
-# With -trimpath, a second checkout need not compile everything again.
-race := -race -trimpath -gcflags=all=-dwarf=false
+# Random tests try the same each time, so that only a change can fail them; make nightly tries others.
+test test-race test-long: export RAPID_SEED = 1
+# The compiler, the linker, the linters and the tests are faster when they collect garbage less often.
+build tools releases lint test test-race test-long fuzz: export GOGC = 400
 
-# race_tests PACKAGES, FLAGS. Tests of the lab wait a lot, so more than one package for each core runs at once.
-race_tests = GORACE=atexit_sleep_ms=0 bin/gotestsum --format pkgname --format-hide-empty-pkg \
-	--packages "$$($(1) | tr '\n' ' ')" -- $(race) -vet=off -p 4 -timeout 10m $(2)
-
+# unit_tests NAME, A COMMAND THAT LISTS PACKAGES, FLAGS. Tests of the lab wait a lot, so more than one package for each core runs at once.
+unit_tests = test/run.sh $(1) --format pkgname --packages "$$($(2) | tr '\n' ' ')" -- -vet=off -p 4 -timeout 10m $(3)
 # These packages take longest, and mostly wait. They start first, so that none of them runs alone at the end.
-slowest := ./controller ./lab/pve ./agent/driver/proxmox ./agent ./test ./agent/image
-# These packages start no goroutine, and are several times as fast without the race detector.
+all_packages := go list ./controller ./lab/pve ./agent/driver/proxmox ./agent ./test ./agent/image ./...
+# These packages start no goroutine, so the race detector has nothing to find.
 sequential := ./controller/plan/... ./controller/resolve ./internal/spec ./internal/cloudinit/... ./internal/pveparse
 
-# go build names what it compiles, where go test would be silent for minutes.
-test: test-takes $(GOTESTSUM)
-	@go build $(race) -v $$(go list -f '{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}' ./...)
-	@$(call race_tests,go list $(slowest) ./... | grep -vxF "$$(go list $(sequential))",-skip '^$(long)$$')
-	@echo "Now the planner and the parsers without the race detector, about half a minute."
-	go test -trimpath -timeout 5m $(sequential)
+test: $(GOTESTSUM)
+	@echo "The tests take TESTTIME on 2 cores, and longer if Go must compile first. Longer ones: make e2e"
+	@$(call unit_tests,test,$(all_packages),-skip '$(long)')
 
+test-race: export CGO_ENABLED := 1
+test-race: export GORACE = atexit_sleep_ms=0
+test-race: $(GOTESTSUM)
+	@$(call unit_tests,test-race,$(all_packages) | grep -vxF "$$(go list $(sequential))",-race -gcflags=all=-dwarf=false -skip '$(long)')
+
+long_packages = grep -rlE --include '*_test.go' '^func $(long:^%$$=%)\b' . | sed 's|/[^/]*$$||' | sort -u
 test-long: $(GOTESTSUM)
-	@$(call race_tests,grep -rlE --include '*_test.go' '^func $(long)\b' . | sed 's|/[^/]*$$||' | sort -u,-run '^$(long)$$')
+	@$(call unit_tests,test-long,$(long_packages),-run '$(long)')
 
-test-takes:
-	@echo "The tests take about 4 minutes on 2 cores, and 3 more if Go must first compile the libraries. Longer ones: make e2e"
+test-deps:
+	test/deps.sh
 
 # What strangers send, looked for a short while for what was not thought of; what was
 # found before is tried in every test. So many inputs instead of so many seconds: where
@@ -158,20 +181,35 @@ fuzz:
 
 e2e: test-long e2e-system
 
-# A whole-system test depends on a machine that is not too busy. One that fails is run once more by
-# itself, and both runs are shown. Several failures are no accident.
-once_more := --rerun-fails=1 --rerun-fails-max-failures=3 --rerun-fails-run-root-test --rerun-fails-abort-on-data-race
+# system_tests NAME, FLAGS. They run real processes from bin/, so they depend on a machine that is not too busy.
+# One that fails is run once more by itself, and is named at the end. Several failures are no accident.
+system_tests = test/run.sh $(1) --format testname --rerun-fails=1 --rerun-fails-max-failures=6 --rerun-fails-run-root-test \
+	--packages ./test/e2e -- -tags grpcnotrace,e2e -vet=off -count 1 -timeout 90m $(2)
 
-# Whole-system tests with real processes; they use the binaries in bin/. With
-# HOMELAB_E2E_SECONDS=900 no test begins after 15 minutes, and those left are named.
-e2e-system: build $(NFPM) $(GOTESTSUM)
-	@rm -f bin/e2e-skipped
-	bin/gotestsum --format testname $(once_more) --packages ./test/... -- -tags e2e -count 1 -timeout 90m
-	@if [ -f bin/e2e-skipped ]; then cat bin/e2e-skipped; fi
+e2e-system: build releases $(NFPM) $(GOTESTSUM)
+	@$(call system_tests,e2e,-skip '$(release_check)')
+
+ci:
+	.ci/run
+
+# What does not fit into CI: the tests that test/release-check.txt names, and dist-check for all platforms.
+release-check: export NO_SKIPS = 1
+release-check: test-deps build $(NFPM) $(CYCLONEDX_GOMOD) $(GOTESTSUM)
+	@$(call system_tests,release-check,-run '$(release_check)')
+	deploy/packages/twice.sh dist-all
+
+# What a commit does not decide: other random cases, and vulnerabilities that became known. A failure prints its seed.
+nightly: $(GOTESTSUM)
+	@$(call unit_tests,nightly,go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/pgregory.net.rapid/ { print $$1 }',-count 1 -timeout 30m -rapid.checks 5000)
+	$(MAKE) --no-print-directory fuzz FUZZTIMES=10
+	$(MAKE) --no-print-directory vulncheck
+
+vulncheck: $(GOVULNCHECK)
+	bin/govulncheck ./...
 
 # One line per figure, with its bound.
 bench: build $(NFPM)
-	CGO_ENABLED=0 go test -trimpath -tags grpcnotrace,e2e,bench -count 1 -timeout 25m -p 1 -v -run '^TestBench' \
+	go test -tags grpcnotrace,e2e,bench -count 1 -timeout 25m -p 1 -v -run '^TestBench' \
 		./test/... ./internal/gossip ./controller/plan ./controller/resolve ./controller
 
 # An hour under CPU load: no false alarm of the gossip. And a third of a million
@@ -180,11 +218,14 @@ bench: build $(NFPM)
 soak: build
 	go test -count 1 -timeout 60m ./controller/plan -run 'WhateverBreaks|MustNeverHappen|NeverAddsAStep' -rapid.checks 300000
 	go test -count 1 -timeout 60m ./controller/plan -run 'EveryChangeOfTheSpec' -rapid.checks 50000
-	go test -tags soak -count 1 -timeout 90m -v -run '^TestSoak' ./test/... ./internal/gossip
-	HOMELAB_LIFE=$$(seq -s, -f "$$(date +%s)%02g:50" 20) go test -tags e2e -count 1 -timeout 8h -v -run '^TestAHomelabsLife$$' ./test/e2e
+	go test -tags grpcnotrace,soak -count 1 -timeout 90m -v -run '^TestSoak' ./test/... ./internal/gossip
+	HOMELAB_LIFE=$$(seq -s, -f "$$(date +%s)%02g:50" 20) go test -tags grpcnotrace,e2e -count 1 -timeout 8h -v -run '^TestAHomelabsLife$$' ./test/e2e
 
 demo: build
 	bin/hl-lab tour
+
+demo-as-nobody: build
+	test/as-nobody.sh
 
 # The validation scenarios, each from nothing.
 scenarios: build
@@ -193,14 +234,14 @@ scenarios: build
 clean:
 	rm -rf bin dist
 
-tools: $(BUF) $(PROTOC_GEN_GO) $(PROTOC_GEN_GO_GRPC) $(GOLANGCI_LINT) $(DEADCODE) $(GOTESTSUM)
+tools: $(BUF) $(PROTOC_GEN_GO) $(PROTOC_GEN_GO_GRPC) $(GOLANGCI_LINT) $(DEADCODE) $(GOTESTSUM) $(NFPM)
 
 # install NAME, PACKAGE, VERSION: the stamp of another version is another file,
 # so a tool is built again exactly when its version here changes.
 define install
 	@mkdir -p bin
 	@go version -m bin/$(1) 2>/dev/null | grep -qE '\smod\s+\S+\s+$(3)(\s|$$)' || \
-		{ echo "building $(1) $(3)"; GOBIN=$(BIN) GOFLAGS= go install $(2)@$(3); }
+		{ echo "building $(1) $(3)"; GOBIN=$(BIN) GOFLAGS=-trimpath go install $(2)@$(3); }
 	@rm -f bin/.$(1)-v*
 	@touch $@
 endef
@@ -221,3 +262,5 @@ $(DEADCODE):
 	$(call install,deadcode,golang.org/x/tools/cmd/deadcode,$(DEADCODE_VERSION))
 $(GOTESTSUM):
 	$(call install,gotestsum,gotest.tools/gotestsum,$(GOTESTSUM_VERSION))
+$(GOVULNCHECK):
+	$(call install,govulncheck,golang.org/x/vuln/cmd/govulncheck,$(GOVULNCHECK_VERSION))

@@ -64,6 +64,7 @@ func inOrder(t *testing.T, entries []string, parts ...string) {
 }
 
 func TestWhyTellsTheWholeStoryOfAGuest(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.stopped()
@@ -89,6 +90,7 @@ func TestWhyTellsTheWholeStoryOfAGuest(t *testing.T) {
 }
 
 func TestAGuestIsTakenOutOfItsPark(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(1), "", true).did(t)
@@ -119,6 +121,7 @@ func TestAGuestIsTakenOutOfItsPark(t *testing.T) {
 }
 
 func TestAGuestThatNeverGetsWellIsParkedWithOneNotice(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.stopped()
@@ -154,6 +157,7 @@ func TestAGuestThatNeverGetsWellIsParkedWithOneNotice(t *testing.T) {
 }
 
 func TestAViewerMayAskWhyAndPauseNothing(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.up()
 	if _, err := c.viewer.Pause(t.Context(), &controllerv1.PauseRequest{}); !errors.Is(err, errdefs.ErrDenied) {
@@ -175,6 +179,7 @@ func TestAViewerMayAskWhyAndPauseNothing(t *testing.T) {
 
 // A volume that may be a data disk of ours is never offered to be freed.
 func TestAnOrphanThatMayBeDataIsSaidToBeKept(t *testing.T) {
+	t.Parallel()
 	guests := map[string]records.Guest{
 		"k3s-2": {Name: "k3s-2", Host: "pve2", VMID: 202, Holder: records.Holder{VMID: 210}, DataDisks: []records.Disk{{Slot: "scsi1"}}},
 		"k3s-3": {Name: "k3s-3", Host: "pve3", VMID: 203},
@@ -194,6 +199,7 @@ func TestAnOrphanThatMayBeDataIsSaidToBeKept(t *testing.T) {
 }
 
 func TestAViewerIsToldWhatFailedAndNothingOutOfAGuest(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	const said = "the guest's log: password=hunter2"
 	f.fail = func(step *homelabv1.Step) error {

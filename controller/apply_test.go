@@ -162,6 +162,7 @@ func hostNames(n int) []string {
 }
 
 func TestApplyMakesAClusterAndTheSecondDoesNothing(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(5)...)
 	c := f.up()
 	text := fleettest.Spec(5)
@@ -213,6 +214,7 @@ func TestApplyMakesAClusterAndTheSecondDoesNothing(t *testing.T) {
 }
 
 func TestAnotherPlanIsShownAndNotCarriedOut(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.up()
 	o := c.apply(t.Context(), fleettest.Spec(1), "another digest", false)
@@ -225,6 +227,7 @@ func TestAnotherPlanIsShownAndNotCarriedOut(t *testing.T) {
 }
 
 func TestOnlyAPlanToConfirmPreparesItsHosts(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.prepared = make(chan string, 2)
 	c := f.up()
@@ -240,6 +243,7 @@ func TestOnlyAPlanToConfirmPreparesItsHosts(t *testing.T) {
 }
 
 func TestASecondApplyAtOnceIsRefused(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.up()
 	working, goOn := make(chan struct{}), make(chan struct{})
@@ -267,6 +271,7 @@ func TestASecondApplyAtOnceIsRefused(t *testing.T) {
 }
 
 func TestAViewerMayOnlyLook(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.up()
 	stream, err := c.viewer.Apply(t.Context(), &controllerv1.ApplyRequest{Spec: fleettest.Spec(1), Yes: true})
@@ -285,6 +290,7 @@ func TestAViewerMayOnlyLook(t *testing.T) {
 }
 
 func TestAHostWhoseAgentIsGoneIsSkippedAndTheOthersComplete(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	c := f.up()
 	if _, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: fleettest.Spec(4)}); err != nil {
@@ -312,6 +318,7 @@ func TestAHostWhoseAgentIsGoneIsSkippedAndTheOthersComplete(t *testing.T) {
 }
 
 func TestAnAgentThatRestartsInTheMiddleOfAStepIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.up()
 	restarted := make(chan struct{})
@@ -333,6 +340,7 @@ func TestAnAgentThatRestartsInTheMiddleOfAStepIsWaitedFor(t *testing.T) {
 }
 
 func TestAnAgentThatStaysAwayFailsItsStepAndSkipsTheRest(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	c := f.up()
 	c.engine.Timing.HostGone = 100 * time.Millisecond
@@ -358,6 +366,7 @@ func TestAnAgentThatStaysAwayFailsItsStepAndSkipsTheRest(t *testing.T) {
 }
 
 func TestCtrlCLetsRunningStepsFinishAndBeginsNothingNew(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.up()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -391,6 +400,7 @@ func TestCtrlCLetsRunningStepsFinishAndBeginsNothingNew(t *testing.T) {
 }
 
 func TestCtrlCGivesUpWhatOnlyWaits(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
 	c := f.up()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -434,6 +444,7 @@ func TestCtrlCGivesUpWhatOnlyWaits(t *testing.T) {
 }
 
 func TestAStepThatFailsAfterCtrlCIsNotTriedAgain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
 	c := f.up()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -456,6 +467,7 @@ func TestAStepThatFailsAfterCtrlCIsNotTriedAgain(t *testing.T) {
 }
 
 func TestAControllerKilledAtAnyStepBoundaryIsFinishedByTheNext(t *testing.T) {
+	t.Parallel()
 	hosts, text := hostNames(3), fleettest.Spec(3)
 	var boundaries []string
 	{
@@ -508,6 +520,7 @@ func TestAControllerKilledAtAnyStepBoundaryIsFinishedByTheNext(t *testing.T) {
 }
 
 func TestACommandForAGuestWhoseHostDoesNotAnswerSaysWhichHost(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
 	c := f.up()
 	if o := c.apply(t.Context(), fleettest.Spec(1), "", true); o.err != nil {

@@ -36,6 +36,7 @@ func (r *running) audit(t *testing.T, n int) []*controllerv1.AuditEntry {
 }
 
 func TestWhoChangedWhatAndWhatCameOfItIsInTheAudit(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
 	c := f.up()
 	ctx := t.Context()
@@ -98,6 +99,7 @@ func TestWhoChangedWhatAndWhatCameOfItIsInTheAudit(t *testing.T) {
 }
 
 func TestARunThatAKilledControllerLeftIsInterruptedInTheAudit(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.up()
 	end, err := c.beginAudit(context.Background(), "admin@admin-1", "apply", "apply homelab.yaml", nil)
@@ -113,6 +115,7 @@ func TestARunThatAKilledControllerLeftIsInterruptedInTheAudit(t *testing.T) {
 }
 
 func TestWhatAStrangerChoosesIsCutInTheAudit(t *testing.T) {
+	t.Parallel()
 	long := strings.Repeat("ä", 1<<16)
 	many := slices.Repeat([]string{long}, 1000)
 	for _, req := range []any{

@@ -36,6 +36,7 @@ func load(t *testing.T, text string) (Config, string, error) {
 }
 
 func TestConfigIsReadWithDefaultsAndPathsBesideTheFile(t *testing.T) {
+	t.Parallel()
 	got, dir, err := load(t, goodConfig)
 	if err != nil {
 		t.Fatal(err)
@@ -55,6 +56,7 @@ func TestConfigIsReadWithDefaultsAndPathsBesideTheFile(t *testing.T) {
 }
 
 func TestFaultsOfAConfigAreTold(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ name, text, want string }{
 		{"unknown key", goodConfig + "sead: x\n", "controller.yaml:10: unknown key sead"},
 		{"nothing", "", "nothing is set in it yet"},

@@ -25,6 +25,7 @@ func (f *fakeFleet) sent(verb string) bool {
 }
 
 func TestABlockedDrainThatAnOlderAgentCallsDoneIsRefused(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.budget = true
@@ -53,6 +54,7 @@ func TestABlockedDrainThatAnOlderAgentCallsDoneIsRefused(t *testing.T) {
 }
 
 func TestTheDrainOfANodeThatDiesMeanwhileHoldsNothingUp(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.budget = true
@@ -65,6 +67,7 @@ func TestTheDrainOfANodeThatDiesMeanwhileHoldsNothingUp(t *testing.T) {
 }
 
 func TestAChangeThatFailsLiftsOurCordonAndNoOther(t *testing.T) {
+	t.Parallel()
 	for name, foreign := range map[string]bool{"ours": false, "somebody else's": true} {
 		t.Run(name, func(t *testing.T) {
 			f := newFleet(t, hostNames(3)...)
@@ -86,6 +89,7 @@ func TestAChangeThatFailsLiftsOurCordonAndNoOther(t *testing.T) {
 }
 
 func TestTheRecordOfACordonThatHasEndedClaimsNoLaterOne(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	lock := must(c.Store.RunLock.Acquire(t.Context(), "an earlier release", c.Now()))

@@ -33,6 +33,7 @@ func (g giver) Enrol(_ context.Context, req *trustv1.EnrolRequest) (*trustv1.Enr
 }
 
 func TestAFurtherControllerEnrolsAndFindsItsConfigurationWhole(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	g := giver{ca: f.CA, trust: &trustv1.Trust{Roots: f.CA.Cert(), GossipKeys: [][]byte{gossip.NewKey()}}}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -49,6 +49,7 @@ func (f *fakeFleet) repairs() string {
 }
 
 func TestOneApplyTriesEachRepairUntilOneHelps(t *testing.T) {
+	t.Parallel()
 	for cure, want := range map[string]string{"start": "start", "reset": "start reset", "destroy": "start reset destroy start"} {
 		t.Run(cure, func(t *testing.T) {
 			f := newFleet(t, hostNames(3)...)
@@ -70,6 +71,7 @@ func TestOneApplyTriesEachRepairUntilOneHelps(t *testing.T) {
 }
 
 func TestARepairDestroysNothingThatItsPlanDidNotName(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.keeps = true
 	c := whole(t, f)
@@ -90,6 +92,7 @@ func TestARepairDestroysNothingThatItsPlanDidNotName(t *testing.T) {
 }
 
 func TestARepairEndsWhereARuleRefusesTheRecreation(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.hangsUntil("destroy")
@@ -106,6 +109,7 @@ func TestARepairEndsWhereARuleRefusesTheRecreation(t *testing.T) {
 }
 
 func TestARepairThatNeverReachedTheVMIsNotEscalated(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.stopped()
@@ -118,6 +122,7 @@ func TestARepairThatNeverReachedTheVMIsNotEscalated(t *testing.T) {
 }
 
 func TestAClientWithoutGoalsGetsOneRepairInEachApply(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.hangsUntil("destroy")

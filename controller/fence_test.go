@@ -11,6 +11,7 @@ import (
 )
 
 func TestEveryStartOfAControllerIsANewEpoch(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	for want := int64(1); want <= 3; want++ {
 		c := f.up()
@@ -22,6 +23,7 @@ func TestEveryStartOfAControllerIsANewEpoch(t *testing.T) {
 }
 
 func TestAControllerThatLostItsMemoryRecoversFromTheMarksAndDoesNothing(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.up()
 	if o := c.apply(t.Context(), fleettest.Spec(3), "", true); o.err != nil || o.summary.GetFailed() != 0 {
@@ -62,6 +64,7 @@ func TestAControllerThatLostItsMemoryRecoversFromTheMarksAndDoesNothing(t *testi
 }
 
 func TestAFreshControllerShowsTheAgentsInTheGossip(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
 	c := f.up()
 	status, err := c.viewer.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true})

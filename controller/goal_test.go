@@ -84,6 +84,7 @@ func (r *running) betweenParts(do func()) {
 }
 
 func TestARestoreContinuesWithoutItsCallerAndCanBeFollowed(t *testing.T) {
+	t.Parallel()
 	f, c, req := restorable(t)
 	call, disconnect := context.WithCancel(t.Context())
 	defer disconnect()
@@ -120,6 +121,7 @@ func TestARestoreContinuesWithoutItsCallerAndCanBeFollowed(t *testing.T) {
 }
 
 func TestAnOldHlctlGetsOnePartForEachRequest(t *testing.T) {
+	t.Parallel()
 	f, c, req := restorable(t)
 	planned := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: req.GetSpec(), Operation: req.GetOperation()})).GetPlan()
 	req.AllParts, req.GoalId, req.Digest = false, "", planned.GetDigest()
@@ -134,6 +136,7 @@ func TestAnOldHlctlGetsOnePartForEachRequest(t *testing.T) {
 }
 
 func TestStopGoalStartsNoNewStep(t *testing.T) {
+	t.Parallel()
 	f, c, req := restorable(t)
 	f.before(homelabv1.Action_ACTION_SNAPSHOT, func() {
 		if !c.stopGoal(t) {
@@ -147,6 +150,7 @@ func TestStopGoalStartsNoNewStep(t *testing.T) {
 }
 
 func TestStopGoalBetweenThePartsAndTheSameCommandContinues(t *testing.T) {
+	t.Parallel()
 	f, c, req := restorable(t)
 	c.betweenParts(func() { c.stopGoal(t) })
 	o := c.ask(t.Context(), req)
@@ -160,6 +164,7 @@ func TestStopGoalBetweenThePartsAndTheSameCommandContinues(t *testing.T) {
 }
 
 func TestAStopThatOvertakesItsGoalStopsIt(t *testing.T) {
+	t.Parallel()
 	f, c, req := restorable(t)
 	if c.stopGoal(t) {
 		t.Error("there is no goal yet")
@@ -173,6 +178,7 @@ func TestAStopThatOvertakesItsGoalStopsIt(t *testing.T) {
 }
 
 func TestNoOtherRunComesBetweenTheParts(t *testing.T) {
+	t.Parallel()
 	_, c, req := restorable(t)
 	var other error
 	c.betweenParts(func() { other = c.apply(t.Context(), req.GetSpec(), "", true).err })
@@ -183,6 +189,7 @@ func TestNoOtherRunComesBetweenTheParts(t *testing.T) {
 }
 
 func TestAShutdownEndsAGoalAndTheNextApplyFinishesIt(t *testing.T) {
+	t.Parallel()
 	f, c, req := restorable(t)
 	c.betweenParts(c.engine.Shutdown)
 	c.ask(t.Context(), req)
@@ -198,6 +205,7 @@ func TestAShutdownEndsAGoalAndTheNextApplyFinishesIt(t *testing.T) {
 }
 
 func TestAFailedPartIsTheLast(t *testing.T) {
+	t.Parallel()
 	f, c, req := restorable(t)
 	f.fail = func(s *homelabv1.Step) error {
 		if s.GetId() == "clean/pve2/k3s-2" {
@@ -212,6 +220,7 @@ func TestAFailedPartIsTheLast(t *testing.T) {
 }
 
 func TestANewClusterIsOneRequest(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
@@ -239,6 +248,7 @@ func renamable(t *testing.T) (*fakeFleet, *running, []byte) {
 }
 
 func TestARenameAloneIsOneRun(t *testing.T) {
+	t.Parallel()
 	_, c, renamed := renamable(t)
 	p, req := c.confirmed(t, renamed, nil)
 	c.ask(t.Context(), req).did(t)
@@ -248,6 +258,7 @@ func TestARenameAloneIsOneRun(t *testing.T) {
 }
 
 func TestWhatFollowsARenameIsShownAndRunsThoughAnotherHostIsOff(t *testing.T) {
+	t.Parallel()
 	f, c, renamed := renamable(t)
 	f.stopped()
 	f.stop("pve4")
@@ -260,6 +271,7 @@ func TestWhatFollowsARenameIsShownAndRunsThoughAnotherHostIsOff(t *testing.T) {
 }
 
 func TestASecondPartThatChangesBeforeTheStartIsShownFirst(t *testing.T) {
+	t.Parallel()
 	f, c, renamed := renamable(t)
 	_, req := c.confirmed(t, renamed, nil)
 	f.stopped()
@@ -270,6 +282,7 @@ func TestASecondPartThatChangesBeforeTheStartIsShownFirst(t *testing.T) {
 }
 
 func TestASecondPartDestroysNothingThatWasNotShown(t *testing.T) {
+	t.Parallel()
 	f, c, renamed := renamable(t)
 	_, req := c.confirmed(t, renamed, nil)
 	req.Yes = true
@@ -288,6 +301,7 @@ func TestASecondPartDestroysNothingThatWasNotShown(t *testing.T) {
 }
 
 func TestOutdatedGuestsFollowAnInterruptedRecreationInTheSameRequest(t *testing.T) {
+	t.Parallel()
 	f, c := outdatedFleet(t)
 	f.fail = func(s *homelabv1.Step) error {
 		if s.GetAction() == homelabv1.Action_ACTION_START {

@@ -40,6 +40,7 @@ func (r *running) listed(t *testing.T) []*controllerv1.RunRecord {
 }
 
 func TestAControllerThatMayHealBeginsARunByItself(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	// A look that was under way when all was paused begins a run that finds it so, and
 	// the controller rests after it.
@@ -73,6 +74,7 @@ func TestAControllerThatMayHealBeginsARunByItself(t *testing.T) {
 }
 
 func TestHealingRestsAfterARunThatFailed(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	var later atomic.Int64
 	f.tune = func(c *Controller) {

@@ -49,6 +49,7 @@ func (r *running) images(t *testing.T, kind controllerv1.OperationKind, newest b
 }
 
 func TestANameStandsForOneDigestInTheWholeFleet(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	f.source = oldDigest
 	c := f.up()
@@ -87,6 +88,7 @@ func TestANameStandsForOneDigestInTheWholeFleet(t *testing.T) {
 }
 
 func TestNewestResolvesANameAnewAndLeavesGuestsAsTheyAre(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.source = oldDigest
 	c := f.up()
@@ -151,6 +153,7 @@ func (r *running) outdated(t *testing.T) (names []string) {
 }
 
 func TestOutdatedGuestsAreRecreatedOneAfterTheOther(t *testing.T) {
+	t.Parallel()
 	f, c := outdatedFleet(t)
 	if got := c.outdated(t); len(got) != 3 {
 		t.Errorf("before: outdated are %v", got)
@@ -180,6 +183,7 @@ func TestOutdatedGuestsAreRecreatedOneAfterTheOther(t *testing.T) {
 }
 
 func TestTheFirstOutdatedGuestThatFailsIsTheLast(t *testing.T) {
+	t.Parallel()
 	f, c := outdatedFleet(t)
 	f.fail = func(s *homelabv1.Step) error {
 		if s.GetAction() == homelabv1.Action_ACTION_BOOT {
@@ -207,6 +211,7 @@ func TestTheFirstOutdatedGuestThatFailsIsTheLast(t *testing.T) {
 }
 
 func TestTheSameCommandGoesOnWithOutdatedGuestsWhereverItWasCutOff(t *testing.T) {
+	t.Parallel()
 	for _, verb := range []string{"save", "stop", "leave", "destroy", "create", "start", "join"} {
 		t.Run(verb, func(t *testing.T) {
 			t.Parallel()
@@ -240,6 +245,7 @@ func TestTheSameCommandGoesOnWithOutdatedGuestsWhereverItWasCutOff(t *testing.T)
 }
 
 func TestAGuestIsMadeAnewOfWhatItIsMadeOfAlsoWhenTheSpecHasAnotherDigest(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
@@ -255,6 +261,7 @@ func TestAGuestIsMadeAnewOfWhatItIsMadeOfAlsoWhenTheSpecHasAnotherDigest(t *test
 }
 
 func TestWhatNobodyHoldsIsMadeOfWhatTheNameStandsForNow(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.source = oldDigest
 	c := f.up()
@@ -275,6 +282,7 @@ func TestWhatNobodyHoldsIsMadeOfWhatTheNameStandsForNow(t *testing.T) {
 }
 
 func TestWhenNeitherImageCanBeHadNothingIsDestroyed(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.source = oldDigest
 	c := f.up()
@@ -297,6 +305,7 @@ func TestWhenNeitherImageCanBeHadNothingIsDestroyed(t *testing.T) {
 }
 
 func TestAListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
+	t.Parallel()
 	listed := func(n int) []byte {
 		return bytes.Replace(moving(n), []byte(`noble.img"`), []byte(`noble.img", checksums: "http://images.lan/SHA256SUMS"`), 1)
 	}
@@ -329,6 +338,7 @@ func TestAListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
 }
 
 func TestASourceAtFaultIsReadByOneHostOnly(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.fault = "it is an HTML page, not an image"
 	c := f.up()
@@ -342,6 +352,7 @@ func TestASourceAtFaultIsReadByOneHostOnly(t *testing.T) {
 }
 
 func TestGuestsOfOneImageOnAHostAreClonedFromOneTemplate(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
 	c := f.up()
 	text := fleettest.Spec(2)
@@ -383,6 +394,7 @@ func TestGuestsOfOneImageOnAHostAreClonedFromOneTemplate(t *testing.T) {
 }
 
 func TestPruneRemovesATemplateAndAFileThatNobodyNeeds(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(2), "", true).did(t)
@@ -406,6 +418,7 @@ func storeTemplate(digest string, vmid int32) records.Guest {
 // TestAnImageThatNoAppliedSpecHasIsWhatItsNameStandsFor: it was fetched ahead, for a Spec
 // that is still to be applied.
 func TestAnImageThatNoAppliedSpecHasIsWhatItsNameStandsFor(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(1), "", true).did(t)

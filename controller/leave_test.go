@@ -27,6 +27,7 @@ func without(text []byte, guest string) []byte {
 // seen in the server before must not count as a voter for ever. Of the two that are left, one leaves
 // etcd before it stops.
 func TestADeletedServerIsCountedNoMore(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
@@ -43,6 +44,7 @@ func TestADeletedServerIsCountedNoMore(t *testing.T) {
 }
 
 func TestTheRunningEtcdIsAskedBeforeAServerIsStopped(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		says    *homelabv1.Fact
 		stopped bool
@@ -81,6 +83,7 @@ func TestTheRunningEtcdIsAskedBeforeAServerIsStopped(t *testing.T) {
 const rotatedToken = "K10bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb::server:s3cret"
 
 func TestARotatedCAIsAcceptedOfTheSameClusterOnly(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.kubeSystem, f.kubeSystemAt = "uid-of-the-cluster", time.Now()
 	c := whole(t, f)
@@ -106,6 +109,7 @@ func TestARotatedCAIsAcceptedOfTheSameClusterOnly(t *testing.T) {
 }
 
 func TestAWaitThatReachedItsLimitIsToldOnce(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
 	tries := 0
 	f.fail = func(s *homelabv1.Step) error {

@@ -48,6 +48,7 @@ func (r *running) unbelieved(t *testing.T, text []byte, hosts ...string) {
 }
 
 func TestAnAgentThatSaysItIsAnotherHostIsNotBelieved(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.agents["pve3"].lie = "pve1"
 	c := f.up()
@@ -71,6 +72,7 @@ func answersState(s homelabv1.HostState) bool {
 }
 
 func TestAnAgentWithTheCertificateOfAnotherHostIsNotBelieved(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
 	c := f.up()
 	if h := c.host1(t, fleettest.Spec(2), "pve2"); !answersState(h.GetState()) {
@@ -103,6 +105,7 @@ func (r *running) host1(t *testing.T, text []byte, name string) *homelabv1.HostS
 // TestWhoHasTheGossipsKeyAloneCanOnlyMakeHostsLookSilent: all that can be said in the
 // gossip is said there, wrong.
 func TestWhoHasTheGossipsKeyAloneCanOnlyMakeHostsLookSilent(t *testing.T) {
+	t.Parallel()
 	for name, lie := range map[string]gossip.Peer{
 		"an address where nobody is":    {Name: "pve2", Role: pki.RoleAgent, Address: "127.0.0.1:1", Alive: true},
 		"no address":                    {Name: "pve2", Role: pki.RoleAgent, Address: "nonsense", Alive: true},
@@ -141,6 +144,7 @@ func TestWhoHasTheGossipsKeyAloneCanOnlyMakeHostsLookSilent(t *testing.T) {
 }
 
 func TestAnObservationNamesItsHost(t *testing.T) {
+	t.Parallel()
 	err := fleet.CheckObservedHost(&homelabv1.Observation{Host: "pve1"}, "pve2")
 	if !errors.Is(err, errdefs.ErrDenied) || !strings.Contains(err.Error(), "pve1") || !strings.Contains(err.Error(), "pve2") {
 		t.Error(err)

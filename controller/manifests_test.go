@@ -9,6 +9,7 @@ import (
 )
 
 func TestAServerJoinsWithoutAManifestThatWouldDeleteObjects(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.up()
 	const space = "{apiVersion: v1, kind: Namespace, metadata: {name: "

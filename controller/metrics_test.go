@@ -39,6 +39,7 @@ func (r *running) scraped(t *testing.T) map[string]float64 {
 }
 
 func TestAScrapeTellsWhatIsKnownAndAsksNoHost(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.tune = func(c *Controller) {
 		c.metrics = gauges.New(c.latest.Load)

@@ -16,6 +16,7 @@ import (
 
 // An administrator or Proxmox HA migrates a VM, and the Spec follows.
 func TestAGuestThatProxmoxMovedStaysManaged(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
@@ -59,6 +60,7 @@ func stepIDs(o outcome) []string {
 
 // The Spec gives a guest another host of its PVE cluster: Proxmox migrates the VM.
 func TestAChangedHostMigratesTheVM(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
@@ -79,6 +81,7 @@ func TestAChangedHostMigratesTheVM(t *testing.T) {
 
 // Without a PVE cluster in common a member is recreated on its new host.
 func TestAChangedHostRecreatesAMemberThere(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	f.apart = true
 	c := f.up()
@@ -107,6 +110,7 @@ func TestAChangedHostRecreatesAMemberThere(t *testing.T) {
 
 // A guest whose disk would be lost stays where it is, and is looked after there.
 func TestAChangedHostLeavesDataWhereItIs(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	f.apart = true
 	c := f.up()
@@ -127,6 +131,7 @@ func TestAChangedHostLeavesDataWhereItIs(t *testing.T) {
 }
 
 func TestAGuestIsRenamed(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
@@ -163,6 +168,7 @@ func TestAGuestIsRenamed(t *testing.T) {
 
 // A member without its key k3s stays one until somebody takes it out, also when it starts again.
 func TestAMemberThatTheSpecHasInNoClusterStartsAgain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
@@ -173,6 +179,7 @@ func TestAMemberThatTheSpecHasInNoClusterStartsAgain(t *testing.T) {
 }
 
 func TestARenameThatComesTooLateHidesNoVM(t *testing.T) {
+	t.Parallel()
 	c := newFleet(t, hostNames(4)...).up()
 	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
 	late := regexp.MustCompile(`  k3s-4:\n(    .*\n)+`).ReplaceAll(fleettest.Spec(4), []byte("    was: k3s-4\n"))

@@ -43,6 +43,7 @@ func (o outcome) did(t *testing.T) {
 }
 
 func TestAnOperationNeedsASpecAndAGuestThatIsKnown(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.up()
 	for _, what := range []struct {
@@ -74,6 +75,7 @@ func TestAnOperationNeedsASpecAndAGuestThatIsKnown(t *testing.T) {
 }
 
 func TestAnOperationIsOfTheLastSpecAndLeavesItAsItIs(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	before, _, err := c.Store.Specs.Last(t.Context())
@@ -97,6 +99,7 @@ func TestAnOperationIsOfTheLastSpecAndLeavesItAsItIs(t *testing.T) {
 }
 
 func TestARequestWithoutASpecIsAboutTheOneThatWasAppliedLast(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	before, _, err := c.Store.Specs.Last(t.Context())
@@ -113,6 +116,7 @@ func TestARequestWithoutASpecIsAboutTheOneThatWasAppliedLast(t *testing.T) {
 }
 
 func TestAGuestIsMadeAnewByName(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	before := c.guest(t, "k3s-2")
@@ -128,6 +132,7 @@ func TestAGuestIsMadeAnewByName(t *testing.T) {
 }
 
 func TestAllGuestsAreDestroyedAndMadeAgain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	before := c.guest(t, "k3s-2")
@@ -153,6 +158,7 @@ func TestAllGuestsAreDestroyedAndMadeAgain(t *testing.T) {
 }
 
 func TestAGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	o := c.operate(t, opDelete, "k3s-2")
@@ -190,6 +196,7 @@ func TestAGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 }
 
 func TestAGuestThatTheSpecDroppedCanBeDeleted(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
@@ -235,6 +242,7 @@ func (r *running) shows(t *testing.T, guests int, dropped ...string) {
 }
 
 func TestAVMOfElsewhereIsAdoptedAndNotCountedAsOurs(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.up()
 	f.agents["pve1"].vms[201] = &fakeVM{
@@ -256,6 +264,7 @@ func TestAVMOfElsewhereIsAdoptedAndNotCountedAsOurs(t *testing.T) {
 }
 
 func TestAnAdoptedVMThatIsMadeAnewIsOursFromThen(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.up()
 	c.apply(t.Context(), standalone(), "", true).did(t)
@@ -283,6 +292,7 @@ func standalone() []byte {
 }
 
 func TestAMemberLeavesAndJoinsAgain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	c.operate(t, opRejoin, "k3s-2").did(t)
@@ -298,6 +308,7 @@ func TestAMemberLeavesAndJoinsAgain(t *testing.T) {
 }
 
 func TestSnapshotsOfAllHostsAreListedNewestFirst(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	for range 2 {
@@ -322,6 +333,7 @@ func TestSnapshotsOfAllHostsAreListedNewestFirst(t *testing.T) {
 }
 
 func TestAnOperationWhileARunGoesOnIsRefused(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.stopped()
@@ -348,6 +360,7 @@ func TestAnOperationWhileARunGoesOnIsRefused(t *testing.T) {
 }
 
 func TestAServerComesBackThroughOnesThatWereNotHealthyBeforeIt(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	quorum := func(there bool) {
@@ -368,6 +381,7 @@ func TestAServerComesBackThroughOnesThatWereNotHealthyBeforeIt(t *testing.T) {
 }
 
 func TestKeyFilesThatWereNotSentAreAFault(t *testing.T) {
+	t.Parallel()
 	text := regexp.MustCompile(`sshKeys: .*`).ReplaceAllString(string(fleettest.Spec(1)), "sshKeys: [~/.ssh/id_ed25519.pub]")
 	if _, err := parseSpec("homelab.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), "was not sent") {
 		t.Errorf("%v", err)
@@ -375,6 +389,7 @@ func TestKeyFilesThatWereNotSentAreAFault(t *testing.T) {
 }
 
 func TestTheStoreHoldsNoSecret(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
 	c := f.up()
 	if o := c.apply(t.Context(), fleettest.Spec(2), "", true); o.err != nil || o.summary.GetFailed() != 0 {

@@ -21,6 +21,7 @@ func (f *fakeFleet) lose() {
 }
 
 func TestDataDisksOutliveTheLossOfTheStoreInTheMiddleOfARecreation(t *testing.T) {
+	t.Parallel()
 	for _, verb := range []string{"detach", "destroy", "create", "attach"} {
 		t.Run(verb, func(t *testing.T) {
 			t.Parallel()
@@ -55,6 +56,7 @@ func TestDataDisksOutliveTheLossOfTheStoreInTheMiddleOfARecreation(t *testing.T)
 }
 
 func TestAMemberKeepsItsRoleAfterTheLossOfTheStore(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	whole(t, f).kill()
 	f.lose()
@@ -68,6 +70,7 @@ func TestAMemberKeepsItsRoleAfterTheLossOfTheStore(t *testing.T) {
 }
 
 func TestAnAdoptedVMIsKnownByItsMarkAfterTheLossOfTheStore(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.agents["pve1"].vms[201] = &fakeVM{
 		id: &homelabv1.Identity{Vmid: 201, Uuid: "99999999-2222-4333-8444-555555555555"}, name: "k3s-1", power: homelabv1.Power_POWER_RUNNING, booted: true,
@@ -92,6 +95,7 @@ func TestAnAdoptedVMIsKnownByItsMarkAfterTheLossOfTheStore(t *testing.T) {
 }
 
 func TestAGuestThatTheSpecDroppedIsKnownByItsMarkAfterTheLossOfTheStore(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(2), "", true).did(t)

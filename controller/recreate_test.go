@@ -85,6 +85,7 @@ func (r *running) guest(t *testing.T, name string) records.Guest {
 }
 
 func TestAStoppedServerIsMadeAnewWithItsIdentityAndItsData(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	before := c.guest(t, "k3s-2")
@@ -125,6 +126,7 @@ func TestAStoppedServerIsMadeAnewWithItsIdentityAndItsData(t *testing.T) {
 }
 
 func TestAGuestThatIsMuteIsWaitedForAndThenMadeAnew(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	before := c.guest(t, "k3s-2")
@@ -153,6 +155,7 @@ func TestAGuestThatIsMuteIsWaitedForAndThenMadeAnew(t *testing.T) {
 }
 
 func TestARecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T) {
+	t.Parallel()
 	var boundaries []string
 	{
 		f := newFleet(t, hostNames(3)...)
@@ -210,6 +213,7 @@ func TestARecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T
 }
 
 func TestAnAgentKilledAtAnyStepBoundaryOfARecreationIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	for _, verb := range []string{"snapshot", "save", "stop", "leave", "detach", "destroy", "create", "attach", "start", "boot", "join"} {
 		t.Run(verb, func(t *testing.T) {
 			t.Parallel()
@@ -242,6 +246,7 @@ func TestAnAgentKilledAtAnyStepBoundaryOfARecreationIsWaitedFor(t *testing.T) {
 }
 
 func TestWhatSpeaksAgainstAStepIsSeenRightBeforeIt(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.stopped()
@@ -268,6 +273,7 @@ func TestWhatSpeaksAgainstAStepIsSeenRightBeforeIt(t *testing.T) {
 
 // A Node that was cordoned stays so: none is drained whose guest is not stopped after.
 func TestNoNodeIsDrainedWhoseGuestMustNotBeStopped(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.at = func(when, _ string, s *homelabv1.Step) {
@@ -288,6 +294,7 @@ func TestNoNodeIsDrainedWhoseGuestMustNotBeStopped(t *testing.T) {
 // A stop whose answer was lost is not sent again before it was looked once more: the
 // guest may have got well meanwhile, or be needed.
 func TestWhatSpeaksAgainstAStopIsSeenAgainWhenItIsRepeated(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	sent := 0
@@ -311,6 +318,7 @@ func TestWhatSpeaksAgainstAStopIsSeenAgainWhenItIsRepeated(t *testing.T) {
 }
 
 func TestAPauseInTheMiddleBeginsNoNewStep(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.stopped()
@@ -345,6 +353,7 @@ func TestAPauseInTheMiddleBeginsNoNewStep(t *testing.T) {
 }
 
 func TestADiskThatComesAfterThePlanStopsTheRecreationBeforeTheDrain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.at = func(when, _ string, s *homelabv1.Step) {
@@ -364,6 +373,7 @@ func TestADiskThatComesAfterThePlanStopsTheRecreationBeforeTheDrain(t *testing.T
 
 // Something in the cluster may rely on the name eth0, which only the network data of Proxmox gives.
 func TestARepairKeepsTheNetworkDataOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	f.writesNetworkData.Store(true)

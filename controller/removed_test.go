@@ -52,6 +52,7 @@ func (r *running) revokeAgent(t *testing.T, f *fakeFleet, host string) {
 }
 
 func TestAHostThatWasRemovedIsShownAsLongAsTheSpecNamesIt(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	f.issuing()
 	c := f.up()

@@ -40,6 +40,7 @@ func waitsInFirst(plans int32) func(assess.Want, assess.Seen, time.Time) *homela
 }
 
 func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.tune = func(c *Controller) { c.engine.MakePlan = waitsInFirst(2) } // that of Plan, and the first of Apply
 	c := f.up()
@@ -61,6 +62,7 @@ func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
 }
 
 func TestAnotherPlanAfterTheWaitIsShownFirst(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.tune = func(c *Controller) { c.engine.MakePlan = waitsInFirst(1) }
 	c := f.up()
@@ -71,6 +73,7 @@ func TestAnotherPlanAfterTheWaitIsShownFirst(t *testing.T) {
 }
 
 func TestEvidenceThatNeverLastsDoesNotHoldUpARunWithoutEnd(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.tune = func(c *Controller) {
 		c.engine.MakePlan = waits(func(now time.Time) time.Time { return now.Add(40 * time.Millisecond) })
@@ -88,6 +91,7 @@ func TestEvidenceThatNeverLastsDoesNotHoldUpARunWithoutEnd(t *testing.T) {
 // --yes stands for what was shown. A guest that was only busy then, or of which
 // nothing was said, is not destroyed because it is found stopped after the wait.
 func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
+	t.Parallel()
 	for _, first := range []*homelabv1.Note{
 		{Kind: homelabv1.NoteKind_NOTE_KIND_BUSY, Guest: "k3s-2", Host: "pve2", Text: "VM 202 is locked (backup)"},
 		{Kind: homelabv1.NoteKind_NOTE_KIND_BUSY, Guest: "k3s-3", Host: "pve3", Text: "VM 203 is locked (backup)"},
@@ -121,6 +125,7 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 }
 
 func TestAnApplyWithNothingToDoObservesOnce(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
 	c, text := f.up(), fleettest.Spec(1)
 	if first := c.apply(t.Context(), text, "", true); first.err != nil {

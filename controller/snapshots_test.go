@@ -12,6 +12,7 @@ import (
 )
 
 func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1", "pve2")
 	f.tune = func(c *Controller) {
 		c.observeEvery, c.checkEvery = 20*time.Millisecond, 20*time.Millisecond

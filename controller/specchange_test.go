@@ -17,6 +17,7 @@ import (
 
 // A file for a staging cluster is applied where production runs.
 func TestASecondSpecHasAClusterOfItsOwn(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.up()
 	production := fleettest.Spec(3)
@@ -55,6 +56,7 @@ func TestASecondSpecHasAClusterOfItsOwn(t *testing.T) {
 }
 
 func TestASpecThatLacksRunningGuestsSaysSo(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(4), "", true).did(t)
@@ -66,6 +68,7 @@ func TestASpecThatLacksRunningGuestsSaysSo(t *testing.T) {
 }
 
 func TestACopyOfASpecNeverTakesOverItsGuests(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.up()
 	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
@@ -99,6 +102,7 @@ func TestACopyOfASpecNeverTakesOverItsGuests(t *testing.T) {
 }
 
 func TestTheTeardownOfASpecLeavesTheKeptDataDisksOfAnother(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.up()
 	text := func(name, guests string) []byte {

@@ -11,6 +11,7 @@ import (
 )
 
 func TestARunExpectsTheTimesOfTheOneBefore(t *testing.T) {
+	t.Parallel()
 	c := newFleet(t, hostNames(4)...).up()
 	first := c.apply(t.Context(), fleettest.Spec(3), "", true)
 	first.did(t)

@@ -27,6 +27,7 @@ func (r *running) itself(f *fakeFleet) rpctest.Server {
 }
 
 func TestAControllerDoesNothingForStrangers(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.issuing()
 	c := f.up()
@@ -57,6 +58,7 @@ func TestAControllerDoesNothingForStrangers(t *testing.T) {
 }
 
 func TestTheEnrolmentsPortHasNothingElseAndRenewsForNobodyWhoMayNot(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.issuing()
 	f.tune = func(c *Controller) {
@@ -82,6 +84,7 @@ func TestTheEnrolmentsPortHasNothingElseAndRenewsForNobodyWhoMayNot(t *testing.T
 }
 
 func TestAControllerLivesOnAfterWhatCannotBeRead(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.up()
 	c.itself(f).CheckRejectsMalformed(t)

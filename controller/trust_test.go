@@ -40,6 +40,7 @@ func (r *running) token(t *testing.T, host string) *controllerv1.CreateTokenResp
 
 // Its connection is cut in the middle, and the call with it.
 func TestWhoRevokesItselfIsTakenBackToTheEndAndTheAuditSaysSo(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.issuing()
 	c := f.up()
@@ -63,6 +64,7 @@ func TestWhoRevokesItselfIsTakenBackToTheEndAndTheAuditSaysSo(t *testing.T) {
 }
 
 func TestTheAuditTellsWhoEnrolledAndWhoWasRefused(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.issuing()
 	c := f.up()
@@ -98,6 +100,7 @@ func TestTheAuditTellsWhoEnrolledAndWhoWasRefused(t *testing.T) {
 }
 
 func TestAFurtherControllerEnrolsWithATokenOfItsOwnAndItsKeys(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.issuing()
 	token := f.up().token(t, "pve7").GetToken()

@@ -23,6 +23,7 @@ func alone() []byte {
 // TestAnUndoBringsTheOldDiskBackAndCanBeUndone: what is on a system disk outlives a recreation and a
 // deletion, after which nothing else is remembered of the guest.
 func TestAnUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
 	f.keeps = true
 	c := f.up()
@@ -110,6 +111,7 @@ func TestAnUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 // TestAnUndoThatIsCutOffIsFinishedByTheNext, whichever of its steps was the last: the VM is not started
 // without a system disk, and no disk is lost.
 func TestAnUndoThatIsCutOffIsFinishedByTheNext(t *testing.T) {
+	t.Parallel()
 	const undo = controllerv1.OperationKind_OPERATION_KIND_UNDO
 	for _, at := range []string{"detach", "attach", "start", "boot"} {
 		t.Run(at, func(t *testing.T) {

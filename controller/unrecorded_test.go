@@ -11,6 +11,7 @@ import (
 )
 
 func TestADrainOfAHostThatStopsNoGuestIsNotRecorded(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	drain := &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DRAIN, Host: "pve2"}, Yes: true}
@@ -32,6 +33,7 @@ func TestADrainOfAHostThatStopsNoGuestIsNotRecorded(t *testing.T) {
 }
 
 func TestASpecThatIsRefusedIsNotStored(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := whole(t, f)
 	stored := func(text []byte) bool {

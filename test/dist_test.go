@@ -19,7 +19,27 @@ import (
 	"testing"
 )
 
-// dist is the folder with all that is released, as make dist-all has made it.
+// built are the architectures of the hosts' programs, and the machines for which there is an hlctl.
+func built() (hosts, machines []string) {
+	if os.Getenv("HOMELAB_DIST_TARGET") == "dist" {
+		return []string{"amd64"}, []string{"linux-" + runtime.GOARCH}
+	}
+	return []string{"amd64", "arm64"}, []string{"linux-amd64", "linux-arm64", "darwin-amd64", "darwin-arm64"}
+}
+
+// programs are the files of all programs that were built.
+func programs() (names []string) {
+	hosts, machines := built()
+	for _, arch := range hosts {
+		names = append(names, "hl-agent-linux-"+arch, "hl-controller-linux-"+arch)
+	}
+	for _, machine := range machines {
+		names = append(names, "hlctl-"+machine)
+	}
+	return names
+}
+
+// dist is the folder that make dist or make dist-all has made.
 func dist(t *testing.T) string {
 	t.Helper()
 	dir := os.Getenv("HOMELAB_DIST")
@@ -88,11 +108,9 @@ func TestDistEveryFileOfTheReleaseHasItsChecksum(t *testing.T) {
 	if err != nil || len(sums) != len(names) {
 		t.Errorf("%d files, %d checksums, %v", len(names), len(sums), err)
 	}
-	for _, want := range []string{
-		"hlctl-linux-amd64", "hlctl-linux-arm64", "hlctl-darwin-amd64", "hlctl-darwin-arm64",
-		"hl-agent-linux-amd64", "hl-agent-linux-arm64", "hl-controller-linux-amd64", "hl-controller-linux-arm64",
+	for _, want := range append(programs(),
 		"completions/hlctl.bash", "completions/_hlctl", "completions/hlctl.fish", "man/hlctl.1", "man/hl-agent.8", "man/hl-controller.8",
-	} {
+	) {
 		if !slices.Contains(names, want) {
 			t.Errorf("there is no %s", want)
 		}
@@ -100,25 +118,26 @@ func TestDistEveryFileOfTheReleaseHasItsChecksum(t *testing.T) {
 }
 
 func TestDistProgramsAreStaticAndForTheirMachine(t *testing.T) {
-	for name, machine := range map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64} {
-		for _, program := range []string{"hlctl", "hl-agent", "hl-controller"} {
-			f, err := elf.Open(one(t, program+"-linux-"+name))
+	for _, name := range programs() {
+		arch := name[strings.LastIndex(name, "-")+1:]
+		if strings.Contains(name, "darwin") {
+			f, err := macho.Open(one(t, name))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if f.Machine != machine || slices.ContainsFunc(f.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP || p.Type == elf.PT_DYNAMIC }) {
-				t.Errorf("%s for %s is for %s, or not static", program, name, f.Machine)
+			if f.Cpu != map[string]macho.Cpu{"amd64": macho.CpuAmd64, "arm64": macho.CpuArm64}[arch] {
+				t.Errorf("%s is for %s", name, f.Cpu)
 			}
 			_ = f.Close()
+			continue
 		}
-	}
-	for name, cpu := range map[string]macho.Cpu{"amd64": macho.CpuAmd64, "arm64": macho.CpuArm64} {
-		f, err := macho.Open(one(t, "hlctl-darwin-"+name))
+		f, err := elf.Open(one(t, name))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if f.Cpu != cpu {
-			t.Errorf("hlctl of macOS for %s is for %s", name, f.Cpu)
+		dynamic := slices.ContainsFunc(f.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP || p.Type == elf.PT_DYNAMIC })
+		if dynamic || f.Machine != map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}[arch] {
+			t.Errorf("%s is for %s, or not static", name, f.Machine)
 		}
 		_ = f.Close()
 	}
@@ -164,7 +183,8 @@ func contents(t *testing.T, pattern string) []string {
 }
 
 func TestDistThePackagesHoldProgramsManualAndCompletions(t *testing.T) {
-	for _, arch := range []string{"amd64", "arm64"} {
+	hosts, _ := built()
+	for _, arch := range hosts {
 		for name, programs := range map[string][]string{"homelab": {"hl-agent", "hl-controller"}, "hlctl": {"hlctl"}} {
 			files := contents(t, name+"_*_"+arch+".deb")
 			section, folder := "8", "usr/sbin/"
@@ -199,10 +219,11 @@ func TestDistThePackagesHoldProgramsManualAndCompletions(t *testing.T) {
 }
 
 func TestDistEachArchiveHoldsHlctlAndThePackageForTheHosts(t *testing.T) {
-	for _, machine := range []string{"linux_amd64", "linux_arm64", "darwin_amd64", "darwin_arm64"} {
-		archive, dir := one(t, "hlctl_*_"+machine+".tar.gz"), t.TempDir()
+	_, machines := built()
+	for _, machine := range machines {
+		archive, dir := one(t, "hlctl_*_"+strings.Replace(machine, "-", "_", 1)+".tar.gz"), t.TempDir()
 		says(t, "tar", "-C", dir, "--strip-components=1", "-xzf", archive)
-		says(t, "cmp", dir+"/hlctl", one(t, "hlctl-"+strings.Replace(machine, "_", "-", 1)))
+		says(t, "cmp", dir+"/hlctl", one(t, "hlctl-"+machine))
 		deb := one(t, "homelab_*_amd64.deb")
 		says(t, "cmp", filepath.Join(dir, filepath.Base(deb)), deb)
 	}
@@ -210,7 +231,12 @@ func TestDistEachArchiveHoldsHlctlAndThePackageForTheHosts(t *testing.T) {
 
 func TestDistLintianFindsNoErrorInThePackages(t *testing.T) {
 	lintian := needs(t, "lintian")
-	for _, name := range []string{"homelab_*_amd64.deb", "homelab_*_arm64.deb", "hlctl_*_amd64.deb", "hlctl_*_arm64.deb"} {
+	hosts, _ := built()
+	var names []string
+	for _, arch := range hosts {
+		names = append(names, "homelab_*_"+arch+".deb", "hlctl_*_"+arch+".deb")
+	}
+	for _, name := range names {
 		args := []string{"--fail-on", "error", "--tag-display-limit", "0"}
 		if os.Getuid() == 0 {
 			args = append(args, "--allow-root")
@@ -267,14 +293,16 @@ func TestDistTheBillOfMaterialsNamesWhatIsInTheProgram(t *testing.T) {
 
 // It is by this that hlctl hosts add knows what it installs.
 func TestDistHlctlKnowsTheChecksumsOfThePackages(t *testing.T) {
-	for _, arch := range []string{"amd64", "arm64"} {
+	hosts, machines := built()
+	for _, arch := range hosts {
 		deb := one(t, "homelab_*_"+arch+".deb")
 		data, err := os.ReadFile(deb)
 		if err != nil {
 			t.Fatal(err)
 		}
 		sum := sha256.Sum256(data)
-		for _, program := range []string{"hlctl-linux-amd64", "hlctl-linux-arm64", "hlctl-darwin-amd64", "hlctl-darwin-arm64"} {
+		for _, machine := range machines {
+			program := "hlctl-" + machine
 			text, err := os.ReadFile(one(t, program))
 			if err != nil || !bytes.Contains(text, []byte(filepath.Base(deb)+"="+hex.EncodeToString(sum[:]))) {
 				t.Errorf("%s does not know %s: %v", program, filepath.Base(deb), err)

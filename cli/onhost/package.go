@@ -78,8 +78,7 @@ func wantedOf(built map[string]string, from debug.Module, dir, checksum string) 
   name the package that you trust: --checksum SHA256`, version.String(), dir)
 	case from.Sum == "": // only a downloaded module has a sum
 		return Wanted{}, errdefs.Errorf(errdefs.ErrUnsupported, `this hlctl (%s) was built in a checkout, without the package for the hosts
-  to build both, run this in the checkout: make install
-  or install a published commit: go install %s/cli/hlctl@COMMIT`, version.String(), from.Path)
+  to build both, run this in the checkout: make install`, version.String())
 	}
 	s := &source{from.Path, from.Version, from.Sum}
 	return Wanted{Version: s.packageVersion(), source: s}, nil

@@ -4,13 +4,14 @@ package e2e
 
 import (
 	"bufio"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -32,20 +33,25 @@ func TestMain(m *testing.M) {
 		bury(dir, os.Args[1])
 		return
 	}
-	flag.Parse()
-	// These tests wait more than they compute, also on two cores.
-	if err := flag.Set("test.parallel", "3"); err != nil {
+	// These tests wait more than they compute. -parallel overrides this.
+	if err := flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
-	if err := errors.Join(setBudget(), prepare()); err != nil {
+	flag.Parse()
+	if err := prepare(); err != nil {
 		fmt.Fprintln(os.Stderr, "e2e:", err)
 		os.Exit(1)
 	}
-	code := m.Run()
-	if err := tellLate(); err != nil {
-		fmt.Fprintln(os.Stderr, "e2e:", err)
-	}
-	os.Exit(code)
+	os.Exit(m.Run())
+}
+
+// begin runs a test beside others.
+func begin(t *testing.T) { t.Parallel() }
+
+// lacks skips a test that needs what is not on this machine. In CI, that is a failure.
+func lacks(t *testing.T, what string) {
+	t.Helper()
+	t.Skipf("there is no %s on this machine; make test-deps installs it", what)
 }
 
 // prepare finds the programs, makes one folder for all that these tests and the

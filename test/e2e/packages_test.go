@@ -23,26 +23,12 @@ type debian struct {
 	dir string
 }
 
-// debianTar is a small Debian, fetched once for all tests; it goes with their folder.
-// HOMELAB_DEBIAN names one that was fetched before.
-var debianTar = sync.OnceValues(func() (string, error) {
-	if tar := os.Getenv("HOMELAB_DEBIAN"); tar != "" {
-		return tar, nil
-	}
-	tar := filepath.Join(os.TempDir(), "debian.tar")
-	cmd := exec.Command("mmdebstrap", "--quiet", "--mode=root", "--variant=essential", "--include=systemd,systemd-sysv,openssh-server,iproute2", "bookworm", tar)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("mmdebstrap: %w\n%s", err, out)
-	}
-	return tar, nil
-})
+// debianTar is a small Debian, which make test-deps has fetched.
+func debianTar() string { return filepath.Join(bin, "deps", "debian.tar") }
 
 // unpackedDebian is the folder of one that is not written to.
 var unpackedDebian = sync.OnceValues(func() (string, error) {
-	tar, err := debianTar()
-	if err != nil {
-		return "", err
-	}
+	tar := debianTar()
 	dir := filepath.Join(os.TempDir(), "debian")
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return "", err
@@ -64,7 +50,7 @@ func debianBase(t *testing.T) string {
 	needsDebian(t)
 	dir, err := unpackedDebian()
 	if err != nil {
-		t.Skipf("no Debian can be had here: %v", err)
+		t.Fatal(err)
 	}
 	return dir
 }
@@ -75,8 +61,8 @@ func needsDebian(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can make a Debian root folder")
 	}
-	if _, err := exec.LookPath("mmdebstrap"); err != nil {
-		t.Skip("no mmdebstrap here")
+	if _, err := os.Stat(debianTar()); err != nil {
+		lacks(t, debianTar())
 	}
 	if _, err := os.Stat(filepath.Join(bin, "nfpm")); err != nil {
 		t.Skip("no bin/nfpm: make e2e builds it")
@@ -86,10 +72,7 @@ func needsDebian(t *testing.T) {
 func newDebian(t *testing.T) *debian {
 	t.Helper()
 	needsDebian(t)
-	tar, err := debianTar()
-	if err != nil {
-		t.Skipf("no Debian can be had here: %v", err)
-	}
+	tar := debianTar()
 	d := &debian{t: t, dir: filepath.Join(t.TempDir(), "root")}
 	if err := os.Mkdir(d.dir, 0o755); err != nil {
 		t.Fatal(err)

@@ -1,0 +1,52 @@
+#!/bin/sh
+# Installs what the tests need besides Go, unless it is there: packages of Debian on this machine, the rest in bin/.
+# Debian starts the services of Prometheus and Mosquitto, so use a machine or container that is meant for tests.
+set -eu
+
+cd "$(dirname "$0")/.."
+deps=$PWD/bin/deps
+mkdir -p "$deps/bin"
+
+needs() {
+	command -v "$1" >/dev/null || { echo "make test-deps needs $1 on PATH" >&2; exit 1; }
+}
+[ "$(id -u)" = 0 ] || { echo "make test-deps installs packages, so it must run as root" >&2; exit 1; }
+needs apt-get
+
+packages='bzip2 chromium gcc iproute2 libc6-dev lintian mmdebstrap mosquitto mosquitto-clients mount nftables openssh-client
+	perl procps prometheus qemu-user-static shellcheck systemd systemd-container xz-utils'
+missing=
+for package in $packages; do
+	[ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing="$missing $package"
+done
+if [ -n "$missing" ]; then
+	echo "installing$missing"
+	apt-get -qq update
+	# shellcheck disable=SC2086 # a list of words
+	DEBIAN_FRONTEND=noninteractive apt-get -qq install --no-install-recommends $missing >/dev/null
+fi
+
+# The machines of the tests with systemd, and those of the .deb, start from this.
+if [ ! -f "$deps/debian.tar" ]; then
+	echo "fetching a small Debian"
+	mmdebstrap --quiet --mode=root --variant=essential --format=tar --include=systemd,systemd-sysv,openssh-server,iproute2 \
+		bookworm "$deps/debian.part"
+	mv "$deps/debian.part" "$deps/debian.tar"
+fi
+
+# conda PACKAGE PROGRAM installs a program of conda-forge. Each has a folder of its own, so their libraries need not agree.
+conda() {
+	[ ! -x "$deps/bin/$2" ] || return 0
+	needs micromamba
+	echo "installing $1"
+	micromamba create --quiet --yes --prefix "$deps/$1" --channel conda-forge "$1" >/dev/null
+	ln -sf "../$1/bin/$2" "$deps/bin/"
+}
+conda actionlint actionlint
+conda etcd etcd
+conda kubernetes-client kubectl
+conda kubernetes-server kube-apiserver
+conda seaweedfs weed
+
+needs npm
+test/fetch-axe.sh
