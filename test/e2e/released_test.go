@@ -3,8 +3,8 @@
 package e2e
 
 import (
-	"bytes"
-	"context"
+	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,143 +13,153 @@ import (
 	"time"
 )
 
-// released is the oldest commit that counts as released.
-const released = "185ad63"
-
-// programs is a folder with the programs, and a lab that runs from there.
-type programs struct {
-	t   *testing.T
-	bin string
-	dir string // the lab's
-}
-
-// releasedPrograms builds the released programs in a folder of their own.
-func releasedPrograms(t *testing.T) *programs {
-	t.Helper()
-	if out, err := exec.Command("git", "cat-file", "-e", released+"^{commit}").CombinedOutput(); err != nil {
-		t.Skipf("this clone lacks the released commit %s: %s", released, out)
-	}
-	source, lab := t.TempDir(), shortDir(t)
-	p := &programs{t: t, bin: filepath.Join(source, "bin"), dir: lab}
-	archive := filepath.Join(source, "source.tar")
-	for _, args := range [][]string{
-		{"git", "-C", "../..", "archive", "--output", archive, released},
-		{"tar", "-x", "-f", archive, "-C", source},
-		{"go", "-C", source, "build", "-trimpath", "-o", p.bin + "/", "./cli/hlctl", "./agent/hl-agent", "./controller/hl-controller"},
-		// The released lab does not know all that the current agents ask k3s.
-		{"cp", filepath.Join(bin, "hl-lab"), p.bin},
-	} {
-		cmd := exec.Command(args[0], args[1:]...)
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, out)
+// A fleet of each release is upgraded: the controller first, then the agents. Each part needs the one before.
+func TestAFleetOfEachReleaseIsUpgraded(t *testing.T) {
+	begin(t)
+	forEachRelease(t, func(t *testing.T, r release) {
+		l := newReleasedLab(t, r)
+		metrics := l.listenForScrapes()
+		l.liveWithTheRelease()
+		token := l.oldToken("pve8")
+		backedUp, stored := l.answers(backedUpLists), l.answers(storedLists, observedLists)
+		if r.has(sinceShortSpecs) {
+			maps.Copy(backedUp, l.answers(specLists))
 		}
-	}
-	t.Cleanup(func() { p.run(0, filepath.Join(p.bin, "hl-lab"), "down", "--dir", p.dir) })
-	p.run(0, filepath.Join(p.bin, "hl-lab"), "up", "--dir", p.dir, "--detach", "--learner-tick", "500ms")
-	allowSnippets(t, p.dir) // the release cannot
-	return p
+		backup := l.oldBackup()
+		scraped := metrics.all()
+
+		t.Log("the current controller opens the store")
+		l.fault("controller-kill", "controller-1")
+		l.mustDecodeAllRecords()
+		l.fault("controller-start", "controller-1")
+		l.awaitHosts()
+		l.mustStillAnswer(backedUp)
+		l.mustStillAnswer(stored)
+		l.enrol(bin, "pve8", token)
+		l.mustSay(l.old("resume"), 0)
+		l.mustPlanNothing()
+
+		t.Log("the old hlctl recreates a server through the old agents")
+		before := l.generationOf("k3s-2")
+		l.mustSay(l.old("guests", "recreate", "k3s-2", "--destroy", "k3s-2", "--yes"), 0)
+		if l.generationOf("k3s-2") == before {
+			t.Errorf("k3s-2 was not recreated: its generation is still %s", before)
+		}
+		l.mustBeHealthy(names(3)...)
+		l.mustPlanNothing()
+
+		t.Log("the current agents open their state")
+		observed := l.answers(observedLists)
+		for _, host := range l.hostNames() {
+			l.fault("agent-kill", host)
+			l.fault("agent-start", host)
+		}
+		l.awaitHosts()
+		l.mustStillAnswer(observed)
+		l.mustPlanNothing()
+		l.mustSay(l.old("guests", "restart", "k3s-1", "--yes"), 0) // metrics of steps begin with the first step
+		metrics.mustStillExist(scraped)
+
+		if r.has(sinceBackups) {
+			t.Log("a new controller starts from the release's backup")
+			l.recoverFrom(backup)
+			l.mustStillAnswer(backedUp)
+			l.mustBeRevoked("pve9")
+			l.mustPlanNothing()
+		}
+	})
 }
 
-// shortDir is a folder whose path leaves room for the names of sockets.
-func shortDir(t *testing.T) string {
-	dir, err := os.MkdirTemp("", "hl") //nolint:usetesting // a short path
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
+// liveWithTheRelease creates a cluster of three servers, and has the release store something of each kind.
+func (l *releasedLab) liveWithTheRelease() {
+	l.t.Helper()
+	l.spec = l.edited(l.spec, func(d doc) {
+		at(d, "defaults")["memory"] = "2GiB"
+		at(d, "defaults", "timeouts")["soak"] = "1s"
+		at(d, "guests", "k3s-2")["k3s"] = doc{"role": "server"}
+		at(d, "guests", "k3s-2")["dataDisks"] = []doc{{"size": "1GiB", "slot": "scsi1", "storage": "disks"}}
+		third := doc{"k3s": doc{"role": "server"}, "host": "pve1", "vmid": 203, "networks": []doc{{"network": "lan", "ip": l.net + ".103/24"}}}
+		if l.release.has(sinceShortSpecs) {
+			at(d, "networks", "lan")["range"] = l.net + ".110-" + l.net + ".119"
+			third = doc{"k3s": doc{"role": "server"}}
+		}
+		at(d, "guests")["k3s-3"] = third
+	})
+	l.mustSay(l.old("apply", "-f", l.spec, "--yes"), 0)
+	l.mustSay(l.old("k3s", "snapshot", "--yes"), 0)
+	l.enrol(l.release.bin, "pve9", l.oldToken("pve9"))
+	l.mustSay(l.old("trust", "revoke", "agent@pve9"), 0)
+	l.mustSay(l.old("pause"), 0)
 }
 
-// run runs a program, which must end with exit, and gives what it printed.
-func (p *programs) run(exit int, program string, args ...string) string {
-	p.t.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.t.Context()), 5*time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, program, args...)
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	_ = cmd.Run() // its exit code is looked at
-	if cmd.ProcessState.ExitCode() != exit {
-		p.t.Fatalf("%s %s: exit %d, %d was expected\n%s", filepath.Base(program), strings.Join(args, " "), cmd.ProcessState.ExitCode(), exit, &out)
-	}
-	return out.String()
+func (l *releasedLab) oldToken(host string) string {
+	l.t.Helper()
+	return decode[struct{ Token string }](l.lab, 0, l.old("token", "create", host, "--address", l.net+".9", "-o", "json")).Token
 }
 
-// hlctl is one command of the released hlctl, or of the current one.
-func (p *programs) hlctl(from string, args ...string) string {
-	p.t.Helper()
-	return p.run(0, filepath.Join(from, "hlctl"), append([]string{"--config", filepath.Join(p.dir, "hlctl.yaml")}, args...)...)
-}
-
-// upgrade puts a current program in the place of the released one and starts it again.
-func (p *programs) upgrade(program, kind string, names ...string) {
-	p.t.Helper()
-	for _, name := range names {
-		p.run(0, filepath.Join(p.bin, "hl-lab"), "fault", "--dir", p.dir, kind+"-kill", name)
-	}
-	data, err := os.ReadFile(filepath.Join(bin, program))
-	if err == nil {
-		err = os.Remove(filepath.Join(p.bin, program)) // some may still run
-	}
-	if err == nil {
-		err = os.WriteFile(filepath.Join(p.bin, program), data, 0o755)
-	}
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	for _, name := range names {
-		p.run(0, filepath.Join(p.bin, "hl-lab"), "fault", "--dir", p.dir, kind+"-start", name)
+// enrol gets a certificate for a further host, with the hl-agent in a folder. That agent is never started.
+func (l *releasedLab) enrol(from, host, token string) {
+	l.t.Helper()
+	config := filepath.Join(l.t.TempDir(), "agent.yaml")
+	mustWrite(l.t, config, fmt.Sprintf("{name: %s, advertise: %s.9, ca: ca.pem, cert: agent.pem, key: agent.key, gossipKeys: gossip.keys, state: state}\n", host, l.net))
+	cmd := exec.CommandContext(l.t.Context(), filepath.Join(from, "hl-agent"), "enrol", "--token", "-", "--controller", l.net+".201:8402", "--config", config)
+	cmd.Stdin = strings.NewReader(token + "\n")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		l.t.Fatalf("enrol %s: %v\n%s", host, err, out)
 	}
 }
 
-// nothingToDo waits until a command finds nothing to do: a program that was just started
-// has not heard of all others yet.
-func (p *programs) nothingToDo(from string) {
-	p.t.Helper()
-	var out string
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Second) {
-		cmd := exec.Command(filepath.Join(from, "hlctl"), "--config", filepath.Join(p.dir, "hlctl.yaml"), "plan", "-f", filepath.Join(p.dir, "homelab.yaml"))
-		text, err := cmd.CombinedOutput()
-		if out = string(text); err == nil && strings.Contains(out, "nothing to do") {
+// oldBackup has the release write a backup, and returns a copy of the file. It is empty for a release without backups.
+func (l *releasedLab) oldBackup() string {
+	l.t.Helper()
+	if !l.release.has(sinceBackups) {
+		return ""
+	}
+	dir := l.t.TempDir()
+	l.mustSay(l.old("backup", "create"), 0)
+	l.mustSay(l.old("backup", "get", "--dir", dir), 0)
+	files, err := os.ReadDir(dir)
+	if err != nil || len(files) != 1 {
+		l.t.Fatalf("backup get has saved %v: %v", files, err)
+	}
+	return filepath.Join(dir, files[0].Name())
+}
+
+// recoverFrom replaces the controller with one that has only the two keys and the backup.
+func (l *releasedLab) recoverFrom(backup string) {
+	l.t.Helper()
+	l.mustSay(l.hlctl("backup", "verify", backup, "--fleet-key", l.path("pki", "fleet.key")), 0, "is intact", "with its token")
+	l.fault("controller-kill", "controller-1")
+	l.removeAll(l.path("controllers", "controller-1", "state"))
+	l.config = l.savedKeys()
+	l.mustSay(l.hlctl("recover", "root@"+l.net+".201", "--hosts", l.net+".1", "--from", backup, "--no-ssh", "--controller", "controller-1", "--yes"), 0, "with the backup of")
+	l.fault("controller-start", "controller-1", filepath.Join(filepath.Dir(l.config), "controller-controller-1"))
+	l.awaitHosts()
+}
+
+func (l *releasedLab) mustBeRevoked(host string) {
+	l.t.Helper()
+	r := l.hlctl("trust", "-o", "json")
+	for _, c := range decode[struct {
+		Certificates []struct{ Name, Revoked string }
+	}](l.lab, 0, r).Certificates {
+		if c.Name == host && c.Revoked != "" {
 			return
 		}
 	}
-	p.t.Fatalf("there is something to do:\n%s", out)
+	l.t.Errorf("%s is not revoked: %s", host, r)
 }
 
-// What a release made is taken over as it is, while old and new programs work together:
-// the controller is upgraded first, then the agents.
-func TestTheReleasedProgramsAndTheCurrentOnesWorkTogether(t *testing.T) {
-	begin(t)
-	p := releasedPrograms(t)
-	old := filepath.Join(p.bin, "old")
-	if err := os.Mkdir(old, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Link(filepath.Join(p.bin, "hlctl"), filepath.Join(old, "hlctl")); err != nil {
-		t.Fatal(err)
-	}
-	spec := filepath.Join(p.dir, "homelab.yaml")
-	p.hlctl(old, "apply", "-f", spec, "--yes")
-	members := p.hlctl(old, "k3s", "members")
+// awaitHosts waits until a controller answers that has heard from all hosts.
+func (l *releasedLab) awaitHosts() {
+	l.t.Helper()
+	l.eventually(time.Minute, "the controller answers", func() (bool, string) { r := l.hlctl("hosts"); return r.exit == 0, r.String() })
+	l.awaitOnline(l.hostNames()...)
+}
 
-	p.upgrade("hl-controller", "controller", "controller-1")
-	p.nothingToDo(bin)
-	p.nothingToDo(old)
-	if now := p.hlctl(old, "k3s", "members"); now != members {
-		t.Errorf("members\n%s\nwere\n%s", now, members)
-	}
-	// A whole recreation through agents of the release.
-	if out := p.hlctl(old, "guests", "recreate", "k3s-2", "--destroy", "k3s-2", "--yes"); !strings.Contains(out, "destroyed") || !strings.Contains(out, "created") {
-		t.Errorf("k3s-2 was not recreated:\n%s", out)
-	}
-	p.nothingToDo(bin)
-
-	p.upgrade("hl-agent", "agent", "pve1", "pve2", "pve3")
-	p.nothingToDo(bin)
-	p.nothingToDo(old)
-	for _, args := range [][]string{{"status"}, {"hosts"}, {"guests", "-o", "json"}, {"k3s", "status"}, {"runs"}, {"images"}, {"trust"}, {"why", "k3s-2"}} {
-		p.hlctl(old, args...)
-	}
+// mustPlanNothing wants the old and the current hlctl to find nothing to do.
+func (l *releasedLab) mustPlanNothing() {
+	l.t.Helper()
+	l.mustSay(l.hlctl("plan", "-f", l.spec), 0, "nothing to do")
+	l.mustSay(l.old("plan", "-f", l.spec), 0, "nothing to do")
 }

@@ -1,0 +1,81 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+var (
+	commandSection = regexp.MustCompile(`(?s)\nAvailable Commands:\n(.*?)\n\n`)
+	commandLine    = regexp.MustCompile(`(?m)^  (\S+)`)
+	// flagLine has the short name, the long name and the type of the value. A switch has no type.
+	flagLine = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)(?: (\S+))?`)
+)
+
+func TestEachReleasedCommandAndFlagStillExists(t *testing.T) {
+	begin(t)
+	var current sync.Map // the help by command: all releases ask for the same
+	forEachRelease(t, func(t *testing.T, r release) {
+		commands, flags := r.mustStillOffer(&current, nil)
+		t.Logf("%d commands, %d flags", commands, flags)
+		if commands < 40 || flags < commands {
+			t.Errorf("the help of the release was not understood: %d commands, %d flags", commands, flags)
+		}
+	})
+}
+
+// mustStillOffer compares the help of a command, and of all below it, and counts what the release has.
+func (r release) mustStillOffer(current *sync.Map, path []string) (commands, flags int) {
+	r.t.Helper()
+	name, args := strings.Join(slices.Concat([]string{"hlctl"}, path), " "), slices.Concat(path, []string{"--help"})
+	help, known := current.Load(name)
+	if !known {
+		help = run(r.t, "hlctl", args...)
+		current.Store(name, help)
+	}
+	was, now := runFrom(r.t, r.bin, "hlctl", args...), help.(result)
+	if was.exit != 0 || now.exit != 0 {
+		r.t.Fatalf("%s\n%s", was, now)
+	}
+	offered := flagsOf(now.stdout)
+	for _, flag := range flagsOf(was.stdout) {
+		if flags++; !slices.Contains(offered, flag) {
+			r.t.Errorf("%s has lost %s", name, flag)
+		}
+	}
+	for _, command := range commandsOf(was.stdout) {
+		if !slices.Contains(commandsOf(now.stdout), command) {
+			r.t.Errorf("%s has lost the command %s", name, command)
+			continue
+		}
+		c, f := r.mustStillOffer(current, slices.Concat(path, []string{command}))
+		commands, flags = commands+c, flags+f
+	}
+	return commands + 1, flags
+}
+
+func commandsOf(help string) (names []string) {
+	if section := commandSection.FindStringSubmatch(help); section != nil {
+		for _, line := range commandLine.FindAllStringSubmatch(section[1], -1) {
+			names = append(names, line[1])
+		}
+	}
+	return names
+}
+
+// flagsOf returns each long and each short flag, with the type of its value.
+func flagsOf(help string) (flags []string) {
+	_, section, _ := strings.Cut(help, "Flags:\n")
+	for _, line := range flagLine.FindAllStringSubmatch(section, -1) {
+		flags = append(flags, strings.TrimSpace(line[2]+" "+line[3]))
+		if line[1] != "" {
+			flags = append(flags, line[1]+" for "+line[2])
+		}
+	}
+	return flags
+}

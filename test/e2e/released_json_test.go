@@ -1,0 +1,147 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// lists are commands that print JSON, each with a text that shows that its answer is not empty.
+type lists map[string]string
+
+var (
+	// backedUpLists come from records that a backup holds.
+	backedUpLists = lists{"runs": "done", "runs show 1": "k3s-2", "audit": "admin", "why k3s-1": "201"}
+	// specLists exist since short Specs. The address is one that the controller has chosen.
+	specLists = lists{"spec": "k3s-3", "spec --resolved": ".110/24"}
+	// storedLists come from records that a backup leaves out, or that a recovery changes.
+	storedLists = lists{"token ls": "pve8", "trust": "pve9"}
+	// observedLists come from the agents' state and the hosts.
+	observedLists = lists{
+		"status": "k3s-3", "hosts": "pve2", "guests": "k3s-3", "guests show k3s-2": "k3s-2", "images": "lab", "orphans": "",
+		"k3s status": "k3s-1", "k3s members": "k3s-3", "k3s snapshot ls": "pve", "version": "",
+	}
+)
+
+// changing are the fields of each command whose values change with time or with the version. Only their shape is compared.
+var changing = map[string][]string{
+	"status": {"at", "version", "problems", "findings"}, "k3s status": {"findings"}, "hosts": {"version"}, "version": {"client", "controller"},
+}
+
+// printed is the JSON that the release's hlctl has printed, by command.
+type printed map[string]any
+
+// answers asks the release's hlctl.
+func (l *releasedLab) answers(all ...lists) printed {
+	l.t.Helper()
+	got := printed{}
+	for _, commands := range all {
+		for command, text := range commands {
+			got[command] = l.decoded(l.mustSay(l.old(strings.Fields(command+" -o json")...), 0, text))
+		}
+	}
+	return got
+}
+
+// decoded reads the JSON of a command as a list, because some print one value on each line.
+func (l *releasedLab) decoded(r result) any {
+	l.t.Helper()
+	var values []any
+	for in := json.NewDecoder(strings.NewReader(l.mustSay(r, 0).stdout)); in.More(); {
+		var value any
+		if err := in.Decode(&value); err != nil {
+			l.t.Fatalf("%v\n%s", err, r)
+		}
+		values = append(values, value)
+	}
+	if len(values) == 0 {
+		l.t.Fatalf("no JSON\n%s", r)
+	}
+	return values
+}
+
+// mustStillAnswer wants the old and the current hlctl to print every field and entry of the earlier answers.
+func (l *releasedLab) mustStillAnswer(earlier printed) {
+	l.t.Helper()
+	for _, command := range slices.Sorted(maps.Keys(earlier)) {
+		args := strings.Fields(command + " -o json")
+		for which, r := range map[string]result{"old": l.old(args...), "current": l.hlctl(args...)} {
+			if lost := losses("", earlier[command], l.decoded(r), changing[command]); len(lost) > 0 {
+				l.t.Errorf("the %s hlctl %s:\n  %s", which, command, strings.Join(lost, "\n  "))
+			}
+		}
+	}
+}
+
+// losses says what decoded JSON has lost. It may gain fields and entries, and a list may have another order.
+// In and below the fields in changing, only names and types count.
+func losses(path string, was, now any, changing []string) (lost []string) {
+	changes := slices.ContainsFunc(strings.Split(strings.ReplaceAll(path, "[]", ""), "."), func(field string) bool { return slices.Contains(changing, field) })
+	if changes && (was == nil || now == nil) {
+		return nil
+	}
+	if was != nil && reflect.TypeOf(was) != reflect.TypeOf(now) {
+		return []string{fmt.Sprintf("%s was %.200s, and is %.200s", path, fmt.Sprint(was), fmt.Sprint(now))}
+	}
+	switch was := was.(type) {
+	case doc:
+		for _, field := range slices.Sorted(maps.Keys(was)) {
+			if value, ok := now.(doc)[field]; ok {
+				lost = append(lost, losses(path+"."+field, was[field], value, changing)...)
+			} else {
+				lost = append(lost, path+"."+field+" is gone")
+			}
+		}
+	case []any:
+		if changes && len(now.([]any)) == 0 {
+			return nil
+		}
+		for _, entry := range was {
+			lost = append(lost, lossesOfEntry(path+"[]", entry, now.([]any), changing)...)
+		}
+	default:
+		if was != now && !changes {
+			lost = append(lost, fmt.Sprintf("%s was %v, and is %v", path, was, now))
+		}
+	}
+	return lost
+}
+
+// lossesOfEntry compares an entry with the one in the list that is most like it.
+func lossesOfEntry(path string, was any, list []any, changing []string) []string {
+	fewest := []string{fmt.Sprintf("%s has lost %v", path, was)}
+	for i, now := range list {
+		if lost := losses(path, was, now, changing); i == 0 || len(lost) < len(fewest) {
+			fewest = lost
+		}
+		if len(fewest) == 0 {
+			break
+		}
+	}
+	return fewest
+}
+
+func TestLossesOfJSONAreFound(t *testing.T) {
+	const was = `[{"name": "a", "vmid": 201, "age": 5}, {"name": "b"}]`
+	for now, want := range map[string]string{
+		`[{"name": "c"}, {"name": "b", "new": 1}, {"name": "a", "vmid": 201, "age": 6}]`: "",
+		`[{"name": "a", "id": 201, "age": 5}, {"name": "b"}]`:                            "[].vmid is gone",
+		`[{"name": "a", "vmid": 202, "age": 5}, {"name": "b"}]`:                          "[].vmid was 201, and is 202",
+		`[{"name": "a", "vmid": 201, "age": "5s"}, {"name": "b"}]`:                       "[].age was 5, and is 5s",
+		`[{"name": "a", "vmid": 201, "age": 5}]`:                                         "[].name was b, and is a",
+	} {
+		var both [2]any
+		if err := json.Unmarshal([]byte("["+was+","+now+"]"), &both); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(losses("", both[0], both[1], []string{"age"}), "; "); got != want {
+			t.Errorf("%s: got %q, want %q", now, got, want)
+		}
+	}
+}

@@ -1,0 +1,66 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"os"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/store"
+)
+
+// mustDecodeAllRecords reads a copy of the stopped controller's store with the current code. No command shows every
+// field of a record, and encoding/json drops an unknown one in silence. Records that are protos are left to buf.
+func (l *releasedLab) mustDecodeAllRecords() {
+	l.t.Helper()
+	ctx, dir := l.t.Context(), l.t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(l.path("controllers", "controller-1", "state", "store"))); err != nil {
+		l.t.Fatal(err)
+	}
+	s, err := store.Open(ctx, store.Config{Dir: dir, Fleet: "homelab", Controller: "reader", NoSync: true, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	defer s.Close()
+	written, err := s.Export(ctx)
+	if err != nil || written["guests/k3s-1"] == nil {
+		l.t.Fatalf("the store has %d records, and none of k3s-1: %v", len(written), err)
+	}
+	tables := map[string]doc{
+		"guests": table(l, s.Guests.All), "images": table(l, s.Images.All), "hosts": table(l, s.Hosts.All),
+		"history": table(l, s.Histories.All), "drains": table(l, s.Drains.All), "storage-use": table(l, s.StorageUse.All),
+	}
+	for key, data := range written {
+		prefix, name, _ := strings.Cut(key, "/")
+		if tables[prefix] == nil {
+			continue
+		}
+		var was any
+		if err := json.Unmarshal(data, &was); err != nil {
+			l.t.Fatalf("%s: %v", key, err)
+		}
+		if lost := losses(key, was, tables[prefix][name], nil); len(lost) > 0 {
+			l.t.Errorf("the current controller does not read all of %s:\n  %s", data, strings.Join(lost, "\n  "))
+		}
+	}
+}
+
+// table returns records by name, as the current controller would write them back.
+func table[T any](l *releasedLab, all func(context.Context) (map[string]T, error)) (records doc) {
+	l.t.Helper()
+	typed, err := all(l.t.Context())
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	data, err := json.Marshal(typed)
+	if err == nil {
+		err = json.Unmarshal(data, &records)
+	}
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	return records
+}
