@@ -2,6 +2,7 @@ package decide
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
@@ -68,17 +69,53 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 		}
 	}
 	if (g.Off() || g.Hangs() && g.HoldsCluster()) && g.Want.IsMember() && (g.Record.Joined || g.WasHealthy()) && p.Quorum.TooFewRun {
-		return nextAttempt(p, g, "its cluster needs it", "its cluster needs it: "+p.Quorum.Text(nil))
+		r := nextAttempt(p, g, "its cluster needs it", "its cluster needs it: "+p.Quorum.Text(nil))
+		if r.kind != Reset || g.HoldsCluster() { // only a vote is worth a reset
+			return r
+		}
 	}
-	// The Spec's parser allows the policy recreate outside the cluster only in a guest's own entry.
+	if named {
+		return repair{kind: Recreate}
+	}
+	return repairOrRecreate(p, g)
+}
+
+// repairOrRecreate chooses the repair of a guest that nobody named.
+func repairOrRecreate(p *planner, g *assess.Guest) repair {
 	keeps := whyKeepDisk(p, g)
+	// The Spec's parser allows the policy recreate outside the cluster only in a guest's own entry.
+	recreates := g.Policy() == spec.PolicyRecreate && !g.Condition.OfK3s() && !g.ShutDown()
 	switch {
-	case named, g.Policy() == spec.PolicyRecreate && !c.OfK3s() && !g.ShutDown() && (keeps == "" || !g.Want.IsMember()):
+	case recreates && (keeps == "" || !g.Want.IsMember()):
 		return repair{kind: Recreate}
 	case keeps == "":
 		return nextAttempt(p, g, "", "")
+	case keeps == noClusterYet && (recreates || nextAttempt(p, g, "", "").kind == Recreate):
+		// With a cluster it would not be repaired in place, so a cluster that is only out of sight must not cause that.
+		if other := uncheckedMember(p, g); other != nil {
+			return repair{blocked: block.Skipped(fmt.Sprintf("%s\nit is unknown whether a cluster exists, because %s could not be checked%s\nto start it as it is: %s",
+				g.Condition.Text(p.Now), other.Name, block.Because(other.Look.GetK3S().GetLooked()), wakeCommand(g)))}
+		}
 	}
 	return nextAttempt(p, g, keeps, fmt.Sprintf("it keeps its disk, since %s; to recreate it instead: hlctl guests recreate %s", keeps, g.Name))
+}
+
+// uncheckedMember returns another member that may be running k3s unseen, or nil. Members that are off or silent do not
+// count, or they would wait for each other.
+func uncheckedMember(p *planner, g *assess.Guest) *assess.Guest {
+	for _, other := range p.Guests {
+		mayHaveBooted := other.VM != nil && !other.NeverBooted() || other.Situation == assess.Unseen
+		if other == g || !other.Want.IsMember() || !mayHaveBooted {
+			continue
+		}
+		k := other.Look.GetK3S()
+		lacksK3s := fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData())
+		down := other.Off() || other.Condition.Signal == assess.SignalSilent
+		if !lacksK3s && !down && !slices.Contains(p.Cluster.Found, other.Name) {
+			return other
+		}
+	}
+	return nil
 }
 
 // awaitRoom blocks the repair of a paused guest while one of its storages is full. It would pause again at once.
@@ -229,6 +266,8 @@ func removedFromCluster(p *planner, g *assess.Guest) string {
 	return why
 }
 
+const noClusterYet = "there is no cluster yet that it could join again"
+
 // whyKeepDisk says why the guest's system disk may hold the only copy of something, or returns "". Such a disk is
 // destroyed only if a person names the guest.
 func whyKeepDisk(p *planner, g *assess.Guest) string {
@@ -241,7 +280,7 @@ func whyKeepDisk(p *planner, g *assess.Guest) string {
 	case !p.ClusterExists && len(p.Fleet.Unseen) > 0:
 		return "" // a silent host may have a cluster, and blocks the recreation anyway
 	case !p.ClusterExists:
-		return "there is no cluster yet that it could join again"
+		return noClusterYet
 	case p.Cluster.Full():
 		return "it cannot join again while etcd is full"
 	case g.NeverJoined():
