@@ -146,8 +146,10 @@ func join(p *planner, g *assess.Guest, stale *cluster.Leaving) *Decision {
 	if !p.ClusterExists {
 		return d
 	}
-	switch state, why := p.Membership(g); {
-	case g.HasJoined(), state == cluster.Unhealthy, state == cluster.Healthy:
+	state, why := p.Membership(g)
+	onlyHealthUnknown := state == cluster.Unknown && membershipKnown(p, g) && p.Cluster.Node(g.Want.NodeName()) != nil
+	switch {
+	case g.HasJoined(), state == cluster.Unhealthy, state == cluster.Healthy, onlyHealthUnknown:
 		d.Reason, d.Joining.Returns = readyAgain, true
 	case why != "":
 		d.Joining.Detail = ": " + why
