@@ -61,8 +61,16 @@ func failed(g *Guest) bool {
 
 // isFault reports whether a signal counts as a failure. An adopted VM that was never reachable has not failed.
 func isFault(g *Guest, s Signal) bool {
-	noWayIn := g.Record.Generation == 0 && (s == SignalSSHRefused || s == SignalSilent && !g.healthyAfter(time.Time{}))
+	noWayIn := g.Record.Generation == 0 && (s == SignalSSHRefused || s == SignalSilent && !g.everAnswered())
 	return slices.Contains(allSignals, s) && !noWayIn
+}
+
+// everAnswered reports whether the guest was ever seen booted. While its VM cannot be seen, the history is that of its last VM.
+func (g *Guest) everAnswered() bool {
+	if g.VM == nil {
+		return slices.ContainsFunc(g.History, func(s Sighting) bool { return s.Signal == SignalWell })
+	}
+	return g.healthyAfter(time.Time{})
 }
 
 // MaxAttempts is how often a repair is tried before a person must decide.

@@ -42,6 +42,8 @@ type Condition struct {
 	DueAt time.Time
 	// Warning is a remark about a healthy guest.
 	Warning string
+	// Doubted is true if the guest showed a fault when it was last checked, and could not be checked now.
+	Doubted bool
 }
 
 // OfK3s reports whether the guest runs and only its k3s is unhealthy.
@@ -93,18 +95,32 @@ func judgeHealth(st *State, g *Guest) Condition {
 		}
 		return c
 	}
-	seen, _ := sense(st, g)
+	seen, blind := sense(st, g)
 	for _, s := range seen {
 		if s.Signal != SignalWell && s.Signal != SignalK3sDown && s.Signal != SignalNotReady {
 			return judgeSignal(st, g, s)
 		}
 	}
 	if g.Situation == Booting {
+		if hadFault(st, g, blind) {
+			return Condition{Health: Unknown, Reason: "it was unhealthy at its last check, and could not be checked now", Doubted: true}
+		}
 		if c, final := judgeBooting(st, g); final {
 			return c
 		}
 	}
 	return judgeMember(st, g, seen)
+}
+
+// hadFault reports whether a running guest last showed one of the signals that could not be checked now, and has no boot to excuse it.
+func hadFault(st *State, g *Guest, blind []Signal) bool {
+	if why, _ := grace(st, g); why != "" || g.VM.GetPower() != homelabv1.Power_POWER_RUNNING || !slices.Contains(blind, SignalSilent) {
+		return false
+	}
+	return slices.ContainsFunc(blind, func(s Signal) bool {
+		was, ok := g.History.of(s, g.VM.GetUuid())
+		return ok && bootsUntil(st, g, was.Since).IsZero()
+	})
 }
 
 // grace says why a silent guest counts as booting and not as unhealthy, and until when. It returns "" if

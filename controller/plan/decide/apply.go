@@ -128,6 +128,8 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 		repairInPlace(p, g, r)
 	case g.Situation == assess.Booting && g.VM.GetPower() != homelabv1.Power_POWER_RUNNING:
 		p.block(g, Boot, block.Skipped(assess.PowerUnknownText(g)))
+	case g.Condition.Doubted:
+		p.block(g, Boot, block.Skipped(g.Condition.Reason))
 	case g.Situation == assess.Booting && g.Condition.Warning == "":
 		awaitBoot(p, g)
 	}
