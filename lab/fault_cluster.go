@@ -112,7 +112,8 @@ func (s k3sServer) withEtcd(do func(context.Context, *clientv3.Client) error) er
 // raises the alarm itself.
 const (
 	ballastKey    = "/registry/ballast/"
-	ballastBytes  = 256 << 10
+	ballastBytes  = 256 << 10 // of one write
+	ballastValue  = 16 << 10
 	ballastWrites = 64
 )
 
@@ -134,39 +135,51 @@ func (l *Lab) faultEtcdFull(target string, values []string) error {
 	})
 }
 
-// fillEtcd writes one key again and again, or many keys if the data is to stay in use, until etcd is full.
+// fillEtcd writes until etcd is full: history, or data that stays in use.
 func fillEtcd(ctx context.Context, c *clientv3.Client, servers []k3sServer, inUse bool) error {
 	st, err := c.Status(ctx, servers[0].etcdURL())
 	if err != nil {
 		return err
 	}
 	for i := range ballastWrites {
-		key := ballastKey
-		if inUse {
-			key += fmt.Sprint(i)
+		_, err := c.Txn(ctx).Then(ballast(i, inUse)...).Commit()
+		if err == nil {
+			continue
 		}
-		put := func() error {
-			_, err := c.Put(ctx, key, strings.Repeat("x", ballastBytes))
+		if !errors.Is(err, rpctypes.ErrNoSpace) {
 			return err
 		}
-		err := put()
-		// On a busy machine, free pages fill the file long before the data does.
-		if errors.Is(err, rpctypes.ErrNoSpace) && inUse && int64(i)*ballastBytes < st.DbSizeQuota/8*7 {
-			if err = shrinkEtcd(ctx, c, servers); err == nil {
-				err = put()
-			}
+		if !inUse {
+			break
 		}
-		if errors.Is(err, rpctypes.ErrNoSpace) {
-			return nil
-		}
-		if err != nil {
+		// Free pages count against the quota too. Only a defragmentation shows how much of the file is data.
+		if err := shrinkEtcd(ctx, c, servers); err != nil {
 			return err
+		}
+		if st, err = c.Status(ctx, servers[0].etcdURL()); err != nil {
+			return err
+		}
+		if st.DbSizeInUse >= st.DbSizeQuota/8*7 {
+			break
 		}
 	}
 	_, err = etcdserverpb.NewMaintenanceClient(c.ActiveConnection()).Alarm(ctx, &etcdserverpb.AlarmRequest{
 		Action: etcdserverpb.AlarmRequest_ACTIVATE, MemberID: st.Header.GetMemberId(), Alarm: etcdserverpb.AlarmType_NOSPACE,
 	})
 	return err
+}
+
+// ballast returns the i-th write: the same keys again, or new ones if the data is to stay in use. The values are small,
+// because each commit copies the last four. Large ones would fill a small quota right after a defragmentation.
+func ballast(i int, inUse bool) (puts []clientv3.Op) {
+	prefix := ballastKey
+	if inUse {
+		prefix += fmt.Sprint(i, "/")
+	}
+	for k := range ballastBytes / ballastValue {
+		puts = append(puts, clientv3.OpPut(prefix+fmt.Sprint(k), strings.Repeat("x", ballastValue)))
+	}
+	return puts
 }
 
 func emptyEtcd(ctx context.Context, c *clientv3.Client, servers []k3sServer) error {

@@ -3,6 +3,8 @@
 package e2e
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -33,9 +35,15 @@ func TestAFullEtcdTakesWritesAgain(t *testing.T) {
 	l.fault("etcd-full", "k3s-1", "data")
 	l.mustDo(0, "guests", "stop", "k3s-3")
 	l.mustDo(0, "guests", "start", "k3s-3")
+	// While etcd is full, a start waits only for the boot.
+	l.eventually(30*time.Second, "all members healthy", func() (bool, string) {
+		members := l.members()
+		return len(members) == 3 && !slices.ContainsFunc(members, func(m memberDoc) bool { return !m.Healthy }), fmt.Sprintf("%+v", members)
+	})
 	if a := l.byName("k3s", "defrag"); !strings.Contains(a.told(), "quota-backend-bytes=8388608 into k3s.config.etcd-arg") {
 		t.Errorf("defrag should say how to raise the quota:\n%s", a)
 	}
+	l.fault("etcd-full", "k3s-1") // the defragmentation may have left a little room
 	large := withQuota("67108864")
 	l.mustApply(large, 0)
 	mustTakeWrites("raised")
