@@ -111,7 +111,8 @@ func newReleasedLab(t *testing.T, r release) *releasedLab {
 	fmt.Fprintln(undertaker, dir)
 	l := &releasedLab{&lab{t: t, dir: dir, config: filepath.Join(dir, "hlctl.yaml"), spec: filepath.Join(dir, "homelab.yaml")}, r, starter}
 	t.Cleanup(l.end)
-	l.mustSay(runFrom(t, starter, "hl-lab", "up", "--dir", dir, "--detach", "--hosts", "2", "--learner-tick", "200ms"), 0, "ready")
+	// Health is compared, so a busy machine must not make a Node NotReady.
+	l.mustSay(runFrom(t, starter, "hl-lab", "up", "--dir", dir, "--detach", "--hosts", "2", "--learner-tick", "200ms", "--node-grace", "40s"), 0, "ready")
 	allowSnippets(t, dir) // the first release cannot
 	l.net = l.readConfig().Net
 	return l
