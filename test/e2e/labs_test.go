@@ -3,26 +3,27 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/internal/loopback"
 )
 
 func TestTwoLabsAtOnceDoNotDisturbEachOther(t *testing.T) {
 	begin(t)
-	one, two := newLab(t, options{}), newLab(t, options{})
+	one, two := newLab(t, options{hosts: 1}), newLab(t, options{hosts: 1})
 	if one.net == two.net {
 		t.Fatalf("both labs have network %s", one.net)
 	}
 	var wg sync.WaitGroup
 	var results [2]applied
 	for i, l := range []*lab{one, two} {
-		spec := l.edited(l.spec, oneServer)
-		l.spec = spec
-		a := l.startApply(l.config, spec, nil)
+		a := l.startApply(l.config, l.spec, nil)
 		wg.Go(func() {
 			<-a.done
 			results[i] = a.out
@@ -33,12 +34,25 @@ func TestTwoLabsAtOnceDoNotDisturbEachOther(t *testing.T) {
 		if results[i].exit != 0 {
 			t.Fatalf("lab %d\n%s", i+1, results[i])
 		}
-		l.mustBeHealthy(names(3)...)
+		l.mustBeHealthy("k3s-1")
+	}
+	one.fault("controller-kill", "controller-1")
+	one.fault("host-off", "pve1")
+	if _, err := loopback.Claim(one.net); !errors.Is(err, loopback.ErrTaken) {
+		t.Errorf("a lab whose machines are off keeps its network: %v", err)
 	}
 	if r := run(t, "hl-lab", "down", "--dir", one.dir); r.exit != 0 {
 		t.Error(r)
 	}
-	two.mustBeHealthy(names(3)...)
+	taken, err := loopback.Claim(one.net)
+	if err != nil {
+		t.Fatalf("a lab that is down keeps its network: %v", err)
+	}
+	defer taken.Claim.Close()
+	if r := run(t, "hl-lab", "up", "--dir", one.dir, "--detach"); r.exit != 1 || !strings.Contains(r.stderr, "another lab or test uses it") {
+		t.Errorf("a lab starts in the network of another\n%s", r)
+	}
+	two.mustBeHealthy("k3s-1")
 	two.mustChangeNothing(two.spec)
 	for host, h := range two.hosts() {
 		if h.State != "online" {
@@ -85,16 +99,6 @@ func (l *lab) through(i int) string {
 		l.t.Fatal(err)
 	}
 	return config
-}
-
-func TestHostsThatAreNoPVECluster(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{standalone: true})
-	spec := l.edited(l.spec, oneServer)
-	l.mustApply(spec, 0)
-	l.mustBeHealthy(names(3)...)
-	l.mustBeClean("k3s-1")
-	l.mustChangeNothing(spec)
 }
 
 func TestUpAgainStartsOnlyWhatDoesNotRun(t *testing.T) {

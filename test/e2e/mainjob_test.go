@@ -55,7 +55,11 @@ func TestOneFileInAClusterOutAndTheSecondRunDoesNothing(t *testing.T) {
 	t.Run("logs of guests and of k3s", func(t *testing.T) { logsAreShown(l.in(t)) })
 	t.Run("kubeconfig is for the outside", func(t *testing.T) { kubeconfigWorks(l.in(t)) })
 	t.Run("runs are remembered", func(t *testing.T) { runsAreRemembered(l.in(t)) })
+	t.Run("the real ssh logs in", func(t *testing.T) { realSSHLogsIn(l.in(t)) })
+	t.Run("the example Spec validates", func(t *testing.T) { exampleValidates(l.in(t)) })
+	// The tests above break nothing. Add such a test there, and not with a lab of its own.
 	t.Run("a stopped guest is recreated", func(t *testing.T) { stoppedGuestIsMadeAnew(l.in(t)) })
+	t.Run("the real kubectl works", func(t *testing.T) { realKubectlWorks(l.in(t)) })
 }
 
 // in is the lab for a test within its test.

@@ -72,7 +72,7 @@ func newReader(l *lab) *reader {
 	if err := os.MkdirAll(r.dir+"/path", 0o700); err != nil {
 		l.t.Fatal(err)
 	}
-	// ssh only says how it was called. TestTheRealSSHLogsIn uses the real one.
+	// ssh only says how it was called. realSSHLogsIn uses the real one.
 	r.must(`ln -s ` + bin + ` bin; cp ../homelab.yaml .; mkdir -p .config/homelab; cp ../hlctl.yaml ../pki/fleet.key .config/homelab
 cp ../pki/ca.pem .config/homelab/root-ca.pem; cp ../pki/ca.key .config/homelab/root-ca.key
 printf '#!/bin/sh\necho ssh "$@"\n' >path/ssh; command -v jq || printf '#!/bin/sh\ncat\n' >path/jq; chmod +x path/*`)

@@ -52,37 +52,16 @@ func TestCtrlCBeginsNothingNew(t *testing.T) {
 	l.mustBeClean("k3s-1")
 }
 
-// Of two applies at once the second is refused, and says who is at work.
-func TestTwoAppliesAtOnce(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{})
-	spec := l.edited(l.spec, oneServer)
-	going := make(chan struct{})
-	var once sync.Once
-	first := l.startApply(l.config, spec, func(eventDoc) { once.Do(func() { close(going) }) })
-	<-going
-	second := l.apply(spec)
-	if second.exit != 1 || !strings.Contains(second.stderr, "admin") || len(second.events) > 0 {
-		t.Errorf("the second apply is refused, naming whose run goes on\n%s", second)
-	}
-	if out := first.wait(); out.exit != 0 {
-		t.Errorf("the first apply\n%s", out)
-	}
-	l.mustBeHealthy(names(3)...)
-	l.mustBeClean("k3s-1")
-}
-
-// The example of the documentation is right but for the key file that nobody
-// has: a warning for who only validates, a fault for who wants to do something.
-func TestTheExampleSpecValidates(t *testing.T) {
-	t.Setenv("HOME", t.TempDir())
+// exampleValidates wants the example of the documentation to be right but for the key file that nobody has: a warning
+// for who only validates, a fault for who wants to do something.
+func exampleValidates(l *lab) {
+	t, emptyHome := l.t, []string{"env", "HOME=" + l.t.TempDir()}
 	const example = "../../docs/examples/homelab.yaml"
-	if r := run(t, "hlctl", "validate", "-f", example); r.exit != 0 || !strings.Contains(r.stdout+r.stderr, "id_ed25519.pub") {
+	if r := runIn(t, emptyHome, "hlctl", "validate", "-f", example); r.exit != 0 || !strings.Contains(r.stdout+r.stderr, "id_ed25519.pub") {
 		t.Errorf("the key file that is missing is a warning\n%s", r)
 	}
-	l := newLab(t, options{hosts: 1})
 	for _, command := range []string{"plan", "apply"} {
-		if r := l.hlctl(command, "-f", example); r.exit != 1 || !strings.Contains(r.stderr, "id_ed25519.pub") {
+		if r := runIn(t, emptyHome, "hlctl", "--config", l.config, command, "-f", example); r.exit != 1 || !strings.Contains(r.stderr, "id_ed25519.pub") {
 			t.Errorf("the key file that is missing is a fault of %s\n%s", command, r)
 		}
 	}

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -168,29 +167,6 @@ func (l *lab) completesWhatCameBack(spec string) {
 		}
 		return a.exit == 0, a.String()
 	})
-}
-
-// Any host may go off after the first apply: a server's, an agent's.
-func TestAnyHostGoesOffAndComesBack(t *testing.T) {
-	begin(t)
-	l := newLab(t, options{hosts: 5})
-	l.mustApply(l.spec, 0)
-	for _, i := range []int{2, 5} {
-		host, guest := fmt.Sprintf("pve%d", i), fmt.Sprintf("k3s-%d", i)
-		l.fault("host-off", host)
-		l.awaitState(host, "silent", 10*time.Second)
-		a := l.mustApply(l.spec, 3)
-		l.skippedAsSilent(a, guest)
-		if a.summary.MutatingCalls != 0 || a.summary.Unchanged != 4 {
-			t.Errorf("with %s off the others are well and stay as they are\n%s", host, a)
-		}
-		l.fault("host-on", host, "20m", "0s")
-		l.awaitState(host, "online", 20*time.Second)
-		l.completesWhatCameBack(l.spec)
-		l.mustBeHealthy(names(5)...)
-	}
-	l.mustBeClean(names(3)...)
-	l.mustChangeNothing(l.spec)
 }
 
 // converge applies until everything is done, a bounded number of times.

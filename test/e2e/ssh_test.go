@@ -5,17 +5,14 @@ package e2e
 import (
 	"os/exec"
 	"strings"
-	"testing"
 )
 
-// hlctl ssh and exec -t work in a lab as they stand, with the real ssh.
-func TestTheRealSSHLogsIn(t *testing.T) {
+// realSSHLogsIn wants hlctl ssh and exec -t to work in a lab as they stand.
+func realSSHLogsIn(l *lab) {
+	t := l.t
 	if _, err := exec.LookPath("ssh"); err != nil {
 		lacks(t, "ssh")
 	}
-	begin(t)
-	l := newLab(t, options{hosts: 1})
-	l.mustApply(l.spec, 0)
 	for line, want := range map[string]string{
 		"ssh k3s-1 hostname": "k3s-1\n", "ssh k3s-1 -tt hostname": "k3s-1\r\n", "ssh k3s-1 -tt": "ubuntu$ ", "exec -t k3s-1 -- id -u": "0\n",
 	} {
