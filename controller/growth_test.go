@@ -1,9 +1,10 @@
+//go:build bench
+
 package controller
 
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"runtime"
 	"strings"
 	"testing"
@@ -16,12 +17,9 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-// TestGrowth prints how a controller fares with more and more hosts, each with ten guests. Time and memory may
-// grow no faster than the hosts, with some room for noise. It is a part of make bench.
-func TestGrowth(t *testing.T) {
-	if os.Getenv("BENCH") == "" {
-		t.Skip("figures, for make bench")
-	}
+// TestBenchGrowth prints how a controller fares with more and more hosts, each with ten guests. Time and memory may
+// grow no faster than the hosts, with some room for noise.
+func TestBenchGrowth(t *testing.T) {
 	fmt.Println("hosts guests   first apply   second apply (CPU)   status (CPU)   answer   controller's memory")
 	var before fare
 	for _, hosts := range []int{5, 50, 500} {

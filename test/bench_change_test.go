@@ -62,7 +62,7 @@ func TestBenchChangeOfOneGuest(t *testing.T) {
 // of the time that they take. The driver's fork server loads them once.
 func TestBenchCreation(t *testing.T) {
 	if _, err := os.Stat("/usr/bin/perl"); err != nil {
-		t.Skip("the starts of Perl are not counted: this machine has no /usr/bin/perl")
+		t.Fatalf("the starts of Perl cannot be counted without it: %v", err)
 	}
 	b := newBench(t, "--hosts", "1", "--qm-cost", "real")
 	b.apply()

@@ -343,7 +343,7 @@ func TestBenchImageClones(t *testing.T) {
 	ratio := float64(linked.allocated) / float64(size)
 	figure(ratio <= 1.2, "%d guests of an image with %d MiB of data on one host, --qm-cost real, clone: linked: %.2f times the image allocated for their disks (bound 1.2), %.1f s, calls: %s",
 		guests, size>>20, ratio, linked.took.Seconds(), linked.calls)
-	figure(true, "the same with clone: off: %.2f times the image, %.1f s, calls: %s", float64(off.allocated)/float64(size), off.took.Seconds(), off.calls)
+	report("the same with clone: off: %.2f times the image, %.1f s, calls: %s", float64(off.allocated)/float64(size), off.took.Seconds(), off.calls)
 }
 
 // allocated is what a file, or all below a folder, takes of the disk.

@@ -41,6 +41,11 @@ func figure(within bool, format string, args ...any) {
 	fmt.Printf("%-6s  %s\n", word, fmt.Sprintf(format, args...))
 }
 
+// report prints a figure that has no bound, such as a time that depends on the machine.
+func report(format string, args ...any) {
+	fmt.Printf("%-6s  %s\n", "", fmt.Sprintf(format, args...))
+}
+
 // bench is a running lab.
 type bench struct {
 	t    *testing.T
@@ -292,7 +297,7 @@ func (b *bench) detection() {
 		rounds, median.Seconds(), worst.Seconds())
 }
 
-// The plan of a large fleet: nothing made, half of it, all of it.
+// The memory for the plan of a large fleet: nothing made, half of it, all of it. The bound of its time is in controller/plan.
 func TestBenchPlan(t *testing.T) {
 	for _, made := range []int{0, 5000, 10000} {
 		w := plantest.NewFleet(1000, 10000, made)
@@ -304,8 +309,8 @@ func TestBenchPlan(t *testing.T) {
 		p := plan.Make(want, seen, w.Now)
 		took := time.Since(began)
 		peak := peakResident(t)
-		figure(took < time.Second && peak < 300<<20,
-			"plan of 1,000 hosts with 10,000 guests, %d made: %.2f s (bound 1), %d MB at most with what was seen, %d MB without (bound 300); %d steps",
+		figure(peak < 300<<20,
+			"plan of 1,000 hosts with 10,000 guests, %d made: %.2f s, %d MB at most with what was seen, %d MB without (bound 300); %d steps",
 			made, took.Seconds(), peak>>20, max(0, peak-base)>>20, len(p.GetSteps()))
 	}
 }

@@ -1,8 +1,14 @@
+//go:build bench
+
 package plan_test
 
 import (
 	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -10,10 +16,10 @@ import (
 	"github.com/homeiac/homelab/controller/plan/plantest"
 )
 
-// The figures to hold for 1,000 hosts with 10,000 guests.
+// The planner may take mostTimes the CPU time that it took at the commit baseline.
 const (
-	mostTime   = time.Second
-	mostMemory = 300 << 20
+	baseline  = "a7c18d1"
+	mostTimes = 1.1
 )
 
 func BenchmarkMake(b *testing.B) {
@@ -32,35 +38,84 @@ func BenchmarkMake(b *testing.B) {
 	}
 }
 
-// A plan for a large fleet takes under a second and 300 MB. The time counts in make bench only, which sets
-// BENCH: other tests make it longer. Processor time is counted, since the machine may be busy with other things, and all that is
-// allocated on the way, so what is held at once is less.
-func TestALargeFleetIsPlannedInTime(t *testing.T) {
-	if testing.Short() || slower > 1 {
-		t.Skip("large, and measured without the race detector")
+// Both planners run in turns, so a slow or busy machine slows both. Each round starts both anew, so their heaps are alike.
+func TestBenchALargePlanAgainstTheBaseline(t *testing.T) {
+	const rounds = 9
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
 	}
+	old := buildBaseline(t)
+	timeNow := func() time.Duration { return loggedTime(t, self, "TestBenchALargePlan") }
+	timeThen := func() time.Duration { return loggedTime(t, old, "TestALargeFleetIsPlannedInTime") }
+	var ratios []float64
+	for i := range rounds {
+		var now, then time.Duration
+		if i%2 == 0 {
+			now, then = timeNow(), timeThen()
+		} else {
+			then, now = timeThen(), timeNow()
+		}
+		t.Logf("%v, and %v at %s", now.Round(time.Millisecond), then.Round(time.Millisecond), baseline)
+		ratios = append(ratios, float64(now)/float64(then))
+	}
+	slices.Sort(ratios)
+	median := ratios[rounds/2]
+	t.Logf("plan of 1,000 hosts with 10,000 guests, %d times: median %.2f times the CPU time of %s (bound %.1f), %.2f to %.2f",
+		rounds, median, baseline, mostTimes, ratios[0], ratios[rounds-1])
+	if median > mostTimes {
+		t.Error("slower than the bound")
+	}
+}
+
+// It measures as the baseline's test does: the least CPU time of three plans, with half of the guests new.
+func TestBenchALargePlan(t *testing.T) {
 	w := plantest.NewFleet(1000, 10000, 5000)
 	want, seen := w.Want(), w.Seen()
 	best := time.Hour
-	var allocated uint64
 	for range 3 {
 		runtime.GC()
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
 		start := plantest.ProcessorTime(t)
 		p := plan.Make(want, seen, w.Now)
 		best = min(best, plantest.ProcessorTime(t)-start)
-		runtime.ReadMemStats(&after)
-		allocated = after.TotalAlloc - before.TotalAlloc
 		if n := summarise(p); n.Create != 5000 || n.Unchanged != 5000 {
 			t.Fatalf("%+v", n)
 		}
 	}
-	t.Logf("%v, %d MB allocated", best, allocated>>20)
-	if limit := mostTime; best > limit && os.Getenv("BENCH") != "" {
-		t.Errorf("the plan took %v, more than %v", best, limit)
+	t.Logf("%v, the least of three", best)
+}
+
+// loggedTime runs one test of a test binary, and returns the time that it logs.
+func loggedTime(t *testing.T, binary, test string) time.Duration {
+	t.Helper()
+	out := output(t, "env", "BENCH=", binary, "-test.v", "-test.run", "^"+test+"$") // with BENCH, the baseline has a time limit
+	logged := regexp.MustCompile(`bench_test\.go:\d+: (\S+), `).FindStringSubmatch(out)
+	if logged == nil {
+		t.Fatalf("%s logs no time:\n%s", test, out)
 	}
-	if allocated > mostMemory {
-		t.Errorf("the plan allocated %d MB, more than %d", allocated>>20, mostMemory>>20)
+	took, err := time.ParseDuration(logged[1])
+	if err != nil {
+		t.Fatal(err)
 	}
+	return took
+}
+
+// buildBaseline returns this package's test binary of the commit baseline. It needs a clone with history.
+func buildBaseline(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	archive, binary := filepath.Join(dir, "source.tar"), filepath.Join(dir, "plan.test")
+	output(t, "git", "-C", "../..", "archive", "--output", archive, baseline)
+	output(t, "tar", "-xf", archive, "-C", dir)
+	output(t, "go", "test", "-C", dir, "-trimpath", "-tags", "grpcnotrace", "-vet=off", "-c", "-o", binary, "./controller/plan")
+	return binary
+}
+
+func output(t *testing.T, program string, args ...string) string {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s %q: %v\n%s", program, args, err, out)
+	}
+	return string(out)
 }

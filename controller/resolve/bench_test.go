@@ -1,8 +1,9 @@
+//go:build bench
+
 package resolve_test
 
 import (
 	"fmt"
-	"os"
 	"runtime"
 	"testing"
 	"time"
@@ -14,18 +15,15 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Resolving and planning 10,000 guests on 1,000 hosts takes under a second of processor time, and allocates under 300 MB.
+// Resolving 10,000 guests on 1,000 hosts takes less CPU time than planning them, and both together allocate under 300 MB.
 // Half of the guests exist, as in the planner's own measurement.
-func TestALargeShortSpecIsResolvedAndPlannedInTime(t *testing.T) {
-	if os.Getenv("BENCH") == "" {
-		t.Skip("make bench measures it")
-	}
+func TestBenchResolvingCostsLessThanPlanning(t *testing.T) {
 	f := largeFleet(t, 4997)
 	short := f.parse(largeSpec(9997, ""))
 	in := f.input(short)
 	f.answer(in) // fills in.InUse
 	want, seen := f.Want(), f.Seen()
-	best, allocated := time.Hour, uint64(0)
+	resolving, planning, allocated := time.Hour, time.Hour, uint64(0)
 	for range 3 {
 		runtime.GC()
 		var before, after runtime.MemStats
@@ -38,14 +36,16 @@ func TestALargeShortSpecIsResolvedAndPlannedInTime(t *testing.T) {
 		p := plan.Make(want, seen, f.Now)
 		end := plantest.ProcessorTime(t)
 		runtime.ReadMemStats(&after)
-		best, allocated = min(best, end-start), after.TotalAlloc-before.TotalAlloc
+		resolving, planning = min(resolving, completed-start), min(planning, end-completed)
+		allocated = after.TotalAlloc - before.TotalAlloc
 		t.Logf("resolving %v, completing %v, planning %v; %d MB allocated", resolved-start, completed-resolved, end-completed, allocated>>20)
 		if len(want.Spec.Guests) != 10000 || len(r.Needs.Probes) > 0 || len(p.GetSteps()) < 4*5000 {
 			t.Fatalf("%d guests, %d steps", len(want.Spec.Guests), len(p.GetSteps()))
 		}
 	}
-	if best > time.Second || allocated > 300<<20 {
-		t.Errorf("it took %v and allocated %d MB, more than 1 s or 300 MB", best, allocated>>20)
+	t.Logf("resolving and completing take %.2f times the CPU time of planning (bound 1)", float64(resolving)/float64(planning))
+	if resolving > planning || allocated > 300<<20 {
+		t.Error("want less time than planning, and under 300 MB")
 	}
 }
 
@@ -74,10 +74,7 @@ func largeFleet(t *testing.T, workers int) *fleet {
 }
 
 // One edit of a count touches all its members. A rule that looks at all guests for each of them takes minutes then.
-func TestAPlanForAllOfALargeFleetCostsLittleMoreThanAnEmptyOne(t *testing.T) {
-	if os.Getenv("BENCH") == "" {
-		t.Skip("make bench measures it")
-	}
+func TestBenchAPlanForAllOfALargeFleetCostsLittleMoreThanAnEmptyOne(t *testing.T) {
 	const workers, most = 9997, 6
 	f := largeFleet(t, workers)
 	measure := func(text string, op *assess.Operation) (took time.Duration, steps int) {

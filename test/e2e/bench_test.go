@@ -8,11 +8,8 @@ import (
 	"time"
 )
 
-// addLimit is how long hosts add may take on a host.
-const addLimit = 60 * time.Second
-
 // The whole of hosts add, on machines with a real systemd, sshd and dpkg; their network
-// is this machine's memory.
+// is this machine's memory. The time depends on the machine, so it has no bound.
 func TestBenchHostsAdd(t *testing.T) {
 	s := newSite(t, 2)
 	pack := s.pack("1.0")
@@ -20,10 +17,6 @@ func TestBenchHostsAdd(t *testing.T) {
 	for i, what := range []string{"of the first host, with the controller", "of another host"} {
 		began := time.Now()
 		s.add(s.machines[i], pack...)
-		took, word := time.Since(began), "ok"
-		if took >= addLimit {
-			word = "MISSED"
-		}
-		fmt.Printf("%-6s  hosts add %s: %.1f s (under %.0f s)\n", word, what, took.Seconds(), addLimit.Seconds())
+		fmt.Printf("%-6s  hosts add %s: %.1f s\n", "", what, time.Since(began).Seconds())
 	}
 }

@@ -1,0 +1,29 @@
+//go:build !race
+
+package plan_test
+
+import (
+	"runtime"
+	"testing"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/plantest"
+)
+
+// All that is allocated counts, so what is held at once is less. The race detector would add to it.
+func TestAPlanForALargeFleetAllocatesUnder300MB(t *testing.T) {
+	w := plantest.NewFleet(1000, 10000, 5000)
+	want, seen := w.Want(), w.Seen()
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	p := plan.Make(want, seen, w.Now)
+	runtime.ReadMemStats(&after)
+	if n := summarise(p); n.Create != 5000 || n.Unchanged != 5000 {
+		t.Fatalf("%+v", n)
+	}
+	allocated := (after.TotalAlloc - before.TotalAlloc) >> 20
+	t.Logf("%d MB allocated", allocated)
+	if allocated >= 300 {
+		t.Error("want less than 300 MB")
+	}
+}
