@@ -9,8 +9,8 @@ import (
 	"github.com/homeiac/homelab/internal/mark"
 )
 
-// seal encrypts a value for the store with a key derived from the fleet's key, so that access
-// to the store alone does not give access to the fleet.
+// seal encrypts a value for the store with a key derived from the fleet's key, so that whoever only reads
+// the store learns no key. SECURITY.md says what a writer can do.
 func seal(fleet mark.Key, purpose string, plain []byte) ([]byte, error) {
 	aead, err := sealer(fleet, purpose)
 	if err != nil {

@@ -17,7 +17,7 @@
 //  2. Both roots are trusted. Every process renews its certificate and presents both chains.
 //  3. The old root is dropped.
 //
-// Both sides prove that they know the fleet key, so a stolen root key cannot start a rotation.
+// Both sides prove that they know the fleet key, so a stolen root key cannot start a rotation at a controller.
 //
 // A token lets one process enrol, once. It contains the root's hash, and the controller must
 // present that root before the token's secret is sent.
