@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -180,7 +181,18 @@ func (l *Lab) faultControllerStart(target string, values []string) error {
 	if err := l.controller(target, values); err != nil {
 		return err
 	}
-	return l.startController(target)
+	if err := l.startController(target); err != nil {
+		return err
+	}
+	// It opens its store first, so the next command could be too early.
+	endpoint := l.controllerEndpoints()[slices.Index(l.controllerNames(), target)]
+	return await(time.Minute, target+" to listen", func() bool {
+		if conn, err := net.DialTimeout("tcp", endpoint, time.Second); err == nil {
+			return conn.Close() == nil
+		}
+		_, runs := l.controllerProcess(target)
+		return !runs // its log says why
+	})
 }
 
 func (l *Lab) controller(target string, values []string) error {
