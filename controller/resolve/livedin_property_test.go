@@ -11,6 +11,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/catalogue"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -33,8 +34,8 @@ func livedIn(t *rapid.T, most int) *fleet {
 			h.ZFSCache = h.MemoryBytes / 10
 		}
 	}
-	if image, _ := spec.NamedImageOf(spec.DefaultImage); rapid.Bool().Draw(t, "fetched before") {
-		f.images = map[string]records.Image{image.Name: {Source: records.SourceOf(image.Image()), SHA256: strings.Repeat("a", 64), Bytes: gib / 2, VirtualBytes: 7 * gib / 2}}
+	if image, _ := catalogue.Find(spec.DefaultImage); rapid.Bool().Draw(t, "fetched before") {
+		f.images = map[string]records.Image{image.Name: {Source: records.SourceOf(spec.ImageFor(image)), SHA256: strings.Repeat("a", 64), Bytes: gib / 2, VirtualBytes: 7 * gib / 2}}
 	}
 	return f
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/homeiac/homelab/internal/catalogue"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -70,8 +71,8 @@ func (r *resolver) image(name string) *spec.Image {
 	if last := r.Last.Images[name]; last != nil {
 		return last
 	}
-	if named, ok := spec.NamedImageOf(name); ok {
-		return named.Image()
+	if named, ok := catalogue.Find(name); ok {
+		return spec.ImageFor(named)
 	}
 	return nil
 }
@@ -94,7 +95,7 @@ func (r *resolver) hadImage(g *guest) string {
 // name its image.
 func (r *resolver) imageOnHost(g *guest) (name string) {
 	for _, file := range r.hostsBy[g.earlier.vmHost].Obs.GetImages() {
-		named, byName := spec.NamedImageOf(file.GetName())
+		named, byName := catalogue.Find(file.GetName())
 		switch image := r.image(file.GetName()); {
 		case image == nil || image.Type != spec.ImageDisk || byName && g.open.User && cmp.Or(g.earlier.vm.GetUser(), named.User) != named.User:
 		case name != "" && name != image.Name:
@@ -124,7 +125,7 @@ func (r *resolver) chooseImage(g *guest, usual string) {
 	if last := g.earlier.guest; last != nil {
 		user = last.User
 	}
-	if named, ok := spec.NamedImageOf(g.Image); ok && (r.Spec.Images[g.Image] == nil || r.open.Images[g.Image]) {
+	if named, ok := catalogue.Find(g.Image); ok && (r.Spec.Images[g.Image] == nil || r.open.Images[g.Image]) {
 		g.User = named.User
 	}
 	if g.choice.User = g.User; user != "" && (had == g.Image || had == "") {

@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/homeiac/homelab/internal/catalogue"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
@@ -212,7 +213,7 @@ func (p *parser) checkImage(e guestEntry, key, name string, want ImageType) {
 	switch {
 	case p.nodes[join("images", name)] == nil && image == nil:
 		known := p.imagesOf(want)
-		for _, named := range NamedImages {
+		for _, named := range catalogue.Images {
 			if want == ImageDisk && !slices.Contains(known, named.Name) {
 				known = append(known, named.Name)
 			}

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/internal/catalogue"
 )
 
 const imagesOnly = "apiVersion: homelab/v1\nname: home\nimages:\n  %s:\n    url: %s\n    checksums: %s\n"
 
 func TestEveryNamedImageIsAValidEntryOfImages(t *testing.T) {
-	for _, n := range NamedImages {
+	for _, n := range catalogue.Images {
 		s, faults := Parse("homelab.yaml", fmt.Appendf(nil, imagesOnly, n.Name, n.URL, n.Checksums))
 		if len(faults) > 0 || len(s.Warnings) > 0 {
 			t.Fatalf("%s: %v", n.Name, faults)
@@ -17,11 +19,11 @@ func TestEveryNamedImageIsAValidEntryOfImages(t *testing.T) {
 		if line, _ := s.Line("images." + n.Name + ".checksums"); line != 6 || s.Images[n.Name].URL != n.URL {
 			t.Errorf("%s is read as %+v, with its checksums in line %d", n.Name, s.Images[n.Name], line)
 		}
-		if found, _ := NamedImageOf(n.Name); found != n {
+		if found, _ := catalogue.Find(n.Name); found != n {
 			t.Errorf("%s finds %+v", n.Name, found)
 		}
 	}
-	if _, ok := NamedImageOf(DefaultImage); !ok {
+	if _, ok := catalogue.Find(DefaultImage); !ok {
 		t.Errorf("%s is not in the catalogue", DefaultImage)
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/homeiac/homelab/internal/catalogue"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
@@ -35,7 +36,7 @@ type Open struct {
 	Counts   map[string]int    // by the name of the entry
 	Renamed  map[string]string // the entries with a count, by the name in their was
 	Ranges   map[string]AddressRange
-	Images   map[string]bool // the images that come from NamedImages
+	Images   map[string]bool // the images that come from the catalogue
 	Guests   map[string]OpenGuest
 }
 
@@ -111,16 +112,11 @@ func (p *parser) noteOpenGuest(e guestEntry) {
 		}
 	}
 	p.open.Guests[g.Name] = open
-	if named, ok := NamedImageOf(g.Image); ok && p.nodes[join("images", g.Image)] == nil {
+	if named, ok := catalogue.Find(g.Image); ok && p.nodes[join("images", g.Image)] == nil {
 		p.mayLeaveOpen()
-		p.open.Images[g.Image], p.spec.Images[g.Image] = true, named.Image()
+		p.open.Images[g.Image], p.spec.Images[g.Image] = true, ImageFor(named)
 		if open.User {
 			g.User = named.User
 		}
 	}
-}
-
-// Image returns the entry of images that a name stands for.
-func (n NamedImage) Image() *Image {
-	return &Image{Name: n.Name, Type: ImageDisk, URL: n.URL, Checksums: n.Checksums}
 }

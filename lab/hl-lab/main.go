@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
+	"runtime/debug"
 	"syscall"
 
 	"github.com/homeiac/homelab/lab"
@@ -16,6 +18,10 @@ import (
 )
 
 func main() {
+	// A lab is dozens of these processes, which mostly wait. With one thread each and fewer collections, they leave
+	// more of a small machine to the programs under test.
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(400)
 	switch filepath.Base(os.Args[0]) {
 	case "qm", "pvesm", "pvesh", "pveversion", "lvs", "zfs":
 		os.Exit(pve.Main(os.Args, os.Stdin, os.Stdout, os.Stderr))

@@ -15,8 +15,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/homeiac/homelab/internal/catalogue"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/lab/disk"
 	labk3s "github.com/homeiac/homelab/lab/guest/k3s"
 )
@@ -57,7 +57,7 @@ func file(url string) []byte {
 		version, name, _ := strings.Cut(rest, "/")
 		return releaseFile(version, name)
 	}
-	for _, named := range spec.NamedImages {
+	for _, named := range catalogue.Images {
 		switch url {
 		case named.URL:
 			return image(named)
@@ -89,14 +89,14 @@ func releaseFile(version, name string) []byte {
 }
 
 // image returns the lab's guest OS, with a different digest for each name.
-func image(named spec.NamedImage) []byte {
+func image(named catalogue.Image) []byte {
 	content := make([]byte, imageBytes)
 	copy(content[copy(content, disk.GuestHead()):], named.Name)
 	return content
 }
 
 // checksums returns an image's list in the format of its distribution.
-func checksums(named spec.NamedImage) []byte {
+func checksums(named catalogue.Image) []byte {
 	content, name := image(named), path.Base(named.URL)
 	switch distribution, _, _ := strings.Cut(named.Name, "-"); distribution {
 	case "ubuntu":

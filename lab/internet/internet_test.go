@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/homeiac/homelab/internal/catalogue"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/spec"
 )
 
 // visitor sends all its requests to the proxy of pve1.
@@ -66,7 +66,7 @@ func (v visitor) get(address string) string {
 
 func TestEveryNamedImageIsInItsList(t *testing.T) {
 	v := visit(t)
-	for _, named := range spec.NamedImages {
+	for _, named := range catalogue.Images {
 		content, list := []byte(v.get(named.URL)), v.get(named.Checksums)
 		listed := strings.Contains(list, fmt.Sprintf("%x", sha256.Sum256(content))) || strings.Contains(list, fmt.Sprintf("%x", sha512.Sum512(content)))
 		if !listed || !strings.Contains(list, path.Base(named.URL)) {

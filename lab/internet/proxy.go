@@ -19,8 +19,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/homeiac/homelab/internal/catalogue"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/spec"
 )
 
 // patience bounds the wait for a request.
@@ -29,7 +29,7 @@ const patience = 30 * time.Second
 // sites returns the host names that exist.
 func sites() (names []string) {
 	addresses := []string{k3s.OfficialScript, k3s.OfficialReleases, k3s.OfficialChannels}
-	for _, named := range spec.NamedImages {
+	for _, named := range catalogue.Images {
 		addresses = append(addresses, named.URL, named.Checksums)
 	}
 	for _, address := range addresses {
