@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/homeiac/homelab/lab/pve"
 )
 
@@ -146,15 +148,19 @@ func still(pids ...int) error {
 	if err != nil {
 		return err
 	}
+	var filling errgroup.Group
 	for _, address := range listening {
 		if isShared(address, listening) {
 			continue // another server takes it over, and accepts all that was meant to fill it
 		}
-		if err := fillQueue(address); err != nil {
-			return fmt.Errorf("fill the accept queue of %s: %w", address, err)
-		}
+		filling.Go(func() error {
+			if err := fillQueue(address); err != nil {
+				return fmt.Errorf("fill the accept queue of %s: %w", address, err)
+			}
+			return nil
+		})
 	}
-	return nil
+	return filling.Wait()
 }
 
 // isShared says whether a socket is that of kube-vip: the k3s API at an address where nothing else listens.

@@ -1,12 +1,25 @@
 package lab
 
 import (
+	"errors"
 	"fmt"
+	"hash/fnv"
 	"net"
 	"os"
 
 	"github.com/homeiac/homelab/internal/loopback"
 )
+
+// claimNetwork prefers a network that depends on the folder, so that a new lab there has the addresses of the last.
+func claimNetwork(dir string) (loopback.Network, error) {
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(dir))
+	n, err := loopback.Claim(fmt.Sprintf("127.%d.%d", 1+h.Sum32()%254, (h.Sum32()>>8)%256))
+	if errors.Is(err, loopback.ErrTaken) {
+		return loopback.Pick()
+	}
+	return n, err
+}
 
 // holdNetwork hands the claim of the lab's network to a process that does nothing else. So the network stays the
 // lab's until Down, also while all its machines are off.

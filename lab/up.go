@@ -133,7 +133,7 @@ func fresh(o Options) (*Lab, error) {
 	}
 	network := loopback.Network{Prefix: o.Net}
 	if o.Net == "" {
-		if network, err = loopback.Pick(); err != nil {
+		if network, err = claimNetwork(dir); err != nil {
 			return nil, err
 		}
 	}
