@@ -27,8 +27,8 @@ func built() (hosts, machines []string) {
 	return []string{"amd64", "arm64"}, []string{"linux-amd64", "linux-arm64", "darwin-amd64", "darwin-arm64"}
 }
 
-// programs are the files of all programs that were built.
-func programs() (names []string) {
+// builtPrograms are the files of all programs that were built.
+func builtPrograms() (names []string) {
 	hosts, machines := built()
 	for _, arch := range hosts {
 		names = append(names, "hl-agent-linux-"+arch, "hl-controller-linux-"+arch)
@@ -108,7 +108,7 @@ func TestDistEveryFileOfTheReleaseHasItsChecksum(t *testing.T) {
 	if err != nil || len(sums) != len(names) {
 		t.Errorf("%d files, %d checksums, %v", len(names), len(sums), err)
 	}
-	for _, want := range append(programs(),
+	for _, want := range append(builtPrograms(),
 		"completions/hlctl.bash", "completions/_hlctl", "completions/hlctl.fish", "man/hlctl.1", "man/hl-agent.8", "man/hl-controller.8",
 	) {
 		if !slices.Contains(names, want) {
@@ -118,7 +118,7 @@ func TestDistEveryFileOfTheReleaseHasItsChecksum(t *testing.T) {
 }
 
 func TestDistProgramsAreStaticAndForTheirMachine(t *testing.T) {
-	for _, name := range programs() {
+	for _, name := range builtPrograms() {
 		arch := name[strings.LastIndex(name, "-")+1:]
 		if strings.Contains(name, "darwin") {
 			f, err := macho.Open(one(t, name))
