@@ -27,8 +27,8 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/loopback/loopbacktest"
+	hllab "github.com/homeiac/homelab/lab"
 	"github.com/homeiac/homelab/lab/disk"
-	"github.com/homeiac/homelab/lab/guest"
 	labk3s "github.com/homeiac/homelab/lab/guest/k3s"
 	"github.com/homeiac/homelab/lab/labtest"
 	"github.com/homeiac/homelab/lab/pve"
@@ -38,18 +38,15 @@ import (
 // TestMain makes this binary the lab's programs too: a host's usr/sbin/qm is a
 // link to it.
 func TestMain(m *testing.M) {
-	switch filepath.Base(os.Args[0]) {
-	case "qm", "pvesm", "pvesh", "pveversion":
-		labtest.Exit(pve.Main(os.Args, os.Stdin, os.Stdout, os.Stderr))
-	case "kvm":
-		labtest.Exit(guest.KVM(os.Args))
+	if code, ok := hllab.Simulate(os.Args); ok {
+		labtest.Exit(code)
 	}
 	flag.Parse()
 	// What is parallel here waits more than it computes, also on two cores.
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
 	}
-	os.Exit(m.Run())
+	labtest.Run(m)
 }
 
 // lab is a few simulated hosts, each with an agent's service and its real driver.

@@ -13,21 +13,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/homeiac/homelab/lab/guest"
 	"github.com/homeiac/homelab/lab/labtest"
-	"github.com/homeiac/homelab/lab/pve"
 )
 
 // TestMain lets the test binary be the process that a test stops, and the programs
 // of a lab's hosts.
 func TestMain(m *testing.M) {
 	programs = append(programs, "lab.test")
-	switch filepath.Base(os.Args[0]) {
-	case "qm", "pvesm", "pvesh":
-		labtest.Exit(pve.Main(os.Args, os.Stdin, os.Stdout, os.Stderr))
-	case "kvm":
-		labtest.Exit(guest.KVM(os.Args))
-	case "hl-lab":
+	if code, ok := Simulate(os.Args); ok {
+		labtest.Exit(code)
+	}
+	if filepath.Base(os.Args[0]) == "hl-lab" {
 		if Command().Execute() != nil {
 			labtest.Exit(1)
 		}
@@ -47,7 +43,7 @@ func TestMain(m *testing.M) {
 			_ = conn.Close()
 		}
 	}
-	os.Exit(m.Run())
+	labtest.Run(m)
 }
 
 func TestAStoppedProcessLooksSwitchedOff(t *testing.T) {

@@ -24,29 +24,23 @@ import (
 	"github.com/homeiac/homelab/cli"
 	"github.com/homeiac/homelab/controller"
 	"github.com/homeiac/homelab/lab"
-	"github.com/homeiac/homelab/lab/guest"
 	"github.com/homeiac/homelab/lab/labtest"
-	"github.com/homeiac/homelab/lab/pve"
 )
 
 // TestMain makes this test binary each of the four programs too, by the name
 // that it is called with: the main job runs in real processes, under the race
 // detector, without building anything.
 func TestMain(m *testing.M) {
-	name := filepath.Base(os.Args[0])
-	switch name {
-	case "qm", "pvesm", "pvesh", "pveversion":
-		labtest.Exit(pve.Main(os.Args, os.Stdin, os.Stdout, os.Stderr))
-	case "kvm":
-		labtest.Exit(guest.KVM(os.Args))
+	if code, ok := lab.Simulate(os.Args); ok {
+		labtest.Exit(code)
 	}
-	if program, ok := programs[name]; ok {
+	if program, ok := programs[filepath.Base(os.Args[0])]; ok {
 		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 		code := program(ctx, os.Args[1:])
 		stop()
 		labtest.Exit(code)
 	}
-	os.Exit(m.Run())
+	labtest.Run(m)
 }
 
 // programs do what the mains do; nothing may import those. Only the command

@@ -7,14 +7,11 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"syscall"
 
 	"github.com/homeiac/homelab/lab"
-	"github.com/homeiac/homelab/lab/guest"
-	"github.com/homeiac/homelab/lab/pve"
 )
 
 func main() {
@@ -22,13 +19,8 @@ func main() {
 	// more of a small machine to the programs under test.
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(400)
-	switch filepath.Base(os.Args[0]) {
-	case "qm", "pvesm", "pvesh", "pveversion", "lvs", "zfs":
-		os.Exit(pve.Main(os.Args, os.Stdin, os.Stdout, os.Stderr))
-	case "lab-arp":
-		os.Exit(lab.ARP(os.Args, os.Stdout, os.Stderr))
-	case "kvm":
-		os.Exit(guest.KVM(os.Args))
+	if code, ok := lab.Simulate(os.Args); ok {
+		os.Exit(code)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -21,13 +21,13 @@ import (
 // TestMain makes the test binary the programs of its hosts: usr/bin/kvm and
 // usr/sbin/qm are links to it, as they are to hl-lab in the lab.
 func TestMain(m *testing.M) {
-	switch filepath.Base(os.Args[0]) {
-	case "kvm":
+	switch name := filepath.Base(os.Args[0]); {
+	case name == "kvm":
 		labtest.Exit(standInKVM(os.Args))
-	case "qm", "pvesm", "pvesh":
+	case IsProgram(name):
 		labtest.Exit(Main(os.Args, os.Stdin, os.Stdout, os.Stderr))
 	}
-	os.Exit(m.Run())
+	labtest.Run(m)
 }
 
 // fakeKVM is as much of QEMU as the programs of this package talk to. A guest

@@ -35,6 +35,15 @@ func (r *program) pveversion(args []string) error {
 	return nil
 }
 
+// IsProgram says whether Main simulates a program of that name.
+func IsProgram(name string) bool {
+	switch name {
+	case "qm", "pvesm", "pvesh", "pveversion", "lvs", "zfs":
+		return true
+	}
+	return false
+}
+
 // Main is the entry of the simulated programs. argv[0] is the program's path
 // on the host, DIR/hosts/NAME/root/usr/sbin/qm and the like: nothing else says
 // which host it is. It returns the exit code.

@@ -13,11 +13,11 @@ import (
 )
 
 func main() {
-	switch name := filepath.Base(os.Args[0]); name {
-	case "qm", "pvesm", "pvesh", "pveversion", "lvs", "zfs":
+	switch name := filepath.Base(os.Args[0]); {
+	case pve.IsProgram(name):
 		hold(os.Args)
 		os.Exit(pve.Main(os.Args, os.Stdin, os.Stdout, os.Stderr))
-	case "kvm":
+	case name == "kvm":
 		os.Exit(kvm(os.Args))
 	default:
 		fmt.Fprintf(os.Stderr, "%s: no such program\n", name)
