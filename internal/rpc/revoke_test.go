@@ -23,12 +23,15 @@ func (f *fleet) serialOf(role, name string) string {
 	return pki.Serial(cert)
 }
 
+// revokedAt is one time for all lists, so that two with the same serials are equal.
+var revokedAt = time.Now().Truncate(time.Second)
+
 // list signs a list of revoked certificates.
 func list(t *testing.T, ca *pki.CA, number int64, serials ...string) []byte {
 	t.Helper()
 	revoked := make(map[string]time.Time)
 	for _, s := range serials {
-		revoked[s] = time.Now().Truncate(time.Second)
+		revoked[s] = revokedAt
 	}
 	r, err := ca.SignRevocations(number, revoked, time.Now())
 	if err != nil {
