@@ -249,19 +249,19 @@ func (l *lab) fault(kind, target string, values ...string) {
 }
 
 // eventually asks until ok says yes; what it says otherwise is told when the
-// limit is over.
+// limit is over. Each question starts a program, so it asks less often the longer it has waited.
 func (l *lab) eventually(limit time.Duration, what string, ok func() (bool, string)) {
 	l.t.Helper()
-	deadline := time.Now().Add(limit)
+	began := time.Now()
 	for {
 		is, why := ok()
 		if is {
 			return
 		}
-		if time.Now().After(deadline) {
+		if time.Since(began) > limit {
 			l.t.Fatalf("not within %s: %s: %s", limit, what, why)
 		}
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(min(100*time.Millisecond+time.Since(began)/10, time.Second))
 	}
 }
 
