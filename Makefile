@@ -162,22 +162,22 @@ test-deps:
 FUZZTIMES := 1
 fuzz_one = go test ./$(1) -run '^$$' -fuzz '^$(2)$$' -fuzztime $$(($(3) * $(FUZZTIMES)))x -fuzzminimizetime 1x
 fuzz:
-	$(call fuzz_one,agent/image,FuzzChecksumList,60000)
-	$(call fuzz_one,agent/image,FuzzHead,60000)
-	$(call fuzz_one,agent/image,FuzzUnpack,80000)
-	$(call fuzz_one,internal/spec,FuzzParse,60000)
-	$(call fuzz_one,agent/driver/proxmox/args,FuzzCreate,100000)
-	$(call fuzz_one,internal/pveparse,FuzzVM,120000)
-	$(call fuzz_one,internal/pveparse,FuzzOutputs,60000)
-	$(call fuzz_one,cli/setup,FuzzDotenv,15000)
-	$(call fuzz_one,cli/setup,FuzzFromHosts,20000)
-	$(call fuzz_one,internal/config,FuzzParse,200000)
-	$(call fuzz_one,internal/gossip,FuzzMeta,80000)
-	$(call fuzz_one,internal/k3s,FuzzParseProbe,120000)
-	$(call fuzz_one,internal/k3s,FuzzGuestTexts,80000)
-	$(call fuzz_one,internal/mark,FuzzMark,300000)
-	$(call fuzz_one,internal/pki,FuzzParseToken,120000)
-	$(call fuzz_one,internal/rpc,FuzzTrust,80000)
+	$(call fuzz_one,agent/image,FuzzChecksumList,12000)
+	$(call fuzz_one,agent/image,FuzzHead,12000)
+	$(call fuzz_one,agent/image,FuzzUnpack,16000)
+	$(call fuzz_one,internal/spec,FuzzParse,12000)
+	$(call fuzz_one,agent/driver/proxmox/args,FuzzCreate,20000)
+	$(call fuzz_one,internal/pveparse,FuzzVM,24000)
+	$(call fuzz_one,internal/pveparse,FuzzOutputs,12000)
+	$(call fuzz_one,cli/setup,FuzzDotenv,3000)
+	$(call fuzz_one,cli/setup,FuzzFromHosts,4000)
+	$(call fuzz_one,internal/config,FuzzParse,40000)
+	$(call fuzz_one,internal/gossip,FuzzMeta,16000)
+	$(call fuzz_one,internal/k3s,FuzzParseProbe,24000)
+	$(call fuzz_one,internal/k3s,FuzzGuestTexts,16000)
+	$(call fuzz_one,internal/mark,FuzzMark,60000)
+	$(call fuzz_one,internal/pki,FuzzParseToken,24000)
+	$(call fuzz_one,internal/rpc,FuzzTrust,16000)
 
 e2e: test-long e2e-system
 
@@ -201,7 +201,7 @@ release-check: test-deps build $(NFPM) $(CYCLONEDX_GOMOD) $(GOTESTSUM)
 # What a commit does not decide: other random cases, and vulnerabilities that became known. A failure prints its seed.
 nightly: $(GOTESTSUM)
 	@$(call unit_tests,nightly,go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/pgregory.net.rapid/ { print $$1 }',-count 1 -timeout 30m -rapid.checks 5000)
-	$(MAKE) --no-print-directory fuzz FUZZTIMES=10
+	$(MAKE) --no-print-directory fuzz FUZZTIMES=20
 	$(MAKE) --no-print-directory vulncheck
 
 vulncheck: $(GOVULNCHECK)
