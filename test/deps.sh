@@ -13,7 +13,7 @@ needs() {
 [ "$(id -u)" = 0 ] || { echo "make test-deps installs packages, so it must run as root" >&2; exit 1; }
 needs apt-get
 
-packages='bzip2 chromium gcc iproute2 libc6-dev lintian mmdebstrap mosquitto mosquitto-clients mount nftables openssh-client
+packages='bzip2 chromium gcc iproute2 libc6-dev lintian mmdebstrap mosquitto mosquitto-clients mount openssh-client
 	perl procps prometheus qemu-user-static shellcheck systemd systemd-container xz-utils'
 missing=
 for package in $packages; do
