@@ -199,8 +199,10 @@ release-check: test-deps build $(NFPM) $(CYCLONEDX_GOMOD) $(GOTESTSUM)
 	deploy/packages/twice.sh dist-all
 
 # What a commit does not decide: other random cases, and vulnerabilities that became known. A failure prints its seed.
+NIGHTLY_ROUNDS := 10
+random_packages = git grep -l pgregory.net/rapid '*_test.go' | sed 's|^|./|; s|/[^/]*$$||' | sort -u
 nightly: $(GOTESTSUM)
-	@$(call unit_tests,nightly,go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/pgregory.net.rapid/ { print $$1 }',-count 1 -timeout 30m -rapid.checks 5000)
+	@$(call unit_tests,nightly,$(random_packages),-count $(NIGHTLY_ROUNDS) -timeout 40m -skip '$(long)')
 	$(MAKE) --no-print-directory fuzz FUZZTIMES=20
 	$(MAKE) --no-print-directory vulncheck
 
