@@ -48,7 +48,10 @@ func (g *guest) run(t *testing.T, script string) []byte {
 		interp.Env(expand.ListEnviron("PATH=/usr/bin", "HOME=/root", "K3S_TOKEN=hunter2", "K3S_URL=https://elsewhere:6443", "INSTALL_K3S_CHANNEL=testing")),
 		interp.StdIO(strings.NewReader(g.stdin), &out, &out),
 		interp.ExecHandlers(func(interp.ExecHandlerFunc) interp.ExecHandlerFunc { return g.exec }),
-		interp.OpenHandler(func(_ context.Context, path string, _ int, _ os.FileMode) (io.ReadWriteCloser, error) {
+		interp.OpenHandler(func(_ context.Context, path string, flag int, _ os.FileMode) (io.ReadWriteCloser, error) {
+			if flag == os.O_RDONLY {
+				return opened{bytes.NewBufferString(g.files[path])}, nil
+			}
 			return &written{g: g, path: filepath.Clean(path)}, nil
 		}),
 		interp.StatHandler(func(_ context.Context, path string, _ bool) (os.FileInfo, error) {
@@ -73,6 +76,10 @@ func (g *guest) run(t *testing.T, script string) []byte {
 	}
 	return out.Bytes()
 }
+
+type opened struct{ *bytes.Buffer }
+
+func (opened) Close() error { return nil }
 
 type written struct {
 	bytes.Buffer

@@ -220,6 +220,7 @@ func TestOneHandAtATime(t *testing.T) {
 	case <-a.done:
 		t.Fatalf("it was not recreated\n%s", a.wait())
 	}
+	l.fault("guest-hang", "k3s-3") // the run must not end meanwhile
 	for _, other := range []applied{
 		l.startApply(through, spec, nil).wait(),
 		l.startRun(through, nil, "guests", "delete", "k3s-2", "--destroy", "k3s-2").wait(),
@@ -229,6 +230,7 @@ func TestOneHandAtATime(t *testing.T) {
 			t.Errorf("the second is refused, naming the first\n%s", other)
 		}
 	}
+	l.fault("guest-hang", "k3s-3", "off")
 	close(goOn)
 	if out := a.wait(); out.exit != 0 {
 		t.Errorf("the first goes on\n%s", out)
