@@ -57,8 +57,8 @@ var (
 	hostState     = gauge("homelab_host_state", "1 for the state that the host has, 0 for the others.", "host", "state")
 	hostSeen      = gauge("homelab_host_observation_timestamp_seconds", "When the host's agent last reported its state.", "host")
 	guestHealth   = gauge("homelab_guest_health", "1 for the health that the guest has, 0 for the others.", "guest", "host", "health")
-	guestUpkeep   = upkeepGauges("guest", "guest", "host")
-	hostUpkeep    = upkeepGauges("host", "host")
+	guestUpkeep   = upkeepGauges("homelab_guest_updates_pending", "homelab_guest_reboot_needed", "guest", "host")
+	hostUpkeep    = upkeepGauges("homelab_host_updates_pending", "homelab_host_reboot_needed", "host")
 	oldestCluster = clusterGauges()
 	laterClusters = clusterGauges("spec")
 	oneProblem    = gauge("homelab_problem", "1 for each problem that hlctl status lists.", "kind", "topic", "subject", "host", "severity", "cause")
@@ -69,10 +69,10 @@ var (
 // packageGauges describe the packages of a guest or of a host.
 type packageGauges struct{ updates, reboot *prometheus.Desc }
 
-func upkeepGauges(of string, labels ...string) packageGauges {
+func upkeepGauges(updates, reboot string, labels ...string) packageGauges {
 	return packageGauges{
-		gauge("homelab_"+of+"_updates_pending", "How many packages hlctl update would install, by the lists that the "+of+" has.", labels...),
-		gauge("homelab_"+of+"_reboot_needed", "1 if the "+of+" has updates that count only after a reboot.", labels...),
+		gauge(updates, "How many packages hlctl update would install, by the lists that the machine has.", labels...),
+		gauge(reboot, "1 if the machine has updates that count only after a reboot.", labels...),
 	}
 }
 
