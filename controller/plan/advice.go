@@ -29,7 +29,7 @@ func NewAdviser(st *assess.State, seen assess.Seen) *Adviser {
 // search returns the two best ways out that the candidates lead to. g is the guest that they shall help, or nil.
 func (a *Adviser) search(g *assess.Guest, candidates ...wayout.Way) []wayout.Way {
 	var found []wayout.Way
-	var lastObstacle string
+	var lastObstacle, beforeApply string // the latter is one that an apply removes, although that is refused for g
 	met := map[string]bool{}
 	for _, w := range candidates {
 		met[key(w)] = true
@@ -43,6 +43,9 @@ func (a *Adviser) search(g *assess.Guest, candidates ...wayout.Way) []wayout.Way
 		for _, n := range obstacles {
 			lastObstacle = cmp.Or(a.unsaid(n, obstacleOf(n)), lastObstacle)
 			for _, next := range a.waysPast(n, w) {
+				if next.Command == wayout.Apply && w.Command == wayout.Recreate {
+					beforeApply = obstacleOf(n)
+				}
 				if !met[key(next)] && next.Command != wayout.Destroy {
 					met[key(next)] = true
 					visit(next)
@@ -54,9 +57,14 @@ func (a *Adviser) search(g *assess.Guest, candidates ...wayout.Way) []wayout.Way
 		visit(w)
 	}
 	slices.SortStableFunc(found, func(x, y wayout.Way) int { return cmp.Compare(rankOf(x, g), rankOf(y, g)) })
-	if stuck := len(found) == 0 || rankOf(found[0], g) == triedBefore; stuck && lastObstacle != "" {
-		look := wayout.Plan.To("to see what it needs")
+	look := wayout.Plan.To("to see what it needs")
+	switch {
+	case len(found) == 0, rankOf(found[0], g) == triedBefore:
 		look.Because = lastObstacle
+	case rankOf(found[0], g) == onlyShows:
+		look.Because = beforeApply
+	}
+	if look.Because != "" {
 		found = slices.Insert(found, 0, look)
 	}
 	if len(found) > 1 && found[1].Because == found[0].Because {

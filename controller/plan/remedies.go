@@ -274,7 +274,7 @@ func allResting(st *assess.State) bool {
 func possibleVoters(st *assess.State) []*assess.Guest {
 	all := slices.Clone(st.Quorum.Voters)
 	for _, g := range st.Guests {
-		if unproven := !g.Record.Made && !g.Record.Joined; unproven && g.Want.IsAgent() && g.VM != nil && mayServe(g) {
+		if g.Want.IsAgent() && g.VM != nil && !g.Record.Made && mayServe(g) {
 			all = append(all, g)
 		}
 	}
@@ -282,5 +282,5 @@ func possibleVoters(st *assess.State) []*assess.Guest {
 }
 
 func mayServe(g *assess.Guest) bool {
-	return !g.Responds() || fact.IsYes(g.Look.GetK3S().GetServerData())
+	return (!g.Responds() && !g.Record.Joined) || fact.IsYes(g.Look.GetK3S().GetServerData())
 }

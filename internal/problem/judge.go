@@ -135,6 +135,9 @@ func (j *judge) sorted() List {
 		below[p.Cause] = append(below[p.Cause], p)
 	}
 	rank := func(p *Problem) int {
+		if p.Kind == RebootNeeded { // it can wait, and often must: for a server that is off
+			return -1
+		}
 		if topic := p.Kind.Info().Topic; topic == TopicQuorum || topic == TopicEtcd {
 			return 2*int(p.Severity) + 1 // the cluster comes first
 		}

@@ -156,8 +156,11 @@ func whyUnchecked(p *planner, g *assess.Guest) block.Reason {
 	switch op := p.Want.Operation; {
 	case op.Maintains(g.Host.Name) && slices.Contains(p.Want.Drained[g.Host.Name].Guests, g.Name): // it is checked when it is back
 	case g.Condition.Health != assess.Healthy:
-		return block.Skipped(first+", and it is not healthy").With(
-			wayout.Status.To("run it again when that guest is back; to see what it needs"), p.Edit(key, "to go on without that check, remove %s", key))
+		back := wayout.Status.To("run it again when that guest is back; to see what it needs")
+		if g.Off() && g.Record.Resting {
+			back = wayout.Start.To("to start it", g.Name)
+		}
+		return block.Skipped(first+", and it is not healthy").With(back, p.Edit(key, "to go on without that check, remove %s", key))
 	case failed && op == nil && g.Target != nil:
 		return block.Skipped(first + ", after its move to " + g.Target.Name).With(thenApply)
 	case g.Record.AwaitsVerify(g.Want):

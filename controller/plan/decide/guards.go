@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // mayChange returns why a VM of ours must not be changed now.
@@ -68,7 +69,20 @@ func mayInterrupt(p *planner, g *assess.Guest) block.Reason {
 	if unknownToCluster || onlyServer {
 		return block.Reason{}
 	}
+	if off := restingVoters(p); len(off) > 0 && v.Blocks() {
+		return v.With(wayout.Start.To("first start the servers that are off", off...))
+	}
 	return v
+}
+
+// restingVoters returns the voters that were stopped on purpose, and may be started.
+func restingVoters(p *planner) (names []string) {
+	for _, s := range p.Quorum.Voters {
+		if s.Situation == assess.Stopped && s.Record.Resting && !s.Want.Standby() {
+			names = append(names, s.Name)
+		}
+	}
+	return names
 }
 
 // isDown reports whether a guest, or its k3s, is known not to work.
