@@ -85,8 +85,9 @@ type Authority struct {
 	address, enrolAddress string
 	enrolment             *rpc.Server
 
-	// keyringLock serialises rotations of the gossip keys. rootsLock serialises changes of roots and issuing CAs.
-	keyringLock, rootsLock sync.Mutex
+	// rotationLock serialises rotations of the gossip keys, and keyringLock the copies of those keys from the store.
+	// rootsLock serialises changes of roots and issuing CAs.
+	rotationLock, keyringLock, rootsLock sync.Mutex
 
 	mu      sync.Mutex
 	callers map[string]bool // certificates that RecordCaller has recorded

@@ -44,8 +44,11 @@ func openKeyring(fleet mark.Key, sealed []byte) ([][]byte, error) {
 	return keys, gossip.CheckKeys(keys)
 }
 
-// syncKeyring adopts the gossip keys in the store, if there are any.
+// syncKeyring adopts the gossip keys in the store, if there are any. A rotation and the watch of the store both call it.
+// Without the lock, the slower of them would put an earlier step's keys back.
 func (a *Authority) syncKeyring(ctx context.Context) error {
+	a.keyringLock.Lock()
+	defer a.keyringLock.Unlock()
 	sealed, err := a.store.Trust.KeyRing(ctx)
 	if err != nil || len(sealed) == 0 || a.cfg.GossipKeys == "" {
 		return err
@@ -70,8 +73,8 @@ func (a *Authority) syncKeyring(ctx context.Context) error {
 // it, all drop the old keys. Each step waits for the agents, and the response names the agents that missed the last
 // step. An interrupted rotation is not undone, because the next one can begin from any of these states.
 func (a *Authority) RotateGossip(ctx context.Context, _ *controllerv1.RotateGossipRequest) (*controllerv1.RotateGossipResponse, error) {
-	a.keyringLock.Lock()
-	defer a.keyringLock.Unlock()
+	a.rotationLock.Lock()
+	defer a.rotationLock.Unlock()
 	old, err := gossip.ReadKeys(a.cfg.GossipKeys)
 	if err != nil {
 		return nil, err
