@@ -34,6 +34,9 @@ const (
   nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [k3s-2]}]}]}}}}`
 )
 
+// kubectlLine is the script that runs kubectl with args.
+func kubectlLine(args []string) string { return "k3s kubectl " + sh.Line(args) }
+
 func kubectlCalls() []kubectlCall {
 	nodes := func(want string) kubectlCall {
 		return kubectlCall{of: "NodesScript", script: k3s.NodesScript, read: readNodes, want: want}
@@ -89,6 +92,10 @@ func kubectlCalls() []kubectlCall {
 		{of: "UnprotectScript", script: k3s.UnprotectScript, stdin: present},
 		{of: "UnprotectScript", script: k3s.UnprotectScript, stdin: present},
 		pruned(`""`),
+
+		{of: "CreateConfigMap", script: kubectlLine(k3s.CreateConfigMap("before"))},
+		{of: "CreateConfigMap", script: kubectlLine(k3s.CreateConfigMap("before")), fails: true},
+		{of: "ListConfigMaps", script: kubectlLine(k3s.ListConfigMaps()), read: func(r result) string { return r.stdout }, want: "configmap/before\n"},
 
 		secret("k3s-2", "secret/k3s-2"),
 		{of: "ForgetPasswordsScript", script: k3s.ForgetPasswordsScript("k3s-1")},

@@ -38,6 +38,7 @@ func (s *server) objects(mux *http.ServeMux) {
 	s.volumes(mux)
 	s.budgets(mux)
 	s.deployed(mux)
+	s.configMaps(mux)
 	empty := func(kind string) http.HandlerFunc {
 		return s.authorized(func(w http.ResponseWriter, r *http.Request) {
 			switch {

@@ -268,6 +268,9 @@ func (k *kube) run(ctx context.Context, w []string) error {
 	case "get":
 		return k.get(ctx, w[1:])
 	case "create":
+		if res, names := kind(w[1:]); res == "configmaps" && len(names) == 1 {
+			return k.createConfigMap(ctx, names[0])
+		}
 		return k.create(ctx, w[1:])
 	case "delete":
 		return k.delete(ctx, w[1:])

@@ -1,0 +1,67 @@
+package k3s
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/google/uuid"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// configMaps lets ConfigMaps be created and listed. They are stored with those of manifests (deployed.go).
+func (s *server) configMaps(mux *http.ServeMux) {
+	mux.HandleFunc("GET /api/v1/namespaces/{ns}/configmaps", s.authorized(s.listConfigMaps))
+	mux.HandleFunc("POST /api/v1/namespaces/{ns}/configmaps", s.authorized(s.createConfigMap))
+}
+
+func (s *server) listConfigMaps(w http.ResponseWriter, r *http.Request) {
+	if !may(w, r, "") {
+		return
+	}
+	got, err := s.client.Get(r.Context(), deployedKey("configmaps", r.PathValue("ns"), ""), clientv3.WithPrefix())
+	if err != nil {
+		failed(w, "configmaps", "", err)
+		return
+	}
+	out := []json.RawMessage{}
+	for _, kv := range got.Kvs {
+		out = append(out, kv.Value)
+	}
+	reply(w, listOf("ConfigMapList", out, got.Header.Revision))
+}
+
+func (s *server) createConfigMap(w http.ResponseWriter, r *http.Request) {
+	if !may(w, r, "") {
+		return
+	}
+	var sent namespaceObject
+	if err := json.NewDecoder(r.Body).Decode(&sent); err != nil || sent.Meta.Name == "" {
+		refuse(w, http.StatusBadRequest, "BadRequest", "a ConfigMap has a name")
+		return
+	}
+	sent.Meta.Namespace, sent.Meta.UID, sent.Meta.Created = r.PathValue("ns"), uuid.NewString(), time.Now().UTC().Truncate(time.Second)
+	_, err := s.store().changeDeployed(r.Context(), deployedKey("configmaps", sent.Meta.Namespace, sent.Meta.Name), func(o *namespaceObject) error {
+		if o.Meta.UID != "" {
+			return errExists
+		}
+		*o = sent
+		return nil
+	})
+	if err != nil {
+		failed(w, "configmaps", sent.Meta.Name, err)
+		return
+	}
+	w.WriteHeader(http.StatusCreated)
+	reply(w, sent)
+}
+
+// createConfigMap is "create configmap NAME".
+func (k *kube) createConfigMap(ctx context.Context, name string) error {
+	_, err := k.call(ctx, http.MethodPost, k.path("configmaps"), namespaceObject{APIVersion: "v1", Kind: "ConfigMap", Meta: meta{Name: name}})
+	if err == nil {
+		k.c.Printf("configmap/%s created\n", name)
+	}
+	return err
+}
