@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/exit"
 	"github.com/homeiac/homelab/cli/hosts"
+	"github.com/homeiac/homelab/cli/report"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -32,7 +34,8 @@ type checkDoc struct {
 }
 
 func doctorCommand(env *command.Env) *cobra.Command {
-	return &cobra.Command{
+	var reportFile string
+	cmd := &cobra.Command{
 		Use: "doctor", Short: "Check everything, and say what to type", Args: cobra.NoArgs,
 		Long: `doctor checks the controller, the hosts, their clocks and storages, the guests, the
 cluster, the certificates, the versions and Proxmox's firewall. It lists the same
@@ -41,20 +44,45 @@ changes nothing.
 
 Exit code 0 when all is well, 3 after a warning or worse, 1 when no controller answers.
 What somebody asked for, such as a drained host or a pause, is only a remark. So is a
-host that has all copies of the snapshots and backups.`,
-		Example: "  hlctl doctor\n  hlctl doctor -o json | jq '.[] | select(.ok | not)'",
+host that has all copies of the snapshots and backups.
+
+--report also writes one Markdown file for a bug report: versions, kinds of storage and
+network, the problems and the last failed run. It has no secret, and is not uploaded.
+It is also written when no controller answers.`,
+		Example: "  hlctl doctor\n  hlctl doctor --report report.md\n  hlctl doctor -o json | jq '.[] | select(.ok | not)'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			docs, problems, err := runChecks(cmd.Context(), env)
-			if err != nil {
-				return err
+			if cmd.Flags().Changed("report") {
+				return doctorWithReport(cmd.Context(), env, reportFile)
 			}
-			err = env.Print(docs, func() { showChecks(env.Terminal, docs, problems) })
-			if err == nil && problems.Worst() > problem.Info {
-				return &exit.Error{Code: exit.Partial}
-			}
-			return err
+			return doctor(cmd.Context(), env)
 		},
 	}
+	cmd.Flags().StringVar(&reportFile, "report", "", "also write a report to this `FILE`, to attach to a bug report")
+	return cmd
+}
+
+func doctor(ctx context.Context, env *command.Env) error {
+	docs, problems, err := runChecks(ctx, env)
+	if err != nil {
+		return err
+	}
+	err = env.Print(docs, func() { showChecks(env.Terminal, docs, problems) })
+	if err == nil && problems.Worst() > problem.Info {
+		return &exit.Error{Code: exit.Partial}
+	}
+	return err
+}
+
+// doctorWithReport writes the report whatever the checks find, unless the user interrupts them.
+func doctorWithReport(ctx context.Context, env *command.Env, file string) error {
+	if err := report.CheckPath(file); err != nil {
+		return err
+	}
+	result := doctor(ctx, env)
+	if ctx.Err() != nil {
+		return result
+	}
+	return cmp.Or(report.Write(ctx, env, file, nil), result)
 }
 
 func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List, error) {

@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"os"
 	"strings"
 	"testing"
 
+	"github.com/homeiac/homelab/cli/clitest"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	facts "github.com/homeiac/homelab/internal/fact"
@@ -29,4 +31,30 @@ func TestDoctorSaysWhatToTypeForEachProblem(t *testing.T) {
 			t.Errorf("no %q in %+v", want, got)
 		}
 	}
+}
+
+func TestAReportChangesNothingThatDoctorPrints(t *testing.T) {
+	r := newRig(t)
+	r.Fleet = well()
+	r.Kept = []*controllerv1.RunRecord{{Run: 9, State: "done"}, {Run: 8, State: "partial", What: "apply", Summary: &homelabv1.Summary{Failed: 1}}, {Run: 7, State: "failed"}}
+	check := func(want string) {
+		t.Helper()
+		for _, format := range []string{"table", "json"} {
+			plain, got := r.Run("doctor", "-o", format), r.Run("doctor", "-o", format, "--report", "report.md")
+			if got.Code != plain.Code || got.Out != plain.Out || !strings.HasSuffix(got.Err, plain.Err) {
+				t.Errorf("with a report: %+v\nwithout: %+v", got, plain)
+			}
+		}
+		if text, err := os.ReadFile(r.Path("report.md")); err != nil || !strings.Contains(string(text), want) {
+			t.Errorf("no %q in %s (%v)", want, text, err)
+		}
+	}
+	check("| 8 | apply | partial |")
+	clitest.Fails(t, r.Run("doctor", "--report", "hlctl.yaml"), "is not an earlier report")
+	r.Configure("127.0.0.1:1")
+	check("hlctl reached no controller")
+	if err := os.Remove(r.Path("hlctl.yaml")); err != nil {
+		t.Fatal(err)
+	}
+	check("hlctl has no usable configuration")
 }

@@ -1,0 +1,162 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/homeiac/homelab/cli/show"
+)
+
+// signature begins every report. A later report replaces only a file that begins with it.
+const signature = "<!-- a report of hlctl -->\n"
+
+const preface = `It has versions, kinds of storage and network, and the names of Specs, hosts, storages, bridges and guests. Of a message
+it has the first line, and of that only homelab's own words, these names and short numbers. ` + omitted + ` stands for the rest.`
+
+// markdown renders a report.
+func markdown(c content) string {
+	p := &page{}
+	fmt.Fprintf(p, "%s# homelab report\n\nWritten at %s.\n%s\n", signature, stamp(c.at), preface)
+	p.table("Versions", "program", "version")
+	p.row("hlctl", c.hlctl+" on "+c.platform)
+	p.row("controller", cmp.Or(c.controller, "unknown"))
+	if len(c.rows) > 0 {
+		p.table("Self-test", "test", "result", "took", "remark")
+	}
+	for _, r := range c.rows {
+		p.row(r.name, r.state, r.took, r.text)
+	}
+	if c.noFleet != "" {
+		p.section("The fleet is unknown", string(c.noFleet))
+	} else {
+		p.problems(c.problems)
+	}
+	if c.controller != "" {
+		p.run(c.run, c.noRun)
+	}
+	p.inventory(c)
+	return p.String()
+}
+
+// page is Markdown. Its methods pass each value through literal.
+type page struct{ strings.Builder }
+
+func (p *page) problems(list []finding) {
+	if len(list) == 0 {
+		p.section("Problems", "None")
+		return
+	}
+	p.table("Problems", "kind", "severity", "since", "message")
+	for _, f := range list {
+		p.row(f.kind, f.severity, f.since, f.text)
+	}
+}
+
+func (p *page) run(r *failedRun, incomplete filtered) {
+	const title = "The last failed run"
+	if r == nil {
+		p.section(title, cmp.Or(string(incomplete), fmt.Sprintf("None among the latest %d", searchedRuns)))
+		return
+	}
+	p.table(title, "run", "command", "state", "started", "took", "steps done", "failed", "skipped", "refused")
+	p.row(r.number, r.what, r.state, r.started, r.took, r.done, r.failed, r.skipped, r.refused)
+	p.header("event", "took", "message")
+	for _, e := range r.events {
+		p.row(e.kind, e.took, e.text)
+	}
+	if incomplete != "" {
+		fmt.Fprintf(p, "\n%s.\n", literal(string(incomplete)))
+	}
+}
+
+func (p *page) inventory(c content) {
+	if len(c.hosts) == 0 {
+		return
+	}
+	p.table("Hosts", "host", "state", "agent", "Proxmox VE", "architecture", "nodes in its PVE cluster")
+	for _, h := range c.hosts {
+		p.row(h.name, h.state, h.agent, h.proxmox, h.arch, h.clusterNodes)
+	}
+	p.table("Storages", "host", "storage", "type", "provisioning", "shared", "active")
+	for _, s := range c.storages {
+		p.row(s.host, s.name, s.kind, s.provisioning, s.shared, s.active)
+	}
+	p.table("Bridges", "host", "bridge", "type", "VLAN-aware", "MTU")
+	for _, b := range c.bridges {
+		p.row(b.host, b.name, b.kind, b.vlanAware, b.mtu)
+	}
+	if len(c.guests) > 0 {
+		p.table("Guests", "guest", "host", "role", "k3s", "health", "system disk on", "networks")
+	}
+	for _, g := range c.guests {
+		p.row(g.name, g.host, g.role, g.k3s, g.health, g.storage, strings.Join(g.networks, ", "))
+	}
+}
+
+func (p *page) section(title, sentence string) {
+	fmt.Fprintf(p, "\n## %s\n\n%s.\n", title, literal(sentence))
+}
+
+func (p *page) table(title string, columns ...string) {
+	fmt.Fprintf(p, "\n## %s\n", title)
+	p.header(columns...)
+}
+
+func (p *page) header(columns ...string) {
+	fmt.Fprintf(p, "\n| %s |\n|%s\n", strings.Join(columns, " | "), strings.Repeat("---|", len(columns)))
+}
+
+func (p *page) row(values ...any) {
+	for _, v := range values {
+		fmt.Fprintf(p, "| %s ", literal(cell(v)))
+	}
+	p.WriteString("|\n")
+}
+
+// cell words a value. A time or a duration that is zero is unknown, and so empty.
+func cell(value any) string {
+	switch v := value.(type) {
+	case time.Time:
+		return stamp(v)
+	case time.Duration:
+		if v == 0 {
+			return ""
+		}
+		return show.Brief(v)
+	case bool:
+		if v {
+			return "yes"
+		}
+		return "no"
+	}
+	return fmt.Sprint(value)
+}
+
+func stamp(t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return t.UTC().Format(time.RFC3339)
+}
+
+// active matches what Markdown, HTML or GitHub may give a meaning inside a line: any but a few characters, and bare links.
+var active = regexp.MustCompile(`(?i)[^a-z0-9 .,:;'()/+%…-]|://|www\.`)
+
+// literal returns Markdown that shows a text as it is, in one line. It uses a code span, because GitHub finds links and
+// mentions also behind backslashes. The two characters that could end the span or its cell are replaced.
+func literal(text string) string {
+	text = strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, text)
+	if !active.MatchString(text) {
+		return text
+	}
+	return "`" + strings.NewReplacer("`", "'", "|", "¦").Replace(text) + "`"
+}
