@@ -1,0 +1,96 @@
+// Package podnet is the row "pod network" of hlctl selftest. Nodes are Ready while their pods cannot reach each other,
+// so it starts a pod on each Node and tries: small packets, full-size packets, and DNS.
+//
+// It only types kubectl commands. The caller provides the cluster, and the way to one of its servers.
+package podnet
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// Kubectl runs `k3s kubectl ARGS` as root on a server, and returns stdout. A non-zero exit is an error that has stderr's text.
+type Kubectl func(ctx context.Context, stdin []byte, args ...string) ([]byte, error)
+
+// Verdict is how a check ended.
+type Verdict int
+
+// The verdicts.
+const (
+	Passed Verdict = iota
+	Failed
+	Skipped
+)
+
+// Result is the outcome of Check.
+type Result struct {
+	Verdict Verdict
+	// Text is one or two plain lines: what was shown, the cause, or the reason for a skip.
+	Text   string
+	WayOut wayout.Way
+}
+
+// callLimit bounds one kubectl command.
+const callLimit = 30 * time.Second
+
+// Check tries the pod network between nodes. Each pod talks to that of the next Node, and the last to the first. Check
+// deletes its pods, also when ctx has ended.
+func Check(ctx context.Context, kubectl Kubectl, nodes []string) Result {
+	if len(nodes) < 2 {
+		return Result{Verdict: Skipped, Text: "it needs two Nodes"}
+	}
+	dns, stop := kubectl.awaitPods(ctx, "CoreDNS", k3s.ListDNSPods(), 1)
+	if stop != nil {
+		return *stop
+	}
+	helper, err := kubectl.run(ctx, nil, k3s.GetHelperPod())
+	if err != nil {
+		return *unanswered("look for k3s's busybox", err)
+	}
+	image := k3s.ParseBusybox(helper)
+	if image == "" {
+		return Result{Verdict: Skipped, Text: "the name of k3s's busybox is unknown: the cluster has no local-storage"}
+	}
+	result := kubectl.withPods(ctx, nodes, image, dns[0].Node)
+	if _, err := kubectl.run(context.WithoutCancel(ctx), nil, k3s.DeleteTestPods()); err != nil && result.Verdict == Passed {
+		return *unanswered("delete the test pods", err)
+	}
+	return result
+}
+
+// withPods starts the pods, and tries the network between them.
+func (k Kubectl) withPods(ctx context.Context, nodes []string, image, dnsNode string) Result {
+	for i, node := range nodes {
+		// The API lists by name, so the pods come back in the order of nodes.
+		manifest, args := k3s.CreateTestPod(fmt.Sprintf("hl-selftest-%03d", i+1), node, image)
+		if _, err := k.run(ctx, manifest, args); err != nil {
+			return *unanswered("create a pod on "+node, err)
+		}
+	}
+	pods, stop := k.awaitPods(ctx, "the test pod", k3s.ListTestPods(), len(nodes))
+	if stop != nil {
+		return *stop
+	}
+	return k.tryNetwork(ctx, pods, dnsNode)
+}
+
+func (k Kubectl) run(ctx context.Context, stdin []byte, args []string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	defer cancel()
+	return k(ctx, stdin, args...)
+}
+
+// unanswered is the result of a kubectl command that failed. It says nothing about the pod network.
+func unanswered(what string, err error) *Result {
+	return &Result{Failed, "cannot " + what + ": " + oneLine(err.Error()), wayout.Manual("look for that error in the log of k3s, and run the test again")}
+}
+
+// oneLine shortens a message of the cluster.
+func oneLine(text string) string {
+	return fmt.Sprintf("%.300s", strings.Join(strings.Fields(text), " "))
+}

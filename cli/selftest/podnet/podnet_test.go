@@ -1,0 +1,174 @@
+package podnet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"go.yaml.in/yaml/v3"
+)
+
+const (
+	running  = `"conditions": [{"type": "Ready", "status": "True"}]`
+	creating = `"phase": "Pending", "containerStatuses": [{"state": {"waiting": {"reason": "ContainerCreating"}}}]`
+	backOff  = `"containerStatuses": [{"state": {"waiting": {"reason": "ImagePullBackOff", "message": "Back-off pulling image"}}}]`
+	exited   = "command terminated with exit code 143"
+)
+
+// cluster answers kubectl. Its CoreDNS is on the Node a.
+type cluster struct {
+	dns, pod   string        // fields of their status; a missing CoreDNS is ""
+	dnsAfter   time.Duration // until then, CoreDNS is being created
+	warnings   string
+	noHelper   bool
+	fails, say string // the commands that match the pattern fails end with that error, or hang without one
+	recovers   bool   // only the first of them does
+
+	began time.Time
+	pods  []string
+	execs []string
+}
+
+func (c *cluster) kubectl(ctx context.Context, stdin []byte, args ...string) ([]byte, error) {
+	line := strings.Join(args, " ")
+	if c.fails != "" && regexp.MustCompile(c.fails).MatchString(line) {
+		if c.recovers {
+			c.fails = ""
+		}
+		if c.say != "" {
+			return nil, errors.New(c.say)
+		}
+		<-ctx.Done()
+	}
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	return c.answer(line, stdin)
+}
+
+func (c *cluster) answer(line string, stdin []byte) ([]byte, error) {
+	pod := func(name, node string, number int, status string) string {
+		return fmt.Sprintf(`{"metadata": {"name": %q}, "spec": {"nodeName": %q}, "status": {"podIP": "10.42.%d.2", %s}}`, name, node, number, status)
+	}
+	list := func(pods ...string) ([]byte, error) {
+		return []byte(`{"items": [` + strings.Join(pods, ",") + `]}`), nil
+	}
+	switch has := func(word string) bool { return strings.Contains(line, word) }; {
+	case has("kube-dns") && c.dns == "":
+		return list()
+	case has("kube-dns") && time.Since(c.began) < c.dnsAfter:
+		return list(pod("coredns", "a", 0, creating))
+	case has("kube-dns"):
+		return list(pod("coredns", "a", 0, c.dns))
+	case has("get pods"):
+		return list(c.pods...)
+	case has("get events"):
+		return []byte(c.warnings), nil
+	case has("local-path-config") && !c.noHelper:
+		return []byte("spec:\n  containers:\n  - name: helper-pod\n    image: \"rancher/mirrored-library-busybox:1.37.0\"\n"), nil
+	case has("create"):
+		var sent struct {
+			Metadata struct{ Name string }
+			Spec     struct {
+				NodeName string `yaml:"nodeName"`
+			}
+		}
+		err := yaml.Unmarshal(stdin, &sent)
+		c.pods = append(c.pods, pod(sent.Metadata.Name, sent.Spec.NodeName, len(c.pods)+1, c.pod))
+		return nil, err
+	case has("delete"):
+		c.pods = nil
+	case has("resolv.conf"):
+		return []byte("1450\nsearch default.svc.home.example svc.home.example\nnameserver 10.43.0.10\n"), nil
+	case has("exec"):
+		words := strings.Fields(line)
+		c.execs = append(c.execs, words[2]+" "+words[len(words)-1])
+	}
+	return nil, nil
+}
+
+func TestEachOutcomeHasItsCauseAndLeavesNoPod(t *testing.T) {
+	for name, c := range map[string]struct {
+		cluster   cluster
+		verdict   Verdict
+		text, way string
+	}{
+		"all is well":     {cluster{dns: running, pod: running}, Passed, "3 Nodes exchange packets of 1450 bytes", ""},
+		"CoreDNS is slow": {cluster{dns: running, dnsAfter: 2 * time.Minute, pod: running}, Passed, "3 Nodes", ""},
+		"a route is late": {cluster{dns: running, pod: running, fails: "small", say: exited, recovers: true}, Passed, "3 Nodes", ""},
+
+		"a closed port":       {cluster{dns: running, pod: running, fails: `10\.42\.3\.2`, say: exited}, Failed, "on b does not reach the pod on c", "8472"},
+		"a small MTU":         {cluster{dns: running, pod: running, fails: "003.*large", say: exited}, Failed, "on a to the pod on c, but packets of 1450", "networks.NAME.mtu"},
+		"no DNS across Nodes": {cluster{dns: running, pod: running, fails: "002.*nslookup", say: exited}, Failed, "on b cannot resolve", "ethtool"},
+		"no DNS at all":       {cluster{dns: running, pod: running, fails: "nslookup", say: exited}, Failed, "on a cannot resolve", "firewall"},
+		"a silent kubelet":    {cluster{dns: running, pod: running, fails: "002.*large", say: "error dialing backend"}, Failed, "pod on b: error dialing", "reaches that Node"},
+		"a hanging API":       {cluster{fails: "."}, Failed, "deadline exceeded", "log"},
+		"a refused pod":       {cluster{dns: running, fails: "create", say: "Forbidden:\n quota"}, Failed, "pod on a: Forbidden: quota", "log"},
+		"no CoreDNS":          {cluster{}, Failed, "CoreDNS does not exist", "log"},
+		"a pending pod":       {cluster{dns: running, pod: creating, warnings: "no subnet.env"}, Failed, "ContainerCreating\nno subnet.env", "check"},
+
+		"no busybox":       {cluster{dns: running, pod: backOff}, Skipped, "the test pod on a cannot be pulled", "registry"},
+		"no sandbox image": {cluster{dns: creating, warnings: `failed to get sandbox image "pause": failed to pull image`}, Skipped, "CoreDNS on a cannot be pulled", "registry"},
+		"no local-storage": {cluster{dns: running, noHelper: true}, Skipped, "local-storage", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c.cluster.began = time.Now()
+				got := Check(t.Context(), c.cluster.kubectl, []string{"a", "b", "c"})
+				if got.Verdict != c.verdict || !strings.Contains(got.Text, c.text) || !strings.Contains(got.WayOut.String(), c.way) {
+					t.Errorf("got %d, %q, %q; want %d, %q, %q", got.Verdict, got.Text, got.WayOut, c.verdict, c.text, c.way)
+				}
+				if took := time.Since(c.cluster.began); len(c.cluster.pods) > 0 || took > startLimit+2*callLimit {
+					t.Errorf("after %s, these pods are left: %s", took, c.cluster.pods)
+				}
+			})
+		})
+	}
+}
+
+func TestEachPodTalksToTheNextAndAsksDNS(t *testing.T) {
+	c := cluster{dns: running, pod: running}
+	Check(t.Context(), c.kubectl, []string{"a", "b", "c"})
+	var want []string
+	for pod, next := range map[int]int{1: 2, 2: 3, 3: 1} {
+		url := fmt.Sprintf("http://10.42.%d.2:8080/", next)
+		for _, asked := range []string{url + "small", url + "large", "kubernetes.default.svc.home.example"} {
+			want = append(want, fmt.Sprintf("hl-selftest-%03d %s", pod, asked))
+		}
+	}
+	if diff := cmp.Diff(slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(c.execs))); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestOneNodeProvesNothing(t *testing.T) {
+	c := cluster{dns: running, pod: running}
+	if got := Check(t.Context(), c.kubectl, []string{"a"}); got.Verdict != Skipped {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestAnInterruptedCheckDeletesItsPods(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		c := cluster{dns: running, pod: creating}
+		if got := Check(ctx, c.kubectl, []string{"a", "b"}); got.Verdict != Failed || len(c.pods) > 0 {
+			t.Errorf("got %+v, and these pods are left: %s", got, c.pods)
+		}
+	})
+}
+
+func TestPodsThatStayAreAFailure(t *testing.T) {
+	c := cluster{dns: running, pod: running, fails: "delete", say: "refused"}
+	if got := Check(t.Context(), c.kubectl, []string{"a", "b"}); got.Verdict != Failed || !strings.Contains(got.Text, "delete the test pods") {
+		t.Errorf("got %+v", got)
+	}
+}
