@@ -53,6 +53,7 @@ var faults = map[string]fault{
 	"dhcp-lease":       {"GUEST", "its DHCP server gives it another address from its next start on: ADDRESS", (*Lab).faultLease},
 	"address-taken":    {"ADDRESS", "a machine that is not of the lab answers ARP there, and nothing else (off: it is gone)", (*Lab).faultAddressTaken},
 	"bridge-down":      {"HOST/BRIDGE", "the bridge goes down (off: up again)", (*Lab).faultBridgeDown},
+	"path-mtu":         {"HOST", "between pods, its VMs lose packets of more than BYTES; with 0 all (off: none)", (*Lab).faultPathMTU},
 	"storage-full":     {"HOST/STORAGE", "something else fills the storage; guests that are [writing] pause (off: it is emptied)", (*Lab).faultStorageFull},
 	"storage-off":      {"HOST/STORAGE", "the storage is not there (off: it comes back as it was)", (*Lab).faultStorageOff},
 	"storage-hang":     {"HOST/STORAGE", "its folder does not answer, like a NAS that is off (off: it answers)", (*Lab).faultStorageHang},

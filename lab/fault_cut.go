@@ -2,7 +2,11 @@ package lab
 
 import (
 	"errors"
+	"fmt"
+	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/homeiac/homelab/lab/guest/system"
@@ -45,4 +49,19 @@ func (l *Lab) guestAddresses(host string) ([]string, error) {
 		}
 	}
 	return addresses, err
+}
+
+// faultPathMTU makes a host's bridges lose large packets. Only the simulated traffic between pods notices that.
+func (l *Lab) faultPathMTU(target string, values []string) error {
+	if _, err := l.hostIndex(target); err != nil {
+		return err
+	}
+	file, value := system.PathMTUFile(l.Dir, target), strings.Join(values, " ")
+	if value == "off" {
+		return os.RemoveAll(file)
+	}
+	if _, err := strconv.ParseUint(value, 10, 16); err != nil {
+		return fmt.Errorf("takes a number of bytes, such as 1400, or off; got %q", values)
+	}
+	return writeFile(file, []byte(value), 0o644)
 }

@@ -22,6 +22,7 @@ type drive struct {
 // nic is a network card of the machine.
 type nic struct {
 	id, mac, tap string
+	mtu          int
 }
 
 // command is what a kvm command line asks for. What a simulated machine has no
@@ -151,7 +152,8 @@ func parse(argv []string) (*command, error) {
 			delete(files, id)
 		}
 		if tap, ok := netdevs[d.p["netdev"]]; ok && d.p["mac"] != "" {
-			c.nics = append(c.nics, nic{id: d.p["netdev"], mac: d.p["mac"], tap: tap})
+			mtu, _ := strconv.Atoi(d.p["host_mtu"]) // only virtio has one
+			c.nics = append(c.nics, nic{id: d.p["netdev"], mac: d.p["mac"], tap: tap, mtu: mtu})
 		}
 	}
 	for id, file := range files { // -drive without a -device of its own

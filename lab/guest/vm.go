@@ -125,7 +125,7 @@ func (v *vm) machine() (system.Machine, error) {
 	}
 	slices.SortFunc(m.Disks, func(a, b system.DataDisk) int { return cmp.Or(len(a.ID)-len(b.ID), strings.Compare(a.ID, b.ID)) })
 	for _, n := range v.c.nics {
-		sn := system.NIC{MAC: n.mac, Bridge: v.bridge(n)}
+		sn := system.NIC{MAC: n.mac, Bridge: v.bridge(n), MTU: n.mtu}
 		if p, ok := s.Network(sn.Bridge); ok && v.bridgeUp(sn.Bridge) {
 			sn.Net = p
 		}

@@ -55,6 +55,7 @@ func kubectlCalls() []kubectlCall {
 	all, present := placed.Names(placed.Manifests()[""]), placed.Names([]k3s.ObjectID{"configmap/db/web"})
 	onlyMissing := func(r result) string { return fmt.Sprint(k3s.OnlyMissing(r.exit, []byte(r.stderr))) }
 	hard, soft := []string{"gpu=yes:NoSchedule"}, []string{"gpu=yes:PreferNoSchedule"}
+	testPod, createPod := k3s.CreateTestPod("one", "k3s-2", "busybox")
 	return []kubectlCall{
 		nodes("k3s-2"),
 		{of: "NodesAndVolumes", script: k3s.NodesCheckScript, read: readNodesAndClaims, want: "{k3s-2 db/photos /data}"},
@@ -62,6 +63,7 @@ func kubectlCalls() []kubectlCall {
 		{of: "OwnNodesScript", script: k3s.OwnNodesScript(k3s.Agent, "k3s-2", true), agent: true, read: readNodes, want: "k3s-2"},
 		{of: "LeaseScript", script: k3s.LeaseScript(k3s.Agent, "k3s-2"), agent: true, read: readLease, want: "renewed"},
 		{of: "LeaseScript", script: k3s.LeaseScript(k3s.Server, "nobody"), fails: true},
+		{of: "ListDNSPods", script: kubectlLine(k3s.ListDNSPods()), read: readPods, want: "kube-system/coredns on k3s-1"},
 		{of: "ClusterScript", script: k3s.ClusterScript, read: readClusterID, want: "<nil>"},
 
 		change("label", nil, []string{"rack=a", "tier=old"}),
@@ -96,6 +98,17 @@ func kubectlCalls() []kubectlCall {
 		{of: "CreateConfigMap", script: kubectlLine(k3s.CreateConfigMap("before"))},
 		{of: "CreateConfigMap", script: kubectlLine(k3s.CreateConfigMap("before")), fails: true},
 		{of: "ListConfigMaps", script: kubectlLine(k3s.ListConfigMaps()), read: func(r result) string { return r.stdout }, want: "configmap/before\n"},
+
+		{of: "GetHelperPod", script: kubectlLine(k3s.GetHelperPod()), read: func(r result) string { return k3s.ParseBusybox([]byte(r.stdout)) }, want: "busybox"},
+		{of: "CreateTestPod", script: kubectlLine(createPod), stdin: string(testPod)},
+		{of: "CreateTestPod", script: kubectlLine(createPod), stdin: string(testPod), fails: true},
+		{of: "ListTestPods", script: kubectlLine(k3s.ListTestPods()), read: readPods, want: "[default/one on k3s-2]"},
+		{of: "PodWarnings", script: kubectlLine(k3s.PodWarnings("default", "one")), read: func(r result) string { return r.stdout }},
+		{of: "DeleteTestPods", script: kubectlLine(k3s.DeleteTestPods())},
+		{of: "DeleteTestPods", script: kubectlLine(k3s.DeleteTestPods())},
+		{of: "ListTestPods", script: kubectlLine(k3s.ListTestPods()), read: readPods, want: "[]"},
+		// A command in a pod needs a kubelet: podnet_test.go has those.
+		{of: "ShowPodNetwork", script: kubectlLine(k3s.ShowPodNetwork("one")), fails: true, read: func(r result) string { return r.stderr }, want: "not found"},
 
 		secret("k3s-2", "secret/k3s-2"),
 		{of: "ForgetPasswordsScript", script: k3s.ForgetPasswordsScript("k3s-1")},
@@ -151,7 +164,10 @@ func (a *apiServer) becomeLike(labNodes string) {
 		a.t.Fatal(err)
 	}
 	objects := []string{
-		contractManifest, contractBudget, contractVolume,
+		contractManifest, contractBudget, contractVolume, localPathConfig("rancher/mirrored-library-busybox:1.37.0"),
+		// A drain leaves a mirror pod alone.
+		`{apiVersion: v1, kind: Pod, metadata: {name: coredns, namespace: kube-system, labels: {k8s-app: kube-dns}, annotations: {kubernetes.io/config.mirror: a}},
+  spec: {nodeName: k3s-1, containers: [{name: dns, image: dns}]}}`,
 		"{apiVersion: v1, kind: Pod, metadata: {name: web-0, namespace: db, labels: {app: web}}, spec: {nodeName: k3s-2, containers: [{name: web, image: web}]}}",
 		"{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: k3s-2, namespace: kube-node-lease}, spec: {renewTime: '2026-01-01T00:00:00.000000Z'}}",
 	}
@@ -207,6 +223,21 @@ func readLease(r result) string {
 func readClusterID(r result) string {
 	_, err := k3s.ParseClusterID([]byte(r.stdout))
 	return fmt.Sprint(err)
+}
+
+// localPathConfig is the ConfigMap in which k3s names its busybox.
+func localPathConfig(image string) string {
+	return `{apiVersion: v1, kind: ConfigMap, metadata: {name: local-path-config, namespace: kube-system},
+  data: {helperPod.yaml: '{kind: Pod, spec: {containers: [{name: helper-pod, image: "` + image + `"}]}}'}}`
+}
+
+func readPods(r result) string {
+	pods, err := k3s.ParsePods([]byte(r.stdout))
+	var names []string
+	for _, p := range pods {
+		names = append(names, p.Namespace+"/"+p.Name+" on "+p.Node)
+	}
+	return fmt.Sprint(names, err)
 }
 
 func readKeptPods(r result) string {

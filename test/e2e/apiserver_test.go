@@ -43,22 +43,15 @@ func startAPIServer(t *testing.T) *apiServer {
 		programs[name] = path
 	}
 	a := &apiServer{t: t, dir: t.TempDir()}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	der, err := x509.MarshalECPrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
 	ports, token := ownPorts(t, 3), rand.Text()
 	for name, text := range map[string]string{
-		"accounts.key": string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der})),
+		"accounts.key": string(accountsKey(t)),
 		"tokens.csv":   token + ",admin,1,system:masters\n",
 		"kubeconfig": fmt.Sprintf(`{current-context: real, contexts: [{name: real, context: {cluster: real, user: admin}}], users: [{name: admin, user: {token: %s}}],
 			clusters: [{name: real, cluster: {server: "https://127.0.0.1:%d", certificate-authority: certs/apiserver.crt}}]}`, token, ports[2]),
 		// The product's scripts find these two in place of a guest's. Of two kubeconfigs, kubectl takes the last.
-		"k3s":       fmt.Sprintf("#!/bin/sh\nshift\nexec '%s' \"$@\" --kubeconfig='%s'\n", programs["kubectl"], filepath.Join(a.dir, "kubeconfig")),
+		// After "--" it reads no flag, and without the variable it would turn to localhost:8080.
+		"k3s":       fmt.Sprintf("#!/bin/sh\nshift\nKUBECONFIG='%[2]s' exec '%[1]s' \"$@\" --kubeconfig='%[2]s'\n", programs["kubectl"], filepath.Join(a.dir, "kubeconfig")),
 		"systemctl": "#!/bin/sh\necho active\n",
 	} {
 		if err := os.WriteFile(filepath.Join(a.dir, name), []byte(text), 0o700); err != nil {
@@ -72,6 +65,20 @@ func startAPIServer(t *testing.T) *apiServer {
 		"--service-account-key-file=accounts.key", "--service-account-signing-key-file=accounts.key", "--service-account-issuer=homelab-test",
 		"--disable-admission-plugins=ServiceAccount,TaintNodesByCondition") // both rely on controllers
 	return a
+}
+
+// accountsKey returns a key with which an API server signs the tokens of service accounts.
+func accountsKey(t *testing.T) []byte {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	der, err := x509.MarshalECPrivateKey(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der})
 }
 
 // ownPorts are ports of 127.0.0.1 that are the test's.

@@ -127,7 +127,7 @@ var outside = []faultCase{
 	{[]string{"host-off pve3"}, "host-silent:pve3", []string{"host-on pve3"}},
 	{[]string{"network-cut pve3"}, "host-silent:pve3", []string{"network-cut pve3 off"}},
 	// These break nothing that runs. The step that meets one names it.
-	{[]string{"guest-console k3s-1", "qm-hang pve1", "qm-fail pve2", "qm-kill pve3", "api-close pve3", "api-cert pve2", "other-cpu pve3", "wan-down all", "k3s-channel stable v1.25.0+k3s1"}, "", []string{"qm-hang pve1 off", "qm-fail pve2 off"}},
+	{[]string{"guest-console k3s-1", "qm-hang pve1", "qm-fail pve2", "qm-kill pve3", "api-close pve3", "api-cert pve2", "other-cpu pve3", "path-mtu pve3 1400", "wan-down all", "k3s-channel stable v1.25.0+k3s1"}, "", []string{"qm-hang pve1 off", "qm-fail pve2 off"}},
 }
 
 func (l *lab) faults(list []string) {

@@ -39,6 +39,7 @@ func (s *server) objects(mux *http.ServeMux) {
 	s.budgets(mux)
 	s.deployed(mux)
 	s.configMaps(mux)
+	s.pods(mux)
 	empty := func(kind string) http.HandlerFunc {
 		return s.authorized(func(w http.ResponseWriter, r *http.Request) {
 			switch {
@@ -51,7 +52,6 @@ func (s *server) objects(mux *http.ServeMux) {
 		})
 	}
 	mux.HandleFunc("GET /api/v1/pods", s.authorized(s.listPods))
-	mux.HandleFunc("GET /api/v1/namespaces/{ns}/pods", empty("PodList"))
 	mux.HandleFunc("GET /api/v1/events", empty("EventList"))
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/events", empty("EventList"))
 }
@@ -85,21 +85,31 @@ func (s *server) listNodes(w http.ResponseWriter, r *http.Request) {
 
 // selectedNodes are the Nodes with the request's labels; with a name, only that one.
 func (s *server) selectedNodes(r *http.Request, only string) ([]node, int64, error) {
-	nodes, rev, err := s.store().nodes(r.Context())
-	if err != nil {
-		return nil, 0, err
-	}
-	leases, err := s.settledLeases(r.Context())
-	if err != nil {
-		return nil, 0, err
-	}
-	out, cni := []node{}, s.hasCNI(r.Context())
+	nodes, rev, err := s.allNodes(r.Context())
+	out := []node{}
 	for _, n := range nodes {
 		if selected(n.Meta.Labels, r.URL.Query().Get("labelSelector")) && (only == "" || n.Meta.Name == only) {
-			out = append(out, withReady(n, leases[n.Meta.Name], s.judgedAt(leases), s.grace(), cni))
+			out = append(out, n)
 		}
 	}
-	return out, rev, nil
+	return out, rev, err
+}
+
+// allNodes returns the Nodes with their conditions.
+func (s *server) allNodes(ctx context.Context) ([]node, int64, error) {
+	nodes, rev, err := s.store().nodes(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	leases, err := s.settledLeases(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	cni := s.hasCNI(ctx)
+	for i, n := range nodes {
+		nodes[i] = withReady(n, leases[n.Meta.Name], s.judgedAt(leases), s.grace(), cni)
+	}
+	return nodes, rev, nil
 }
 
 // selected answers a label selector of "key", "key=value", "key!=value" and

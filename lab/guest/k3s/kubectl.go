@@ -78,6 +78,8 @@ func kubectl(ctx context.Context, c *shell.Call, o *system.OS, args []string) in
 		}
 		var err error
 		switch {
+		case a == "--":
+			words, i = append(words, args[i+1:]...), len(args)
 		case name == "--kubeconfig":
 			config = val()
 		case name == "-n" || name == "--namespace":
@@ -272,6 +274,8 @@ func (k *kube) run(ctx context.Context, w []string) error {
 			return k.createConfigMap(ctx, names[0])
 		}
 		return k.create(ctx, w[1:])
+	case "exec":
+		return k.exec(ctx, w[1:])
 	case "delete":
 		return k.delete(ctx, w[1:])
 	case "label", "annotate":
@@ -333,6 +337,8 @@ func kind(w []string) (string, []string) {
 		return "configmaps", names
 	case "persistentvolumeclaim", "persistentvolumeclaims", "pvc":
 		return "persistentvolumeclaims", names
+	case "event", "events":
+		return "events", names
 	case "namespace", "namespaces", "ns":
 		return "namespaces", names
 	}
@@ -414,7 +420,7 @@ func (k *kube) awaitReady(ctx context.Context, w []string) error {
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(n.Status.Conditions, func(c condition) bool { return c.Type == "Ready" && c.Status == "True" }) {
+		if n.ready() {
 			k.c.Printf("node/%s condition met\n", names[0])
 			return nil
 		}
@@ -426,6 +432,9 @@ func (k *kube) awaitReady(ctx context.Context, w []string) error {
 
 func (k *kube) delete(ctx context.Context, w []string) error {
 	res, names := kind(w)
+	if res == "pods" && len(names) == 0 && k.selector != "" {
+		return k.deletePods(ctx)
+	}
 	deletable := res == "nodes" || res == "secrets" || res == "poddisruptionbudgets"
 	if !deletable || len(names) == 0 {
 		return errUnsupported

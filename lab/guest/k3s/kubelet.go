@@ -365,6 +365,9 @@ func (k *kubelet) object() node {
 	n.Meta.Annotations = map[string]string{
 		"k3s.io/hostname": k.o.Hostname(), "k3s.io/internal-ip": k.addr, "alpha.kubernetes.io/provided-node-ip": k.addr,
 	}
+	if len(m.NICs) > 0 {
+		n.Meta.Annotations[annoHost], n.Meta.Annotations[annoMTU] = m.Host, fmt.Sprint(m.NICs[0].MTU)
+	}
 	n.Meta.Finalizers = []string{finalNode}
 	for _, l := range k.cfg.list("node-label") {
 		key, val, _ := strings.Cut(l, "=")

@@ -102,7 +102,7 @@ func (k *kube) create(ctx context.Context, words []string) error {
 	if err := yaml.Unmarshal(text, &doc); err != nil {
 		return fmt.Errorf("error parsing STDIN: %w", err)
 	}
-	made := map[any]string{"PersistentVolume": "persistentvolume", "PodDisruptionBudget": "poddisruptionbudget"}[doc["kind"]]
+	made := map[any]string{"PersistentVolume": "persistentvolume", "PodDisruptionBudget": "poddisruptionbudget", "Pod": "pod"}[doc["kind"]]
 	if made == "" {
 		return errUnsupported
 	}

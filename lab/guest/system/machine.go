@@ -41,6 +41,7 @@ func (m Machine) likeRHEL() bool {
 type NIC struct {
 	MAC    string
 	Bridge string
+	MTU    int // bytes; 0 if the host names none
 	// Net is the network behind the bridge; not valid when the bridge is down or
 	// leads nowhere.
 	Net netip.Prefix

@@ -1,0 +1,124 @@
+package k3s
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const (
+	// annoHost and annoMTU exist only in the lab. They say where a Node's packets pass, and how large they can be.
+	annoHost = "lab.homelab/host"
+	annoMTU  = "lab.homelab/mtu"
+
+	vxlanBytes  = 50  // what VXLAN adds to a packet
+	smallPacket = 200 // bytes
+)
+
+// pods returns the pods of a namespace that have those labels.
+func (k *kube) pods(ctx context.Context, namespace, selector string) ([]pod, error) {
+	b, err := k.call(ctx, http.MethodGet, "/api/v1/namespaces/"+namespace+"/pods?labelSelector="+url.QueryEscape(selector), nil)
+	if err != nil {
+		return nil, err
+	}
+	return items[pod](b, true)
+}
+
+// deletePods is "delete pods -l SELECTOR".
+func (k *kube) deletePods(ctx context.Context) error {
+	pods, err := k.pods(ctx, k.namespace, k.selector)
+	for _, p := range pods {
+		if _, err := k.call(ctx, http.MethodDelete, k.path("pods")+"/"+p.Meta.Name, nil); err != nil {
+			return err
+		}
+		k.c.Printf("pod %q deleted\n", p.Meta.Name)
+	}
+	return err
+}
+
+// exec is "exec POD -- COMMAND" for the commands of hlctl selftest. No packet is sent: their outcome follows from the
+// MTUs of the Nodes and of their hosts.
+func (k *kube) exec(ctx context.Context, w []string) error {
+	if len(w) < 2 {
+		return errUnsupported
+	}
+	pods, err := k.pods(ctx, k.namespace, "")
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(pods, func(p pod) bool { return p.Meta.Name == w[0] })
+	if i < 0 {
+		return &apiError{status: status{Reason: "NotFound", Message: fmt.Sprintf("pods %q not found", w[0])}}
+	}
+	own, err := k.node(ctx, pods[i].Spec.Node)
+	if err != nil {
+		return err
+	}
+	switch command, last := strings.Join(w[1:len(w)-1], " "), w[len(w)-1]; command {
+	case "cat /sys/class/net/eth0/mtu":
+		if last != "/etc/resolv.conf" {
+			return errUnsupported
+		}
+		k.c.Printf("%d\nsearch %s.svc.cluster.local svc.cluster.local cluster.local\nnameserver 10.43.0.10\noptions ndots:5\n", own.mtu()-vxlanBytes, k.namespace)
+		return nil
+	case "timeout 5 wget -q -O /dev/null":
+		u, err := url.Parse(last)
+		if err != nil {
+			return err
+		}
+		return k.reach(ctx, own, slices.DeleteFunc(pods, func(p pod) bool { return p.Status.Address != u.Hostname() }), u.Path == "/large")
+	case "timeout 5 nslookup":
+		if last != "kubernetes.default.svc.cluster.local" {
+			return k.exited(1)
+		}
+		dns, err := k.pods(ctx, "kube-system", "k8s-app=kube-dns")
+		if err != nil {
+			return err
+		}
+		return k.reach(ctx, own, dns, false)
+	}
+	return errUnsupported
+}
+
+// reach ends as a command does that talks to the first of some pods, and that timeout ends if packets are lost.
+func (k *kube) reach(ctx context.Context, from node, pods []pod, fullSize bool) error {
+	const timedOut = 143
+	if len(pods) == 0 {
+		return k.exited(timedOut)
+	}
+	to, err := k.node(ctx, pods[0].Spec.Node)
+	if err != nil || to.Meta.Name == from.Meta.Name {
+		return err
+	}
+	size := smallPacket
+	if fullSize {
+		size = min(from.mtu(), to.mtu())
+	}
+	for _, n := range []node{from, to} {
+		passes, err := k.o.Passes(n.Meta.Annotations[annoHost], size)
+		if err != nil {
+			return err
+		}
+		if !passes || !n.ready() {
+			return k.exited(timedOut)
+		}
+	}
+	return nil
+}
+
+func (k *kube) exited(code int) error {
+	fmt.Fprintln(k.c.Stderr, "command terminated with exit code", code)
+	return errTold
+}
+
+// mtu is that of the Node's first network card, in bytes.
+func (n node) mtu() int {
+	if mtu, _ := strconv.Atoi(n.Meta.Annotations[annoMTU]); mtu > 0 {
+		return mtu
+	}
+	return 1500
+}
