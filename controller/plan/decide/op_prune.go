@@ -159,13 +159,15 @@ func whyKeepTemplate(p *planner, vm *homelabv1.VirtualMachine, clones []string) 
 type neededImages struct {
 	digits map[string]bool // the first twelve digits of their digests, which is all that a template's mark has
 	names  map[string]bool // names whose digest is unknown, so that all their images stay
+	only   map[string]bool // if not nil, only images with these digits may go
 	why    string          // the reason for which any other image goes
 	// goesWith has the VMs that the same plan destroys. An image goes after them.
 	goesWith map[*homelabv1.VirtualMachine]*Decision
 }
 
 func (n *neededImages) has(sha256, name string) bool {
-	return n.digits[assess.Short(sha256)] || n.names[name]
+	digits := assess.Short(sha256)
+	return n.digits[digits] || n.names[name] || (n.only != nil && !n.only[digits])
 }
 
 func (n *neededImages) add(sha256 string) {

@@ -73,12 +73,41 @@ func (t *teardown) removeTheRest() {
 	rollBackLeftovers(t.planner, func(name string) bool { return t.Spec.Guests[name] == nil && !t.OfOthers(name) })
 	needed := imagesOfGuests(t.planner, t.gone)
 	needed.why, needed.goesWith = "no guest is left that uses it", t.removes
+	if len(t.Want.Others) > 0 {
+		needed.only = t.ownImages()
+	}
 	templates := templateNames(t.planner)
 	for _, h := range prunableHosts(t.planner) {
 		pruneFiles(t.planner, h, needed)
 		pruneTemplates(t.planner, h, templates, needed)
 		t.sweep(h)
 	}
+}
+
+// ownImages returns the digits of the images that this Spec uses or used. An old image of another Spec is not among them.
+func (t *teardown) ownImages() map[string]bool {
+	own := map[string]bool{}
+	for _, image := range t.Want.Images {
+		own[assess.Short(image.SHA256)] = true
+	}
+	for _, g := range t.guests {
+		own[assess.Short(g.Record.ImageSHA256)], own[assess.Short(g.Record.CDROMSHA256)] = true, true
+	}
+	add := func(name, sha256 string) {
+		shared := slices.ContainsFunc(t.Want.Others, func(o assess.OtherSpec) bool { return o.Spec.Images[name] != nil })
+		if t.Spec.Images[name] != nil && !shared {
+			own[assess.Short(sha256)] = true
+		}
+	}
+	for _, h := range t.Fleet.Order {
+		for _, file := range h.Obs.GetImages() {
+			add(file.GetName(), file.GetSha256())
+		}
+		for _, part := range h.Obs.GetImageParts() {
+			add(part.GetName(), part.GetSha256())
+		}
+	}
+	return own
 }
 
 // onHost returns the decisions that destroy VMs of a host.
