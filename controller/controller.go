@@ -307,6 +307,9 @@ func (c *Controller) loadState(ctx context.Context) error {
 
 // runEnded sends the notifications about a run, stores what the run has seen of the hosts, and asks for a backup.
 func (c *Controller) runEnded(ctx context.Context, record *controllerv1.RunRecord) {
+	if record.GetSelftest() {
+		return
+	}
 	c.notifier.RunEnded(ctx, c.Store.Notices, record)
 	if err := c.StoreHosts(ctx); err != nil {
 		c.Log.Warn("hosts not stored", "error", err)

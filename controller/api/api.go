@@ -58,6 +58,9 @@ func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (
 	if err != nil {
 		return nil, err
 	}
+	if chosen.Temporary() {
+		return s.Watcher.TemporaryStatus(ctx, chosen, req.GetFresh(), req.GetLooks())
+	}
 	resp, err := s.Watcher.Status(ctx, req.GetFresh(), req.GetLooks())
 	if err != nil || rpc.SpecOf(ctx) == "" {
 		return resp, err

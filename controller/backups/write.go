@@ -9,15 +9,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"time"
 
+	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 var errNoSpec = errdefs.Errorf(errdefs.ErrRefused, "no Spec was applied yet, so there is nothing to back up; start with: hlctl apply -f homelab.yaml")
@@ -27,6 +30,7 @@ type draft struct {
 	contents  backup.Contents
 	snapshots []candidates
 	digest    string
+	selftest  store.Owner // its records stay out
 }
 
 // draft collects the content of a backup, or returns errNoSpec.
@@ -36,16 +40,20 @@ func (b *Backups) draft(ctx context.Context) (*draft, error) {
 	if err != nil || !set.Default.Stored() {
 		return nil, cmp.Or(err, errNoSpec)
 	}
-	applied := set.Default
+	applied, selftest := set.Default, store.Owner{ID: spec.SelftestName}
+	if one := set.Named(spec.SelftestName); one != nil {
+		selftest.Guests = one.Guests()
+	}
 	trust, trustErr := b.cfg.Trust()
 	issuing, issuingErr := st.Trust.IssuingCAs(ctx)
 	hosts, hostsErr := st.Hosts.All(ctx)
-	records, recordsErr := st.Backups.RecordsDigest(ctx)
+	records, recordsErr := st.Backups.RecordsDigest(ctx, selftest)
 	clusters, clustersErr := b.fleet.Clusters(ctx)
 	if err := cmp.Or(trustErr, issuingErr, hostsErr, recordsErr, clustersErr); err != nil {
 		return nil, err
 	}
-	d := &draft{snapshots: choose(clusters, b.snapshotCopies(ctx)), contents: backup.Contents{
+	clusters = slices.DeleteFunc(clusters, func(c fleet.Cluster) bool { return c.ID == selftest.ID })
+	d := &draft{selftest: selftest, snapshots: choose(clusters, b.snapshotCopies(ctx)), contents: backup.Contents{
 		Fleet: b.fleet.Name, Roots: trust.GetRoots(), Revocations: trust.GetRevocations(), GossipKeys: trust.GetGossipKeys(),
 		Agents: map[string]string{}, Spec: backup.Spec{Name: applied.File, Text: applied.Text},
 	}}
@@ -60,7 +68,7 @@ func (b *Backups) draft(ctx context.Context) (*draft, error) {
 	}
 	sum := sha256.New()
 	sum.Write(records)
-	for _, one := range set.Managed() {
+	for _, one := range set.Lasting() {
 		d.contents.SpecNames = append(d.contents.SpecNames, one.Name)
 		sum.Write(one.Text)
 	}
@@ -114,6 +122,7 @@ func (b *Backups) write(ctx context.Context, d *draft) (file *homelabv1.BackupFi
 	c.Controller, c.Written = b.cfg.Controller, b.fleet.Now().UTC()
 	name := b.nextName(ctx, status, c.Written)
 	if c.Records, err = st.Export(ctx); err == nil {
+		maps.DeleteFunc(c.Records, func(key string, _ []byte) bool { return d.selftest.Has(key) })
 		err = os.MkdirAll(b.cfg.Dir, 0o700)
 	}
 	var lacks error

@@ -37,7 +37,7 @@ func (r *run) begin(ctx context.Context) error {
 		return err
 	}
 	specName := ""
-	if set.Several() && set.Named(r.req.Spec.Name) != nil {
+	if r.req.ofSelftest() || (set.Several() && set.Named(r.req.Spec.Name) != nil) {
 		specName = r.req.Spec.Name
 	}
 	if specName != "" {
@@ -47,6 +47,7 @@ func (r *run) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	record.Selftest = r.req.ofSelftest()
 	if record.GoalId = r.req.GoalID; record.GetGoalId() != "" {
 		if err := f.Store.Runs.Put(ctx, r.lock, record); err != nil {
 			f.Log.Warn("goal of the run not stored", "run", record.GetRun(), "error", err)

@@ -49,7 +49,11 @@ type Request struct {
 }
 
 // becomesDefault reports whether the request's Spec is the default once it is stored.
-func (req Request) becomesDefault() bool { return len(req.Text) > 0 && !req.KeepsDefault }
+func (req Request) becomesDefault() bool {
+	return len(req.Text) > 0 && !req.KeepsDefault && !req.ofSelftest()
+}
+
+func (req Request) ofSelftest() bool { return req.Spec.Name == spec.SelftestName }
 
 // is reports whether the request is for one of the operations.
 func (req Request) is(kinds ...assess.OperationKind) bool {

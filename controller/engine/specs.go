@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"sync"
 
@@ -65,7 +66,7 @@ func (r *run) storeSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan) e
 		return err
 	}
 	put := table.Put
-	if r.req.becomesDefault() || !w.Specs.Default.Stored() {
+	if isFirst := !w.Specs.Default.Stored() && !r.req.ofSelftest(); isFirst || r.req.becomesDefault() {
 		put = table.PutDefault
 	}
 	if err := put(ctx, r.lock, record); err != nil {
@@ -143,12 +144,34 @@ func (r *run) noteResult() {
 		}
 		return destroyed || repaired
 	})
-	if err == nil {
+	switch {
+	case err != nil:
+	case !r.req.ofSelftest():
 		err = r.forgetEndedSpecs(r.life)
+	case r.req.is(assess.OpDestroy) && r.req.Options.Op.All:
+		err = r.forgetSelftest(r.life)
 	}
 	if err != nil {
 		r.fleet.Log.Warn("state of the Spec not stored", "error", err)
 	}
+}
+
+// forgetSelftest removes the temporary Spec. Its guests never come back, so their records go too.
+func (r *run) forgetSelftest(ctx context.Context) error {
+	set, err := r.fleet.Specs(ctx)
+	if err != nil {
+		return err
+	}
+	st, guests := r.fleet.Store, r.req.Spec.GuestNames()
+	if stored := set.Named(r.req.Spec.Name); stored != nil {
+		guests = stored.Guests()
+	}
+	for _, guest := range guests {
+		if err := errors.Join(st.Guests.Forget(ctx, r.lock, guest), st.Histories.Put(ctx, guest, nil)); err != nil {
+			return err
+		}
+	}
+	return st.Specs.Forget(ctx, r.lock, r.specID)
 }
 
 func (r *run) forgetEndedSpecs(ctx context.Context) error {

@@ -72,7 +72,7 @@ func (s *Set) ownerOf(guest string) *Spec {
 
 // guestsOf returns the names that a Spec owns.
 func (s *Set) guestsOf(one *Spec, use Usage) []string {
-	names := slices.Concat(one.Left, one.listed())
+	names := one.Guests()
 	if one == s.unrecordedOwner() {
 		names = append(names, use.names()...)
 	}
@@ -184,7 +184,8 @@ func (sc Scope) OwnersToRecord() (record store.Spec, ok bool) {
 func (sc Scope) Ended(now time.Time) (all []*Spec) {
 	keeps := func(guest string) bool { return sc.Use.inUse(guest) || sc.Use.Kept()[guest].Until.After(now) }
 	for _, one := range sc.All {
-		if one != sc.Default && (one.Destroyed || one.SetAside) && !slices.ContainsFunc(sc.guestsOf(one, sc.Use), keeps) {
+		over := (one.Destroyed && !one.Temporary()) || one.SetAside
+		if one != sc.Default && over && !slices.ContainsFunc(sc.guestsOf(one, sc.Use), keeps) {
 			all = append(all, one)
 		}
 	}

@@ -39,6 +39,12 @@ type Spec struct {
 // Stored reports whether the store has the Spec's text.
 func (s *Spec) Stored() bool { return len(s.Text) > 0 }
 
+// Temporary reports whether it is the Spec of hlctl selftest. That is never the default, and is in no status and no backup.
+func (s *Spec) Temporary() bool { return s.Name == spec.SelftestName }
+
+// Guests returns the names that the Spec lists, and those that have left it.
+func (s *Spec) Guests() []string { return slices.Concat(s.Left, s.listed()) }
+
 // Unsettled reports whether the controller must not change the Spec's guests on its own: a goal or a restore has not ended.
 func (s *Spec) Unsettled() bool { return s.Goal != nil || s.GivenUpFor != "" }
 
@@ -70,7 +76,7 @@ func (s *Spec) lists(guest string) bool { return s.Written != nil && s.Written.G
 
 // Set is the Specs of a fleet at one moment. Callers share it, and must not modify it.
 type Set struct {
-	// All has the oldest first, and those that were set aside last.
+	// All has the oldest first. Those that were set aside follow, and then the temporary one.
 	All []*Spec
 	// Default is the Spec that commands mean if they name none. Before the first apply, it is an empty one that All lacks.
 	Default *Spec
@@ -82,7 +88,7 @@ type Set struct {
 func NewSet(all []*Spec, defaultID store.SpecID) *Set {
 	s := &Set{All: slices.Clone(all), owners: map[string]*Spec{}}
 	slices.SortFunc(s.All, func(a, b *Spec) int {
-		return cmp.Or(compareBool(a.SetAside, b.SetAside), a.Since.Compare(b.Since), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(compareBool(a.Temporary(), b.Temporary()), compareBool(a.SetAside, b.SetAside), a.Since.Compare(b.Since), cmp.Compare(a.ID, b.ID))
 	})
 	own := func(one *Spec, guests []string) {
 		for _, guest := range guests {
@@ -94,7 +100,8 @@ func NewSet(all []*Spec, defaultID store.SpecID) *Set {
 		own(one, one.listed())
 	}
 	for _, one := range slices.Backward(s.All) {
-		if own(one, one.Left); !one.SetAside && (s.Default == nil || s.Default.ID != defaultID) {
+		mayBeDefault := !one.SetAside && !one.Temporary()
+		if own(one, one.Left); mayBeDefault && (s.Default == nil || s.Default.ID != defaultID) {
 			s.Default = one
 		}
 	}
@@ -131,13 +138,16 @@ func (s *Set) Managed() (all []*Spec) {
 	return all
 }
 
+// Lasting is Managed without the temporary Spec.
+func (s *Set) Lasting() []*Spec { return slices.DeleteFunc(s.Managed(), (*Spec).Temporary) }
+
 // On returns the Specs that use a host, the default first.
 func (s *Set) On(host string) []*Spec {
 	return slices.DeleteFunc(s.Managed(), func(one *Spec) bool { return one.Complete.Hosts[host] == nil || !one.Complete.Hosts[host].Enabled })
 }
 
 // Several reports whether a command must say which Spec it means.
-func (s *Set) Several() bool { return len(s.Managed()) > 1 }
+func (s *Set) Several() bool { return len(s.Lasting()) > 1 }
 
 // Owner returns the Spec of a guest, or nil.
 func (s *Set) Owner(guest string) *Spec { return s.owners[guest] }
@@ -193,6 +203,9 @@ func (s *Set) Continued(sp *spec.Spec, use Usage) *Spec {
 	}
 	if known := cmp.Or(s.Named(sp.Name), s.Named(sp.Was)); known != nil {
 		return known
+	}
+	if sp.Name == spec.SelftestName {
+		return &Spec{Spec: store.Spec{ID: spec.SelftestName}, Name: sp.Name}
 	}
 	if s.Default.Name == "" { // there is none, or this program cannot read it
 		return s.Default

@@ -79,8 +79,8 @@ func (t BackupTable) Change(ctx context.Context, change func(*BackupStatus)) (Ba
 }
 
 // RecordsDigest returns a hash of the records whose change calls for a new backup. It omits logs and observations,
-// which change all the time, and the Specs, whose records change with each apply.
-func (t BackupTable) RecordsDigest(ctx context.Context) ([]byte, error) {
+// which change all the time, and the Specs, whose records change with each apply. It also omits the records of except.
+func (t BackupTable) RecordsDigest(ctx context.Context, except Owner) ([]byte, error) {
 	sum := sha256.New()
 	for _, prefix := range []string{"cluster", defaultSpecKey, "drains/", "guests/", "images", issuedPrefix, "pause", setAsidePrefix} {
 		values, _, err := t.db.list(ctx, prefix)
@@ -88,7 +88,9 @@ func (t BackupTable) RecordsDigest(ctx context.Context) ([]byte, error) {
 			return nil, err
 		}
 		for _, v := range values {
-			fmt.Fprintf(sum, "%s %d %s", v.key, len(v.data), v.data)
+			if !except.Has(v.key) {
+				fmt.Fprintf(sum, "%s %d %s", v.key, len(v.data), v.data)
+			}
 		}
 	}
 	return sum.Sum(nil), nil

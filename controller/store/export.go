@@ -12,10 +12,26 @@ import (
 // maxTxnBytes bounds the values of one transaction. etcd takes 1.5 MiB in one request.
 const maxTxnBytes = 1 << 20
 
-// exported reports whether a key belongs into a backup. The lock ends with its process. Sessions and enrolment tokens
+// exported reports whether a key belongs into a backup. A lock ends with its process. Sessions and enrolment tokens
 // must not become valid again after they were revoked or used. A goal may have ended long ago.
 func exported(key string) bool {
-	return key != lockKey && !isGoalKey(key) && !strings.HasPrefix(key, sessionsPrefix) && !strings.HasPrefix(key, tokensPrefix)
+	isLock := key == lockKey || key == selftestKey
+	return !isLock && !isGoalKey(key) && !strings.HasPrefix(key, sessionsPrefix) && !strings.HasPrefix(key, tokensPrefix)
+}
+
+// Owner is a Spec other than the first, with its guests.
+type Owner struct {
+	ID     SpecID
+	Guests []string
+}
+
+// Has reports whether a key is that of a record of the Spec, or of one of its guests.
+func (o Owner) Has(key string) bool {
+	kind, name, _ := strings.Cut(key, "/")
+	if slices.Contains([]string{"guests", "generations", "history"}, kind) {
+		return slices.Contains(o.Guests, name)
+	}
+	return name == string(o.ID) || strings.HasSuffix(kind, "."+string(o.ID))
 }
 
 // Export returns the fleet's records at one revision, by key.

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	lockKey = "lock"
+	lockKey     = "lock"
+	selftestKey = "selftest-lock"
 	// lockTTL is how long an external etcd keeps the lock of a controller that died.
 	lockTTL = 10 * time.Second
 )
@@ -39,6 +40,7 @@ var ErrLockLost = errdefs.Errorf(errdefs.ErrBusy, "the run lock was lost, so ano
 // Lock is the right to carry out a run. There is one per fleet.
 type Lock struct {
 	db      *db
+	key     string
 	lease   clientv3.LeaseID
 	created int64
 	lost    chan struct{}
@@ -46,8 +48,11 @@ type Lock struct {
 	once    sync.Once
 }
 
-// LockTable holds the run lock.
-type LockTable struct{ db *db }
+// LockTable holds the run lock. That of hlctl selftest works the same way, and guards no write.
+type LockTable struct {
+	db  *db
+	key string
+}
 
 // Acquire takes the run lock. If the lock is held, it returns ErrBusy with the holder and the time. It takes over a
 // lock that an earlier process of this controller left: that process is gone, and agents refuse its late requests
@@ -64,7 +69,7 @@ func (t LockTable) Acquire(ctx context.Context, by string, now time.Time) (*Lock
 	if err != nil {
 		return nil, unavailable("take the run lock", err)
 	}
-	l := &Lock{db: t.db, lease: lease.ID, lost: make(chan struct{})}
+	l := &Lock{db: t.db, key: t.key, lease: lease.ID, lost: make(chan struct{})}
 	if err := l.take(ctx, data); err != nil {
 		l.revoke()
 		return nil, err
@@ -87,7 +92,7 @@ func (t LockTable) Acquire(ctx context.Context, by string, now time.Time) (*Lock
 
 func (l *Lock) take(ctx context.Context, data []byte) error {
 	for range changeAttempts {
-		old, err := l.db.get(ctx, lockKey)
+		old, err := l.db.get(ctx, l.key)
 		if err != nil {
 			return err
 		}
@@ -102,7 +107,7 @@ func (l *Lock) take(ctx context.Context, data []byte) error {
 		}
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		resp, err := l.db.client.Txn(ctx).If(l.db.unchanged(old)).Then(
-			clientv3.OpPut(l.db.key(lockKey), string(data), clientv3.WithLease(l.lease))).Commit()
+			clientv3.OpPut(l.db.key(l.key), string(data), clientv3.WithLease(l.lease))).Commit()
 		cancel()
 		if err != nil {
 			return unavailable("take the run lock", err)
@@ -122,7 +127,7 @@ func busyError(h LockHolder) error {
 
 // Holder returns the holder of the run lock. ok is false if the lock is free.
 func (t LockTable) Holder(ctx context.Context) (h LockHolder, ok bool, err error) {
-	return getJSON[LockHolder](ctx, t.db, lockKey)
+	return getJSON[LockHolder](ctx, t.db, t.key)
 }
 
 // Lost returns a channel that is closed when the lock is no longer held. The run must then start nothing new.
@@ -130,7 +135,7 @@ func (l *Lock) Lost() <-chan struct{} { return l.lost }
 
 // held returns the condition that this lock is still held.
 func (l *Lock) held() clientv3.Cmp {
-	return clientv3.Compare(clientv3.ModRevision(l.db.key(lockKey)), "=", l.created)
+	return clientv3.Compare(clientv3.ModRevision(l.db.key(l.key)), "=", l.created)
 }
 
 // Unlock releases the lock. It may be called more than once.

@@ -91,7 +91,7 @@ func (t RunTable) dropBefore(prefix string, run int64) []clientv3.Op {
 // MarkInterrupted marks the runs that are recorded as running although the lock is free, which means that their
 // controller died. It does nothing while the lock is held.
 func (t RunTable) MarkInterrupted(ctx context.Context, now time.Time) error {
-	if _, held, err := LockTable(t).Holder(ctx); err != nil || held {
+	if _, held, err := (LockTable{t.db, lockKey}).Holder(ctx); err != nil || held {
 		return err
 	}
 	return t.markInterrupted(ctx, nil, now)

@@ -51,6 +51,7 @@ type Store struct {
 	Backups      BackupTable
 	Pause        PauseTable
 	RunLock      LockTable
+	SelftestLock LockTable
 	Epoch        EpochTable
 	Runs         RunTable
 	Events       EventTable
@@ -109,7 +110,8 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		Windows:      WindowTable{d},
 		Backups:      BackupTable{d},
 		Pause:        PauseTable{d},
-		RunLock:      LockTable{d},
+		RunLock:      LockTable{d, lockKey},
+		SelftestLock: LockTable{d, selftestKey},
 		Epoch:        EpochTable{d},
 		Runs:         RunTable{d},
 		Events:       EventTable{d},

@@ -39,7 +39,11 @@ func (w *Watcher) survey(ctx context.Context, fresh, looks bool) ([]view, *contr
 		return nil, nil, err
 	}
 	began := w.fleet.Now()
-	views, err := w.look(ctx, set, fresh || w.fleet.Observer.HasUncheckedHosts(), looks)
+	all := set.Lasting()
+	if len(all) == 0 {
+		all = []*specs.Spec{set.Default}
+	}
+	views, err := w.look(ctx, all, fresh || w.fleet.Observer.HasUncheckedHosts(), looks)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -47,6 +51,10 @@ func (w *Watcher) survey(ctx context.Context, fresh, looks bool) ([]view, *contr
 	if err != nil {
 		return nil, nil, err
 	}
+	if s.Selftest, err = w.selftest(ctx, set); err != nil {
+		return nil, nil, err
+	}
+	w.firstSeen.update(s, w.fleet.Now())
 	if looks || w.latest.Load() != nil { // before the first check, the guests are unknown
 		w.latest.Store(s)
 		w.hooks.Published()
@@ -54,13 +62,9 @@ func (w *Watcher) survey(ctx context.Context, fresh, looks bool) ([]view, *contr
 	return views, s, nil
 }
 
-// look returns the view of each Spec, the default first. It checks them all at once, so that a guest which hangs delays the
+// look returns the view of each Spec. It checks them all at once, so that a guest which hangs delays the
 // status only once.
-func (w *Watcher) look(ctx context.Context, set *specs.Set, fresh, looks bool) ([]view, error) {
-	all := set.Managed()
-	if len(all) == 0 {
-		all = []*specs.Spec{set.Default}
-	}
+func (w *Watcher) look(ctx context.Context, all []*specs.Spec, fresh, looks bool) ([]view, error) {
 	views := make([]view, len(all))
 	var g errgroup.Group
 	for i, one := range all {
@@ -100,11 +104,7 @@ func (w *Watcher) describe(ctx context.Context, set *specs.Set, views []view, be
 	for _, h := range resp.GetHosts() {
 		h.StorageGrowth = f.Growth.Of(h.GetName())
 	}
-	if err := w.hooks.AddFacts(ctx, resp); err != nil {
-		return nil, err
-	}
-	w.firstSeen.update(resp, f.Now())
-	return resp, nil
+	return resp, w.hooks.AddFacts(ctx, resp)
 }
 
 func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs activity) (status.Spec, error) {
@@ -118,7 +118,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 		Assessed: w.fleet.Assess(sp, v.state), Seen: fleet.Seen(sp, v.state), Written: v.spec.Written,
 		Snapshots: status.Snapshots{At: last.At, Hosts: last.Hosts, Failed: last.Failed, Overdue: w.engine.SnapshotOverdue(sp, v.state, last)},
 		State: &controllerv1.SpecState{
-			OneOfSeveral: set.Several(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,
+			OneOfSeveral: set.Several() || v.spec.Temporary(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,
 			Recovered: v.spec.Recovered, HealWaits: v.spec.Recovered && sp.Heal == spec.HealAuto,
 		},
 	}

@@ -58,12 +58,25 @@ func (j *judge) judgeFleet() {
 		p.Severity, p.Since, p.Detail = Warning, timeOf(s.GetSilentControllers()[name]), "another controller does its work"
 		p.Else = onHost("the other controllers' hosts", "if it is gone for good", startController.Shell)
 	}
+	j.selftest(s.GetSelftest())
 	j.versions()
 	for _, b := range s.GetBackups() {
 		j.backup(b)
 	}
 	for _, c := range s.GetEnding() {
 		j.certificate(c)
+	}
+}
+
+func (j *judge) selftest(s *controllerv1.SelftestStatus) {
+	switch fleet := (Subject{Type: Fleet}); {
+	case s.GetBy() != "":
+		p := j.add(SelftestRuns, fleet, hlctl("to watch it", wayout.FollowRun), "%s runs a selftest", s.GetBy())
+		p.Since = timeOf(s.GetSince())
+		p.intend()
+	case s != nil:
+		p := j.add(SelftestLeft, fleet, hlctl("to remove them", wayout.Selftest), "A selftest has left its guests behind")
+		p.Since, p.Detail = timeOf(s.GetSince()), "it ended without cleaning up"
 	}
 }
 

@@ -18,6 +18,8 @@ const (
 	SpecRecovered      Kind = "spec-recovered"
 	GoalInterrupted    Kind = "goal-interrupted"
 	WindowStopped      Kind = "window-stopped"
+	SelftestRuns       Kind = "selftest-runs"
+	SelftestLeft       Kind = "selftest-left"
 	Paused             Kind = "paused"
 	VersionsDiffer     Kind = "versions-differ"
 	CertificateExpires Kind = "certificate-expires"
@@ -149,6 +151,8 @@ var Kinds = []KindInfo{
 	{SpecRecovered, CheckChanges, "", Warning, later, "The Spec came from a backup, and may be older than yours. So heal waits, and no snapshot or off-site backup is rotated away. Only a remark without `heal: auto`", "`hlctl apply -f FILE` with your present file"},
 	{GoalInterrupted, CheckChanges, "", Warning, later, "The controller ended during a confirmed command with several parts. It goes on by itself when it can", "`hlctl runs follow`, or what the message names"},
 	{WindowStopped, CheckChanges, "", Warning, WithItsRun, "An update in [the window](upkeep.md#a-window) has failed, so no further window is used", "`hlctl runs show RUN`, correct the cause, `hlctl update`"},
+	{SelftestRuns, CheckChanges, "", Info, 0, "Somebody runs [`hlctl selftest`](validate.md). Its guests are in no other problem", "`hlctl status --spec selftest.tmp` shows them"},
+	{SelftestLeft, CheckChanges, "", Warning, later, "A selftest has ended without cleaning up, so its guests may still take memory and storage", "`hlctl selftest` removes them first, and then asks whether to test again"},
 	{Paused, CheckChanges, "", Info, 0, "Somebody ran `hlctl pause`, or hosts are being upgraded. Heal and snapshots wait too", "`hlctl resume`"},
 	{VersionsDiffer, CheckVersions, "", Warning, later, "An agent has another version than the controller. `doctor` also compares its own", "`hlctl hosts upgrade`"},
 	{CertificateExpires, CheckCertificates, TopicCertificate, Warning, 0, "A [certificate](certificates.md) should have been renewed by now. Critical once it has expired", "`hlctl trust renew`, `hlctl trust rotate-ca`, or the log of the program that did not renew it"},

@@ -77,7 +77,7 @@ func (p *parser) top(root *yaml.Node) {
 		p.fault(root, "", "has no apiVersion (write apiVersion: %s)", APIVersion)
 	}
 	if n := m.value("name"); n != nil {
-		if v, ok := p.text(n, "name"); ok && checkName(p.reader, n, "name", v) {
+		if v, ok := p.text(n, "name"); ok && (v == SelftestName || checkName(p.reader, n, "name", v)) {
 			p.spec.Name = v
 		}
 	} else if !m.has("name") {

@@ -63,6 +63,7 @@ const (
 	AddHost      Command = "hosts add"
 	RemoveHost   Command = "hosts remove"
 	UpgradeHosts Command = "hosts upgrade"
+	Selftest     Command = "selftest"
 )
 
 // OnlyShows reports whether the command changes nothing.

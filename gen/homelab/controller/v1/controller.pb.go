@@ -2109,7 +2109,9 @@ type StatusResponse struct {
 	// The Specs of which an earlier release kept only the names and the guests, so that they are not watched.
 	SetAside []string `protobuf:"bytes,19,rep,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
 	// What the planner advises for each problem, by the problem's id. Empty from older controllers.
-	Advice        map[string]*Advice `protobuf:"bytes,20,rep,name=advice,proto3" json:"advice,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Advice map[string]*Advice `protobuf:"bytes,20,rep,name=advice,proto3" json:"advice,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The state of hlctl selftest; unset if none runs and none has left anything. Its Spec has a status only in a call that names it.
+	Selftest      *SelftestStatus `protobuf:"bytes,250,opt,name=selftest,proto3" json:"selftest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2284,6 +2286,142 @@ func (x *StatusResponse) GetAdvice() map[string]*Advice {
 	return nil
 }
 
+func (x *StatusResponse) GetSelftest() *SelftestStatus {
+	if x != nil {
+		return x.Selftest
+	}
+	return nil
+}
+
+// SelftestStatus is the state of hlctl selftest.
+type SelftestStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Who runs it now; empty if it has ended without cleaning up.
+	By string `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	// When it began, or when its Spec was applied last.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SelftestStatus) Reset() {
+	*x = SelftestStatus{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SelftestStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SelftestStatus) ProtoMessage() {}
+
+func (x *SelftestStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SelftestStatus.ProtoReflect.Descriptor instead.
+func (*SelftestStatus) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *SelftestStatus) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *SelftestStatus) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+// HoldSelftestRequest asks for the fleet's one selftest.
+type HoldSelftestRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldSelftestRequest) Reset() {
+	*x = HoldSelftestRequest{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldSelftestRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldSelftestRequest) ProtoMessage() {}
+
+func (x *HoldSelftestRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldSelftestRequest.ProtoReflect.Descriptor instead.
+func (*HoldSelftestRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{16}
+}
+
+// HoldSelftestResponse says that the caller has it.
+type HoldSelftestResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldSelftestResponse) Reset() {
+	*x = HoldSelftestResponse{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldSelftestResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldSelftestResponse) ProtoMessage() {}
+
+func (x *HoldSelftestResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldSelftestResponse.ProtoReflect.Descriptor instead.
+func (*HoldSelftestResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{17}
+}
+
 // Advice is what the planner would accept against one problem.
 type Advice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2295,7 +2433,7 @@ type Advice struct {
 
 func (x *Advice) Reset() {
 	*x = Advice{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2445,7 @@ func (x *Advice) String() string {
 func (*Advice) ProtoMessage() {}
 
 func (x *Advice) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2458,7 @@ func (x *Advice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advice.ProtoReflect.Descriptor instead.
 func (*Advice) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{15}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Advice) GetWaysOut() []*v1.WayOut {
@@ -2355,7 +2493,7 @@ type SpecState struct {
 
 func (x *SpecState) Reset() {
 	*x = SpecState{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2367,7 +2505,7 @@ func (x *SpecState) String() string {
 func (*SpecState) ProtoMessage() {}
 
 func (x *SpecState) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2380,7 +2518,7 @@ func (x *SpecState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpecState.ProtoReflect.Descriptor instead.
 func (*SpecState) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{16}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SpecState) GetOneOfSeveral() bool {
@@ -2456,7 +2594,7 @@ type GoalStatus struct {
 
 func (x *GoalStatus) Reset() {
 	*x = GoalStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2468,7 +2606,7 @@ func (x *GoalStatus) String() string {
 func (*GoalStatus) ProtoMessage() {}
 
 func (x *GoalStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2481,7 +2619,7 @@ func (x *GoalStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GoalStatus.ProtoReflect.Descriptor instead.
 func (*GoalStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{17}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GoalStatus) GetWhat() string {
@@ -2547,7 +2685,7 @@ type ImageStatus struct {
 
 func (x *ImageStatus) Reset() {
 	*x = ImageStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2697,7 @@ func (x *ImageStatus) String() string {
 func (*ImageStatus) ProtoMessage() {}
 
 func (x *ImageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +2710,7 @@ func (x *ImageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImageStatus.ProtoReflect.Descriptor instead.
 func (*ImageStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{18}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ImageStatus) GetName() string {
@@ -2691,14 +2829,16 @@ type RunRecord struct {
 	// The guests that its plan has steps for, sorted. It is empty for runs of earlier versions.
 	Guests []string `protobuf:"bytes,10,rep,name=guests,proto3" json:"guests,omitempty"`
 	// What a run in the window for updates has done, for its notification; empty for other runs.
-	Result        string `protobuf:"bytes,220,opt,name=result,proto3" json:"result,omitempty"`
+	Result string `protobuf:"bytes,220,opt,name=result,proto3" json:"result,omitempty"`
+	// Whether it is a run of hlctl selftest, which notifies nobody.
+	Selftest      bool `protobuf:"varint,250,opt,name=selftest,proto3" json:"selftest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2710,7 +2850,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2723,7 +2863,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{19}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RunRecord) GetRun() int64 {
@@ -2803,6 +2943,13 @@ func (x *RunRecord) GetResult() string {
 	return ""
 }
 
+func (x *RunRecord) GetSelftest() bool {
+	if x != nil {
+		return x.Selftest
+	}
+	return false
+}
+
 // ListRunsRequest asks for the latest runs.
 type ListRunsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2814,7 +2961,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2826,7 +2973,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2839,7 +2986,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{20}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListRunsRequest) GetLimit() int32 {
@@ -2860,7 +3007,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2872,7 +3019,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2885,7 +3032,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{21}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListRunsResponse) GetRuns() []*RunRecord {
@@ -2908,7 +3055,7 @@ type FollowRunRequest struct {
 
 func (x *FollowRunRequest) Reset() {
 	*x = FollowRunRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2920,7 +3067,7 @@ func (x *FollowRunRequest) String() string {
 func (*FollowRunRequest) ProtoMessage() {}
 
 func (x *FollowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2933,7 +3080,7 @@ func (x *FollowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRunRequest.ProtoReflect.Descriptor instead.
 func (*FollowRunRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{22}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FollowRunRequest) GetRun() int64 {
@@ -2966,7 +3113,7 @@ type FollowRunResponse struct {
 
 func (x *FollowRunResponse) Reset() {
 	*x = FollowRunResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2978,7 +3125,7 @@ func (x *FollowRunResponse) String() string {
 func (*FollowRunResponse) ProtoMessage() {}
 
 func (x *FollowRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2991,7 +3138,7 @@ func (x *FollowRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRunResponse.ProtoReflect.Descriptor instead.
 func (*FollowRunResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{23}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FollowRunResponse) GetPart() isFollowRunResponse_Part {
@@ -3052,7 +3199,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3064,7 +3211,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3077,7 +3224,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{24}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ExecRequest) GetGuest() string {
@@ -3118,7 +3265,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3130,7 +3277,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3143,7 +3290,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{25}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExecResponse) GetPart() isExecResponse_Part {
@@ -3214,7 +3361,7 @@ type KubeconfigRequest struct {
 
 func (x *KubeconfigRequest) Reset() {
 	*x = KubeconfigRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3226,7 +3373,7 @@ func (x *KubeconfigRequest) String() string {
 func (*KubeconfigRequest) ProtoMessage() {}
 
 func (x *KubeconfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3239,7 +3386,7 @@ func (x *KubeconfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KubeconfigRequest.ProtoReflect.Descriptor instead.
 func (*KubeconfigRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{26}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{29}
 }
 
 // KubeconfigResponse holds the kubeconfig.
@@ -3253,7 +3400,7 @@ type KubeconfigResponse struct {
 
 func (x *KubeconfigResponse) Reset() {
 	*x = KubeconfigResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3265,7 +3412,7 @@ func (x *KubeconfigResponse) String() string {
 func (*KubeconfigResponse) ProtoMessage() {}
 
 func (x *KubeconfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3278,7 +3425,7 @@ func (x *KubeconfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KubeconfigResponse.ProtoReflect.Descriptor instead.
 func (*KubeconfigResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{27}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *KubeconfigResponse) GetKubeconfig() []byte {
@@ -3299,7 +3446,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3311,7 +3458,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3324,7 +3471,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{28}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *VersionRequest) GetRevocations() int64 {
@@ -3351,7 +3498,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3363,7 +3510,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3376,7 +3523,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{29}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -3420,7 +3567,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3432,7 +3579,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3445,7 +3592,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{30}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WhyRequest) GetGuest() string {
@@ -3479,7 +3626,7 @@ type WhyEntry struct {
 
 func (x *WhyEntry) Reset() {
 	*x = WhyEntry{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3491,7 +3638,7 @@ func (x *WhyEntry) String() string {
 func (*WhyEntry) ProtoMessage() {}
 
 func (x *WhyEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3504,7 +3651,7 @@ func (x *WhyEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyEntry.ProtoReflect.Descriptor instead.
 func (*WhyEntry) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{31}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WhyEntry) GetTime() *timestamppb.Timestamp {
@@ -3548,7 +3695,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3560,7 +3707,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3573,7 +3720,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{32}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WhyResponse) GetEntries() []*WhyEntry {
@@ -3601,7 +3748,7 @@ type PauseRequest struct {
 
 func (x *PauseRequest) Reset() {
 	*x = PauseRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3613,7 +3760,7 @@ func (x *PauseRequest) String() string {
 func (*PauseRequest) ProtoMessage() {}
 
 func (x *PauseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3626,7 +3773,7 @@ func (x *PauseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRequest.ProtoReflect.Descriptor instead.
 func (*PauseRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{33}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PauseRequest) GetReason() string {
@@ -3647,7 +3794,7 @@ type PauseResponse struct {
 
 func (x *PauseResponse) Reset() {
 	*x = PauseResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3659,7 +3806,7 @@ func (x *PauseResponse) String() string {
 func (*PauseResponse) ProtoMessage() {}
 
 func (x *PauseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3672,7 +3819,7 @@ func (x *PauseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
 func (*PauseResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{34}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PauseResponse) GetPaused() string {
@@ -3693,7 +3840,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +3852,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +3865,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{35}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ResumeRequest) GetGuest() string {
@@ -3739,7 +3886,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3751,7 +3898,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3764,7 +3911,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{36}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ResumeResponse) GetText() string {
@@ -3783,7 +3930,7 @@ type OrphansRequest struct {
 
 func (x *OrphansRequest) Reset() {
 	*x = OrphansRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3795,7 +3942,7 @@ func (x *OrphansRequest) String() string {
 func (*OrphansRequest) ProtoMessage() {}
 
 func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3808,7 +3955,7 @@ func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansRequest.ProtoReflect.Descriptor instead.
 func (*OrphansRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{37}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{40}
 }
 
 // OrphansResponse holds the volumes.
@@ -3828,7 +3975,7 @@ type OrphansResponse struct {
 
 func (x *OrphansResponse) Reset() {
 	*x = OrphansResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3840,7 +3987,7 @@ func (x *OrphansResponse) String() string {
 func (*OrphansResponse) ProtoMessage() {}
 
 func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3853,7 +4000,7 @@ func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansResponse.ProtoReflect.Descriptor instead.
 func (*OrphansResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{38}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *OrphansResponse) GetOrphans() []*v1.Orphan {
@@ -3905,7 +4052,7 @@ type HolderStatus struct {
 
 func (x *HolderStatus) Reset() {
 	*x = HolderStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3917,7 +4064,7 @@ func (x *HolderStatus) String() string {
 func (*HolderStatus) ProtoMessage() {}
 
 func (x *HolderStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3930,7 +4077,7 @@ func (x *HolderStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HolderStatus.ProtoReflect.Descriptor instead.
 func (*HolderStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{39}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HolderStatus) GetHost() string {
@@ -3984,7 +4131,7 @@ type ListSnapshotsRequest struct {
 
 func (x *ListSnapshotsRequest) Reset() {
 	*x = ListSnapshotsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3996,7 +4143,7 @@ func (x *ListSnapshotsRequest) String() string {
 func (*ListSnapshotsRequest) ProtoMessage() {}
 
 func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4009,7 +4156,7 @@ func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{40}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{43}
 }
 
 // ListSnapshotsResponse holds the snapshots.
@@ -4027,7 +4174,7 @@ type ListSnapshotsResponse struct {
 
 func (x *ListSnapshotsResponse) Reset() {
 	*x = ListSnapshotsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4039,7 +4186,7 @@ func (x *ListSnapshotsResponse) String() string {
 func (*ListSnapshotsResponse) ProtoMessage() {}
 
 func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4052,7 +4199,7 @@ func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{41}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListSnapshotsResponse) GetSnapshots() []*v1.Snapshot {
@@ -4087,7 +4234,7 @@ type DeleteSnapshotsRequest struct {
 
 func (x *DeleteSnapshotsRequest) Reset() {
 	*x = DeleteSnapshotsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4099,7 +4246,7 @@ func (x *DeleteSnapshotsRequest) String() string {
 func (*DeleteSnapshotsRequest) ProtoMessage() {}
 
 func (x *DeleteSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4112,7 +4259,7 @@ func (x *DeleteSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{42}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DeleteSnapshotsRequest) GetSnapshots() []*v1.Snapshot {
@@ -4135,7 +4282,7 @@ type DeleteSnapshotsResponse struct {
 
 func (x *DeleteSnapshotsResponse) Reset() {
 	*x = DeleteSnapshotsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4147,7 +4294,7 @@ func (x *DeleteSnapshotsResponse) String() string {
 func (*DeleteSnapshotsResponse) ProtoMessage() {}
 
 func (x *DeleteSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4160,7 +4307,7 @@ func (x *DeleteSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{43}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DeleteSnapshotsResponse) GetDeleted() []*v1.Snapshot {
@@ -4192,7 +4339,7 @@ type ListAuditRequest struct {
 
 func (x *ListAuditRequest) Reset() {
 	*x = ListAuditRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4204,7 +4351,7 @@ func (x *ListAuditRequest) String() string {
 func (*ListAuditRequest) ProtoMessage() {}
 
 func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4217,7 +4364,7 @@ func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{44}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListAuditRequest) GetLimit() int32 {
@@ -4252,7 +4399,7 @@ type ListAuditResponse struct {
 
 func (x *ListAuditResponse) Reset() {
 	*x = ListAuditResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4264,7 +4411,7 @@ func (x *ListAuditResponse) String() string {
 func (*ListAuditResponse) ProtoMessage() {}
 
 func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4277,7 +4424,7 @@ func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{45}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListAuditResponse) GetEntries() []*AuditEntry {
@@ -4317,7 +4464,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4329,7 +4476,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4342,7 +4489,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{46}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AuditEntry) GetTime() *timestamppb.Timestamp {
@@ -4428,7 +4575,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4440,7 +4587,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4453,7 +4600,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{47}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -4483,7 +4630,7 @@ type RevokeCertificateResponse struct {
 
 func (x *RevokeCertificateResponse) Reset() {
 	*x = RevokeCertificateResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4495,7 +4642,7 @@ func (x *RevokeCertificateResponse) String() string {
 func (*RevokeCertificateResponse) ProtoMessage() {}
 
 func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4508,7 +4655,7 @@ func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{48}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RevokeCertificateResponse) GetSerials() []string {
@@ -4544,7 +4691,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4556,7 +4703,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4569,7 +4716,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{49}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -4622,7 +4769,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4634,7 +4781,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4647,7 +4794,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{50}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -4700,7 +4847,7 @@ type TokenStatus struct {
 
 func (x *TokenStatus) Reset() {
 	*x = TokenStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4712,7 +4859,7 @@ func (x *TokenStatus) String() string {
 func (*TokenStatus) ProtoMessage() {}
 
 func (x *TokenStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4725,7 +4872,7 @@ func (x *TokenStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenStatus.ProtoReflect.Descriptor instead.
 func (*TokenStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{51}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TokenStatus) GetId() string {
@@ -4807,7 +4954,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4819,7 +4966,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4832,7 +4979,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{52}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{55}
 }
 
 // ListTokensResponse holds the tokens.
@@ -4846,7 +4993,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4858,7 +5005,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4871,7 +5018,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{53}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListTokensResponse) GetTokens() []*TokenStatus {
@@ -4892,7 +5039,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4904,7 +5051,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4917,7 +5064,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{54}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -4936,7 +5083,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4948,7 +5095,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4961,7 +5108,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{55}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{58}
 }
 
 // CreateSessionRequest says who gets access to the web pages.
@@ -4977,7 +5124,7 @@ type CreateSessionRequest struct {
 
 func (x *CreateSessionRequest) Reset() {
 	*x = CreateSessionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4989,7 +5136,7 @@ func (x *CreateSessionRequest) String() string {
 func (*CreateSessionRequest) ProtoMessage() {}
 
 func (x *CreateSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5002,7 +5149,7 @@ func (x *CreateSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSessionRequest.ProtoReflect.Descriptor instead.
 func (*CreateSessionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{56}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CreateSessionRequest) GetRole() string {
@@ -5032,7 +5179,7 @@ type CreateSessionResponse struct {
 
 func (x *CreateSessionResponse) Reset() {
 	*x = CreateSessionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5044,7 +5191,7 @@ func (x *CreateSessionResponse) String() string {
 func (*CreateSessionResponse) ProtoMessage() {}
 
 func (x *CreateSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5057,7 +5204,7 @@ func (x *CreateSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSessionResponse.ProtoReflect.Descriptor instead.
 func (*CreateSessionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{57}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CreateSessionResponse) GetUrl() string {
@@ -5097,7 +5244,7 @@ type SessionStatus struct {
 
 func (x *SessionStatus) Reset() {
 	*x = SessionStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5109,7 +5256,7 @@ func (x *SessionStatus) String() string {
 func (*SessionStatus) ProtoMessage() {}
 
 func (x *SessionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5122,7 +5269,7 @@ func (x *SessionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionStatus.ProtoReflect.Descriptor instead.
 func (*SessionStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{58}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SessionStatus) GetId() string {
@@ -5183,7 +5330,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5195,7 +5342,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5208,7 +5355,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{59}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{62}
 }
 
 // ListSessionsResponse holds the sessions.
@@ -5222,7 +5369,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5234,7 +5381,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5247,7 +5394,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{60}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionStatus {
@@ -5268,7 +5415,7 @@ type RevokeSessionRequest struct {
 
 func (x *RevokeSessionRequest) Reset() {
 	*x = RevokeSessionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5280,7 +5427,7 @@ func (x *RevokeSessionRequest) String() string {
 func (*RevokeSessionRequest) ProtoMessage() {}
 
 func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5293,7 +5440,7 @@ func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionRequest.ProtoReflect.Descriptor instead.
 func (*RevokeSessionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{61}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RevokeSessionRequest) GetId() string {
@@ -5312,7 +5459,7 @@ type RevokeSessionResponse struct {
 
 func (x *RevokeSessionResponse) Reset() {
 	*x = RevokeSessionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5324,7 +5471,7 @@ func (x *RevokeSessionResponse) String() string {
 func (*RevokeSessionResponse) ProtoMessage() {}
 
 func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5337,7 +5484,7 @@ func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionResponse.ProtoReflect.Descriptor instead.
 func (*RevokeSessionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{62}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{65}
 }
 
 // TrustRequest asks for the certificates of the fleet.
@@ -5349,7 +5496,7 @@ type TrustRequest struct {
 
 func (x *TrustRequest) Reset() {
 	*x = TrustRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5361,7 +5508,7 @@ func (x *TrustRequest) String() string {
 func (*TrustRequest) ProtoMessage() {}
 
 func (x *TrustRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5374,7 +5521,7 @@ func (x *TrustRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustRequest.ProtoReflect.Descriptor instead.
 func (*TrustRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{63}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{66}
 }
 
 // TrustResponse holds the certificates of the fleet.
@@ -5392,7 +5539,7 @@ type TrustResponse struct {
 
 func (x *TrustResponse) Reset() {
 	*x = TrustResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5404,7 +5551,7 @@ func (x *TrustResponse) String() string {
 func (*TrustResponse) ProtoMessage() {}
 
 func (x *TrustResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5417,7 +5564,7 @@ func (x *TrustResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustResponse.ProtoReflect.Descriptor instead.
 func (*TrustResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{64}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *TrustResponse) GetAuthorities() []*CertificateStatus {
@@ -5470,7 +5617,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5482,7 +5629,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5495,7 +5642,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{65}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CertificateStatus) GetSerial() string {
@@ -5577,7 +5724,7 @@ type RotateGossipRequest struct {
 
 func (x *RotateGossipRequest) Reset() {
 	*x = RotateGossipRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5589,7 +5736,7 @@ func (x *RotateGossipRequest) String() string {
 func (*RotateGossipRequest) ProtoMessage() {}
 
 func (x *RotateGossipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5602,7 +5749,7 @@ func (x *RotateGossipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateGossipRequest.ProtoReflect.Descriptor instead.
 func (*RotateGossipRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{66}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{69}
 }
 
 // RotateGossipResponse says which hosts do not have the new key yet.
@@ -5616,7 +5763,7 @@ type RotateGossipResponse struct {
 
 func (x *RotateGossipResponse) Reset() {
 	*x = RotateGossipResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5628,7 +5775,7 @@ func (x *RotateGossipResponse) String() string {
 func (*RotateGossipResponse) ProtoMessage() {}
 
 func (x *RotateGossipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5641,7 +5788,7 @@ func (x *RotateGossipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateGossipResponse.ProtoReflect.Descriptor instead.
 func (*RotateGossipResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{67}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RotateGossipResponse) GetLate() []string {
@@ -5667,7 +5814,7 @@ type OfferRootRequest struct {
 
 func (x *OfferRootRequest) Reset() {
 	*x = OfferRootRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5679,7 +5826,7 @@ func (x *OfferRootRequest) String() string {
 func (*OfferRootRequest) ProtoMessage() {}
 
 func (x *OfferRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5692,7 +5839,7 @@ func (x *OfferRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRootRequest.ProtoReflect.Descriptor instead.
 func (*OfferRootRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{68}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *OfferRootRequest) GetRoot() []byte {
@@ -5729,7 +5876,7 @@ type OfferRootResponse struct {
 
 func (x *OfferRootResponse) Reset() {
 	*x = OfferRootResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5741,7 +5888,7 @@ func (x *OfferRootResponse) String() string {
 func (*OfferRootResponse) ProtoMessage() {}
 
 func (x *OfferRootResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5754,7 +5901,7 @@ func (x *OfferRootResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRootResponse.ProtoReflect.Descriptor instead.
 func (*OfferRootResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{69}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *OfferRootResponse) GetIssuing() []*IssuingCertificate {
@@ -5784,7 +5931,7 @@ type IssuingCertificate struct {
 
 func (x *IssuingCertificate) Reset() {
 	*x = IssuingCertificate{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5796,7 +5943,7 @@ func (x *IssuingCertificate) String() string {
 func (*IssuingCertificate) ProtoMessage() {}
 
 func (x *IssuingCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5809,7 +5956,7 @@ func (x *IssuingCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuingCertificate.ProtoReflect.Descriptor instead.
 func (*IssuingCertificate) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{70}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *IssuingCertificate) GetController() string {
@@ -5840,7 +5987,7 @@ type AddRootRequest struct {
 
 func (x *AddRootRequest) Reset() {
 	*x = AddRootRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5852,7 +5999,7 @@ func (x *AddRootRequest) String() string {
 func (*AddRootRequest) ProtoMessage() {}
 
 func (x *AddRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5865,7 +6012,7 @@ func (x *AddRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRootRequest.ProtoReflect.Descriptor instead.
 func (*AddRootRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{71}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *AddRootRequest) GetSha256() string {
@@ -5895,7 +6042,7 @@ type AddRootResponse struct {
 
 func (x *AddRootResponse) Reset() {
 	*x = AddRootResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5907,7 +6054,7 @@ func (x *AddRootResponse) String() string {
 func (*AddRootResponse) ProtoMessage() {}
 
 func (x *AddRootResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5920,7 +6067,7 @@ func (x *AddRootResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRootResponse.ProtoReflect.Descriptor instead.
 func (*AddRootResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{72}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *AddRootResponse) GetRoots() []byte {
@@ -5952,7 +6099,7 @@ type TrustHolder struct {
 
 func (x *TrustHolder) Reset() {
 	*x = TrustHolder{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5964,7 +6111,7 @@ func (x *TrustHolder) String() string {
 func (*TrustHolder) ProtoMessage() {}
 
 func (x *TrustHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5977,7 +6124,7 @@ func (x *TrustHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustHolder.ProtoReflect.Descriptor instead.
 func (*TrustHolder) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{73}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TrustHolder) GetHolder() string {
@@ -6015,7 +6162,7 @@ type DropRootsRequest struct {
 
 func (x *DropRootsRequest) Reset() {
 	*x = DropRootsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6027,7 +6174,7 @@ func (x *DropRootsRequest) String() string {
 func (*DropRootsRequest) ProtoMessage() {}
 
 func (x *DropRootsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6040,7 +6187,7 @@ func (x *DropRootsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRootsRequest.ProtoReflect.Descriptor instead.
 func (*DropRootsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{74}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DropRootsRequest) GetSha256() string {
@@ -6073,7 +6220,7 @@ type DropRootsResponse struct {
 
 func (x *DropRootsResponse) Reset() {
 	*x = DropRootsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6085,7 +6232,7 @@ func (x *DropRootsResponse) String() string {
 func (*DropRootsResponse) ProtoMessage() {}
 
 func (x *DropRootsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6098,7 +6245,7 @@ func (x *DropRootsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRootsResponse.ProtoReflect.Descriptor instead.
 func (*DropRootsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{75}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DropRootsResponse) GetDropped() bool {
@@ -6131,7 +6278,7 @@ type TestNotificationsRequest struct {
 
 func (x *TestNotificationsRequest) Reset() {
 	*x = TestNotificationsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6143,7 +6290,7 @@ func (x *TestNotificationsRequest) String() string {
 func (*TestNotificationsRequest) ProtoMessage() {}
 
 func (x *TestNotificationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6156,7 +6303,7 @@ func (x *TestNotificationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestNotificationsRequest.ProtoReflect.Descriptor instead.
 func (*TestNotificationsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{76}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{79}
 }
 
 // TestNotificationsResponse says how it went.
@@ -6170,7 +6317,7 @@ type TestNotificationsResponse struct {
 
 func (x *TestNotificationsResponse) Reset() {
 	*x = TestNotificationsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6182,7 +6329,7 @@ func (x *TestNotificationsResponse) String() string {
 func (*TestNotificationsResponse) ProtoMessage() {}
 
 func (x *TestNotificationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6195,7 +6342,7 @@ func (x *TestNotificationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestNotificationsResponse.ProtoReflect.Descriptor instead.
 func (*TestNotificationsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{77}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TestNotificationsResponse) GetResults() []*NotificationResult {
@@ -6218,7 +6365,7 @@ type NotificationResult struct {
 
 func (x *NotificationResult) Reset() {
 	*x = NotificationResult{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6230,7 +6377,7 @@ func (x *NotificationResult) String() string {
 func (*NotificationResult) ProtoMessage() {}
 
 func (x *NotificationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6243,7 +6390,7 @@ func (x *NotificationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotificationResult.ProtoReflect.Descriptor instead.
 func (*NotificationResult) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{78}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *NotificationResult) GetService() string {
@@ -6271,7 +6418,7 @@ type GetSpecRequest struct {
 
 func (x *GetSpecRequest) Reset() {
 	*x = GetSpecRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6283,7 +6430,7 @@ func (x *GetSpecRequest) String() string {
 func (*GetSpecRequest) ProtoMessage() {}
 
 func (x *GetSpecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6296,7 +6443,7 @@ func (x *GetSpecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSpecRequest.ProtoReflect.Descriptor instead.
 func (*GetSpecRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{79}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *GetSpecRequest) GetResolved() bool {
@@ -6323,7 +6470,7 @@ type GetSpecResponse struct {
 
 func (x *GetSpecResponse) Reset() {
 	*x = GetSpecResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6335,7 +6482,7 @@ func (x *GetSpecResponse) String() string {
 func (*GetSpecResponse) ProtoMessage() {}
 
 func (x *GetSpecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6348,7 +6495,7 @@ func (x *GetSpecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSpecResponse.ProtoReflect.Descriptor instead.
 func (*GetSpecResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{80}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GetSpecResponse) GetFile() string {
@@ -6400,7 +6547,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6412,7 +6559,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6425,7 +6572,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{81}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *BackupStatus) GetKind() BackupPlaceKind {
@@ -6479,7 +6626,7 @@ type CreateBackupRequest struct {
 
 func (x *CreateBackupRequest) Reset() {
 	*x = CreateBackupRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6491,7 +6638,7 @@ func (x *CreateBackupRequest) String() string {
 func (*CreateBackupRequest) ProtoMessage() {}
 
 func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6504,7 +6651,7 @@ func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupRequest.ProtoReflect.Descriptor instead.
 func (*CreateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{82}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{85}
 }
 
 // CreateBackupResponse describes the new backup.
@@ -6524,7 +6671,7 @@ type CreateBackupResponse struct {
 
 func (x *CreateBackupResponse) Reset() {
 	*x = CreateBackupResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6536,7 +6683,7 @@ func (x *CreateBackupResponse) String() string {
 func (*CreateBackupResponse) ProtoMessage() {}
 
 func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6549,7 +6696,7 @@ func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupResponse.ProtoReflect.Descriptor instead.
 func (*CreateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{83}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *CreateBackupResponse) GetFile() *v1.BackupFile {
@@ -6589,7 +6736,7 @@ type ListBackupsRequest struct {
 
 func (x *ListBackupsRequest) Reset() {
 	*x = ListBackupsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6601,7 +6748,7 @@ func (x *ListBackupsRequest) String() string {
 func (*ListBackupsRequest) ProtoMessage() {}
 
 func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6614,7 +6761,7 @@ func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{84}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{87}
 }
 
 // BackupCopy is a backup in one place.
@@ -6632,7 +6779,7 @@ type BackupCopy struct {
 
 func (x *BackupCopy) Reset() {
 	*x = BackupCopy{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6644,7 +6791,7 @@ func (x *BackupCopy) String() string {
 func (*BackupCopy) ProtoMessage() {}
 
 func (x *BackupCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6657,7 +6804,7 @@ func (x *BackupCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCopy.ProtoReflect.Descriptor instead.
 func (*BackupCopy) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{85}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *BackupCopy) GetFile() *v1.BackupFile {
@@ -6694,7 +6841,7 @@ type ListBackupsResponse struct {
 
 func (x *ListBackupsResponse) Reset() {
 	*x = ListBackupsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6706,7 +6853,7 @@ func (x *ListBackupsResponse) String() string {
 func (*ListBackupsResponse) ProtoMessage() {}
 
 func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6719,7 +6866,7 @@ func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{86}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListBackupsResponse) GetCopies() []*BackupCopy {
@@ -6747,7 +6894,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6759,7 +6906,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6772,7 +6919,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{87}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GetBackupRequest) GetName() string {
@@ -6793,7 +6940,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6805,7 +6952,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6818,7 +6965,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{88}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetBackupResponse) GetData() []byte {
@@ -6994,8 +7141,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04node\x18\x03 \x01(\tR\x04node\";\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05fresh\x18\x01 \x01(\bR\x05fresh\x12\x14\n" +
-	"\x05looks\x18\x02 \x01(\bR\x05looks\"\xc2\n" +
-	"\n" +
+	"\x05looks\x18\x02 \x01(\bR\x05looks\"\x86\v\n" +
 	"\x0eStatusResponse\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
@@ -7020,7 +7166,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\vother_specs\x18\x12 \x03(\v2%.homelab.controller.v1.StatusResponseR\n" +
 	"otherSpecs\x12\x1b\n" +
 	"\tset_aside\x18\x13 \x03(\tR\bsetAside\x12I\n" +
-	"\x06advice\x18\x14 \x03(\v21.homelab.controller.v1.StatusResponse.AdviceEntryR\x06advice\x1aX\n" +
+	"\x06advice\x18\x14 \x03(\v21.homelab.controller.v1.StatusResponse.AdviceEntryR\x06advice\x12B\n" +
+	"\bselftest\x18\xfa\x01 \x01(\v2%.homelab.controller.v1.SelftestStatusR\bselftest\x1aX\n" +
 	"\x0eFirstSeenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1a`\n" +
@@ -7029,7 +7176,12 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1aX\n" +
 	"\vAdviceEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
-	"\x05value\x18\x02 \x01(\v2\x1d.homelab.controller.v1.AdviceR\x05value:\x028\x01\"7\n" +
+	"\x05value\x18\x02 \x01(\v2\x1d.homelab.controller.v1.AdviceR\x05value:\x028\x01\"R\n" +
+	"\x0eSelftestStatus\x12\x0e\n" +
+	"\x02by\x18\x01 \x01(\tR\x02by\x120\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x15\n" +
+	"\x13HoldSelftestRequest\"\x16\n" +
+	"\x14HoldSelftestResponse\"7\n" +
 	"\x06Advice\x12-\n" +
 	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xa5\x02\n" +
 	"\tSpecState\x12$\n" +
@@ -7064,7 +7216,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	" \x01(\x05R\btemplate\x12\x18\n" +
 	"\acurrent\x18\v \x01(\bR\acurrent\x12\x16\n" +
 	"\x06active\x18\f \x01(\bR\x06active\x12 \n" +
-	"\vcompression\x18\r \x01(\tR\vcompression\"\xd3\x02\n" +
+	"\vcompression\x18\r \x01(\tR\vcompression\"\xf0\x02\n" +
 	"\tRunRecord\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\x03R\x03run\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x124\n" +
@@ -7077,7 +7229,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\bnext_run\x18\t \x01(\x03R\anextRun\x12\x16\n" +
 	"\x06guests\x18\n" +
 	" \x03(\tR\x06guests\x12\x17\n" +
-	"\x06result\x18\xdc\x01 \x01(\tR\x06result\"'\n" +
+	"\x06result\x18\xdc\x01 \x01(\tR\x06result\x12\x1b\n" +
+	"\bselftest\x18\xfa\x01 \x01(\bR\bselftest\"'\n" +
 	"\x0fListRunsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\x05R\x05limit\"H\n" +
 	"\x10ListRunsResponse\x124\n" +
@@ -7370,12 +7523,13 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x1cBACKUP_PLACE_KIND_CONTROLLER\x10\x01\x12\x1b\n" +
 	"\x17BACKUP_PLACE_KIND_HOSTS\x10\x02\x12\x1c\n" +
 	"\x18BACKUP_PLACE_KIND_FOLDER\x10\x03\x12\x18\n" +
-	"\x14BACKUP_PLACE_KIND_S3\x10\x042\x90\x19\n" +
+	"\x14BACKUP_PLACE_KIND_S3\x10\x042\xfb\x19\n" +
 	"\x11ControllerService\x12O\n" +
 	"\x04Plan\x12\".homelab.controller.v1.PlanRequest\x1a#.homelab.controller.v1.PlanResponse\x12T\n" +
 	"\x05Apply\x12#.homelab.controller.v1.ApplyRequest\x1a$.homelab.controller.v1.ApplyResponse0\x01\x12[\n" +
 	"\bStopGoal\x12&.homelab.controller.v1.StopGoalRequest\x1a'.homelab.controller.v1.StopGoalResponse\x12U\n" +
-	"\x06Status\x12$.homelab.controller.v1.StatusRequest\x1a%.homelab.controller.v1.StatusResponse\x12[\n" +
+	"\x06Status\x12$.homelab.controller.v1.StatusRequest\x1a%.homelab.controller.v1.StatusResponse\x12i\n" +
+	"\fHoldSelftest\x12*.homelab.controller.v1.HoldSelftestRequest\x1a+.homelab.controller.v1.HoldSelftestResponse0\x01\x12[\n" +
 	"\bListRuns\x12&.homelab.controller.v1.ListRunsRequest\x1a'.homelab.controller.v1.ListRunsResponse\x12`\n" +
 	"\tFollowRun\x12'.homelab.controller.v1.FollowRunRequest\x1a(.homelab.controller.v1.FollowRunResponse0\x01\x12Q\n" +
 	"\x04Exec\x12\".homelab.controller.v1.ExecRequest\x1a#.homelab.controller.v1.ExecResponse0\x01\x12a\n" +
@@ -7421,7 +7575,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -7442,287 +7596,294 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*MemberStatus)(nil),              // 16: homelab.controller.v1.MemberStatus
 	(*StatusRequest)(nil),             // 17: homelab.controller.v1.StatusRequest
 	(*StatusResponse)(nil),            // 18: homelab.controller.v1.StatusResponse
-	(*Advice)(nil),                    // 19: homelab.controller.v1.Advice
-	(*SpecState)(nil),                 // 20: homelab.controller.v1.SpecState
-	(*GoalStatus)(nil),                // 21: homelab.controller.v1.GoalStatus
-	(*ImageStatus)(nil),               // 22: homelab.controller.v1.ImageStatus
-	(*RunRecord)(nil),                 // 23: homelab.controller.v1.RunRecord
-	(*ListRunsRequest)(nil),           // 24: homelab.controller.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),          // 25: homelab.controller.v1.ListRunsResponse
-	(*FollowRunRequest)(nil),          // 26: homelab.controller.v1.FollowRunRequest
-	(*FollowRunResponse)(nil),         // 27: homelab.controller.v1.FollowRunResponse
-	(*ExecRequest)(nil),               // 28: homelab.controller.v1.ExecRequest
-	(*ExecResponse)(nil),              // 29: homelab.controller.v1.ExecResponse
-	(*KubeconfigRequest)(nil),         // 30: homelab.controller.v1.KubeconfigRequest
-	(*KubeconfigResponse)(nil),        // 31: homelab.controller.v1.KubeconfigResponse
-	(*VersionRequest)(nil),            // 32: homelab.controller.v1.VersionRequest
-	(*VersionResponse)(nil),           // 33: homelab.controller.v1.VersionResponse
-	(*WhyRequest)(nil),                // 34: homelab.controller.v1.WhyRequest
-	(*WhyEntry)(nil),                  // 35: homelab.controller.v1.WhyEntry
-	(*WhyResponse)(nil),               // 36: homelab.controller.v1.WhyResponse
-	(*PauseRequest)(nil),              // 37: homelab.controller.v1.PauseRequest
-	(*PauseResponse)(nil),             // 38: homelab.controller.v1.PauseResponse
-	(*ResumeRequest)(nil),             // 39: homelab.controller.v1.ResumeRequest
-	(*ResumeResponse)(nil),            // 40: homelab.controller.v1.ResumeResponse
-	(*OrphansRequest)(nil),            // 41: homelab.controller.v1.OrphansRequest
-	(*OrphansResponse)(nil),           // 42: homelab.controller.v1.OrphansResponse
-	(*HolderStatus)(nil),              // 43: homelab.controller.v1.HolderStatus
-	(*ListSnapshotsRequest)(nil),      // 44: homelab.controller.v1.ListSnapshotsRequest
-	(*ListSnapshotsResponse)(nil),     // 45: homelab.controller.v1.ListSnapshotsResponse
-	(*DeleteSnapshotsRequest)(nil),    // 46: homelab.controller.v1.DeleteSnapshotsRequest
-	(*DeleteSnapshotsResponse)(nil),   // 47: homelab.controller.v1.DeleteSnapshotsResponse
-	(*ListAuditRequest)(nil),          // 48: homelab.controller.v1.ListAuditRequest
-	(*ListAuditResponse)(nil),         // 49: homelab.controller.v1.ListAuditResponse
-	(*AuditEntry)(nil),                // 50: homelab.controller.v1.AuditEntry
-	(*RevokeCertificateRequest)(nil),  // 51: homelab.controller.v1.RevokeCertificateRequest
-	(*RevokeCertificateResponse)(nil), // 52: homelab.controller.v1.RevokeCertificateResponse
-	(*CreateTokenRequest)(nil),        // 53: homelab.controller.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),       // 54: homelab.controller.v1.CreateTokenResponse
-	(*TokenStatus)(nil),               // 55: homelab.controller.v1.TokenStatus
-	(*ListTokensRequest)(nil),         // 56: homelab.controller.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),        // 57: homelab.controller.v1.ListTokensResponse
-	(*RevokeTokenRequest)(nil),        // 58: homelab.controller.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),       // 59: homelab.controller.v1.RevokeTokenResponse
-	(*CreateSessionRequest)(nil),      // 60: homelab.controller.v1.CreateSessionRequest
-	(*CreateSessionResponse)(nil),     // 61: homelab.controller.v1.CreateSessionResponse
-	(*SessionStatus)(nil),             // 62: homelab.controller.v1.SessionStatus
-	(*ListSessionsRequest)(nil),       // 63: homelab.controller.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),      // 64: homelab.controller.v1.ListSessionsResponse
-	(*RevokeSessionRequest)(nil),      // 65: homelab.controller.v1.RevokeSessionRequest
-	(*RevokeSessionResponse)(nil),     // 66: homelab.controller.v1.RevokeSessionResponse
-	(*TrustRequest)(nil),              // 67: homelab.controller.v1.TrustRequest
-	(*TrustResponse)(nil),             // 68: homelab.controller.v1.TrustResponse
-	(*CertificateStatus)(nil),         // 69: homelab.controller.v1.CertificateStatus
-	(*RotateGossipRequest)(nil),       // 70: homelab.controller.v1.RotateGossipRequest
-	(*RotateGossipResponse)(nil),      // 71: homelab.controller.v1.RotateGossipResponse
-	(*OfferRootRequest)(nil),          // 72: homelab.controller.v1.OfferRootRequest
-	(*OfferRootResponse)(nil),         // 73: homelab.controller.v1.OfferRootResponse
-	(*IssuingCertificate)(nil),        // 74: homelab.controller.v1.IssuingCertificate
-	(*AddRootRequest)(nil),            // 75: homelab.controller.v1.AddRootRequest
-	(*AddRootResponse)(nil),           // 76: homelab.controller.v1.AddRootResponse
-	(*TrustHolder)(nil),               // 77: homelab.controller.v1.TrustHolder
-	(*DropRootsRequest)(nil),          // 78: homelab.controller.v1.DropRootsRequest
-	(*DropRootsResponse)(nil),         // 79: homelab.controller.v1.DropRootsResponse
-	(*TestNotificationsRequest)(nil),  // 80: homelab.controller.v1.TestNotificationsRequest
-	(*TestNotificationsResponse)(nil), // 81: homelab.controller.v1.TestNotificationsResponse
-	(*NotificationResult)(nil),        // 82: homelab.controller.v1.NotificationResult
-	(*GetSpecRequest)(nil),            // 83: homelab.controller.v1.GetSpecRequest
-	(*GetSpecResponse)(nil),           // 84: homelab.controller.v1.GetSpecResponse
-	(*BackupStatus)(nil),              // 85: homelab.controller.v1.BackupStatus
-	(*CreateBackupRequest)(nil),       // 86: homelab.controller.v1.CreateBackupRequest
-	(*CreateBackupResponse)(nil),      // 87: homelab.controller.v1.CreateBackupResponse
-	(*ListBackupsRequest)(nil),        // 88: homelab.controller.v1.ListBackupsRequest
-	(*BackupCopy)(nil),                // 89: homelab.controller.v1.BackupCopy
-	(*ListBackupsResponse)(nil),       // 90: homelab.controller.v1.ListBackupsResponse
-	(*GetBackupRequest)(nil),          // 91: homelab.controller.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),         // 92: homelab.controller.v1.GetBackupResponse
-	nil,                               // 93: homelab.controller.v1.StatusResponse.FirstSeenEntry
-	nil,                               // 94: homelab.controller.v1.StatusResponse.SilentControllersEntry
-	nil,                               // 95: homelab.controller.v1.StatusResponse.AdviceEntry
-	nil,                               // 96: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	(*v1.Plan)(nil),                   // 97: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 98: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 99: homelab.v1.Event
-	(*v1.Summary)(nil),                // 100: homelab.v1.Summary
-	(v1.Power)(0),                     // 101: homelab.v1.Power
-	(v1.Role)(0),                      // 102: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 103: homelab.v1.GuestLook
-	(*timestamppb.Timestamp)(nil),     // 104: google.protobuf.Timestamp
-	(*v1.Hardware)(nil),               // 105: homelab.v1.Hardware
-	(*v1.Fact)(nil),                   // 106: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 107: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 108: homelab.v1.EtcdSpace
-	(*v1.EtcdMember)(nil),             // 109: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 110: homelab.v1.KeptDisk
-	(*v1.WayOut)(nil),                 // 111: homelab.v1.WayOut
-	(v1.ImageType)(0),                 // 112: homelab.v1.ImageType
-	(v1.Verification)(0),              // 113: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 114: homelab.v1.Orphan
-	(*v1.Note)(nil),                   // 115: homelab.v1.Note
-	(*v1.Disk)(nil),                   // 116: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 117: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 118: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 119: homelab.v1.BackupFile
+	(*SelftestStatus)(nil),            // 19: homelab.controller.v1.SelftestStatus
+	(*HoldSelftestRequest)(nil),       // 20: homelab.controller.v1.HoldSelftestRequest
+	(*HoldSelftestResponse)(nil),      // 21: homelab.controller.v1.HoldSelftestResponse
+	(*Advice)(nil),                    // 22: homelab.controller.v1.Advice
+	(*SpecState)(nil),                 // 23: homelab.controller.v1.SpecState
+	(*GoalStatus)(nil),                // 24: homelab.controller.v1.GoalStatus
+	(*ImageStatus)(nil),               // 25: homelab.controller.v1.ImageStatus
+	(*RunRecord)(nil),                 // 26: homelab.controller.v1.RunRecord
+	(*ListRunsRequest)(nil),           // 27: homelab.controller.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),          // 28: homelab.controller.v1.ListRunsResponse
+	(*FollowRunRequest)(nil),          // 29: homelab.controller.v1.FollowRunRequest
+	(*FollowRunResponse)(nil),         // 30: homelab.controller.v1.FollowRunResponse
+	(*ExecRequest)(nil),               // 31: homelab.controller.v1.ExecRequest
+	(*ExecResponse)(nil),              // 32: homelab.controller.v1.ExecResponse
+	(*KubeconfigRequest)(nil),         // 33: homelab.controller.v1.KubeconfigRequest
+	(*KubeconfigResponse)(nil),        // 34: homelab.controller.v1.KubeconfigResponse
+	(*VersionRequest)(nil),            // 35: homelab.controller.v1.VersionRequest
+	(*VersionResponse)(nil),           // 36: homelab.controller.v1.VersionResponse
+	(*WhyRequest)(nil),                // 37: homelab.controller.v1.WhyRequest
+	(*WhyEntry)(nil),                  // 38: homelab.controller.v1.WhyEntry
+	(*WhyResponse)(nil),               // 39: homelab.controller.v1.WhyResponse
+	(*PauseRequest)(nil),              // 40: homelab.controller.v1.PauseRequest
+	(*PauseResponse)(nil),             // 41: homelab.controller.v1.PauseResponse
+	(*ResumeRequest)(nil),             // 42: homelab.controller.v1.ResumeRequest
+	(*ResumeResponse)(nil),            // 43: homelab.controller.v1.ResumeResponse
+	(*OrphansRequest)(nil),            // 44: homelab.controller.v1.OrphansRequest
+	(*OrphansResponse)(nil),           // 45: homelab.controller.v1.OrphansResponse
+	(*HolderStatus)(nil),              // 46: homelab.controller.v1.HolderStatus
+	(*ListSnapshotsRequest)(nil),      // 47: homelab.controller.v1.ListSnapshotsRequest
+	(*ListSnapshotsResponse)(nil),     // 48: homelab.controller.v1.ListSnapshotsResponse
+	(*DeleteSnapshotsRequest)(nil),    // 49: homelab.controller.v1.DeleteSnapshotsRequest
+	(*DeleteSnapshotsResponse)(nil),   // 50: homelab.controller.v1.DeleteSnapshotsResponse
+	(*ListAuditRequest)(nil),          // 51: homelab.controller.v1.ListAuditRequest
+	(*ListAuditResponse)(nil),         // 52: homelab.controller.v1.ListAuditResponse
+	(*AuditEntry)(nil),                // 53: homelab.controller.v1.AuditEntry
+	(*RevokeCertificateRequest)(nil),  // 54: homelab.controller.v1.RevokeCertificateRequest
+	(*RevokeCertificateResponse)(nil), // 55: homelab.controller.v1.RevokeCertificateResponse
+	(*CreateTokenRequest)(nil),        // 56: homelab.controller.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),       // 57: homelab.controller.v1.CreateTokenResponse
+	(*TokenStatus)(nil),               // 58: homelab.controller.v1.TokenStatus
+	(*ListTokensRequest)(nil),         // 59: homelab.controller.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),        // 60: homelab.controller.v1.ListTokensResponse
+	(*RevokeTokenRequest)(nil),        // 61: homelab.controller.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),       // 62: homelab.controller.v1.RevokeTokenResponse
+	(*CreateSessionRequest)(nil),      // 63: homelab.controller.v1.CreateSessionRequest
+	(*CreateSessionResponse)(nil),     // 64: homelab.controller.v1.CreateSessionResponse
+	(*SessionStatus)(nil),             // 65: homelab.controller.v1.SessionStatus
+	(*ListSessionsRequest)(nil),       // 66: homelab.controller.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),      // 67: homelab.controller.v1.ListSessionsResponse
+	(*RevokeSessionRequest)(nil),      // 68: homelab.controller.v1.RevokeSessionRequest
+	(*RevokeSessionResponse)(nil),     // 69: homelab.controller.v1.RevokeSessionResponse
+	(*TrustRequest)(nil),              // 70: homelab.controller.v1.TrustRequest
+	(*TrustResponse)(nil),             // 71: homelab.controller.v1.TrustResponse
+	(*CertificateStatus)(nil),         // 72: homelab.controller.v1.CertificateStatus
+	(*RotateGossipRequest)(nil),       // 73: homelab.controller.v1.RotateGossipRequest
+	(*RotateGossipResponse)(nil),      // 74: homelab.controller.v1.RotateGossipResponse
+	(*OfferRootRequest)(nil),          // 75: homelab.controller.v1.OfferRootRequest
+	(*OfferRootResponse)(nil),         // 76: homelab.controller.v1.OfferRootResponse
+	(*IssuingCertificate)(nil),        // 77: homelab.controller.v1.IssuingCertificate
+	(*AddRootRequest)(nil),            // 78: homelab.controller.v1.AddRootRequest
+	(*AddRootResponse)(nil),           // 79: homelab.controller.v1.AddRootResponse
+	(*TrustHolder)(nil),               // 80: homelab.controller.v1.TrustHolder
+	(*DropRootsRequest)(nil),          // 81: homelab.controller.v1.DropRootsRequest
+	(*DropRootsResponse)(nil),         // 82: homelab.controller.v1.DropRootsResponse
+	(*TestNotificationsRequest)(nil),  // 83: homelab.controller.v1.TestNotificationsRequest
+	(*TestNotificationsResponse)(nil), // 84: homelab.controller.v1.TestNotificationsResponse
+	(*NotificationResult)(nil),        // 85: homelab.controller.v1.NotificationResult
+	(*GetSpecRequest)(nil),            // 86: homelab.controller.v1.GetSpecRequest
+	(*GetSpecResponse)(nil),           // 87: homelab.controller.v1.GetSpecResponse
+	(*BackupStatus)(nil),              // 88: homelab.controller.v1.BackupStatus
+	(*CreateBackupRequest)(nil),       // 89: homelab.controller.v1.CreateBackupRequest
+	(*CreateBackupResponse)(nil),      // 90: homelab.controller.v1.CreateBackupResponse
+	(*ListBackupsRequest)(nil),        // 91: homelab.controller.v1.ListBackupsRequest
+	(*BackupCopy)(nil),                // 92: homelab.controller.v1.BackupCopy
+	(*ListBackupsResponse)(nil),       // 93: homelab.controller.v1.ListBackupsResponse
+	(*GetBackupRequest)(nil),          // 94: homelab.controller.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),         // 95: homelab.controller.v1.GetBackupResponse
+	nil,                               // 96: homelab.controller.v1.StatusResponse.FirstSeenEntry
+	nil,                               // 97: homelab.controller.v1.StatusResponse.SilentControllersEntry
+	nil,                               // 98: homelab.controller.v1.StatusResponse.AdviceEntry
+	nil,                               // 99: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	(*v1.Plan)(nil),                   // 100: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 101: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 102: homelab.v1.Event
+	(*v1.Summary)(nil),                // 103: homelab.v1.Summary
+	(v1.Power)(0),                     // 104: homelab.v1.Power
+	(v1.Role)(0),                      // 105: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 106: homelab.v1.GuestLook
+	(*timestamppb.Timestamp)(nil),     // 107: google.protobuf.Timestamp
+	(*v1.Hardware)(nil),               // 108: homelab.v1.Hardware
+	(*v1.Fact)(nil),                   // 109: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 110: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 111: homelab.v1.EtcdSpace
+	(*v1.EtcdMember)(nil),             // 112: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 113: homelab.v1.KeptDisk
+	(*v1.WayOut)(nil),                 // 114: homelab.v1.WayOut
+	(v1.ImageType)(0),                 // 115: homelab.v1.ImageType
+	(v1.Verification)(0),              // 116: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 117: homelab.v1.Orphan
+	(*v1.Note)(nil),                   // 118: homelab.v1.Note
+	(*v1.Disk)(nil),                   // 119: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 120: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 121: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 122: homelab.v1.BackupFile
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	4,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	97,  // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	98,  // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	100, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	101, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	4,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	99,  // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	97,  // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	100, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	97,  // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	101, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	102, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	100, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	103, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	100, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	104, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 11: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	102, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	103, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	104, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	104, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	105, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	105, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	106, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	107, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	107, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	108, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
 	12,  // 17: homelab.controller.v1.GuestStatus.old_vms:type_name -> homelab.controller.v1.OldVm
-	106, // 18: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	107, // 19: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	106, // 20: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	109, // 18: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	110, // 19: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	109, // 20: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
 	16,  // 21: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
 	15,  // 22: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	104, // 23: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	108, // 24: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	106, // 25: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	107, // 23: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	111, // 24: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	109, // 25: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
 	14,  // 26: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
-	109, // 27: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	98,  // 28: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	112, // 27: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	101, // 28: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 29: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	13,  // 30: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	104, // 31: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	22,  // 32: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	69,  // 33: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	110, // 34: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	107, // 31: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	25,  // 32: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	72,  // 33: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	113, // 34: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
 	11,  // 35: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	93,  // 36: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	94,  // 37: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	85,  // 38: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	20,  // 39: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	96,  // 36: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	97,  // 37: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	88,  // 38: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	23,  // 39: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
 	18,  // 40: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	95,  // 41: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	111, // 42: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	21,  // 43: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	104, // 44: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	112, // 45: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	113, // 46: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	104, // 47: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	104, // 48: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	100, // 49: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	23,  // 50: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	99,  // 51: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	23,  // 52: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	104, // 53: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	35,  // 54: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 55: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	114, // 56: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	115, // 57: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	43,  // 58: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	110, // 59: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	116, // 60: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	117, // 61: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	115, // 62: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	96,  // 63: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	117, // 64: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	117, // 65: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	115, // 66: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	104, // 67: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	50,  // 68: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	104, // 69: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	104, // 70: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	118, // 71: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	55,  // 72: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	104, // 73: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	104, // 74: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	104, // 75: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	55,  // 76: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	62,  // 77: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	104, // 78: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	104, // 79: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	104, // 80: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	62,  // 81: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	69,  // 82: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	69,  // 83: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	104, // 84: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	104, // 85: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	104, // 86: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	74,  // 87: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	74,  // 88: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	77,  // 89: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 90: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	104, // 91: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	77,  // 92: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	82,  // 93: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	104, // 94: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 95: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	104, // 96: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	119, // 97: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	85,  // 98: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	117, // 99: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	119, // 100: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 101: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	89,  // 102: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	115, // 103: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	104, // 104: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	104, // 105: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	19,  // 106: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	5,   // 107: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 108: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 109: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	17,  // 110: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	24,  // 111: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	26,  // 112: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	28,  // 113: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	30,  // 114: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	32,  // 115: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	34,  // 116: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	37,  // 117: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	39,  // 118: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	41,  // 119: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	44,  // 120: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	46,  // 121: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	83,  // 122: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	86,  // 123: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	88,  // 124: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	91,  // 125: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	48,  // 126: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	51,  // 127: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	53,  // 128: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	56,  // 129: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	58,  // 130: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	60,  // 131: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	63,  // 132: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	65,  // 133: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	67,  // 134: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	70,  // 135: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	72,  // 136: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	75,  // 137: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	78,  // 138: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	80,  // 139: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	6,   // 140: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 141: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 142: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	18,  // 143: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	25,  // 144: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	27,  // 145: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	29,  // 146: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	31,  // 147: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	33,  // 148: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	36,  // 149: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	38,  // 150: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	40,  // 151: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	42,  // 152: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	45,  // 153: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	47,  // 154: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	84,  // 155: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	87,  // 156: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	90,  // 157: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	92,  // 158: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	49,  // 159: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	52,  // 160: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	54,  // 161: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	57,  // 162: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	59,  // 163: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	61,  // 164: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	64,  // 165: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	66,  // 166: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	68,  // 167: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	71,  // 168: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	73,  // 169: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	76,  // 170: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	79,  // 171: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	81,  // 172: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	140, // [140:173] is the sub-list for method output_type
-	107, // [107:140] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	98,  // 41: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	19,  // 42: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	107, // 43: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	114, // 44: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	24,  // 45: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	107, // 46: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	115, // 47: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	116, // 48: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	107, // 49: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	107, // 50: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	103, // 51: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	26,  // 52: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	102, // 53: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	26,  // 54: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	107, // 55: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	38,  // 56: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 57: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	117, // 58: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	118, // 59: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	46,  // 60: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	113, // 61: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	119, // 62: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	120, // 63: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	118, // 64: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	99,  // 65: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	120, // 66: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	120, // 67: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	118, // 68: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	107, // 69: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	53,  // 70: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	107, // 71: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	107, // 72: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	121, // 73: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 74: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	107, // 75: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	107, // 76: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	107, // 77: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	58,  // 78: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	65,  // 79: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	107, // 80: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	107, // 81: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	107, // 82: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	65,  // 83: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	72,  // 84: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	72,  // 85: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	107, // 86: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	107, // 87: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	107, // 88: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	77,  // 89: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	77,  // 90: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	80,  // 91: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 92: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	107, // 93: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	80,  // 94: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	85,  // 95: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	107, // 96: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 97: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	107, // 98: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	122, // 99: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	88,  // 100: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	120, // 101: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	122, // 102: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 103: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	92,  // 104: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	118, // 105: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	107, // 106: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	107, // 107: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	22,  // 108: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	5,   // 109: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 110: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 111: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	17,  // 112: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	20,  // 113: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	27,  // 114: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	29,  // 115: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	31,  // 116: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	33,  // 117: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	35,  // 118: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	37,  // 119: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	40,  // 120: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	42,  // 121: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	44,  // 122: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	47,  // 123: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	49,  // 124: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	86,  // 125: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	89,  // 126: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	91,  // 127: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	94,  // 128: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	51,  // 129: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	54,  // 130: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	56,  // 131: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	59,  // 132: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	61,  // 133: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	63,  // 134: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	66,  // 135: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	68,  // 136: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	70,  // 137: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	73,  // 138: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	75,  // 139: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	78,  // 140: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	81,  // 141: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	83,  // 142: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	6,   // 143: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 144: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 145: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	18,  // 146: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	21,  // 147: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	28,  // 148: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	30,  // 149: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	32,  // 150: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	34,  // 151: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	36,  // 152: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	39,  // 153: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	41,  // 154: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	43,  // 155: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	45,  // 156: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	48,  // 157: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	50,  // 158: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	87,  // 159: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	90,  // 160: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	93,  // 161: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	95,  // 162: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	52,  // 163: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	55,  // 164: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	57,  // 165: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	60,  // 166: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	62,  // 167: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	64,  // 168: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	67,  // 169: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	69,  // 170: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	71,  // 171: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	74,  // 172: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	76,  // 173: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	79,  // 174: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	82,  // 175: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	84,  // 176: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	143, // [143:177] is the sub-list for method output_type
+	109, // [109:143] is the sub-list for method input_type
+	109, // [109:109] is the sub-list for extension type_name
+	109, // [109:109] is the sub-list for extension extendee
+	0,   // [0:109] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -7736,11 +7897,11 @@ func file_homelab_controller_v1_controller_proto_init() {
 		(*ApplyResponse_Summary)(nil),
 		(*ApplyResponse_Plan)(nil),
 	}
-	file_homelab_controller_v1_controller_proto_msgTypes[23].OneofWrappers = []any{
+	file_homelab_controller_v1_controller_proto_msgTypes[26].OneofWrappers = []any{
 		(*FollowRunResponse_Event)(nil),
 		(*FollowRunResponse_Record)(nil),
 	}
-	file_homelab_controller_v1_controller_proto_msgTypes[25].OneofWrappers = []any{
+	file_homelab_controller_v1_controller_proto_msgTypes[28].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
@@ -7751,7 +7912,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   93,
+			NumMessages:   96,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

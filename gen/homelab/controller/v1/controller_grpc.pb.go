@@ -25,6 +25,7 @@ const (
 	ControllerService_Apply_FullMethodName             = "/homelab.controller.v1.ControllerService/Apply"
 	ControllerService_StopGoal_FullMethodName          = "/homelab.controller.v1.ControllerService/StopGoal"
 	ControllerService_Status_FullMethodName            = "/homelab.controller.v1.ControllerService/Status"
+	ControllerService_HoldSelftest_FullMethodName      = "/homelab.controller.v1.ControllerService/HoldSelftest"
 	ControllerService_ListRuns_FullMethodName          = "/homelab.controller.v1.ControllerService/ListRuns"
 	ControllerService_FollowRun_FullMethodName         = "/homelab.controller.v1.ControllerService/FollowRun"
 	ControllerService_Exec_FullMethodName              = "/homelab.controller.v1.ControllerService/Exec"
@@ -76,6 +77,9 @@ type ControllerServiceClient interface {
 	StopGoal(ctx context.Context, in *StopGoalRequest, opts ...grpc.CallOption) (*StopGoalResponse, error)
 	// Status returns the state of hosts, guests and the cluster: the latest known state, or the state now.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
+	// HoldSelftest reserves the fleet's one selftest for the caller, until the caller disconnects. Its only message says that it is
+	// reserved. It returns Busy while somebody else holds it. A selftest's Spec that nobody holds is a problem.
+	HoldSelftest(ctx context.Context, in *HoldSelftestRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[HoldSelftestResponse], error)
 	// ListRuns returns the latest runs.
 	ListRuns(ctx context.Context, in *ListRunsRequest, opts ...grpc.CallOption) (*ListRunsResponse, error)
 	// FollowRun returns the events of a run from the first one on, until the run ends.
@@ -202,6 +206,25 @@ func (c *controllerServiceClient) Status(ctx context.Context, in *StatusRequest,
 	return out, nil
 }
 
+func (c *controllerServiceClient) HoldSelftest(ctx context.Context, in *HoldSelftestRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[HoldSelftestResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[1], ControllerService_HoldSelftest_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[HoldSelftestRequest, HoldSelftestResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ControllerService_HoldSelftestClient = grpc.ServerStreamingClient[HoldSelftestResponse]
+
 func (c *controllerServiceClient) ListRuns(ctx context.Context, in *ListRunsRequest, opts ...grpc.CallOption) (*ListRunsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListRunsResponse)
@@ -214,7 +237,7 @@ func (c *controllerServiceClient) ListRuns(ctx context.Context, in *ListRunsRequ
 
 func (c *controllerServiceClient) FollowRun(ctx context.Context, in *FollowRunRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowRunResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[1], ControllerService_FollowRun_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[2], ControllerService_FollowRun_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -233,7 +256,7 @@ type ControllerService_FollowRunClient = grpc.ServerStreamingClient[FollowRunRes
 
 func (c *controllerServiceClient) Exec(ctx context.Context, in *ExecRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExecResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[2], ControllerService_Exec_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[3], ControllerService_Exec_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -362,7 +385,7 @@ func (c *controllerServiceClient) ListBackups(ctx context.Context, in *ListBacku
 
 func (c *controllerServiceClient) GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetBackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[3], ControllerService_GetBackup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[4], ControllerService_GetBackup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -539,6 +562,9 @@ type ControllerServiceServer interface {
 	StopGoal(context.Context, *StopGoalRequest) (*StopGoalResponse, error)
 	// Status returns the state of hosts, guests and the cluster: the latest known state, or the state now.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
+	// HoldSelftest reserves the fleet's one selftest for the caller, until the caller disconnects. Its only message says that it is
+	// reserved. It returns Busy while somebody else holds it. A selftest's Spec that nobody holds is a problem.
+	HoldSelftest(*HoldSelftestRequest, grpc.ServerStreamingServer[HoldSelftestResponse]) error
 	// ListRuns returns the latest runs.
 	ListRuns(context.Context, *ListRunsRequest) (*ListRunsResponse, error)
 	// FollowRun returns the events of a run from the first one on, until the run ends.
@@ -627,6 +653,9 @@ func (UnimplementedControllerServiceServer) StopGoal(context.Context, *StopGoalR
 }
 func (UnimplementedControllerServiceServer) Status(context.Context, *StatusRequest) (*StatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
+}
+func (UnimplementedControllerServiceServer) HoldSelftest(*HoldSelftestRequest, grpc.ServerStreamingServer[HoldSelftestResponse]) error {
+	return status.Error(codes.Unimplemented, "method HoldSelftest not implemented")
 }
 func (UnimplementedControllerServiceServer) ListRuns(context.Context, *ListRunsRequest) (*ListRunsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRuns not implemented")
@@ -800,6 +829,17 @@ func _ControllerService_Status_Handler(srv interface{}, ctx context.Context, dec
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _ControllerService_HoldSelftest_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(HoldSelftestRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControllerServiceServer).HoldSelftest(m, &grpc.GenericServerStream[HoldSelftestRequest, HoldSelftestResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ControllerService_HoldSelftestServer = grpc.ServerStreamingServer[HoldSelftestResponse]
 
 func _ControllerService_ListRuns_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListRunsRequest)
@@ -1430,6 +1470,11 @@ var ControllerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Apply",
 			Handler:       _ControllerService_Apply_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "HoldSelftest",
+			Handler:       _ControllerService_HoldSelftest_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -1,0 +1,36 @@
+package watch
+
+import (
+	"context"
+
+	"github.com/homeiac/homelab/controller/specs"
+	"github.com/homeiac/homelab/controller/status"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// TemporaryStatus is Status with only the Spec of hlctl selftest. It publishes nothing, so what the test breaks raises no alarm.
+func (w *Watcher) TemporaryStatus(ctx context.Context, one *specs.Spec, fresh, looks bool) (*controllerv1.StatusResponse, error) {
+	set, err := w.fleet.Specs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	began := w.fleet.Now()
+	views, err := w.look(ctx, []*specs.Spec{one}, fresh, looks)
+	if err != nil {
+		return nil, err
+	}
+	return w.describe(ctx, set, views, began)
+}
+
+// selftest returns the state of hlctl selftest. It is nil if none runs, and none has left its Spec.
+func (w *Watcher) selftest(ctx context.Context, set *specs.Set) (s *controllerv1.SelftestStatus, err error) {
+	holder, held, err := w.fleet.Store.SelftestLock.Holder(ctx)
+	switch left := set.Named(spec.SelftestName); {
+	case held:
+		s = &controllerv1.SelftestStatus{By: holder.By, Since: status.Stamp(holder.Since)}
+	case left != nil:
+		s = &controllerv1.SelftestStatus{Since: status.Stamp(left.At)}
+	}
+	return s, err
+}
