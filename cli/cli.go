@@ -49,7 +49,7 @@ something was skipped, refused or failed, and something else was done or is heal
 	hostsCommand.AddCommand(drainCommand(env), undrainCommand(env), rebootCommand(env))
 	root.AddCommand(
 		validateCommand(env), planCommand(env), applyCommand(env), updateCommand(env), destroyCommand(env), statusCommand(env), hostsCommand,
-		guestsCommand(env), k3sCommand(env), runsCommand(env), execCommand(env), sshCommand(env), kubeconfigCommand(env), doctorCommand(env), versionCommand(env),
+		guestsCommand(env), k3sCommand(env), runsCommand(env), execCommand(env), sshCommand(env), kubeconfigCommand(env), doctorCommand(env), selftestCommand(env), versionCommand(env),
 		backupCommand(env), specCommand(env), whyCommand(env), orphansCommand(env), imagesCommand(env), importCommand(env), pauseCommand(env), resumeCommand(env), notify.Command(env), trust.AuditCommand(env),
 		trust.Command(env), trust.TokenCommand(env), setup.Command(env), setup.SchemaCommand(env), recovery.Command(env), dashboard.Command(env, readForController),
 	)

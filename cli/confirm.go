@@ -62,19 +62,8 @@ func (c confirmer) plan(ctx context.Context, p *homelabv1.Plan) ([]string, error
 		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s", o.consequence, flags)
 	case o.yes && len(unconfirmed) > 0:
 		return nil, fmt.Errorf("nothing was done: --yes does not confirm that %s %s destroyed; add%s", human.Enumerate(unconfirmed), show.IsAre(len(unconfirmed)), flags)
-	case o.yes:
-		return o.destroy, nil
-	case c.printer.Format != "table":
-		return nil, fmt.Errorf("nothing was done: -o %s cannot ask; confirm with --yes%s", c.printer.Format, flags)
-	case !c.printer.InIsTerm:
-		return nil, fmt.Errorf("nothing was done: there is no terminal to ask on; confirm with --yes%s", flags)
-	}
-	if len(unconfirmed) == 0 {
-		answer, err := c.ask(ctx, "Do it? [y/N] ")
-		if err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes") {
-			err = errors.New("nothing was done: it was not confirmed")
-		}
-		return o.destroy, err
+	case !asks || len(unconfirmed) == 0:
+		return o.destroy, c.agree(ctx, "Do it?", flags)
 	}
 	for _, name := range unconfirmed {
 		answer, err := c.ask(ctx, "Do it? Type "+name+" to "+cmp.Or(consequences[name], "destroy it")+": ")
@@ -86,6 +75,23 @@ func (c confirmer) plan(ctx context.Context, p *homelabv1.Plan) ([]string, error
 		}
 	}
 	return append(slices.Clone(o.destroy), unconfirmed...), nil
+}
+
+// agree asks a question, unless --yes has answered it. flags are what must be added to --yes.
+func (c confirmer) agree(ctx context.Context, question, flags string) error {
+	switch {
+	case c.options.yes:
+		return nil
+	case c.printer.Format != "table":
+		return fmt.Errorf("nothing was done: -o %s cannot ask; confirm with --yes%s", c.printer.Format, flags)
+	case !c.printer.InIsTerm:
+		return fmt.Errorf("nothing was done: there is no terminal to ask on; confirm with --yes%s", flags)
+	}
+	answer, err := c.ask(ctx, question+" [y/N] ")
+	if err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes") {
+		err = errors.New("nothing was done: it was not confirmed")
+	}
+	return err
 }
 
 // fewNames is how many names a person types one by one.

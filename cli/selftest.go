@@ -1,0 +1,180 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/exit"
+	"github.com/homeiac/homelab/cli/remote"
+	"github.com/homeiac/homelab/cli/report"
+	"github.com/homeiac/homelab/cli/selftest"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+type selftestOptions struct {
+	file, to, report string
+	yes              bool
+}
+
+func selftestCommand(env *command.Env) *cobra.Command {
+	var o selftestOptions
+	cmd := &cobra.Command{
+		Use: "selftest [HOST...]", Short: "Test homelab on your hosts, with a small cluster of its own",
+		Long: `selftest builds a small cluster beside yours, breaks and repairs it, and deletes it.
+First it shows what it will create, and asks. One host with 4 GiB to spare is enough.
+
+It takes the image, the storages, the network and the version of k3s from -f FILE, or
+else from the Spec that was applied last, or else from homelab.yaml in this folder. It
+takes none of your manifests, devices, cloud-init or shared address.
+
+If it is interrupted, the next selftest removes what is left.
+
+Exit codes: 0 all rows passed, 1 none did, 3 some failed or were skipped.`,
+		Example: "  hlctl selftest\n  hlctl selftest pve3 --report report.md\n  hlctl selftest --to v1.36",
+		RunE: func(cmd *cobra.Command, hosts []string) error {
+			return runSelftest(cmd.Context(), env, hosts, o)
+		},
+	}
+	f := cmd.Flags()
+	f.StringVarP(&o.file, "file", "f", "", "the Spec whose settings it takes")
+	f.StringVar(&o.to, "to", "", "rehearse the upgrade from your version of k3s to this one")
+	f.StringVar(&o.report, "report", "", "also write a report without secrets to this Markdown file")
+	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
+	return cmd
+}
+
+func runSelftest(ctx context.Context, env *command.Env, hosts []string, o selftestOptions) error {
+	if o.report != "" {
+		if err := report.CheckPath(o.report); err != nil {
+			return err
+		}
+	}
+	c, err := env.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	screen := &selftestScreen{term: env.Terminal}
+	t := &selftest.Test{Controller: c, SSHKeys: remote.PublicKeys(ctx), Progress: screen, Now: env.Now}
+	if t.Model, err = selftestModel(ctx, env, c, o.file); err != nil {
+		return err
+	}
+	held, release, err := t.Hold(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := removeLeftovers(held, env, t, screen, o.yes); err != nil {
+		return err
+	}
+	layout, err := t.Prepare(held, hosts, o.to)
+	if err != nil {
+		return err
+	}
+	screen.layout(layout, t.Model.From)
+	if err := (confirmer{env.Printer, applyOptions{yes: o.yes}}).agree(held, "Do it?", ""); err != nil {
+		return err
+	}
+	rows := t.Run(held)
+	if screen.clear(); held.Err() != nil {
+		cause := "interrupted"
+		if ctx.Err() == nil {
+			cause = selftest.ErrDisconnected.Error()
+		}
+		return fmt.Errorf("%s, so the guests of the test are left\n  to remove them: hlctl selftest", cause)
+	}
+	release()
+	return concludeSelftest(ctx, env, rows, o.report)
+}
+
+// selftestModel finds the user's Spec. A fleet without one is tested with the defaults.
+func selftestModel(ctx context.Context, env *command.Env, c *client.Controller, file string) (selftest.Model, error) {
+	if file == "" {
+		m, err := storedModel(ctx, c)
+		if !errors.Is(err, errdefs.ErrNotFound) || env.Spec != "" {
+			return m, err
+		}
+		if _, err := os.Stat(defaultSpecFile); err != nil {
+			empty, faults := spec.Parse("defaults", []byte("{apiVersion: "+spec.APIVersion+", name: defaults}"))
+			return selftest.Model{Spec: empty, Written: empty, From: "the defaults, as there is no Spec"}, command.FaultsError(faults)
+		}
+		file = defaultSpecFile
+	}
+	f, err := specForController(ctx, env.Terminal, file)
+	if err != nil {
+		return selftest.Model{}, err
+	}
+	return selftest.Model{Spec: f.spec, Written: f.spec, From: f.name}, nil
+}
+
+func storedModel(ctx context.Context, c *client.Controller) (m selftest.Model, err error) {
+	read := func(resolved bool) (*spec.Spec, error) {
+		resp, err := client.Ask(ctx, c.GetSpec, &controllerv1.GetSpecRequest{Resolved: resolved})
+		if err != nil {
+			return nil, err
+		}
+		sp, faults := spec.Parse(resp.GetFile(), resp.GetText())
+		return sp, command.FaultsError(faults)
+	}
+	if m.Written, err = read(false); err != nil {
+		return m, err
+	}
+	m.Spec, err = read(true)
+	m.From = "Spec " + m.Written.Name
+	return m, err
+}
+
+// removeLeftovers removes what an earlier test has left, if the user agrees.
+func removeLeftovers(ctx context.Context, env *command.Env, t *selftest.Test, screen *selftestScreen, yes bool) error {
+	left, err := t.Leftovers(ctx)
+	if err != nil || !left.Any() {
+		return err
+	}
+	what := "its records and snapshots"
+	if len(left.VMs) > 0 {
+		what = human.Enumerate(left.VMs)
+	}
+	fmt.Fprintln(env.ErrOut, env.Wrap("An earlier selftest has left "+what+".", 0))
+	if err := (confirmer{env.Printer, applyOptions{yes: yes}}).agree(ctx, "Delete that?", ""); err != nil {
+		return err
+	}
+	screen.Begin(selftest.Row{Check: selftest.CleanUp})
+	err = t.Remove(ctx, left)
+	if screen.clear(); err != nil {
+		return fmt.Errorf("%w\n  once that is corrected, run the same command again", err)
+	}
+	fmt.Fprint(env.ErrOut, "Nothing is left of it now.\n\n")
+	return nil
+}
+
+// concludeSelftest prints the result, writes the report, and returns the exit code.
+func concludeSelftest(ctx context.Context, env *command.Env, rows []selftest.Row, file string) error {
+	doc := selftestJSON(rows)
+	err := env.Print(doc, func() { fmt.Fprintf(env.Out, "\n%d passed, %d failed, %d skipped.\n", doc.Passed, doc.Failed, doc.Skipped) })
+	if err == nil && file != "" {
+		var all []report.Row
+		for _, r := range rows {
+			all = append(all, report.Row{Name: r.Title(), State: string(r.State), Took: r.Took, Text: r.Text})
+		}
+		err = report.Write(ctx, env, file, all)
+	}
+	tested := slices.ContainsFunc(rows, func(r selftest.Row) bool { return r.State == selftest.Passed && r.Check != selftest.CleanUp })
+	switch {
+	case err != nil || doc.Passed == len(rows):
+		return err
+	case tested:
+		return &exit.Error{Code: exit.Partial}
+	}
+	return &exit.Error{Code: exit.Failed}
+}

@@ -1,0 +1,253 @@
+package selftest
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/cli/client"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/sleep"
+	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+const (
+	// poll is the pause between two looks at something that takes its time.
+	poll = 500 * time.Millisecond
+	// busyLimit is how long a call waits for somebody else's run.
+	busyLimit = 20 * time.Minute
+	// mostPlans is how often a plan may change before its run.
+	mostPlans = 5
+)
+
+// request is an apply of a version of the temporary Spec, or an operation. Without a Spec, it uses the stored version.
+type request struct {
+	spec *document
+	op   *controllerv1.Operation
+}
+
+// outcome is what the runs of a request have done.
+type outcome struct {
+	plan     *homelabv1.Plan // of the first run
+	failures []*homelabv1.Event
+	calls    int32           // the mutating ones
+	touched  map[string]bool // the guests that got a mutating call
+}
+
+// own returns a context whose calls are about the temporary Spec.
+func own(ctx context.Context) context.Context { return rpc.WithSpec(ctx, spec.SelftestName) }
+
+func (q request) message(sshKeys []string) (m *controllerv1.PlanRequest, err error) {
+	m = &controllerv1.PlanRequest{Operation: q.op, AllParts: true, Prune: q.op == nil, SshKeys: sshKeys}
+	if q.spec != nil {
+		m.SpecName = spec.SelftestName
+		m.Spec, err = yaml.Marshal(q.spec)
+	}
+	return m, err
+}
+
+func (t *Test) plan(ctx context.Context, q request) (*controllerv1.PlanResponse, error) {
+	m, err := q.message(t.SSHKeys)
+	if err != nil {
+		return nil, err
+	}
+	return client.Ask(own(ctx), t.Controller.Plan, m)
+}
+
+// obstacles returns the notes of a plan that say what it does not do.
+func obstacles(p *homelabv1.Plan) []*homelabv1.Note {
+	return slices.DeleteFunc(slices.Concat(p.GetNotes(), p.GetNext().GetPreview().GetNotes()), func(n *homelabv1.Note) bool {
+		return n.GetKind() != homelabv1.NoteKind_NOTE_KIND_REFUSED && n.GetKind() != homelabv1.NoteKind_NOTE_KIND_SKIPPED
+	})
+}
+
+func noteText(n *homelabv1.Note) string {
+	return strings.TrimPrefix(n.GetGuest()+": "+firstLine(n.GetText()), ": ")
+}
+
+// confirm returns the names whose destruction a plan needs. It refuses a plan with a step for a guest of the user.
+func confirm(p *homelabv1.Plan) ([]string, error) {
+	next := p.GetNext().GetPreview()
+	names := slices.Concat(p.GetByName(), next.GetByName())
+	all := slices.Clone(names)
+	for _, s := range slices.Concat(p.GetSteps(), next.GetSteps()) {
+		all = append(all, s.GetGuest())
+	}
+	for _, name := range all {
+		if name != "" && name != spec.SelftestName && !strings.HasPrefix(name, guestPrefix) {
+			return nil, failed(wayout.Plan.To("to see what it needs"), "a plan of the test would change %s, so it was not carried out", name)
+		}
+	}
+	return names, nil
+}
+
+// do plans a request, and runs it. It returns an error if anything is refused or skipped, or fails.
+func (t *Test) do(ctx context.Context, q request) (outcome, error) {
+	var out outcome
+	err := t.whenFree(ctx, func() (err error) {
+		out, err = t.try(ctx, q)
+		return err
+	})
+	switch left := obstacles(out.plan); {
+	case err != nil:
+		return out, err
+	case len(out.failures) > 0:
+		return out, stepFailure(out.failures[0])
+	case len(left) > 0:
+		return out, failed(seeDoctor, "%s", noteText(left[0]))
+	}
+	return out, nil
+}
+
+// whenFree repeats a call while another run holds the fleet.
+func (t *Test) whenFree(ctx context.Context, call func() error) error {
+	for end := t.Now().Add(busyLimit); ; {
+		err := call()
+		if !errors.Is(err, errdefs.ErrBusy) || t.Now().After(end) {
+			return err
+		}
+		if t.Progress.Doing("waiting for another run"); !sleep.For(ctx, poll) {
+			return ctx.Err()
+		}
+	}
+}
+
+func (t *Test) try(ctx context.Context, q request) (out outcome, err error) {
+	m, err := q.message(t.SSHKeys)
+	if err != nil {
+		return out, err
+	}
+	planned, err := client.Ask(own(ctx), t.Controller.Plan, m)
+	if err != nil {
+		return out, err
+	}
+	p := planned.GetPlan()
+	for range mostPlans {
+		names, err := confirm(p)
+		if err != nil {
+			return out, err
+		}
+		out = outcome{plan: p, touched: map[string]bool{}}
+		p, err = t.run(ctx, &out, &controllerv1.ApplyRequest{
+			Spec: m.GetSpec(), SpecName: m.GetSpecName(), Operation: q.op, AllParts: true, Prune: m.GetPrune(), SshKeys: t.SSHKeys,
+			Digest: p.GetDigest(), Destroy: names, NewSpec: spec.SelftestName,
+		})
+		if p == nil {
+			return out, err
+		}
+	}
+	return out, errors.New("the plan kept changing")
+}
+
+// run follows the runs of a request. If the plan has changed, nothing was done, and run returns the new one.
+func (t *Test) run(ctx context.Context, out *outcome, req *controllerv1.ApplyRequest) (changed *homelabv1.Plan, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := t.Controller.Apply(own(ctx), req)
+	if err != nil {
+		return nil, err
+	}
+	steps := map[string]*homelabv1.Step{}
+	var last *homelabv1.Summary
+	for {
+		resp, err := stream.Recv()
+		switch {
+		case errors.Is(err, io.EOF):
+			return nil, t.unfinished(last, out)
+		case err != nil:
+			return nil, err
+		case resp.GetChangedPlan() != nil:
+			return resp.GetChangedPlan(), nil
+		case resp.GetSummary() != nil:
+			last = resp.GetSummary()
+			out.calls += last.GetMutatingCalls()
+		}
+		for _, s := range resp.GetPlan().GetSteps() {
+			steps[s.GetId()] = s
+		}
+		switch e := resp.GetEvent(); e.GetKind() {
+		case homelabv1.EventKind_EVENT_KIND_RUN_STARTED:
+			t.lastRun = e.GetRun()
+		case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
+			t.Progress.Doing(action.Describe(steps[e.GetStep()]))
+		case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
+			out.failures = append(out.failures, e)
+		case homelabv1.EventKind_EVENT_KIND_CALL:
+			out.touched[e.GetGuest()] = out.touched[e.GetGuest()] || e.GetCall().GetMutating()
+		default:
+		}
+	}
+}
+
+// unfinished returns an error if the last run was not done, and neither the plan nor a step has said why.
+func (t *Test) unfinished(last *homelabv1.Summary, out *outcome) error {
+	switch {
+	case len(out.failures)+len(obstacles(out.plan)) > 0:
+		return nil
+	case last.GetApiSilent():
+		return failed(seeRun(t.lastRun), "the cluster's API does not answer")
+	case last == nil || last.GetFailed()+last.GetSkipped()+last.GetRefused() > 0:
+		return failed(seeRun(t.lastRun), "the run left something undone")
+	}
+	return nil
+}
+
+func seeRun(run int64) wayout.Way {
+	return wayout.Command("runs show").To("to see each step", strconv.FormatInt(run, 10))
+}
+
+func stepFailure(e *homelabv1.Event) error {
+	return failed(seeRun(e.GetRun()), "%s: %s", cmp.Or(e.GetGuest(), e.GetHost()), firstLine(e.GetText()))
+}
+
+// status returns the present status of the temporary Spec.
+func (t *Test) status(ctx context.Context) (*controllerv1.StatusResponse, error) {
+	return client.Ask(own(ctx), t.Controller.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true})
+}
+
+// asRoot runs a command in a guest, and returns its output.
+func (t *Test) asRoot(ctx context.Context, guest string, stdin []byte, argv ...string) ([]byte, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if t.Model.like().User != "root" {
+		argv = append([]string{"sudo", "-n"}, argv...)
+	}
+	stream, err := t.Controller.Exec(own(ctx), &controllerv1.ExecRequest{Guest: guest, Argv: argv, Stdin: stdin})
+	if err != nil {
+		return nil, err
+	}
+	var stdout, stderr bytes.Buffer
+	for {
+		part, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return stdout.Bytes(), nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		stdout.Write(part.GetStdout())
+		stderr.Write(part.GetStderr())
+		if part.GetExit() != 0 {
+			return stdout.Bytes(), fmt.Errorf("%s: %s", guest, cmp.Or(strings.TrimSpace(stderr.String()), fmt.Sprint("exit code ", part.GetExit())))
+		}
+	}
+}
+
+// kubectl runs kubectl on a server. sudo's PATH often lacks the folder of k3s.
+func (t *Test) kubectl(ctx context.Context, server string, stdin []byte, args ...string) ([]byte, error) {
+	return t.asRoot(ctx, server, stdin, append([]string{"sh", "-c", `PATH=$PATH:/usr/local/bin:/opt/bin; k3s kubectl "$@"`, "sh"}, args...)...)
+}

@@ -1,0 +1,132 @@
+package selftest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+
+	"github.com/homeiac/homelab/cli/client"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// ownGuest finds a guest of the test in the name of a mark. The VMs that keep its disks have that name too.
+var ownGuest = regexp.MustCompile(guestPrefix + `(disk|server|agent)-\d+`)
+
+var cleanAgain = wayout.Selftest.To("once that is corrected, this removes the rest")
+
+// Leftovers is what exists of a test.
+type Leftovers struct {
+	// VMs describes each VM, for people.
+	VMs []string
+
+	stored    bool              // the controller has the temporary Spec
+	hosts     map[string]string // of the guests that those VMs belong to
+	snapshots []*homelabv1.Snapshot
+}
+
+// Any reports whether anything is left.
+func (l Leftovers) Any() bool { return l.stored || len(l.VMs)+len(l.snapshots) > 0 }
+
+// Leftovers returns what an earlier test has left on the hosts that answer.
+func (t *Test) Leftovers(ctx context.Context) (left Leftovers, err error) {
+	_, err = client.Ask(own(ctx), t.Controller.GetSpec, &controllerv1.GetSpecRequest{})
+	if left.stored = err == nil; err != nil && !errors.Is(err, errdefs.ErrNotFound) {
+		return left, err
+	}
+	fleet, err := client.Ask(ctx, t.Controller.Status, &controllerv1.StatusRequest{Fresh: true})
+	if err != nil {
+		return left, err
+	}
+	left.hosts = map[string]string{}
+	for _, h := range fleet.GetHosts() {
+		for _, vm := range h.GetObservation().GetVms() {
+			m, _ := mark.Parse(vm.GetMark()) // a VM without our mark has no guest
+			guest := ownGuest.FindString(m.Guest)
+			if guest != "" && guestIn(problem.AllGuests(fleet), guest) == nil {
+				left.VMs, left.hosts[guest] = append(left.VMs, fmt.Sprintf("%s (VM %d on %s)", vm.GetName(), vm.GetVmid(), h.GetName())), h.GetName()
+			}
+		}
+	}
+	left.snapshots, err = t.snapshots(ctx)
+	return left, err
+}
+
+func (t *Test) snapshots(ctx context.Context) ([]*homelabv1.Snapshot, error) {
+	all, err := client.Ask(ctx, t.Controller.ListSnapshots, &controllerv1.ListSnapshotsRequest{})
+	return slices.DeleteFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return s.GetSpec() != spec.SelftestName }), err
+}
+
+// Remove destroys what is left of a test. Without its Spec, the marks on the VMs say which guests it had.
+func (t *Test) Remove(ctx context.Context, left Leftovers) error {
+	q := request{op: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL}}
+	if !left.stored {
+		d := t.Model.base(slices.Collect(maps.Values(left.hosts)))
+		d.Guests, q.spec = map[string]guestDoc{}, &d
+		for guest, host := range left.hosts {
+			d.Guests[guest] = t.Model.diskGuest(host)
+		}
+	}
+	var undone error
+	if left.stored || len(left.VMs) > 0 {
+		_, undone = t.do(ctx, q)
+	}
+	snapshots, err := t.snapshots(ctx) // a destroy takes one more
+	if err == nil && len(snapshots) > 0 {
+		err = t.whenFree(ctx, func() error {
+			_, err := client.Ask(ctx, t.Controller.DeleteSnapshots, &controllerv1.DeleteSnapshotsRequest{Snapshots: snapshots})
+			return err
+		})
+	}
+	if err = cmp.Or(undone, err); err != nil {
+		return failed(cleanAgain, "%s", firstLine(err.Error()))
+	}
+	return nil
+}
+
+// inventory is the volumes that are in no VM's configuration, for people.
+type inventory []string
+
+func (t *Test) inventory(ctx context.Context) (all inventory, err error) {
+	resp, err := client.Ask(ctx, t.Controller.Orphans, &controllerv1.OrphansRequest{})
+	for _, o := range resp.GetOrphans() {
+		all = append(all, o.GetVolid()+" on "+o.GetHost())
+	}
+	return all, err
+}
+
+func (t *Test) cleanUp(ctx context.Context) (string, error) {
+	left, err := t.Leftovers(ctx)
+	if err == nil {
+		err = t.Remove(ctx, left)
+	}
+	if err == nil {
+		left, err = t.Leftovers(ctx)
+	}
+	if err != nil {
+		return "", err
+	}
+	volumes, err := t.inventory(ctx)
+	volumes = slices.DeleteFunc(volumes, func(v string) bool { return slices.Contains(t.layout.before, v) })
+	switch {
+	case err != nil:
+		return "", err
+	case len(left.VMs) > 0:
+		return "", failed(cleanAgain, "these VMs are left: %s", human.Enumerate(left.VMs))
+	case left.Any():
+		return "", failed(cleanAgain, "the test's Spec or one of its snapshots is left")
+	case len(volumes) > 0:
+		return "", failed(wayout.Orphans.To("to see them"), "these volumes are left without a VM: %s", human.Enumerate(volumes))
+	}
+	return "VMs, volumes and records are as before", nil
+}

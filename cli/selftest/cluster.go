@@ -1,0 +1,205 @@
+package selftest
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/homeiac/homelab/cli/selftest/podnet"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/sleep"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// The times that users are promised.
+const (
+	createLimit    = 15 * time.Minute
+	secondRunLimit = 30 * time.Second
+	repairLimit    = 10 * time.Minute
+)
+
+var firstServer = guestName("server", 1)
+
+// checkCluster has the rows that need k3s. The upgrade comes early, so that the later rows test the version that matters.
+// After a failure, they go on only if the cluster needs no repair.
+func (t *Test) checkCluster(ctx context.Context) {
+	blocked := t.layout.Skips[Create]
+	for _, c := range []struct {
+		check Check
+		do    checkFunc
+	}{
+		{Create, t.create}, {SecondRun, t.secondRun}, {Upgrade, t.upgrade}, {NewNode, t.newNode}, {StuckVM, t.stuckVM},
+		{PodNetwork, t.podNetwork}, {Restore, t.restore}, {Replace, t.replaceServer},
+	} {
+		row := t.check(ctx, Row{Check: c.check}, func(ctx context.Context) (string, error) {
+			switch skip := t.layout.Skips[c.check]; {
+			case blocked != "":
+				return "", skipped("%s", blocked)
+			case skip != "":
+				return "", skipped("%s", skip)
+			}
+			return c.do(ctx)
+		})
+		if row.State == Failed && !t.intact(ctx) {
+			blocked = fmt.Sprintf("it needs the cluster, and %q has failed", row.Title())
+		}
+	}
+}
+
+// intact reports whether the cluster is as its Spec says.
+func (t *Test) intact(ctx context.Context) bool {
+	resp, err := t.plan(ctx, request{spec: &t.current})
+	if err != nil || t.current.K3s == nil || len(resp.GetPlan().GetSteps()) > 0 {
+		return false
+	}
+	_, err = t.ready(ctx)
+	return err == nil
+}
+
+// ready returns the status if each guest of the Spec is a Ready Node with the Spec's version.
+func (t *Test) ready(ctx context.Context) (*controllerv1.StatusResponse, error) {
+	s, err := t.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.current.Guests)) {
+		switch n := nodeIn(s, name); {
+		case !fact.IsYes(n.GetReady()):
+			return nil, failed(seeRun(t.lastRun), "%s is not Ready: %s", name, firstLine(guestIn(s.GetGuests(), name).GetReason()))
+		case n.GetVersion() != t.current.K3s.Version:
+			return nil, failed(seeRun(t.lastRun), "%s runs %s, and not %s", name, n.GetVersion(), t.current.K3s.Version)
+		}
+	}
+	return s, nil
+}
+
+func nodeIn(s *controllerv1.StatusResponse, name string) *homelabv1.Node {
+	nodes := s.GetCluster().GetNodes()
+	if i := slices.IndexFunc(nodes, func(n *homelabv1.Node) bool { return n.GetName() == name }); i >= 0 {
+		return nodes[i]
+	}
+	return nil
+}
+
+// become applies a version of the Spec, and returns the status if all its Nodes are Ready.
+func (t *Test) become(ctx context.Context, d document) (outcome, *controllerv1.StatusResponse, error) {
+	out, err := t.apply(ctx, d)
+	if err != nil {
+		return out, nil, err
+	}
+	s, err := t.ready(ctx)
+	return out, s, err
+}
+
+// inTime fails a row that has taken too long.
+func (t *Test) inTime(began time.Time, limit time.Duration) error {
+	if took := t.Now().Sub(began); took >= limit {
+		return failed(seeRun(t.lastRun), "it took %s, and should take less than %s", human.Span(took), human.Span(limit))
+	}
+	return nil
+}
+
+// withoutNewNode returns the Spec of the first rows.
+func (t *Test) withoutNewNode(version string) document {
+	l := t.layout
+	return t.forCluster(version, l.servers[:1], l.agents[:len(l.agents)-1])
+}
+
+func (t *Test) create(ctx context.Context) (string, error) {
+	// The guests for the disks make room. Their image stays.
+	if _, err := t.do(ctx, request{op: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY, DataDisks: true}}); err != nil {
+		return "", err
+	}
+	began := t.Now()
+	if _, _, err := t.become(ctx, t.withoutNewNode(t.layout.First)); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%d Nodes are Ready", len(t.current.Guests)), t.inTime(began, createLimit)
+}
+
+func (t *Test) secondRun(ctx context.Context) (string, error) {
+	began := t.Now()
+	out, err := t.apply(ctx, t.current)
+	switch steps := out.plan.GetSteps(); {
+	case err != nil:
+		return "", err
+	case len(steps) > 0:
+		return "", failed(seeRun(t.lastRun), "it changed %s again: %s", steps[0].GetGuest(), firstLine(steps[0].GetReason()))
+	case out.calls > 0:
+		return "", failed(seeRun(t.lastRun), "it made %d calls that change something", out.calls)
+	}
+	return "it changed nothing", t.inTime(began, secondRunLimit)
+}
+
+func (t *Test) upgrade(ctx context.Context) (string, error) {
+	_, _, err := t.become(ctx, t.withoutNewNode(t.layout.Last))
+	return "from " + t.layout.First + " to " + t.layout.Last, err
+}
+
+func (t *Test) newNode(ctx context.Context) (string, error) {
+	l := t.layout
+	name := guestName("agent", len(l.agents))
+	out, s, err := t.become(ctx, t.forCluster(l.Last, l.servers[:1], l.agents))
+	if err != nil {
+		return "", err
+	}
+	for guest, touched := range out.touched {
+		if touched && guest != "" && guest != name {
+			return "", failed(seeRun(t.lastRun), "it changed %s too", guest)
+		}
+	}
+	address, has := nodeIn(s, name).GetAddress(), guestIn(s.GetGuests(), name).GetAddresses()
+	parsed, _ := netip.ParseAddr(address)
+	if outside := len(l.Addresses) > 0 && !l.Addresses.Contains(parsed); outside || !slices.Contains(has, address) {
+		return "", failed(seeRun(t.lastRun), "%s joined with %s, which is not the address that it was given", name, address)
+	}
+	return "it joined with " + address + ", and nothing else was touched", nil
+}
+
+// stuckVM switches an agent off behind homelab's back.
+func (t *Test) stuckVM(ctx context.Context) (string, error) {
+	name, began := guestName("agent", 1), t.Now()
+	s, err := t.ready(ctx)
+	if err != nil {
+		return "", err
+	}
+	old := guestIn(s.GetGuests(), name).GetGeneration()
+	t.Progress.Doing("switch " + name + " off from inside")
+	_, _ = t.asRoot(ctx, name, nil, "poweroff") // the connection may end with it
+	for g := guestIn(s.GetGuests(), name); g.GetPower() != homelabv1.Power_POWER_STOPPED; g = guestIn(s.GetGuests(), name) {
+		if t.Now().Sub(began) >= repairLimit || !sleep.For(ctx, poll) {
+			return "", failed(seeDoctor, "%s was switched off, but was not seen as stopped", name)
+		}
+		if s, err = t.status(ctx); err != nil {
+			return "", err
+		}
+	}
+	if _, s, err = t.become(ctx, t.current); err != nil {
+		return "", err
+	}
+	if guestIn(s.GetGuests(), name).GetGeneration() == old {
+		return "", failed(seeRun(t.lastRun), "%s is back, but was not recreated", name)
+	}
+	return "it was found, recreated and joined again", t.inTime(began, repairLimit)
+}
+
+func (t *Test) podNetwork(ctx context.Context) (string, error) {
+	t.Progress.Doing("start a pod on each Node")
+	result := podnet.Check(ctx, func(ctx context.Context, stdin []byte, args ...string) ([]byte, error) {
+		return t.kubectl(ctx, firstServer, stdin, args...)
+	}, slices.Sorted(maps.Keys(t.current.Guests)))
+	switch result.Verdict {
+	case podnet.Passed:
+		return result.Text, nil
+	case podnet.Skipped:
+		return "", &findingError{Skipped, result.Text, []wayout.Way{result.WayOut}}
+	default:
+		return "", failed(result.WayOut, "%s", result.Text)
+	}
+}

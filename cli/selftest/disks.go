@@ -1,0 +1,82 @@
+package selftest
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"strings"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+const (
+	markerFile = "hl-selftest"
+	// systemFolder is on the system disk.
+	systemFolder = "/var/lib"
+)
+
+// checkDisks has one row for each host. Its guests have no k3s, so it also works where k3s cannot be fetched.
+func (t *Test) checkDisks(ctx context.Context) {
+	t.Progress.Begin(Row{Check: Disks})
+	began := t.Now()
+	created, err := t.apply(ctx, t.forDisks())
+	shared := t.Now().Sub(began)
+	for _, h := range t.layout.Hosts {
+		t.check(ctx, Row{Check: Disks, Host: h.Name, Took: shared}, func(ctx context.Context) (string, error) {
+			guest := t.layout.diskGuestOf(h.Name)
+			failure := slices.IndexFunc(created.failures, func(e *homelabv1.Event) bool { return e.GetHost() == h.Name })
+			switch {
+			case h.Skip != "":
+				return "", skipped("%s", h.Skip)
+			case failure >= 0:
+				return "", stepFailure(created.failures[failure])
+			case err != nil && !created.touched[guest]:
+				return "", err
+			}
+			return "markers on " + h.On() + " survived a recreation and an undo", t.keepsMarkers(ctx, guest)
+		})
+	}
+}
+
+// keepsMarkers marks all disks of a guest. A recreation must keep the data disks, and an undo must bring the system disk back.
+func (t *Test) keepsMarkers(ctx context.Context, guest string) error {
+	marker, data := rand.Text(), []string{}
+	for _, d := range t.current.Guests[guest].DataDisks {
+		data = append(data, d.Mount)
+	}
+	all := append([]string{systemFolder}, data...)
+	for _, folder := range all {
+		if _, err := t.asRoot(ctx, guest, []byte(marker), "sh", "-c", `cat > "$1" && sync`, "sh", folder+"/"+markerFile); err != nil {
+			return err
+		}
+	}
+	for _, change := range []struct {
+		op     controllerv1.OperationKind
+		name   string
+		marked []string
+	}{
+		{controllerv1.OperationKind_OPERATION_KIND_RECREATE, "a recreation", data},
+		{controllerv1.OperationKind_OPERATION_KIND_UNDO, "an undo", all},
+	} {
+		if err := t.operate(ctx, change.op, guest); err != nil {
+			return err
+		}
+		for _, folder := range all {
+			text, err := t.asRoot(ctx, guest, nil, "sh", "-c", `if [ -e "$1" ]; then cat "$1"; fi`, "sh", folder+"/"+markerFile)
+			switch has := strings.TrimSpace(string(text)) == marker; {
+			case err != nil:
+				return err
+			case has && !slices.Contains(change.marked, folder):
+				return failed(reportIt, "after %s, %s still has its old system disk", change.name, guest)
+			case !has && slices.Contains(change.marked, folder):
+				return failed(reportIt, "after %s, the marker in %s of %s is gone: keep no data on this storage yet", change.name, folder, guest)
+			}
+		}
+	}
+	return nil
+}
+
+// reportIt is the way out of a fault that is homelab's own.
+var reportIt = wayout.Selftest.To("for a bug report", "--report", "report.md")

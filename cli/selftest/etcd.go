@@ -1,0 +1,101 @@
+package selftest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sleep"
+)
+
+// longestElection is how long a cluster with a quorum may take no write: etcd needs up to ten seconds for a new leader.
+const longestElection = 30 * time.Second
+
+func (t *Test) write(ctx context.Context, server, object string) error {
+	_, err := t.kubectl(ctx, server, nil, k3s.CreateConfigMap(object)...)
+	return err
+}
+
+func (t *Test) objects(ctx context.Context) ([]string, error) {
+	list, err := t.kubectl(ctx, firstServer, nil, k3s.ListConfigMaps()...)
+	return strings.Fields(strings.ReplaceAll(string(list), "configmap/", "")), err
+}
+
+func (t *Test) restore(ctx context.Context) (string, error) {
+	const snapshot, before, after = guestPrefix + "snapshot", "before-snapshot", "after-snapshot"
+	with := func(kind controllerv1.OperationKind) error {
+		_, err := t.do(ctx, request{op: &controllerv1.Operation{Kind: kind, Snapshot: snapshot}})
+		return err
+	}
+	for _, step := range []func() error{
+		func() error { return t.write(ctx, firstServer, before) },
+		func() error { return with(controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT) },
+		func() error { return t.write(ctx, firstServer, after) },
+		func() error { return with(controllerv1.OperationKind_OPERATION_KIND_RESTORE) },
+	} {
+		if err := step(); err != nil {
+			return "", err
+		}
+	}
+	switch has, err := t.objects(ctx); {
+	case err != nil:
+		return "", err
+	case !slices.Contains(has, before):
+		return "", failed(reportIt, "an object from before the snapshot is gone")
+	case slices.Contains(has, after):
+		return "", failed(reportIt, "an object from after the snapshot is still there")
+	}
+	_, err := t.ready(ctx)
+	return "an object from before the snapshot is back, and a later one is gone", err
+}
+
+// replaceServer recreates the first of three servers, while a client writes through the second.
+func (t *Test) replaceServer(ctx context.Context) (string, error) {
+	l := t.layout
+	for _, servers := range [][]string{l.servers[:1], l.servers} { // the agents make room first
+		if _, _, err := t.become(ctx, t.forCluster(l.Last, servers, nil)); err != nil {
+			return "", err
+		}
+	}
+	var written []string
+	var silence time.Duration
+	replacing, done := context.WithCancel(ctx)
+	var g errgroup.Group
+	g.Go(func() error {
+		defer done()
+		return t.operate(ctx, controllerv1.OperationKind_OPERATION_KIND_RECREATE, firstServer)
+	})
+	for n, last := 0, t.Now(); sleep.For(replacing, 2*poll); n++ {
+		object := fmt.Sprint("write-", n)
+		err := t.write(replacing, guestName("server", 2), object)
+		if silence = max(silence, t.Now().Sub(last)); err == nil {
+			written, last = append(written, object), t.Now()
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return "", err
+	}
+	s, err := t.ready(ctx)
+	if err != nil {
+		return "", err
+	}
+	has, err := t.objects(ctx)
+	switch voters := s.GetCluster().GetHealthyVoters(); {
+	case err != nil:
+		return "", err
+	case silence > longestElection:
+		return "", failed(seeRun(t.lastRun), "the cluster took no write for %s", human.Span(silence))
+	case slices.ContainsFunc(written, func(object string) bool { return !slices.Contains(has, object) }):
+		return "", failed(reportIt, "the new server lacks a write that the cluster had confirmed")
+	case int(voters) != len(l.servers):
+		return "", failed(seeRun(t.lastRun), "only %d of %d servers vote afterwards", voters, len(l.servers))
+	}
+	return fmt.Sprintf("the quorum held, and no write of %d was lost", len(written)), nil
+}

@@ -1,0 +1,104 @@
+package selftest
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// Check is the stable name of a kind of row.
+type Check string
+
+// The checks, in their order.
+const (
+	Disks      Check = "disks"
+	Create     Check = "create"
+	SecondRun  Check = "second-run"
+	Upgrade    Check = "upgrade"
+	NewNode    Check = "new-node"
+	StuckVM    Check = "stuck-vm"
+	PodNetwork Check = "pod-network"
+	Restore    Check = "restore"
+	Replace    Check = "replace-server"
+	CleanUp    Check = "clean-up"
+)
+
+var titles = map[Check]string{
+	Disks: "disks", Create: "create, and join", SecondRun: "second run", Upgrade: "upgrade", NewNode: "new node", StuckVM: "stuck VM",
+	PodNetwork: "pod network", Restore: "restore", Replace: "a server is replaced", CleanUp: "clean up",
+}
+
+// State is how a row has ended.
+type State string
+
+// The states.
+const (
+	Passed  State = "passed"
+	Failed  State = "failed"
+	Skipped State = "skipped"
+)
+
+// Row is the result of one check.
+type Row struct {
+	Check Check
+	Host  string // only for Disks
+	State State
+	Took  time.Duration
+	// Text says what was seen, why it has failed, or why it was skipped.
+	Text string
+	Ways []wayout.Way
+}
+
+// Title returns the row's name for people.
+func (r Row) Title() string {
+	if r.Host == "" {
+		return titles[r.Check]
+	}
+	return titles[r.Check] + " on " + r.Host
+}
+
+// findingError is why a row has not passed. Any other error fails a row too.
+type findingError struct {
+	state State
+	text  string
+	ways  []wayout.Way
+}
+
+func (e *findingError) Error() string { return e.text }
+
+func failed(way wayout.Way, format string, args ...any) error {
+	return &findingError{Failed, fmt.Sprintf(format, args...), []wayout.Way{way}}
+}
+
+func skipped(format string, args ...any) error {
+	return &findingError{state: Skipped, text: fmt.Sprintf(format, args...)}
+}
+
+var seeDoctor = wayout.Command("doctor").To("to check the hosts")
+
+// conclude completes a row with the result of its check.
+func (r Row) conclude(seen string, err error) Row {
+	finding, isFinding := errors.AsType[*findingError](err)
+	switch {
+	case err == nil:
+		r.State, r.Text = Passed, seen
+	case isFinding:
+		r.State, r.Text, r.Ways = finding.state, finding.text, slices.DeleteFunc(finding.ways, func(w wayout.Way) bool { return !w.Exists() })
+	default:
+		r.State, r.Text, r.Ways = Failed, err.Error(), []wayout.Way{seeDoctor}
+	}
+	return r
+}
+
+// firstLine returns a message without its log and its advice, which name guests that the test deletes.
+func firstLine(text string) string {
+	line, _, _ := strings.Cut(text, "\n")
+	if advice := strings.LastIndex(line, "; "); advice > 0 && strings.Contains(line[advice:], "hlctl ") {
+		return line[:advice]
+	}
+	return line
+}

@@ -1,0 +1,103 @@
+// Package selftest shows whether homelab works on the user's hosts. It builds a small cluster from a temporary Spec, breaks
+// and repairs it, and deletes it. It makes the same calls as the other commands, and refuses a plan that would change a guest
+// of the user.
+package selftest
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/homeiac/homelab/cli/client"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// Progress is told what a test does.
+type Progress interface {
+	// Begin gets a row without a result.
+	Begin(Row)
+	// Doing names the present step of that row.
+	Doing(what string)
+	End(Row)
+}
+
+// Test is one selftest. The caller sets the exported fields, and calls Hold, Leftovers, Prepare and Run in this order.
+type Test struct {
+	Controller *client.Controller
+	Model      Model
+	SSHKeys    []string
+	Progress   Progress
+	Now        func() time.Time
+
+	layout  *Layout
+	current document // the version of the Spec that was applied last
+	lastRun int64
+	rows    []Row
+}
+
+// ErrDisconnected ends a test whose reservation is gone.
+var ErrDisconnected = errors.New("the connection to the controller has ended")
+
+// Hold reserves the fleet's one selftest. The returned context ends with the reservation; release gives it up.
+func (t *Test) Hold(ctx context.Context) (held context.Context, release func(), err error) {
+	held, cancel := context.WithCancelCause(rpc.WithSpec(ctx, ""))
+	stream, err := t.Controller.HoldSelftest(held, &controllerv1.HoldSelftestRequest{})
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	if rpc.IsUnknownCall(err) {
+		err = errors.New("nothing was done: the controller is older than hlctl and knows no selftest\n  to upgrade it: hlctl hosts upgrade")
+	}
+	if err != nil {
+		cancel(nil)
+		return nil, nil, err
+	}
+	go func() {
+		_, _ = stream.Recv() // there is no second message
+		cancel(ErrDisconnected)
+	}()
+	return held, func() { cancel(nil) }, nil
+}
+
+// Run carries out all rows. If ctx ends, it returns those that have ended, and leaves its guests.
+func (t *Test) Run(ctx context.Context) []Row {
+	t.checkDisks(ctx)
+	t.checkCluster(ctx)
+	t.check(ctx, Row{Check: CleanUp}, t.cleanUp)
+	return t.rows
+}
+
+// checkFunc carries out one row, and returns what it has seen.
+type checkFunc func(context.Context) (seen string, err error)
+
+// check carries out a row, and returns it. The row's Took is the time of work that it shares with others.
+func (t *Test) check(ctx context.Context, row Row, do checkFunc) Row {
+	if ctx.Err() != nil {
+		return row
+	}
+	t.Progress.Begin(row)
+	began := t.Now()
+	row = row.conclude(do(ctx))
+	if ctx.Err() != nil {
+		return row
+	}
+	if row.Took += t.Now().Sub(began); row.State == Skipped {
+		row.Took = 0
+	}
+	t.rows = append(t.rows, row)
+	t.Progress.End(row)
+	return row
+}
+
+// apply applies a version of the temporary Spec.
+func (t *Test) apply(ctx context.Context, d document) (outcome, error) {
+	t.current = d
+	return t.do(ctx, request{spec: &d})
+}
+
+// operate runs an operation on one guest, or on the Spec if guest is empty.
+func (t *Test) operate(ctx context.Context, kind controllerv1.OperationKind, guest string) error {
+	_, err := t.do(ctx, request{op: &controllerv1.Operation{Kind: kind, Guest: guest}})
+	return err
+}

@@ -1,0 +1,141 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/cli/selftest"
+	"github.com/homeiac/homelab/cli/show"
+	"github.com/homeiac/homelab/cli/terminal"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// selftestDoc is the result of a selftest in JSON.
+type selftestDoc struct {
+	Rows    []selftestRowDoc `json:"rows"`
+	Passed  int              `json:"passed"`
+	Failed  int              `json:"failed"`
+	Skipped int              `json:"skipped"`
+}
+
+type selftestRowDoc struct {
+	Check   selftest.Check `json:"check"`
+	Host    *string        `json:"host"`
+	State   selftest.State `json:"state"`
+	Seconds float64        `json:"seconds"`
+	Text    string         `json:"text"`
+	WaysOut []wayDoc       `json:"waysOut"`
+}
+
+func selftestJSON(rows []selftest.Row) (doc selftestDoc) {
+	counts := map[selftest.State]int{}
+	for _, r := range rows {
+		row := selftestRowDoc{Check: r.Check, State: r.State, Seconds: r.Took.Round(time.Millisecond).Seconds(), Text: r.Text, WaysOut: waysJSON(r.Ways)}
+		if r.Host != "" {
+			row.Host = &r.Host
+		}
+		doc.Rows = append(doc.Rows, row)
+		counts[r.State]++
+	}
+	doc.Passed, doc.Failed, doc.Skipped = counts[selftest.Passed], counts[selftest.Failed], counts[selftest.Skipped]
+	return doc
+}
+
+// selftestScreen shows a selftest. On a terminal, the last line has the present step. Elsewhere, a row that takes long gets a
+// line on standard error now and then.
+type selftestScreen struct {
+	term        *terminal.Terminal
+	row         selftest.Row
+	began, told time.Time
+}
+
+const (
+	// selftestQuiet is the least time between two lines of progress without a terminal.
+	selftestQuiet = 20 * time.Second
+	// selftestIndent is where the text of a row begins.
+	selftestIndent = 37
+)
+
+func (s *selftestScreen) live() bool { return s.term.OutIsTerm && s.term.Format == "table" }
+
+func (s *selftestScreen) clear() {
+	if s.live() {
+		fmt.Fprint(s.term.Out, "\r\x1b[K")
+	}
+}
+
+func (s *selftestScreen) Begin(r selftest.Row) {
+	s.row, s.began, s.told = r, s.term.Now(), s.term.Now()
+	s.Doing("")
+}
+
+func (s *selftestScreen) Doing(what string) {
+	now := s.term.Now()
+	switch line := fmt.Sprintf("%-21s %-7s %6s %s", s.row.Title(), "...", terminal.Clock(now.Sub(s.began)), what); {
+	case s.live():
+		s.clear()
+		fmt.Fprintf(s.term.Out, "%.*s", max(s.term.Columns-1, selftestIndent), line)
+	case now.Sub(s.told) >= selftestQuiet:
+		s.told = now
+		fmt.Fprintln(s.term.ErrOut, line)
+	}
+}
+
+func (s *selftestScreen) End(r selftest.Row) {
+	out := s.term.Out
+	if s.clear(); s.term.Format != "table" {
+		out = s.term.ErrOut
+	}
+	colour, took := terminal.Green, show.Brief(r.Took)
+	switch r.State {
+	case selftest.Failed:
+		colour = terminal.Red
+	case selftest.Skipped:
+		colour, took = terminal.Yellow, ""
+	case selftest.Passed:
+	}
+	state := s.term.Paint(colour, fmt.Sprintf("%-7s", r.State))
+	fmt.Fprintf(out, "%-21s %s %6s %s\n", r.Title(), state, took, s.term.Wrap(r.Text, selftestIndent))
+	for _, w := range r.Ways {
+		fmt.Fprintln(out, "  "+s.term.Wrap(w.String(), 2))
+	}
+}
+
+// layout shows what a test will create.
+func (s *selftestScreen) layout(l *selftest.Layout, from string) {
+	term := s.term
+	if term.Format != "table" {
+		return
+	}
+	fmt.Fprintln(term.Out, term.Wrap("This creates the guests hl-selftest-*, tests them, and deletes them. It changes no other guest. Its settings are from "+from+":", 0))
+	line := func(label, text string) { fmt.Fprintln(term.Out, term.After(fmt.Sprintf("  %-11s", label), text)) }
+	line("image", l.Image)
+	line("addresses", cmp.Or(l.Addresses.String(), "by DHCP, because the network has no range"))
+	switch skip := l.Skips[selftest.Create]; {
+	case skip != "":
+		line("k3s", "not tested: "+skip)
+	case l.First != l.Last:
+		line("k3s", l.First+", then "+l.Last)
+	default:
+		line("k3s", l.First)
+	}
+	if len(l.Lasting) > 0 {
+		line("what stays", strings.Join(l.Lasting, "; ")+", as for your own guests")
+	}
+	var rows [][]terminal.Cell
+	for _, h := range l.Hosts {
+		if h.Skip != "" {
+			line("not "+h.Name+" ", h.Skip)
+			continue
+		}
+		rows = append(rows, []terminal.Cell{
+			terminal.Plain(h.Name), terminal.Plain(strconv.Itoa(h.Guests)), terminal.Plain(human.Size(h.Memory)), terminal.Plain(human.Size(h.Disk) + " on " + h.On()),
+		})
+	}
+	fmt.Fprintln(term.Out, "\nAt most, it needs:")
+	term.Table([]string{"HOST", "GUESTS", "MEMORY", "DISKS"}, rows)
+	fmt.Fprintln(term.Out)
+}
