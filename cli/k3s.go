@@ -54,6 +54,9 @@ Exit code 3 if the k3s API does not answer.`,
 nodes. A member without a guest is a ghost. An etcd member is healthy if it answers and
 knows its leader, an agent if its Node is Ready.
 
+FSYNC is how long a server's etcd waits for its disk: the 99th percentile of about five
+minutes. Below 10 ms is good. Above 500 ms, k3s is likely to fail.
+
 Exit code 3 if the k3s API does not answer.`,
 			Example: "  hlctl k3s members\n  hlctl k3s members -o json | jq -r '.[] | select(.guest == \"\") | .id'",
 			RunE: func(cmd *cobra.Command, _ []string) error {

@@ -15,6 +15,8 @@ type memberDoc struct {
 	Voter   bool   `json:"voter"`
 	Learner bool   `json:"learner"`
 	Healthy bool   `json:"healthy"`
+	// FsyncSeconds is the 99th percentile of how long its etcd waits for the disk, or null if that is unknown.
+	FsyncSeconds *float64 `json:"fsyncSeconds"`
 }
 
 // nodeDoc is one Kubernetes Node in JSON.
@@ -99,7 +101,7 @@ func membersJSON(resp *controllerv1.StatusResponse) []memberDoc {
 		e := m.GetMember()
 		docs = append(docs, memberDoc{
 			Name: e.GetName(), ID: e.GetId(), Guest: m.GetGuest(), Role: "server", Voter: !e.GetLearner(), Learner: e.GetLearner(),
-			Healthy: e.GetHealthy().GetTruth() == homelabv1.Truth_TRUTH_YES,
+			Healthy: e.GetHealthy().GetTruth() == homelabv1.Truth_TRUTH_YES, FsyncSeconds: fsyncSeconds(resp, m.GetGuest()),
 		})
 	}
 	for _, n := range resp.GetCluster().GetNodes() {
@@ -111,4 +113,13 @@ func membersJSON(resp *controllerv1.StatusResponse) []memberDoc {
 		}
 	}
 	return docs
+}
+
+func fsyncSeconds(resp *controllerv1.StatusResponse, guest string) *float64 {
+	for _, g := range resp.GetGuests() {
+		if disk := g.GetLook().GetK3S().GetEtcdDisk(); g.GetName() == guest && disk != nil {
+			return new(disk.GetFsyncP99().AsDuration().Seconds())
+		}
+	}
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
@@ -17,6 +18,11 @@ func showMembers(term *terminal.Terminal, docs []memberDoc) {
 	if len(docs) == 0 {
 		fmt.Fprintln(term.Out, "No member is known.  hlctl k3s status")
 		return
+	}
+	heading := []string{"GUEST", "ROLE", "ETCD", "HEALTH", "NAME", "ID"}
+	measured := slices.ContainsFunc(docs, func(m memberDoc) bool { return m.FsyncSeconds != nil })
+	if measured {
+		heading = append(heading, "FSYNC")
 	}
 	var rows [][]terminal.Cell
 	for _, m := range docs {
@@ -34,9 +40,21 @@ func showMembers(term *terminal.Terminal, docs []memberDoc) {
 		if m.Guest == "" {
 			guest = terminal.Cell{Text: "none (ghost)", Colour: terminal.Red}
 		}
-		rows = append(rows, []terminal.Cell{guest, terminal.Plain(m.Role), terminal.Plain(vote), health, terminal.Plain(m.Name), terminal.Plain(m.ID)})
+		row := []terminal.Cell{guest, terminal.Plain(m.Role), terminal.Plain(vote), health, terminal.Plain(m.Name), terminal.Plain(m.ID)}
+		if measured {
+			row = append(row, fsyncCell(m.FsyncSeconds))
+		}
+		rows = append(rows, row)
 	}
-	term.Table([]string{"GUEST", "ROLE", "ETCD", "HEALTH", "NAME", "ID"}, rows)
+	term.Table(heading, rows)
+}
+
+// fsyncCell shows how long an etcd member waits for its disk. seconds is nil if that is unknown.
+func fsyncCell(seconds *float64) terminal.Cell {
+	if seconds == nil {
+		return terminal.Plain("-")
+	}
+	return terminal.Plain(human.Latency(time.Duration(*seconds * float64(time.Second))))
 }
 
 func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {

@@ -48,6 +48,7 @@ var faults = map[string]fault{
 	"ssh-wrong":        {"GUEST", "another machine answers there, and notes what it is told in DIR/impostors/GUEST.jsonl (off: gone)", (*Lab).faultSSHWrong},
 	"k3s-silent":       {"GUEST", "its k3s API and etcd client port time out (off: they answer again)", (*Lab).faultK3sSilent},
 	"etcd-full":        {"GUEST", "this server fills etcd with history, or with [data] in use, and NOSPACE is raised (off: emptied)", (*Lab).faultEtcdFull},
+	"etcd-slow":        {"GUEST", "the metrics of its etcd say that each write takes [2s] or another DURATION; nothing is slowed down (off: 3ms)", (*Lab).faultEtcdSlow},
 	"vip-silent":       {"GUEST", "in this guest's cluster, nothing answers at the shared address until its holder boots (off: it answers)", (*Lab).faultVIPSilent},
 	"node-cordon":      {"GUEST", "kubectl cordon, as a person would (off: kubectl uncordon)", (*Lab).faultNodeCordon},
 	"dhcp-lease":       {"GUEST", "its DHCP server gives it another address from its next start on: ADDRESS", (*Lab).faultLease},

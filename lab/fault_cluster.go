@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -14,6 +15,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -209,6 +211,26 @@ func shrinkEtcd(ctx context.Context, c *clientv3.Client, servers []k3sServer) er
 	}
 	_, err = c.AlarmDisarm(ctx, &clientv3.AlarmMember{})
 	return err
+}
+
+func (l *Lab) faultEtcdSlow(target string, values []string) error {
+	took := cmp.Or(strings.Join(values, " "), "2s")
+	if d, err := time.ParseDuration(took); took != "off" && (err != nil || d <= 0) {
+		return fmt.Errorf("takes a DURATION, as 800ms, or off, got %q", values)
+	}
+	host, vmid, err := l.findGuest(target)
+	if err != nil {
+		return err
+	}
+	trees, err := l.treesOn(host, fmt.Sprintf("vm-%d-*", vmid))
+	if err != nil || len(trees) == 0 {
+		return cmp.Or(err, errors.New("it has never booted"))
+	}
+	file := filepath.Join(trees[0], k3s.SlowDiskFile)
+	if took == "off" {
+		return os.RemoveAll(file)
+	}
+	return os.WriteFile(file, []byte(took+"\n"), 0o600)
 }
 
 func (l *Lab) faultVIPSilent(target string, values []string) error {

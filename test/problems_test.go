@@ -60,6 +60,7 @@ func TestAllConsumersAgree(t *testing.T) {
 		{"a storage with guests is full", func(f *fleetState) { f.Storage(1).FreeBytes = 0 }, "storage-full critical"},
 		{"a storage fills up", func(f *fleetState) { f.Host(1).StorageGrowth = map[string]int64{"local": 10 << 30} }, "storage-filling warning"},
 		{"etcd is full", (*fleetState).FillEtcd, "etcd-full critical"},
+		{"etcd's disk is slow", func(f *fleetState) { f.SlowEtcd(2) }, "etcd-slow warning"},
 		{"a server stays cordoned", func(f *fleetState) { f.Status.GetCluster().GetNodes()[0].Cordoned = true }, "node-cordoned warning"},
 		{"the shared address does not answer", func(f *fleetState) { f.Status.Cluster.Vip, f.Status.Cluster.VipAnswers = "192.0.2.250", fact.Nof("") }, "vip-silent critical"},
 		{"two servers share a host", func(f *fleetState) { f.Guest(2).Host = "pve1" }, "servers-on-one-host warning"},

@@ -31,8 +31,9 @@ type Looker struct {
 	Packages func(want *homelabv1.GuestWant, bootID string, sh *guest.Shell) *homelabv1.Packages
 	Now      func() time.Time
 
-	memory memory
-	logins logins
+	memory    memory
+	logins    logins
+	etcdDisks etcdDisks
 }
 
 // ExtraBootTime returns how much longer than its boot timeout the guest may take. The boot step
@@ -91,6 +92,9 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 		return l.Unseen(req, vm, err.Error())
 	}
 	seen := l.overSSH(ctx, req, vm, t)
+	if req.GetCluster() {
+		seen.K3S.EtcdDisk = l.etcdDisks.get(want.GetIdentity().GetUuid(), l.Now())
+	}
 	doubt := slices.Contains([]string{string(guest.NoHostKey), string(guest.WrongHostKey), anotherMachine}, seen.GetSshWhy())
 	if agent := l.Guests.Agent(vm); doubt && agent != nil && want.GetTakesBack() {
 		if system, err := guest.ReadSystem(ctx, agent, want.GetIdentity()); err == nil {
@@ -203,6 +207,9 @@ func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *home
 		seen.K3S.Etcd, etcd.Space = etcd, fillQuota(etcd.GetSpace(), p.Config)
 		fillVIP(seen.GetK3S(), req.GetVip(), atVIP, p.Addresses)
 		seen.K3S.ServingNames, seen.K3S.Manifests = names, manifests
+		if p.ServerData.Value {
+			l.etcdDisks.refresh(ctx, want.GetIdentity().GetUuid(), sh.Conn().DialContext, l.Now())
+		}
 	}
 	return seen
 }

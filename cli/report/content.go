@@ -58,6 +58,7 @@ type bridge struct {
 type guest struct {
 	name, host, role, health, storage string
 	k3s                               filtered
+	fsync                             string   // of its etcd
 	networks                          []string // such as: vmbr0 (static, VLAN)
 }
 
@@ -79,9 +80,9 @@ type failedRun struct {
 }
 
 type runEvent struct {
-	kind string
-	took time.Duration
-	text filtered
+	kind, guest string
+	took        time.Duration
+	text        filtered
 }
 
 // contentOf picks the allowed fields.
@@ -138,6 +139,9 @@ func guestOf(g *controllerv1.GuestStatus, v vocabulary) guest {
 		name: g.GetName(), host: g.GetHost(), role: word(g.GetRole(), "ROLE_"), health: word(g.GetHealth(), "HEALTH_"),
 		storage: g.GetHardware().GetSystemDisk().GetStorage(), k3s: v.filter(g.GetLook().GetK3S().GetVersion()),
 	}
+	if disk := g.GetLook().GetK3S().GetEtcdDisk(); disk != nil {
+		out.fsync = human.Latency(disk.GetFsyncP99().AsDuration())
+	}
 	for _, nic := range g.GetHardware().GetNics() {
 		traits := []string{"DHCP"}
 		if nic.GetAddress() != "" {
@@ -173,7 +177,7 @@ func runOf(r *controllerv1.RunRecord, events []*homelabv1.Event, v vocabulary) *
 		default:
 			continue
 		}
-		run.events = append(run.events, runEvent{kind, e.GetTook().AsDuration(), v.filter(e.GetText())})
+		run.events = append(run.events, runEvent{kind, e.GetGuest(), e.GetTook().AsDuration(), v.filter(e.GetText())})
 	}
 	return run
 }

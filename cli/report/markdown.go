@@ -64,9 +64,9 @@ func (p *page) run(r *failedRun, incomplete filtered) {
 	}
 	p.table(title, "run", "command", "state", "started", "took", "steps done", "failed", "skipped", "refused")
 	p.row(r.number, r.what, r.state, r.started, r.took, r.done, r.failed, r.skipped, r.refused)
-	p.header("event", "took", "message")
+	p.header("event", "guest", "took", "message")
 	for _, e := range r.events {
-		p.row(e.kind, e.took, e.text)
+		p.row(e.kind, e.guest, e.took, e.text)
 	}
 	if incomplete != "" {
 		fmt.Fprintf(p, "\n%s.\n", literal(string(incomplete)))
@@ -90,10 +90,10 @@ func (p *page) inventory(c content) {
 		p.row(b.host, b.name, b.kind, b.vlanAware, b.mtu)
 	}
 	if len(c.guests) > 0 {
-		p.table("Guests", "guest", "host", "role", "k3s", "health", "system disk on", "networks")
+		p.table("Guests", "guest", "host", "role", "k3s", "health", "system disk on", "etcd's fsync", "networks")
 	}
 	for _, g := range c.guests {
-		p.row(g.name, g.host, g.role, g.k3s, g.health, g.storage, strings.Join(g.networks, ", "))
+		p.row(g.name, g.host, g.role, g.k3s, g.health, g.storage, g.fsync, strings.Join(g.networks, ", "))
 	}
 }
 

@@ -38,7 +38,7 @@ func TestAGuestCannotWriteMarkupIntoAReport(t *testing.T) {
 		events: []*homelabv1.Event{{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Text: said}},
 	}, []Row{{Name: "new node", State: "failed", Took: 3 * time.Second, Text: said}}, now))
 	for _, want := range []string{
-		"\n| new node | failed | 3.0 s | no … |\n", "| cloud-init failed in k3s-1: no … |\n", "\n| 7 | no … | failed |", "\n| failed |  | no … |\n", "\n| k3s-1 | pve1 | server | no … |",
+		"\n| new node | failed | 3.0 s | no … |\n", "| cloud-init failed in k3s-1: no … |\n", "\n| 7 | no … | failed |", "\n| failed |  |  | no … |\n", "\n| k3s-1 | pve1 | server | no … |",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)

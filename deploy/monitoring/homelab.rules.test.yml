@@ -106,3 +106,17 @@ tests:
             exp_annotations:
               summary: What is known of host pve1 is 15m 0s old
               description: "Restart the controller, on its host: systemctl restart hl-controller"
+
+  - name: a slow disk under etcd raises one alert
+    interval: 1m
+    input_series:
+      - {series: 'homelab_problem{kind="etcd-slow",topic="etcd-slow",subject="k3s-1",host="pve1",severity="warning"}', values: '1x60'}
+      - {series: 'homelab_etcd_fsync_seconds{guest="k3s-1",host="pve1"}', values: '0.8x60'}
+      - {series: 'homelab_etcd_fsync_seconds{guest="k3s-2",host="pve2"}', values: '0.004x60'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: HomelabEtcdSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, kind: etcd-slow, guest: k3s-1, host: pve1}
+            exp_annotations: {summary: etcd in k3s-1 waits 800ms for its disk on pve1, description: *status}
+      - {eval_time: 50m, alertname: HomelabWarning}

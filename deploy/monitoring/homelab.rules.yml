@@ -57,9 +57,19 @@ groups:
           summary: "The certificate of {{ $labels.role }} {{ $labels.name }} was not renewed"
           description: *status
 
+      # The problem has lasted for ten minutes when it appears.
+      - alert: HomelabEtcdSlow
+        expr: |
+          max by (guest, host, kind, severity) (label_replace(homelab_problem{kind="etcd-slow", cause=""}, "guest", "$1", "subject", "(.*)"))
+          * on (guest) group_left max by (guest) (homelab_etcd_fsync_seconds)
+        for: 1m
+        annotations:
+          summary: "etcd in {{ $labels.guest }} waits {{ $value | humanizeDuration }} for its disk on {{ $labels.host }}"
+          description: *status
+
       # All other kinds: docs/troubleshooting.md.
       - alert: HomelabProblem
-        expr: max by (kind, subject) (homelab_problem{severity="critical", cause="", topic!~"host|guest|quorum|certificate"})
+        expr: max by (kind, subject) (homelab_problem{severity="critical", cause="", topic!~"host|guest|quorum|certificate|etcd-slow"})
         for: 2m
         labels: {severity: critical}
         annotations: &problem
@@ -67,7 +77,7 @@ groups:
           description: *status
 
       - alert: HomelabWarning
-        expr: max by (kind, subject) (homelab_problem{severity="warning", cause="", topic!~"quorum-at-risk|certificate"})
+        expr: max by (kind, subject) (homelab_problem{severity="warning", cause="", topic!~"quorum-at-risk|certificate|etcd-slow"})
         for: 30m
         labels: {severity: warning}
         annotations: *problem

@@ -77,3 +77,11 @@ func Abbreviate(words []string, most int) string {
 	}
 	return Enumerate(words)
 }
+
+// Latency returns a short time: 4 ms, 1.2 s.
+func Latency(d time.Duration) string {
+	if d < time.Second {
+		return fmt.Sprintf("%d ms", max(d.Round(time.Millisecond).Milliseconds(), 1))
+	}
+	return fmt.Sprintf("%.1f s", d.Seconds())
+}

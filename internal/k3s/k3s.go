@@ -35,9 +35,10 @@ func (r Role) Uninstall() string { return "/usr/local/bin/" + r.Unit() + "-unins
 
 // Server ports that the other members must be able to reach.
 const (
-	APIPort        = 6443 // supervisor and Kubernetes API
-	EtcdClientPort = 2379
-	EtcdPeerPort   = 2380
+	APIPort         = 6443 // supervisor and Kubernetes API
+	EtcdClientPort  = 2379
+	EtcdPeerPort    = 2380
+	EtcdMetricsPort = 2381 // on loopback
 )
 
 // Paths in a guest. We write the first three before the install script runs. The others belong to

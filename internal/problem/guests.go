@@ -31,7 +31,7 @@ func (j *judge) judgeGuests() {
 			j.add(OldVM, guestSubject(g), hlctl("to see how to retire it", "plan"), "%s still has the old VM of %s", old.GetHost(), g.GetName()).Detail =
 				fmt.Sprintf("VM %d has the same address, and must not run", old.GetVmid())
 		}
-		unmounted := j.unmounted(g)
+		unmounted, slow := j.unmounted(g), j.slowEtcd(g)
 		if g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {
 			j.risks(g)
 			j.guestUpkeep(g)
@@ -44,6 +44,7 @@ func (j *judge) judgeGuests() {
 			cause = cmp.Or(cause, unmounted)
 		}
 		j.blame(p, cause)
+		j.blameSlowEtcd(p, slow)
 	}
 	if len(outdated) > 0 {
 		j.addAdvised(ImagesOutdated, Subject{Type: Fleet}, "%s waiting for a new system disk", count(len(outdated), "guest")).Detail =

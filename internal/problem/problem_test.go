@@ -193,6 +193,15 @@ var states = []struct {
 			o.Quorate, o.PveNodes = fact.Nof(""), []*homelabv1.PveNode{{Name: "pve5"}}
 		})
 	}, "pve5 is silent", []string{"host-silent:pve5 critical: hlctl hosts", "  pve-no-quorum:pve4 critical", "  guest-unknown:k3s-5 warning"}},
+	{"etcd's disk is slow", func(f *fleet) { f.SlowEtcd(2) }, "Storage local on pve2 is too slow for etcd in k3s-2", []string{
+		"etcd-slow:k3s-2 warning: qm disk move 202 scsi0 STORAGE --delete 1",
+	}},
+	{"k3s dies on a slow data disk", func(f *fleet) {
+		f.SlowEtcd(2)
+		f.Signal(2, "k3s-not-running", "k3s does not run: it ended 5 times")
+		f.Guest(2).Look.Mounts = []*homelabv1.Mount{{Slot: "scsi1", Path: "/var/lib/rancher", Mounted: true}, {Slot: "scsi2", Path: "/var/lib/rancher/k3s/serve", Mounted: true}}
+		f.Guest(2).Hardware = &homelabv1.Hardware{DataDisks: []*homelabv1.Disk{{Slot: "scsi1", Storage: "tank"}, {Slot: "scsi2", Storage: "ssd"}}}
+	}, "Storage tank on pve2 is too slow for etcd in k3s-2", []string{"etcd-slow:k3s-2 critical: qm disk move 202 scsi1 STORAGE --delete 1", "  k3s-down:k3s-2 critical"}},
 	{"etcd is full", (*fleet).FillEtcd, "etcd is full", []string{
 		"etcd-full critical: hlctl k3s defrag", "  guest-unknown:k3s-1 warning", "  guest-unknown:k3s-2 warning", "  guest-unknown:k3s-3 warning",
 		"  guest-unknown:k3s-4 warning", "  guest-unknown:k3s-5 warning",

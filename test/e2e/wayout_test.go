@@ -229,7 +229,8 @@ func TestStatusLeadsOutOfAnUpdateThatIsNotFinished(t *testing.T) {
 // A new fault of the lab needs a case above.
 func TestEveryFaultOfTheLabHasACase(t *testing.T) {
 	// A new lease shows only at a guest's next start; address_test.go has it. Backups are in takeback_test.go.
-	tried := []string{"controller-kill", "controller-start", "dhcp-lease", "vzdump", "qmrestore", "no-return"}
+	// A slow disk shows only after minutes; etcdslow_test.go skips them.
+	tried := []string{"etcd-slow", "controller-kill", "controller-start", "dhcp-lease", "vzdump", "qmrestore", "no-return"}
 	cases := slices.Concat(repairable, outside)
 	for _, c := range upkeepCases {
 		cases = append(cases, c.faultCase)

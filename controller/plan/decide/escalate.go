@@ -78,7 +78,7 @@ func escalating(p *planner, g *assess.Guest) bool {
 // announceRecreation adds the guest's recreation to worst, and reports whether it did. Otherwise p gets a note, unless
 // the guest never loses its disk anyway.
 func announceRecreation(p, worst *planner, g *assess.Guest) bool {
-	if whyKeepDisk(p, g) != "" {
+	if whyOnlyInPlace(p, g) != "" {
 		return false
 	}
 	l, v := mayDestroy(worst, g, asLastResort, false)

@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/diskslot"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/space"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/wayout"
@@ -81,7 +82,7 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 
 // repairOrRecreate chooses the repair of a guest that nobody named.
 func repairOrRecreate(p *planner, g *assess.Guest) repair {
-	keeps := whyKeepDisk(p, g)
+	keeps := whyOnlyInPlace(p, g)
 	// The Spec's parser allows the policy recreate outside the cluster only in a guest's own entry.
 	recreates := g.Policy() == spec.PolicyRecreate && !g.Condition.OfK3s() && !g.ShutDown()
 	switch {
@@ -261,6 +262,15 @@ func removedFromCluster(p *planner, g *assess.Guest) block.Reason {
 func awaitsCluster(p *planner, g *assess.Guest) bool {
 	staysMember := g.Want.IsMember() && (g.Stated == nil || g.Stated.K3s != nil)
 	return staysMember && p.Spec.K3s != nil && !p.ClusterExists && len(p.Fleet.Unseen) == 0
+}
+
+// whyOnlyInPlace says why a repair must not recreate the guest, or returns "". One slow measurement of etcd's disk is
+// enough, because k3s can die before that counts as a problem.
+func whyOnlyInPlace(p *planner, g *assess.Guest) string {
+	if disk := g.Look.GetK3S().GetEtcdDisk(); disk.GetSlow() || disk.GetFsyncP99().AsDuration() > k3s.SlowFsync {
+		return "its storage on " + g.Host.Name + " is too slow for etcd, which a new VM would not change"
+	}
+	return whyKeepDisk(p, g)
 }
 
 // whyKeepDisk says why the guest's system disk may hold the only copy of something, or returns "". Such a disk is

@@ -59,6 +59,7 @@ var (
 	guestHealth   = gauge("homelab_guest_health", "1 for the health that the guest has, 0 for the others.", "guest", "host", "health")
 	guestUpkeep   = upkeepGauges("homelab_guest_updates_pending", "homelab_guest_reboot_needed", "guest", "host")
 	hostUpkeep    = upkeepGauges("homelab_host_updates_pending", "homelab_host_reboot_needed", "host")
+	etcdFsync     = gauge("homelab_etcd_fsync_seconds", "The 99th percentile of how long the server's etcd waited for its disk, over about five minutes.", "guest", "host")
 	oldestCluster = clusterGauges()
 	laterClusters = clusterGauges("spec")
 	oneProblem    = gauge("homelab_problem", "1 for each problem that hlctl status lists.", "kind", "topic", "subject", "host", "severity", "cause")
@@ -100,7 +101,7 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	m.steps.Describe(out)
 	for _, d := range []*prometheus.Desc{
 		hostState, hostSeen, guestHealth, oldestCluster.margin, oldestCluster.voters, oneProblem, problems, paused,
-		guestUpkeep.updates, guestUpkeep.reboot, hostUpkeep.updates, hostUpkeep.reboot,
+		guestUpkeep.updates, guestUpkeep.reboot, hostUpkeep.updates, hostUpkeep.reboot, etcdFsync,
 	} {
 		out <- d
 	}
@@ -132,6 +133,9 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	for _, g := range problem.AllGuests(now) {
 		emitEnum(g.GetHealth(), controllerv1.Health_name, "HEALTH_", func(health string, v float64) { emit(guestHealth, v, g.GetName(), g.GetHost(), health) })
 		guestUpkeep.emit(g.GetLook().GetPackages(), emit, g.GetName(), g.GetHost())
+		if disk := g.GetLook().GetK3S().GetEtcdDisk(); disk != nil {
+			emit(etcdFsync, disk.GetFsyncP99().AsDuration().Seconds(), g.GetName(), g.GetHost())
+		}
 	}
 	for _, s := range problem.Specs(now) {
 		emitQuorum(s, list.OfSpec(s), emit)

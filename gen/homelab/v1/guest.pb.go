@@ -2554,7 +2554,10 @@ type K3SLook struct {
 	// Whether this server has the shared address on an interface.
 	HoldsVip bool `protobuf:"varint,82,opt,name=holds_vip,json=holdsVip,proto3" json:"holds_vip,omitempty"`
 	// Whether k3s last ended because etcd's log on this disk is shorter than the cluster knows it to be.
-	EtcdLogLost   bool `protobuf:"varint,83,opt,name=etcd_log_lost,json=etcdLogLost,proto3" json:"etcd_log_lost,omitempty"`
+	EtcdLogLost bool `protobuf:"varint,83,opt,name=etcd_log_lost,json=etcdLogLost,proto3" json:"etcd_log_lost,omitempty"`
+	// The disk of this server's etcd member, as last measured, so also while k3s is down. Unset if that was over an hour
+	// ago or never, and from older agents.
+	EtcdDisk      *EtcdDisk `protobuf:"bytes,240,opt,name=etcd_disk,json=etcdDisk,proto3" json:"etcd_disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2697,6 +2700,68 @@ func (x *K3SLook) GetHoldsVip() bool {
 func (x *K3SLook) GetEtcdLogLost() bool {
 	if x != nil {
 		return x.EtcdLogLost
+	}
+	return false
+}
+
+func (x *K3SLook) GetEtcdDisk() *EtcdDisk {
+	if x != nil {
+		return x.EtcdDisk
+	}
+	return nil
+}
+
+// EtcdDisk says how long an etcd member waits for its disk, from etcd's own metrics.
+type EtcdDisk struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The 99th percentile of the time to write its log to the disk, over about five minutes.
+	FsyncP99 *durationpb.Duration `protobuf:"bytes,1,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`
+	// Whether that was above 500 ms for ten minutes, and has not been below 250 ms for ten minutes since.
+	Slow          bool `protobuf:"varint,2,opt,name=slow,proto3" json:"slow,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EtcdDisk) Reset() {
+	*x = EtcdDisk{}
+	mi := &file_homelab_v1_guest_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EtcdDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EtcdDisk) ProtoMessage() {}
+
+func (x *EtcdDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_guest_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EtcdDisk.ProtoReflect.Descriptor instead.
+func (*EtcdDisk) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *EtcdDisk) GetFsyncP99() *durationpb.Duration {
+	if x != nil {
+		return x.FsyncP99
+	}
+	return nil
+}
+
+func (x *EtcdDisk) GetSlow() bool {
+	if x != nil {
+		return x.Slow
 	}
 	return false
 }
@@ -2938,7 +3003,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x05Mount\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
-	"\amounted\x18\x03 \x01(\bR\amounted\"\xb0\x05\n" +
+	"\amounted\x18\x03 \x01(\bR\amounted\"\xe4\x05\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -2960,7 +3025,11 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\vvip_answers\x18Q \x01(\v2\x10.homelab.v1.FactR\n" +
 	"vipAnswers\x12\x1b\n" +
 	"\tholds_vip\x18R \x01(\bR\bholdsVip\x12\"\n" +
-	"\retcd_log_lost\x18S \x01(\bR\vetcdLogLost*M\n" +
+	"\retcd_log_lost\x18S \x01(\bR\vetcdLogLost\x122\n" +
+	"\tetcd_disk\x18\xf0\x01 \x01(\v2\x14.homelab.v1.EtcdDiskR\betcdDisk\"V\n" +
+	"\bEtcdDisk\x126\n" +
+	"\tfsync_p99\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\bfsyncP99\x12\x12\n" +
+	"\x04slow\x18\x02 \x01(\bR\x04slow*M\n" +
 	"\bFirmware\x12\x18\n" +
 	"\x14FIRMWARE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FIRMWARE_SEABIOS\x10\x01\x12\x11\n" +
@@ -3004,7 +3073,7 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
 	(Backup)(0),                   // 1: homelab.v1.Backup
@@ -3029,82 +3098,85 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	(*GuestLook)(nil),             // 20: homelab.v1.GuestLook
 	(*Mount)(nil),                 // 21: homelab.v1.Mount
 	(*K3SLook)(nil),               // 22: homelab.v1.K3sLook
-	nil,                           // 23: homelab.v1.Disk.OptionsEntry
-	nil,                           // 24: homelab.v1.Nic.OptionsEntry
-	nil,                           // 25: homelab.v1.Hardware.OptionsEntry
-	nil,                           // 26: homelab.v1.Destination.StoragesEntry
-	nil,                           // 27: homelab.v1.GuestLook.MovingFoldersEntry
-	(*durationpb.Duration)(nil),   // 28: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 30: homelab.v1.Fact
-	(*Packages)(nil),              // 31: homelab.v1.Packages
-	(*NodesView)(nil),             // 32: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 33: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 34: homelab.v1.ManifestsView
+	(*EtcdDisk)(nil),              // 23: homelab.v1.EtcdDisk
+	nil,                           // 24: homelab.v1.Disk.OptionsEntry
+	nil,                           // 25: homelab.v1.Nic.OptionsEntry
+	nil,                           // 26: homelab.v1.Hardware.OptionsEntry
+	nil,                           // 27: homelab.v1.Destination.StoragesEntry
+	nil,                           // 28: homelab.v1.GuestLook.MovingFoldersEntry
+	(*durationpb.Duration)(nil),   // 29: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 30: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 31: homelab.v1.Fact
+	(*Packages)(nil),              // 32: homelab.v1.Packages
+	(*NodesView)(nil),             // 33: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 34: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 35: homelab.v1.ManifestsView
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
-	23, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
+	24, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
 	1,  // 1: homelab.v1.Disk.backup:type_name -> homelab.v1.Backup
-	24, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
+	25, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
 	0,  // 3: homelab.v1.Hardware.firmware:type_name -> homelab.v1.Firmware
 	7,  // 4: homelab.v1.Hardware.system_disk:type_name -> homelab.v1.Disk
 	7,  // 5: homelab.v1.Hardware.data_disks:type_name -> homelab.v1.Disk
 	8,  // 6: homelab.v1.Hardware.nics:type_name -> homelab.v1.Nic
 	9,  // 7: homelab.v1.Hardware.startup:type_name -> homelab.v1.Startup
-	25, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
+	26, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
 	2,  // 9: homelab.v1.ImageSource.type:type_name -> homelab.v1.ImageType
 	3,  // 10: homelab.v1.ImageSource.verification:type_name -> homelab.v1.Verification
 	6,  // 11: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
 	10, // 12: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
 	11, // 13: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	28, // 14: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	28, // 15: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	28, // 16: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	29, // 14: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	29, // 15: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	29, // 16: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
 	4,  // 17: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
 	6,  // 18: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
 	11, // 19: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	28, // 20: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
-	29, // 21: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	29, // 20: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
+	30, // 21: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
 	14, // 22: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
 	7,  // 23: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
-	26, // 24: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
+	27, // 24: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
 	5,  // 25: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
 	14, // 26: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	30, // 27: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	30, // 28: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	31, // 27: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	31, // 28: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
 	7,  // 29: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	30, // 30: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	29, // 31: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	31, // 30: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	30, // 31: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
 	13, // 32: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
 	10, // 33: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
 	17, // 34: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
 	18, // 35: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
 	6,  // 36: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	29, // 37: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	30, // 38: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	30, // 39: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	30, // 40: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	30, // 41: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	30, // 37: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	31, // 38: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	31, // 39: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	31, // 40: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	31, // 41: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
 	22, // 42: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	28, // 43: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	29, // 43: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
 	21, // 44: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
-	27, // 45: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
-	31, // 46: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
-	30, // 47: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	30, // 48: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	30, // 49: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	30, // 50: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	30, // 51: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	32, // 52: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	33, // 53: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	30, // 54: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	34, // 55: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	30, // 56: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	28, // 45: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
+	32, // 46: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
+	31, // 47: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	31, // 48: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	31, // 49: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	31, // 50: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	31, // 51: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	33, // 52: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	34, // 53: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	31, // 54: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	35, // 55: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	31, // 56: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	23, // 57: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
+	29, // 58: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -3121,7 +3193,7 @@ func file_homelab_v1_guest_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

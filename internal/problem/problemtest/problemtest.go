@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -52,7 +53,7 @@ func Healthy(now time.Time) *Fleet {
 		g := &controllerv1.GuestStatus{
 			Name: name, Host: host, Vmid: int32(200 + n), Uuid: name, NodeName: name, Role: homelabv1.Role_ROLE_AGENT, Policy: "recreate",
 			Power: homelabv1.Power_POWER_RUNNING, Health: controllerv1.Health_HEALTH_HEALTHY, Addresses: []string{fmt.Sprint("192.0.2.10", n)},
-			Hardware: &homelabv1.Hardware{SystemDisk: &homelabv1.Disk{Storage: "local"}, Nics: []*homelabv1.Nic{{Bridge: "vmbr0"}}},
+			Hardware: &homelabv1.Hardware{SystemDisk: &homelabv1.Disk{Slot: "scsi0", Storage: "local"}, Nics: []*homelabv1.Nic{{Bridge: "vmbr0"}}},
 		}
 		if n <= servers {
 			g.Role, g.Voter = homelabv1.Role_ROLE_SERVER, true
@@ -191,6 +192,11 @@ func (f *Fleet) FillEtcd() {
 	c.EtcdAlarms, c.EtcdSpace = []string{"NOSPACE"}, &homelabv1.EtcdSpace{Bytes: 2 * gib, UsedBytes: gib / 4, QuotaBytes: 2 * gib}
 	f.Advise("etcd-full", wayout.Defrag.To("to free space"))
 	f.membersUnknown("its Node cannot report while etcd is full")
+}
+
+// SlowEtcd makes the disk of a server slow.
+func (f *Fleet) SlowEtcd(n int) {
+	f.Guest(n).Look = &homelabv1.GuestLook{K3S: &homelabv1.K3SLook{EtcdDisk: &homelabv1.EtcdDisk{FsyncP99: durationpb.New(time.Second), Slow: true}}}
 }
 
 func (f *Fleet) membersUnknown(reason string) {

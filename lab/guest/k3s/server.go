@@ -79,6 +79,11 @@ func (p *process) serve(ctx context.Context) error {
 		return err
 	}
 	defer s.etcd.Close()
+	stopMetrics, err := p.serveMetrics(ctx)
+	if err != nil {
+		return err
+	}
+	defer stopMetrics()
 	if err := errors.Join(s.voter(ctx), s.knownPeer(ctx)); err != nil {
 		return err
 	}

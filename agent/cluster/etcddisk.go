@@ -1,0 +1,101 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+const (
+	// metricsEvery is the time between two readings of etcd's metrics, which can have megabytes.
+	metricsEvery = 2 * time.Minute
+	// metricsRetry is the time after a failed attempt. A k3s that keeps dying answers only now and then.
+	metricsRetry = 20 * time.Second
+	// mostMetrics limits the bytes of one reading.
+	mostMetrics = 32 << 20
+)
+
+// dialer opens a connection from inside a guest.
+type dialer func(ctx context.Context, network, address string) (net.Conn, error)
+
+// etcdDisks holds what is known about the disks of etcd members. The zero value is ready to use.
+type etcdDisks struct {
+	mu sync.Mutex
+	of map[string]etcdDisk // by the VM's uuid; a recreated guest is on the same storage
+}
+
+type etcdDisk struct {
+	k3s.EtcdDisk
+	tried time.Time
+	pause time.Duration // after tried
+}
+
+// refresh reads a server's metrics if that is due. It reads in the background, so that a slow server delays no observation.
+func (e *etcdDisks) refresh(ctx context.Context, uuid string, dial dialer, now time.Time) {
+	if !e.claim(uuid, now) {
+		return
+	}
+	go func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), metricsRetry)
+		defer cancel()
+		if reading, err := readFsyncs(ctx, dial); err == nil { // otherwise the disk becomes unknown in time
+			e.record(uuid, reading, now)
+		}
+	}()
+}
+
+// claim reports whether a reading is due, and then notes the attempt.
+func (e *etcdDisks) claim(uuid string, now time.Time) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	d := e.of[uuid]
+	if now.Sub(d.tried).Abs() < d.pause {
+		return false
+	}
+	if e.of == nil {
+		e.of = map[string]etcdDisk{}
+	}
+	e.of[uuid] = etcdDisk{d.EtcdDisk, now, metricsRetry}
+	return true
+}
+
+func (e *etcdDisks) record(uuid string, reading k3s.Fsyncs, at time.Time) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.of[uuid] = etcdDisk{e.of[uuid].With(reading, at), at, metricsEvery}
+}
+
+// get returns nil if nothing recent is known.
+func (e *etcdDisks) get(uuid string, now time.Time) *homelabv1.EtcdDisk {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if d := e.of[uuid]; d.Known(now) {
+		return &homelabv1.EtcdDisk{FsyncP99: durationpb.New(d.P99), Slow: d.Slow}
+	}
+	return nil
+}
+
+// readFsyncs asks the port on which k3s's etcd serves its metrics without a login. It follows no redirect.
+func readFsyncs(ctx context.Context, dial dialer) (k3s.Fsyncs, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d/metrics", k3s.EtcdMetricsPort), nil)
+	if err != nil {
+		return nil, err
+	}
+	// The transport keeps dialling after the request has ended, unless the dial has the request's context.
+	dialInTime := func(_ context.Context, network, address string) (net.Conn, error) { return dial(ctx, network, address) }
+	resp, err := (&http.Transport{DialContext: dialInTime, DisableKeepAlives: true, DisableCompression: true}).RoundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	return k3s.ParseFsyncs(io.LimitReader(resp.Body, mostMetrics))
+}

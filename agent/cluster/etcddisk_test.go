@@ -1,0 +1,55 @@
+package cluster
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestEtcdsMetricsAreReadRarelyAndDelayNoLook(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var disks etcdDisks
+		// observe looks every 30 s for ten minutes, and counts the connections.
+		observe := func(serve func(net.Conn)) (dials int) {
+			dial := func(context.Context, string, string) (net.Conn, error) {
+				if dials++; serve == nil {
+					return nil, errors.New("connection refused")
+				}
+				ours, theirs := net.Pipe()
+				go serve(theirs)
+				return ours, nil
+			}
+			for range 20 {
+				began := time.Now()
+				if disks.refresh(t.Context(), "uuid", dial, began); time.Since(began) > 0 {
+					t.Error("the look has waited")
+				}
+				time.Sleep(30 * time.Second)
+				synctest.Wait()
+			}
+			return dials
+		}
+		hangs := func(c net.Conn) { _, _ = http.ReadRequest(bufio.NewReader(c)) }
+		if n := observe(hangs); n != 20 || disks.get("uuid", time.Now()) != nil {
+			t.Errorf("an etcd that hangs was asked %d times, and gave %v", n, disks.get("uuid", time.Now()))
+		}
+		answers := func(c net.Conn) {
+			defer c.Close()
+			hangs(c)
+			fmt.Fprintf(c, "HTTP/1.0 200 OK\r\n\r\n%[1]s{le=\"0.1\"} 7\n%[1]s{le=\"+Inf\"} 7\n", "etcd_disk_wal_fsync_duration_seconds_bucket")
+		}
+		if n := observe(answers); n != 5 {
+			t.Errorf("an etcd that answers was asked %d times", n)
+		}
+		observe(nil)
+		if got := disks.get("uuid", time.Now()).GetFsyncP99().AsDuration(); got.Round(time.Millisecond) != 99*time.Millisecond {
+			t.Errorf("after etcd has ended, its disk takes %s", got)
+		}
+	})
+}
