@@ -42,6 +42,14 @@ if [ "${1:-}" = release-check ] && [ ! -f "$deps/shutdown.tar" ]; then
 	mv "$deps/shutdown.part" "$deps/shutdown.tar"
 fi
 
+# The Nodes of the test of the pod network start from this. Only make release-check runs it.
+if [ "${1:-}" = release-check ] && [ ! -f "$deps/pods.tar" ]; then
+	echo "fetching a Debian with containerd and CNI plugins"
+	mmdebstrap --quiet --mode=root --variant=essential --format=tar \
+		--include=systemd,systemd-sysv,dbus,iproute2,iptables,containerd,runc,busybox-static,containernetworking-plugins trixie "$deps/pods.part"
+	mv "$deps/pods.part" "$deps/pods.tar"
+fi
+
 # The machines of the tests of updates start from this. Only make release-check runs those. DKMS is unpacked, not
 # installed: it builds nothing here, and would bring a compiler.
 if [ "${1:-}" = release-check ] && [ ! -f "$deps/debian-updates.tar" ]; then
@@ -68,6 +76,7 @@ conda etcd etcd
 conda kubernetes-client kubectl
 conda kubernetes-server kube-apiserver
 conda seaweedfs weed
+[ "${1:-}" != release-check ] || conda coredns coredns
 
 needs npm
 test/fetch-axe.sh

@@ -20,6 +20,8 @@ import (
 var (
 	//go:embed testdata/container.sh
 	containerScript string
+	//go:embed testdata/containerd.sh
+	containerdScript string
 	//go:embed testdata/kubelet.sh
 	kubeletScript string
 )
@@ -36,13 +38,14 @@ func TestAUPSEndsApplicationsBeforeTheirStorage(t *testing.T) {
 	if _, err := os.Stat(kubelet); err != nil {
 		lacks(t, kubelet)
 	}
-	s := newContainerSite(t)
+	s := newContainerSite(t, "shutdown.tar")
 	first, second := s.boot("first"), s.boot("second")
 	member := s.boot("member", "--bind-ro="+kubelet+":/opt/kubelet", "--system-call-filter=@keyring bpf", "--capability=CAP_NET_ADMIN")
 	logged := func() string {
 		text, _ := os.ReadFile(s.path("shared", "log"))
 		return string(text)
 	}
+	member.must(containerdScript)
 	member.must(sh.WithArgs(kubeletScript, sharedAddress))
 	s.eventually(45*time.Second, "both pods run", func() (bool, string) {
 		return strings.Count(logged(), " runs\n") == 2, logged() + member.must("journalctl -n 30 -o cat -u k3s")
@@ -134,10 +137,10 @@ func setUpNUT(t *testing.T, hosts ...*container) {
 	}
 }
 
-// newContainerSite makes a site without a lab, whose Debian has NUT and containerd.
-func newContainerSite(t *testing.T) *site {
+// newContainerSite makes a site without a lab, from one of the archives of Debian that test/deps.sh makes.
+func newContainerSite(t *testing.T, debian string) *site {
 	t.Helper()
-	tar := filepath.Join(bin, "deps", "shutdown.tar")
+	tar := filepath.Join(bin, "deps", debian)
 	if _, err := os.Stat(tar); err != nil || os.Getuid() != 0 {
 		t.Skipf("it needs root, and %s from: test/deps.sh release-check", tar)
 	}
