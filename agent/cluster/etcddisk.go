@@ -30,7 +30,7 @@ type dialer func(ctx context.Context, network, address string) (net.Conn, error)
 // etcdDisks holds what is known about the disks of etcd members. The zero value is ready to use.
 type etcdDisks struct {
 	mu sync.Mutex
-	of map[string]etcdDisk // by the VM's uuid; a recreated guest is on the same storage
+	of map[string]etcdDisk // by diskKey
 }
 
 type etcdDisk struct {
@@ -39,46 +39,55 @@ type etcdDisk struct {
 	pause time.Duration // after tried
 }
 
+// diskKey names a VM together with its storages. What was measured outlives a recreation, but not the move of a disk.
+func diskKey(vm *homelabv1.VirtualMachine) string {
+	key := vm.GetUuid() + " " + vm.GetHardware().GetSystemDisk().GetStorage()
+	for _, d := range vm.GetHardware().GetDataDisks() {
+		key += " " + d.GetStorage()
+	}
+	return key
+}
+
 // refresh reads a server's metrics if that is due. It reads in the background, so that a slow server delays no observation.
-func (e *etcdDisks) refresh(ctx context.Context, uuid string, dial dialer, now time.Time) {
-	if !e.claim(uuid, now) {
+func (e *etcdDisks) refresh(ctx context.Context, key string, dial dialer, now time.Time) {
+	if !e.claim(key, now) {
 		return
 	}
 	go func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), metricsRetry)
 		defer cancel()
 		if reading, err := readFsyncs(ctx, dial); err == nil { // otherwise the disk becomes unknown in time
-			e.record(uuid, reading, now)
+			e.record(key, reading, now)
 		}
 	}()
 }
 
 // claim reports whether a reading is due, and then notes the attempt.
-func (e *etcdDisks) claim(uuid string, now time.Time) bool {
+func (e *etcdDisks) claim(key string, now time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	d := e.of[uuid]
+	d := e.of[key]
 	if now.Sub(d.tried).Abs() < d.pause {
 		return false
 	}
 	if e.of == nil {
 		e.of = map[string]etcdDisk{}
 	}
-	e.of[uuid] = etcdDisk{d.EtcdDisk, now, metricsRetry}
+	e.of[key] = etcdDisk{d.EtcdDisk, now, metricsRetry}
 	return true
 }
 
-func (e *etcdDisks) record(uuid string, reading k3s.Fsyncs, at time.Time) {
+func (e *etcdDisks) record(key string, reading k3s.Fsyncs, at time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.of[uuid] = etcdDisk{e.of[uuid].With(reading, at), at, metricsEvery}
+	e.of[key] = etcdDisk{e.of[key].With(reading, at), at, metricsEvery}
 }
 
 // get returns nil if nothing recent is known.
-func (e *etcdDisks) get(uuid string, now time.Time) *homelabv1.EtcdDisk {
+func (e *etcdDisks) get(key string, now time.Time) *homelabv1.EtcdDisk {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if d := e.of[uuid]; d.Known(now) {
+	if d := e.of[key]; d.Known(now) {
 		return &homelabv1.EtcdDisk{FsyncP99: durationpb.New(d.P99), Slow: d.Slow}
 	}
 	return nil

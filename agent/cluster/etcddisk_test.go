@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 func TestEtcdsMetricsAreReadRarelyAndDelayNoLook(t *testing.T) {
@@ -52,4 +54,22 @@ func TestEtcdsMetricsAreReadRarelyAndDelayNoLook(t *testing.T) {
 			t.Errorf("after etcd has ended, its disk takes %s", got)
 		}
 	})
+}
+
+func TestADiskThatHasMovedIsMeasuredAnew(t *testing.T) {
+	on := func(system, data string) string {
+		return diskKey(&homelabv1.VirtualMachine{Uuid: "uuid", Hardware: &homelabv1.Hardware{
+			SystemDisk: &homelabv1.Disk{Storage: system}, DataDisks: []*homelabv1.Disk{{Storage: data}},
+		}})
+	}
+	var disks etcdDisks
+	now := time.Now()
+	for _, c := range []struct {
+		system, data string
+		due          bool
+	}{{"hdd", "hdd", true}, {"hdd", "hdd", false}, {"ssd", "hdd", true}, {"ssd", "ssd", true}} {
+		if disks.claim(on(c.system, c.data), now) != c.due {
+			t.Errorf("%+v", c)
+		}
+	}
 }

@@ -93,7 +93,7 @@ func (l *Looker) Look(ctx context.Context, req *agentv1.LookRequest, vm *homelab
 	}
 	seen := l.overSSH(ctx, req, vm, t)
 	if req.GetCluster() {
-		seen.K3S.EtcdDisk = l.etcdDisks.get(want.GetIdentity().GetUuid(), l.Now())
+		seen.K3S.EtcdDisk = l.etcdDisks.get(diskKey(vm), l.Now())
 	}
 	doubt := slices.Contains([]string{string(guest.NoHostKey), string(guest.WrongHostKey), anotherMachine}, seen.GetSshWhy())
 	if agent := l.Guests.Agent(vm); doubt && agent != nil && want.GetTakesBack() {
@@ -208,7 +208,7 @@ func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *home
 		fillVIP(seen.GetK3S(), req.GetVip(), atVIP, p.Addresses)
 		seen.K3S.ServingNames, seen.K3S.Manifests = names, manifests
 		if p.ServerData.Value {
-			l.etcdDisks.refresh(ctx, want.GetIdentity().GetUuid(), sh.Conn().DialContext, l.Now())
+			l.etcdDisks.refresh(ctx, diskKey(vm), sh.Conn().DialContext, l.Now())
 		}
 	}
 	return seen
