@@ -47,7 +47,7 @@ func (t *Test) checkCluster(ctx context.Context) {
 			return c.do(ctx)
 		})
 		if row.State == Failed && !t.intact(ctx) {
-			blocked = fmt.Sprintf("it needs the cluster, and %q has failed", row.Title())
+			blocked = "the cluster is broken, see above"
 		}
 	}
 }

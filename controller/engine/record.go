@@ -100,7 +100,9 @@ func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *p
 		result = store.ResultOK
 	}
 	rpc.SetAuditResult(ctx, result, auditSummary(r.record.GetRun(), sum))
-	r.finishRecord(state, text, sum)
+	if r.finishRecord(state, text, sum); interrupted == nil {
+		r.forgetSelftest(w)
+	}
 	r.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Summary{Summary: sum}})
 }
 

@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 	"sync"
 
@@ -144,34 +143,12 @@ func (r *run) noteResult() {
 		}
 		return destroyed || repaired
 	})
-	switch {
-	case err != nil:
-	case !r.req.ofSelftest():
+	if err == nil && !r.req.ofSelftest() {
 		err = r.forgetEndedSpecs(r.life)
-	case r.req.is(assess.OpDestroy) && r.req.Options.Op.All:
-		err = r.forgetSelftest(r.life)
 	}
 	if err != nil {
 		r.fleet.Log.Warn("state of the Spec not stored", "error", err)
 	}
-}
-
-// forgetSelftest removes the temporary Spec. Its guests never come back, so their records go too.
-func (r *run) forgetSelftest(ctx context.Context) error {
-	set, err := r.fleet.Specs(ctx)
-	if err != nil {
-		return err
-	}
-	st, guests := r.fleet.Store, r.req.Spec.GuestNames()
-	if stored := set.Named(r.req.Spec.Name); stored != nil {
-		guests = stored.Guests()
-	}
-	for _, guest := range guests {
-		if err := errors.Join(st.Guests.Forget(ctx, r.lock, guest), st.Histories.Put(ctx, guest, nil)); err != nil {
-			return err
-		}
-	}
-	return st.Specs.Forget(ctx, r.lock, r.specID)
 }
 
 func (r *run) forgetEndedSpecs(ctx context.Context) error {
@@ -195,4 +172,17 @@ func (r *run) forgetEndedSpecs(ctx context.Context) error {
 		r.reportNote("", homelabv1.NoteKind_NOTE_KIND_INFO, "Spec "+ended.Name+" has nothing left, and is forgotten")
 	}
 	return nil
+}
+
+// forgetSelftest removes the temporary Spec once a run has destroyed all of it. Its guests never come back, so their records go
+// too. The journal must be closed, because it writes some of those.
+func (r *run) forgetSelftest(w fleet.State) {
+	destroysAll := r.req.is(assess.OpDestroy) && r.req.Options.Op.All
+	if !destroysAll || !r.req.ofSelftest() || !r.flawless() {
+		return
+	}
+	owner := store.Owner{ID: r.specID, Guests: slices.Concat(r.req.Spec.GuestNames(), w.Specs.Own.Guests())}
+	if err := r.fleet.Store.Specs.ForgetWithGuests(r.life, r.lock, owner); err != nil {
+		r.fleet.Log.Warn("selftest not forgotten", "error", err)
+	}
 }

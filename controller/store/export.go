@@ -28,8 +28,9 @@ type Owner struct {
 // Has reports whether a key is that of a record of the Spec, or of one of its guests.
 func (o Owner) Has(key string) bool {
 	kind, name, _ := strings.Cut(key, "/")
-	if slices.Contains([]string{"guests", "generations", "history"}, kind) {
-		return slices.Contains(o.Guests, name)
+	if slices.Contains([]string{"guests", "generations", "history", "why"}, kind) {
+		guest, _, _ := strings.Cut(name, "/")
+		return slices.Contains(o.Guests, guest)
 	}
 	return name == string(o.ID) || strings.HasSuffix(kind, "."+string(o.ID))
 }

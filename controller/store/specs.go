@@ -139,3 +139,15 @@ func (t SpecTable) Forget(ctx context.Context, lock *Lock, id SpecID) error {
 	}
 	return t.db.commitLocked(ctx, lock, "forget spec", ops...)
 }
+
+// ForgetWithGuests is Forget, after removing all that is remembered of the guests but their highest generations.
+func (t SpecTable) ForgetWithGuests(ctx context.Context, lock *Lock, o Owner) error {
+	for _, guest := range o.Guests {
+		err := t.db.commitLocked(ctx, lock, "forget guest "+guest,
+			deleteOp(t.db.key("guests/"+guest)), deleteOp(t.db.key("history/"+guest)), deleteOp(t.db.key(storyPrefix(guest)), clientv3.WithPrefix()))
+		if err != nil {
+			return err
+		}
+	}
+	return t.Forget(ctx, lock, o.ID)
+}

@@ -6,25 +6,19 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-
-	"go.yaml.in/yaml/v3"
 )
 
-// asksFirst matches the commands of docs/validate.md at which a person answers yes.
-var asksFirst = regexp.MustCompile(`^hlctl (apply|guests (restart|delete)|k3s (remove|join)) `)
-
-// docs/validate.md from top to bottom. Each line that it promises appears, and all other VMs stay as they were.
+// The manual check of docs/validate.md. Each line that it promises appears, and all other VMs stay as they were.
 func TestThePageToValidateItWorks(t *testing.T) {
 	ssh, err := exec.LookPath("ssh")
 	if err != nil {
 		lacks(t, "ssh")
 	}
 	begin(t)
-	l := newLab(t, options{hosts: 2})
+	l := newLab(t, options{hosts: 1})
 	l.mustApply(l.spec, 0)
 	l.qm("pve1", "create", "117", "--name", "photos", "--scsi0", "local:4", "--net0", "virtio,bridge=vmbr0")
 	r := newReader(l)
@@ -38,35 +32,20 @@ func TestThePageToValidateItWorks(t *testing.T) {
 	}
 	typed := 0
 	for _, block := range regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(strings.ReplaceAll(string(page), "192.0.2.11", l.net+".1"), -1) {
-		if block[1] == "yaml" {
-			r.addToSpec("validate.yaml", block[2])
-			continue
-		}
 		for _, step := range strings.Split("\n"+block[2], "\n$ ")[1:] {
 			command, promised, _ := strings.Cut(step, "\n")
 			r.typeAndSee(command, promised)
 			typed++
 		}
 	}
-	if after := r.sh(others); typed < 20 || before.exit != 0 || after.stdout != before.stdout {
+	if after := r.sh(others); typed != 4 || before.exit != 0 || after.stdout != before.stdout {
 		t.Errorf("after %d commands, the VMs are\n%s\nand were\n%s", typed, after, before)
 	}
-}
-
-func (r *reader) addToSpec(name, lines string) {
-	var change doc
-	if err := yaml.Unmarshal([]byte(lines), &change); err != nil {
-		r.l.t.Fatal(err)
-	}
-	r.must("cp " + r.l.edited(filepath.Join(r.dir, name), func(d doc) { merge(d, change) }) + " " + name)
 }
 
 // typeAndSee runs a command, whose output must have each promised line. Spaces and line breaks do not count.
 func (r *reader) typeAndSee(command, promised string) {
 	t := r.l.t
-	if asksFirst.MatchString(command) {
-		command += " --yes"
-	}
 	res := r.sh(command)
 	said := strings.Join(strings.Fields(res.stderr+res.stdout), " ")
 	for line := range strings.Lines(promised) {

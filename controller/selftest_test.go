@@ -1,0 +1,88 @@
+package controller
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+func applySelftest(t *testing.T, c *running) {
+	t.Helper()
+	text := bytes.Replace(plainSpec("probe", 220, 2), []byte("name: probe"), []byte("name: "+spec.SelftestName), 1)
+	c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: text, Yes: true, NewSpec: spec.SelftestName}).did(t)
+}
+
+func problemKinds(t *testing.T, c *running) (kinds []problem.Kind) {
+	t.Helper()
+	s := must(c.client.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true}))
+	for _, p := range problem.Of(s, c.Now()) {
+		kinds = append(kinds, p.Kind)
+	}
+	if all := problem.AllGuests(s); slices.ContainsFunc(all, func(g *controllerv1.GuestStatus) bool { return strings.HasPrefix(g.GetName(), "probe") }) {
+		t.Errorf("the status has guests of the selftest: %v", all)
+	}
+	return kinds
+}
+
+func TestTheSpecOfASelftestIsNeverTheDefaultAndLeavesNoRecord(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	f.keeps = true
+	c := f.up()
+	applySelftest(t, c)
+	if kinds := problemKinds(t, c); !slices.Contains(kinds, problem.NoSpec) || !slices.Contains(kinds, problem.SelftestLeft) {
+		t.Errorf("problems: %v", kinds)
+	}
+	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).did(t)
+	set := must(c.Specs(t.Context()))
+	if set.Default.Name != "home" || set.Default.ID != store.FirstSpec || set.Several() {
+		t.Errorf("the default is %s with id %q", set.Default.Name, set.Default.ID)
+	}
+
+	temporary := store.Owner{ID: spec.SelftestName, Guests: set.Named(spec.SelftestName).Guests()}
+	for key := range must(c.Store.Export(t.Context())) {
+		if its := strings.Contains(key, "probe") || strings.Contains(key, spec.SelftestName); its != temporary.Has(key) {
+			t.Errorf("record %s: stays out of backups: %t", key, !its)
+		}
+	}
+
+	home := belongings(t, f, c, "home")
+	c.ask(rpc.WithSpec(t.Context(), spec.SelftestName), &controllerv1.ApplyRequest{
+		Operation: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL}, Yes: true, Destroy: []string{spec.SelftestName},
+	}).did(t)
+	for key := range must(c.Store.Export(t.Context())) {
+		if temporary.Has(key) && !strings.HasPrefix(key, "generations/") {
+			t.Errorf("record %s is left", key)
+		}
+	}
+	if kinds := problemKinds(t, c); slices.Contains(kinds, problem.SelftestLeft) || belongings(t, f, c, "home") != home {
+		t.Errorf("problems: %v; home:\n%s\nwas\n%s", kinds, belongings(t, f, c, "home"), home)
+	}
+}
+
+func TestOnlyOneSelftestRunsAtATime(t *testing.T) {
+	c := newFleet(t, hostNames(3)...).up()
+	hold := func(ctx context.Context) error {
+		_, err := must(c.client.HoldSelftest(ctx, &controllerv1.HoldSelftestRequest{})).Recv()
+		return err
+	}
+	if err := hold(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	applySelftest(t, c)
+	if kinds := problemKinds(t, c); !slices.Contains(kinds, problem.SelftestRuns) || slices.Contains(kinds, problem.SelftestLeft) {
+		t.Errorf("problems: %v", kinds)
+	}
+	if err := hold(t.Context()); !errors.Is(err, errdefs.ErrBusy) {
+		t.Errorf("a second one: %v", err)
+	}
+}

@@ -1,0 +1,235 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// selftestRows are the titles of the rows on one host, in their order.
+var selftestRows = []string{
+	"disks on pve1", "create, and join", "second run", "upgrade", "new node", "stuck VM", "pod network", "restore", "a server is replaced", "clean up",
+}
+
+var selftestRow = regexp.MustCompile(`^(\S.*?) +(passed|failed|skipped) `)
+
+// selftest runs hlctl selftest, which stands still after each row while ended is called. If that returns false, hlctl is killed.
+func (l *lab) selftest(ended func(row, state string) bool, args ...string) (exit int, output string) {
+	l.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, filepath.Join(bin, "hlctl"), append([]string{"--config", l.config, "selftest", "--yes"}, args...)...)
+	var stdout, stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	pipe, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	for lines := bufio.NewScanner(pipe); lines.Scan(); {
+		fmt.Fprintln(&stdout, lines.Text())
+		if row := selftestRow.FindStringSubmatch(lines.Text()); row != nil {
+			_ = cmd.Process.Signal(syscall.SIGSTOP)
+			if !ended(row[1], row[2]) {
+				_ = cmd.Process.Signal(syscall.SIGCONT)
+				time.Sleep(time.Second) // into the next row's work
+				_ = cmd.Process.Kill()
+			}
+			_ = cmd.Process.Signal(syscall.SIGCONT)
+		}
+	}
+	_ = cmd.Wait()
+	return cmd.ProcessState.ExitCode(), stdout.String() + stderr.String()
+}
+
+// fromTheInternet lets a Spec get any release of k3s, and addresses from a range.
+func (l *lab) fromTheInternet(d doc) {
+	delete(at(d, "k3s"), "source")
+	at(d, "networks", "lan")["range"] = l.net + ".20-" + l.net + ".49"
+}
+
+// belongings lists the VMs, volumes, snippets and etcd snapshots on some hosts.
+func (l *lab) belongings(hosts ...string) (all []string) {
+	for _, host := range hosts {
+		for _, pattern := range []string{l.path("pmxcfs", "nodes", host, "qemu-server", "*"), l.host(host, "root", "var", "lib", "vz", "snippets", "*")} {
+			files, _ := filepath.Glob(pattern)
+			all = append(all, files...)
+		}
+		all = append(all, l.volumes(host)...)
+	}
+	for _, s := range decode[struct{ Snapshots []struct{ Name string } }](l, 0, l.hlctl("k3s", "snapshot", "ls", "-o", "json")).Snapshots {
+		all = append(all, s.Name)
+	}
+	return all
+}
+
+func (l *lab) mustHaveAsBefore(before []string, hosts ...string) {
+	l.t.Helper()
+	if diff := cmp.Diff(before, l.belongings(hosts...)); diff != "" {
+		l.t.Errorf("-before +after the selftest:\n%s", diff)
+	}
+	l.eventually(5*time.Second, "status forgets the selftest", func() (bool, string) {
+		r := l.hlctl("status")
+		return !strings.Contains(r.stdout, "selftest"), r.String()
+	})
+}
+
+// No Spec was applied yet, and the user's file has what the test must not take.
+func TestASelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 1})
+	l.patience = 5 * time.Minute
+	spec := l.hasty(l.spec, l.fromTheInternet, func(d doc) {
+		at(d, "hosts", "pve1")["reserve"] = doc{"memory": "12GiB"}
+		at(d, "defaults")["cloudInit"] = doc{"runcmd": []string{"false"}}
+		at(d, "guests", "k3s-1")["pci"] = []string{"0000:99:00.0"}
+		at(d, "k3s")["endpoint"] = doc{"vip": l.net + ".1"}
+	})
+	before, report := l.belongings("pve1"), filepath.Join(t.TempDir(), "report.md")
+	l.mustSay(l.hlctl("selftest", "-f", spec), 1, "pve1 3 4 GiB 24 GiB on local", "v1.34.3+k3s1, then v1.35.0+k3s1", "confirm with --yes")
+	l.mustSay(l.hlctl("selftest", "-f", spec, "pve9"), 1, "there is no host pve9")
+	l.mustSay(l.hlctl("selftest", "-f", spec, "--to", "v1.34"), 1, "is not newer than your v1.35.0+k3s1")
+	l.mustSay(l.hlctl("selftest", "-f", spec, "--to", "v1.36"), 1, "v1.35.0+k3s1, then v1.36.")
+
+	got := decode[struct {
+		Rows    []struct{ Check, State, Text string }
+		Passed  int
+		Skipped int
+	}](l, 3, l.hlctl("selftest", "-f", spec, "--yes", "-o", "json", "--report", report))
+	for _, row := range got.Rows {
+		if tooSmall := row.Check == "replace-server"; tooSmall != (row.State != "passed") || tooSmall != strings.Contains(row.Text, "do not fit") {
+			t.Errorf("%+v", row)
+		}
+	}
+	if text, err := os.ReadFile(report); got.Passed != 9 || got.Skipped != 1 || !bytes.Contains(text, []byte("stuck VM")) {
+		t.Errorf("%+v; the report: %s, %v", got, text, err)
+	}
+	l.mustHaveAsBefore(before, "pve1")
+	l.mustSay(l.hlctl("status"), 0, "No Spec was applied yet")
+}
+
+func TestEachRowOfASelftestFailsUnderItsOwnFault(t *testing.T) {
+	begin(t)
+	for i, c := range []struct {
+		fault []string
+		says  string
+	}{
+		{[]string{"qm-fail", "pve1", "disk move"}, "qm disk move"},
+		{[]string{"wan-down", "all"}, "network is unreachable"},
+		{nil, "it changed hl-selftest-server-1 again"},
+		{[]string{"wan-down", "all"}, "cannot fetch"},
+		{[]string{"qm-fail", "pve1", "create"}, "create hl-selftest-agent-2"},
+		{[]string{"qm-fail", "pve1", "start"}, "start hl-selftest-agent-1"},
+		{[]string{"path-mtu", "pve1", "1400"}, "MTU"},
+		{[]string{"k3s-silent", "hl-selftest-server-1"}, "hl-selftest-server-1"},
+		{[]string{"qm-fail", "pve1", "create"}, "create hl-selftest-server-"},
+		{[]string{"qm-fail", "pve1", "destroy"}, "this removes the rest: hlctl selftest"},
+	} {
+		t.Run(selftestRows[i], func(t *testing.T) {
+			begin(t)
+			l := newLab(t, options{hosts: 1})
+			cause := func() { l.fault(c.fault[0], c.fault[1], c.fault[2:]...) }
+			if i == 0 {
+				cause()
+			}
+			var states []string
+			var meddling sync.WaitGroup
+			defer meddling.Wait()
+			_, output := l.selftest(func(_, state string) bool {
+				switch states = append(states, state); {
+				case c.fault == nil && len(states) == 1:
+					meddling.Go(func() { l.clearOnbootOf("hl-selftest-server-1") })
+				case c.fault != nil && len(states) == i:
+					cause()
+				}
+				return len(states) <= i || len(states) == len(selftestRows)
+			}, "-f", l.hasty(l.spec, l.fromTheInternet))
+			want := append(slices.Repeat([]string{"passed"}, i), "failed")
+			if len(states) <= i || !slices.Equal(states[:i+1], want) || !strings.Contains(strings.Join(strings.Fields(output), " "), c.says) {
+				t.Errorf("want %v and %q", want, c.says)
+			}
+			t.Log(output)
+		})
+	}
+}
+
+// clearOnbootOf changes a setting of a guest while it boots. The second run is too short to cause a fault in time.
+func (l *lab) clearOnbootOf(guest string) {
+	running := regexp.MustCompile(`(\d+) +` + guest + ` +running`)
+	for range 200 {
+		if vm := running.FindStringSubmatch(l.qm("pve1", "list")); vm != nil {
+			l.qm("pve1", "set", vm[1], "--onboot", "0")
+			return
+		}
+		time.Sleep(200 * time.Millisecond)
+	}
+}
+
+// Each run removes what the one before has left, and gets one row further.
+func TestASelftestThatIsKilledAtEachRowLeavesAClusterInUseAlone(t *testing.T) {
+	begin(t)
+	l := newLab(t, options{hosts: 2})
+	hosts := []string{"pve1", "pve2"}
+	told := l.receiveNotifications("")
+	spec := l.hasty(l.spec, l.fromTheInternet, func(d doc) { d["heal"], at(d, "defaults")["memory"] = "auto", "2GiB" })
+	l.mustApply(spec, 0)
+	l.mustSay(l.hlctl("backup", "create"), 0)
+	before, calls, messages, boots := l.belongings(hosts...), len(l.calls()), len(told()), l.countBoots()
+	backups, stored := l.hlctl("backup", "ls", "-o", "json").stdout, l.hlctl("spec", "-o", "json").stdout
+
+	for _, last := range selftestRows[:len(selftestRows)-1] {
+		exit, output := l.selftest(func(row, state string) bool {
+			if state != "passed" {
+				t.Errorf("%s has %s", row, state)
+			}
+			if row == last {
+				l.mustSay(l.hlctl("selftest", "--yes"), 1, "another selftest is running")
+			}
+			return row != last
+		}, "pve1")
+		if exit != -1 {
+			t.Fatalf("not killed after %s: exit %d\n%s", last, exit, output)
+		}
+		l.awaitStatus("A selftest has left its guests behind")
+	}
+	exit, output := l.selftest(func(string, string) bool { return true })
+	if t.Log(output); exit != 0 || !strings.Contains(output, "An earlier selftest has left") {
+		t.Errorf("exit %d", exit)
+	}
+
+	l.mustHaveAsBefore(before, hosts...)
+	for _, c := range l.calls()[calls:] {
+		if ofUser := slices.Contains(c.Argv, "201") || slices.Contains(c.Argv, "202"); ofUser {
+			t.Errorf("a call for the user's cluster: %v", c.Argv)
+		}
+	}
+	for _, name := range boots() {
+		if !strings.HasPrefix(name, "hl-selftest-") {
+			t.Errorf("%s has booted", name)
+		}
+	}
+	if now := l.hlctl("backup", "ls", "-o", "json").stdout; now != backups || l.hlctl("spec", "-o", "json").stdout != stored {
+		t.Errorf("the default Spec has changed, or the backups:\n%s\nwere\n%s", now, backups)
+	}
+	if news := told()[messages:]; len(news) > 0 {
+		t.Errorf("notifications: %q", news)
+	}
+	l.mustChangeNothing(spec)
+}
