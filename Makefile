@@ -98,8 +98,8 @@ screenshots: build
 	SCREENSHOTS="$$dir" go test -tags grpcnotrace,e2e -count 1 -run '^TestTheDashboardFollows' ./test/e2e && \
 	for scheme in light dark; do cp "$$dir/problem-1440-$$scheme.png" "docs/images/dashboard-$$scheme.png"; done
 
-# Packages that only tests use. Functions in them need no program that calls them.
-test_support := ^([^:]*test|lab/wan)/
+# Packages that only tests use. Functions in them need no program that calls them. cli/selftest is none.
+test_support := ^(test|[^:]*[^f]test|lab/wan)/
 
 # A script without a #! line is sent to sh as text.
 scripts = $(shell git ls-files --cached --others --exclude-standard '*.sh') .ci/run $(addprefix deploy/packages/,postinst postrm prerm)

@@ -63,7 +63,7 @@ func sentencesIn(t *testing.T, dir string) (texts []string) {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && (strings.HasSuffix(path, "test") || d.Name() == "testdata") {
+		if forTests := strings.HasSuffix(path, "test") && d.Name() != "selftest"; d.IsDir() && (forTests || d.Name() == "testdata") {
 			return filepath.SkipDir
 		}
 		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {

@@ -52,7 +52,7 @@ type outcome struct {
 func own(ctx context.Context) context.Context { return rpc.WithSpec(ctx, spec.SelftestName) }
 
 func (q request) message(sshKeys []string) (m *controllerv1.PlanRequest, err error) {
-	m = &controllerv1.PlanRequest{Operation: q.op, AllParts: true, Prune: q.op == nil, SshKeys: sshKeys}
+	m = &controllerv1.PlanRequest{Operation: q.op, AllParts: true, SshKeys: sshKeys}
 	if q.spec != nil {
 		m.SpecName = spec.SelftestName
 		m.Spec, err = yaml.Marshal(q.spec)
@@ -147,7 +147,7 @@ func (t *Test) try(ctx context.Context, q request) (out outcome, err error) {
 		}
 		out = outcome{plan: p, touched: map[string]bool{}}
 		p, err = t.run(ctx, &out, &controllerv1.ApplyRequest{
-			Spec: m.GetSpec(), SpecName: m.GetSpecName(), Operation: q.op, AllParts: true, Prune: m.GetPrune(), SshKeys: t.SSHKeys,
+			Spec: m.GetSpec(), SpecName: m.GetSpecName(), Operation: q.op, AllParts: true, SshKeys: t.SSHKeys,
 			Digest: p.GetDigest(), Destroy: names, NewSpec: spec.SelftestName,
 		})
 		if p == nil {

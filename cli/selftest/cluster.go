@@ -112,8 +112,7 @@ func (t *Test) withoutNewNode(version string) document {
 }
 
 func (t *Test) create(ctx context.Context) (string, error) {
-	// The guests for the disks make room. Their image stays.
-	if _, err := t.do(ctx, request{op: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY, DataDisks: true}}); err != nil {
+	if err := t.removeDiskGuests(ctx); err != nil {
 		return "", err
 	}
 	began := t.Now()

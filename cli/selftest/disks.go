@@ -78,5 +78,21 @@ func (t *Test) keepsMarkers(ctx context.Context, guest string) error {
 	return nil
 }
 
+// removeDiskGuests makes room for the cluster. Unlike the cleaning up, it leaves the image on the hosts.
+func (t *Test) removeDiskGuests(ctx context.Context) error {
+	_, err := t.do(ctx, request{op: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY, DataDisks: true}})
+	if err != nil {
+		return err
+	}
+	s, err := t.status(ctx)
+	for _, kept := range s.GetKept() {
+		free := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FREE, Host: kept.GetHost(), Vmid: kept.GetVmid()}
+		if _, err := t.do(ctx, request{op: free}); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
 // reportIt is the way out of a fault that is homelab's own.
 var reportIt = wayout.Selftest.To("for a bug report", "--report", "report.md")

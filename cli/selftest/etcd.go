@@ -59,10 +59,14 @@ func (t *Test) restore(ctx context.Context) (string, error) {
 // replaceServer recreates the first of three servers, while a client writes through the second.
 func (t *Test) replaceServer(ctx context.Context) (string, error) {
 	l := t.layout
-	for _, servers := range [][]string{l.servers[:1], l.servers} { // the agents make room first
-		if _, _, err := t.become(ctx, t.forCluster(l.Last, servers, nil)); err != nil {
+	// The agents make room. They go before they leave the Spec, or an interrupted test could not be destroyed.
+	for i := range l.agents {
+		if err := t.operate(ctx, controllerv1.OperationKind_OPERATION_KIND_DELETE, guestName("agent", i+1)); err != nil {
 			return "", err
 		}
+	}
+	if _, _, err := t.become(ctx, t.forCluster(l.Last, l.servers, nil)); err != nil {
+		return "", err
 	}
 	var written []string
 	var silence time.Duration

@@ -126,23 +126,6 @@ func TestARestoreWarnsOfTheSnapshotOfAnotherSpec(t *testing.T) {
 	}
 }
 
-func TestATeardownLeavesTheOldImagesOfAnotherSpec(t *testing.T) {
-	archive, err := txtar.ParseFile("testdata/op-destroy-all.txtar")
-	if err != nil {
-		t.Fatal(err)
-	}
-	story := tell(t, archive)
-	seen := story.seen.Hosts["pve1"].Observation
-	seen.Images = append(seen.Images, &homelabv1.ImageCopy{Name: "debian", Storage: "local", Sha256: strings.Repeat("cd", 32)})
-	for _, others := range [][]assess.OtherSpec{nil, {{Spec: &spec.Spec{Name: "home"}}}} {
-		story.want.Others = others
-		text := prose(plan.Make(story.want, story.seen, story.now))
-		if alone := others == nil; strings.Contains(text, "prune/pve1/debian") != alone || !strings.Contains(text, "prune/pve1/noble") {
-			t.Errorf("beside %d Specs:\n%s", len(others), text)
-		}
-	}
-}
-
 // compareSection compares one section of a golden file, or replaces it with -update.
 func compareSection(t *testing.T, archive *txtar.Archive, name, got string) {
 	t.Helper()

@@ -1,0 +1,30 @@
+package plan_test
+
+import (
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/txtar"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+func TestATeardownLeavesTheOldImagesOfAnotherSpec(t *testing.T) {
+	archive, err := txtar.ParseFile("testdata/op-destroy-all.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	story := tell(t, archive)
+	seen := story.seen.Hosts["pve1"].Observation
+	seen.Images = append(seen.Images, &homelabv1.ImageCopy{Name: "debian", Storage: "local", Sha256: strings.Repeat("cd", 32)})
+	for _, others := range [][]assess.OtherSpec{nil, {{Spec: &spec.Spec{Name: "home"}}}} {
+		story.want.Others = others
+		text := prose(plan.Make(story.want, story.seen, story.now))
+		if alone := others == nil; strings.Contains(text, "prune/pve1/debian") != alone || !strings.Contains(text, "prune/pve1/noble") {
+			t.Errorf("beside %d Specs:\n%s", len(others), text)
+		}
+	}
+}
