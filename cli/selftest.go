@@ -161,7 +161,9 @@ func removeLeftovers(ctx context.Context, env *command.Env, t *selftest.Test, sc
 // concludeSelftest prints the result, writes the report, and returns the exit code.
 func concludeSelftest(ctx context.Context, env *command.Env, rows []selftest.Row, file string) error {
 	doc := selftestJSON(rows)
-	err := env.Print(doc, func() { fmt.Fprintf(env.Out, "\n%d passed, %d failed, %d skipped.\n", doc.Passed, doc.Failed, doc.Skipped) })
+	err := env.Print(doc, func() {
+		fmt.Fprintf(env.Out, "\n%d passed, %d failed, %d skipped.\n", doc.Passed, doc.Failed, doc.Skipped)
+	})
 	if err == nil && file != "" {
 		var all []report.Row
 		for _, r := range rows {
