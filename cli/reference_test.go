@@ -14,9 +14,9 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 )
 
-// TestTheCommandReferenceIsCurrent: docs/commands.md is written from the help of the commands.
+// TestTheCommandReferenceIsCurrent: docs/reference/commands.md is written from the help of the commands.
 func TestTheCommandReferenceIsCurrent(t *testing.T) {
-	const file = "../docs/commands.md"
+	const file = "../docs/reference/commands.md"
 	// The help names the default configuration, which is below the home folder.
 	t.Setenv("HOME", "~")
 	t.Setenv("XDG_CONFIG_HOME", "")
@@ -33,14 +33,14 @@ func TestTheCommandReferenceIsCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(want, string(have)); diff != "" {
-		t.Errorf("docs/commands.md is not current; write it with: go test ./cli -run CommandReference -update\n%s", diff)
+		t.Errorf("docs/reference/commands.md is not current; write it with: go test ./cli -run CommandReference -update\n%s", diff)
 	}
 }
 
 // reference is the page of all commands.
 func reference(root *cobra.Command) string {
 	var b strings.Builder
-	b.WriteString("# Commands\n\nAll commands of `hlctl`, as `hlctl help COMMAND` explains them. For how to do something, see [tasks](tasks.md).\n\n")
+	b.WriteString("# Commands\n\nAll commands of `hlctl`, as `hlctl help COMMAND` explains them. For how to do something, see [the guide](../guide/README.md).\n\n")
 	b.WriteString("| command | what it does | below it |\n|---|---|---|\n")
 	for _, c := range root.Commands() {
 		var subs []string

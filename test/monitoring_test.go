@@ -46,7 +46,7 @@ func TestMonitoringNamesMetricsThatExist(t *testing.T) {
 		t.Fatalf("only %d metrics were found", len(exist))
 	}
 	explained := make(map[string]bool)
-	for _, file := range []string{"homelab.rules.yml", "homelab.rules.test.yml", "grafana-dashboard.json", "../../docs/monitoring.md"} {
+	for _, file := range []string{"homelab.rules.yml", "homelab.rules.test.yml", "grafana-dashboard.json", "../../docs/reference/monitoring.md"} {
 		data, err := os.ReadFile(filepath.Join(monitoring, file))
 		if err != nil {
 			t.Fatal(err)
@@ -65,7 +65,7 @@ func TestMonitoringNamesMetricsThatExist(t *testing.T) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(exist)) {
 		if !explained[name] {
-			t.Errorf("docs/monitoring.md does not explain %s", name)
+			t.Errorf("docs/reference/monitoring.md does not explain %s", name)
 		}
 	}
 }

@@ -110,7 +110,7 @@ func Make(fleet string, d *Dotenv, f *Found) []byte {
 	fmt.Fprintf(w, `# yaml-language-server: $schema=%s
 # The Spec of %s: what your hosts should run. For all that it leaves out, such as
 # hosts, storages, the image and the version of k3s, hlctl plan shows its choice.
-# All keys: docs/spec.md
+# All keys: docs/reference/spec.md
 apiVersion: %s
 name: %s
 

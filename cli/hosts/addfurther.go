@@ -127,7 +127,7 @@ func (h *addedHost) controllerRevoked(ctx context.Context, there []string) (bool
 
 func (h *addedHost) enrolFurther(ctx context.Context, there []string) error {
 	if len(h.etcd.endpoints) == 0 {
-		return errdefs.Errorf(errdefs.ErrInvalid, "another controller needs an etcd that all controllers share; name it with --etcd-endpoints, --etcd-ca, --etcd-cert and --etcd-key (docs/install.md)")
+		return errdefs.Errorf(errdefs.ErrInvalid, "another controller needs an etcd that all controllers share; name it with --etcd-endpoints, --etcd-ca, --etcd-cert and --etcd-key (docs/reference/install.md)")
 	}
 	cut := slices.Contains(there, "controller.key") && !slices.Contains(there, "controller.crt")
 	resp, err := h.token(ctx, &controllerv1.CreateTokenRequest{Name: h.name, Role: pki.RoleController, Addresses: []string{h.address}, Ttl: durationpb.New(tokenLife), Replace: h.replace},

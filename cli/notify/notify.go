@@ -23,7 +23,7 @@ func Command(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "notify", Short: "Test notifications",
 		Long: `notify is about the notifications that the controller sends when something fails. Its
-configuration says to whom: see docs/monitoring.md.`,
+configuration says to whom: see docs/reference/monitoring.md.`,
 		Example: "  hlctl notify test",
 	}
 	cmd.AddCommand(&cobra.Command{

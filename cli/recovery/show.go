@@ -117,7 +117,7 @@ func (r *recovery) showResult(doc recoveredDoc, next successor, live []string) {
 	}
 	fmt.Fprint(r.env.Out, "\nNext:\n")
 	if doc.Result == prepared {
-		r.next(doc, "hosts add root@"+r.ip.String(), "installs them; by hand: docs/install.md")
+		r.next(doc, "hosts add root@"+r.ip.String(), "installs them; by hand: docs/reference/install.md")
 	}
 	if slices.ContainsFunc(r.survey.answering(), func(h *host) bool { return h.old }) {
 		r.next(doc, "hosts upgrade", "older agents still accept the old controller")

@@ -57,7 +57,7 @@ It fills in the same Spec as --from-hosts. Without --controller, the controller 
 on HOST. The exit code is 3 if a node was skipped, or the token cannot see everything.
 
 --from-env FILE reads the .env file of this project's predecessor into the Spec; see
-docs/existing.md. Unknown keys are neither shown nor written.
+docs/reference/existing.md. Unknown keys are neither shown nor written.
 
 Running init again keeps everything that exists, and creates what is missing.`,
 		Example: `  hlctl init
@@ -139,7 +139,7 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 		d = firstspec.ParseDotenv(data)
 		if !d.Understood() {
 			return fmt.Errorf("%s has no key that hlctl init knows, so nothing was created%s\n"+
-				"  it needs lines such as NODE_1=pve1; docs/existing.md lists all keys\n"+
+				"  it needs lines such as NODE_1=pve1; docs/reference/existing.md lists all keys\n"+
 				"  without the file: leave out --from-env", envFile, notKeyValue(d.Unread))
 		}
 	}
@@ -283,7 +283,7 @@ which VMs are yours, and cannot be replaced:
 	if f.current != f.fleet {
 		fmt.Fprintf(env.Out, "The current context is still %s. Use --context %s, or write current: %s into %s.\n", f.current, f.fleet, f.fleet, f.config)
 	}
-	fmt.Fprint(env.Out, "\nNext (docs/install.md explains each command):\n")
+	fmt.Fprint(env.Out, "\nNext (docs/guide/quick-start.md explains each command):\n")
 	switch hosts := from.toAdd(f.address); {
 	case hosts != "":
 		fmt.Fprintf(env.Out, "  hlctl hosts add %s\n", hosts)

@@ -83,7 +83,7 @@ type creationLimits struct {
 	busy    int // the most guests that are being created or booting, counted together
 }
 
-// creationLimitsOf returns the limits of a host. A creation copies a disk, while a boot mostly waits. docs/speed.md
+// creationLimitsOf returns the limits of a host. A creation copies a disk, while a boot mostly waits. docs/developers/speed.md
 // has the measurement.
 func creationLimitsOf(want *spec.Host, seen fleet.HostState) creationLimits {
 	if want != nil && want.Limits.New > 0 {

@@ -67,7 +67,7 @@ groups:
           summary: "etcd in {{ $labels.guest }} waits {{ $value | humanizeDuration }} for its disk on {{ $labels.host }}"
           description: *status
 
-      # All other kinds: docs/troubleshooting.md.
+      # All other kinds: docs/reference/troubleshooting.md.
       - alert: HomelabProblem
         expr: max by (kind, subject) (homelab_problem{severity="critical", cause="", topic!~"host|guest|quorum|certificate|etcd-slow"})
         for: 2m

@@ -22,7 +22,7 @@
 #sshPort: 22
 # Folders below which file: images and k3s files may lie.
 #fileRoots: [/var/lib/homelab]
-# For Prometheus, see docs/monitoring.md; without it nothing listens.
+# For Prometheus, see docs/reference/monitoring.md; without it nothing listens.
 #metrics: {listen: "192.0.2.11:8410", tokenFile: /var/lib/hl-agent/metrics.token}
 # While this file is there, nothing is changed on this host; its text is the reason.
 #pauseFile: /etc/homelab/pause

@@ -26,11 +26,11 @@
 # Where hosts without a certificate enrol.
 #enrolPort: 8402
 #gossipPort: 7946 # another one than the agent's on the same host: 7947
-# Who is told when something fails, see docs/monitoring.md; nobody by default.
+# Who is told when something fails, see docs/reference/monitoring.md; nobody by default.
 #notify: {urls: ["ntfy://ntfy.sh/TOPIC"], quiet: "22:00-07:00"}
-# For Home Assistant, see docs/monitoring.md.
+# For Home Assistant, see docs/reference/monitoring.md.
 #mqtt: {broker: "mqtt://192.0.2.20", username: homelab, passwordFile: /var/lib/hl-controller/mqtt.password}
-# For Prometheus, see docs/monitoring.md; without it nothing listens.
+# For Prometheus, see docs/reference/monitoring.md; without it nothing listens.
 #metrics: {listen: "192.0.2.11:8411", tokenFile: /var/lib/hl-controller/metrics.token}
 # An etcd of several controllers; without endpoints the store is embedded.
 #etcd:

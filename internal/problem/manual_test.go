@@ -17,10 +17,10 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 )
 
-var update = flag.Bool("update", false, "write the kinds into docs/troubleshooting.md")
+var update = flag.Bool("update", false, "write the kinds into docs/reference/troubleshooting.md")
 
 const (
-	manual     = "../../docs/troubleshooting.md"
+	manual     = "../../docs/reference/troubleshooting.md"
 	begin, end = "<!-- go test ./internal/problem -run Manual -update writes this from internal/problem/kinds.go -->\n", "<!-- end -->\n"
 )
 

@@ -21,7 +21,7 @@ func LackOf(p *homelabv1.ThinPool) PoolLack {
 	case p == nil:
 	case metadata >= MetadataLimit(p) && p.GetReadOnly():
 		// The kernel may have set needs_check. Then it uses no added metadata before a repair (seen on Linux 6.12).
-		why := fmt.Sprintf("%s; if extending it once does not help, it needs lvconvert --repair %s (docs/troubleshooting.md)", MetadataUse(p), p.GetName())
+		why := fmt.Sprintf("%s; if extending it once does not help, it needs lvconvert --repair %s (docs/reference/troubleshooting.md)", MetadataUse(p), p.GetName())
 		return PoolLack{why, "to extend it", ExtendMetadata(p), true}
 	case metadata >= MetadataLimit(p), metadata > p.GetThresholdPercent():
 		return PoolLack{MetadataUse(p), "to extend it", ExtendMetadata(p), p.GetReadOnly() || metadata >= 100}

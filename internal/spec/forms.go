@@ -8,7 +8,7 @@ import (
 )
 
 // A Form describes the values that a key accepts. The parser checks enums and number ranges against
-// it. docs/spec.md and the JSON Schema are generated from it.
+// it. docs/reference/spec.md and the JSON Schema are generated from it.
 type Form struct {
 	Is          string   // describes a string value for the docs
 	Types       []string // JSON types of a single value; nil if the key only has subkeys

@@ -143,7 +143,7 @@ func exampleAt(path string) string {
 func keysHere(known []string) string {
 	known = slices.Compact(slices.Sorted(slices.Values(known)))
 	if len(known) == 0 || len(known) > 8 {
-		return "; docs/spec.md lists all keys"
+		return "; docs/reference/spec.md lists all keys"
 	}
 	return "; use " + either(known)
 }

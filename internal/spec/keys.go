@@ -23,7 +23,7 @@ const (
 )
 
 // A Key describes one key of a Spec. The planner reads the change classes from Keys, and
-// docs/spec.md is generated from it.
+// docs/reference/spec.md is generated from it.
 type Key struct {
 	// Path uses * for a name and [] for a list entry: guests.*.networks[].ip.
 	Path string
@@ -37,7 +37,7 @@ type Key struct {
 	How string
 }
 
-// Keys lists all keys, in the order of docs/spec.md. A guest's keys are also valid in defaults,
+// Keys lists all keys, in the order of docs/reference/spec.md. A guest's keys are also valid in defaults,
 // except those in ownOnly.
 var Keys = []Key{
 	{"apiVersion", oneOf(APIVersion).required(), "version of this format", "", ""},

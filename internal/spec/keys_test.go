@@ -75,7 +75,7 @@ func TestEveryKeyHasItsRow(t *testing.T) {
 	}
 }
 
-// afterTheKeys is the end of docs/spec.md, with ' for backticks and ’ for apostrophes.
+// afterTheKeys is the end of docs/reference/spec.md, with ' for backticks and ’ for apostrophes.
 const afterTheKeys = `
 ## Networks
 
@@ -131,14 +131,14 @@ It takes a '#cloud-config' as cloud-init reads it. Scripts, MIME archives and te
 An alias counts as often as it is used. 'defaults', and 'k3s' without its manifests, count once for each guest.
 `
 
-// TestTheReferenceIsCurrent: docs/spec.md is written from the table of keys.
+// TestTheReferenceIsCurrent: docs/reference/spec.md is written from the table of keys.
 func TestTheReferenceIsCurrent(t *testing.T) {
-	const file = "../../docs/spec.md"
+	const file = "../../docs/reference/spec.md"
 	var b strings.Builder
 	b.WriteString(`# The Spec
 
 Every key of ` + "`homelab.yaml`" + `. ` + "`*`" + ` stands for a name that you choose, ` + "`[]`" + ` for an entry of a list.
-A complete example is [examples/homelab.yaml](examples/homelab.yaml). Keys under ` + "`guests.*`" + ` can
+A complete example is [examples/homelab.yaml](../examples/homelab.yaml). Keys under ` + "`guests.*`" + ` can
 stand under ` + "`defaults`" + ` too, except ` + "`" + strings.Join(ownOnly, "`, `") + "`" + `.
 Most keys are optional: see [short Specs](short.md).
 
@@ -175,7 +175,7 @@ The last column says what ` + "`hlctl apply`" + ` does when you change the key o
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(b.String(), string(have)); diff != "" {
-		t.Errorf("docs/spec.md is not current; write it with: go test ./internal/spec -run TheReference -update\n%s", diff)
+		t.Errorf("docs/reference/spec.md is not current; write it with: go test ./internal/spec -run TheReference -update\n%s", diff)
 	}
 }
 

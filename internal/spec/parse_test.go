@@ -134,7 +134,7 @@ func TestAGuestThatIsNoMemberIsRecreatedOnlyWhenItSaysSoItself(t *testing.T) {
 
 func TestOddNamesAreNamesAndMergeKeysAreTheGuestsOwn(t *testing.T) {
 	s, faults := Parse("homelab.yaml", []byte(exampleOdd))
-	if got, want := faults.String(), "homelab.yaml:12:67: guests.0.existing: unknown key; docs/spec.md lists all keys\n1 error."; got != want || s != nil {
+	if got, want := faults.String(), "homelab.yaml:12:67: guests.0.existing: unknown key; docs/reference/spec.md lists all keys\n1 error."; got != want || s != nil {
 		t.Fatalf("%v\n%s", s, got)
 	}
 	text := strings.Replace(exampleOdd, ", existing: 1", "", 1)

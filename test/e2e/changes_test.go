@@ -25,7 +25,7 @@ func (l *lab) mustHave(guest string, lines ...string) {
 	}
 }
 
-// classes are the classes of a key of the Spec (docs/spec.md), each with changes of it for k3s-2.
+// classes are the classes of a key of the Spec (docs/reference/spec.md), each with changes of it for k3s-2.
 var classes = []struct {
 	class string
 	set   doc

@@ -50,7 +50,7 @@ func (l *lab) pasted(line string) result {
 }
 
 // A fleet of one controller and one host, from nothing, by the commands of
-// docs/install.md. The lab lends the host; the fleet is another one than the lab's.
+// docs/reference/install.md. The lab lends the host; the fleet is another one than the lab's.
 func TestAFleetFromNothing(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 1})

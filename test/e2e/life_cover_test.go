@@ -29,7 +29,7 @@ func TestALifeHasEveryCommandAndFault(t *testing.T) {
 		}
 		events.Write(text)
 	}
-	reference, err := os.ReadFile("../../docs/commands.md")
+	reference, err := os.ReadFile("../../docs/reference/commands.md")
 	if err != nil {
 		t.Fatal(err)
 	}

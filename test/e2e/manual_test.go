@@ -108,12 +108,12 @@ func (r *reader) must(script string) {
 	}
 }
 
-// docs/lab.md from top to bottom. Its last apply is partial, because a host is off.
+// docs/developers/lab.md from top to bottom. Its last apply is partial, because a host is off.
 func TestTheLabsPageWorks(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 5})
 	r, typed := newReader(l), 0
-	for _, line := range codeOf(t, "../../docs/lab.md") {
+	for _, line := range codeOf(t, "../../docs/developers/lab.md") {
 		if strings.HasPrefix(line, "make ") || strings.Contains(line, "go test") {
 			continue
 		}
@@ -170,7 +170,7 @@ func TestEveryCommandOfTheManualWorks(t *testing.T) {
 // manualCommands are the commands to type, each once. Those that take certificates away come last.
 func manualCommands(t *testing.T) []string {
 	t.Helper()
-	pages, err := filepath.Glob("../../docs/*.md")
+	pages, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,7 +44,7 @@ func (l *lab) awaitOnline(hosts ...string) {
 	}
 }
 
-// The rows of docs/recovery.md about laptop, controller and addresses, one after the other.
+// The rows of docs/reference/recovery.md about laptop, controller and addresses, one after the other.
 func TestALostControllerIsReplacedFromTheSavedKeys(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{})

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// One machine with everything on it, installed by hand as docs/install.md says, and what
+// One machine with everything on it, installed by hand as docs/reference/install.md says, and what
 // systemd does with the units then, in the order of a host's life.
 func TestTheUnitsUnderARealSystemd(t *testing.T) {
 	begin(t)

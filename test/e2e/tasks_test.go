@@ -12,12 +12,12 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// TestTheTasksInTheDocsWork does what docs/tasks.md says, in its order: it merges each yaml block into the
+// TestTheTasksInTheDocsWork does what docs/reference/tasks.md says, in its order: it merges each yaml block into the
 // Spec, and types each line of the sh blocks. Where a command wants to be confirmed, it confirms as the
 // command's message says.
 func TestTheTasksInTheDocsWork(t *testing.T) {
 	begin(t)
-	page, err := os.ReadFile("../../docs/tasks.md")
+	page, err := os.ReadFile("../../docs/reference/tasks.md")
 	if err != nil {
 		t.Fatal(err)
 	}

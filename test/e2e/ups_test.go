@@ -29,7 +29,7 @@ var (
 // sharedAddress is the address of all containers of a site.
 const sharedAddress = siteNet + ".254"
 
-// A UPS runs low. Real NUT, set up as docs/shutdown.md says, shuts two hosts down, and one of them its member. There a
+// A UPS runs low. Real NUT, set up as docs/reference/shutdown.md says, shuts two hosts down, and one of them its member. There a
 // real kubelet ends the application, then the storage, and systemd then stops k3s. The member got the product's
 // hook while it ran.
 func TestAUPSEndsApplicationsBeforeTheirStorage(t *testing.T) {
@@ -118,7 +118,7 @@ func (c *container) getsTheHook() {
 // setUpNUT writes the files of the manual, with a simulated UPS, and runs its commands.
 func setUpNUT(t *testing.T, hosts ...*container) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/shutdown.md")
+	page, err := os.ReadFile("../../docs/reference/shutdown.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// The manual check of docs/validate.md. Each line that it promises appears, and all other VMs stay as they were.
+// The manual check of docs/reference/validate.md. Each line that it promises appears, and all other VMs stay as they were.
 func TestThePageToValidateItWorks(t *testing.T) {
 	ssh, err := exec.LookPath("ssh")
 	if err != nil {
@@ -26,7 +26,7 @@ func TestThePageToValidateItWorks(t *testing.T) {
 	const others = `cat ../pmxcfs/nodes/*/qemu-server/[12]*.conf ../hosts/*/root/run/qemu-server/*.pid`
 	before := r.sh(others)
 
-	page, err := os.ReadFile("../../docs/validate.md")
+	page, err := os.ReadFile("../../docs/reference/validate.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,5 +1,5 @@
 // Command example is the smallest driver that can create, start, stop and destroy a guest. Its VMs are entries of
-// a map. It imports only public packages, so a copy builds in any module. docs/drivers.md explains it.
+// a map. It imports only public packages, so a copy builds in any module. docs/developers/drivers.md explains it.
 package main
 
 import (

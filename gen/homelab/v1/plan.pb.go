@@ -24,7 +24,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Action is what a step does. To add one, see docs/checklists.md.
+// Action is what a step does. To add one, see docs/developers/checklists.md.
 type Action int32
 
 const (
