@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/homeiac/homelab/cli/selftest/podnet"
@@ -46,6 +47,7 @@ func (t *Test) checkCluster(ctx context.Context) {
 			}
 			return c.do(ctx)
 		})
+		blocked, _, _ = strings.Cut(blocked, ": ") // only the first row has the details
 		if row.State == Failed && !t.intact(ctx) {
 			blocked = "the cluster is broken, see above"
 		}

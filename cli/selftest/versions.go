@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
@@ -18,7 +19,7 @@ func (t *Test) chooseVersions(ctx context.Context, to string) error {
 	}
 	users, err := t.release(ctx, stated)
 	if err != nil {
-		l.Skips[Create] = "k3s cannot be downloaded: " + firstLine(err.Error())
+		l.Skips[Create] = "k3s cannot be downloaded: " + lookupFailure(err)
 		return ctx.Err()
 	}
 	l.First, l.Last = users.String(), users.String()
@@ -36,7 +37,7 @@ func (t *Test) chooseVersions(ctx context.Context, to string) error {
 	}
 	channel := k3s.Version{Major: users.Major, Minor: users.Minor - 1}.Channel()
 	if previous, err := t.release(ctx, string(channel)); err != nil {
-		l.Skips[Upgrade] = "the previous release is unknown: " + firstLine(err.Error())
+		l.Skips[Upgrade] = "the previous release is unknown: " + lookupFailure(err)
 	} else {
 		l.First = previous.String()
 	}
@@ -70,4 +71,13 @@ func (t *Test) release(ctx context.Context, version string) (k3s.Version, error)
 		return k3s.Version{}, err
 	}
 	return k3s.ParseVersion(chosen(resp.GetPlan(), "k3s", "", "version"))
+}
+
+// lookupFailure says why a channel has no release. The controller has the host and its error in the second line, and advice after it.
+func lookupFailure(err error) string {
+	what, rest, _ := strings.Cut(err.Error(), "\n")
+	if cause := strings.TrimSpace(firstLine(rest)); cause != "" && strings.Contains(what, "cannot find out") {
+		return cause
+	}
+	return firstLine(what)
 }
