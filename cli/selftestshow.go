@@ -68,7 +68,7 @@ func (s *selftestScreen) clear() {
 }
 
 func (s *selftestScreen) Begin(r selftest.Row) {
-	s.row, s.began, s.told = r, s.term.Now(), s.term.Now()
+	s.row, s.began, s.told = r, s.term.Now().Add(-r.Took), s.term.Now()
 	s.Doing("")
 }
 
