@@ -3,10 +3,12 @@ package client
 import (
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"time"
 
 	"github.com/homeiac/homelab/cli/terminal"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
@@ -19,6 +21,9 @@ const RenewHint = "hlctl trust renew (with the root's key), or " + IssueHint
 // IssueHint is the way to a certificate without the root's key.
 const IssueHint = "as root on a controller's host: hl-controller issue-admin --out DIR"
 
+// HandedKey is the name of the key in a folder from hlctl trust add.
+const HandedKey = "access.key"
+
 // Credentials returns the context and the user's credentials in it.
 func (cl *Client) Credentials() (Context, *rpc.Credentials, error) {
 	c, err := cl.LoadContext()
@@ -30,7 +35,7 @@ func (cl *Client) Credentials() (Context, *rpc.Credentials, error) {
 		return c, nil, fmt.Errorf("%w\n  correct ca, cert and key in %s, or recreate them: %s", err, c.Where, RenewHint)
 	}
 	creds.Log = slog.New(slog.DiscardHandler)
-	creds.RenewCommand = RenewHint
+	creds.RenewCommand = c.renewHint(creds.Identity())
 	if err := c.KeepRevocations(creds); err != nil {
 		return c, nil, err
 	}
@@ -40,7 +45,20 @@ func (cl *Client) Credentials() (Context, *rpc.Credentials, error) {
 
 // KeepRevocations makes the credentials load and save their revocation list beside the configuration.
 func (c Context) KeepRevocations(creds *rpc.Credentials) error {
-	return creds.LoadRevocations(c.Beside("revocations-" + creds.Identity().Fleet + ".pem"))
+	return creds.LoadRevocations(c.RevocationsFile(creds))
+}
+
+// RevocationsFile returns the path of the saved revocation list.
+func (c Context) RevocationsFile(creds *rpc.Credentials) string {
+	return c.Beside("revocations-" + creds.Identity().Fleet + ".pem")
+}
+
+// renewHint says how the holder gets a new certificate. The holder of a folder from hlctl trust add has no root key.
+func (c Context) renewHint(id pki.Identity) string {
+	if filepath.Base(c.Key) != HandedKey && id.Role == pki.RoleAdmin {
+		return RenewHint
+	}
+	return fmt.Sprintf("hlctl trust add %s --role %s (an admin runs it, with the root's key)", id.Name, id.Role)
 }
 
 // warnOfExpiry warns once if the user's certificate expires soon, while it is still easy to renew.
@@ -49,7 +67,7 @@ func (cl *Client) warnOfExpiry(creds *rpc.Credentials) {
 	left := leaf.NotAfter.Sub(creds.Now())
 	if left > 0 && left < EndsSoon && left < leaf.NotAfter.Sub(leaf.NotBefore)/3 && !cl.warned {
 		cl.warned = true
-		fmt.Fprintf(cl.Warnings, "warning: the certificate of %s ends on %s; get a new one with: %s\n", creds.Identity(), terminal.Day(leaf.NotAfter, true), RenewHint)
+		fmt.Fprintf(cl.Warnings, "warning: the certificate of %s ends on %s; get a new one with: %s\n", creds.Identity(), terminal.Day(leaf.NotAfter, true), creds.RenewCommand)
 	}
 }
 

@@ -79,7 +79,7 @@ func (cl *Client) Connect(ctx context.Context) (*Controller, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := firstToAnswer(ctx, c, func(ctx context.Context, address string) (*Controller, error) { return Probe(ctx, creds, address) })
+	found, err := c.ConnectAs(ctx, creds)
 	if err == nil && cl.Spec != "" && !found.Program.GetKnowsSpecs() {
 		found.Close()
 		return nil, errors.New("nothing was done: the controller is older than hlctl and does not know --spec\n  to upgrade it: hlctl hosts upgrade")
@@ -88,6 +88,11 @@ func (cl *Client) Connect(ctx context.Context) (*Controller, error) {
 		fmt.Fprintf(cl.Warnings, "warning: the list of revoked certificates cannot be saved, so it is downloaded each time: %v\n", found.saveErr)
 	}
 	return found, err
+}
+
+// ConnectAs returns a controller of the context that answers to these credentials.
+func (c Context) ConnectAs(ctx context.Context, creds *rpc.Credentials) (*Controller, error) {
+	return firstToAnswer(ctx, c, func(ctx context.Context, address string) (*Controller, error) { return Probe(ctx, creds, address) })
 }
 
 // firstToAnswer probes the controllers, each shortly after the previous one, and returns the first that answers.

@@ -1,8 +1,8 @@
 package trust
 
 import (
-	"cmp"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
@@ -21,17 +21,20 @@ import (
 )
 
 func trustRenewCommand(env *command.Env) *cobra.Command {
-	var root, key, name, role string
+	var root rootFiles
+	var asked pki.Identity
 	var life time.Duration
 	cmd := &cobra.Command{
-		Use: "renew", Short: "Renew your certificate, with the root key", Args: cobra.NoArgs,
-		Long: `renew creates a new key and certificate for you, signed with the root key. It needs no
-controller, and also works when the old ones are lost or expired. It asks for the
-passphrase of the root key; without a terminal, it reads it from the first line of
-standard input.
+		Use: "renew", Short: "Renew your own certificate, with the root key", Args: cobra.NoArgs,
+		Long: `It replaces your key and certificate. It needs no controller, and also works when the
+old ones are lost or expired. It asks for the passphrase of the root key; without a
+terminal, it reads it from the first line of standard input.
 
-Without the root key, run hl-controller issue-admin as root on the controller's host.`,
-		Example: "  hlctl trust renew\n  hlctl trust renew --root-key /media/usb/root-ca.key --root-cert /media/usb/root-ca.pem",
+With a --name that is not yours, your files stay, and it writes the folder ./NAME. That
+is the same as: hlctl trust add NAME
+
+Without the root key, as root on the controller's host: hl-controller issue-admin`,
+		Example: "  hlctl trust renew\n  hlctl trust renew --root-key /usb/root-ca.key --root-cert /usb/root-ca.pem",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if life <= 0 {
 				// The new key would replace a key that may still work.
@@ -41,37 +44,69 @@ Without the root key, run hl-controller issue-admin as root on the controller's 
 			if err != nil {
 				return err
 			}
-			ca, err := LoadRoot(cmd.Context(), env, cmp.Or(root, c.Beside(RootCertFile)), cmp.Or(key, c.Beside(RootKeyFile)), "")
+			id := asked
+			own, known := holderOf(c.Cert)
+			switch {
+			case known && asked.Name == "":
+				if id.Name = own.Name; !cmd.Flags().Changed("role") {
+					id.Role = own.Role
+				}
+			case known && asked.Name != own.Name:
+				fmt.Fprintf(env.ErrOut, "You stay %s. This does the same as: hlctl trust add %s --role %s\n", own, id.Name, id.Role)
+				return access{id: id, life: life, folder: accessFolder(id.Name), root: root}.give(cmd.Context(), env, c)
+			}
+			ca, err := root.load(cmd.Context(), env, c)
 			if errors.Is(err, os.ErrNotExist) {
 				err = fmt.Errorf("%w; name the root's files "+rootHint, err)
 			}
 			if err != nil {
 				return err
 			}
-			id := pki.Identity{Role: role, Name: name}
-			if old, err := rpc.LoadTLS(c.CA, c.Cert, c.Key); err == nil && name == "" {
-				id = old.Identity()
-				if cmd.Flags().Changed("role") {
-					id.Role = role
-				}
-			}
 			if id.Name == "" {
 				return fmt.Errorf("%s cannot be read, so your name is unknown; add --name NAME", c.Cert)
 			}
-			return renewWith(env, ca, id, life, c)
+			if err := renewWith(env, ca, id, life, c); err != nil {
+				return err
+			}
+			if own.Role == pki.RoleAdmin && id.Role != own.Role {
+				fmt.Fprintln(env.ErrOut, "You are no longer an admin.\n  to be one again: hlctl trust renew --role admin\n  to give somebody else access: hlctl trust add NAME")
+			}
+			return nil
 		},
 	}
-	cmd.Flags().StringVar(&root, "root-cert", "", "the root certificate (default "+RootCertFile+" next to the configuration)")
-	cmd.Flags().StringVar(&key, "root-key", "", "the root key (default "+RootKeyFile+" next to the configuration)")
-	cmd.Flags().StringVar(&name, "name", "", "the name in the certificate (default as before)")
-	cmd.Flags().StringVar(&role, "role", pki.RoleAdmin, "admin or viewer (default as before, unless you give a name)")
-	cmd.Flags().DurationVar(&life, "life", 365*24*time.Hour, "how long it is valid")
+	root.addFlags(cmd)
+	cmd.Flags().StringVar(&asked.Name, "name", "", "your name, if your certificate is lost")
+	cmd.Flags().StringVar(&asked.Role, "role", pki.RoleAdmin, "admin or viewer; without --name, it stays as before")
+	cmd.Flags().DurationVar(&life, "life", AdminLife, "how long it is valid")
 	return cmd
 }
 
+// holderOf returns the identity in a certificate's file. It needs neither the key nor the roots, which may be lost.
+func holderOf(file string) (id pki.Identity, known bool) {
+	data, err := textfile.ReadRaw(file)
+	if err != nil {
+		return id, false
+	}
+	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			id, err = pki.IdentityOf(cert)
+			return id, err == nil
+		}
+	}
+	return id, false
+}
+
+// checkRole refuses the roles that are not for people.
+func checkRole(role string) error {
+	if role != pki.RoleAdmin && role != pki.RoleViewer {
+		return fmt.Errorf("role %q: choose admin or viewer; hosts renew their certificates by themselves", role)
+	}
+	return nil
+}
+
 func renewWith(env *command.Env, ca *pki.CA, id pki.Identity, life time.Duration, c client.Context) error {
-	if id.Role != pki.RoleAdmin && id.Role != pki.RoleViewer {
-		return fmt.Errorf("role %q: choose admin or viewer; hosts renew their certificates by themselves", id.Role)
+	if err := checkRole(id.Role); err != nil {
+		return err
 	}
 	if err := trustRoot(c.CA, ca); err != nil {
 		return err

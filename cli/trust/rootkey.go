@@ -2,6 +2,7 @@ package trust
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
@@ -33,6 +36,17 @@ const (
 
 // rootHint ends an error about the root's files.
 const rootHint = "with --root-cert and --root-key, or " + client.IssueHint
+
+// addFlags adds the flags that name the root's files.
+func (f *rootFiles) addFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.cert, "root-cert", "", "the root certificate (default "+RootCertFile+" next to the configuration)")
+	cmd.Flags().StringVar(&f.key, "root-key", "", "the root key (default "+RootKeyFile+" next to the configuration)")
+}
+
+// load reads the root from the files that the flags name, or from beside the configuration.
+func (f rootFiles) load(ctx context.Context, env *command.Env, c client.Context) (*pki.CA, error) {
+	return LoadRoot(ctx, env, cmp.Or(f.cert, c.Beside(RootCertFile)), cmp.Or(f.key, c.Beside(RootKeyFile)), "")
+}
 
 // LoadRoot reads the root's certificate and key. The passphrase of the key is the first line
 // of passphraseFile. Without such a file LoadRoot asks for it when the key has one.

@@ -92,7 +92,7 @@ again.
   5. The old root is no longer trusted.
 
 Hosts that are off get their new certificate when they come back. Step 5 waits until
-other people have new certificates (hlctl trust renew, or hl-controller issue-admin) and
+other people have new certificates (hlctl trust add, or hl-controller issue-admin) and
 until all hosts that are on have one. Meanwhile, the exit code is 3. --finish does not
 wait, and locks the others out. Your VMs stay managed.
 
@@ -112,8 +112,7 @@ valid: look through hlctl trust and hlctl audit, and revoke those that you do no
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&r.files.cert, "root-cert", "", "the root certificate (default "+RootCertFile+" next to the configuration)")
-	f.StringVar(&r.files.key, "root-key", "", "the root key (default "+RootKeyFile+" next to the configuration)")
+	r.files.addFlags(cmd)
 	f.StringVar(&r.fleetKey, "fleet-key", "", "the fleet key (default "+FleetKeyFile+" next to the configuration)")
 	f.StringVar(&r.passphrase, "passphrase-file", "", "a file with the passphrase of the root key in its first line")
 	f.BoolVar(&r.finish, "finish", false, "stop trusting the old root, even if somebody still needs it")
@@ -426,6 +425,11 @@ func (r *rotation) drop(ctx context.Context, c *client.Controller, root *x509.Ce
 	if !r.doc.Dropped {
 		r.say("5. The old root is still trusted, because some need it.")
 		r.reportHolders(resp.GetHolders())
+		for _, h := range resp.GetHolders() {
+			if role, name, _ := strings.Cut(h.GetHolder(), "@"); h.GetState() == controllerv1.TrustState_TRUST_STATE_PERSON {
+				r.say("   A new folder to hand over to %s: hlctl trust add %s --role %s", name, name, role)
+			}
+		}
 		r.say("   When they have new certificates: hlctl trust rotate-ca. To lock them out: hlctl trust rotate-ca --finish")
 		return nil
 	}

@@ -52,10 +52,10 @@ func CertificatesJSON(all []*controllerv1.CertificateStatus) []CertificateDoc {
 // Command returns hlctl trust.
 func Command(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "trust", Short: "Show, revoke and renew certificates", Args: cobra.NoArgs,
+		Use: "trust", Short: "Give, show and revoke access", Args: cobra.NoArgs,
 		Long: `trust lists all certificates that were issued or seen, with their serial numbers and
 expiry dates. Agents and controllers renew theirs by themselves.`,
-		Example: "  hlctl trust\n  hlctl trust revoke agent@pve4",
+		Example: "  hlctl trust\n  hlctl trust add ci\n  hlctl trust revoke viewer@ci",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := env.Connect(cmd.Context())
 			if err != nil {
@@ -70,7 +70,7 @@ expiry dates. Agents and controllers renew theirs by themselves.`,
 			return env.Print(doc, func() { showTrust(env, resp) })
 		},
 	}
-	cmd.AddCommand(trustRevokeCommand(env), trustRenewCommand(env), rotateGossipCommand(env), rotateCACommand(env))
+	cmd.AddCommand(trustAddCommand(env), trustRevokeCommand(env), trustRenewCommand(env), rotateGossipCommand(env), rotateCACommand(env))
 	return cmd
 }
 

@@ -21,7 +21,7 @@ func (a enrolService) Renew(ctx context.Context, _ *trustv1.RenewRequest) (*trus
 	old, id, err := a.creds.VerifyCaller(ctx, renewalGrace)
 	if err == nil && id.Role != pki.RoleAgent && id.Role != pki.RoleController {
 		// A certificate on a stolen laptop must expire some day.
-		err = errdefs.Errorf(errdefs.ErrDenied, "%s is a personal certificate, which controllers do not renew; to renew it: hlctl trust renew", id)
+		err = errdefs.Errorf(errdefs.ErrDenied, "%s is a personal certificate, which controllers do not renew; to renew your own: hlctl trust renew; for somebody else: hlctl trust add NAME", id)
 	}
 	if err != nil {
 		r := Refusal{Source: rpc.PeerIP(ctx), Call: "Renew", Reason: err.Error()}

@@ -39,7 +39,7 @@ func (a *Authority) CreateToken(ctx context.Context, req *controllerv1.CreateTok
 	}
 	id := pki.Identity{Fleet: a.fleet, Role: cmp.Or(req.GetRole(), pki.RoleAgent), Name: req.GetName()}
 	if id.Role != pki.RoleAgent && id.Role != pki.RoleController {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "role %q: a token is for agent or controller; people get their certificates with: hlctl trust renew", id.Role)
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "role %q: a token is for agent or controller; to give a person or CI access: hlctl trust add NAME", id.Role)
 	}
 	if !spec.IsName(id.Name) {
 		// No Spec could name a host that enrolled under this name.

@@ -116,8 +116,11 @@ func (j *judge) certificate(c *controllerv1.CertificateStatus) {
 		if !Answers(j.hosts[c.GetName()]) {
 			p.Detail, p.Fix = "it is renewed when the host is back", hlctl("if the host is gone for good", "trust revoke", holder)
 		}
+	case "viewer":
+		p.Fix = hlctl("for a new folder to hand over", "trust add", c.GetName())
+		p.Else = hlctl("if it is no longer needed", "trust revoke", holder)
 	default:
-		p.Fix = hlctl("to renew it with the root's key", "trust renew")
-		p.Else = onHost("a controller's host", "to get a new one without that key", "hl-controller issue-admin --out /root/hlctl-admin")
+		p.Fix = hlctl("if it is yours", "trust renew")
+		p.Else = hlctl("if it is somebody else's", "trust add", c.GetName(), "--role", "admin")
 	}
 }

@@ -156,7 +156,7 @@ var Kinds = []KindInfo{
 	{SelftestLeft, CheckChanges, "", Warning, later, "A selftest has ended without cleaning up, so its guests may still take memory and storage", "`hlctl selftest` removes them first, and then asks whether to test again"},
 	{Paused, CheckChanges, "", Info, 0, "Somebody ran `hlctl pause`, or hosts are being upgraded. Heal and snapshots wait too", "`hlctl resume`"},
 	{VersionsDiffer, CheckVersions, "", Warning, later, "An agent has another version than the controller. `doctor` also compares its own", "`hlctl hosts upgrade`"},
-	{CertificateExpires, CheckCertificates, TopicCertificate, Warning, 0, "A [certificate](certificates.md) should have been renewed by now. Critical once it has expired", "`hlctl trust renew`, `hlctl trust rotate-ca`, or the log of the program that did not renew it"},
+	{CertificateExpires, CheckCertificates, TopicCertificate, Warning, 0, "A [certificate](certificates.md) should have been renewed by now. Critical once it has expired", "`hlctl trust renew`, `hlctl trust add NAME`, `hlctl trust rotate-ca`, or the log of the program that did not renew it"},
 	{BackupOverdue, CheckBackups, "", Warning, later, "A [backup of the fleet](backups.md) was not written, or did not reach the hosts, the folder or the bucket", "correct what the message names, then `hlctl backup create`"},
 	{CopiesOnOneHost, CheckBackups, "", Info, 0, "Only in `doctor`: one host has the last etcd snapshot, and no backup has reached another host or an off-site place. The controller's own backups do not count, because it usually runs on that host", "[send backups off-site](backups.md#off-site), or add a host"},
 

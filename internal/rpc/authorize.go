@@ -37,8 +37,11 @@ func (a Allow) check(method string, id pki.Identity) error {
 	if len(may) == 0 {
 		return errdefs.Errorf(errdefs.ErrDenied, "%s may not call %s: nobody may", id, shortName(method))
 	}
-	return errdefs.Errorf(errdefs.ErrDenied, "%s may not call %s: only %s may; use a certificate of that role",
-		id, shortName(method), strings.Join(may, ", "))
+	advice := "use a certificate of that role"
+	if id.Role == pki.RoleViewer && slices.Contains(may, pki.RoleAdmin) {
+		advice = "an admin can give you that role: hlctl trust add " + id.Name + " --role admin"
+	}
+	return errdefs.Errorf(errdefs.ErrDenied, "%s may not call %s: only %s may; %s", id, shortName(method), strings.Join(may, ", "), advice)
 }
 
 // shortName returns the last part of a method's name: Apply for
