@@ -408,8 +408,12 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 	look := "to see it: openssl s_client -connect " + at + " -showcerts"
 	switch {
 	case errors.As(err, &authority):
-		return otherRootError{errdefs.Errorf(errdefs.ErrDenied, "%s has a certificate that the CA in %s did not issue; compare with: openssl x509 -noout -subject -fingerprint -in %s",
-			at, s.c.ca, s.c.ca)}
+		replaced := ""
+		if s.c.RenewCommand != "" {
+			replaced = "\n  if the root was replaced, you need a new certificate: " + s.c.RenewCommand
+		}
+		return otherRootError{errdefs.Errorf(errdefs.ErrDenied, "%s has a certificate that the CA in %s did not issue; compare with: openssl x509 -noout -subject -fingerprint -in %s%s",
+			at, s.c.ca, s.c.ca, replaced)}
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return errdefs.Errorf(errdefs.ErrDenied, "%s has a certificate that is not valid now (%s to %s): give %s a new one, or set the clock; %s",
 			at, invalid.Cert.NotBefore.UTC().Format(time.RFC3339), invalid.Cert.NotAfter.UTC().Format(time.RFC3339), want, look)
