@@ -37,12 +37,13 @@ joins them to one k3s cluster. If nothing differs, it changes nothing.
 
 Exit codes: 0 done or nothing to do, 1 failed, 2 (plan) there are steps, 3 partial:
 something was skipped, refused or failed, and something else was done or is healthy.`,
-		Example: `  hlctl validate -f homelab.yaml    check the file, without a controller
-  hlctl plan -f homelab.yaml        show what would change, and why
-  hlctl apply -f homelab.yaml       change it
-  hlctl status                      show hosts and guests, problems first
-  hlctl why k3s-2                   show what happened to this guest`,
+		Example: `  hlctl init                        # create keys and a Spec, homelab.yaml
+  hlctl hosts add root@192.0.2.11   # install homelab on a host
+  hlctl plan                        # show what would change, and why
+  hlctl apply                       # change it
+  hlctl status                      # show hosts and guests, problems first`,
 	}
+	env.Groups, env.Guesses = groups, guesses
 	env.Prepare(root)
 	root.Flags().Bool("version", false, "show the version of hlctl") // no shorthand -v, which people take for --verbose
 	hostsCommand := hosts.Command(env)
@@ -53,9 +54,6 @@ something was skipped, refused or failed, and something else was done or is heal
 		backupCommand(env), specCommand(env), whyCommand(env), orphansCommand(env), imagesCommand(env), importCommand(env), pauseCommand(env), resumeCommand(env), notify.Command(env), trust.AuditCommand(env),
 		trust.Command(env), trust.TokenCommand(env), setup.Command(env), setup.SchemaCommand(env), recovery.Command(env), dashboard.Command(env, readForController),
 	)
-	for _, c := range root.Commands() {
-		c.SuggestFor = otherNames[c.Name()]
-	}
 	for _, path := range lists {
 		list, _, _ := root.Find(strings.Fields(path))
 		list.AddCommand(alsoAsLs(list, path))
@@ -67,17 +65,13 @@ something was skipped, refused or failed, and something else was done or is heal
 // lists are the commands that list something, and so get a subcommand ls.
 var lists = []string{"hosts", "guests", "images", "runs", "orphans", "audit", "trust", "k3s members", "dashboard sessions"}
 
-// otherNames are the words that users of other tools try, by the command to suggest.
-var otherNames = map[string][]string{
-	"apply":   {"up", "create", "deploy", "install", "run", "sync", "repair", "fix", "heal"},
-	"destroy": {"down", "uninstall", "teardown"},
-	"guests":  {"get", "vms", "vm", "list", "ls", "machines"},
-	"k3s":     {"nodes", "cluster", "kubernetes", "etcd"},
-	"status":  {"ps", "top", "show", "health", "info"},
-	"ssh":     {"login", "shell", "console", "connect"},
-	"why":     {"describe", "events", "history"},
-	"update":  {"patch", "upgrade"},
-	"plan":    {"diff", "preview", "dry-run"},
+// groups are the commands by purpose. Each command directly below hlctl is in one of them.
+var groups = []command.Group{
+	{Title: "start", Paths: []string{"init", "hosts add", "validate", "import", "selftest", "schema", "completion"}},
+	{Title: "change", Paths: []string{"plan", "apply", "update", "hosts", "guests", "k3s", "images", "pause", "resume", "destroy"}},
+	{Title: "look", Paths: []string{"status", "doctor", "why", "runs", "dashboard", "spec", "notify", "version", "help"}},
+	{Title: "recover", Paths: []string{"backup", "recover", "guests undo", "k3s restore", "orphans"}},
+	{Title: "access", Paths: []string{"kubeconfig", "ssh", "exec", "trust", "token", "audit"}},
 }
 
 // alsoAsLs returns a subcommand ls that does the same as list.

@@ -434,7 +434,7 @@ func TestAMistypedCommandIsAMisuseInEveryGroup(t *testing.T) {
 		t.Errorf("%d groups of commands were found", groups)
 	}
 	for _, args := range [][]string{{"token"}, {"k3s"}, {"completion"}} {
-		clitest.Succeeds(t, r.Run(args...), "Available Commands:")
+		clitest.Succeeds(t, r.Run(args...), "Commands:")
 	}
 }
 

@@ -10,25 +10,20 @@ import (
 func destroyCommand(env *command.Env) *cobra.Command {
 	return operationCommand(env, controllerv1.OperationKind_OPERATION_KIND_DESTROY, operationText{
 		"destroy", "Delete the VMs of all guests, and with them the cluster",
-		`destroy deletes the VMs of all guests of the Spec, and with them the k3s cluster. If the
-cluster is healthy, it takes an etcd snapshot first.
+		`You must type the name of the Spec, or give it with --confirm NAME; --yes is not enough.
+A healthy cluster gets an etcd snapshot first. What is kept:
 
-What is kept:
-  data disks         in other VMs; --data-disks deletes them too
+  data disks         in other VMs, unless you add --data-disks
   old system disks   as long as keep: in the Spec says (a week by default)
   images, templates  for the next apply
   adopted VMs        unless --destroy GUEST names them
 
---all keeps only adopted VMs and the etcd snapshots, and lists all that goes. There is
-no undo after it. It leaves alone what belongs to other Specs.
+--all keeps only adopted VMs, the etcd snapshots, and what belongs to other Specs. There
+is no undo after it. A disk that somebody attached by hand stops destroy, unless
+--destroy GUEST names its guest.
 
-hlctl apply creates everything again, with the same VMIDs and MACs, and attaches the
-data disks. It starts a new, empty cluster.
-
-A disk that somebody attached by hand stops it, unless --destroy GUEST names its guest.
-
-You must type the name of the Spec, or give it with --confirm NAME; --yes is not enough.
-If destroy is interrupted, run the same command again.`,
+If it is interrupted, run it again. The next apply creates all guests again, with the
+same VMIDs, MACs and data disks, and a new, empty cluster.`,
 		"  hlctl destroy\n  hlctl destroy --yes --confirm homelab\n  hlctl destroy --data-disks\n  hlctl destroy --all",
 	}, cobra.NoArgs)
 }

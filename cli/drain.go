@@ -18,19 +18,17 @@ func drainCommand(env *command.Env) *cobra.Command {
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DRAIN}
 	cmd := &cobra.Command{
 		Use: "drain HOST", Short: "Stop the guests of a host before you reboot it or open its case", Args: cobra.ExactArgs(1),
-		Long: `drain prepares a host for a reboot, a new kernel or new hardware. It moves the pods away
-from the host's cluster members, then stops its guests in the reverse of their start
-order, one Spec after another. With --migrate, guests move to other hosts of the same
-Proxmox cluster where that is possible. The plan says which must stop for the move.
+		Long: `It moves the pods away from the host's cluster members, then stops its guests in the
+reverse of their start order, one Spec after another. With --migrate, guests move to
+other hosts of the same Proxmox cluster where possible. The plan says which must stop
+for that. It never reboots; for that: hlctl hosts reboot HOST
 
-The guests stay off, whatever command runs meanwhile. When the host has booted again,
-hlctl apply starts them, or the controller does if the Spec says heal: auto. If you do
-not reboot: hlctl hosts undrain HOST. To keep them off over several reboots, run drain
-again after each.
+homelab starts no guest there meanwhile. When the host boots, Proxmox starts those with
+onboot, but they take no pods until the drain ends. After that boot, apply or heal: auto
+ends it. To end it at any time: hlctl hosts undrain HOST
 
 It is refused if the cluster would lose its quorum, unless you add --without-quorum, and
-if Proxmox would lose its own under HA. It never reboots a host; hlctl hosts reboot does
-all of this. If it is interrupted, run the same command again.` + operationExits,
+if Proxmox would lose its own under HA. If it is interrupted, run it again.` + operationExits,
 		Example: "  hlctl hosts drain pve2\n  hlctl hosts drain pve2 --migrate --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.Host = args[0]

@@ -63,7 +63,7 @@ func TestWhatPeopleTypeFirst(t *testing.T) {
 	r := newRig(t)
 	for line, want := range map[string]string{
 		"get nodes": "did you mean guests?", "nodes": "did you mean k3s?", "logs k3s-1": "did you mean hlctl guests logs or hlctl k3s logs?",
-		"upgrade": "update or hlctl hosts upgrade or hlctl k3s upgrade", "recreate k3s-1": "hlctl guests recreate", "stauts": "did you mean status?",
+		"upgrade": "hlctl hosts upgrade or hlctl k3s upgrade or update", "recreate k3s-1": "for help: hlctl guests --help", "stauts": "did you mean status?",
 		"guests add k3s-6": "edit homelab.yaml, then: hlctl apply", "repair k3s-1": "did you mean apply?", "etcd": "did you mean k3s?",
 	} {
 		clitest.Wants(t, r.Run(strings.Fields(line)...), 1, want)

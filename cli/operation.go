@@ -116,36 +116,23 @@ func guestOperations(env *command.Env) []*cobra.Command {
 	return []*cobra.Command{
 		one(controllerv1.OperationKind_OPERATION_KIND_RECREATE, operationText{
 			"recreate GUEST|--outdated", "Replace a guest with a new VM, with the same VMID and addresses",
-			`recreate replaces a guest with a new VM. It has the same VMID, MAC, uuid, addresses and
-devices, and a new system disk from its image. Data disks are kept. A cluster member
-leaves the cluster first and joins it again. The old system disk is kept for a week
-(keep: in the Spec) if the storage has room. To get it back: hlctl guests undo GUEST
+			`The new VM has the same VMID, MAC, uuid, addresses, devices and data disks. Its system
+disk is new, from the same image if a host still has that. A member leaves the cluster
+and joins it again. The old system disk is kept for a week (keep: in the Spec) if the
+storage has room. To get it back: hlctl guests undo GUEST
 
-The Node of a member is drained first. If pods stay there, for example because of a
-PodDisruptionBudget, nothing is recreated unless you add --ignore-budgets GUEST.
+You must type the guest's name, or add --destroy GUEST, if its policy is report, if more
+than the system disk is lost, or if pods store data on it. If pods stay on its Node
+after the drain, it also needs --ignore-budgets GUEST.
 
-The plan lists what is destroyed. If the policy is report, or if that is more than the
-system disk or includes volumes of pods, you must type the name of the guest, or add
---destroy GUEST.
+The only server always needs its name. It gets the cluster's data back from a new etcd
+snapshot. Kubernetes is down meanwhile; pods on other nodes keep running.
 
-The only server gets the cluster's data back from an etcd snapshot, taken right before
-it stops. Kubernetes is down meanwhile, and pods on other nodes keep running. You must
-type its name. The controller finishes that without hlctl, also after a restart.
-
-The new disk comes from the same image as the old one, if a host still has it. With
---outdated, it comes from the current image of that name.
-
-A guest is outdated if its image is newer now, or if the Spec has changed what only a
-recreation changes, such as cloudInit, image or user. hlctl status lists those guests.
---outdated recreates them one after another, or only GUEST. Each must be healthy for
-timeouts.soak before the next one. It stops at the first failure, and the same command
-continues. It also continues if hlctl loses its connection. Ctrl-C stops it.
-
-With --outdated, a guest keeps its disk unless you add --destroy GUEST if it is not in
-the cluster, if pods store data on it, if its role changes, or if it is a server of a
-cluster with fewer than three.
-
-To download newer images first: hlctl images fetch --newest`,
+--outdated takes the guests that status lists for a newer image, or for a change such as
+cloudInit or user. Each gets the current image, and must be healthy for timeouts.soak
+before the next. A guest needs --destroy GUEST if it is not in the cluster, has data of
+pods, changes its role, or is one of fewer than three servers. After a failure, the same
+command continues. To download newer images first: hlctl images fetch --newest`,
 			`  hlctl guests recreate k3s-2
   hlctl guests recreate k3s-2 --yes --destroy k3s-2
   hlctl guests recreate --outdated

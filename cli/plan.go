@@ -23,7 +23,9 @@ func planCommand(env *command.Env) *cobra.Command {
 		Long: `plan checks all hosts and shows what apply would change, guest by guest, and why. It
 changes nothing itself.
 
-  +  creates     ~  changes or starts     !  destroys something, or needs a decision
+  +  creates
+  ~  changes or starts
+  !  destroys something, or needs a decision
   -  waits or is skipped: a host is silent, a task is running, or a problem must last a
      while before anything is done about it
 
@@ -34,7 +36,7 @@ The plan says so at each guest, and the last line counts them.
 
 Exit codes: 0 nothing to do, 2 there are steps, 3 something cannot be done now and the
 rest is healthy, 1 failed.`,
-		Example: "  hlctl plan -f homelab.yaml\n  hlctl plan -f homelab.yaml -o json | jq -r '.steps[] | select(.destroys) | .id'",
+		Example: "  hlctl plan -f homelab.yaml\n  hlctl plan -o json | jq -r '.steps[] | select(.destroys) | .id'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			q, err := specOrLastRequest(cmd, env, file, destroy, noRestart)
 			if err != nil {

@@ -9,9 +9,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	"github.com/homeiac/homelab/cli/command"
-	"github.com/homeiac/homelab/cli/terminal"
 )
 
 // TestTheCommandReferenceIsCurrent: docs/reference/commands.md is written from the help of the commands.
@@ -20,8 +17,9 @@ func TestTheCommandReferenceIsCurrent(t *testing.T) {
 	// The help names the default configuration, which is below the home folder.
 	t.Setenv("HOME", "~")
 	t.Setenv("XDG_CONFIG_HOME", "")
-	root := rootCommand(command.New(terminal.OpenTerminal(os.Stdin, os.Stdout, os.Stderr)))
-	root.InitDefaultCompletionCmd()
+	root := wholeTree(t)
+	help, _, _ := root.Find([]string{"help"})
+	root.RemoveCommand(help)
 	want := reference(root)
 	if *update {
 		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
@@ -105,12 +103,13 @@ func explain(b *strings.Builder, c *cobra.Command, heading string, common *pflag
 	if flags.HasFlags() {
 		usage += "\n\n" + strings.TrimRight(flags.FlagUsagesWrapped(100), "\n")
 	}
-	fmt.Fprintf(b, "```\n%s\n```\n\n%s\n", usage, markdown(long))
-	if asks {
-		b.WriteString("\nThis command [*asks first*](#commands-that-ask-first).\n")
-	}
+	fmt.Fprintf(b, "%s.\n\n```\n%s\n```\n", c.Short, usage)
 	if c.Example != "" {
 		fmt.Fprintf(b, "\n```sh\n%s\n```\n", unindent(c.Example))
+	}
+	fmt.Fprintf(b, "\n%s\n", markdown(long))
+	if asks {
+		b.WriteString("\nThis command [*asks first*](#commands-that-ask-first).\n")
 	}
 	for _, sub := range explained(c) {
 		explain(b, sub, heading+"#", common)

@@ -20,32 +20,22 @@ func k3sRestoreCommand(env *command.Env) *cobra.Command {
 			}
 			return nil
 		},
-		Long: `restore takes the cluster back to an etcd snapshot, also when all servers are lost. To
-list the snapshots: hlctl k3s snapshot ls
+		Long: `Changes in Kubernetes after the snapshot are lost. The volumes of pods stay as they are.
+It also works when all servers are lost, but all enabled hosts must answer.
 
-Nothing is stopped before a copy of the snapshot has been read back and compared with
-its checksum and its token, and the members that run have been checked.
+  1. It checks a copy of the snapshot, its token, and the members that run.
+  2. If the cluster still answers, it takes a new snapshot.
+  3. It removes k3s from the members, and keeps their data in them.
+  4. As apply --no-restart does, it creates missing guests, starts the first server from
+     the snapshot, and joins the others.
 
-It has two parts, and asks once. Part 1 removes k3s from the remaining members, and
-keeps their data in them. If the cluster still answers, it takes a new snapshot before
-that. Part 2 works as apply --no-restart does: it creates missing guests, starts the
-first server with the data of the snapshot, and joins the others. The plan lists what
-else it changes. It does not start if it would destroy or interrupt more than that.
+To confirm, type the name of the Spec, or add --yes --confirm NAME. If the snapshot is
+of a cluster that another Spec has, confirm that name too: --confirm OTHER.
 
-The restore continues without hlctl, also after a restart of the controller; see hlctl
-runs follow. Ctrl-C stops it. To continue then, run the same command again.
+It continues without hlctl. Ctrl-C stops it, and the same command continues. Without -f,
+it uses homelab.yaml in this folder, or else the stored Spec.
 
-Changes in Kubernetes after the snapshot are lost. The volumes of pods stay as they are.
-All enabled hosts must answer. To confirm, type the name of the Spec (its key name), or
-add --yes --confirm NAME.
-
-The plan says first if the snapshot is of another cluster. If another Spec still has
-that cluster, confirm both names: --yes --confirm NAME --confirm OTHER.
-
-Without -f, it uses homelab.yaml in this folder, or else the Spec that was applied last.
-
-Exit codes: 0 done, 1 failed, 3 partial: a step failed, but something else was done or
-is healthy.`,
+Exit codes: 0 done, 1 failed, 3 partial.`,
 		Example: "  hlctl k3s snapshot ls\n  hlctl k3s restore before-cleanup\n  hlctl k3s restore before-cleanup -f homelab.yaml --yes --confirm homelab",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q, err := specOrLastRequest(cmd, env, file, o.destroy, true)

@@ -21,18 +21,15 @@ func updateCommand(env *command.Env) *cobra.Command {
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPDATE}
 	cmd := &cobra.Command{
 		Use: "update [GUEST|HOST]...", Short: "Install the updates of guests and hosts, and reboot those that need it",
-		Long: `update installs the pending packages of all guests, or of the guests and hosts that you
-name, with apt or dnf. The plan names the packages, a new kernel, and each removal.
+		Long: `Without names, it updates all guests, of all Specs unless --spec names one. It uses apt
+or dnf. The plan names the packages, a new kernel, and each removal.
 
-All machines download at once. Then each guest takes its turn. It installs, and is
-drained and restarted only if it needs that. It must stay healthy and pass verify before
-the next one begins. The first failure ends the update; the same command continues it.
+Guests take turns, and restart only if they need to. Each must stay healthy and pass
+verify before the next. A failure ends the update, and the same command continues.
 
-With --hosts, all hosts follow, one at a time, as in hlctl hosts reboot. A host reboots
-only for a new kernel, and its guests then boot only once. Nothing is changed if any
-host has a repository that fails, a new major release, or Ceph.
-
-It is about all Specs, unless --spec names one.` + upkeepExits,
+With --hosts, the hosts follow, one at a time. A host reboots only for a new kernel.
+Nothing is changed if any host has a repository that fails, a new major release, or
+Ceph.` + upkeepExits,
 		Example: "  hlctl update\n  hlctl update --hosts\n  hlctl update k3s-3 pve2 --no-restart",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			op.Names = args

@@ -48,7 +48,7 @@ controller. A missing key file is only a warning here, but an error for plan and
 What a short Spec leaves to the hosts, such as room for its guests, only plan can check.
 
 Exit codes: 0 valid (perhaps with warnings), 1 errors.`,
-		Example: "  hlctl validate -f homelab.yaml\n  hlctl validate -f homelab.yaml -o json | jq '.faults[].message'",
+		Example: "  hlctl validate -f homelab.yaml\n  hlctl validate -o json | jq '.faults[].message'",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return validate(cmd.Context(), env.Terminal, file) },
 	}
 	specFlag(cmd, &file)

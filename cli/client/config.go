@@ -54,6 +54,9 @@ func DefaultConfigText() string {
 	if err != nil {
 		return "hlctl.yaml in the user's configuration folder"
 	}
+	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(path, home+"/") {
+		return "~" + path[len(home):]
+	}
 	return path
 }
 

@@ -1,5 +1,5 @@
 // Package command holds what all commands of hlctl share: the terminal, the client for controllers, the global
-// flags, the SSH options, and the mapping of errors to messages and exit codes. Other packages define the commands,
+// flags, the help, the SSH options, and the mapping of errors to messages and exit codes. Other packages define the commands,
 // and package cli assembles them.
 package command
 
@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -27,6 +26,9 @@ import (
 type Env struct {
 	show.Printer
 	*client.Client
+	// Groups are the overview in the help of hlctl itself.
+	Groups  []Group
+	Guesses Guesses
 	started bool // the command has begun to run, so an error is not a usage error
 	span    tracing.Span
 }
@@ -39,6 +41,7 @@ func New(t *terminal.Terminal) *Env {
 // Prepare connects the root command with the environment, and adds the global flags.
 func (env *Env) Prepare(root *cobra.Command) {
 	root.SilenceUsage, root.SilenceErrors = true, true
+	root.DisableSuggestions = true // those of cobra know no risk; see Guesses
 	root.SetIn(env.In)
 	root.SetOut(env.Out)
 	root.SetErr(env.ErrOut)
@@ -63,7 +66,7 @@ func (env *Env) Prepare(root *cobra.Command) {
 
 // Run executes one command line, prints its error, and returns the exit code.
 func (env *Env) Run(ctx context.Context, root *cobra.Command, args []string) int {
-	root.InitDefaultCompletionCmd()
+	env.useOwnHelp(root)
 	refuseUnknown(root)
 	root.SetArgs(args)
 	sent := tracing.Start(ctx, root.Name(), slog.New(slog.NewTextHandler(env.ErrOut, nil)))
@@ -93,42 +96,11 @@ func (env *Env) message(cmd *cobra.Command, err error) string {
 		return ""
 	// cobra checks required flags after PersistentPreRunE.
 	case !env.started, strings.HasPrefix(text, "required flag(s)"):
-		// cobra puts its suggestion on lines of its own.
-		if misuse, guess, ok := strings.Cut(text, "\n\nDid you mean this?"); ok {
-			guesses := strings.Fields(guess)
-			if word := unknownCommand.FindStringSubmatch(misuse); word != nil && word[1] == "upgrade" { // it may mean any of three
-				guesses = append(guesses, commandsNamed(cmd.Root(), word[1])...)
-			}
-			text = misuse + "; did you mean " + strings.Join(guesses, " or ") + "?"
-		} else if word := unknownCommand.FindStringSubmatch(text); word != nil {
-			if cmd.Name() == "guests" && specVerbs.MatchString(word[1]) {
-				return "error: " + text + "; guests are described in your Spec\n  edit homelab.yaml, then: hlctl apply"
-			}
-			if paths := commandsNamed(cmd.Root(), word[1]); len(paths) > 0 {
-				text += "; did you mean " + strings.Join(paths, " or ") + "?"
-			}
-		}
-		return fmt.Sprintf("error: %s\n  for help: %s --help", text, cmd.CommandPath())
+		return env.Guesses.misuse(cmd, text)
 	case errors.Is(err, context.Canceled):
 		return "interrupted"
 	}
 	return "error: " + text
-}
-
-var unknownCommand = regexp.MustCompile(`^unknown command "([^"]+)" for `)
-
-// specVerbs matches the verbs with which other tools change VMs. Here, people edit the Spec instead.
-var specVerbs = regexp.MustCompile(`^(add|create|new|set|edit|change|update|resize|scale|clone|rename|move|migrate)$`)
-
-// commandsNamed returns the paths of all commands with that name, at any depth.
-func commandsNamed(c *cobra.Command, name string) (paths []string) {
-	for _, sub := range c.Commands() {
-		if sub.Name() == name {
-			paths = append(paths, sub.CommandPath())
-		}
-		paths = append(paths, commandsNamed(sub, name)...)
-	}
-	return paths
 }
 
 // refuseUnknown makes a mistyped subcommand a usage error. Without it cobra prints the help

@@ -52,27 +52,19 @@ func hostsAddCommand(env *command.Env) *cobra.Command {
 	o := &hostsAdd{env: env, limit: onlineLimit, poll: onlinePoll, port: client.ControllerPort}
 	cmd := &cobra.Command{
 		Use: "add root@HOST...", Short: "Install and start the agent on hosts over SSH", Args: cobra.MinimumNArgs(1),
-		Long: `add installs the agent on hosts, one after another. On each host, over SSH as root, it
+		Long: `Start with the controller's host: add sets the controller up there, from the folder that
+init created. On each host, over SSH as root, it
 
-  checks     that it is a Proxmox VE host, and what is already installed. It changes
-             nothing else
-  installs   the package that belongs to this hlctl, after verifying its checksum.
-             An hlctl from go install builds it first, from its own source
-  enrols     gets a certificate for the host; its key never leaves the host
-  starts     hl-agent, now and at each boot
-  waits      until the controller reaches the agent
+  checks    that it is a Proxmox VE host, and what is already installed
+  installs  the package that belongs to this hlctl, after verifying its checksum
+  enrols    the host: it gets a certificate, and its key never leaves it
+  starts    hl-agent, now and at each boot, and waits until the controller reaches it
 
-Start with the host of the first controller. hlctl init created a folder for it, and add
-sets the controller up there.
+It asks about an unknown SSH key of a host; without a terminal, give --host-key. It
+refuses a changed key. Nothing of this SSH access stays on the host.
 
-Running it again keeps keys, certificates and state, and does only what is missing. If
-the SSH key of a host is unknown, it is shown and you are asked. Without a terminal,
-give its fingerprint with --host-key. A changed key is always refused. Nothing of this
-SSH access stays on the host.
-
-The host's name in the Spec is its hostname, or --name. Its address is the one that you
-typed, or --address. After a host got a new address, add it again: its agent and its
-controller then follow.`,
+Running it again keeps keys, certificates and state, and does only what is missing. Do
+that after a host got a new address: its agent and its controller then follow.`,
 		Example: `  hlctl hosts add root@192.0.2.11
   hlctl hosts add root@192.0.2.11 root@192.0.2.12 root@192.0.2.13
   hlctl hosts add root@192.0.2.14 --host-key SHA256:pXvG... --from /media/usb

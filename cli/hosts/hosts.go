@@ -99,7 +99,7 @@ func Command(env *command.Env) *cobra.Command { return newHostsCommand(env, defa
 
 func newHostsCommand(env *command.Env, wait readiness) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "hosts", Short: "Show the hosts, and whether their agents answer", Args: cobra.NoArgs,
+		Use: "hosts", Short: "Show the hosts; add, drain, reboot, upgrade or remove them", Args: cobra.NoArgs,
 		Long: `hosts shows the present state of each host of the Spec, and of others that were found.
 
   online      its agent answers and Proxmox works

@@ -82,26 +82,20 @@ func hostsRemoveCommand(env *command.Env, wait readiness) *cobra.Command {
 	r := &removal{env: env, wait: wait}
 	cmd := &cobra.Command{
 		Use: "remove HOST", Short: "Remove the agent from a host; its guests keep running", Args: cobra.ExactArgs(1),
-		Long: `remove stops agent and controller on a host and removes their package. Then it revokes
-the host's certificates and gives the other hosts a new gossip key. It lists the guests
-on the host: they keep running, but are no longer managed. Delete those that you no
-longer need first, while the host answers (hlctl guests delete).
-
-A host that does not answer over SSH is only locked out: its certificates are revoked
-and the gossip key changes. If it comes back, no other host talks to it.
+		Long: `It removes agent and controller over SSH, revokes the host's certificates, and replaces
+the gossip key. The guests keep running, but are no longer managed. First delete those
+that you no longer need, while the host answers. A host that does not answer over SSH is
+only locked out.
 
 If the host is gone for good, the next apply creates its guests on other hosts, with new
 disks. A guest with host: in the Spec needs another one there first. The old VMs have
 the same addresses, so keep the host off.
 
-HOST is its name in the Spec. hlctl logs in as root at the agent's address, or at that
-of --ssh. Data stays on the host. --purge deletes it, except keys, snapshots and saved
-configurations. These are moved to a folder, which is named.
+HOST is its name in the Spec. Data stays on the host. --purge deletes it, but moves
+keys, snapshots and saved configurations to a folder that it names.
 
-It is refused during a run. The last controller is removed with the last
-host. Then it says what is left, and where.
-
-If it is interrupted, run it again. To add the host again: hlctl hosts add`,
+It is refused during a run. The last controller goes with the last host. If it is
+interrupted, run it again. To add the host again: hlctl hosts add`,
 		Example: `  hlctl hosts remove pve4
   hlctl hosts remove pve4 --yes --purge
   hlctl hosts remove pve4 --ssh root@192.0.2.14:2222

@@ -87,22 +87,15 @@ func hostsUpgradeCommand(env *command.Env, wait readiness) *cobra.Command {
 	var ssh []string
 	cmd := &cobra.Command{
 		Use: "upgrade [HOST...]", Short: "Upgrade agents and controllers to hlctl's version",
-		Long: `upgrade installs the package that belongs to this hlctl on all hosts, or on those that
-you name. It takes one host at a time, those with a controller last. Guests keep
-running, and the agent waits for a running qm. Configuration, keys and certificates
-stay.
+		Long: `It upgrades all hosts, or those that you name as in the Spec: over SSH as root, one at a
+time, those with a controller last. Guests keep running. Configuration, keys and
+certificates stay. Hosts that do not answer are skipped.
 
-All changes are paused meanwhile, so that no run starts. During a run, nothing
-is done. A host that is not online within a minute gets its old package back, and the
-upgrade stops with exit code 1 and the last lines of the host's log. Ctrl-C stops it
+All changes are paused meanwhile, and during a run nothing is done. Ctrl-C stops it
 after the present host.
 
-The old package is in /var/cache/homelab on the host, where hosts add or upgrade left
-it. If it is missing, you are asked first (--no-way-back).
-
-HOST is its name in the Spec. hlctl logs in as root at the agent's address, or at that
-of --ssh. Hosts that have the version already, and hosts that do not answer, are
-skipped.
+A host that is not online within a minute gets its old package back from
+/var/cache/homelab, and the upgrade stops. If that package is missing, it asks first.
 
 Exit codes: 0 done or nothing to do, 1 failed, 3 partial: a host was skipped.`,
 		Example: `  hlctl hosts upgrade

@@ -47,6 +47,7 @@ func GuestCommand(env *command.Env) *cobra.Command {
 works like journalctl in the guest, but needs no login. Times are in your time zone.
 
 For the logs of k3s: hlctl k3s logs
+
 For what homelab did with the guest: hlctl why GUEST`,
 		Example: `  hlctl guests logs k3s-1
   hlctl guests logs k3s-1 --since 2h --unit ssh

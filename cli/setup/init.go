@@ -35,36 +35,33 @@ func initCommand(env *command.Env, listening func(context.Context, []netip.Addr)
 	from := fromHosts{dial: dialRemote, listening: listening}
 	cmd := &cobra.Command{
 		Use: "init FLEET --controller NAME@IP", Short: "Create keys, your certificate and a first Spec", Args: cobra.MaximumNArgs(1),
-		Long: `init creates the files below on this machine. It calls no controller. On a terminal,
-hlctl init without arguments asks for what it needs.
+		Long: `On a terminal, init without arguments asks for what it needs. It calls no controller.
+Running it again keeps everything that exists. It creates, on this machine:
 
   the root certificate and its key, which signs all others
   the fleet key, which proves which VMs belong to homelab
   your certificate, and a context in hlctl's configuration
-  a folder controller-NAME with everything that the first controller needs on its host
-  a first, short Spec, and its JSON Schema, with which editors complete and check it
+  a folder controller-NAME for the first controller's host
+  a first, short Spec, and its JSON Schema for editors
 
-Back up the root key and the fleet key. On a terminal, it asks for a passphrase for the
-root key. Without one, use --passphrase-file, or the key has none.
+Back up the root key and the fleet key. Without a terminal or --passphrase-file, the
+root key has no passphrase.
 
---from-hosts root@HOST,root@HOST reads Proxmox VE hosts over SSH and adds to the Spec
-what they leave unclear, and their VMs, commented out. It changes nothing there and runs
-nothing in VMs. It tests whether port 6443 (k3s) of their known addresses answers. If
-one host cannot be read, nothing is created.
+--from-hosts reads the hosts over SSH, and adds to the Spec what they leave unclear, and
+their VMs, commented out. It changes nothing there, and only tests port 6443 (k3s) of
+the VMs. If one host cannot be read, nothing is created.
 
 ` + fromapi.Help + `
 It fills in the same Spec as --from-hosts. Without --controller, the controller is
 on HOST. The exit code is 3 if a node was skipped, or the token cannot see everything.
 
 --from-env FILE reads the .env file of this project's predecessor into the Spec; see
-docs/reference/existing.md. Unknown keys are neither shown nor written.
-
-Running init again keeps everything that exists, and creates what is missing.`,
+docs/reference/existing.md. Unknown keys are neither shown nor written.`,
 		Example: `  hlctl init
   hlctl init home --controller pve1@192.0.2.11
   hlctl init --from-api https://192.0.2.11:8006
   hlctl init home --controller pve1@192.0.2.11 --from-hosts root@pve1,root@pve2
-  hlctl init home --controller pve1@192.0.2.11 --from-env .env --out homelab.yaml`,
+  hlctl init home --controller pve1@192.0.2.11 --from-env .env`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				f.fleet = args[0]

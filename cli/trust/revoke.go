@@ -27,7 +27,7 @@ they accept a call. You cannot undo it. To add a host again: hlctl token create 
 The issuing CA of a controller is revoked with it, unless certificates of others depend
 on it. Then it says what to do. You cannot revoke the only controller or a root. To
 replace the root: hlctl trust rotate-ca`,
-		Example: "  hlctl trust revoke agent@pve4\n  hlctl trust revoke 3f2a9c41d07e",
+		Example: "  hlctl trust revoke viewer@ci\n  hlctl trust revoke agent@pve4\n  hlctl trust revoke 3f2a9c41d07e",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := env.Connect(cmd.Context())
 			if err != nil {

@@ -81,9 +81,8 @@ func rotateCACommand(env *command.Env) *cobra.Command {
 	r := rotation{env: env}
 	cmd := &cobra.Command{
 		Use: "rotate-ca", Short: "Replace the root certificate", Args: cobra.NoArgs,
-		Long: `rotate-ca replaces the root certificate: because its key may be stolen or is lost, or
-because it expires. It prints each step. If it is interrupted, run the same command
-again.
+		Long: `Use it if the root key may be stolen or is lost, or if the root expires. If it is
+interrupted, run the same command again.
 
   1. It creates a new root next to the old one, with the same passphrase.
   2. The new root signs the issuing CA of each controller. All of them must answer.

@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	commandSection = regexp.MustCompile(`(?s)\nAvailable Commands:\n(.*?)\n\n`)
+	commandSection = regexp.MustCompile(`(?s)\n(?:Available )?Commands(?: to \w+)?:\n(.*?)\n\n`)
 	commandLine    = regexp.MustCompile(`(?m)^  (\S+)`)
 	// flagLine has the short name, the long name and the type of the value. A switch has no type.
 	flagLine = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)(?: (\S+))?`)
@@ -35,7 +35,7 @@ func (r release) mustStillOffer(current *sync.Map, path []string) (commands, fla
 	name, args := strings.Join(slices.Concat([]string{"hlctl"}, path), " "), slices.Concat(path, []string{"--help"})
 	help, known := current.Load(name)
 	if !known {
-		help = run(r.t, "hlctl", args...)
+		help = run(r.t, "hlctl", slices.Concat([]string{"help", "--all"}, path)...)
 		current.Store(name, help)
 	}
 	was, now := runFrom(r.t, r.bin, "hlctl", args...), help.(result)
@@ -60,7 +60,8 @@ func (r release) mustStillOffer(current *sync.Map, path []string) (commands, fla
 }
 
 func commandsOf(help string) (names []string) {
-	if section := commandSection.FindStringSubmatch(help); section != nil {
+	// Two sections share an empty line, which a match uses up.
+	for _, section := range commandSection.FindAllStringSubmatch(strings.ReplaceAll(help, "\n\n", "\n\n\n"), -1) {
 		for _, line := range commandLine.FindAllStringSubmatch(section[1], -1) {
 			names = append(names, line[1])
 		}

@@ -1,0 +1,159 @@
+package command
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// Guesses say what to suggest for an unknown command. All commands are written without the program's name. A command
+// that is in neither list is never suggested, so that a new one that deletes is safe by default.
+type Guesses struct {
+	// Reading commands change nothing. Changing commands change something, but are not for deleting.
+	Reading, Changing []string
+	// OtherWords has, for a command line to suggest, what users of other tools type instead.
+	OtherWords map[string][]string
+}
+
+var unknownCommand = regexp.MustCompile(`^unknown command "([^"]+)" for `)
+
+// specVerbs matches the verbs with which other tools change VMs. Here, people edit the Spec instead.
+var specVerbs = regexp.MustCompile(`^(add|create|new|set|edit|change|update|resize|scale|clone|rename|move|migrate)$`)
+
+// misuse returns the message for a usage error of a command.
+func (g Guesses) misuse(cmd *cobra.Command, text string) string {
+	help := []string{cmd.CommandPath() + " --help"}
+	if m := unknownCommand.FindStringSubmatch(text); m != nil {
+		word := strings.ToLower(m[1])
+		if cmd.Name() == "guests" && specVerbs.MatchString(word) {
+			return "error: " + text + "; guests are described in your Spec\n  edit homelab.yaml, then: hlctl apply"
+		}
+		if meant := g.meant(cmd, word); len(meant) > 0 {
+			text += "; did you mean " + strings.Join(meant, " or ") + "?"
+		} else if named := commandsNamed(cmd, word); len(named) > 0 {
+			// These delete. Their group's help shows them among the gentler ways.
+			help = nil
+			for _, c := range named {
+				help = append(help, c.Parent().CommandPath()+" --help")
+			}
+		}
+	}
+	return "error: " + text + "\n  for help: " + strings.Join(help, " or ")
+}
+
+// meant returns what to suggest for an unknown word after a command. A suggestion changes something only if the word
+// says so, or is one slip away from it and means nothing else.
+func (g Guesses) meant(cmd *cobra.Command, word string) []string {
+	lines := g.otherWordFor(strings.TrimSpace(pathOf(cmd) + " " + word))
+	if len(lines) == 0 {
+		lines = g.sameWord(cmd, word)
+	}
+	if len(lines) == 0 {
+		lines = g.nearWord(cmd, word)
+	}
+	for i, line := range lines {
+		if lines[i] = cmd.Root().Name() + " " + line; !cmd.HasParent() && !strings.Contains(line, " ") {
+			lines[i] = line
+		}
+	}
+	return lines
+}
+
+func (g Guesses) otherWordFor(typed string) (lines []string) {
+	for line, words := range g.OtherWords {
+		if slices.Contains(words, typed) {
+			lines = append(lines, line)
+		}
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+// sameWord returns the commands that the word names below cmd. Without any, it returns the reading ones elsewhere: one
+// that changes would change something else than the user has named.
+func (g Guesses) sameWord(cmd *cobra.Command, word string) []string {
+	named := commandsNamed(cmd, word)
+	if i := slices.IndexFunc(named, func(c *cobra.Command) bool { return c.Parent() == cmd }); i >= 0 {
+		named = named[i : i+1] // it was typed with capitals
+	}
+	if below := among(named, slices.Concat(g.Reading, g.Changing)); len(below) > 0 {
+		return below
+	}
+	lines := slices.DeleteFunc(g.otherWordFor(word), func(line string) bool { return !slices.Contains(g.Reading, line) })
+	if len(lines) > 0 {
+		return lines
+	}
+	return among(commandsNamed(cmd.Root(), word), g.Reading)
+}
+
+// nearWord returns the subcommands that are spelled most like the word.
+func (g Guesses) nearWord(cmd *cobra.Command, word string) []string {
+	meansOther := len(commandsNamed(cmd.Root(), word)) > 0 || len(g.otherWordFor(word)) > 0
+	beginsReading := slices.ContainsFunc(g.Reading, func(path string) bool { return strings.HasPrefix(path, word) })
+	for slips := range min(3, len(word)) {
+		near := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return distance(word, c.Name()) != slips })
+		if reading := among(near, g.Reading); len(reading) > 0 {
+			return reading
+		}
+		if len(near) > 0 && slips <= 1 {
+			if meansOther || beginsReading {
+				break
+			}
+			return among(near, g.Changing)
+		}
+	}
+	begun := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return !strings.HasPrefix(c.Name(), word) })
+	return among(begun, g.Reading)
+}
+
+// among returns the paths of those commands that are in a list.
+func among(cmds []*cobra.Command, list []string) (paths []string) {
+	for _, c := range cmds {
+		if slices.Contains(list, pathOf(c)) {
+			paths = append(paths, pathOf(c))
+		}
+	}
+	return paths
+}
+
+// pathOf returns a command's path without the program's name.
+func pathOf(c *cobra.Command) string {
+	_, path, _ := strings.Cut(c.CommandPath(), " ")
+	return path
+}
+
+// commandsNamed returns all commands with that name, at any depth below c.
+func commandsNamed(c *cobra.Command, name string) (found []*cobra.Command) {
+	for _, sub := range c.Commands() {
+		if sub.Name() == name {
+			found = append(found, sub)
+		}
+		found = append(found, commandsNamed(sub, name)...)
+	}
+	return found
+}
+
+// distance counts the slips between two words: a letter that is missing, extra, wrong, or swapped with the next.
+func distance(a, b string) int {
+	d := make([][]int, len(a)+1)
+	for i := range d {
+		d[i] = make([]int, len(b)+1)
+		for j := range d[i] {
+			if i == 0 || j == 0 {
+				d[i][j] = i + j
+				continue
+			}
+			replaced := d[i-1][j-1]
+			if a[i-1] != b[j-1] {
+				replaced++
+			}
+			d[i][j] = min(d[i-1][j]+1, d[i][j-1]+1, replaced)
+			if min(i, j) > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
+				d[i][j] = min(d[i][j], d[i-2][j-2]+1)
+			}
+		}
+	}
+	return d[len(a)][len(b)]
+}

@@ -1,0 +1,146 @@
+package command
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Group is a line in the help of hlctl itself: a purpose, and its commands in the order of their use.
+type Group struct {
+	Title string
+	// Paths are commands without the program's name, such as "hosts add".
+	Paths []string
+}
+
+// useOwnHelp makes all commands print their help in one layout, also those that cobra adds.
+func (env *Env) useOwnHelp(root *cobra.Command) {
+	var all bool
+	page := func(cmd *cobra.Command) string { return helpPage(cmd, env.Groups, layoutFor(env.helpWidth()), all) }
+	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), page(cmd)) })
+	root.SetUsageFunc(func(cmd *cobra.Command) error {
+		_, err := fmt.Fprint(cmd.OutOrStderr(), page(cmd))
+		return err
+	})
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	for _, cmd := range root.Commands() {
+		switch cmd.Name() {
+		case "help":
+			cmd.Use, cmd.Short, cmd.Long = "help [COMMAND]", "Explain a command", ""
+			cmd.Example = "  hlctl help hosts add\n  hlctl help --all"
+			cmd.Flags().BoolVar(&all, "all", false, "also explain each command of a group, and the flags of all commands")
+		case "completion":
+			explainCompletion(cmd)
+		}
+	}
+}
+
+// explainCompletion gives cobra's completion commands examples, and removes the sentence that they say twice.
+func explainCompletion(cmd *cobra.Command) {
+	examples := map[string]string{
+		"bash": "  source <(hlctl completion bash)", "zsh": "  source <(hlctl completion zsh)",
+		"fish": "  hlctl completion fish | source", "powershell": "  hlctl completion powershell | Out-String | Invoke-Expression",
+	}
+	cmd.Short, cmd.Example = "Print the script that completes commands in your shell", examples["bash"]
+	cmd.Long = "To load it in each new shell, see for example: hlctl help completion bash"
+	for _, shell := range cmd.Commands() {
+		_, details, _ := strings.Cut(shell.Long, "\n\n")
+		shell.Long, shell.Example = strings.NewReplacer("\t", "  ", "#### ", "").Replace(details), examples[shell.Name()]
+	}
+}
+
+// helpWidth returns COLUMNS, or else the terminal's width.
+func (env *Env) helpWidth() int {
+	if n, err := strconv.Atoi(os.Getenv("COLUMNS")); err == nil && n > 0 {
+		return n
+	}
+	return env.Columns
+}
+
+// helpPage returns the help of a command. Without all, that of hlctl itself fits one screen, and the flags of all
+// commands are only named.
+func helpPage(cmd *cobra.Command, groups []Group, l layout, all bool) string {
+	parts := []string{l.prose(cmd.Short + "."), "Usage: " + usageOf(cmd)}
+	add := func(heading, text string) {
+		if text != "" {
+			parts = append(parts, heading+":\n"+text)
+		}
+	}
+	add("Examples", l.examples(cmd.Example))
+	switch {
+	case cmd.HasParent() || len(groups) == 0:
+		add("Commands", commandList(cmd, cmd.Commands(), l))
+	case all:
+		for _, g := range groups {
+			add("Commands to "+g.Title, commandList(cmd, g.commands(cmd), l))
+		}
+	default:
+		add("Commands", overview(groups, l))
+		return strings.Join(append(parts, l.prose("One command: hlctl help COMMAND")+"\n"+l.prose("All commands, flags and exit codes: hlctl help --all")), "\n\n") + "\n"
+	}
+	own, global := pflag.NewFlagSet("", pflag.ContinueOnError), cmd.Root().PersistentFlags()
+	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
+		if all || f.Name != "help" {
+			own.AddFlag(f)
+		}
+	})
+	add("Flags", l.flags(own))
+	if all {
+		add("Flags of all commands", l.flags(global))
+	} else {
+		var names []string
+		global.VisitAll(func(f *pflag.Flag) { names = append(names, "--"+f.Name) })
+		parts = append(parts, l.prose("Flags of all commands: "+strings.Join(names, ", ")))
+	}
+	if details := l.prose(cmd.Long); details != "" {
+		parts = append(parts, details)
+	}
+	return strings.Join(parts, "\n\n") + "\n"
+}
+
+// usageOf returns how a command is typed.
+func usageOf(cmd *cobra.Command) string {
+	usage := strings.TrimSuffix(cmd.UseLine(), " [flags]")
+	if cmd.HasAvailableSubCommands() {
+		usage += " [COMMAND]"
+	}
+	return usage
+}
+
+func (g Group) commands(root *cobra.Command) (cmds []*cobra.Command) {
+	for _, path := range g.Paths {
+		if cmd, _, err := root.Find(strings.Fields(path)); err == nil {
+			cmds = append(cmds, cmd)
+		}
+	}
+	return cmds
+}
+
+// commandList returns a row for each of some commands below parent.
+func commandList(parent *cobra.Command, cmds []*cobra.Command, l layout) string {
+	var rows []row
+	for _, cmd := range slices.DeleteFunc(slices.Clone(cmds), func(c *cobra.Command) bool { return c.Hidden }) {
+		rows = append(rows, row{strings.TrimPrefix(cmd.CommandPath(), parent.CommandPath()+" "), cmd.Short})
+	}
+	return l.table(rows)
+}
+
+// overview returns a row for each group, with only the names of its commands.
+func overview(groups []Group, l layout) string {
+	const keepTogether = "\x00" // for the space in "hosts add"
+	var rows []row
+	for _, g := range groups {
+		var names []string
+		for _, path := range g.Paths {
+			names = append(names, strings.ReplaceAll(path, " ", keepTogether))
+		}
+		rows = append(rows, row{"to " + g.Title + ":", strings.Join(names, ", ")})
+	}
+	return strings.ReplaceAll(l.table(rows), keepTogether, " ")
+}

@@ -1,0 +1,39 @@
+package cli
+
+import "github.com/homeiac/homelab/cli/command"
+
+// guesses say what hlctl suggests for an unknown command. Commands that delete or revoke something are left out on
+// purpose.
+var guesses = command.Guesses{
+	Reading: []string{
+		"audit", "backup", "backup get", "backup ls", "backup verify", "completion", "completion bash", "completion fish", "completion powershell", "completion zsh",
+		"dashboard", "dashboard sessions", "doctor", "guests", "guests ip", "guests logs", "guests show", "help", "hosts", "images", "import",
+		"k3s", "k3s kubeconfig", "k3s logs", "k3s members", "k3s snapshot ls", "k3s status", "kubeconfig", "notify", "orphans", "plan",
+		"runs", "runs follow", "runs show", "schema", "spec", "status", "token", "token ls", "trust", "validate", "version", "why",
+	},
+	Changing: []string{
+		"apply", "backup create", "exec", "guests adopt", "guests restart", "guests start", "guests stop",
+		"hosts add", "hosts drain", "hosts reboot", "hosts undrain", "hosts upgrade", "images fetch", "init",
+		"k3s defrag", "k3s join", "k3s snapshot", "k3s upgrade", "notify test", "pause", "resume", "selftest", "ssh",
+		"token create", "trust add", "trust renew", "update",
+	},
+	OtherWords: map[string][]string{
+		"init":              {"install", "setup", "bootstrap"},
+		"plan":              {"diff", "preview", "dry-run"},
+		"apply":             {"up", "create", "deploy", "sync", "repair", "fix", "heal"},
+		"update":            {"patch", "upgrade"},
+		"update HOST":       {"hosts update", "hosts patch"},
+		"hosts upgrade":     {"upgrade"},
+		"k3s upgrade":       {"upgrade", "k3s update"},
+		"guests stop --all": {"down", "shutdown", "halt", "poweroff", "off"},
+		"guests stop":       {"guests down", "guests shutdown", "guests halt"},
+		"guests restart":    {"guests reboot"},
+		"guests show":       {"guests status", "guests describe"},
+		"guests":            {"get", "vms", "vm", "list", "ls", "machines"},
+		"k3s":               {"nodes", "cluster", "kubernetes", "etcd"},
+		"status":            {"ps", "top", "show", "health", "info"},
+		"ssh":               {"login", "shell", "console", "connect"},
+		"why":               {"describe", "events", "history"},
+		"trust add":         {"user", "users", "invite", "grant"},
+	},
+}
