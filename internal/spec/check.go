@@ -202,7 +202,7 @@ func (c *guestChecker) checkImage(e guestEntry, key, name string, want ImageType
 				known = append(known, named.Name)
 			}
 		}
-		c.fault(at, path, "there is no image %s%s", name, hint(name, known))
+		c.fault(at, path, "there is no image %s%s", name, imageHint(name, known))
 	case image == nil: // already reported
 	case want == ImageISO:
 		c.fault(at, path, "%s is a disk image, but cdrom needs an image with type: iso%s", name, hint(name, c.imagesOf(want)))

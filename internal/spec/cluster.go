@@ -60,7 +60,9 @@ func readK3s(r *reader, d *draft, key, n *yaml.Node) {
 		readK3sConfig(r, n, m.at("config"), c.Config, false)
 	}
 	for key, into := range map[string]*NodeSettings{"servers": &c.Servers, "agents": &c.Agents} {
-		if n := m.value(key); n != nil {
+		if n := m.value(key); n != nil && aNumber.MatchString(n.Value) {
+			r.fault(n, m.at(key), "holds settings, not a number; write %s", otherWord(m.by[key], m.known))
+		} else if n != nil {
 			role := r.mapping(n, m.at(key))
 			*into = readNodeSettings(role, false)
 			role.reportUnknownKeys()

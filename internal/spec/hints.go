@@ -8,15 +8,17 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/catalogue"
 )
 
 // A keyHint says what to write for a key that belongs elsewhere, or has several readings. People paste it, so it has
 // their own value. If that cannot be carried over, or may be a secret, the hint has a placeholder, never an example.
 type keyHint struct {
 	beside string         // a valid key of the same mapping, so that a guest's hint does not appear under a host
-	keys   *regexp.Regexp // matches the key in lower case, without _
+	keys   *regexp.Regexp // matches the key in the form of folded
 	values *regexp.Regexp // matches the value, without its quotes
-	write  string         // may have <key>, <value>, and the groups of values
+	write  string         // may have <key>, <setting> (the key as k3s spells it), <value>, and the groups of values
 }
 
 // The values that hints distinguish.
@@ -28,6 +30,37 @@ var (
 	aNewVolume = words(`([\w.-]+):(\d+)`) // STORAGE:GiB, as qm takes it
 	aYes       = words(strings.Join(trueWords, "|"))
 	aNo        = words(strings.Join(falseWords, "|"))
+)
+
+// The keys that people guess in several places. Settings of k3s that hold secrets are left out, because a hint repeats the value.
+var (
+	storageKeys     = words("storages?|storagepool|datastore|datastoreid")
+	vipKeys         = words("vip|kubevip|virtualip|apivip")
+	serverCounts    = words("servers|masters|controlplanes?")
+	agentCounts     = words("agents|workers|nodes")
+	clusterSettings = words(folded(strings.Join(clusterSettingNames, "|")))
+	nodeSettings    = words(folded(strings.Join(nodeSettingNames, "|")))
+)
+
+// Common settings of k3s: those that all servers share, and those that any member may have.
+var (
+	clusterSettingNames = []string{
+		"disable", "tls-san", "cluster-cidr", "service-cidr", "cluster-dns", "cluster-domain", "flannel-backend", "disable-network-policy",
+		"disable-kube-proxy", "disable-helm-controller", "disable-cloud-controller", "secrets-encryption", "embedded-registry",
+		"write-kubeconfig-mode", "service-node-port-range", "default-local-storage-path", "etcd-expose-metrics", "etcd-arg",
+		"kube-apiserver-arg", "kube-controller-manager-arg", "kube-scheduler-arg",
+	}
+	nodeSettingNames = []string{"kubelet-arg", "kube-proxy-arg", "flannel-iface", "snapshotter", "selinux", "protect-kernel-defaults", "resolv-conf"}
+)
+
+// The hints that several guesses share.
+const (
+	atTheTop    = ", at the top of the file"
+	forEachHost = atTheTop + ", for each host" // a Spec that names hosts uses no others
+	bridgeHint  = "hosts.HOST.bridges.NETWORK: <value>" + forEachHost
+	storageHint = "hosts.HOST.storage.disks: <value>" + forEachHost
+	serversHint = "guests: {server: {count: <value>, k3s: {role: server}}}"
+	agentsHint  = "guests: {worker: {count: <value>, k3s: {role: agent}}}"
 )
 
 // keyHints lists the hints. The first that matches applies.
@@ -54,8 +87,9 @@ var keyHints = []keyHint{
 	{"dataDisks", words(`scsi\d+`), aNewVolume, "dataDisks: [{slot: <key>, storage: $1, size: ${2}GiB}]"},
 	{"dataDisks", words(`(scsi|sata|ide|virtio)\d+|volumes`), anything, "dataDisks: [{storage: STORAGE, size: SIZE}]"},
 	{"dataDisks", words("ip|ips|ipaddress|address"), anAddress, "networks: [{network: NAME, ip: <value>}]"},
+	{"dataDisks", words("gateway|gw"), anAddress, "networks.NAME.gateway: <value>" + atTheTop},
 	{"dataDisks", words("dhcp"), aYes, "networks: [{network: NAME, ip: dhcp}]"},
-	{"dataDisks", words(`ip|ips|ipaddress|address|dhcp|net\d*|bridge|ipconfig\d*|nic`), anything, "networks: [{network: NAME, ip: ADDRESS}]; without ip it uses DHCP"},
+	{"dataDisks", words(`ip|ips|ipaddress|address|dhcp|net\d*|ipconfig\d*|nic`), anything, "networks: [{network: NAME, ip: ADDRESS}]; without ip it uses DHCP"},
 	{"dataDisks", words("role|labels|taints"), anything, "k3s: {<key>: <value>}"},
 	{"dataDisks", words("server|agent|master|worker|controlplane"), words("true|yes"), "k3s: {role: <key>}"},
 	{"dataDisks", words("server|agent|master|worker|controlplane"), anything, "k3s: {role: ROLE}, which is server or agent"},
@@ -72,8 +106,47 @@ var keyHints = []keyHint{
 	{"dataDisks", words("ssd|iothread|cache|discard"), anything, "disk: {size: SIZE, options: {<key>: <value>}}"},
 	{"options", words("balloon|numa|hugepages|vga|tpm|tpmstate0?|pool|protection|description|ostype|tablet|rng0|watchdog|affinity|cpulimit|cpuunits"), anything, "options: {<key>: <value>}, as qm set takes it"},
 	{"network", words("firewall|trunks|rate|model|queues"), anything, "options: {<key>: <value>}, as qm set takes it"},
-	{"network", words("vlan|vlantag|tag"), anything, "networks.NAME.vlan: <value>, at the top of the file"},
-	{"network", words("mtu"), anything, "networks.NAME.mtu: <value>, at the top of the file"},
+	{"network", words("vlan|vlantag|tag"), anything, "networks.NAME.vlan: <value>" + atTheTop},
+	{"network", words("mtu"), anything, "networks.NAME.mtu: <value>" + atTheTop},
+	{"network", words("gateway|gw"), anything, "networks.NAME.gateway: <value>" + atTheTop},
+	{"network", words("bridge"), anything, bridgeHint},
+	{"dataDisks", words("bridge"), anything, bridgeHint},
+	{"dataDisks", storageKeys, anything, storageHint},
+	{"dataDisks", words("dns|nameservers?"), anything, "networks.NAME.dns: <value>" + atTheTop},
+	{"dataDisks", words("gateway|gw"), anything, "networks.NAME.gateway: ADDRESS" + atTheTop},
+	{"dataDisks", words("subnet|vlan|mtu"), anything, "networks.NAME.<key>: <value>" + atTheTop},
+	{"subnet", words("bridges?|interface"), anything, bridgeHint},
+	{"subnet", storageKeys, anything, storageHint},
+	{"subnet", words("vip"), anything, "k3s.endpoint.vip: <value>" + atTheTop},
+	{"subnet", words("ips|addresses|pool"), anything, "range: <value>"},
+	{"bridges", words("bridge"), anything, "bridges: {NETWORK: <value>}"},
+	{"bridges", storageKeys, anything, "storage: {disks: <value>}"},
+	{"taints", words("version"), anything, "k3s.version: <value>" + atTheTop},
+	{"taints", words("vip"), anything, "k3s.endpoint.vip: <value>" + atTheTop},
+	{"taints", words("count|replicas"), aNumber, "count: <value>, in an entry of guests that has k3s: {role: ROLE}"},
+	{"taints", clusterSettings, anything, "k3s.config.<setting>: <value>" + atTheTop},
+	{"taints", nodeSettings, anything, "config: {<setting>: <value>}"},
+	{"endpoint", vipKeys, anAddress, "endpoint: {vip: <value>}"},
+	{"endpoint", vipKeys, anything, "endpoint: {vip: ADDRESS}"},
+	{"endpoint", clusterSettings, anything, "config: {<setting>: <value>}"},
+	{"endpoint", nodeSettings, anything, "config: {<setting>: <value>}"},
+	{"endpoint", words("traefik|servicelb"), aNo, "config: {disable: [<key>]}"},
+	{"endpoint", words("channel|release"), anything, "version: <value>"},
+	{"endpoint", serverCounts, aNumber, serversHint + atTheTop},
+	{"endpoint", agentCounts, aNumber, agentsHint + atTheTop},
+	{"guests", words("bridges?"), anything, bridgeHint},
+	{"guests", storageKeys, anything, storageHint},
+	{"guests", vipKeys, anAddress, "k3s: {endpoint: {vip: <value>}}"},
+	{"guests", vipKeys, anything, "k3s: {endpoint: {vip: ADDRESS}}"},
+	{"guests", serverCounts, aNumber, serversHint},
+	{"guests", agentCounts, aNumber, agentsHint},
+	{"guests", words("vms|nodes|machines|servers|workers|agents"), anything, "guests: {NAME: {count: NUMBER, k3s: {role: ROLE}}}"},
+	{"guests", words("(k3s)?version"), words(`v?1\.\d+.*|stable|latest`), "k3s: {version: <value>}"},
+	{"guests", clusterSettings, anything, "k3s: {config: {<setting>: <value>}}"},
+	{"guests", words("image|os"), aName, "defaults: {image: <value>}"},
+	{"guests", words("cpus|memory|disk|user"), anything, "defaults: {<key>: <value>}"},
+	{"guests", words("sshkeys?"), anything, "defaults: {sshKeys: <value>}"},
+	{"guests", words("subnet|range|gateway|dns|vlan"), anything, "networks: {lan: {<key>: <value>}}"},
 	{"bridges", words("host"), anAddress, "address: <value>"},
 	{"bridges", words("host"), anything, "address: IP-ADDRESS"},
 }
@@ -84,18 +157,47 @@ func words(pattern string) *regexp.Regexp {
 
 // otherWord returns what to write in place of an entry with an unknown key, or "" if that is not known.
 func otherWord(e entry, known []string) string {
-	key := strings.ReplaceAll(strings.ToLower(strings.TrimSpace(e.key.Value)), "_", "")
+	key := folded(strings.TrimSpace(e.key.Value))
 	for _, h := range keyHints {
 		if !h.keys.MatchString(key) || !slices.Contains(known, h.beside) {
 			continue
 		}
 		value := oneLine(e.value)
 		if unquoted := strings.Trim(value, `"'`); h.values.MatchString(unquoted) {
-			return strings.NewReplacer("<key>", key, "<value>", value).Replace(h.values.ReplaceAllString(unquoted, h.write))
+			return strings.NewReplacer("<key>", key, "<setting>", settingNamed(key), "<value>", value).Replace(h.values.ReplaceAllString(unquoted, h.write))
 		}
 	}
 	return ""
 }
+
+// settingNamed returns the setting of k3s that folds to a key, or "".
+func settingNamed(key string) string {
+	for _, name := range slices.Concat(clusterSettingNames, nodeSettingNames) {
+		if folded(name) == key {
+			return name
+		}
+	}
+	return ""
+}
+
+// imageHint returns a suffix for the message about an unknown image: the images of the distribution that the name
+// begins with, or else the closest name.
+func imageHint(name string, known []string) string {
+	family := folded(notInFamily.Split(name, 2)[0])
+	same := slices.DeleteFunc(slices.Clone(known), func(k string) bool { return family == "" || !strings.HasPrefix(k, family) })
+	for _, n := range catalogue.Images {
+		hasCodeName := strings.Contains(n.URL, "/"+folded(name)+"/") // such as noble
+		if hasCodeName && slices.Contains(known, n.Name) && !slices.Contains(same, n.Name) {
+			same = append(same, n.Name)
+		}
+	}
+	if near := hint(name, known); near != "" || len(same) == 0 {
+		return near
+	}
+	return "; write " + either(same)
+}
+
+var notInFamily = regexp.MustCompile(`[^A-Za-z]`)
 
 // oneLine returns a value as it can stand within braces, or "..." if it is missing or too long for a message.
 func oneLine(n *yaml.Node) string {
