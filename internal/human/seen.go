@@ -1,6 +1,9 @@
 package human
 
-import "regexp"
+import (
+	"regexp"
+	"strings"
+)
 
 // storedHealth matches the health, and the name of the signal, that begin an observation in a guest's history.
 var storedHealth = regexp.MustCompile(`^(healthy|booting|unwell|standby|unknown)( \([^)]*\))?(: |$)`)
@@ -13,6 +16,9 @@ func Seen(text string) string {
 		return text
 	}
 	health, reason := m[1], text[len(m[0]):]
+	if PlannedStop(text) {
+		return reason
+	}
 	if health == "unwell" {
 		health = "unhealthy"
 	}
@@ -20,4 +26,12 @@ func Seen(text string) string {
 		return health + m[2]
 	}
 	return health + ", " + reason
+}
+
+// StoppedOnPurpose is the reason why a guest is off after hlctl has stopped it.
+const StoppedOnPurpose = "stopped on purpose"
+
+// PlannedStop reports whether an observation in a guest's history is of a stop that somebody asked for.
+func PlannedStop(text string) bool {
+	return strings.HasPrefix(text, "unwell (stopped): "+StoppedOnPurpose)
 }

@@ -23,6 +23,9 @@ type healthPart struct {
 
 // healthClass returns the CSS class of a history entry, whose text starts with the health.
 func healthClass(text string) string {
+	if human.PlannedStop(text) {
+		return idle
+	}
 	word, _, _ := strings.Cut(strings.ReplaceAll(text, ":", " "), " ")
 	switch word {
 	case "healthy":
@@ -51,7 +54,7 @@ func newHealthPlot(entries []*controllerv1.WhyEntry, now time.Time) *healthPlot 
 	first := timeOf(seen[0].GetTime())
 	whole := max(now.Sub(first), time.Second)
 	p := &healthPlot{From: moment(first, now)}
-	var well time.Duration
+	var well, off time.Duration
 	incidents := 0
 	for i, e := range seen {
 		from, to := timeOf(e.GetTime()), now
@@ -60,8 +63,10 @@ func newHealthPlot(entries []*controllerv1.WhyEntry, now time.Time) *healthPlot 
 		}
 		class := healthClass(e.GetText())
 		switch class {
-		case good, idle:
+		case good:
 			well += to.Sub(from)
+		case idle:
+			off += to.Sub(from)
 		case bad:
 			incidents++
 		}
@@ -71,7 +76,11 @@ func newHealthPlot(entries []*controllerv1.WhyEntry, now time.Time) *healthPlot 
 			Title: fmt.Sprintf("%s, %s for %s", moment(from, now), firstLine(human.Seen(e.GetText())), human.Span(to.Sub(from))),
 		})
 	}
-	p.Text = fmt.Sprintf("Healthy %.1f %% of the last %s", min(100, 100*well.Seconds()/whole.Seconds()), human.Span(whole))
+	p.Text = "Healthy"
+	if off > 0 {
+		p.Text += " or off on purpose"
+	}
+	p.Text += fmt.Sprintf(" %.1f %% of the last %s", min(100, 100*(well+off).Seconds()/whole.Seconds()), human.Span(whole))
 	switch incidents {
 	case 0:
 		p.Text += ", without an incident."

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/block"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/wayout"
 )
 
@@ -231,7 +232,7 @@ const taskSlack = 3 * time.Second
 // guest was last healthy.
 func (g *Guest) howStopped() (text string, since time.Time) {
 	if g.Record.Resting {
-		return "stopped on purpose", time.Time{}
+		return human.StoppedOnPurpose, time.Time{}
 	}
 	t := g.VM.GetLastStop()
 	since = g.Host.Time(t.GetEnded())
