@@ -71,6 +71,12 @@ func (cl *Client) LoadContext() (Context, error) {
 	}
 	var c Config
 	f, err := config.Read(path, &c)
+	if errors.Is(err, fs.ErrNotExist) && cl.Config == "" {
+		return Context{}, fmt.Errorf("nothing is installed yet from this computer\n"+
+			"  to begin: hlctl init\n"+
+			"  there is no client configuration %s\n"+
+			"  if you have one elsewhere, name it with --config FILE", path)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return Context{}, fmt.Errorf("there is no client configuration %s\n"+
 			"  for new hosts, hlctl init creates it (see hlctl init --help)\n"+

@@ -80,6 +80,9 @@ func (cl *Client) Connect(ctx context.Context) (*Controller, error) {
 		return nil, err
 	}
 	found, err := c.ConnectAs(ctx, creds)
+	if err == nil {
+		_ = c.MarkInstalled() // the folder may be read-only, and the command does not depend on it
+	}
 	if err == nil && cl.Spec != "" && !found.Program.GetKnowsSpecs() {
 		found.Close()
 		return nil, errors.New("nothing was done: the controller is older than hlctl and does not know --spec\n  to upgrade it: hlctl hosts upgrade")
@@ -149,6 +152,9 @@ func noController(c Context, errs []error) error {
 	}
 	if same && denied {
 		return errs[0]
+	}
+	if !denied && c.notInstalled() {
+		return notInstalledError(c)
 	}
 	text := "no controller answers"
 	next := "  is it running? on its host: systemctl status hl-controller\n  if its host has a new address: hlctl hosts add root@NEW-ADDRESS\n  if it is lost: hlctl recover root@HOST\n  the addresses are from " + c.Where

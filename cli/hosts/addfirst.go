@@ -89,6 +89,9 @@ func (h *addedHost) firstFolder() (*controllerFolder, error) {
 		}
 		next = fmt.Sprintf("\n  if the first controller is not set up yet, start with its host: hlctl hosts add root@%s", f.address)
 	}
+	if errors.Is(h.connectErr, client.ErrNotInstalled) {
+		next = "" // the error names the first host
+	}
 	if h.seen.ControllerName != "" && !h.seen.Controller.Active {
 		next = "\n  the controller on this host does not run: systemctl start hl-controller"
 	}
@@ -125,6 +128,9 @@ func (h *addedHost) firstController(ctx context.Context) (string, bool, error) {
 		if err := h.replaceController(ctx); err != nil {
 			return "", false, err
 		}
+	}
+	if err := h.context.MarkInstalled(); err != nil {
+		return "", false, err
 	}
 	if err := h.putController(ctx, f); err != nil {
 		return "", false, err

@@ -203,6 +203,11 @@ func (f *fleetSetup) createKeys(passphrase func() ([]byte, error), load func(cer
 	if err := f.fillFolder(root, map[string][]byte{"ca.crt": root.Cert(), "gossip.keys": randomKey(), trust.FleetKeyFile: fleetKey}, now); err != nil {
 		return err
 	}
+	if !rootThere { // an older root may belong to hosts that run
+		if err := (client.Context{CA: f.path("ca.pem")}).MarkNotInstalled(); err != nil {
+			return err
+		}
+	}
 	return f.addContext([]string{netip.AddrPortFrom(f.address, client.ControllerPort).String()})
 }
 
