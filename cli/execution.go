@@ -62,7 +62,7 @@ func newExecution(ctx context.Context, env *command.Env, q *request, o applyOpti
 // --yes accepts one new plan, and one more after a wait that the plan announced.
 func (e *execution) confirmAndRun(ctx context.Context) (err error) {
 	o := e.options
-	confirm := confirmer{e.env.Printer, o}
+	confirm := confirmer{e.env.Verbose(o.verbose), o}
 	for left, waited := 1, false; ; left-- {
 		confirmed := o
 		if confirmed.destroy, err = confirm.plan(ctx, e.plan); err != nil {

@@ -235,7 +235,7 @@ func specHeading(s *controllerv1.StatusResponse) string {
 	case state.GetDestroyed():
 		return text + ": destroyed"
 	case c.GetVoters() > 0:
-		return text + ": " + votersText(c)
+		return text + ": " + serversText(c)
 	}
 	return text
 }

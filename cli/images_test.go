@@ -139,7 +139,7 @@ func TestTransferIsALineNowAndThenInALog(t *testing.T) {
 	a := show.Printer{Terminal: &terminal.Terminal{Out: &out, Now: func() time.Time { return clitest.Noon }, Columns: 80, Format: "table"}}
 	p := fetchingImages()
 	s := show.NewStory(p)
-	l := a.NewView(s, false)
+	l := a.NewView(s)
 	defer l.Close()
 	for second := range 26 {
 		e := &homelabv1.Event{

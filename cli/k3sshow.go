@@ -105,6 +105,11 @@ func votersText(c *controllerv1.ClusterStatus) string {
 	return text + fmt.Sprintf(" (%d may fail)", c.GetMayFail())
 }
 
+// serversText is votersText without the terms of etcd, such as "3 servers (1 may fail)".
+func serversText(c *controllerv1.ClusterStatus) string {
+	return strings.NewReplacer("voter", "server", "no quorum", "too few").Replace(votersText(c))
+}
+
 // quorumText explains the quorum, and what the next failure would mean.
 func quorumText(c *controllerv1.ClusterStatus) string {
 	if c.GetVoters() == 0 {

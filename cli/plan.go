@@ -17,7 +17,7 @@ import (
 func planCommand(env *command.Env) *cobra.Command {
 	var file string
 	var destroy, ignoreBudgets []string
-	var noRestart, prune bool
+	var noRestart, prune, verbose bool
 	cmd := &cobra.Command{
 		Use: "plan -f homelab.yaml", Short: "Show what apply would change, and why", Args: cobra.NoArgs,
 		Long: `plan checks all hosts and shows what apply would change, guest by guest, and why. It
@@ -44,18 +44,19 @@ rest is healthy, 1 failed.`,
 			}
 			q.ignoreBudgets = ignoreBudgets
 			q.setPrune(prune)
-			return runPlan(cmd.Context(), env, q)
+			return runPlan(cmd.Context(), env, q, verbose)
 		},
 	}
 	specFlag(cmd, &file)
 	cmd.Flags().StringSliceVar(&destroy, "destroy", nil, "plan as if this guest's destruction were confirmed")
+	cmd.Flags().BoolVar(&verbose, "verbose", false, "show the steps for new guests, and what is chosen for them and why")
 	noRestartFlag(cmd, &noRestart)
 	pruneFlag(cmd, &prune)
 	budgetsFlag(cmd, &ignoreBudgets)
 	return cmd
 }
 
-func runPlan(ctx context.Context, env *command.Env, q *request) error {
+func runPlan(ctx context.Context, env *command.Env, q *request, verbose bool) error {
 	c, resp, err := askPlan(ctx, env, q)
 	if err != nil {
 		return err
@@ -77,7 +78,7 @@ func runPlan(ctx context.Context, env *command.Env, q *request) error {
 	if env.Spec != "" || q.specName == "" {
 		next = wayout.NameSpec(next, cmp.Or(env.Spec, p.GetSpec()))
 	}
-	if err := env.Print(planJSON(p), func() { env.ShowPlan(p, next) }); err != nil {
+	if err := env.Print(planJSON(p), func() { env.Verbose(verbose).ShowPlan(p, next) }); err != nil {
 		return err
 	}
 	return planExit(p, resp.GetGuests())

@@ -37,7 +37,7 @@ type runOutput struct {
 }
 
 func newRunOutput(e *execution) *runOutput {
-	o := &runOutput{printer: e.env.Printer, options: e.options, named: e.request.operation != nil, start: e.start}
+	o := &runOutput{printer: e.env.Verbose(e.options.verbose), options: e.options, named: e.request.operation != nil, start: e.start}
 	if isShown(e.plan) {
 		o.shown = e.plan
 	}
@@ -52,7 +52,7 @@ func (o *runOutput) follow(p *homelabv1.Plan) {
 	if o.story.Named = o.named; !o.named {
 		o.story.Snapshot = o.options.snapshot
 	}
-	o.view = o.printer.NewView(o.story, o.options.verbose)
+	o.view = o.printer.NewView(o.story)
 }
 
 func (o *runOutput) close() { o.view.Close() }

@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/homeiac/homelab/cli/hosts"
 	"github.com/homeiac/homelab/cli/terminal"
@@ -35,16 +36,16 @@ func (sc statusScreen) show() {
 	name := resp.GetFleet()
 	several := len(resp.GetOtherSpecs()) > 0
 	if spec := resp.GetSpec(); several {
-		name = fmt.Sprintf("fleet %s, %d Specs", name, len(problem.Specs(resp)))
+		name = fmt.Sprintf("%s, %d Specs", name, len(problem.Specs(resp)))
 	} else if spec != "" && spec != name {
-		name = "fleet " + name + ", Spec " + spec
+		name = strings.TrimPrefix(name+", Spec "+spec, ", ")
 	}
 	if name != "" {
 		name += "   "
 	}
 	fmt.Fprintf(sc.term.Out, "%s%d of %s online, %s", name, online, terminal.Plural(enabled, "host", "hosts"), terminal.Plural(len(problem.AllGuests(resp)), "guest", "guests"))
 	if c := resp.GetCluster(); c.GetVoters() > 0 && !several {
-		fmt.Fprint(sc.term.Out, ", "+votersText(c))
+		fmt.Fprint(sc.term.Out, ", "+serversText(c))
 	}
 	fmt.Fprintln(sc.term.Out)
 	if resp.GetRun() != 0 {

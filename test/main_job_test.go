@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -204,8 +205,10 @@ func TestMainJob(t *testing.T) {
 		}
 		return out.String()
 	}
-	hlctl(2, "plan", "-f", spec)
+	mustBeInEverydayWords(t, hlctl(0, "status"))
+	mustBeInEverydayWords(t, hlctl(2, "plan", "-f", spec))
 	hlctl(0, "apply", "-f", spec, "--yes", "-o", "json")
+	mustBeInEverydayWords(t, hlctl(0, "status"))
 	var guests []struct{ Name, Health string }
 	if err := json.Unmarshal([]byte(hlctl(0, "guests", "-o", "json")), &guests); err != nil {
 		t.Fatal(err)
@@ -226,6 +229,17 @@ func TestMainJob(t *testing.T) {
 		t.Error("the second apply called programs")
 	}
 	hlctl(0, "plan", "-f", spec)
+}
+
+// laterTerms are the terms that the everyday screens do without. Those need only Spec, host, guest, cluster, plan, snapshot
+// and backup, and k3s's server and agent.
+var laterTerms = regexp.MustCompile(`(?i)\b(fleet|voter|learner|quorum|etcd|member|run|goal|template|snippet|clone|generation|holder|controller|policy|soak|standby)s?\b`)
+
+func mustBeInEverydayWords(t *testing.T, screen string) {
+	t.Helper()
+	if terms := laterTerms.FindAllString(screen, -1); len(terms) > 0 {
+		t.Errorf("an everyday screen says %q:\n%s", terms, screen)
+	}
 }
 
 func read(t *testing.T, path string) string {

@@ -13,7 +13,7 @@ import (
 )
 
 func printerTo(out *strings.Builder) Printer {
-	return Printer{&terminal.Terminal{Out: out, Columns: 80, Format: "table", Now: time.Now}}
+	return Printer{Terminal: &terminal.Terminal{Out: out, Columns: 80, Format: "table", Now: time.Now}}
 }
 
 // stepFor returns a step with the id "VERB/GUEST" on the host "pve-GUEST".

@@ -108,13 +108,13 @@ func shortNames(names []string) string {
 }
 
 // showChoices prints what a plan chooses for the keys that its Spec leaves open.
-func (pr Printer) showChoices(p *homelabv1.Plan) {
+func (pr Printer) showChoices(choices []*homelabv1.Choice) {
 	const indent = 16 // where the text of a step begins
-	if len(p.GetChoices()) == 0 {
+	if len(choices) == 0 {
 		return
 	}
 	fmt.Fprintln(pr.Out, "chosen now, and kept from then on")
-	for _, r := range choiceRows(p.GetChoices()) {
+	for _, r := range choiceRows(choices) {
 		names := "  " + pr.Wrap(shortNames(r.names), 2)
 		if len(names) >= indent {
 			fmt.Fprintln(pr.Out, names)

@@ -47,10 +47,10 @@ func awaitedImage(s *homelabv1.Step) string {
 }
 
 // imageGroups groups the steps on images by image, in the order of the plan.
-func imageGroups(p *homelabv1.Plan) [][]*homelabv1.Step {
+func imageGroups(steps []*homelabv1.Step) [][]*homelabv1.Step {
 	var groups [][]*homelabv1.Step
 	at := map[string]int{}
-	for _, s := range p.GetSteps() {
+	for _, s := range steps {
 		if !OnImage(s) {
 			continue
 		}
@@ -66,8 +66,8 @@ func imageGroups(p *homelabv1.Plan) [][]*homelabv1.Step {
 }
 
 // showImages prints the plan's steps on images. Hosts with the same step and reason share one line.
-func (pr Printer) showImages(p *homelabv1.Plan) {
-	for _, steps := range imageGroups(p) {
+func (pr Printer) showImages(all []*homelabv1.Step) {
+	for _, steps := range imageGroups(all) {
 		fmt.Fprintf(pr.Out, "image %s\n", imageName(steps[0]))
 		var lines []imageLine
 		for _, s := range steps {
@@ -135,10 +135,10 @@ func (l imageLine) text() string {
 }
 
 // imageSums returns the parts of a plan's summary about images: the removals, and the additions.
-func imageSums(p *homelabv1.Plan) (away, had []string) {
+func imageSums(steps []*homelabv1.Step) (away, had []string) {
 	fetched := map[string]bool{}
 	var templates, gone, files int
-	for _, s := range p.GetSteps() {
+	for _, s := range steps {
 		switch {
 		case s.GetAction() == homelabv1.Action_ACTION_FETCH:
 			fetched[imageName(s)] = true

@@ -15,12 +15,12 @@ import (
 	"github.com/homeiac/homelab/internal/sh"
 )
 
-// Lines shows a run as plain lines, for logs and --verbose. Each step gets a line when it starts. Only a step that
-// lasts gets more, unless verbose is set: what it is doing, and its end.
+// Lines shows a run as plain lines, for logs and --verbose. A guest gets a line for its result, and for a step that
+// destroys, fails or lasts long. A step on a host or a download gets a line when it starts, and more if it lasts. With
+// verbose, every step gets all its lines.
 type Lines struct {
 	Printer  Printer
 	Story    *Story
-	verbose  bool
 	mu       sync.Mutex
 	throttle Throttle
 	said     map[string]string      // by step: its last progress line, without durations
@@ -45,14 +45,29 @@ func (l *Lines) Event(e *homelabv1.Event, changed bool) {
 		l.progress(e)
 		return
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
-		l.throttle.Begin(e)
+		if l.throttle.Begin(e); l.quiet(l.Story.steps[e.GetStep()]) {
+			l.progress(e)
+			return
+		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE, homelabv1.EventKind_EVENT_KIND_STEP_FAILED, homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
 		l.drop(e.GetStep())
 	}
 	if word, text := l.line(e, changed); word != "" {
 		l.print(e, word, text)
 	}
+	if word, took := l.Story.resultAt(e); word != "" && !l.Printer.verbose {
+		l.print(e, word, terminal.Clock(took))
+	}
 }
+
+// quiet reports whether a step gets a line only if it fails or lasts long.
+func (l *Lines) quiet(step *homelabv1.Step) bool {
+	preparesGuest := step.GetAction() == homelabv1.Action_ACTION_TEMPLATE || step.GetAction() == homelabv1.Action_ACTION_ALLOW
+	return !l.Printer.verbose && !Destroys(step) && (step.GetGuest() != "" || preparesGuest)
+}
+
+// longStep is how long a quiet step runs before it gets a line, and the minimum time between its lines.
+const longStep = 30 * time.Second
 
 // progress prints what a step is doing, if that is new. A text that comes too early is printed later unless another
 // replaces it, because a step that is stuck may send nothing more.
@@ -66,10 +81,14 @@ func (l *Lines) progress(e *homelabv1.Event) {
 		l.print(e, word, e.GetText())
 	}
 	l.drop(id)
-	switch wait := l.throttle.Left(e); {
+	wait := l.throttle.Left(e)
+	if l.quiet(step) {
+		wait = l.throttle.leftOf(longStep, e)
+	}
+	switch {
 	case state == l.said[id]:
-	case step == nil && !l.verbose: // a detail of another step, such as the copy of a snapshot
-	case wait <= 0, l.verbose && !OnImage(step):
+	case step == nil && !l.Printer.verbose: // a detail of another step, such as the copy of a snapshot
+	case wait <= 0, l.Printer.verbose && !OnImage(step):
 		say(e)
 	default:
 		late := proto.CloneOf(e)
@@ -137,18 +156,18 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
 		if by := step.GetThrough(); by != "" && by != step.GetGuest() && step.GetGuest() != "" {
 			text = "through " + by + "  "
 		}
-		if d := e.GetExpected().AsDuration(); d >= throttleInterval || (l.verbose && d >= time.Second) {
+		if d := e.GetExpected().AsDuration(); d >= throttleInterval || (l.Printer.verbose && d >= time.Second) {
 			text += "(" + terminal.Clock(d) + " last time)"
 		}
 		return wordsOf(step).Phase + about(step), text
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
-		if took := e.GetTook().AsDuration(); took >= throttleInterval || l.verbose {
+		if took := e.GetTook().AsDuration(); (took >= throttleInterval && !l.quiet(step)) || l.Printer.verbose {
 			return wordsOf(step).Done + about(step), terminal.Clock(took)
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
 		return "failed", e.GetText()
 	case homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
-		if changed || l.verbose {
+		if changed || l.Printer.verbose {
 			return "skipped", e.GetText()
 		}
 	case homelabv1.EventKind_EVENT_KIND_WAITING:
@@ -160,7 +179,7 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
 			return "waiting", text
 		}
 	case homelabv1.EventKind_EVENT_KIND_CALL:
-		if l.verbose {
+		if l.Printer.verbose {
 			return CallLine(e.GetCall()), ""
 		}
 	}
@@ -185,8 +204,10 @@ func (p *Throttle) Begin(e *homelabv1.Event) {
 }
 
 // Left returns how long it is from an event until its step may print another progress line.
-func (p *Throttle) Left(e *homelabv1.Event) time.Duration {
-	return throttleInterval - min(throttleInterval, terminal.Time(e.GetTime()).Sub(p.last[e.GetStep()]))
+func (p *Throttle) Left(e *homelabv1.Event) time.Duration { return p.leftOf(throttleInterval, e) }
+
+func (p *Throttle) leftOf(interval time.Duration, e *homelabv1.Event) time.Duration {
+	return interval - min(interval, terminal.Time(e.GetTime()).Sub(p.last[e.GetStep()]))
 }
 
 // Summary implements View.

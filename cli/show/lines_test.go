@@ -13,15 +13,15 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestOnlyAStepThatLastsGetsMoreThanOneLine(t *testing.T) {
+func TestAGuestGetsItsResultAndALineForAStepThatLasts(t *testing.T) {
 	for lasts, want := range map[time.Duration]string{
-		3 * time.Second: "booting\n",
-		time.Minute:     "booting\nbooting  cloud-init is running\nbooted  1:00\n",
+		25 * time.Second: "booted  0:25\n",
+		time.Minute:      "booting  cloud-init is running\nbooted  1:00\n",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var out strings.Builder
 			s := NewStory(&homelabv1.Plan{Steps: []*homelabv1.Step{stepFor("a", homelabv1.Action_ACTION_BOOT, "")}})
-			view := printerTo(&out).NewView(s, false)
+			view := printerTo(&out).NewView(s)
 			send := func(kind homelabv1.EventKind, text string) {
 				e := &homelabv1.Event{Kind: kind, Step: "boot/a", Guest: "a", Text: text, Time: timestamppb.Now(), Took: durationpb.New(lasts)}
 				view.Event(e, s.Event(e, time.Now()))

@@ -16,7 +16,13 @@ import (
 )
 
 // Printer shows plans and runs on a terminal.
-type Printer struct{ *terminal.Terminal }
+type Printer struct {
+	*terminal.Terminal
+	verbose bool
+}
+
+// Verbose returns a Printer that, if on, shows the steps and the choices for new guests, and not only their table.
+func (pr Printer) Verbose(on bool) Printer { return Printer{pr.Terminal, on} }
 
 // group holds the steps and notes of one guest. Without a guest, it holds those of a host or of the cluster.
 type group struct {
@@ -142,10 +148,19 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 	if change := SpecChange(p.GetSpecChange()); change != "" {
 		fmt.Fprintf(pr.Out, "%s\n\n", pr.Wrap(strings.ReplaceAll(change, "\n  ", "\n"), 2))
 	}
-	pr.showChoices(p)
-	pr.showImages(p)
 	all := groups(p)
-	for _, b := range pr.blocks(all) {
+	var table newGuests
+	if !pr.verbose {
+		table = newGuestsOf(p, all)
+	}
+	images, blocks := slices.DeleteFunc(slices.Clone(p.GetSteps()), table.covers), pr.blocks(table.rest(all))
+	pr.showChoices(table.otherChoices(p.GetChoices()))
+	pr.showNewGuests(table, p.GetChoices())
+	if len(table.rows) > 0 && (len(blocks) > 0 || slices.ContainsFunc(images, OnImage)) {
+		fmt.Fprintln(pr.Out)
+	}
+	pr.showImages(images)
+	for _, b := range blocks {
 		pr.showBlock(b)
 	}
 	c := CountNotes(p)
@@ -154,7 +169,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		pr.showNextPart(p)
 		return
 	}
-	sum, had := imageSums(p)
+	sum, had := imageSums(slices.Concat(images, table.fetches))
 	for _, d := range append(slices.Clone(planwords.All), planwords.Rename, planwords.TakeBack) {
 		switch d {
 		case changing:

@@ -79,7 +79,7 @@ type stepTime struct {
 // NewStory returns the Story for a run of a plan.
 func NewStory(p *homelabv1.Plan) *Story {
 	s := &Story{guests: map[string]*Progress{}, steps: map[string]*homelabv1.Step{}, ended: map[string]bool{}}
-	for _, steps := range imageGroups(p) {
+	for _, steps := range imageGroups(p.GetSteps()) {
 		for _, step := range steps {
 			g := s.imageAt(imageName(step), step.GetHost())
 			g.Steps = append(g.Steps, step)
@@ -378,6 +378,23 @@ func (s *Story) finished(g *Progress) bool {
 		}
 	}
 	return true
+}
+
+// resultAt returns what was done to a guest and how long that took, if the event ends the last of its steps and all
+// went well. Otherwise word is "".
+func (s *Story) resultAt(e *homelabv1.Event) (word string, took time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	needless := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED && e.GetNote() == action.Needless
+	ends := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_DONE || needless
+	g := s.guests[s.steps[e.GetStep()].GetGuest()]
+	if !ends || g == nil || !s.finished(g) {
+		return "", 0
+	}
+	if g.failed != "" || g.note != "" {
+		return "", 0
+	}
+	return cmp.Or(g.Effects(), "done"), g.end.Sub(g.begun)
 }
 
 // waitsFor describes what a guest's next step waits for, or returns "".

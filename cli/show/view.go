@@ -16,12 +16,12 @@ type View interface {
 }
 
 // NewView returns the View that suits the terminal and the output format.
-func (pr Printer) NewView(s *Story, verbose bool) View {
+func (pr Printer) NewView(s *Story) View {
 	switch {
 	case pr.Format != "table":
 		return &JSONLines{Out: pr.Out, YAML: pr.Format == "yaml"}
-	case pr.OutIsTerm && !verbose:
+	case pr.OutIsTerm && !pr.verbose:
 		return &liveView{printer: pr, story: s}
 	}
-	return &Lines{Printer: pr, Story: s, verbose: verbose, said: map[string]string{}, held: map[string]*time.Timer{}}
+	return &Lines{Printer: pr, Story: s, said: map[string]string{}, held: map[string]*time.Timer{}}
 }

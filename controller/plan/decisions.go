@@ -58,6 +58,9 @@ func addDecision(sum *homelabv1.Decision, d *decide.Decision) {
 	case sum.GetAction() == homelabv1.Action_ACTION_STOP && d.Starts:
 		sum.Kind = homelabv1.DecisionKind_DECISION_KIND_RESTART
 	}
+	if d.Kind == decide.Create {
+		sum.NewGuest = d.Creation.New
+	}
 	if d.Instead.Exists() {
 		sum.Instead = wayout.Messages([]wayout.Way{d.Instead})
 	}

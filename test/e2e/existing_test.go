@@ -52,7 +52,7 @@ func TestGuestsJoinAnExistingCluster(t *testing.T) {
 	}
 	inOld("echo '" + key + "' >>/home/ubuntu/.ssh/authorized_keys")
 	l.fault("k3s-channel", "stable", "v1.36.0+k3s1")
-	if r := l.hlctl("plan", "-f", open); !strings.Contains(r.stdout, "v1.35.0+k3s1: as the cluster runs") {
+	if r := l.hlctl("plan", "-f", open, "--verbose"); !strings.Contains(r.stdout, "v1.35.0+k3s1: as the cluster runs") {
 		t.Errorf("an open version is not that of the cluster: %s", r)
 	}
 	sqlite := l.mustApply(spec, 1).notes("refused", "new-1")

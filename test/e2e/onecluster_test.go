@@ -109,6 +109,6 @@ func (l *lab) mustBeOneCluster(spec string, guests int) {
 	l.t.Helper()
 	l.mustBeHealthy(names(guests)...)
 	l.mustHaveBeenTold("cluster", "restored")
-	l.awaitStatus("3 voters (1 may fail)")
+	l.awaitStatus("3 servers (1 may fail)")
 	l.mustChangeNothing(spec)
 }

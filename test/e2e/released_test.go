@@ -73,7 +73,7 @@ func TestAFleetOfEachReleaseIsUpgraded(t *testing.T) {
 			l.mustSay(l.hlctl("status"), 0, "Spec aside is not watched")
 			l.hlctl("resume") // the backup has the pause
 			l.mustSay(l.hlctl("apply", "-f", l.aside, "--spec", "aside"), 0, "nothing to do")
-			l.mustSay(l.hlctl("status"), 0, "Spec aside: 1 voter", "Spec homelab (the default)")
+			l.mustSay(l.hlctl("status"), 0, "Spec aside: 1 server", "Spec homelab (the default)")
 			l.mustPlanNothing()
 		}
 	})

@@ -33,6 +33,9 @@ func create(p *planner, g *assess.Guest) {
 	}
 	c, needs := provideImages(p, g, reason)
 	c.Slots = g.Disks().Waiting()
+	if g.Situation == assess.Absent && len(c.Slots) == 0 && !c.OtherImage {
+		c.New = newGuest(p, g)
+	}
 	warnOfLoss(p, g)
 	noteNewDisks(p, g)
 	warnOfBridges(p, g)
@@ -56,6 +59,25 @@ func describeVM(g *assess.Guest, memory int64) string {
 		text += fmt.Sprintf(", data disk %s of %s on %s", d.Slot, human.Size(d.Size), storage)
 	}
 	return text
+}
+
+// newGuest returns what describeVM says as values, with the guest's address and its part in the cluster.
+func newGuest(p *planner, g *assess.Guest) *homelabv1.NewGuest {
+	storage, _ := g.Host.Want.Storage(assess.KindDisks)
+	n := &homelabv1.NewGuest{
+		Role: assess.ProtoRole(g.Want), Cpus: int32(g.Want.CPUs), MemoryBytes: g.Memory, DiskBytes: []int64{g.Want.Disk}, Storages: []string{storage},
+	}
+	for _, d := range g.Want.DataDisks {
+		storage, _ := g.Host.Want.Storage(d.Storage)
+		n.DiskBytes, n.Storages = append(n.DiskBytes, d.Size), append(n.Storages, storage)
+	}
+	if nics := g.Want.NICs; len(nics) > 0 && nics[0].Address.IsValid() {
+		n.Address = nics[0].Address.Addr().String()
+	}
+	if g.Want.IsMember() && p.Spec.K3s != nil {
+		n.K3SVersion = p.Spec.K3s.Version
+	}
+	return n
 }
 
 // noteNewDisks notes a clone that becomes an import.

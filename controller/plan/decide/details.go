@@ -61,6 +61,10 @@ type Creation struct {
 	TemplateVMID int32
 	TemplateUUID string   // empty if this plan builds the template
 	Slots        []string // the data disks that come from the holder, and are not created
+	// OtherImage is true if Reason says which file of the image the guest gets, and why.
+	OtherImage bool
+	// New is set for a guest that is created from nothing, if it says all that Reason says.
+	New *homelabv1.NewGuest
 }
 
 // Departure describes how a member leaves the cluster. Without Via, the cluster has nothing of it.

@@ -23,7 +23,7 @@ func provideImages(p *planner, g *assess.Guest, reason string) (c *Creation, nee
 	if disk == nil {
 		return c, needs
 	}
-	c.ImageSHA256 = disk.SHA256
+	c.ImageSHA256, c.OtherImage = disk.SHA256, disk.Why != "" || disk.Old
 	switch {
 	case disk.Why != "":
 		c.Reason += "; " + disk.Why

@@ -21,7 +21,10 @@ func create(c *chain) {
 
 func allowSnippets(c *chain) {
 	storage, _ := c.Host.Want.Storage(assess.KindSnippets)
-	c.add(&homelabv1.Step{Id: "allow/" + c.Host.Name + "/" + storage, Action: homelabv1.Action_ACTION_ALLOW, Host: c.Host.Name, Reason: c.Reason, Storage: storage})
+	c.add(&homelabv1.Step{
+		Id: "allow/" + c.Host.Name + "/" + storage, Action: homelabv1.Action_ACTION_ALLOW, Host: c.Host.Name, Reason: c.Reason, Storage: storage,
+		PveCluster: c.Host.Obs.GetPveClusterName(),
+	})
 }
 
 func recreate(c *chain) {

@@ -774,6 +774,8 @@ type Step struct {
 	KeepsBudgets bool `protobuf:"varint,223,opt,name=keeps_budgets,json=keepsBudgets,proto3" json:"keeps_budgets,omitempty"`
 	// Whether the plan says that Kubernetes does not answer meanwhile, so that no quorum must stay; for drain and stop.
 	PausesCluster bool `protobuf:"varint,224,opt,name=pauses_cluster,json=pausesCluster,proto3" json:"pauses_cluster,omitempty"`
+	// The Proxmox cluster whose hosts all get the change; for allow. Empty for a host that is in none.
+	PveCluster    string `protobuf:"bytes,230,opt,name=pve_cluster,json=pveCluster,proto3" json:"pve_cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1165,6 +1167,13 @@ func (x *Step) GetPausesCluster() bool {
 	return false
 }
 
+func (x *Step) GetPveCluster() string {
+	if x != nil {
+		return x.PveCluster
+	}
+	return ""
+}
+
 // Note says what the plan leaves unchanged, and why.
 type Note struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1275,7 +1284,10 @@ type Decision struct {
 	// The most important action among the guest's steps.
 	Action Action `protobuf:"varint,3,opt,name=action,proto3,enum=homelab.v1.Action" json:"action,omitempty"`
 	// Commands that may help too, and keep the disk that this decision replaces.
-	Instead       []*WayOut `protobuf:"bytes,4,rep,name=instead,proto3" json:"instead,omitempty"`
+	Instead []*WayOut `protobuf:"bytes,4,rep,name=instead,proto3" json:"instead,omitempty"`
+	// The guest that is created from nothing. Unset if the steps have more to say, such as disks that come back or an
+	// older image, and from older controllers.
+	NewGuest      *NewGuest `protobuf:"bytes,5,opt,name=new_guest,json=newGuest,proto3" json:"new_guest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1338,6 +1350,113 @@ func (x *Decision) GetInstead() []*WayOut {
 	return nil
 }
 
+func (x *Decision) GetNewGuest() *NewGuest {
+	if x != nil {
+		return x.NewGuest
+	}
+	return nil
+}
+
+// NewGuest describes a guest that a plan creates. Its create step has the host, the VMID and the image.
+type NewGuest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its role in the cluster; unspecified if it has none.
+	Role Role `protobuf:"varint,1,opt,name=role,proto3,enum=homelab.v1.Role" json:"role,omitempty"`
+	// The version of k3s that it gets; empty without a role.
+	K3SVersion string `protobuf:"bytes,2,opt,name=k3s_version,json=k3sVersion,proto3" json:"k3s_version,omitempty"`
+	// The address of its first interface; empty for DHCP.
+	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// The number of CPUs.
+	Cpus int32 `protobuf:"varint,4,opt,name=cpus,proto3" json:"cpus,omitempty"`
+	// The memory in bytes.
+	MemoryBytes int64 `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	// The sizes of its disks in bytes, the system disk first.
+	DiskBytes []int64 `protobuf:"varint,6,rep,packed,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
+	// The storage of each of those disks.
+	Storages      []string `protobuf:"bytes,7,rep,name=storages,proto3" json:"storages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewGuest) Reset() {
+	*x = NewGuest{}
+	mi := &file_homelab_v1_plan_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewGuest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewGuest) ProtoMessage() {}
+
+func (x *NewGuest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_plan_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewGuest.ProtoReflect.Descriptor instead.
+func (*NewGuest) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *NewGuest) GetRole() Role {
+	if x != nil {
+		return x.Role
+	}
+	return Role_ROLE_UNSPECIFIED
+}
+
+func (x *NewGuest) GetK3SVersion() string {
+	if x != nil {
+		return x.K3SVersion
+	}
+	return ""
+}
+
+func (x *NewGuest) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *NewGuest) GetCpus() int32 {
+	if x != nil {
+		return x.Cpus
+	}
+	return 0
+}
+
+func (x *NewGuest) GetMemoryBytes() int64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *NewGuest) GetDiskBytes() []int64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return nil
+}
+
+func (x *NewGuest) GetStorages() []string {
+	if x != nil {
+		return x.Storages
+	}
+	return nil
+}
+
 // Plan is the list of steps that bring the hosts to the state in the Spec.
 type Plan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1374,7 +1493,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[5]
+	mi := &file_homelab_v1_plan_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1505,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[5]
+	mi := &file_homelab_v1_plan_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1518,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{5}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Plan) GetSteps() []*Step {
@@ -1505,7 +1624,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[6]
+	mi := &file_homelab_v1_plan_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1636,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[6]
+	mi := &file_homelab_v1_plan_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1649,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{6}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Choice) GetSection() string {
@@ -1591,7 +1710,7 @@ type NextPart struct {
 
 func (x *NextPart) Reset() {
 	*x = NextPart{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[7]
+	mi := &file_homelab_v1_plan_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1722,7 @@ func (x *NextPart) String() string {
 func (*NextPart) ProtoMessage() {}
 
 func (x *NextPart) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[7]
+	mi := &file_homelab_v1_plan_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1735,7 @@ func (x *NextPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextPart.ProtoReflect.Descriptor instead.
 func (*NextPart) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{7}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *NextPart) GetPreview() *Plan {
@@ -1677,7 +1796,7 @@ type SpecChange struct {
 
 func (x *SpecChange) Reset() {
 	*x = SpecChange{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[8]
+	mi := &file_homelab_v1_plan_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1689,7 +1808,7 @@ func (x *SpecChange) String() string {
 func (*SpecChange) ProtoMessage() {}
 
 func (x *SpecChange) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[8]
+	mi := &file_homelab_v1_plan_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1702,7 +1821,7 @@ func (x *SpecChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpecChange.ProtoReflect.Descriptor instead.
 func (*SpecChange) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{8}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SpecChange) GetName() string {
@@ -1762,7 +1881,7 @@ type SettingChange struct {
 
 func (x *SettingChange) Reset() {
 	*x = SettingChange{}
-	mi := &file_homelab_v1_plan_proto_msgTypes[9]
+	mi := &file_homelab_v1_plan_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1774,7 +1893,7 @@ func (x *SettingChange) String() string {
 func (*SettingChange) ProtoMessage() {}
 
 func (x *SettingChange) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_plan_proto_msgTypes[9]
+	mi := &file_homelab_v1_plan_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1787,7 +1906,7 @@ func (x *SettingChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingChange.ProtoReflect.Descriptor instead.
 func (*SettingChange) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{9}
+	return file_homelab_v1_plan_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SettingChange) GetKey() string {
@@ -1816,7 +1935,7 @@ var File_homelab_v1_plan_proto protoreflect.FileDescriptor
 const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\n" +
 	"\x15homelab/v1/plan.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\"r\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18homelab/v1/cluster.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\"r\n" +
 	"\x06Change\x12\x18\n" +
 	"\asetting\x18\x01 \x01(\tR\asetting\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -1831,7 +1950,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\n" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
 	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
-	"\x06needed\x18\b \x01(\bR\x06needed\"\xb2\r\n" +
+	"\x06needed\x18\b \x01(\bR\x06needed\"\xd4\r\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -1892,7 +2011,9 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\aboot_id\x18\xdd\x01 \x01(\tR\x06bootId\x12)\n" +
 	"\x10if_reboot_needed\x18\xde\x01 \x01(\bR\x0eifRebootNeeded\x12$\n" +
 	"\rkeeps_budgets\x18\xdf\x01 \x01(\bR\fkeepsBudgets\x12&\n" +
-	"\x0epauses_cluster\x18\xe0\x01 \x01(\bR\rpausesCluster\x1a;\n" +
+	"\x0epauses_cluster\x18\xe0\x01 \x01(\bR\rpausesCluster\x12 \n" +
+	"\vpve_cluster\x18\xe6\x01 \x01(\tR\n" +
+	"pveCluster\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf8\x01\n" +
@@ -1903,12 +2024,23 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x120\n" +
 	"\x05until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12'\n" +
 	"\x05cause\x18\x06 \x01(\x0e2\x11.homelab.v1.CauseR\x05cause\x12-\n" +
-	"\bways_out\x18\a \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xa8\x01\n" +
+	"\bways_out\x18\a \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xdb\x01\n" +
 	"\bDecision\x12\x14\n" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.homelab.v1.DecisionKindR\x04kind\x12*\n" +
 	"\x06action\x18\x03 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12,\n" +
-	"\ainstead\x18\x04 \x03(\v2\x12.homelab.v1.WayOutR\ainstead\"\xcf\x03\n" +
+	"\ainstead\x18\x04 \x03(\v2\x12.homelab.v1.WayOutR\ainstead\x121\n" +
+	"\tnew_guest\x18\x05 \x01(\v2\x14.homelab.v1.NewGuestR\bnewGuest\"\xdd\x01\n" +
+	"\bNewGuest\x12$\n" +
+	"\x04role\x18\x01 \x01(\x0e2\x10.homelab.v1.RoleR\x04role\x12\x1f\n" +
+	"\vk3s_version\x18\x02 \x01(\tR\n" +
+	"k3sVersion\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x12\n" +
+	"\x04cpus\x18\x04 \x01(\x05R\x04cpus\x12!\n" +
+	"\fmemory_bytes\x18\x05 \x01(\x03R\vmemoryBytes\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\x06 \x03(\x03R\tdiskBytes\x12\x1a\n" +
+	"\bstorages\x18\a \x03(\tR\bstorages\"\xcf\x03\n" +
 	"\x04Plan\x12&\n" +
 	"\x05steps\x18\x01 \x03(\v2\x10.homelab.v1.StepR\x05steps\x12&\n" +
 	"\x05notes\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\x05notes\x12\x16\n" +
@@ -2037,7 +2169,7 @@ func file_homelab_v1_plan_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_plan_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_homelab_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_homelab_v1_plan_proto_goTypes = []any{
 	(Action)(0),                   // 0: homelab.v1.Action
 	(ChangeCost)(0),               // 1: homelab.v1.ChangeCost
@@ -2048,55 +2180,59 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*Step)(nil),                  // 6: homelab.v1.Step
 	(*Note)(nil),                  // 7: homelab.v1.Note
 	(*Decision)(nil),              // 8: homelab.v1.Decision
-	(*Plan)(nil),                  // 9: homelab.v1.Plan
-	(*Choice)(nil),                // 10: homelab.v1.Choice
-	(*NextPart)(nil),              // 11: homelab.v1.NextPart
-	(*SpecChange)(nil),            // 12: homelab.v1.SpecChange
-	(*SettingChange)(nil),         // 13: homelab.v1.SettingChange
-	nil,                           // 14: homelab.v1.Step.StoragesEntry
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
-	(CloneKind)(0),                // 16: homelab.v1.CloneKind
-	(ImageType)(0),                // 17: homelab.v1.ImageType
-	(*Loss)(nil),                  // 18: homelab.v1.Loss
-	(*Packages)(nil),              // 19: homelab.v1.Packages
-	(Cause)(0),                    // 20: homelab.v1.Cause
-	(*WayOut)(nil),                // 21: homelab.v1.WayOut
-	(*HostDrain)(nil),             // 22: homelab.v1.HostDrain
+	(*NewGuest)(nil),              // 9: homelab.v1.NewGuest
+	(*Plan)(nil),                  // 10: homelab.v1.Plan
+	(*Choice)(nil),                // 11: homelab.v1.Choice
+	(*NextPart)(nil),              // 12: homelab.v1.NextPart
+	(*SpecChange)(nil),            // 13: homelab.v1.SpecChange
+	(*SettingChange)(nil),         // 14: homelab.v1.SettingChange
+	nil,                           // 15: homelab.v1.Step.StoragesEntry
+	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
+	(CloneKind)(0),                // 17: homelab.v1.CloneKind
+	(ImageType)(0),                // 18: homelab.v1.ImageType
+	(*Loss)(nil),                  // 19: homelab.v1.Loss
+	(*Packages)(nil),              // 20: homelab.v1.Packages
+	(Cause)(0),                    // 21: homelab.v1.Cause
+	(*WayOut)(nil),                // 22: homelab.v1.WayOut
+	(Role)(0),                     // 23: homelab.v1.Role
+	(*HostDrain)(nil),             // 24: homelab.v1.HostDrain
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
-	15, // 1: homelab.v1.KeptDisk.until:type_name -> google.protobuf.Timestamp
+	16, // 1: homelab.v1.KeptDisk.until:type_name -> google.protobuf.Timestamp
 	0,  // 2: homelab.v1.Step.action:type_name -> homelab.v1.Action
-	16, // 3: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
-	17, // 4: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
+	17, // 3: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
+	18, // 4: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
 	4,  // 5: homelab.v1.Step.changes:type_name -> homelab.v1.Change
 	5,  // 6: homelab.v1.Step.kept:type_name -> homelab.v1.KeptDisk
-	18, // 7: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
-	14, // 8: homelab.v1.Step.storages:type_name -> homelab.v1.Step.StoragesEntry
+	19, // 7: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
+	15, // 8: homelab.v1.Step.storages:type_name -> homelab.v1.Step.StoragesEntry
 	4,  // 9: homelab.v1.Step.moves:type_name -> homelab.v1.Change
-	19, // 10: homelab.v1.Step.packages:type_name -> homelab.v1.Packages
+	20, // 10: homelab.v1.Step.packages:type_name -> homelab.v1.Packages
 	2,  // 11: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	15, // 12: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	20, // 13: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	21, // 14: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
+	16, // 12: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	21, // 13: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	22, // 14: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
 	3,  // 15: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
 	0,  // 16: homelab.v1.Decision.action:type_name -> homelab.v1.Action
-	21, // 17: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
-	6,  // 18: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	7,  // 19: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	12, // 20: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	22, // 21: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	11, // 22: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
-	10, // 23: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
-	8,  // 24: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
-	9,  // 25: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	9,  // 26: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
-	13, // 27: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	22, // 17: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
+	9,  // 18: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
+	23, // 19: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
+	6,  // 20: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	7,  // 21: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	13, // 22: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	24, // 23: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	12, // 24: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	11, // 25: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
+	8,  // 26: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
+	10, // 27: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	10, // 28: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
+	14, // 29: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
+	30, // [30:30] is the sub-list for method output_type
+	30, // [30:30] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }
@@ -2104,6 +2240,7 @@ func file_homelab_v1_plan_proto_init() {
 	if File_homelab_v1_plan_proto != nil {
 		return
 	}
+	file_homelab_v1_cluster_proto_init()
 	file_homelab_v1_fact_proto_init()
 	file_homelab_v1_guest_proto_init()
 	file_homelab_v1_host_proto_init()
@@ -2115,7 +2252,7 @@ func file_homelab_v1_plan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_plan_proto_rawDesc), len(file_homelab_v1_plan_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

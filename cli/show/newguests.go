@@ -1,0 +1,193 @@
+package show
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/cli/terminal"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// newGuests is the part of a plan that one table and a few sentences stand for: the guests that are only created, and
+// what prepares their hosts. The zero value stands for nothing.
+type newGuests struct {
+	rows     []newGuest
+	fetches  []*homelabv1.Step
+	storages []*homelabv1.Step // the steps that change a storage
+	covered  map[string]bool   // the ids of all steps that prepare a host
+}
+
+// newGuest is one row of the table.
+type newGuest struct {
+	*homelabv1.NewGuest
+	group  *group
+	create *homelabv1.Step
+}
+
+// routine are the actions that a row may stand for. A guest with any other step is shown with all its steps.
+var routine = of(
+	homelabv1.Action_ACTION_CREATE, homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_MOUNT,
+	homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_VERIFY,
+	homelabv1.Action_ACTION_VERIFY_CLUSTER, homelabv1.Action_ACTION_SOAK,
+)
+
+func needsOwnLine(s *homelabv1.Step) bool {
+	return Destroys(s) || !slices.Contains(routine, s.GetAction())
+}
+
+func newGuestsOf(p *homelabv1.Plan, all []*group) newGuests {
+	described, byID := map[string]*homelabv1.NewGuest{}, map[string]*homelabv1.Step{}
+	for _, d := range p.GetDecisions() {
+		described[d.GetGuest()] = d.GetNewGuest()
+	}
+	for _, s := range p.GetSteps() {
+		byID[s.GetId()] = s
+	}
+	t := newGuests{covered: map[string]bool{}}
+	for _, g := range all {
+		if described[g.guest] == nil || g.effect != creation || slices.ContainsFunc(g.steps, needsOwnLine) {
+			continue
+		}
+		create := stepOf(g.steps, homelabv1.Action_ACTION_CREATE)
+		t.rows = append(t.rows, newGuest{described[g.guest], g, create})
+		t.addPreparations(create, byID)
+	}
+	return t
+}
+
+// addPreparations adds the steps that prepare a host for a step. A fetch with an unusual reason keeps its line: it may
+// say that the download cannot be verified.
+func (t *newGuests) addPreparations(step *homelabv1.Step, byID map[string]*homelabv1.Step) {
+	for _, id := range step.GetAfter() {
+		s := byID[id]
+		switch reason, _ := imageReason(s); {
+		case t.covered[id]:
+			continue
+		case s.GetAction() == homelabv1.Action_ACTION_FETCH && reason == onlyMissing:
+			t.fetches = append(t.fetches, s)
+		case s.GetAction() == homelabv1.Action_ACTION_ALLOW:
+			t.storages = append(t.storages, s)
+		case s.GetAction() != homelabv1.Action_ACTION_TEMPLATE:
+			continue
+		}
+		t.covered[id] = true
+		t.addPreparations(s, byID)
+	}
+}
+
+func (t *newGuests) covers(s *homelabv1.Step) bool { return t.covered[s.GetId()] }
+
+func (t *newGuests) has(guest string) bool {
+	return slices.ContainsFunc(t.rows, func(r newGuest) bool { return r.group.guest == guest })
+}
+
+// rest returns the groups without what the table stands for. All notes stay.
+func (t *newGuests) rest(all []*group) []*group {
+	rest := make([]*group, len(all))
+	for i, g := range all {
+		left := *g
+		left.steps = slices.DeleteFunc(slices.Clone(g.steps), func(s *homelabv1.Step) bool { return t.has(g.guest) || t.covers(s) })
+		if t.has(g.guest) && g.onlySetsUp() {
+			left.changes = nil
+		}
+		if len(left.steps) == 0 {
+			left.effect = nil
+		}
+		rest[i] = &left
+	}
+	return rest
+}
+
+// otherChoices returns the choices that are shown beside the table: those for other guests.
+func (t *newGuests) otherChoices(all []*homelabv1.Choice) []*homelabv1.Choice {
+	if len(t.rows) == 0 {
+		return all
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(c *homelabv1.Choice) bool { return c.GetSection() != "guests" || t.has(c.GetName()) })
+}
+
+func (pr Printer) showNewGuests(t newGuests, choices []*homelabv1.Choice) {
+	if len(t.rows) == 0 {
+		return
+	}
+	var rows [][]terminal.Cell
+	for _, r := range t.rows {
+		rows = append(rows, r.cells())
+	}
+	pr.Table([]string{"NEW GUEST", "HOST", "VMID", "ROLE", "ADDRESS", "CPUS", "MEMORY", "DISK"}, rows)
+	lines := []string{t.imagesAndStorages(), t.cluster()}
+	for _, s := range t.storages {
+		lines = append(lines, storageChange(s))
+	}
+	if slices.ContainsFunc(choices, func(c *homelabv1.Choice) bool { return c.GetKey() == "sshKeys" && c.GetValue() == "none" }) {
+		lines = append(lines, "No SSH key of yours was found, but hlctl exec needs none.")
+	}
+	fmt.Fprintln(pr.Out)
+	for _, text := range append(lines, "To see all steps, choices and reasons, add --verbose.") {
+		if text != "" {
+			fmt.Fprintln(pr.Out, pr.Wrap(text, 2))
+		}
+	}
+}
+
+func (r newGuest) cells() []terminal.Cell {
+	role := "-"
+	if r.GetRole() != homelabv1.Role_ROLE_UNSPECIFIED {
+		role = human.Word(r.GetRole(), "ROLE_")
+	}
+	var disks []string
+	for _, size := range r.GetDiskBytes() {
+		disks = append(disks, human.Size(size))
+	}
+	return []terminal.Cell{
+		{Text: r.group.guest, Colour: terminal.Green}, terminal.Plain(r.create.GetHost()), terminal.Plain(fmt.Sprint(r.create.GetVmid())),
+		terminal.Plain(role), terminal.Plain(cmp.Or(r.GetAddress(), "DHCP")), terminal.Plain(fmt.Sprint(r.GetCpus())),
+		terminal.Plain(human.Size(r.GetMemoryBytes())), terminal.Plain(strings.Join(disks, " + ")),
+	}
+}
+
+// imagesAndStorages says what the guests are made from, and where their disks are.
+func (t *newGuests) imagesAndStorages() string {
+	var images, storages []string
+	guests := map[string][]string{}
+	for _, r := range t.rows {
+		image := r.create.GetImage()
+		if guests[image] == nil {
+			images = append(images, image)
+		}
+		guests[image], storages = append(guests[image], r.group.guest), append(storages, r.GetStorages()...)
+	}
+	if len(images) > 1 {
+		for i, image := range images {
+			images[i] += " (" + shortNames(guests[image]) + ")"
+		}
+	}
+	slices.Sort(storages)
+	return "Made from " + human.Enumerate(images) + ", with disks on " + human.Enumerate(slices.Compact(storages)) + "."
+}
+
+// cluster says whether the guests create a cluster or join one. It returns "" if they do neither.
+func (t *newGuests) cluster() string {
+	text := ""
+	for _, r := range t.rows {
+		if stepOf(r.group.steps, homelabv1.Action_ACTION_INIT) != nil {
+			return r.group.guest + " creates a new cluster, with k3s " + r.GetK3SVersion() + "."
+		}
+		if stepOf(r.group.steps, homelabv1.Action_ACTION_JOIN) != nil {
+			text = "The cluster grows, with k3s " + r.GetK3SVersion() + "."
+		}
+	}
+	return text
+}
+
+// storageChange says how a step changes a storage, and on which hosts.
+func storageChange(s *homelabv1.Step) string {
+	where := s.GetHost()
+	if s.GetPveCluster() != "" {
+		where = "Proxmox cluster " + s.GetPveCluster()
+	}
+	return "Storage " + s.GetStorage() + " of " + where + " is changed to allow cloud-init files."
+}
