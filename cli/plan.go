@@ -49,7 +49,7 @@ rest is healthy, 1 failed.`,
 	}
 	specFlag(cmd, &file)
 	cmd.Flags().StringSliceVar(&destroy, "destroy", nil, "plan as if this guest's destruction were confirmed")
-	cmd.Flags().BoolVar(&verbose, "verbose", false, "show the steps for new guests, and what is chosen for them and why")
+	cmd.Flags().BoolVar(&verbose, "verbose", false, "show all steps, choices and reasons for new guests")
 	noRestartFlag(cmd, &noRestart)
 	pruneFlag(cmd, &prune)
 	budgetsFlag(cmd, &ignoreBudgets)

@@ -40,7 +40,7 @@ func (o applyOptions) withConfirm() applyOptions {
 func runFlags(cmd *cobra.Command, o *applyOptions) {
 	f := cmd.Flags()
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask; some destructions also need --destroy")
-	f.BoolVar(&o.verbose, "verbose", false, "show all steps and reasons, and each command that runs on the hosts")
+	f.BoolVar(&o.verbose, "verbose", false, "show all steps and reasons, and each command on the hosts")
 }
 
 // applyFlags adds the flags of a command whose run can destroy guests.

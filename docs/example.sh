@@ -28,12 +28,12 @@ apply >"$tmp/second"
 	echo '```yaml'
 	cat "$tmp/homelab.yaml"
 	printf '%s\n' '```' '```console'
-	# The main choices and the summary, with the question that a terminal would ask.
-	awk '/^\$|^chosen|^  k3s |^  (server|worker)-. +on |^[0-9]+ done|^To use/ { print }
+	# The new guests and the summary, with the question that a terminal would ask.
+	awk '/^\$|^NEW GUEST|^(server|worker)-. +pve|^[0-9]+ done|^To use/ { print }
 		/^[0-9]+ to create/ { print "..."; print; print "Do it? [y/N] y"; print "..." }' "$tmp/first"
 	cat "$tmp/second"
 	echo '```'
-} | sed "s/$net\./192.0.2./g" >"$tmp/example"
+} | sed -e "s/$net\./192.0.2./g" -e 's/ADDRESS  */ADDRESS     /' >"$tmp/example"
 awk -v file="$tmp/example" '
 	/^<!-- docs\/example.sh/ { print; while ((getline line < file) > 0) print line; skip = 1; next }
 	/^<!-- end -->/ { skip = 0 }
