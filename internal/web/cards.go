@@ -166,7 +166,7 @@ func workingOn(run *runLog) map[string]*runStep {
 // stateCounts returns the choices of the filter: all guests, guests with a problem, and each state that occurs.
 func stateCounts(states map[string]int, f filter) []stateCount {
 	all := []stateCount{{Name: "all", N: f.All, Current: f.State == ""}}
-	for _, name := range []string{"problems", "healthy", "booting", "unhealthy", "standby", "disabled", "absent", "unknown"} {
+	for _, name := range []string{"problems", "healthy", "booting", "unhealthy", "stopped", "standby", "disabled", "absent", "unknown"} {
 		if states[name] > 0 || f.State == name {
 			all = append(all, stateCount{Name: name, N: states[name], Current: f.State == name})
 		}

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -23,5 +24,14 @@ func TestAPlannedStopIsNoIncident(t *testing.T) {
 		if plot.Text != want {
 			t.Errorf("%s: %s", seen, plot.Text)
 		}
+	}
+}
+
+func TestAGuestStoppedOnPurposeIsNotCountedAsUnhealthy(t *testing.T) {
+	status := fleetOf(3, 3)
+	g := status.GetGuests()[0]
+	g.Health, g.Signal, g.StoppedOnPurpose = controllerv1.Health_HEALTH_UNWELL, "stopped", true
+	if got := strings.Join(facts(&report{StatusResponse: status}), ", "); !strings.Contains(got, "2 of 2 guests healthy, 1 off on purpose") {
+		t.Error(got)
 	}
 }

@@ -86,7 +86,7 @@ func facts(r *report) []string {
 	for _, g := range inSpecs {
 		guests[r.health(g)]++
 	}
-	off := guests["standby"] + guests["disabled"]
+	off := guests["stopped"] + guests["standby"] + guests["disabled"]
 	all := []string{
 		fmt.Sprintf("%s of %s online", number(online), count(enabled, "host")),
 		fmt.Sprintf("%s of %s healthy", number(guests["healthy"]), count(len(inSpecs)-off, "guest")),

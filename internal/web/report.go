@@ -134,6 +134,8 @@ func (r *report) health(g *controllerv1.GuestStatus) string {
 		return "unknown"
 	case r.hosts[g.GetHost()].GetState() == homelabv1.HostState_HOST_STATE_DISABLED:
 		return "disabled"
+	case g.GetStoppedOnPurpose() && g.GetSignal() == "stopped":
+		return "stopped"
 	case g.GetHealth() == controllerv1.Health_HEALTH_UNWELL:
 		return "unhealthy"
 	case g.GetHealth() == controllerv1.Health_HEALTH_UNKNOWN && g.GetPower() == homelabv1.Power_POWER_ABSENT:
