@@ -1,6 +1,7 @@
 package hosts
 
 import (
+	"errors"
 	"maps"
 	"net/netip"
 	"os"
@@ -12,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/clitest"
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/exit"
@@ -107,6 +109,31 @@ func TestAControllerOfAnotherFleetIsNotPutOver(t *testing.T) {
 				t.Error("it was started")
 			}
 		})
+	}
+}
+
+func TestNothingIsInstalledOnlyUntilTheFirstHostIsAdded(t *testing.T) {
+	a, h := newBeginning(t)
+	cl := &client.Client{Config: filepath.Join(a.Dir, "hlctl.yaml")}
+	c, err := cl.LoadContext()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.MarkNotInstalled(); err != nil {
+		t.Fatal(err)
+	}
+	silent := loopbacktest.Address(t)
+	a.Configure(silent)
+	if _, err := cl.Connect(t.Context()); !errors.Is(err, client.ErrNotInstalled) || !strings.Contains(err.Error(), "hlctl hosts add root@127.") {
+		t.Errorf("before: %v", err)
+	}
+	a.Configure(silent, "127.0.0.1:8401")
+	if got := a.add(h); got.Code != 0 {
+		t.Fatalf("%+v", got)
+	}
+	a.Configure(silent)
+	if _, err := cl.Connect(t.Context()); err == nil || !strings.Contains(err.Error(), "no controller answers") {
+		t.Errorf("afterwards: %v", err)
 	}
 }
 

@@ -74,7 +74,7 @@ func (f *beginner) files() map[string]string {
 }
 
 var founded = []string{
-	"conf/admin.key", "conf/admin.pem", "conf/ca.pem", "conf/controller-pve1/ca.crt", "conf/controller-pve1/controller.crt",
+	"conf/admin.key", "conf/admin.pem", "conf/ca.pem", "conf/ca.pem.not-installed", "conf/controller-pve1/ca.crt", "conf/controller-pve1/controller.crt",
 	"conf/controller-pve1/controller.key", "conf/controller-pve1/controller.yaml", "conf/controller-pve1/fleet.key",
 	"conf/controller-pve1/gossip.keys", "conf/controller-pve1/issuing-ca.key", "conf/controller-pve1/issuing-ca.pem",
 	"conf/fleet.key", "conf/hlctl.yaml", "conf/root-ca.key", "conf/root-ca.pem", "homelab.schema.json", "homelab.yaml",
