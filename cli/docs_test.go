@@ -21,7 +21,7 @@ func TestHlctlTakesEveryCommandInTheDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	found := 0
-	for _, page := range append(pages, "../README.md", "../SECURITY.md") {
+	for _, page := range append(pages, "../README.md", "../SECURITY.md", "../docs/architecture.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

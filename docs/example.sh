@@ -24,19 +24,27 @@ apply() {
 }
 apply >"$tmp/first"
 apply >"$tmp/second"
+
+# write NAME puts its input into the README, below the comment that ends with NAME.
+write() {
+	sed -e "s/$net\./192.0.2./g" -e 's/ADDRESS  */ADDRESS     /' >"$tmp/block"
+	awk -v start="docs/example.sh writes this $1" -v file="$tmp/block" '
+		index($0, start) { print; while ((getline line < file) > 0) print line; skip = 1; next }
+		/^<!-- end -->/ { skip = 0 }
+		!skip { print }
+	' README.md >"$tmp/README.md"
+	cat "$tmp/README.md" >README.md
+}
 {
 	echo '```yaml'
 	cat "$tmp/homelab.yaml"
-	printf '%s\n' '```' '```console'
+	echo '```'
+} | write Spec
+{
+	echo '```console'
 	# The new guests and the summary, with the question that a terminal would ask.
 	awk '/^\$|^NEW GUEST|^(server|worker)-. +pve|^[0-9]+ done|^To use/ { print }
 		/^[0-9]+ to create/ { print "..."; print; print "Do it? [y/N] y"; print "..." }' "$tmp/first"
 	cat "$tmp/second"
 	echo '```'
-} | sed -e "s/$net\./192.0.2./g" -e 's/ADDRESS  */ADDRESS     /' >"$tmp/example"
-awk -v file="$tmp/example" '
-	/^<!-- docs\/example.sh/ { print; while ((getline line < file) > 0) print line; skip = 1; next }
-	/^<!-- end -->/ { skip = 0 }
-	!skip { print }
-' README.md >"$tmp/README.md"
-cat "$tmp/README.md" >README.md
+} | write output

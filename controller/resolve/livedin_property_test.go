@@ -98,7 +98,7 @@ func (f *fleet) fitsByForce(text string, guests []string) bool {
 	return false
 }
 
-// With -v it prints the figure of docs/reference/short.md.
+// With -v it prints the figure of docs/developers/speed.md.
 func TestPlacementSeldomMissesWhatBruteForceFinds(t *testing.T) {
 	placed, missed := 0, 0
 	rapid.Check(t, func(t *rapid.T) {

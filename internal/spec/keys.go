@@ -161,7 +161,7 @@ var Keys = []Key{
 	{"k3s.manifests", orKeys(text("file or folder", "./manifests", nil)).list(), "files and folders, with their inner folders, that k3s deploys by itself", Live, "an object that is in no file any more is deleted; one that holds data only with `--destroy`"},
 	{"k3s.source", section, "where k3s comes from", "", ""},
 	{"k3s.source.script", source.withDefault(DefaultScript), "its install script", Live, "for new members"},
-	{"k3s.source.releases", httpsURL, "a mirror of its releases, with the files in `download/VERSION/`. Without it, [the hosts fetch](tasks.md#where-k3s-comes-from) from GitHub", Live, "for new members and upgrades"},
+	{"k3s.source.releases", httpsURL, "a mirror of its releases, with the files in `download/VERSION/`. Without it, [the hosts fetch](k3s.md#where-k3s-comes-from) from GitHub", Live, "for new members and upgrades"},
 	{"k3s.source.binary", source, "the program, instead of the release's", Live, "for new members"},
 	{"k3s.source.images", orList(archive), "archives with its images. `release` is the one of the release, fetched once for all members, and the default for a new cluster; a list where there are more than k3s's own", Live, "for new members; more archives at once"},
 	{"k3s.config", setting.byName(), "settings of k3s, the same on all servers", Live, "k3s is restarted, one member at a time; addresses of pods and services are fixed"},
@@ -180,7 +180,7 @@ var Keys = []Key{
 	{"backups", section, "off-site places for [backups of the fleet](backups.md)", "", ""},
 	{"backups.folder", text("path on a host", "/mnt/pve/nas/homelab", hostPathPattern), "a folder on a share or a USB disk, with the file `.homelab-backups` in it", Live, "earlier copies stay where they are"},
 	{"backups.s3", section, "a bucket", "", ""},
-	{"backups.s3.url", text("server, bucket and folder", "https://s3.example.org/bucket/homelab", bucketPattern).required(), "its address; the bucket may be [in the host name](backups.md#settings-of-a-bucket)", Live, "earlier copies stay where they are"},
+	{"backups.s3.url", text("server, bucket and folder", "https://s3.example.org/bucket/homelab", bucketPattern).required(), "its address; the bucket may be [in the host name](backups.md#a-bucket)", Live, "earlier copies stay where they are"},
 	{"backups.s3.credentials", text("path on a host", "/var/lib/homelab/s3.env", hostPathPattern).required(), "the file with its keys, below the agent's `fileRoots`", Live, ""},
 	{"backups.keep", number(1, 1000).withDefault("14"), "how many of the newest stay in each place, and for how many days the last one of the day", Live, "at the next backup"},
 }
