@@ -37,6 +37,8 @@ var (
 	ours = regexp.MustCompile(`^(make |hlctl |bin/hl-lab |.*(\$\(hlctl|\| hl-agent) )`)
 	// endless are the commands that run until Ctrl-C.
 	endless = regexp.MustCompile(`--follow|--watch|^hlctl dashboard( -f| --no-browser| --port|$)`)
+	// confirmation finds the flags that a command asks for when nobody can answer its question.
+	confirmation = regexp.MustCompile(`(?:confirm with|confirm its name:|confirmed by name:\s+hlctl .*) (--(?:yes|new-spec).*)`)
 )
 
 // codeOf returns the lines of a page's code blocks, without comments. Of the reference, only the examples.
@@ -65,10 +67,12 @@ func codeOf(t *testing.T, page string) (lines []string) {
 type reader struct {
 	l   *lab
 	dir string
+	// limit is how long one command may take.
+	limit time.Duration
 }
 
 func newReader(l *lab) *reader {
-	r := &reader{l: l, dir: l.path("reader")}
+	r := &reader{l: l, dir: l.path("reader"), limit: commandLimit}
 	if err := os.MkdirAll(r.dir+"/path", 0o700); err != nil {
 		l.t.Fatal(err)
 	}
@@ -81,7 +85,7 @@ printf '#!/bin/sh\necho ssh "$@"\n' >path/ssh; command -v jq || printf '#!/bin/s
 
 // sh runs a script. One that is endless gets Ctrl-C after a while, and has succeeded if it was still running.
 func (r *reader) sh(script string) result {
-	limit := commandLimit
+	limit := r.limit
 	if endless.MatchString(script) {
 		limit = 2 * time.Second
 	}
@@ -93,8 +97,9 @@ func (r *reader) sh(script string) result {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	began := time.Now()
 	_ = cmd.Run() // the exit code tells
-	res := result{argv: []string{script}, stdout: stdout.String(), stderr: stderr.String(), exit: cmd.ProcessState.ExitCode()}
+	res := result{argv: []string{script}, stdout: stdout.String(), stderr: stderr.String(), exit: cmd.ProcessState.ExitCode(), took: time.Since(began)}
 	if endless.MatchString(script) && ctx.Err() != nil {
 		res.exit = 0
 	}
@@ -105,6 +110,30 @@ func (r *reader) must(script string) {
 	r.l.t.Helper()
 	if res := r.sh(script); res.exit != 0 {
 		r.l.t.Fatal(res)
+	}
+}
+
+// typeAndSee runs a command, and confirms it as its message says. It must succeed, and its output must have each promised
+// line. Spaces and line breaks do not count, and ... stands for any text.
+func (r *reader) typeAndSee(command, promised string) {
+	t := r.l.t
+	t.Helper()
+	res := r.sh(command)
+	for range 2 {
+		if asks := confirmation.FindStringSubmatch(res.stderr); asks != nil {
+			command += " " + asks[1]
+			res = r.sh(command)
+		}
+	}
+	t.Log(res)
+	if res.exit != 0 {
+		t.FailNow()
+	}
+	for line := range strings.Lines(promised) {
+		pattern := strings.ReplaceAll(regexp.QuoteMeta(inOneLine(line)), ` \.\.\.`, ".*")
+		if !regexp.MustCompile(pattern).MatchString(inOneLine(res.stderr + res.stdout)) {
+			t.Errorf("%s: %q does not appear", command, line)
+		}
 	}
 }
 
@@ -134,8 +163,8 @@ func TestTheLabsPageWorks(t *testing.T) {
 	}
 }
 
-// Every other command of the README and the docs is typed in a lab. One that changes VMs runs up to its question,
-// so that it does not spoil the next. TestTheTasksInTheDocsWork carries those out.
+// Every other command of the README and the reference is typed in a lab. One that changes VMs runs up to its question,
+// so that it does not spoil the next. The test of the guide carries its commands out.
 func TestEveryCommandOfTheManualWorks(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 4})
@@ -170,13 +199,13 @@ func TestEveryCommandOfTheManualWorks(t *testing.T) {
 // manualCommands are the commands to type, each once. Those that take certificates away come last.
 func manualCommands(t *testing.T) []string {
 	t.Helper()
-	pages, err := filepath.Glob("../../docs/*/*.md")
+	pages, err := filepath.Glob("../../docs/reference/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var first, last []string
 	for _, page := range append(pages, "../../README.md") {
-		if slices.Contains([]string{"lab.md", "validate.md", "architecture.md"}, filepath.Base(page)) { // two have tests of their own, and one only a drawing
+		if filepath.Base(page) == "selftest.md" { // it has a test of its own
 			continue
 		}
 		for _, line := range codeOf(t, page) {
@@ -195,12 +224,17 @@ func manualCommands(t *testing.T) []string {
 	return append(first, last...)
 }
 
+// notificationReceiver starts a server that accepts every message, and returns its URL after ntfy://.
+func (l *lab) notificationReceiver() string {
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") }))
+	l.t.Cleanup(receiver.Close)
+	return receiver.Listener.Addr().String() + "/topic?scheme=http"
+}
+
 // furnish gives the lab what the examples speak of.
 func (r *reader) furnish() {
 	l := r.l
-	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") }))
-	l.t.Cleanup(receiver.Close)
-	l.configure("controller", "controller-1", fmt.Sprintf("web: {address: '%s.201:8480'}\nnotify: {urls: ['ntfy://%s/topic?scheme=http']}", l.net, receiver.Listener.Addr()))
+	l.configure("controller", "controller-1", fmt.Sprintf("web: {address: '%s.201:8480'}\nnotify: {urls: ['ntfy://%s']}", l.net, l.notificationReceiver()))
 	for _, host := range l.hostNames() {
 		l.awaitState(host, "online", time.Minute)
 	}

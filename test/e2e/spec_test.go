@@ -45,6 +45,18 @@ func at(d doc, keys ...string) doc {
 	return d
 }
 
+// merge writes the keys of a change into a document.
+func merge(into, change doc) {
+	for key, value := range change {
+		below, ok := into[key].(doc)
+		if sub, is := value.(doc); is && ok {
+			merge(below, sub)
+		} else {
+			into[key] = value
+		}
+	}
+}
+
 // oneServer makes all guests but the first agents, which join faster.
 func oneServer(d doc) {
 	for name := range at(d, "guests") {

@@ -1,0 +1,85 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"strings"
+	"time"
+)
+
+// standIn replaces a command of the guide that needs make, or a shell on a real host.
+type standIn struct {
+	command  string // its beginning
+	testedBy string
+	instead  func()
+}
+
+func (g *guideReader) standIns() []standIn {
+	l, nothing := g.l, func() {}
+	const overSSH = "TestThreeEmptyHostsBecomeACluster, TestAnEmptyHostIsAddedWithOneCommand"
+	return []standIn{
+		{"make ", "test.TestDistMakeInstallAndUninstall", nothing},
+		{"hlctl hosts add root@192.0.2.11", overSSH, func() { // the lab's fleet replaces the one of init
+			g.must(`rm -r .config/homelab/*; cp ../hlctl.yaml .config/homelab; cp ../pki/ca.pem .config/homelab/root-ca.pem`)
+			g.restoreSavedKeys()
+		}},
+		{"hlctl hosts add root@192.0.2.12 root@192.0.2.13", overSSH, func() {
+			l.up("--hosts", "3")
+			l.awaitOnline("pve1", "pve2", "pve3")
+		}},
+		{"hlctl hosts upgrade", overSSH, nothing},
+		{"hlctl hosts remove pve", overSSH, nothing},
+		{"ssh root@192.0.2.11 'mkdir -p /mnt/pve/nas/homelab && touch /mnt/pve/nas/homelab/.homelab-backups'", "TestTheFleetBacksItselfUp", func() {
+			g.must("mkdir -p ../nas/homelab && touch ../nas/homelab/.homelab-backups")
+		}},
+		{"hlctl recover root@192.0.2.12", "TestALostControllerIsReplacedFromTheSavedKeys", func() {
+			g.typeAndSee("hlctl recover root@"+l.net+".201 --hosts "+l.net+".2 --no-ssh", "with the backup of")
+			l.fault("controller-start", "controller-1", g.dir+"/.config/homelab/controller-controller-1")
+			g.await("hlctl hosts", func(out string) bool { return strings.Count(out, "online") == 3 })
+		}},
+	}
+}
+
+// restoreSavedKeys gives the reader the two keys, and the port of the lab's guests for hlctl ssh.
+func (g *guideReader) restoreSavedKeys() {
+	g.must(`cp ../pki/fleet.key ../hlctl.ssh_config .config/homelab; cp ../pki/ca.key .config/homelab/root-ca.key`)
+}
+
+// scenes is what must have happened before a section of the guide, by its heading.
+func (g *guideReader) scenes() map[string]func() {
+	l := g.l
+	return map[string]func(){
+		"Your existing VMs": func() {
+			l.qm("pve2", "create", "117", "--name", "media", "--memory", "512", "--scsi0", "local-lvm:4", "--net0", "virtio,bridge=vmbr0")
+		},
+		"Repair a guest": func() {
+			l.fault("guest-crash", "server-2")
+			g.await("hlctl status", func(out string) bool { return strings.Contains(out, "hlctl apply") })
+		},
+		"Patch guests and hosts": func() {
+			l.fault("updates", "worker-1", "kernel")
+			l.fault("updates", "pve3", "kernel")
+		},
+		"Upgrade k3s":        func() { l.fault("k3s-channel", "stable", "v1.35.1+k3s1") },
+		"Get a fresh system": func() { g.changeAndApply("guests: {worker-1: {image: ubuntu-26.04}}") },
+		"Your own machine is lost": func() {
+			g.must("rm -r .config/homelab/* .kube")
+			g.restoreSavedKeys()
+		},
+		"The controller is lost": func() { l.fault("controller-kill", "controller-1") },
+	}
+}
+
+func (g *guideReader) changeAndApply(change string) {
+	g.save("# homelab.yaml: add or change\n" + change)
+	g.typeAndSee("hlctl apply -f homelab.yaml", "")
+}
+
+// await repeats a command until its output is right.
+func (g *guideReader) await(command string, right func(out string) bool) {
+	g.l.t.Helper()
+	g.l.eventually(time.Minute, command, func() (bool, string) {
+		r := g.sh(command)
+		return right(r.stdout), r.String()
+	})
+}

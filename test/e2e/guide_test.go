@@ -1,0 +1,231 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/sh"
+)
+
+const (
+	guideFolder  = "../../docs/guide/"
+	workflowFile = ".github/workflows/homelab.yml"
+)
+
+// guidePart is a heading of the guide, or one of its code blocks.
+type guidePart struct {
+	heading        string
+	language, code string
+}
+
+// guideParts returns the headings and code blocks of all pages, in the order of the guide's index.
+func guideParts(t *testing.T) (parts []guidePart) {
+	t.Helper()
+	read := func(page string) string {
+		text, err := os.ReadFile(guideFolder + page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	listed := regexp.MustCompile(`(?m)^\| \d\. \[.*?\]\((.*?)\)`).FindAllStringSubmatch(read("README.md"), -1)
+	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-1 {
+		t.Fatalf("the index lists %d pages, and the folder has %v", len(listed), all)
+	}
+	for _, page := range listed {
+		for _, m := range regexp.MustCompile("(?ms)^## (.*?)$|^```(\\w+)\n(.*?)^```$").FindAllStringSubmatch(read(page[1]), -1) {
+			parts = append(parts, guidePart{heading: m[1], language: m[2], code: m[3]})
+		}
+	}
+	return parts
+}
+
+// guideFile returns the block of the guide that shows a whole file.
+func guideFile(t *testing.T, name string) string {
+	t.Helper()
+	for _, part := range guideParts(t) {
+		if strings.HasPrefix(part.code, "# "+name+"\n") {
+			return part.code
+		}
+	}
+	t.Fatalf("the guide has no file %s", name)
+	return ""
+}
+
+// guideReader follows the guide in a lab.
+type guideReader struct {
+	*reader
+	// here turns the guide's addresses, keys and folders into those of the lab.
+	here *strings.Replacer
+}
+
+// A reader begins with one host and no keys, writes each file of the guide, and types each command. The output that the guide
+// shows must appear.
+func TestTheGuideWorksFromItsFirstPageToItsLast(t *testing.T) {
+	if _, err := exec.LookPath("kubectl"); err != nil {
+		lacks(t, "kubectl")
+	}
+	begin(t)
+	g := newGuideReader(newLab(t, options{hosts: 1, unprepared: true, more: []string{"--layout", "lvm"}}))
+	scenes := g.scenes()
+	for _, part := range guideParts(t) {
+		if scene, ok := scenes[part.heading]; ok {
+			scene()
+			delete(scenes, part.heading)
+		}
+		switch part.language {
+		case "yaml":
+			g.save(part.code)
+		case "sh":
+			for line := range strings.Lines(part.code) {
+				command, _, _ := strings.Cut(line, "  #")
+				g.follow(strings.TrimSpace(command), "")
+			}
+		case "console":
+			for _, step := range strings.Split("\n"+part.code, "\n$ ")[1:] {
+				command, promised, _ := strings.Cut(step, "\n")
+				g.follow(command, promised)
+			}
+		}
+	}
+	for heading := range scenes {
+		t.Errorf("the guide has no heading %q", heading)
+	}
+	if left, _ := filepath.Glob(g.l.path("pmxcfs/nodes/*/qemu-server/*.conf")); len(left) != 1 || filepath.Base(left[0]) != "117.conf" {
+		t.Errorf("after leaving, only the adopted VM should exist: %v", left)
+	}
+}
+
+func newGuideReader(l *lab) *guideReader {
+	r := newReader(l)
+	r.limit = 10 * time.Minute
+	// gh keeps each secret in a file.
+	r.must(`rm -r .config homelab.yaml path/ssh; mkdir .ssh secrets; cp ../hosts.ssh_config .ssh/config; cp ../pki/id_ed25519 .ssh
+ssh-keygen -yf .ssh/id_ed25519 >.ssh/id_ed25519.pub; ssh-keygen -qt ed25519 -N '' -f ../anna
+printf '#!/bin/sh\ncat >secrets/$3\n' >path/gh; chmod +x path/gh`)
+	key := func(file string) string { return strings.Join(strings.Fields(l.read(file))[:2], " ") }
+	return &guideReader{r, strings.NewReplacer(
+		"192.0.2.11", l.net+".1", "192.0.2.12", l.net+".2", "192.0.2.", l.net+".",
+		"--context home", "--context homelab", // the lab's fleet has that name
+		"ssh-ed25519 AAAA... you", key("reader/.ssh/id_ed25519.pub")+" you", "ssh-ed25519 AAAA... anna", key("anna.pub")+" anna",
+		"/mnt/pve/nas", l.path("nas"),
+	)}
+}
+
+// follow types a command, or does in its place what the lab offers.
+func (g *guideReader) follow(command, promised string) {
+	g.l.t.Helper()
+	for _, s := range g.standIns() {
+		if strings.HasPrefix(command, s.command) {
+			g.l.t.Logf("left to %s: %s", s.testedBy, command)
+			s.instead()
+			return
+		}
+	}
+	g.typeAndSee(g.here.Replace(command), g.here.Replace(promised))
+}
+
+// save writes a YAML block into the file that its first line names, as that line says.
+func (g *guideReader) save(block string) {
+	t := g.l.t
+	first, text, _ := strings.Cut(g.here.Replace(block), "\n")
+	name, how, _ := strings.Cut(strings.TrimPrefix(first, "# "), ": ")
+	if name == "/etc/homelab/controller.yaml" {
+		g.l.configure("controller", "controller-1", strings.Replace(text, "ntfy.sh/my-secret-topic", g.l.notificationReceiver(), 1))
+		g.l.awaitOnline("pve1", "pve2", "pve3")
+		return
+	}
+	if how == "" && strings.HasPrefix(text, "apiVersion: homelab/") {
+		text += "defaults: {timeouts: {soak: 1s}}\n"
+	}
+	file := filepath.Join(g.dir, name)
+	if how != "" {
+		var change doc
+		if err := yaml.Unmarshal([]byte(text), &change); err != nil {
+			t.Fatalf("%v in:\n%s", err, block)
+		}
+		edit := map[string]func(into, change doc){"add or change": merge, "remove": removeKeys}[how]
+		text = g.l.read(filepath.Base(g.l.edited(file, func(d doc) { edit(d, change) })))
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	mustWrite(t, file, text)
+	if name == workflowFile {
+		g.runWorkflow(text)
+	}
+}
+
+// removeKeys deletes the keys that have no value in a change.
+func removeKeys(from, change doc) {
+	for key, value := range change {
+		if below, ok := value.(doc); ok {
+			removeKeys(at(from, key), below)
+		} else {
+			delete(from, key)
+		}
+	}
+}
+
+// runWorkflow runs the scripts of both jobs with their secrets, as a runner without keys of its own would: for a pull request
+// with a change, for one with a mistake, and for the merge.
+func (g *guideReader) runWorkflow(text string) {
+	t := g.l.t
+	var workflow struct {
+		Jobs map[string]struct {
+			Steps []struct {
+				Env map[string]string
+				Run string
+			}
+		}
+	}
+	if err := yaml.Unmarshal([]byte(text), &workflow); err != nil {
+		t.Fatal(err)
+	}
+	job := func(name string) result {
+		step := workflow.Jobs[name].Steps[1]
+		secret := strings.TrimSuffix(strings.TrimPrefix(step.Env["ACCESS"], "${{ secrets."), " }}")
+		return g.sh(fmt.Sprintf("export RUNNER_TEMP=%s HOME=%s ACCESS=$(cat secrets/%s)\n%s", t.TempDir(), t.TempDir(), secret, step.Run))
+	}
+	g.l.mustSay(job("plan"), 0, "nothing to do")
+	g.save("# homelab.yaml: add or change\nguests: {worker-1: {memory: much}}")
+	g.l.mustSay(job("plan"), 1, "worker-1")
+	g.save("# homelab.yaml: remove\nguests: {worker-1: }")
+	g.save("# homelab.yaml: add or change\nguests: {worker-1: {tags: [from-ci]}}")
+	g.l.mustSay(job("plan"), 0, "from-ci")
+	g.l.mustSay(job("apply"), 0, "from-ci")
+	g.typeAndSee("hlctl plan -f homelab.yaml", "nothing to do")
+}
+
+func TestActionlintAcceptsTheGuidesWorkflow(t *testing.T) {
+	if _, err := exec.LookPath("actionlint"); err != nil {
+		lacks(t, "actionlint")
+	}
+	cmd := exec.CommandContext(t.Context(), "actionlint", "-")
+	cmd.Stdin = strings.NewReader(guideFile(t, workflowFile))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// The lab has no Deployments, Services or Ingresses.
+func TestARealAPIServerTakesTheGuidesApplication(t *testing.T) {
+	begin(t)
+	api := startAPIServer(t)
+	create := "printf %s " + sh.Quote(guideFile(t, "hello.yaml")) + " | k3s kubectl apply --validate=strict -o name -f -"
+	(&lab{t: t}).eventually(2*time.Minute, "it has the three objects", func() (bool, string) {
+		r := api.run(create, "")
+		return slices.Equal(strings.Fields(r.stdout), []string{"deployment.apps/hello", "service/hello", "ingress.networking.k8s.io/hello"}), r.String()
+	})
+}
