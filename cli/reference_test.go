@@ -38,7 +38,7 @@ func TestTheCommandReferenceIsCurrent(t *testing.T) {
 // reference is the page of all commands.
 func reference(root *cobra.Command) string {
 	var b strings.Builder
-	b.WriteString("# Commands\n\nAll commands of `hlctl`, as `hlctl help COMMAND` explains them. For how to do something, see [the guide](../guide/README.md).\n\n")
+	b.WriteString("# Commands\n\nThe flags, examples and exit codes of all commands. `hlctl help COMMAND` also explains what a command does, step by step.\nFor how to do something, see [the guide](../guide/README.md).\n\n")
 	b.WriteString("| command | what it does | below it |\n|---|---|---|\n")
 	for _, c := range root.Commands() {
 		var subs []string
@@ -107,36 +107,16 @@ func explain(b *strings.Builder, c *cobra.Command, heading string, common *pflag
 	if c.Example != "" {
 		fmt.Fprintf(b, "\n```sh\n%s\n```\n", unindent(c.Example))
 	}
-	fmt.Fprintf(b, "\n%s\n", markdown(long))
+	if _, codes, ok := strings.Cut(long, "\nExit code"); ok {
+		codes, _, _ = strings.Cut(codes, "\n\n")
+		fmt.Fprintf(b, "\nExit code%s\n", codes)
+	}
 	if asks {
 		b.WriteString("\nThis command [*asks first*](#commands-that-ask-first).\n")
 	}
 	for _, sub := range explained(c) {
 		explain(b, sub, heading+"#", common)
 	}
-}
-
-// markdown is the text of a help page. Its tables are indented, and keep their columns.
-func markdown(long string) string {
-	var parts []string
-	table := false
-	for line := range strings.SplitSeq(strings.TrimSpace(long), "\n") {
-		indented := strings.HasPrefix(line, "  ")
-		switch {
-		case indented && !table:
-			parts = append(parts, "", "```")
-		case table && !indented:
-			parts = append(parts, "```")
-		}
-		if table = indented; !table {
-			line = strings.NewReplacer("*", `\*`, "_", `\_`, "<", `\<`).Replace(line)
-		}
-		parts = append(parts, strings.TrimPrefix(line, "  "))
-	}
-	if table {
-		parts = append(parts, "```")
-	}
-	return strings.ReplaceAll(strings.Join(parts, "\n"), "\n\n\n", "\n\n")
 }
 
 func unindent(text string) string {

@@ -130,7 +130,7 @@ func (r *reader) typeAndSee(command, promised string) {
 		t.FailNow()
 	}
 	for line := range strings.Lines(promised) {
-		pattern := strings.ReplaceAll(regexp.QuoteMeta(inOneLine(line)), ` \.\.\.`, ".*")
+		pattern := strings.ReplaceAll(regexp.QuoteMeta(inOneLine(line)), `\.\.\.`, ".*")
 		if !regexp.MustCompile(pattern).MatchString(inOneLine(res.stderr + res.stdout)) {
 			t.Errorf("%s: %q does not appear", command, line)
 		}
