@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/mark"
 )
 
 // anyOrder checks the order that a plan demands, and returns the plan in a random one of the orders
@@ -60,6 +61,9 @@ func checkOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) {
 		}
 		if guest == "" || action.Of(s.GetAction()).Subject == action.OldDisk && s.GetKept() != nil {
 			continue
+		}
+		if _, isTemplate := mark.TemplateOf(guest); isTemplate { // each host has its own under that name
+			guest += " on " + s.GetHost()
 		}
 		if last[guest] != "" && !waitsFor[id][last[guest]] {
 			t.Fatalf("%s does not wait for %s:\n%s", id, last[guest], render(p))
