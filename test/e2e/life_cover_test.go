@@ -16,6 +16,8 @@ import (
 var notInALife = []string{
 	"hosts add", "hosts upgrade", "ssh", "dashboard", "dashboard revoke", "dashboard sessions", "runs follow",
 	"completion", "init", "schema", "version", "notify", "notify test",
+	// These take minutes, or would hold up a new root. They have tests of their own.
+	"selftest", "path-mtu", "etcd-slow", "trust add",
 }
 
 // A new command or fault needs an event.

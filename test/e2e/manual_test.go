@@ -29,6 +29,7 @@ var notTyped = []struct{ command, by string }{
 	{`--from-hosts`, "cli/setup.TestAFleetIsBegunFromTheHostsThatAreThere"},
 	{`--from-api`, "cli/setup.TestATokenAndRootWriteTheSameSpec, TestThePageToValidateItWorks, hl-lab demo ssl"},
 	{`^hlctl init$`, "cli/setup.TestOnATerminalInitAsksForWhatItNeeds"},
+	{`selftest --to`, "TestASelftestWorksOnANewHostWith4GiBToSpare"},
 	{`hl-agent enrol`, "TestAFleetFromNothing"},
 }
 
@@ -37,6 +38,8 @@ var (
 	ours = regexp.MustCompile(`^(make |hlctl |bin/hl-lab |.*(\$\(hlctl|\| hl-agent) )`)
 	// endless are the commands that run until Ctrl-C.
 	endless = regexp.MustCompile(`--follow|--watch|^hlctl dashboard( -f| --no-browser| --port|$)`)
+	// changesAccess are the commands that add or revoke a certificate, or use an added one.
+	changesAccess = regexp.MustCompile(`trust (add|revoke)|--config ci/`)
 	// confirmation finds the flags that a command asks for when nobody can answer its question.
 	confirmation = regexp.MustCompile(`(?:confirm with|confirm its name:|confirmed by name:\s+hlctl .*) (--(?:yes|new-spec).*)`)
 )
@@ -172,7 +175,7 @@ func TestEveryCommandOfTheManualWorks(t *testing.T) {
 	r.furnish()
 	// What the examples name, and what it is in this lab.
 	here := strings.NewReplacer(
-		"192.0.2.", l.net+".", "noble", "lab", "/media/usb", ".config/homelab", "--port 8480", "--port 0", " 17", " 1", " --yes", "",
+		"192.0.2.", l.net+".", "noble", "lab", "/media/usb", ".config/homelab", "/usb/", ".config/homelab/", "--port 8480", "--port 0", " 17", " 1", " --yes", "",
 		"revoke ID", "revoke $(session)", "7zq2mfx4kd3a", "$(session)", "1a2b3c4d5e6f", "$(token)", "3f2a9c41d07e", "$(serial)",
 		"--name before-cleanup", "--name another", "token create pve4", "token create pve9", "token create pve1", "token create pve8",
 		"trial.yaml", "homelab.yaml", "--spec trial", "--spec homelab",
@@ -196,7 +199,8 @@ func TestEveryCommandOfTheManualWorks(t *testing.T) {
 	}
 }
 
-// manualCommands are the commands to type, each once. Those that take certificates away come last.
+// manualCommands are the commands to type, each once. Those that change who has access come last,
+// because a new root waits for everybody who has a certificate.
 func manualCommands(t *testing.T) []string {
 	t.Helper()
 	pages, err := filepath.Glob("../../docs/reference/*.md")
@@ -214,7 +218,7 @@ func manualCommands(t *testing.T) []string {
 			case !ours.MatchString(line), slices.Contains(first, line), slices.Contains(last, line):
 			case other >= 0:
 				t.Logf("left to %s: %s", notTyped[other].by, line)
-			case strings.Contains(line, "trust revoke"):
+			case changesAccess.MatchString(line):
 				last = append(last, line)
 			default:
 				first = append(first, line)
