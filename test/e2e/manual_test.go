@@ -38,8 +38,8 @@ var (
 	ours = regexp.MustCompile(`^(make |hlctl |bin/hl-lab |.*(\$\(hlctl|\| hl-agent) )`)
 	// endless are the commands that run until Ctrl-C.
 	endless = regexp.MustCompile(`--follow|--watch|^hlctl dashboard( -f| --no-browser| --port|$)`)
-	// changesAccess are the commands that add or revoke a certificate, or use an added one.
-	changesAccess = regexp.MustCompile(`trust (add|revoke)|--config ci/`)
+	// addsAccess are the commands that add a certificate, or use an added one.
+	addsAccess = regexp.MustCompile(`trust add|--config ci/`)
 	// confirmation finds the flags that a command asks for when nobody can answer its question.
 	confirmation = regexp.MustCompile(`(?:confirm with|confirm its name:|confirmed by name:\s+hlctl .*) (--(?:yes|new-spec).*)`)
 )
@@ -199,15 +199,15 @@ func TestEveryCommandOfTheManualWorks(t *testing.T) {
 	}
 }
 
-// manualCommands are the commands to type, each once. Those that change who has access come last,
-// because a new root waits for everybody who has a certificate.
+// manualCommands are the commands to type, each once. Those that add certificates come late, because a new root
+// would wait for their holders. Those that take certificates away come last.
 func manualCommands(t *testing.T) []string {
 	t.Helper()
 	pages, err := filepath.Glob("../../docs/reference/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var first, last []string
+	var first, late, last []string
 	for _, page := range append(pages, "../../README.md") {
 		if filepath.Base(page) == "selftest.md" { // it has a test of its own
 			continue
@@ -215,17 +215,19 @@ func manualCommands(t *testing.T) []string {
 		for _, line := range codeOf(t, page) {
 			other := slices.IndexFunc(notTyped, func(n struct{ command, by string }) bool { return regexp.MustCompile(n.command).MatchString(line) })
 			switch {
-			case !ours.MatchString(line), slices.Contains(first, line), slices.Contains(last, line):
+			case !ours.MatchString(line), slices.Contains(slices.Concat(first, late, last), line):
 			case other >= 0:
 				t.Logf("left to %s: %s", notTyped[other].by, line)
-			case changesAccess.MatchString(line):
+			case addsAccess.MatchString(line):
+				late = append(late, line)
+			case strings.Contains(line, "trust revoke"):
 				last = append(last, line)
 			default:
 				first = append(first, line)
 			}
 		}
 	}
-	return append(first, last...)
+	return slices.Concat(first, late, last)
 }
 
 // notificationReceiver starts a server that accepts every message, and returns its URL after ntfy://.
