@@ -34,7 +34,7 @@ func TestASecondSpecHasAClusterOfItsOwn(t *testing.T) {
 		t.Fatalf("another Spec without its name: %v", o.err)
 	}
 	planned, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: staging, SpecName: "staging.yaml"})
-	want := &homelabv1.SpecChange{Name: "staging", Replaces: "lab", Beside: true, Settings: []*homelabv1.SettingChange{{Text: "without --spec, commands now mean staging, and no longer lab"}}}
+	want := &homelabv1.SpecChange{Name: "staging", Replaces: "lab", Beside: true, Settings: []*homelabv1.SettingChange{{Text: "without --spec, commands will then mean staging, and no longer lab"}}}
 	if err != nil || !proto.Equal(planned.GetPlan().GetSpecChange(), want) {
 		t.Fatalf("%v, %v", err, planned.GetPlan().GetSpecChange())
 	}

@@ -30,7 +30,7 @@ func (sc Scope) Change(sp *spec.Spec, becomesDefault bool, runs func(guest strin
 	}
 	if becomesDefault && own != sc.Default && slices.Contains(sc.Others(sp), sc.Default) {
 		change.Settings = append(change.Settings, &homelabv1.SettingChange{
-			Text: fmt.Sprintf("without --spec, commands now mean %s, and no longer %s", sp.Name, sc.Default.Name),
+			Text: fmt.Sprintf("without --spec, commands will then mean %s, and no longer %s", sp.Name, sc.Default.Name),
 		})
 	}
 	if last == nil {

@@ -3,6 +3,7 @@ package watch
 import (
 	"context"
 	"maps"
+	"path"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -119,7 +120,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 		Snapshots: status.Snapshots{At: last.At, Hosts: last.Hosts, Failed: last.Failed, Overdue: w.engine.SnapshotOverdue(sp, v.state, last)},
 		State: &controllerv1.SpecState{
 			OneOfSeveral: set.Several() || v.spec.Temporary(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,
-			Recovered: v.spec.Recovered, HealWaits: v.spec.Recovered && sp.Heal == spec.HealAuto,
+			Recovered: v.spec.Recovered, HealWaits: v.spec.Recovered && sp.Heal == spec.HealAuto, File: path.Base(v.spec.File),
 		},
 	}
 	if sp.K3s != nil {

@@ -2,6 +2,7 @@ package problem
 
 import (
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -83,10 +84,21 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	}
 }
 
+// fileOf returns the file that a Spec was applied from. One from a pipe has none.
+func fileOf(s *controllerv1.SpecState) string {
+	switch file := s.GetFile(); {
+	case file == "":
+		return "homelab.yaml"
+	case strings.HasSuffix(file, ".yaml") || strings.HasSuffix(file, ".yml"):
+		return file
+	}
+	return "FILE"
+}
+
 // specState adds what keeps the controller from working on a Spec as usual.
 func (j *judge) specState(s *controllerv1.SpecState) {
 	if s.GetRecovered() {
-		p := j.add(SpecRecovered, Subject{Type: Fleet}, hlctl("with your present file", wayout.Apply, "-f", "homelab.yaml"), "The Spec came from a backup")
+		p := j.add(SpecRecovered, Subject{Type: Fleet}, hlctl("with your present file", wayout.Apply, "-f", fileOf(s)), "The Spec came from a backup")
 		if p.Detail = "it may be older than yours, so heal waits for an apply"; !s.GetHealWaits() {
 			p.Detail, p.Severity = "it may be older than yours, so old snapshots stay until an apply", Info
 		}

@@ -30,3 +30,14 @@ func TestTheProblemsOfSeveralClustersAreKeptApart(t *testing.T) {
 		}
 	}
 }
+
+func TestARecoveredSpecIsAppliedFromItsOwnFile(t *testing.T) {
+	t.Parallel()
+	for file, want := range map[string]string{"staging.yaml": "staging.yaml", "": "homelab.yaml", "<stdin>": "FILE"} {
+		status := &controllerv1.StatusResponse{Fleet: "home", Spec: "staging", SpecState: &controllerv1.SpecState{Recovered: true, File: file}}
+		got := Of(status, time.Time{}).Filter(func(p Problem) bool { return p.Kind == SpecRecovered })
+		if len(got) != 1 || got[0].Fix.Line() != "hlctl apply -f "+want {
+			t.Errorf("%q: %+v", file, got)
+		}
+	}
+}

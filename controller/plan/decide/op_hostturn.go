@@ -146,7 +146,7 @@ func awaitHost(p *planner, h *inventory.Host, r *assess.Reboot) block.Reason {
 	case h.Obs == nil:
 		why = "it does not answer"
 	case !hasRebooted(h, r):
-		why = "it has not gone down"
+		why = "its reboot has not begun yet"
 	case !back:
 		why = h.Blocked.Headline()
 	default:

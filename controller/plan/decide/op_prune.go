@@ -101,7 +101,7 @@ func pruneTemplates(p *planner, h *inventory.Host, names []string, needed *neede
 			case why != "":
 				p.noteHost(h.Name, block.Info(fmt.Sprintf("template %d%s is kept: %s", vm.GetVmid(), assess.InBrackets(vm.GetName()), why)))
 			default:
-				prune(p, h, Pruning{Name: strings.TrimPrefix(vm.GetName(), "hl-template-"), SHA256: digits, Template: &place}, needed.why, first)
+				prune(p, h, Pruning{Name: imageOfTemplate(h, vm, digits), SHA256: digits, Template: &place}, needed.why, first)
 			}
 		}
 	}
@@ -235,4 +235,14 @@ func onlyRecorded(p *planner, r records.Guest) bool {
 		return false
 	}
 	return len(p.Fleet.Ours[r.Name]) == 0 && !slices.ContainsFunc(h.Obs.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetUuid() == r.UUID })
+}
+
+// imageOfTemplate returns the name of a template's image. The VM's own name has hyphens for dots.
+func imageOfTemplate(h *inventory.Host, template *homelabv1.VirtualMachine, digits string) string {
+	for _, file := range h.Obs.GetImages() {
+		if assess.Short(file.GetSha256()) == digits {
+			return file.GetName()
+		}
+	}
+	return strings.TrimPrefix(template.GetName(), "hl-template-")
 }

@@ -2487,8 +2487,10 @@ type SpecState struct {
 	Goal *GoalStatus `protobuf:"bytes,7,opt,name=goal,proto3" json:"goal,omitempty"`
 	// The run whose failure has stopped the updates in the Spec's window; 0 for none.
 	WindowStoppedBy int64 `protobuf:"varint,220,opt,name=window_stopped_by,json=windowStoppedBy,proto3" json:"window_stopped_by,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The name of its file, without the folder; empty from older controllers.
+	File          string `protobuf:"bytes,250,opt,name=file,proto3" json:"file,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SpecState) Reset() {
@@ -2575,6 +2577,13 @@ func (x *SpecState) GetWindowStoppedBy() int64 {
 		return x.WindowStoppedBy
 	}
 	return 0
+}
+
+func (x *SpecState) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
 }
 
 // GoalStatus is a confirmed request that has not ended.
@@ -7183,7 +7192,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x13HoldSelftestRequest\"\x16\n" +
 	"\x14HoldSelftestResponse\"7\n" +
 	"\x06Advice\x12-\n" +
-	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xa5\x02\n" +
+	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xba\x02\n" +
 	"\tSpecState\x12$\n" +
 	"\x0eone_of_several\x18\x01 \x01(\bR\foneOfSeveral\x12\x1d\n" +
 	"\n" +
@@ -7194,7 +7203,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
 	"heal_waits\x18\x06 \x01(\bR\thealWaits\x125\n" +
 	"\x04goal\x18\a \x01(\v2!.homelab.controller.v1.GoalStatusR\x04goal\x12+\n" +
-	"\x11window_stopped_by\x18\xdc\x01 \x01(\x03R\x0fwindowStoppedBy\"x\n" +
+	"\x11window_stopped_by\x18\xdc\x01 \x01(\x03R\x0fwindowStoppedBy\x12\x13\n" +
+	"\x04file\x18\xfa\x01 \x01(\tR\x04file\"x\n" +
 	"\n" +
 	"GoalStatus\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x0e\n" +
