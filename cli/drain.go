@@ -54,7 +54,7 @@ func showDrained(ctx context.Context, env *command.Env, host string) {
 	if status.GetSpecState().GetOneOfSeveral() {
 		fmt.Fprintf(env.Out, "To start the guests of all Specs again: hlctl hosts undrain %s\n", host)
 	} else {
-		fmt.Fprintf(env.Out, "When it has booted, start its guests with: hlctl apply\nWithout a reboot:                          hlctl hosts undrain %s\n", host)
+		fmt.Fprintf(env.Out, "After its boot, to give its guests pods again: hlctl apply\nTo start them without a reboot: hlctl hosts undrain %s\n", host)
 	}
 	if hasAllControllers(env, status, host) {
 		fmt.Fprintf(env.Out, "Your only controller runs on %s: hlctl works again when the host is back.\n", host)
