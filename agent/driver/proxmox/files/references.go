@@ -26,13 +26,17 @@ func (h *Host) References(except int32) (*References, error) {
 	return h.references(except, freshVM, func(path string) (pveparse.Container, error) { return fresh(pveparse.LXC, path) })
 }
 
-// references implements References with the given read functions, which may use the cache. A guest
-// can be destroyed or migrated after the list was read. A missing file does not show which
-// happened, so references starts over.
+// references implements References with the given read functions, which may use the cache.
 func (h *Host) references(except int32, readVM func(path string) (*pveparse.Config, error), readContainer func(path string) (pveparse.Container, error)) (*References, error) {
+	return steadily(func() (*References, error) { return h.readReferences(except, readVM, readContainer) })
+}
+
+// steadily reads the configurations of all guests. A guest can be destroyed or migrated after the list was read. A missing file
+// does not show which happened, so it starts over.
+func steadily[T any](readAll func() (T, error)) (T, error) {
 	const attempts = 5
 	for n := 1; ; n++ {
-		all, err := h.readReferences(except, readVM, readContainer)
+		all, err := readAll()
 		if !errors.Is(err, fs.ErrNotExist) || n == attempts {
 			return all, err
 		}
@@ -154,13 +158,21 @@ func (h *Host) LinkedClones(vmid int32, c *pveparse.Config, cached bool) ([]stri
 	if len(bases) == 0 {
 		return nil, nil
 	}
-	guests, err := h.VMList()
-	if err != nil {
-		return nil, err
-	}
 	read := freshVM
 	if cached {
 		read = h.configs.read
+	}
+	return h.clonesOf(vmid, bases, read)
+}
+
+func (h *Host) clonesOf(vmid int32, bases map[string]bool, read func(path string) (*pveparse.Config, error)) ([]string, error) {
+	return steadily(func() ([]string, error) { return h.readClones(vmid, bases, read) })
+}
+
+func (h *Host) readClones(vmid int32, bases map[string]bool, read func(path string) (*pveparse.Config, error)) ([]string, error) {
+	guests, err := h.VMList()
+	if err != nil {
+		return nil, err
 	}
 	var clones []string
 	for _, g := range guests {

@@ -31,4 +31,14 @@ func TestAVMThatMovesWhileReferencesAreReadStillCounts(t *testing.T) {
 	if err != nil || !all.Has("nas:200/vm-200-disk-0.raw") {
 		t.Errorf("%v, %v", all, err)
 	}
+
+	write("nodes/pve2/qemu-server/200.conf", "name: web\nscsi0: nas:9000/base-9000-disk-0.raw/200/vm-200-disk-0.qcow2\n")
+	listOn("pve1")
+	clones, err := h.clonesOf(9000, map[string]bool{pveparse.VolumeName("nas:9000/base-9000-disk-0.raw"): true}, func(path string) (*pveparse.Config, error) {
+		listOn("pve2")
+		return freshVM(path)
+	})
+	if err != nil || len(clones) != 1 {
+		t.Errorf("linked clones: %v, %v", clones, err)
+	}
 }
