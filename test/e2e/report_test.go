@@ -41,6 +41,7 @@ metrics: {listen: "`+l.net+`.201:8411", tokenFile: `+file("metrics", strings.Rep
 		k3s := at(d, "k3s")
 		k3s["env"] = doc{"HTTPS_PROXY": refuser.URL + "/zebraproxy", "API_TOKEN": "zebraenv"} // a password in a proxy is refused
 		k3s["verify"] = []string{"test zebracluster = open"}
+		k3s["snapshots"] = doc{"every": 0} // or the last run may be the controller's own
 		k3s["manifests"] = []string{file("secret.yaml", "{apiVersion: v1, kind: Secret, metadata: {name: a}, stringData: {a: zebramanifest}}\n")}
 		k3s["registries"] = file("registries.yaml", "configs: {example.org: {auth: {username: me, password: zebraregistry}}}\n")
 		at(k3s, "config")["kube-apiserver-arg"] = []string{"oidc-client-secret=zebraconfig"}
