@@ -187,9 +187,9 @@ func TestAMistypedCommandSuggestsNothingRiskier(t *testing.T) {
 
 func TestWhatIsSuggested(t *testing.T) {
 	for line, want := range map[string]string{
-		"down": "guests stop --all", "uninstall": "", "teardown": "", "destory": "", "delete": "", "remove": "",
+		"down": "guests stop --all", "uninstall": "", "teardown": "", "destory": "", "delete": "", "remove": "", //nolint:misspell // as people mistype it
 		"aply": "apply", "Status": "status", "kube": "kubeconfig", "run": "runs", "install": "init", "stop": "guests stop",
-		"guests stpo": "guests stop", "guests shop": "guests show", "guests top": "status", "guests stat": "", "guests restore": "",
+		"guests stpo": "guests stop", "guests shop": "guests show", "guests top": "status", "guests stat": "", "guests restore": "", //nolint:misspell // as people mistype it
 		"hosts delete": "", "hosts stop": "", "hosts update": "update HOST", "hosts rebot": "hosts reboot", "images remove": "",
 		"k3s restart": "", "k3s ls": "k3s snapshot ls", "trust remove": "", "status update": "",
 	} {
