@@ -86,3 +86,16 @@ func TestOnlyOneSelftestRunsAtATime(t *testing.T) {
 		t.Errorf("a second one: %v", err)
 	}
 }
+
+func TestAnUpdateLeavesOutTheGuestsOfASelftest(t *testing.T) {
+	f := newFleet(t, hostNames(3)...)
+	f.keeps = true
+	c := f.up()
+	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).did(t)
+	applySelftest(t, c)
+	update := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPDATE}
+	text := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Operation: update, AllParts: true})).GetPlan().String()
+	if !strings.Contains(text, "home-1") || strings.Contains(text, "probe") {
+		t.Errorf("the plan: %s", text)
+	}
+}

@@ -36,7 +36,8 @@ func (s *Service) upkeepRequest(ctx context.Context, in planFields) (engine.Requ
 	}
 	var all, meant []*spec.Spec
 	for _, one := range set.Managed() {
-		if all = append(all, one.Complete); rpc.SpecOf(ctx) == "" || one == chosen {
+		byDefault := rpc.SpecOf(ctx) == "" && !one.Temporary()
+		if all = append(all, one.Complete); byDefault || one == chosen {
 			meant = append(meant, one.Complete)
 		}
 	}
