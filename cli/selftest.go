@@ -90,7 +90,7 @@ func runSelftest(ctx context.Context, env *command.Env, hosts []string, o selfte
 	if screen.clear(); held.Err() != nil {
 		cause := "interrupted"
 		if ctx.Err() == nil {
-			cause = selftest.ErrDisconnected.Error()
+			cause = "the connection to the controller has ended"
 		}
 		return fmt.Errorf("%s, so the guests of the test are left\n  to remove them: hlctl selftest", cause)
 	}

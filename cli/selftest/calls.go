@@ -223,13 +223,10 @@ func (t *Test) status(ctx context.Context) (*controllerv1.StatusResponse, error)
 	return client.Ask(own(ctx), t.Controller.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true})
 }
 
-// asRoot runs a command in a guest, and returns its output.
+// asRoot runs a command in a guest as hlctl exec does, and returns its output.
 func (t *Test) asRoot(ctx context.Context, guest string, stdin []byte, argv ...string) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if t.Model.like().User != "root" {
-		argv = append([]string{"sudo", "-n"}, argv...)
-	}
 	stream, err := t.Controller.Exec(own(ctx), &controllerv1.ExecRequest{Guest: guest, Argv: argv, Stdin: stdin})
 	if err != nil {
 		return nil, err

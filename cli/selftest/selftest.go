@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// Progress is told what a test does.
+// Progress shows the rows of a test while it runs.
 type Progress interface {
 	// Begin gets a row without a result.
 	Begin(Row)
@@ -36,12 +36,9 @@ type Test struct {
 	rows    []Row
 }
 
-// ErrDisconnected ends a test whose reservation is gone.
-var ErrDisconnected = errors.New("the connection to the controller has ended")
-
 // Hold reserves the fleet's one selftest. The returned context ends with the reservation; release gives it up.
 func (t *Test) Hold(ctx context.Context) (held context.Context, release func(), err error) {
-	held, cancel := context.WithCancelCause(rpc.WithSpec(ctx, ""))
+	held, cancel := context.WithCancel(rpc.WithSpec(ctx, ""))
 	stream, err := t.Controller.HoldSelftest(held, &controllerv1.HoldSelftestRequest{})
 	if err == nil {
 		_, err = stream.Recv()
@@ -50,14 +47,14 @@ func (t *Test) Hold(ctx context.Context) (held context.Context, release func(), 
 		err = errors.New("nothing was done: the controller is older than hlctl and knows no selftest\n  to upgrade it: hlctl hosts upgrade")
 	}
 	if err != nil {
-		cancel(nil)
+		cancel()
 		return nil, nil, err
 	}
 	go func() {
 		_, _ = stream.Recv() // there is no second message
-		cancel(ErrDisconnected)
+		cancel()
 	}()
-	return held, func() { cancel(nil) }, nil
+	return held, cancel, nil
 }
 
 // Run carries out all rows. If ctx ends, it returns those that have ended, and leaves its guests.
