@@ -39,7 +39,7 @@ type etcdDisk struct {
 	pause time.Duration // after tried
 }
 
-// diskKey names a VM together with its storages. What was measured outlives a recreation, but not the move of a disk.
+// diskKey names a VM together with its storages. A measurement is kept after a recreation, but not after the move of a disk.
 func diskKey(vm *homelabv1.VirtualMachine) string {
 	key := vm.GetUuid() + " " + vm.GetHardware().GetSystemDisk().GetStorage()
 	for _, d := range vm.GetHardware().GetDataDisks() {

@@ -57,7 +57,7 @@ func (l layout) flags(flags *pflag.FlagSet) string {
 	return strings.Join(lines, "\n")
 }
 
-// prose breaks a text anew. A paragraph is one run of lines that are not indented. An indented line is a row, or
+// prose rewraps a text. A paragraph is one run of lines that are not indented. An indented line is a row, or
 // continues one if it is indented more and has no label.
 func (l layout) prose(text string) string {
 	var rows []row

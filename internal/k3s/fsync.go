@@ -20,7 +20,7 @@ const (
 	fsyncLasts  = 10 * time.Minute
 	// recoveredFsync is lower, so that a disk near the level does not flap.
 	recoveredFsync = SlowFsync / 2
-	// fsyncExpiry is how long a verdict outlives the last reading. It then still explains a k3s that has died.
+	// fsyncExpiry is how long a verdict is kept after the last reading. It then still explains a k3s that has died.
 	fsyncExpiry = time.Hour
 )
 
