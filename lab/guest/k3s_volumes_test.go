@@ -42,7 +42,7 @@ func TestADrainIsToldOfDisruptionBudgets(t *testing.T) {
 	if out, code := s1.runIn("sudo k3s kubectl create -f -", "kind: PodDisruptionBudget\nmetadata: {name: web, namespace: home}\n"); code != 0 || out != "poddisruptionbudget/web created\n" {
 		t.Fatalf("%d %s", code, out)
 	}
-	said, code := s1.runIn("sudo k3s kubectl drain k3s-1 --timeout=5s 2>&1", "")
+	said, code := s1.runIn("sudo k3s kubectl drain k3s-1 --timeout=1ms 2>&1", "")
 	pods, by := product.BlockedPods([]byte(s1.must("sudo k3s kubectl get pods -A -o json")), []byte(s1.must("sudo sh -c '"+product.BudgetsScript+"'")))
 	if diff := cmp.Diff([][]string{{"home/web-0"}, {"home/web"}}, [][]string{pods, by}); code != 1 || diff != "" {
 		t.Errorf("%d %s\n%s", code, said, diff)

@@ -29,6 +29,7 @@ type kubectlCall struct {
 const (
 	contractManifest = "{apiVersion: v1, kind: Namespace, metadata: {name: db}}\n---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: web, namespace: db}}\n"
 	contractBudget   = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web, namespace: db}, spec: {minAvailable: 1, selector: {matchLabels: {app: web}}}}"
+	contractPod      = "{apiVersion: v1, kind: Pod, metadata: {name: web-0, namespace: db, labels: {app: web}}, spec: {nodeName: k3s-2, containers: [{name: web, image: web}]}}"
 	contractVolume   = `{apiVersion: v1, kind: PersistentVolume, metadata: {name: pvc-1}, spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce],
   claimRef: {namespace: db, name: photos}, hostPath: {path: /data},
   nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [k3s-2]}]}]}}}}`
@@ -138,7 +139,7 @@ func TestTheLabAnswersKubectlAsKubernetesDoes(t *testing.T) {
 		r, deployed := api.run("k3s kubectl get --raw /readyz", ""), inLab(kubectlCall{script: "k3s kubectl -n db get configmap web"})
 		return r.exit == 0 && deployed.exit == 0, r.String() + deployed.String()
 	})
-	for _, object := range []string{contractBudget, contractVolume} {
+	for _, object := range []string{contractBudget, contractPod, contractVolume} {
 		if r := inLab(kubectlCall{script: "k3s kubectl create -f -", stdin: object}); r.exit != 0 {
 			t.Fatal(r)
 		}
@@ -168,7 +169,7 @@ func (a *apiServer) becomeLike(labNodes string) {
 		// A drain leaves a mirror pod alone.
 		`{apiVersion: v1, kind: Pod, metadata: {name: coredns, namespace: kube-system, labels: {k8s-app: kube-dns}, annotations: {kubernetes.io/config.mirror: a}},
   spec: {nodeName: k3s-1, containers: [{name: dns, image: dns}]}}`,
-		"{apiVersion: v1, kind: Pod, metadata: {name: web-0, namespace: db, labels: {app: web}}, spec: {nodeName: k3s-2, containers: [{name: web, image: web}]}}",
+		contractPod,
 		"{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: k3s-2, namespace: kube-node-lease}, spec: {renewTime: '2026-01-01T00:00:00.000000Z'}}",
 	}
 	for _, node := range list.Items {
@@ -235,7 +236,8 @@ func readPods(r result) string {
 	pods, err := k3s.ParsePods([]byte(r.stdout))
 	var names []string
 	for _, p := range pods {
-		names = append(names, p.Namespace+"/"+p.Name+" on "+p.Node)
+		name, _, _ := strings.Cut(p.Name, "-") // without what a Deployment adds
+		names = append(names, p.Namespace+"/"+name+" on "+p.Node)
 	}
 	return fmt.Sprint(names, err)
 }

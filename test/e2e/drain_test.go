@@ -63,7 +63,7 @@ func (l *lab) mustBeOff(host string) {
 func TestARefusedDrainIsARefusal(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 2})
-	spec := l.hasty(l.spec)
+	spec := l.hasty(l.spec, func(d doc) { at(d, "defaults", "timeouts")["drain"] = "1s" })
 	l.mustApply(spec, 0)
 	kubectl := func(line string) string {
 		t.Helper()

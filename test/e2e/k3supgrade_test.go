@@ -40,7 +40,7 @@ func (l *lab) versions() string {
 func TestK3sIsUpgradedMemberByMember(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{})
-	spec := l.hasty(l.spec)
+	spec := l.hasty(l.spec, func(d doc) { at(d, "defaults", "timeouts")["drain"] = "1s" })
 	l.mustApply(spec, 0)
 	members := l.openEtcd("k3s-1")
 	stop := watchQuorum(members.through(1), members.through(2), members.through(3))
@@ -69,7 +69,7 @@ func TestK3sIsUpgradedMemberByMember(t *testing.T) {
 	if now := l.portrait("k3s-2"); fmt.Sprint(now) != fmt.Sprint(before) {
 		t.Errorf("k3s-2 is %v, was %v", now, before)
 	}
-	if r := l.hlctl("why", "k3s-3"); !strings.Contains(strings.Join(strings.Fields(r.stdout), " "), "PodDisruptionBudget default/web prevents the eviction of default/web-0") {
+	if r := l.hlctl("why", "k3s-3"); !strings.Contains(strings.Join(strings.Fields(r.stdout), " "), "PodDisruptionBudget default/web prevents the eviction of default/web-2") {
 		t.Errorf("who blocked the drain is not named: %s", r)
 	}
 	if r := l.hlctl("k3s", "snapshot", "ls"); !strings.Contains(r.stdout, "before-upgrade-") {

@@ -21,7 +21,7 @@ func realKubectlWorks(l *lab) {
 		t.Fatal(r, err)
 	}
 	for _, c := range []struct{ args, want string }{
-		{"get nodes", "control-plane"}, {"get pods -A", "No resources found"}, {"describe node k3s-1", "KubeletReady"},
+		{"get nodes", "control-plane"}, {"get pods -A", "coredns-"}, {"describe node k3s-1", "KubeletReady"},
 		{"label node k3s-1 mine=kept", "labeled"}, {"get nodes --show-labels", "mine=kept"},
 		{"delete node k3s-5", "deleted"},
 	} {

@@ -19,7 +19,7 @@ func TestAWindowUpdatesGuestsAndTellsOnce(t *testing.T) {
 	begin(t)
 	l := newLab(t, options{hosts: 2})
 	results := l.receiveNotifications("Updates of homelab")
-	spec := l.hasty(l.spec, oneServer, func(d doc) { at(d, "defaults", "timeouts")["drain"] = "2s" })
+	spec := l.hasty(l.spec, oneServer, func(d doc) { at(d, "defaults", "timeouts")["drain"] = "1s" })
 	l.mustApply(spec, 0)
 	opened, closes := time.Now().UTC().Add(-time.Hour), time.Now().UTC().Add(time.Hour)
 	nextWindow := func() {

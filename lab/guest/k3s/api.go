@@ -149,7 +149,10 @@ func refuse(w http.ResponseWriter, code int, reason, message string) {
 
 // failed answers an error of the store.
 func failed(w http.ResponseWriter, kind, name string, err error) {
+	var api *apiError
 	switch {
+	case errors.As(err, &api):
+		refuse(w, api.Code, api.Reason, api.Message)
 	case errors.Is(err, errMissing):
 		refuse(w, http.StatusNotFound, "NotFound", fmt.Sprintf("%s %q not found", kind, name))
 	case errors.Is(err, errExists):

@@ -36,10 +36,9 @@ func (s *server) objects(mux *http.ServeMux) {
 	mux.HandleFunc("GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}", s.authorized(s.getLease))
 	s.discovery(mux)
 	s.volumes(mux)
-	s.budgets(mux)
 	s.deployed(mux)
 	s.configMaps(mux)
-	s.pods(mux)
+	s.workloadRoutes(mux)
 	empty := func(kind string) http.HandlerFunc {
 		return s.authorized(func(w http.ResponseWriter, r *http.Request) {
 			switch {
@@ -51,7 +50,6 @@ func (s *server) objects(mux *http.ServeMux) {
 			}
 		})
 	}
-	mux.HandleFunc("GET /api/v1/pods", s.authorized(s.listPods))
 	mux.HandleFunc("GET /api/v1/events", empty("EventList"))
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/events", empty("EventList"))
 }

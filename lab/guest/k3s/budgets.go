@@ -1,156 +1,153 @@
 package k3s
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
-	"net/http"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
-
-	"github.com/google/uuid"
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const budgetsKey = "/registry/poddisruptionbudgets/"
-
-// budget is a PodDisruptionBudget. No pods run here: each stands for one pod, NAME-0, on every Node, and does
-// not let it go.
+// budget is a PodDisruptionBudget.
 type budget struct {
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"`
 	Meta       meta   `json:"metadata"`
 	Spec       struct {
-		Selector struct {
-			Labels map[string]string `json:"matchLabels"`
-		} `json:"selector"`
+		Selector        *selector `json:"selector"`
+		MinAvailable    *amount   `json:"minAvailable,omitempty"`
+		MaxUnavailable  *amount   `json:"maxUnavailable,omitempty"`
+		UnhealthyPolicy string    `json:"unhealthyPodEvictionPolicy,omitempty"`
 	} `json:"spec"`
-	Status struct {
-		Allowed int `json:"disruptionsAllowed"`
-	} `json:"status"`
+	Status budgetStatus `json:"status"`
+	// OwnPods marks a budget that was created without a selector. That is a shortcut of the lab: the budget has a pod on
+	// every Node, and needs them all.
+	OwnPods bool `json:"labOwnPods,omitempty"`
 }
 
-func (s *server) budgets(mux *http.ServeMux) {
-	mux.HandleFunc("GET /apis/policy/v1/poddisruptionbudgets", s.authorized(s.listBudgets))
-	mux.HandleFunc("POST /apis/policy/v1/poddisruptionbudgets", s.authorized(s.createBudget))
-	mux.HandleFunc("DELETE /apis/policy/v1/namespaces/{ns}/poddisruptionbudgets/{name}", s.authorized(s.deleteBudget))
-	mux.HandleFunc("POST /api/v1/namespaces/{ns}/pods/{name}/eviction", s.authorized(func(w http.ResponseWriter, r *http.Request) {
-		if may(w, r, "") {
-			refuse(w, http.StatusTooManyRequests, "TooManyRequests", "Cannot evict pod as it would violate the pod's disruption budget.")
+type budgetStatus struct {
+	Generation int `json:"observedGeneration"`
+	Allowed    int `json:"disruptionsAllowed"`
+	Healthy    int `json:"currentHealthy"`
+	Desired    int `json:"desiredHealthy"`
+	Expected   int `json:"expectedPods"`
+}
+
+// amount is a number of pods, or a percentage.
+type amount struct {
+	value   int
+	percent bool
+}
+
+func (a *amount) UnmarshalJSON(text []byte) error {
+	digits, percent := strings.CutSuffix(strings.Trim(string(text), `"`), "%")
+	value, err := strconv.Atoi(digits)
+	*a = amount{value, percent}
+	return err
+}
+
+func (a *amount) MarshalJSON() ([]byte, error) {
+	if a.percent {
+		return json.Marshal(strconv.Itoa(a.value) + "%")
+	}
+	return json.Marshal(a.value)
+}
+
+// of returns the number of pods. Kubernetes rounds a percentage up.
+func (a *amount) of(total int) int {
+	if a.percent {
+		return (a.value*total + 99) / 100
+	}
+	return a.value
+}
+
+func (b *budget) metadata() *meta  { return &b.Meta }
+func (b *budget) hasOwnPods() bool { return b.OwnPods }
+
+func (b *budget) covers(p *pod) bool {
+	return p.Meta.Namespace == b.Meta.Namespace && b.Spec.Selector.matches(p.Meta.Labels)
+}
+
+func (w *workloads) addBudget(b *budget, now time.Time) {
+	b.APIVersion, b.Kind = "policy/v1", "PodDisruptionBudget"
+	b.Meta.stamp(now)
+	b.OwnPods = b.Spec.Selector == nil
+	if b.OwnPods {
+		b.Spec.Selector = &selector{Labels: map[string]string{"app": b.Meta.Name}}
+	}
+	w.Budgets = append(w.Budgets, b)
+}
+
+// statefulSet is the owner of the budget's own pods.
+func (b *budget) statefulSet() *deployment {
+	set := &deployment{APIVersion: "apps/v1", Kind: "StatefulSet", Meta: b.Meta}
+	set.Meta.UID += "-set"
+	set.Spec.Replicas = new(uint16(b.Status.Expected))
+	set.Spec.Selector = b.Spec.Selector
+	return set
+}
+
+func (w *workloads) statefulSets() []*deployment {
+	var sets []*deployment
+	for _, b := range filter(w.Budgets, (*budget).hasOwnPods) {
+		sets = append(sets, b.statefulSet())
+	}
+	return sets
+}
+
+// coverNodes gives a budget its own pod on each Node that has none.
+func (w *workloads) coverNodes(b *budget, c cluster) {
+	for _, n := range c.nodes {
+		if slices.ContainsFunc(w.podsOf(b.Meta), func(p *pod) bool { return p.Spec.Node == n.Meta.Name }) {
+			continue
 		}
-	}))
+		m := meta{Name: w.freePodName(b.Meta), Namespace: b.Meta.Namespace, Labels: b.Spec.Selector.Labels, Owners: b.statefulSet().asOwner()}
+		w.addPod(&pod{Meta: m, Spec: podSpec{Node: n.Meta.Name}, Lab: podRecord{Creator: b.Meta.UID}}, c.now)
+	}
 }
 
-func (s *server) listBudgets(w http.ResponseWriter, r *http.Request) {
-	if !may(w, r, "") {
-		return
-	}
-	got, err := s.client.Get(r.Context(), budgetsKey, clientv3.WithPrefix())
-	if err != nil {
-		failed(w, "poddisruptionbudgets", "", err)
-		return
-	}
-	out := []json.RawMessage{}
-	for _, kv := range got.Kvs {
-		out = append(out, kv.Value)
-	}
-	reply(w, listOf("PodDisruptionBudgetList", out, got.Header.Revision))
-}
-
-// listPods lists the pods that the budgets stand for.
-func (s *server) listPods(w http.ResponseWriter, r *http.Request) {
-	if !may(w, r, "") {
-		return
-	}
-	got, err := s.client.Get(r.Context(), budgetsKey, clientv3.WithPrefix())
-	if err != nil {
-		failed(w, "pods", "", err)
-		return
-	}
-	pods := []namespaceObject{}
-	for _, kv := range got.Kvs {
-		b, err := decode[budget](kv.Value)
-		if err != nil {
-			failed(w, "pods", "", err)
-			return
-		}
-		b.Meta.Name, b.Meta.Labels = b.Meta.Name+"-0", b.Spec.Selector.Labels
-		pods = append(pods, namespaceObject{APIVersion: "v1", Kind: "Pod", Meta: b.Meta})
-	}
-	if asTable(r) && len(pods) == 0 {
-		reply(w, table())
-		return
-	}
-	reply(w, listOf("PodList", pods, got.Header.Revision))
-}
-
-func (s *server) createBudget(w http.ResponseWriter, r *http.Request) {
-	if !may(w, r, "") {
-		return
-	}
-	var b budget
-	if err := json.NewDecoder(r.Body).Decode(&b); err != nil || b.Meta.Name == "" {
-		refuse(w, http.StatusBadRequest, "BadRequest", "a PodDisruptionBudget has a name")
-		return
-	}
-	if b.Meta.Namespace == "" {
-		b.Meta.Namespace = "default"
-	}
-	if b.Spec.Selector.Labels == nil {
-		b.Spec.Selector.Labels = map[string]string{"app": b.Meta.Name}
-	}
-	b.Meta.UID, b.Meta.Created = uuid.NewString(), time.Now().UTC().Truncate(time.Second)
-	text, err := json.Marshal(b)
-	if err == nil {
-		_, err = s.client.Put(r.Context(), budgetsKey+b.Meta.Namespace+"/"+b.Meta.Name, string(text))
-	}
-	if err != nil {
-		failed(w, "poddisruptionbudgets", b.Meta.Name, err)
-		return
-	}
-	w.WriteHeader(http.StatusCreated)
-	reply(w, b)
-}
-
-func (s *server) deleteBudget(w http.ResponseWriter, r *http.Request) {
-	if !may(w, r, "") {
-		return
-	}
-	gone, err := s.client.Delete(r.Context(), budgetsKey+r.PathValue("ns")+"/"+r.PathValue("name"))
-	if err == nil && gone.Deleted == 0 {
-		err = errMissing
-	}
-	if err != nil {
-		failed(w, "poddisruptionbudgets.policy", r.PathValue("name"), err)
-		return
-	}
-	reply(w, status{"v1", "Status", "Success", "", "", http.StatusOK})
-}
-
-// evict is what kubectl drain does after it has cordoned the Node. It tries once, and not until its timeout.
-func (k *kube) evict(ctx context.Context, node string) error {
-	text, err := k.call(ctx, http.MethodGet, "/apis/policy/v1/poddisruptionbudgets", nil)
-	if err != nil {
-		return err
-	}
-	all, err := decode[list[budget]](text)
-	if err != nil {
-		return err
-	}
-	for _, b := range all.Items {
-		ns, pod := b.Meta.Namespace, b.Meta.Name+"-0"
-		k.c.Printf("evicting pod %s/%s\n", ns, pod)
-		if _, err := k.call(ctx, http.MethodPost, "/api/v1/namespaces/"+ns+"/pods/"+pod+"/eviction", map[string]string{"kind": "Eviction"}); err != nil {
-			var api *apiError
-			if !errors.As(err, &api) || api.Code != http.StatusTooManyRequests {
-				return err
-			}
-			fmt.Fprintf(k.c.Stderr, "error when evicting pods/%q -n %q (will retry after 5s): %s\n", pod, ns, api.Message)
+// freePodName returns the name of a StatefulSet's pod with the lowest free ordinal.
+func (w *workloads) freePodName(set meta) string {
+	for i := 0; ; i++ {
+		suffix := "-" + strconv.Itoa(i)
+		if _, taken := find(w.Pods, set.key()+suffix); !taken {
+			return set.Name + suffix
 		}
 	}
-	if len(all.Items) > 0 {
-		return fmt.Errorf("unable to drain node %q due to error: global timeout reached: %s, continuing command", node, k.timeout)
+}
+
+// budgetStatus follows Kubernetes' disruption controller. Only a whole minAvailable counts the pods that exist. The
+// other forms count the replicas of their controllers.
+func (w *workloads) budgetStatus(b *budget) budgetStatus {
+	pods := filter(w.Pods, b.covers)
+	s := budgetStatus{Generation: b.Meta.Generation, Healthy: countHealthy(pods)}
+	switch {
+	case b.OwnPods:
+		s.Expected = len(pods)
+		s.Desired = s.Expected
+	case b.Spec.MaxUnavailable != nil:
+		s.Expected = w.replicasBehind(pods)
+		s.Desired = max(0, s.Expected-b.Spec.MaxUnavailable.of(s.Expected))
+	case b.Spec.MinAvailable != nil:
+		s.Expected = len(pods)
+		if b.Spec.MinAvailable.percent {
+			s.Expected = w.replicasBehind(pods)
+		}
+		s.Desired = b.Spec.MinAvailable.of(s.Expected)
 	}
-	k.c.Printf("node/%s drained\n", node)
-	return nil
+	if s.Expected > 0 {
+		s.Allowed = max(0, s.Healthy-s.Desired)
+	}
+	return s
+}
+
+// replicasBehind sums the replicas of the Deployments that own any of the pods.
+func (w *workloads) replicasBehind(pods []*pod) int {
+	sum := 0
+	for _, d := range w.Deployments {
+		if slices.ContainsFunc(pods, func(p *pod) bool { return p.Lab.Creator == d.Meta.UID }) {
+			sum += d.replicas()
+		}
+	}
+	return sum
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -14,6 +15,7 @@ import (
 func (s *server) configMaps(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/configmaps", s.authorized(s.listConfigMaps))
 	mux.HandleFunc("POST /api/v1/namespaces/{ns}/configmaps", s.authorized(s.createConfigMap))
+	mux.HandleFunc("GET /api/v1/namespaces/kube-system/configmaps/local-path-config", s.authorized(s.localPathConfig))
 }
 
 func (s *server) listConfigMaps(w http.ResponseWriter, r *http.Request) {
@@ -64,4 +66,20 @@ func (k *kube) createConfigMap(ctx context.Context, name string) error {
 		k.c.Printf("configmap/%s created\n", name)
 	}
 	return err
+}
+
+func (s *server) disabled(addon string) bool { return slices.Contains(s.cfg.list("disable"), addon) }
+
+func (s *server) localPathConfig(w http.ResponseWriter, r *http.Request) {
+	const helper = "apiVersion: v1\nkind: Pod\nspec:\n  containers:\n  - name: helper-pod\n    image: \"rancher/mirrored-library-busybox:1.37.0\"\n"
+	switch {
+	case !may(w, r, ""):
+	case s.disabled("local-storage"):
+		failed(w, "configmaps", "local-path-config", errMissing)
+	default:
+		reply(w, map[string]any{
+			"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta{Name: "local-path-config", Namespace: "kube-system"},
+			"data": map[string]string{"helperPod.yaml": helper},
+		})
+	}
 }

@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 	"time"
@@ -34,15 +35,21 @@ func asTable(r *http.Request) bool { return strings.Contains(r.Header.Get("Accep
 
 // table is what kubectl get nodes prints. Without Nodes, it is that of any empty list.
 func table(nodes ...node) map[string]any {
-	columns, rows := []any{}, []any{}
-	for _, c := range []string{"Name", "Status", "Roles", "Age", "Version"} {
-		columns = append(columns, map[string]any{"name": c, "type": "string", "format": "", "priority": 0})
-	}
+	rows := []any{}
 	for _, n := range nodes {
-		rows = append(rows, map[string]any{
-			"cells":  []any{n.Meta.Name, nodeState(n), roles(n), age(time.Since(n.Meta.Created)), n.Status.Info.KubeletVersion},
-			"object": map[string]any{"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": n.Meta},
-		})
+		rows = append(rows, tableRow(n.Meta, n.Meta.Name, nodeState(n), roles(n), age(time.Since(n.Meta.Created)), n.Status.Info.KubeletVersion))
+	}
+	return tableOf([]string{"Name", "Status", "Roles", "Age", "Version"}, rows)
+}
+
+func tableRow(m meta, cells ...string) map[string]any {
+	return map[string]any{"cells": cells, "object": map[string]any{"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": m}}
+}
+
+func tableOf(headers []string, rows []any) map[string]any {
+	var columns []any
+	for _, c := range headers {
+		columns = append(columns, map[string]any{"name": c, "type": "string", "format": "", "priority": 0})
 	}
 	return map[string]any{"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": map[string]any{}, "columnDefinitions": columns, "rows": rows}
 }
@@ -59,4 +66,22 @@ func nodeState(n node) string {
 		state += ",SchedulingDisabled"
 	}
 	return state
+}
+
+var podColumns = []string{"NAME", "READY", "STATUS", "AGE", "NODE"}
+
+// podCells is a pod's row under podColumns.
+func podCells(p *pod) []string {
+	ready := "0/1"
+	if p.ready() {
+		ready = "1/1"
+	}
+	state := p.Status.Phase
+	switch {
+	case p.terminating():
+		state = "Terminating"
+	case state == phaseRunning && p.Lab.Crashes:
+		state = reasonCrash
+	}
+	return []string{p.Meta.Name, ready, state, age(time.Since(p.Meta.Created)), cmp.Or(p.Spec.Node, "<none>")}
 }

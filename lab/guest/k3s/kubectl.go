@@ -39,6 +39,7 @@ type kube struct {
 	until                       string // --for
 	file                        string
 	patch, patchType, manager   string
+	replicas                    string
 	showManaged                 bool
 }
 
@@ -56,6 +57,17 @@ func (e *apiError) Error() string {
 		return "Error from server: " + e.Message
 	}
 	return fmt.Sprintf("Error from server (%s): %s", e.Reason, e.Message)
+}
+
+// failure is an answer of the API other than success.
+func failure(code int, reason, message string) error {
+	return &apiError{status: status{Code: code, Reason: reason, Message: message}}
+}
+
+// hasCode reports whether err is an answer of the API with that HTTP status.
+func hasCode(err error, code int) bool {
+	api, ok := errors.AsType[*apiError](err)
+	return ok && api.Code == code
 }
 
 func kubectl(ctx context.Context, c *shell.Call, o *system.OS, args []string) int {
@@ -108,6 +120,8 @@ func kubectl(ctx context.Context, c *shell.Call, o *system.OS, args []string) in
 			k.noHeaders = true
 		case a == "--overwrite" || a == "--overwrite=true":
 			k.overwrite = true
+		case name == "--replicas":
+			k.replicas = val()
 		case name == "--raw":
 			k.raw = val()
 		case name == "-f" || name == "--filename":
@@ -274,6 +288,8 @@ func (k *kube) run(ctx context.Context, w []string) error {
 			return k.createConfigMap(ctx, names[0])
 		}
 		return k.create(ctx, w[1:])
+	case "scale":
+		return k.scale(ctx, w[1:])
 	case "exec":
 		return k.exec(ctx, w[1:])
 	case "delete":
@@ -337,6 +353,12 @@ func kind(w []string) (string, []string) {
 		return "configmaps", names
 	case "persistentvolumeclaim", "persistentvolumeclaims", "pvc":
 		return "persistentvolumeclaims", names
+	case "deployment", "deployments", "deploy", "deployment.apps", "deployments.apps":
+		return "deployments", names
+	case "replicaset", "replicasets", "rs", "replicaset.apps", "replicasets.apps":
+		return "replicasets", names
+	case "statefulset", "statefulsets", "sts", "statefulset.apps", "statefulsets.apps":
+		return "statefulsets", names
 	case "event", "events":
 		return "events", names
 	case "namespace", "namespaces", "ns":
@@ -345,15 +367,31 @@ func kind(w []string) (string, []string) {
 	return "", names
 }
 
-// path is where a resource's objects are.
+// groupPath is the path of a resource's API group.
+func groupPath(res string) string {
+	switch res {
+	case "poddisruptionbudgets":
+		return "/apis/policy/v1"
+	case "deployments", "replicasets", "statefulsets":
+		return "/apis/apps/v1"
+	}
+	return "/api/v1"
+}
+
+// pathIn is where a resource's objects in a namespace are. The empty namespace stands for all.
+func pathIn(namespace, res string) string {
+	if namespace == "" || res == "nodes" || res == "persistentvolumes" || res == "namespaces" {
+		return groupPath(res) + "/" + res
+	}
+	return groupPath(res) + "/namespaces/" + namespace + "/" + res
+}
+
+// path is where a resource's objects are, given -n and -A.
 func (k *kube) path(res string) string {
-	if res == "poddisruptionbudgets" {
-		return "/apis/policy/v1/" + res
+	if k.all {
+		return pathIn("", res)
 	}
-	if k.all || res == "nodes" || res == "persistentvolumes" || res == "namespaces" {
-		return "/api/v1/" + res
-	}
-	return "/api/v1/namespaces/" + k.namespace + "/" + res
+	return pathIn(k.namespace, res)
 }
 
 func (k *kube) get(ctx context.Context, w []string) error {
@@ -435,14 +473,11 @@ func (k *kube) delete(ctx context.Context, w []string) error {
 	if res == "pods" && len(names) == 0 && k.selector != "" {
 		return k.deletePods(ctx)
 	}
-	deletable := res == "nodes" || res == "secrets" || res == "poddisruptionbudgets"
+	deletable := slices.Contains([]string{"nodes", "secrets", "poddisruptionbudgets", "pods", "deployments"}, res)
 	if !deletable || len(names) == 0 {
 		return errUnsupported
 	}
 	path := k.path(res)
-	if res == "poddisruptionbudgets" {
-		path, k.wait = "/apis/policy/v1/namespaces/"+k.namespace+"/"+res, false
-	}
 	deadline := time.Now().Add(365 * 24 * time.Hour)
 	if k.timeout > 0 {
 		deadline = time.Now().Add(k.timeout)
@@ -476,9 +511,11 @@ func (k *kube) delete(ctx context.Context, w []string) error {
 
 func (k *kube) label(ctx context.Context, verb string, w []string) error {
 	res, rest := kind(w)
-	if res != "nodes" || len(rest) < 2 {
+	supported := res == "nodes" || (res == "deployments" && verb == "annotate")
+	if !supported || len(rest) < 2 {
 		return errUnsupported
 	}
+	path := k.path(res) + "/" + rest[0]
 	set := map[string]any{}
 	for _, a := range rest[1:] {
 		key, v, ok := strings.Cut(a, "=")
@@ -495,11 +532,11 @@ func (k *kube) label(ctx context.Context, verb string, w []string) error {
 	if verb == "annotate" {
 		field = "annotations"
 	}
-	b, err := k.call(ctx, http.MethodGet, "/api/v1/nodes/"+rest[0], nil)
+	b, err := k.call(ctx, http.MethodGet, path, nil)
 	if err != nil {
 		return err
 	}
-	n, err := decode[node](b)
+	n, err := decode[named](b)
 	if err != nil {
 		return err
 	}
@@ -512,9 +549,9 @@ func (k *kube) label(ctx context.Context, verb string, w []string) error {
 			return fmt.Errorf("'%s' already has a value (%s), and --overwrite is false", key, v)
 		}
 	}
-	if _, err := k.call(ctx, http.MethodPatch, "/api/v1/nodes/"+rest[0], map[string]any{"metadata": map[string]any{field: set}}); err != nil {
+	if _, err := k.call(ctx, http.MethodPatch, path, map[string]any{"metadata": map[string]any{field: set}}); err != nil {
 		return err
 	}
-	k.c.Printf("node/%s %sed\n", rest[0], strings.TrimSuffix(verb, "e"))
+	k.c.Printf("%s/%s %sed\n", strings.TrimSuffix(res, "s"), rest[0], strings.TrimSuffix(verb, "e"))
 	return nil
 }

@@ -97,7 +97,7 @@ func (k *kube) cordon(ctx context.Context, verb string, names []string) error {
 		}
 		k.c.Printf("node/%s %s\n", name, did)
 		if verb == "drain" {
-			if err := k.evict(ctx, name); err != nil {
+			if err := k.drain(ctx, name); err != nil {
 				return err
 			}
 		}

@@ -32,12 +32,32 @@ func (k *kube) pods(ctx context.Context, namespace, selector string) ([]pod, err
 func (k *kube) deletePods(ctx context.Context) error {
 	pods, err := k.pods(ctx, k.namespace, k.selector)
 	for _, p := range pods {
-		if _, err := k.call(ctx, http.MethodDelete, k.path("pods")+"/"+p.Meta.Name, nil); err != nil {
+		_, err := k.call(ctx, http.MethodDelete, p.path(), nil)
+		if err != nil && !hasCode(err, http.StatusNotFound) { // a drain may have been faster
 			return err
 		}
 		k.c.Printf("pod %q deleted\n", p.Meta.Name)
 	}
 	return err
+}
+
+// scale is "scale deployment NAME --replicas=N".
+func (k *kube) scale(ctx context.Context, w []string) error {
+	res, names := kind(w)
+	if res != "deployments" || len(names) != 1 {
+		return errUnsupported
+	}
+	replicas, err := strconv.ParseUint(k.replicas, 10, 16)
+	if err != nil {
+		return fmt.Errorf("--replicas: %w", err)
+	}
+	var patch deploymentPatch
+	patch.Spec.Replicas = new(uint16(replicas))
+	if _, err := k.call(ctx, http.MethodPatch, k.path(res)+"/"+names[0], patch); err != nil {
+		return err
+	}
+	k.c.Printf("deployment.apps/%s scaled\n", names[0])
+	return nil
 }
 
 // exec is "exec POD -- COMMAND" for the commands of hlctl selftest. No packet is sent: their outcome follows from the

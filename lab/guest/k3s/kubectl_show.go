@@ -51,6 +51,9 @@ func (k *kube) show(res string, b []byte, many bool) (err error) {
 		if res == "nodes" {
 			return k.nodeTable(b, many)
 		}
+		if res == "pods" {
+			return k.podTable(b, many)
+		}
 		return k.objectTable(b, many)
 	}
 	return errUnsupported
@@ -108,6 +111,31 @@ func (k *kube) nodeTable(b []byte, many bool) error {
 			fmt.Fprintf(w, "\t%s\t<none>\t%s\t%s\t%s", ip, n.Status.Info.OSImage, n.Status.Info.KernelVersion, n.Status.Info.ContainerRuntime)
 		}
 		fmt.Fprintln(w)
+	}
+	return w.Flush()
+}
+
+func (k *kube) podTable(b []byte, many bool) error {
+	pods, err := items[pod](b, many)
+	if err != nil {
+		return err
+	}
+	if len(pods) == 0 {
+		fmt.Fprintln(k.c.Stderr, "No resources found")
+		return nil
+	}
+	w := tabwriter.NewWriter(k.c.Stdout, 0, 8, 3, ' ', 0)
+	printRow := func(namespace string, cells []string) {
+		if k.all {
+			fmt.Fprint(w, namespace, "\t")
+		}
+		fmt.Fprintln(w, strings.Join(cells, "\t"))
+	}
+	if !k.noHeaders {
+		printRow("NAMESPACE", podColumns)
+	}
+	for _, p := range pods {
+		printRow(p.Meta.Namespace, podCells(&p))
 	}
 	return w.Flush()
 }

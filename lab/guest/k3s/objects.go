@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/google/uuid"
 )
 
 // meta is the part of an object's metadata that is used here.
@@ -22,6 +24,26 @@ type meta struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 	Finalizers  []string          `json:"finalizers,omitempty"`
 	Managed     []managedFields   `json:"managedFields,omitempty"`
+	Generation  int               `json:"generation,omitempty"`
+	Owners      []owner           `json:"ownerReferences,omitempty"`
+}
+
+// key identifies an object among those of its kind.
+func (m meta) key() string { return m.Namespace + "/" + m.Name }
+
+// stamp sets what the API server gives a new object.
+func (m *meta) stamp(now time.Time) {
+	m.UID = uuid.NewString()
+	m.Created = now.UTC().Truncate(time.Second)
+	m.Generation = 1
+}
+
+type owner struct {
+	APIVersion string `json:"apiVersion"`
+	Kind       string `json:"kind"`
+	Name       string `json:"name"`
+	UID        string `json:"uid"`
+	Controller bool   `json:"controller,omitempty"`
 }
 
 // managedFields says who set some fields. Only the cordon of a Node has a manager here.
@@ -95,6 +117,10 @@ type node struct {
 		Addresses   []nodeAddress     `json:"addresses"`
 		Info        nodeInfo          `json:"nodeInfo"`
 	} `json:"status"`
+}
+
+func (n node) ready() bool {
+	return slices.ContainsFunc(n.Status.Conditions, func(c condition) bool { return c.Type == "Ready" && c.Status == "True" })
 }
 
 const (

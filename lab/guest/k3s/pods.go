@@ -1,161 +1,193 @@
 package k3s
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
-
-	"github.com/google/uuid"
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const podsKey = "/registry/pods/"
+const (
+	phasePending = "Pending"
+	phaseRunning = "Running"
+	reasonCrash  = "CrashLoopBackOff"
 
-// pod is a Pod. Nothing runs in it: it is ready as soon as it is created on a Node that is Ready.
+	defaultGraceSeconds = 30
+)
+
+// pod is a Pod. Nothing runs in it: its status follows from its Node and the time.
 type pod struct {
-	APIVersion string `json:"apiVersion"`
-	Kind       string `json:"kind"`
-	Meta       meta   `json:"metadata"`
-	Spec       struct {
-		Node string `json:"nodeName"`
-	} `json:"spec"`
-	Status struct {
-		Phase      string      `json:"phase"`
-		Address    string      `json:"podIP,omitempty"`
-		Conditions []condition `json:"conditions,omitempty"`
-	} `json:"status"`
+	APIVersion string    `json:"apiVersion"`
+	Kind       string    `json:"kind"`
+	Meta       meta      `json:"metadata"`
+	Spec       podSpec   `json:"spec"`
+	Status     podStatus `json:"status"`
+	Lab        podRecord `json:"lab"`
 }
 
-// start gives the pod the status that follows from its Node. host is the last number of its address.
-func (p *pod) start(nodes []node, host int) {
-	p.Status.Phase = "Pending"
-	if i := slices.IndexFunc(nodes, func(n node) bool { return n.Meta.Name == p.Spec.Node && n.ready() }); i >= 0 {
-		p.Status.Phase, p.Status.Address = "Running", fmt.Sprintf("10.42.%d.%d", i, host)
-		p.Status.Conditions = []condition{{Type: "Ready", Status: "True"}}
+type podSpec struct {
+	Node          string            `json:"nodeName,omitempty"`
+	NodeSelector  map[string]string `json:"nodeSelector,omitempty"`
+	Affinity      json.RawMessage   `json:"affinity,omitempty"`
+	Tolerations   []toleration      `json:"tolerations,omitempty"`
+	Volumes       []json.RawMessage `json:"volumes,omitempty"`
+	RestartPolicy string            `json:"restartPolicy,omitempty"`
+	GraceSeconds  *int              `json:"terminationGracePeriodSeconds,omitempty"`
+	Containers    []container       `json:"containers,omitempty"`
+}
+
+type container struct {
+	Name      string `json:"name"`
+	Image     string `json:"image,omitempty"`
+	Readiness struct {
+		DelaySeconds int `json:"initialDelaySeconds"`
+	} `json:"readinessProbe,omitzero"`
+	Lifecycle struct {
+		PreStop struct {
+			Sleep struct {
+				Seconds int `json:"seconds"`
+			} `json:"sleep"`
+		} `json:"preStop"`
+	} `json:"lifecycle,omitzero"`
+}
+
+type podStatus struct {
+	Phase      string            `json:"phase"`
+	Address    string            `json:"podIP,omitempty"`
+	Conditions []podCondition    `json:"conditions,omitempty"`
+	Containers []containerStatus `json:"containerStatuses,omitempty"`
+}
+
+type podCondition struct {
+	Type    string `json:"type"`
+	Status  string `json:"status"`
+	Reason  string `json:"reason,omitempty"`
+	Message string `json:"message,omitempty"`
+}
+
+type containerStatus struct {
+	Name  string `json:"name"`
+	Ready bool   `json:"ready"`
+	State struct {
+		Running struct {
+			Started time.Time `json:"startedAt"`
+		} `json:"running,omitzero"`
+		Waiting struct {
+			Reason  string `json:"reason"`
+			Message string `json:"message"`
+		} `json:"waiting,omitzero"`
+	} `json:"state"`
+}
+
+// podRecord is what the simulation remembers of a pod. Kubernetes has no such field.
+type podRecord struct {
+	Serial  int       `json:"serial"`
+	Creator string    `json:"creator,omitempty"` // the uid of a Deployment or of a budget
+	Crashes bool      `json:"crashes,omitempty"`
+	NodeUID string    `json:"nodeUID,omitempty"`
+	BootID  string    `json:"bootID,omitempty"` // of the Node, when the pod started
+	Started time.Time `json:"started,omitzero"`
+	Ends    time.Time `json:"ends,omitzero"`
+}
+
+var (
+	podScheduled = podCondition{Type: "PodScheduled", Status: "True"}
+	podReady     = podCondition{Type: "Ready", Status: "True"}
+	podNotReady  = podCondition{Type: "Ready", Status: "False", Reason: "ContainersNotReady"}
+)
+
+func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
+
+func (p *pod) metadata() *meta   { return &p.Meta }
+func (p *pod) path() string      { return pathIn(p.Meta.Namespace, "pods") + "/" + p.Meta.Name }
+func (p *pod) ready() bool       { return slices.Contains(p.Status.Conditions, podReady) }
+func (p *pod) terminating() bool { return p.Meta.Deleted != nil }
+func (p *pod) finished() bool    { return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" }
+
+// countHealthy counts the pods that a Service would use. A terminating pod keeps its condition Ready, but gets no requests.
+func countHealthy(pods []*pod) int {
+	return len(filter(pods, func(p *pod) bool { return p.ready() && !p.terminating() }))
+}
+
+// run gives the pod the status that its kubelet would report.
+func (p *pod) run(c cluster) {
+	n, found := c.node(p.Spec.Node)
+	if !found {
+		return
 	}
-}
-
-func (n node) ready() bool {
-	return slices.ContainsFunc(n.Status.Conditions, func(c condition) bool { return c.Type == "Ready" && c.Status == "True" })
-}
-
-// pods lets pods be created, listed and deleted in one namespace. It also has what k3s ships: a pod of CoreDNS, and the
-// settings of local-storage.
-func (s *server) pods(mux *http.ServeMux) {
-	mux.HandleFunc("GET /api/v1/namespaces/{ns}/pods", s.authorized(s.listNamespacePods))
-	mux.HandleFunc("POST /api/v1/namespaces/{ns}/pods", s.authorized(s.createPod))
-	mux.HandleFunc("DELETE /api/v1/namespaces/{ns}/pods/{name}", s.authorized(s.deletePod))
-	mux.HandleFunc("GET /api/v1/namespaces/kube-system/configmaps/local-path-config", s.authorized(s.localPathConfig))
-}
-
-func (s *server) disabled(addon string) bool { return slices.Contains(s.cfg.list("disable"), addon) }
-
-func (s *server) localPathConfig(w http.ResponseWriter, r *http.Request) {
-	const helper = "apiVersion: v1\nkind: Pod\nspec:\n  containers:\n  - name: helper-pod\n    image: \"rancher/mirrored-library-busybox:1.37.0\"\n"
-	switch {
-	case !may(w, r, ""):
-	case s.disabled("local-storage"):
-		failed(w, "configmaps", "local-path-config", errMissing)
-	default:
-		reply(w, map[string]any{
-			"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta{Name: "local-path-config", Namespace: "kube-system"},
-			"data": map[string]string{"helperPod.yaml": helper},
-		})
+	p.Lab.NodeUID = n.Meta.UID
+	if p.finished() {
+		return
 	}
-}
-
-// podsIn returns the pods of a namespace. CoreDNS is on the first Node that is Ready.
-func (s *server) podsIn(ctx context.Context, namespace string) ([]pod, error) {
-	got, err := s.client.Get(ctx, podsKey+namespace+"/", clientv3.WithPrefix())
-	if err != nil {
-		return nil, err
-	}
-	pods := []pod{}
-	for _, kv := range got.Kvs {
-		p, err := decode[pod](kv.Value)
-		if err != nil {
-			return nil, err
+	if !n.ready() {
+		if !c.leasesStale {
+			p.Status.Conditions = []podCondition{podScheduled, podNotReady}
 		}
-		pods = append(pods, p)
-	}
-	if namespace != "kube-system" || s.disabled("coredns") {
-		return pods, nil
-	}
-	nodes, _, err := s.allNodes(ctx)
-	dns := pod{APIVersion: "v1", Kind: "Pod", Meta: meta{Name: "coredns", Namespace: namespace, Labels: map[string]string{"k8s-app": "kube-dns"}}}
-	if i := slices.IndexFunc(nodes, node.ready); i >= 0 {
-		dns.Spec.Node = nodes[i].Meta.Name
-	}
-	dns.start(nodes, 2)
-	return append(pods, dns), err
-}
-
-func (s *server) listNamespacePods(w http.ResponseWriter, r *http.Request) {
-	if !may(w, r, "") {
 		return
 	}
-	pods, err := s.podsIn(r.Context(), r.PathValue("ns"))
-	pods = slices.DeleteFunc(pods, func(p pod) bool { return !selected(p.Meta.Labels, r.URL.Query().Get("labelSelector")) })
+	// A guest of the lab can reboot before its Node is NotReady. Its pods were down all the same.
+	rebooted := p.Status.Phase == phaseRunning && p.Lab.BootID != n.Status.Info.BootID
+	if rebooted || p.Status.Phase == phasePending {
+		p.Status.Phase = phaseRunning
+		p.Status.Address = fmt.Sprintf("10.42.%d.%d", p.Lab.Serial/250%250, 2+p.Lab.Serial%250)
+		p.Lab.BootID = n.Status.Info.BootID
+		p.Lab.Started = c.now
+	}
+	p.Status.Containers = p.containerStatuses(c.now)
+	p.Status.Conditions = []podCondition{podScheduled, podReady}
+	if rebooted || slices.ContainsFunc(p.Status.Containers, func(s containerStatus) bool { return !s.Ready }) {
+		p.Status.Conditions = []podCondition{podScheduled, podNotReady}
+	}
+}
+
+func (p *pod) containerStatuses(now time.Time) []containerStatus {
+	var statuses []containerStatus
+	for _, c := range p.Spec.Containers {
+		s := containerStatus{Name: c.Name}
+		if p.Lab.Crashes {
+			s.State.Waiting.Reason = reasonCrash
+			s.State.Waiting.Message = fmt.Sprintf("back-off 10s restarting failed container=%s pod=%s_%s(%s)", c.Name, p.Meta.Name, p.Meta.Namespace, p.Meta.UID)
+		} else {
+			s.State.Running.Started = p.Lab.Started.Truncate(time.Second)
+			s.Ready = now.Sub(p.Lab.Started) >= seconds(c.Readiness.DelaySeconds)
+		}
+		statuses = append(statuses, s)
+	}
+	return statuses
+}
+
+// terminate begins the pod's deletion. As in Kubernetes, deletionTimestamp is the end of the grace period.
+func (p *pod) terminate(now time.Time) {
+	if p.terminating() {
+		return
+	}
+	grace := *p.Spec.GraceSeconds
+	if p.Status.Phase != phaseRunning {
+		grace = 0
+	}
+	pause := 0
+	for _, c := range p.Spec.Containers {
+		if !p.Lab.Crashes {
+			pause = max(pause, c.Lifecycle.PreStop.Sleep.Seconds)
+		}
+	}
+	p.Meta.Grace = &grace
+	p.Meta.Deleted = new(now.Add(seconds(grace)).Truncate(time.Second))
+	p.Lab.Ends = now.Add(seconds(min(pause, grace)))
+}
+
+// gone reports whether the pod has ended, or its Node was deleted. Only a kubelet confirms the end of a pod with a
+// grace period, so that pod stays while its Node is not Ready.
+func (p *pod) gone(c cluster) bool {
+	n, _ := c.node(p.Spec.Node)
 	switch {
-	case err != nil:
-		failed(w, "pods", "", err)
-	case asTable(r) && len(pods) == 0:
-		reply(w, table())
-	default:
-		reply(w, listOf("PodList", pods, 1))
+	case p.Lab.NodeUID != "" && p.Lab.NodeUID != n.Meta.UID:
+		return true
+	case !p.terminating():
+		return false
+	case *p.Meta.Grace == 0:
+		return true
 	}
-}
-
-func (s *server) createPod(w http.ResponseWriter, r *http.Request) {
-	if !may(w, r, "") {
-		return
-	}
-	var p pod
-	if err := json.NewDecoder(r.Body).Decode(&p); err != nil || p.Meta.Name == "" {
-		refuse(w, http.StatusBadRequest, "BadRequest", "a Pod has a name")
-		return
-	}
-	p.Meta.Namespace, p.Meta.UID, p.Meta.Created = r.PathValue("ns"), uuid.NewString(), time.Now().UTC().Truncate(time.Second)
-	if err := s.storePod(r.Context(), &p); err != nil {
-		failed(w, "pods", p.Meta.Name, err)
-		return
-	}
-	w.WriteHeader(http.StatusCreated)
-	reply(w, p)
-}
-
-func (s *server) storePod(ctx context.Context, p *pod) error {
-	nodes, _, err := s.allNodes(ctx)
-	if err != nil {
-		return err
-	}
-	p.start(nodes, 3)
-	b, err := json.Marshal(p)
-	if err != nil {
-		return err
-	}
-	key := podsKey + p.Meta.Namespace + "/" + p.Meta.Name
-	put, err := s.client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", 0)).Then(clientv3.OpPut(key, string(b))).Commit()
-	if err == nil && !put.Succeeded {
-		return errExists
-	}
-	return err
-}
-
-func (s *server) deletePod(w http.ResponseWriter, r *http.Request) {
-	if !may(w, r, "") {
-		return
-	}
-	gone, err := s.client.Delete(r.Context(), podsKey+r.PathValue("ns")+"/"+r.PathValue("name"))
-	if err == nil && gone.Deleted == 0 {
-		err = errMissing
-	}
-	if err != nil {
-		failed(w, "pods", r.PathValue("name"), err)
-		return
-	}
-	reply(w, status{"v1", "Status", "Success", "", "", http.StatusOK})
+	rebooted := p.Lab.BootID != n.Status.Info.BootID
+	return n.ready() && (rebooted || !c.now.Before(p.Lab.Ends))
 }

@@ -37,6 +37,7 @@ type server struct {
 	client    *clientv3.Client
 	outage    outage
 	sqlite    bool
+	started   time.Time // when the API became ready
 
 	mu    sync.Mutex
 	ready bool // the API may be used
@@ -104,7 +105,9 @@ func (p *process) serve(ctx context.Context) error {
 	if err := errors.Join(s.kubeconfig(), unlessFull(s.store().found(ctx)), unlessFull(s.saveBootstrap(ctx)), s.afterReset(ctx), s.startFlannel()); err != nil {
 		return err
 	}
+	s.started = time.Now()
 	s.setReady(true)
+	wg.Go(func() { s.runDeployments(run) })
 	wg.Go(func() { (&deployer{server: s, done: map[string]string{}}).run(run) })
 	wg.Go(func() { s.shareAddress(run, api) })
 	p.info("Running kube-apiserver --advertise-address=%s", p.addr)

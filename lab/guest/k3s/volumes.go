@@ -3,15 +3,12 @@ package k3s
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.yaml.in/yaml/v3"
 )
 
 const volumesKey = "/registry/persistentvolumes/"
@@ -26,6 +23,32 @@ type volume struct {
 	Status     struct {
 		Phase string `json:"phase"`
 	} `json:"status"`
+}
+
+// localVolume is what the scheduler reads of a PersistentVolume.
+type localVolume struct {
+	Spec struct {
+		ClaimRef     meta
+		NodeAffinity struct {
+			Required struct{ NodeSelectorTerms []selector }
+		}
+	}
+}
+
+func (s *store) localVolumes(ctx context.Context) ([]localVolume, error) {
+	got, err := s.c.Get(ctx, volumesKey, clientv3.WithPrefix())
+	if err != nil {
+		return nil, err
+	}
+	var volumes []localVolume
+	for _, kv := range got.Kvs {
+		v, err := decode[localVolume](kv.Value)
+		if err != nil {
+			return nil, err
+		}
+		volumes = append(volumes, v)
+	}
+	return volumes, nil
 }
 
 func (s *server) volumes(mux *http.ServeMux) {
@@ -87,34 +110,6 @@ func (s *server) createVolume(w http.ResponseWriter, r *http.Request) {
 	}
 	w.WriteHeader(http.StatusCreated)
 	reply(w, v)
-}
-
-// create makes the object that standard input describes (create -f -).
-func (k *kube) create(ctx context.Context, words []string) error {
-	if len(words) != 0 || k.file != "-" {
-		return errUnsupported
-	}
-	text, err := io.ReadAll(k.c.In(ctx))
-	if err != nil {
-		return err
-	}
-	var doc map[string]any
-	if err := yaml.Unmarshal(text, &doc); err != nil {
-		return fmt.Errorf("error parsing STDIN: %w", err)
-	}
-	made := map[any]string{"PersistentVolume": "persistentvolume", "PodDisruptionBudget": "poddisruptionbudget", "Pod": "pod"}[doc["kind"]]
-	if made == "" {
-		return errUnsupported
-	}
-	b, err := k.call(ctx, http.MethodPost, k.path(made+"s"), doc)
-	if err != nil {
-		return err
-	}
-	v, err := decode[named](b)
-	if err == nil {
-		k.c.Printf("%s/%s created\n", made, v.Meta.Name)
-	}
-	return err
 }
 
 // several prints resources of several kinds in one list, as "get nodes,pods" does.

@@ -1,0 +1,70 @@
+package k3s
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// create makes the objects that standard input describes (create -f -).
+func (k *kube) create(ctx context.Context, words []string) error {
+	if len(words) != 0 || k.file != "-" {
+		return errUnsupported
+	}
+	if k.raw != "" {
+		return k.createRaw(ctx)
+	}
+	in := yaml.NewDecoder(k.c.In(ctx))
+	for {
+		var doc map[string]any
+		err := in.Decode(&doc)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("error parsing STDIN: %w", err)
+		}
+		if err := k.createObject(ctx, doc); err != nil {
+			return err
+		}
+	}
+}
+
+func (k *kube) createObject(ctx context.Context, doc map[string]any) error {
+	text, err := json.Marshal(doc)
+	if err != nil {
+		return err
+	}
+	o, err := decode[namespaceObject](text)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains([]string{"PersistentVolume", "PodDisruptionBudget", "Pod", "Deployment"}, o.Kind) {
+		return errUnsupported
+	}
+	singular := strings.ToLower(o.Kind)
+	if _, err := k.call(ctx, http.MethodPost, pathIn(cmp.Or(o.Meta.Namespace, k.namespace), singular+"s"), doc); err != nil {
+		return err
+	}
+	k.c.Printf("%s/%s created\n", singular, o.Meta.Name)
+	return nil
+}
+
+// createRaw is "create --raw PATH -f -".
+func (k *kube) createRaw(ctx context.Context) error {
+	var body json.RawMessage
+	if err := json.NewDecoder(k.c.In(ctx)).Decode(&body); err != nil {
+		return badRequest(err.Error())
+	}
+	answer, err := k.call(ctx, http.MethodPost, k.raw, body)
+	k.c.Printf("%s", answer)
+	return err
+}

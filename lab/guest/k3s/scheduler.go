@@ -1,0 +1,94 @@
+package k3s
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+type toleration struct {
+	Key      string `json:"key,omitempty"`
+	Operator string `json:"operator,omitempty"`
+	Value    string `json:"value,omitempty"`
+	Effect   string `json:"effect,omitempty"`
+	Seconds  *int   `json:"tolerationSeconds,omitempty"`
+}
+
+func (t taint) toleratedBy(o toleration) bool {
+	key := o.Key == "" || o.Key == t.Key
+	value := o.Operator == "Exists" || o.Value == t.Value
+	effect := o.Effect == "" || o.Effect == t.Effect
+	return key && value && effect
+}
+
+// schedule binds each unbound pod of one Deployment to the open Node with the fewest of those pods.
+func schedule(pods []*pod, c cluster) {
+	load := map[string]int{}
+	for _, p := range pods {
+		load[p.Spec.Node]++
+	}
+	for _, p := range pods {
+		if p.Spec.Node != "" {
+			continue
+		}
+		open := filter(c.nodes, func(n node) bool { return c.obstacle(p, n) == "" })
+		if len(open) == 0 {
+			p.Status.Conditions = []podCondition{c.unschedulable(p)}
+			continue
+		}
+		best := slices.MinFunc(open, func(a, b node) int { return load[a.Meta.Name] - load[b.Meta.Name] })
+		p.Spec.Node = best.Meta.Name
+		load[p.Spec.Node]++
+	}
+}
+
+// obstacle says in kube-scheduler's words why a Node does not take a pod, or returns "".
+func (c cluster) obstacle(p *pod, n node) string {
+	if n.Spec.Unschedulable {
+		return "were unschedulable"
+	}
+	for _, t := range n.Spec.Taints {
+		if t.Effect != "PreferNoSchedule" && !slices.ContainsFunc(p.Spec.Tolerations, t.toleratedBy) {
+			return fmt.Sprintf("had untolerated taint {%s: %s}", t.Key, t.Value)
+		}
+	}
+	switch {
+	case !n.ready():
+		return "were not ready"
+	case !selector{Labels: p.Spec.NodeSelector}.matches(n.Meta.Labels):
+		return "didn't match Pod's node affinity/selector"
+	case slices.ContainsFunc(c.volumes, func(v localVolume) bool { return v.claimedBy(p) && !v.availableOn(n) }):
+		return "had volume node affinity conflict"
+	}
+	return ""
+}
+
+func (c cluster) unschedulable(p *pod) podCondition {
+	counts := map[string]int{}
+	for _, n := range c.nodes {
+		counts[c.obstacle(p, n)]++
+	}
+	var reasons []string
+	for obstacle, count := range counts {
+		reasons = append(reasons, fmt.Sprintf("%d node(s) %s", count, obstacle))
+	}
+	slices.Sort(reasons)
+	message := fmt.Sprintf("0/%d nodes are available: %s.", len(c.nodes), strings.Join(reasons, ", "))
+	return podCondition{Type: podScheduled.Type, Status: "False", Reason: "Unschedulable", Message: message}
+}
+
+func (v localVolume) claimedBy(p *pod) bool {
+	type podVolume struct {
+		PersistentVolumeClaim struct{ ClaimName string }
+	}
+	return slices.ContainsFunc(p.Spec.Volumes, func(text json.RawMessage) bool {
+		used, err := decode[podVolume](text)
+		return err == nil && v.Spec.ClaimRef.key() == p.Meta.Namespace+"/"+used.PersistentVolumeClaim.ClaimName
+	})
+}
+
+func (v localVolume) availableOn(n node) bool {
+	terms := v.Spec.NodeAffinity.Required.NodeSelectorTerms
+	return len(terms) == 0 || slices.ContainsFunc(terms, func(s selector) bool { return s.matches(n.Meta.Labels) })
+}
