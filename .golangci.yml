@@ -1,7 +1,7 @@
 version: "2"
 run:
   timeout: 30m
-  build-tags: [grpcnotrace, e2e, bench, soak, dist]
+  build-tags: [grpcnotrace, e2e, bench, soak, dist, kubernetes]
 linters:
   default: none
   enable:

@@ -34,7 +34,7 @@ GOVULNCHECK        := bin/.govulncheck-$(GOVULNCHECK_VERSION)
 
 .PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
 	web-assets screenshots lint lint-scripts test test-race test-long test-deps fuzz e2e e2e-system ci release-check \
-	nightly vulncheck bench soak demo demo-as-nobody scenarios clean
+	kubernetes-programs e2e-kubernetes bench-kubernetes nightly vulncheck bench soak demo demo-as-nobody scenarios clean
 
 all: generate lint test test-long
 
@@ -115,7 +115,7 @@ lint: lint-scripts $(BUF) $(GOLANGCI_LINT) $(DEADCODE)
 	@unformatted=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go' ':!gen')); \
 	if [ -n "$$unformatted" ]; then echo "not gofmt'ed:"; echo "$$unformatted"; exit 1; fi
 	go vet ./...
-	go vet -tags grpcnotrace,e2e,bench,soak,dist,manual ./...
+	go vet -tags grpcnotrace,e2e,bench,soak,dist,manual,kubernetes ./...
 	bin/golangci-lint run ./...
 	@all=$$(bin/deadcode ./...) || exit 1; \
 	dead=$$(echo "$$all" | grep -vE '$(test_support)'); \
@@ -189,14 +189,27 @@ system_tests = test/run.sh $(1) --format testname --rerun-fails=1 --rerun-fails-
 e2e-system: build releases $(NFPM) $(GOTESTSUM)
 	@$(call system_tests,e2e,-skip '$(release_check)')
 
+kubernetes-programs: build
+	test/deps.sh kubernetes
+	go build -tags grpcnotrace,kubernetes -ldflags '-s -w' -o bin/kubernetes/ ./test/kubernetes/...
+
+# Real Kubernetes in containers; see docs/developers/kubernetes.md. RUN=PATTERN selects tests. None gets a rerun,
+# because a request that fails now and then is a fault.
+e2e-kubernetes: kubernetes-programs $(GOTESTSUM)
+	@test/run.sh kubernetes --format testname --packages ./test/kubernetes -- -tags grpcnotrace,kubernetes -vet=off -count 1 -timeout 90m -run '$(RUN)'
+
+bench-kubernetes: kubernetes-programs
+	go test -tags grpcnotrace,kubernetes,bench -count 1 -timeout 90m -v -run '^TestBench.*($(RUN))' ./test/kubernetes
+
 ci:
 	.ci/run
 
-# What does not fit into CI: the tests that test/release-check.txt names, and dist-check for all platforms.
+# What does not fit into CI: the tests that test/release-check.txt names, those on real Kubernetes, and dist-check for all platforms.
 release-check: export NO_SKIPS = 1
 release-check: test-deps build $(NFPM) $(CYCLONEDX_GOMOD) $(GOTESTSUM)
 	test/deps.sh release-check
 	@$(call system_tests,release-check,-run '$(release_check)')
+	$(MAKE) --no-print-directory e2e-kubernetes RUN=
 	deploy/packages/twice.sh dist-all
 
 # What a commit does not decide: other random cases, and vulnerabilities that became known. A failure prints its seed.

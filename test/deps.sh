@@ -13,18 +13,41 @@ needs() {
 [ "$(id -u)" = 0 ] || { echo "make test-deps installs packages, so it must run as root" >&2; exit 1; }
 needs apt-get
 
-packages='bzip2 chromium gcc iproute2 libc6-dev lintian mmdebstrap mosquitto mosquitto-clients mount openssh-client
-	perl procps prometheus qemu-user-static shellcheck systemd systemd-container xz-utils'
-missing=
-for package in $packages; do
-	[ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing="$missing $package"
-done
-if [ -n "$missing" ]; then
+# debian PACKAGE... installs packages on this machine.
+debian() {
+	missing=
+	for package; do
+		[ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing="$missing $package"
+	done
+	[ -n "$missing" ] || return 0
 	echo "installing$missing"
 	apt-get -qq update
 	# shellcheck disable=SC2086 # a list of words
 	DEBIAN_FRONTEND=noninteractive apt-get -qq install --no-install-recommends $missing >/dev/null
+}
+
+# make e2e-kubernetes needs only this: the guests' image, and the two versions that test/kubernetes/cluster_test.go names.
+if [ "${1:-}" = kubernetes ]; then
+	debian iproute2 iptables mmdebstrap mount openssh-client systemd-container
+	if [ ! -f "$deps/kubernetes.tar" ]; then
+		echo "fetching a Debian with cloud-init and containerd"
+		mmdebstrap --quiet --mode=root --variant=apt --format=tar \
+			--include=systemd,systemd-sysv,dbus,openssh-server,sudo,cloud-init,qemu-guest-agent,procps,iproute2,iptables \
+			--include=containerd,runc,containernetworking-plugins trixie "$deps/kubernetes.part"
+		mv "$deps/kubernetes.part" "$deps/kubernetes.tar"
+	fi
+	for version in 1.34.0 1.34.3; do
+		[ ! -x "$deps/kubernetes-$version/bin/kube-apiserver" ] || continue
+		needs micromamba
+		echo "installing Kubernetes $version"
+		micromamba create --quiet --yes --prefix "$deps/kubernetes-$version" --channel conda-forge \
+			"kubernetes-server=$version" "kubernetes-client=$version" >/dev/null
+	done
+	exit 0
 fi
+
+debian bzip2 chromium gcc iproute2 libc6-dev lintian mmdebstrap mosquitto mosquitto-clients mount openssh-client \
+	perl procps prometheus qemu-user-static shellcheck systemd systemd-container xz-utils
 
 # The machines of the tests with systemd, and those of the .deb, start from this.
 if [ ! -f "$deps/debian.tar" ]; then

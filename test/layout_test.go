@@ -22,7 +22,10 @@ const (
 )
 
 // mains are the packages main; nothing may import them.
-var mains = []string{"agent/hl-agent", "controller/hl-controller", "cli/hlctl", "lab/hl-lab", "agent/driver/example"}
+var mains = []string{
+	"agent/hl-agent", "controller/hl-controller", "cli/hlctl", "lab/hl-lab", "agent/driver/example",
+	"test/kubernetes/app", "test/kubernetes/hl-lab", "test/kubernetes/k3s-stand-in",
+}
 
 // pure packages decide on values alone: no files, network, clocks, cancellation.
 var pure = []string{
@@ -131,6 +134,8 @@ func wall(from, to string, test bool) string {
 		return "nothing imports a main package"
 	case from == "test":
 		return "" // looks at the whole
+	case from == "test/kubernetes/hl-lab" && at == "lab":
+		return "" // it is the lab, with another guest OS
 	case at == "gen":
 		return ""
 	case at == "internal":

@@ -1,0 +1,52 @@
+//go:build kubernetes
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"sync"
+	"time"
+)
+
+// ask prints a line for each request: "ok", or its time and its error. A slow request delays no other. Each has a
+// connection of its own and two seconds, and none is repeated.
+func ask(url string) {
+	client := &http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	done := make(chan struct{})
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		close(done)
+	}()
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	for began := range time.Tick(100 * time.Millisecond) {
+		requests.Go(func() {
+			if err := get(client, url); err != nil {
+				fmt.Println(began.UTC().Format("15:04:05.0"), err)
+				return
+			}
+			fmt.Println("ok")
+		})
+		select {
+		case <-done:
+			return
+		default:
+		}
+	}
+}
+
+func get(client *http.Client, url string) error {
+	response, err := client.Get(url)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return errors.New(response.Status)
+	}
+	return nil
+}

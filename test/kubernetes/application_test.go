@@ -1,0 +1,104 @@
+//go:build kubernetes
+
+package kubernetes
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"text/template"
+	"time"
+)
+
+// application is the Deployment default/web with its Service. It has a readiness probe, and a preStop pause of 5 s.
+type application struct {
+	Nodes      []string      // where each replica begins, in sorted order
+	Allowed    []string      // where replicas may run; anywhere if empty
+	Start, End time.Duration // until it answers; from SIGTERM to its end
+	Budget     bool          // with minAvailable: 1
+}
+
+// GraceSeconds leaves the application Kubernetes's default beyond what it needs.
+func (a application) GraceSeconds() int { return int(a.End.Seconds()) + 30 }
+
+var askService = []string{"ip", "netns", "exec", "client", "app", "-ask=http://10.43.0.80/"}
+
+// deploy starts an application, and waits until the client reaches it. The test's end removes it.
+func (c *cluster) deploy(a application) {
+	c.t.Helper()
+	var manifest strings.Builder
+	if err := template.Must(template.ParseFiles("testdata/app.yaml")).Execute(&manifest, a); err != nil {
+		c.t.Fatal(err)
+	}
+	c.write("app.yaml", manifest.String())
+	c.t.Cleanup(c.removeApplication)
+	c.kubectl("cordon " + strings.Join(guests, " "))
+	c.kubectl("uncordon " + strings.Join(a.Nodes, " "))
+	c.kubectl("apply -f app.yaml")
+	c.kubectl("rollout status deployment/web --timeout=3m")
+	c.kubectl("uncordon " + strings.Join(guests, " "))
+	if got := c.pods("spec.nodeName"); !slices.Equal(got, a.Nodes) {
+		c.t.Fatalf("the replicas begin on %v; want %v", got, a.Nodes)
+	}
+	c.await("the Service", func() error {
+		if answer := c.must(askService...); answer != "ok" {
+			return errors.New(answer)
+		}
+		return nil
+	})
+}
+
+// pods returns a field of each pod of the application, sorted.
+func (c *cluster) pods(field string) []string {
+	c.t.Helper()
+	return slices.Sorted(strings.FieldsSeq(c.kubectl("get pods -l app=web -o jsonpath={.items[*]." + field + "}")))
+}
+
+func (c *cluster) removeApplication() {
+	if c.t.Failed() {
+		c.t.Log(c.try("kubectl", "get", "nodes,pods,poddisruptionbudgets", "-o", "wide"))
+		c.t.Log(c.try("sh", "-c", "kubectl get events -A --sort-by=lastTimestamp -o custom-columns=:lastTimestamp,:involvedObject.name,:message | tail -n 80"))
+	}
+	c.kubectl("delete deployments,replicasets,poddisruptionbudgets,configmaps -l app=web --ignore-not-found")
+	c.kubectl("delete pods -l app=web --now --ignore-not-found")
+}
+
+// traffic is what the client saw.
+type traffic struct {
+	requests int
+	failures []string // each with its time
+	took     time.Duration
+}
+
+// askDuring has the client ask the Service ten times a second: during a change, and until all replicas are back.
+func (c *cluster) askDuring(change func()) traffic {
+	c.t.Helper()
+	var out strings.Builder
+	client := inSite(c.t.Context(), askService...)
+	client.Stdout, client.Stderr = &out, &out
+	stdin, err := client.StdinPipe()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer stdin.Close()
+	if err := client.Start(); err != nil {
+		c.t.Fatal(err)
+	}
+	began := time.Now()
+	change()
+	seen := traffic{took: time.Since(began)}
+	c.kubectl("rollout status deployment/web --timeout=3m")
+	if err := errors.Join(stdin.Close(), client.Wait()); err != nil {
+		c.t.Fatalf("the client: %v\n%s", err, &out)
+	}
+	for line := range strings.Lines(out.String()) {
+		seen.requests++
+		if line != "ok\n" {
+			seen.failures = append(seen.failures, line)
+		}
+	}
+	if seen.requests == 0 {
+		c.t.Fatal("the client has sent no request")
+	}
+	return seen
+}

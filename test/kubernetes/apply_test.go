@@ -1,0 +1,29 @@
+//go:build kubernetes
+
+package kubernetes
+
+import (
+	"maps"
+	"testing"
+)
+
+func TestOneApplyBuildsAClusterAndASecondChangesNothing(t *testing.T) {
+	if siteHas("kubeconfig") {
+		t.Skip("it needs empty containers, and the site has a cluster")
+	}
+	c := useCluster(t)
+	c.kubectl("wait --for=condition=Ready --timeout=0 nodes --all")
+	boots := c.nodeInfo("bootID")
+	if len(boots) != len(guests) {
+		t.Fatalf("the Nodes are %v; want %v", boots, guests)
+	}
+	c.deploy(application{Nodes: []string{"server-1", "worker-1"}})
+
+	second := c.summaryOf(c.hlctl(0, apply+" -o json"))
+	if second.Done != 0 || second.MutatingCalls != 0 || second.Unchanged != len(guests) {
+		t.Errorf("the second apply: %+v", second)
+	}
+	if now := c.nodeInfo("bootID"); !maps.Equal(now, boots) {
+		t.Errorf("the boots were %v, and are %v", boots, now)
+	}
+}

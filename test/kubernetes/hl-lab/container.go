@@ -1,0 +1,89 @@
+//go:build kubernetes
+
+package main
+
+import (
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"io"
+	"log"
+	"net"
+	"os"
+	"os/exec"
+	"syscall"
+
+	"github.com/homeiac/homelab/lab/guest/system"
+)
+
+//go:embed boot.sh
+var bootScript string
+
+// The exit codes with which systemd-nspawn and the lab's guest OS ask for a reboot.
+const nspawnReboots, guestReboots = 133, 42
+
+// runContainer is one boot of a VM. The kvm process sends the machine and the power button over descriptor 3, and
+// the guest agent's channel is descriptor 4.
+func runContainer() error {
+	syscall.CloseOnExec(3)
+	syscall.CloseOnExec(4)
+	control := json.NewDecoder(os.NewFile(3, "control"))
+	var m system.Machine
+	if err := control.Decode(&m); err != nil {
+		return err
+	}
+	if len(m.NICs) != 1 || len(m.Disks) > 0 || m.CloudInit == nil {
+		return errors.New("a container needs one network card, a cloud-init drive, and no data disk")
+	}
+	channelDir := "/run/guests/" + m.Name
+	cmd := exec.Command("/bin/sh", "-euc", bootScript, "boot", m.Name, m.Tree, m.NICs[0].MAC, channelDir)
+	cmd.Env = []string{
+		"PATH=/usr/sbin:/usr/bin:/sbin:/bin",
+		"USER_DATA=" + m.CloudInit.UserData, "META_DATA=" + m.CloudInit.MetaData, "NETWORK_CONFIG=" + m.CloudInit.NetworkConfig,
+	}
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	// A loss of power kills this process, and with it all processes and mounts of the namespaces.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	go obey(control, cmd.Process)
+	go relay(os.NewFile(4, "channel"), channelDir+"/qga.sock")
+	err := cmd.Wait()
+	if cmd.ProcessState.ExitCode() == nspawnReboots {
+		os.Exit(guestReboots)
+	}
+	return err
+}
+
+// obey passes the power button on to systemd-nspawn.
+func obey(control *json.Decoder, nspawn *os.Process) {
+	var message struct{ Do string }
+	for control.Decode(&message) == nil {
+		if message.Do != "powerdown" {
+			log.Printf("a container cannot %s a disk", message.Do)
+			continue
+		}
+		_ = nspawn.Signal(syscall.SIGTERM) // it may have ended
+	}
+}
+
+// relay connects the channel to the socket of qemu-guest-agent. While that does not run, requests are lost.
+func relay(channel io.ReadWriter, socket string) {
+	request := make([]byte, 64<<10)
+	for {
+		n, err := channel.Read(request)
+		if err != nil {
+			return
+		}
+		agent, err := net.Dial("unix", socket)
+		if err != nil {
+			continue
+		}
+		go func() { _, _ = io.Copy(channel, agent) }()
+		if _, err := agent.Write(request[:n]); err == nil {
+			_, _ = io.Copy(agent, channel)
+		}
+		agent.Close()
+	}
+}

@@ -1,0 +1,59 @@
+//go:build kubernetes
+
+// Command k3s-stand-in is a stand-in for k3s. It runs the upstream programs of Kubernetes, containerd and an embedded
+// etcd, with the paths, tokens and joins of k3s. It shares no code with the product, since common errors would cancel.
+//
+// It is only for a test's own network: one CA signs everything, and each member gets its key over plain HTTP.
+//
+// testdata/k3s.sh starts it, with STAND_IN_VERSION set, and with that version of Kubernetes on PATH.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"syscall"
+)
+
+func main() {
+	log.SetFlags(0)
+	log.SetPrefix("stand-in: ")
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	if err := run(ctx, os.Args[1:]); err != nil && ctx.Err() == nil {
+		log.Fatalf("level=fatal msg=%q", err)
+	}
+}
+
+func run(ctx context.Context, args []string) error {
+	if len(args) == 0 {
+		return errors.New("name a command: server, agent or proxy")
+	}
+	flags := flag.NewFlagSet(args[0], flag.ContinueOnError)
+	file := flags.String("config", "/etc/rancher/k3s/config.yaml", "the settings")
+	reset := flags.Bool("cluster-reset", false, "restore a snapshot, and exit")
+	snapshot := flags.String("cluster-reset-restore-path", "", "that snapshot")
+	flags.Bool("etcd-s3", false, "ignored")
+	if err := flags.Parse(args[1:]); err != nil {
+		return err
+	}
+	c, err := readConfig(*file)
+	if err != nil {
+		return err
+	}
+	switch {
+	case args[0] == "server" && *reset:
+		return restore(ctx, c, *snapshot)
+	case args[0] == "server":
+		return runMember(ctx, c, (*member).startServer)
+	case args[0] == "agent":
+		return runMember(ctx, c, (*member).startAgent)
+	case args[0] == "proxy":
+		return runMember(ctx, c, (*member).startProxyOnly)
+	}
+	return fmt.Errorf("the stand-in has no command %s", args[0])
+}

@@ -1,0 +1,84 @@
+//go:build kubernetes
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+	"golang.org/x/sync/errgroup"
+)
+
+// member is a running server or agent. As in k3s, which is one process, the end of one part ends all of them.
+type member struct {
+	config
+	ca    authority
+	parts *errgroup.Group
+}
+
+// runMember starts a member's parts, tells systemd that it is ready, and waits for their end.
+func runMember(ctx context.Context, c config, start func(*member, context.Context) error) error {
+	parts, ctx := errgroup.WithContext(ctx)
+	parts.Go(func() error {
+		if err := start(&member{config: c, parts: parts}, ctx); err != nil {
+			return err
+		}
+		_, err := daemon.SdNotify(false, daemon.SdNotifyReady)
+		return err
+	})
+	return parts.Wait()
+}
+
+// command returns a program that dies with the stand-in. It cannot notify systemd in the stand-in's place.
+func command(ctx context.Context, program string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, program, args...)
+	// Fewer garbage collections make five members fit on two cores.
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "GOGC=300"}
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return cmd
+}
+
+// spawn runs a program as a part of the member.
+func (m *member) spawn(ctx context.Context, program string, args ...string) {
+	m.parts.Go(func() error {
+		if err := command(ctx, program, args...).Run(); err != nil {
+			return fmt.Errorf("%s exited: %w", program, err)
+		}
+		return fmt.Errorf("%s exited", program)
+	})
+}
+
+// retry repeats try each second, until it succeeds or ctx ends. It logs each new error.
+func retry(ctx context.Context, what string, try func() error) error {
+	last := ""
+	for {
+		err := try()
+		if err == nil {
+			return nil
+		}
+		if err.Error() != last {
+			last = err.Error()
+			log.Printf("%s: %s", what, last)
+		}
+		if !pause(ctx, time.Second) {
+			return ctx.Err()
+		}
+	}
+}
+
+// pause waits, and returns false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

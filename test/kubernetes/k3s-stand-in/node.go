@@ -1,0 +1,86 @@
+//go:build kubernetes
+
+package main
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+var (
+	//go:embed containerd.toml
+	containerdConfig string
+	//go:embed kubelet.yaml
+	kubeletConfig string
+)
+
+// In place of flannel, the pods of the Node at X.X.X.N have 10.42.N.0/24, and the site's gateway routes between those.
+const podNetwork = `{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "cni0", "isDefaultGateway": true,
+	"hairpinMode": true, "ipam": {"type": "host-local", "subnet": "10.42.%d.0/24"}}]}`
+
+// startNode starts containerd, the kubelet and kube-proxy, for the API server at endpoint.
+func (m *member) startNode(ctx context.Context, endpoint string) error {
+	const kubeconfig, settings = agentDir + "/kubelet.kubeconfig", agentDir + "/etc/kubelet.conf.d"
+	err := errors.Join(
+		write(agentDir+"/client-ca.crt", m.ca.Cert),
+		write(agentDir+"/server-ca.crt", m.ca.Cert),
+		write(agentDir+"/etc/cni/net.d/10-pods.conflist", fmt.Sprintf(podNetwork, m.Address.As4()[3])),
+		write(settings+"/00-k3s-defaults.conf", kubeletConfig),
+		m.ca.issue(agentDir+"/serving-kubelet", user(m.Name), m.Address.String()),
+		m.ca.issueKubeconfig(kubeconfig, endpoint, agentDir+"/client-kubelet", user("system:node:"+m.Name, "system:nodes")),
+	)
+	if err != nil {
+		return err
+	}
+	if err := m.startContainerd(ctx); err != nil {
+		return err
+	}
+	args := []string{
+		"--version=" + os.Getenv("STAND_IN_VERSION"), // sets the version that the Node reports
+		"--config-dir=" + settings, "--kubeconfig=" + kubeconfig,
+		"--hostname-override=" + m.Name, "--node-ip=" + m.Address.String(), "--node-labels=" + strings.Join(m.Labels, ","),
+	}
+	if len(m.Taints) > 0 {
+		args = append(args, "--register-with-taints="+strings.Join(m.Taints, ","))
+	}
+	for _, arg := range m.KubeletArgs {
+		args = append(args, "--"+arg)
+	}
+	m.spawn(ctx, "kubelet", args...)
+	return m.startProxy(ctx, endpoint)
+}
+
+// startContainerd also imports the archives in agent/images. containerd ends with the stand-in, and its pods run on.
+func (m *member) startContainerd(ctx context.Context) error {
+	const file = agentDir + "/etc/containerd/config.toml"
+	if err := write(file, containerdConfig); err != nil {
+		return err
+	}
+	m.spawn(ctx, "containerd", "--config="+file, "--log-level=warn")
+	archives, err := filepath.Glob(agentDir + "/images/*.tar")
+	if err != nil {
+		return err
+	}
+	for _, archive := range archives {
+		if err := retry(ctx, "Importing "+archive, func() error { return command(ctx, "k3s", "ctr", "images", "import", archive).Run() }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *member) startProxy(ctx context.Context, endpoint string) error {
+	const kubeconfig = agentDir + "/kubeproxy.kubeconfig"
+	if err := m.ca.issueKubeconfig(kubeconfig, endpoint, agentDir+"/client-kube-proxy", user("system:kube-proxy")); err != nil {
+		return err
+	}
+	// With the zeros, it leaves the kernel's settings for conntrack alone.
+	m.spawn(ctx, "kube-proxy", "--kubeconfig="+kubeconfig, "--hostname-override="+m.Name, "--bind-address="+m.Address.String(), "--cluster-cidr=10.42.0.0/16",
+		"--conntrack-max-per-core=0", "--conntrack-tcp-timeout-established=0", "--conntrack-tcp-timeout-close-wait=0")
+	return nil
+}

@@ -1,0 +1,73 @@
+//go:build kubernetes
+
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"strings"
+	"time"
+
+	"go.etcd.io/etcd/server/v3/etcdserver"
+)
+
+// k3s's supervisor shares the port of the API server. The upstream API server needs that port for itself.
+const supervisorPort = ":9345"
+
+// clusterInfo is what a supervisor tells a member.
+type clusterInfo struct {
+	CA      authority
+	Servers []string // their addresses
+}
+
+// supervisor lets members join. It starts once its API server is ready.
+type supervisor struct {
+	password string
+	ca       authority
+	etcd     *etcdserver.EtcdServer
+	kube     api
+}
+
+func (s *supervisor) serve(ctx context.Context) error {
+	handle := func(w http.ResponseWriter, r *http.Request) { s.answer(ctx, w, r) }
+	server := &http.Server{Addr: supervisorPort, Handler: http.HandlerFunc(handle)}
+	context.AfterFunc(ctx, func() { server.Close() })
+	return server.ListenAndServe()
+}
+
+func (s *supervisor) answer(ctx context.Context, w http.ResponseWriter, r *http.Request) {
+	if _, password, _ := r.BasicAuth(); password != s.password {
+		http.Error(w, "not authorized", http.StatusUnauthorized)
+		return
+	}
+	if node := (nodeIdentity{r.Header.Get("k3s-Node-Name"), r.Header.Get("k3s-Node-Password")}); node.name != "" {
+		if err := s.kube.checkPassword(ctx, node); err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
+		// As in k3s, a webhook that refuses the Secret holds up no join.
+		go func() {
+			_ = retry(ctx, "Waiting to store the password of "+node.name, func() error { return s.kube.storePassword(ctx, node) })
+		}()
+	}
+	info := clusterInfo{CA: s.ca}
+	for _, m := range s.etcd.Cluster().Members() {
+		info.Servers = append(info.Servers, strings.TrimSuffix(strings.TrimPrefix(m.PeerURLs[0], "https://"), ":2380"))
+	}
+	_ = json.NewEncoder(w).Encode(info) // the member asks again
+}
+
+// askSupervisor asks the server at host. That checks the Node's password, unless node is empty.
+func (c config) askSupervisor(ctx context.Context, host string, node nodeIdentity) (clusterInfo, error) {
+	var info clusterInfo
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+host+supervisorPort, nil)
+	if err != nil {
+		return info, err
+	}
+	request.SetBasicAuth("node", c.password)
+	request.Header.Set("k3s-Node-Name", node.name)
+	request.Header.Set("k3s-Node-Password", node.password)
+	err = exchange(&http.Client{Timeout: 3 * time.Second}, request, &info)
+	return info, err
+}

@@ -1,0 +1,56 @@
+# Makes the Debian that each new system disk starts from.
+mkdir /run/site/lab/image
+cd /run/site/lab/image || exit
+tar -xf /run/site/shared/deps/kubernetes.tar --exclude='./dev/*'
+
+# The archive has the identity, the resolver and the repositories of the machine that made it.
+rm -f etc/ssh/ssh_host_* etc/hostname etc/apt/sources.list.d/* var/lib/dbus/machine-id
+: >etc/machine-id
+echo 'nameserver 127.0.0.1' >etc/resolv.conf
+echo 'deb [trusted=yes] file:/run/site/shared/repository ./' >etc/apt/sources.list
+sh -eu /run/site/shared/scripts/publish.sh
+dpkg --root=. --log=/dev/null --install /run/site/shared/repository/*.deb
+
+cat >etc/cloud/cloud.cfg.d/99-container.cfg <<'END'
+datasource_list: [NoCloud]
+growpart: {mode: "off"}
+resize_rootfs: false
+apt: {preserve_sources_list: true}
+system_info: {network: {renderers: [networkd]}}
+END
+
+# A socket takes the place of the virtio port.
+cat >etc/systemd/system/qemu-guest-agent.service <<'END'
+[Service]
+ExecStart=/usr/sbin/qemu-ga --method=unix-listen --path=/run/channel/qga.sock --block-rpcs=guest-fsfreeze-freeze,guest-fsfreeze-freeze-list,guest-fstrim,guest-set-time
+[Install]
+WantedBy=multi-user.target
+END
+
+printf '#!/bin/sh\nexec /usr/sbin/runc --rootless=true "$@"\n' >usr/local/sbin/runc-rootless
+chmod +x usr/local/sbin/runc-rootless
+cat >usr/local/sbin/prepare-container <<'END'
+ip link set host0 name eth0 address "$(cat /run/channel/mac)"
+ln -sf /dev/null /dev/kmsg
+# The kubelet sets these, and gets plain files in their place.
+for setting in vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on_oops; do
+	file=$(mktemp -p /run)
+	echo 0 >"$file"
+	mount --bind "$file" /proc/sys/$setting
+done
+mount --make-rshared /
+END
+cat >etc/systemd/system/prepare-container.service <<'END'
+[Unit]
+DefaultDependencies=no
+Before=cloud-init-local.service systemd-networkd.service
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/sh -eu /usr/local/sbin/prepare-container
+[Install]
+WantedBy=multi-user.target
+END
+
+systemctl --root="$PWD" --quiet enable systemd-networkd qemu-guest-agent prepare-container
+systemctl --root="$PWD" --quiet mask containerd console-getty apt-daily.timer apt-daily-upgrade.timer fstrim.timer
