@@ -51,6 +51,7 @@ type k3sGuest struct {
 	nodeVers string
 	restarts int      // of k3s since its Node reported
 	crashes  bool     // it starts again between any two checks
+	silent   int      // for so many more questions, its API does not answer
 	scripts  []string // the changing ones, in order
 	// install is what the install script does; it gives what InstallScript's
 	// install section prints, and its exit code.
@@ -123,6 +124,9 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 		g.life(c.Stdout)
 	case script == k3s.JournalScript(k3s.Server):
 		_, _ = io.WriteString(c.Stdout, g.journal)
+	case strings.Contains(script, "kubectl get nodes") && g.silent > 0:
+		g.silent--
+		return 124
 	case strings.Contains(script, "kubectl get nodes"):
 		if g.unit != "active" {
 			_, _ = io.WriteString(c.Stderr, "The connection to the server 127.0.0.1:6443 was refused\n")

@@ -218,6 +218,17 @@ func TestASoakEndsWhenTheGuestFallsIll(t *testing.T) {
 	}
 }
 
+func TestASoakOutlastsASilentAPI(t *testing.T) {
+	w := newWorld(t)
+	w.svc.cluster.SoakGrace = 0
+	g := newK3sGuest(t, w)
+	g.unit, g.version, g.data, g.node, g.nodeVers = "active", release, true, "True", release
+	g.silent = 2
+	if _, err := w.do(w.joinRequest(homelabv1.Action_ACTION_SOAK)); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestASoakWithoutK3sWantsTheGuestToAnswer(t *testing.T) {
 	w := newWorld(t)
 	w.svc.cluster.SoakGrace = 200 * time.Millisecond

@@ -35,6 +35,8 @@ type memberCheck struct {
 	// restartedAt is the guest's time of a restart of k3s while etcd is full. No Node can report then, so a new
 	// process whose etcd member votes counts as healthy.
 	restartedAt time.Time
+	// silent is true if the API or etcd did not answer at the last check, so that the member's health is unknown.
+	silent bool
 	// started is the latest k3s start time seen, and starts counts the starts.
 	started time.Time
 	starts  int
@@ -63,6 +65,7 @@ func (c *memberCheck) missing(ctx context.Context, wait bool) (missing string, e
 	voter, err := m.self(ctx)
 	switch {
 	case err != nil:
+		c.silent = true
 		return err.Error(), nil
 	case !voter:
 		return "waiting to be promoted from learner", nil
@@ -144,6 +147,7 @@ func (c *memberCheck) reported(ctx context.Context, n k3s.Node, life k3s.Process
 	if !life.Reported(n) && life.Active {
 		began := time.Now()
 		res, _ := c.sh.Run(ctx, k3s.LeaseScript(c.role, n.Name), nil)
+		c.silent = res.Exit != 0
 		life.LeaseRenewed, _ = k3s.ParseLease(res.Stdout) // an unreadable lease proves nothing
 		life.Now = life.Now.Add(time.Since(began))
 	}
@@ -153,6 +157,7 @@ func (c *memberCheck) reported(ctx context.Context, n k3s.Node, life k3s.Process
 // whySilent explains why the API does not answer. The API needs an etcd quorum, and so other
 // servers. It also stays down until etcd knows this server's new address (see movePeer).
 func (c *memberCheck) whySilent(ctx context.Context, said string) string {
+	c.silent = true
 	if c.role == k3s.Server && c.sh.Conn() != nil {
 		if m, err := openEtcd(ctx, c.sh); err == nil {
 			defer m.close()

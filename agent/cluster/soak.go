@@ -17,6 +17,9 @@ import (
 // soakCheckLimit is the timeout of one health check during a soak.
 const soakCheckLimit = 10 * time.Second
 
+// soakSlack is how much longer than its soak time a soak may take, while the cluster is silent or the guest recovers.
+const soakSlack = action.Slack * 3 / 4
+
 // soak verifies that a guest stays healthy for the whole soak time. It fails early if the guest
 // becomes unhealthy, so that the run does not touch the next guest.
 func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
@@ -31,13 +34,16 @@ func (s *Steps) soak(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	return step.Done(false, "stayed healthy for %s", need), nil
 }
 
-// soak waits until the guest has been continuously healthy for need. grace is Steps.SoakGrace.
+// soak waits until the guest has been continuously healthy for need. grace is Steps.SoakGrace. Time in which the
+// cluster does not answer counts neither for the guest nor against it.
 func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error {
-	var healthySince, unhealthySince time.Time
+	var healthySince, unhealthySince, checked time.Time
 	c.started, c.starts = time.Time{}, 0
-	return c.e.Wait(ctx, step.Waiting{Phase: "soaking", Limit: need + action.Slack/2, Check: func(ctx context.Context) (bool, string, error) {
+	return c.e.Wait(ctx, step.Waiting{Phase: "soaking", Limit: need + soakSlack, Check: func(ctx context.Context) (bool, string, error) {
 		why, err := c.unhealthy(ctx)
 		now := time.Now()
+		sinceCheck := now.Sub(checked)
+		checked = now
 		overdue := why != "" && !unhealthySince.IsZero() && now.Sub(unhealthySince) > grace
 		switch {
 		case err != nil:
@@ -50,6 +56,10 @@ func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error
 				healthySince = now
 			}
 			return now.Sub(healthySince) >= need, fmt.Sprintf("healthy for %s of %s", now.Sub(healthySince).Round(time.Second), need), nil
+		case c.silent && !c.ended(ctx):
+			if !healthySince.IsZero() {
+				healthySince = healthySince.Add(sinceCheck)
+			}
 		case unhealthySince.IsZero():
 			healthySince, unhealthySince = time.Time{}, now
 		case overdue:
@@ -66,6 +76,7 @@ func (c *memberCheck) soak(ctx context.Context, need, grace time.Duration) error
 func (c *memberCheck) unhealthy(ctx context.Context) (why string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, soakCheckLimit)
 	defer cancel()
+	c.silent = false
 	vm, err := c.guests.VMNow(ctx, c.want.GetIdentity())
 	switch {
 	case errors.Is(err, errdefs.ErrUnavailable):

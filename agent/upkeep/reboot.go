@@ -1,9 +1,7 @@
 package upkeep
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -31,8 +29,14 @@ func (ms *Machines) reboot(ctx context.Context, req *agentv1.RunRequest, e step.
 	if err != nil {
 		return nil, err
 	}
-	if why := cmp.Or(h.ModuleAdvice(), rebootRefusal(ms.name, in)); why != "" {
+	if why := h.ModuleAdvice(); why != "" {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", why)
+	}
+	switch allowed := mayReboot(ms.name, in); {
+	case fact.IsNo(allowed):
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", allowed.GetReason())
+	case fact.IsUnknown(allowed):
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s", allowed.GetReason())
 	}
 	err = e.Call(step.CallHost, []string{"reboot"}, func() (int, error) {
 		_, err := ms.thisHost().run(ctx, scriptLimit, packages.RebootScript())
@@ -44,19 +48,21 @@ func (ms *Machines) reboot(ctx context.Context, req *agentv1.RunRequest, e step.
 	return step.Done(true, "its reboot begins"), nil
 }
 
-// rebootRefusal says why the host must not go down now, or returns "". Without HA, a lost quorum only keeps VMs from
+// mayReboot says whether the host may go down now. Without HA, a lost quorum only keeps VMs from
 // starting, and two hosts could never reboot.
-func rebootRefusal(name string, in *homelabv1.HostInspection) string {
+func mayReboot(name string, in *homelabv1.HostInspection) *homelabv1.Fact {
 	votes := in.GetVotes()
 	alone := fact.IsYes(votes.GetKnown()) && votes.GetTotal() == votes.GetOwn() // no other host runs that could reset itself
 	needsQuorum := votes != nil && !alone && len(in.GetHaResources()) > 0
 	switch left := votes.GetTotal() - votes.GetOwn(); {
 	case len(in.GetCephServices()) > 0:
-		return fmt.Sprintf("it runs %s of Ceph, which needs its own checks; reboot it by hand after: hlctl hosts drain %s", human.Abbreviate(in.GetCephServices(), 3), name)
+		return fact.Nof("it runs %s of Ceph, which needs its own checks; reboot it by hand after: hlctl hosts drain %s", human.Abbreviate(in.GetCephServices(), 3), name)
 	case needsQuorum && !fact.IsYes(votes.GetKnown()):
-		return "HA is in use, and it is not known whether the other hosts keep their quorum: " + votes.GetKnown().GetReason()
+		return fact.Unknown("HA is in use, and it is not known whether the other hosts keep their quorum: " + votes.GetKnown().GetReason())
 	case needsQuorum && left < votes.GetNeeded():
-		return fmt.Sprintf("the other hosts have %d of the %d votes that a quorum needs, so HA would reset them; start another host, or add a QDevice", left, votes.GetNeeded())
+		return fact.Nof("the other hosts have %d of the %d votes that a quorum needs, so HA would reset them; start another host, or add a QDevice", left, votes.GetNeeded())
+	case in.GetBusy() != "":
+		return fact.No(in.GetBusy())
 	}
-	return in.GetBusy()
+	return fact.Yes("")
 }

@@ -56,7 +56,11 @@ func TestAQuorumMattersOnlyWithHA(t *testing.T) {
 		"HA, no corosync":     {&homelabv1.HostInspection{Votes: &homelabv1.Votes{}, HaResources: ha}, "HA is in use"},
 		"HA on the only host": {&homelabv1.HostInspection{HaResources: ha}, ""},
 	} {
-		if got := rebootRefusal("pve1", c.in); !strings.HasPrefix(got, c.refusal) || (got == "") != (c.refusal == "") {
+		allowed := mayReboot("pve1", c.in)
+		if fact.IsUnknown(allowed) != (name == "HA, no corosync") {
+			t.Errorf("%s: %v", name, allowed)
+		}
+		if got := allowed.GetReason(); !strings.HasPrefix(got, c.refusal) || (got == "") != (c.refusal == "") {
 			t.Errorf("%s: %q", name, got)
 		}
 	}
