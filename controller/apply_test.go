@@ -47,6 +47,7 @@ func (f *fakeFleet) up() *running {
 	timing := &c.engine.Timing
 	timing.Poll, timing.HostGone, timing.GuestBusy, timing.StepsInFlight = 5*time.Millisecond, 2*time.Second, 50*time.Millisecond, 20*time.Second
 	timing.EvidencePoll, timing.EvidenceSlack, timing.RunLock, timing.SnapshotRetry = 5*time.Millisecond, 20*time.Millisecond, 0, 0
+	timing.Answer = 50 * time.Millisecond
 	if f.tune != nil {
 		f.tune(c)
 	}

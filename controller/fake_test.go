@@ -76,6 +76,7 @@ type fakeFleet struct {
 	keeps        bool                  // VMs have system disks, and agents keep them
 	manifests    []*homelabv1.Manifest // on every server
 	budget       bool                  // pods stay on every Node that is drained
+	silentLooks  int                   // for so many more looks into servers, their API and etcd do not answer
 }
 
 // joinToken is called with the mutex held.
@@ -278,7 +279,12 @@ func (f *fakeFleet) look(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 	if vm.booted {
 		l.MachineId, l.Addresses = "machine-"+vm.id.GetUuid(), []string{vm.address + "/24"}
 	}
-	if server && cluster {
+	if server && cluster && f.silentLooks > 0 {
+		f.silentLooks--
+		silent := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no answer in time"}
+		l.K3S.Nodes = &homelabv1.NodesView{Known: silent}
+		l.K3S.Etcd = &homelabv1.EtcdView{Known: silent}
+	} else if server && cluster {
 		l.K3S.Nodes = &homelabv1.NodesView{Known: yesFact(), VolumesKnown: yesFact(), Nodes: copies(f.nodes)}
 		l.K3S.Etcd = &homelabv1.EtcdView{Known: yesFact(), Members: copies(f.members), ClusterId: "c1"}
 		l.K3S.Manifests = &homelabv1.ManifestsView{Known: yesFact(), Files: f.manifests}

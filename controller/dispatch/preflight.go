@@ -24,7 +24,7 @@ type preflight struct {
 	passed   lockedMap[bool] // by step
 }
 
-// check returns the state on which it allowed the step.
+// check returns the state on which it allowed the step. If it can say neither yes nor no, it returns an UnknownError.
 //
 // A step that stops k3s is checked before each attempt, because the guest may have recovered or become necessary.
 // Other steps are checked once: a second check would only find the effects of the first attempt. The agent compares
@@ -43,18 +43,18 @@ func (p *preflight) check(ctx context.Context, s *homelabv1.Step) (fleet.State, 
 	if err := ctx.Err(); err != nil {
 		return fleet.State{}, err
 	}
-	blocked := plan.Blocked
+	allowed := plan.Allowed
 	if retry {
-		blocked = plan.BlockedAgain
+		allowed = plan.AllowedAgain
 	}
 	want, seen := p.run.inputs(w)
-	if why := blocked(want, seen, s, p.run.fleet.Now()); why != "" {
-		return fleet.State{}, errdefs.Errorf(errdefs.ErrRefused, "%s", why)
+	if err := UnlessYes(allowed(want, seen, s, p.run.fleet.Now())); err != nil {
+		return fleet.State{}, err
 	}
-	if why := p.unplannedLoss(s, w); why != "" {
-		return fleet.State{}, errdefs.Errorf(errdefs.ErrRefused, "%s\n  nothing of it was destroyed; run the same command again for a new plan", why)
+	if err := p.checkLoss(s, w); err != nil {
+		return fleet.State{}, err
 	}
-	if info.StopsK3s {
+	if info.StopsK3s && !action.LiveOnly(s.GetChanges()) {
 		if err := p.checkQuorum(ctx, s, w); err != nil {
 			return fleet.State{}, err
 		}
@@ -63,23 +63,21 @@ func (p *preflight) check(ctx context.Context, s *homelabv1.Step) (fleet.State, 
 	return w, nil
 }
 
-// unplannedLoss describes what the destruction of the guest's VM would take beyond what the plan named. It returns
-// "" if there is nothing, or if the plan does not destroy that VM.
-func (p *preflight) unplannedLoss(s *homelabv1.Step, w fleet.State) string {
+// checkLoss returns an error if the plan destroys the guest's VM, and that may take more than the plan named.
+func (p *preflight) checkLoss(s *homelabv1.Step, w fleet.State) error {
 	destroy := p.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_DESTROY)
 	if destroy.GetLoss() == nil || destroy.GetGeneration() != s.GetGeneration() {
-		return ""
+		return nil
 	}
 	moved := p.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_DETACH).GetSlots()
 	want, seen := p.run.inputs(w)
-	return plan.LosesMore(want, seen, destroy, moved, p.run.fleet.Now())
+	return UnlessYes(plan.LosesAsPlanned(want, seen, destroy, moved, p.run.fleet.Now()))
 }
 
 // mayLeaveTimeout bounds the question to one server, which takes a connection and two queries to etcd.
 const mayLeaveTimeout = 15 * time.Second
 
-// checkQuorum asks etcd, through another server, whether the cluster keeps its quorum without the step's guest. The
-// planner only derives that from probes of several guests; etcd has the last word.
+// checkQuorum returns an error unless the cluster is known to keep its quorum without the step's guest.
 //
 // The check is skipped when a person stops the member by name or the plan says that the cluster pauses, when the
 // cluster is destroyed or restored, when the server leaves etcd first (that step makes the check), and when etcd takes
@@ -90,30 +88,53 @@ func (p *preflight) checkQuorum(ctx context.Context, s *homelabv1.Step, w fleet.
 	if lossAccepted || s.GetPausesCluster() || s.GetLeavesFirst() || s.GetEtcdFull() {
 		return nil
 	}
-	member := p.run.assess(w).MemberRef(s.GetGuest())
-	if member.GetEtcdId() == "" {
+	switch keeps := p.keepsQuorum(ctx, s.GetGuest(), w); {
+	case fact.IsYes(keeps):
 		return nil
+	case fact.IsNo(keeps):
+		return errdefs.Errorf(errdefs.ErrRefused, "not stopped, because the cluster would lose its quorum: %s; see: hlctl k3s members", keeps.GetReason())
+	default:
+		return UnknownError("it is unknown whether the cluster keeps its quorum: " + keeps.GetReason())
 	}
-	var last error
+}
+
+// keepsQuorum judges by the observation w, and then asks etcd through another server, which has the last word. If there is
+// no such server, or its agent is too old for that, the observation stands.
+func (p *preflight) keepsQuorum(ctx context.Context, guest string, w fleet.State) *homelabv1.Fact {
+	st := p.run.assess(w)
+	hadQuorumToKeep := p.run.cluster.HasQuorum() && p.run.cluster.Voters > 1
+	if !hadQuorumToKeep && !st.Cluster.HasQuorum() {
+		return fact.Yes("") // the plan was made for such a cluster, and may be its repair
+	}
+	keeps := plan.KeepsQuorum(st, guest)
+	member := st.MemberRef(guest)
+	if !fact.IsYes(keeps) || member.GetEtcdId() == "" {
+		return keeps
+	}
 	for _, name := range p.run.fleet.HealthyServerNames(p.run.sp, w) {
-		if name == s.GetGuest() {
+		if name == guest {
 			continue
 		}
 		allowed, err := p.askMayLeave(ctx, w.Guests[name], member)
 		switch {
 		case rpc.IsUnknownCall(err):
-			// An older agent cannot ask etcd, so the planner's answer stands.
 		case err != nil:
-			last = errdefs.Errorf(errdefs.ErrUnavailable, "not stopped: etcd on %s did not say whether the cluster keeps its quorum: %w", name, err)
-		case fact.IsYes(allowed):
-			return nil
-		case allowed.GetTruth() == homelabv1.Truth_TRUTH_NO:
-			return errdefs.Errorf(errdefs.ErrRefused, "not stopped, because the cluster would lose its quorum: %s; see: hlctl k3s members", allowed.GetReason())
+			keeps = fact.Unknownf("%s: %v", name, err)
+		case fact.IsUnknown(allowed):
+			keeps = fact.Unknownf("%s: %s", name, allowed.GetReason())
+		case fact.IsNo(allowed) && p.serverIsSilent(ctx):
+			return fact.Unknown(allowed.GetReason())
 		default:
-			last = errdefs.Errorf(errdefs.ErrUnavailable, "not stopped: %s does not know whether the cluster keeps its quorum: %s", name, allowed.GetReason())
+			return allowed
 		}
 	}
-	return last
+	return keeps
+}
+
+// serverIsSilent observes whether a running server does not answer. etcd cannot tell that from one that has failed.
+func (p *preflight) serverIsSilent(ctx context.Context) bool {
+	w, err := p.run.observe(ctx)
+	return err == nil && p.run.assess(w).AnySilence() != ""
 }
 
 func (p *preflight) askMayLeave(ctx context.Context, server records.Guest, member *homelabv1.MemberRef) (*homelabv1.Fact, error) {

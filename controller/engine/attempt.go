@@ -43,7 +43,11 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agen
 		return nil, outcome{err: store.ErrLockLost}, false
 	default:
 	}
-	req, err := r.dispatch.Request(ctx, s)
+	var req *agentv1.RunRequest
+	err := r.awaitAnswer(s, func() (err error) {
+		req, err = r.dispatch.Request(ctx, s)
+		return err
+	})
 	if err != nil {
 		return nil, outcome{err: err}, false // nothing was sent, so there is nothing to observe
 	}
@@ -81,6 +85,9 @@ func (r *run) attempt(s *homelabv1.Step, span tracing.Span, n int) (result *agen
 	default:
 	}
 	if !r.dispatch.ShouldRetry(s, n) {
+		return nil, outcome{err: err}, false
+	}
+	if err := r.awaitAnswer(s, func() error { return r.dispatch.MayRepeat(ctx, s) }); err != nil {
 		return nil, outcome{err: err}, false
 	}
 	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "trying again after: " + err.Error()})

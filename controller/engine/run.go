@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/homeiac/homelab/controller/dispatch"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/store"
@@ -107,9 +109,10 @@ func (r *run) execute(ctx context.Context) (*part, error) {
 	}
 	// A guest that still boots is slow to check, and would delay the next command.
 	if len(p.GetSteps()) > 0 && len(r.abandoned) == 0 && r.life.Err() == nil {
+		before := w
 		w = r.observeResult(w)
-		if complete && slices.ContainsFunc(p.GetSteps(), (*homelabv1.Step).GetEtcdFull) {
-			w = r.awaitAPI(ctx, w)
+		if complete {
+			w = r.awaitAPI(ctx, p, before, w)
 		}
 		r.unchooseVersion(w)
 	}
@@ -183,10 +186,21 @@ func (r *run) observeResult(w fleet.State) fleet.State {
 	return r.fleet.Survey(r.life, r.req.Spec, stored, nil, true)
 }
 
-// awaitAPI observes until the k3s API answers. The steps for a full etcd cannot wait for it, because it returns only
-// after the last of them.
-func (r *run) awaitAPI(ctx context.Context, w fleet.State) fleet.State {
-	for until := r.fleet.Now().Add(r.Timing.APIReturn); r.apiSilent(w) && r.fleet.Now().Before(until) && sleep.For(ctx, r.Timing.Poll); {
+// awaitAPI observes until the k3s API answers, so that a short silence does not make a complete run partial. The steps
+// for a full etcd cannot wait for it, because it returns only after the last of them. w is the state after the steps of p.
+func (r *run) awaitAPI(ctx context.Context, p *homelabv1.Plan, before, w fleet.State) fleet.State {
+	limit := r.Timing.Answer
+	switch {
+	case !r.apiSilent(w):
+		return w
+	case slices.ContainsFunc(p.GetSteps(), (*homelabv1.Step).GetEtcdFull):
+		limit = r.Timing.APIReturn
+	case r.apiSilent(before), r.fleet.Assess(r.req.Spec, w).ClusterSilence() == "":
+		return w
+	}
+	r.journal.add(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Text: "waiting: the k3s API does not answer", Limit: durationpb.New(limit)})
+	until := r.fleet.Now().Add(limit)
+	for r.apiSilent(w) && w.Paused == "" && r.fleet.Now().Before(until) && sleep.For(ctx, r.Timing.Poll) {
 		w = r.observeResult(w)
 	}
 	return w

@@ -15,8 +15,8 @@ import (
 )
 
 // settle observes and plans. Before it returns the plan, it waits for the steps of an earlier run, for Proxmox
-// locks and tasks on our guests, and for symptoms that must persist before the planner acts on them. Each wait has
-// a limit.
+// locks and tasks on our guests, for a cluster that is silent, and for symptoms that must persist before the planner
+// acts on them. Each wait has a limit.
 func (r *run) settle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) {
 	if idle := r.takeIdlePlan(r.req); idle != nil {
 		r.fleet.TrackGuests(ctx, r.req.Spec, &idle.state, true)
@@ -24,6 +24,7 @@ func (r *run) settle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) 
 	}
 	flight, busy := r.fleet.Now().Add(r.Timing.StepsInFlight), r.fleet.Now().Add(r.Timing.GuestBusy)
 	deadlines := make(map[string]time.Time)
+	var answerBy time.Time
 	reported := ""
 	for {
 		w, err := r.fleet.Observe(ctx, r.req.Spec, r.req.Options, true)
@@ -52,6 +53,10 @@ func (r *run) settle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) 
 			wait.key = wait.text
 		} else if !r.req.Options.Heal {
 			wait = r.evidenceWait(p, deadlines)
+		}
+		if why := r.silenceBehind(p, w); why != "" && wait.text == "" {
+			answerBy = cmp.Or(answerBy, r.fleet.Now().Add(r.Timing.Answer))
+			wait = waiting{key: "silence", text: "waiting: " + why, until: answerBy, interval: r.Timing.Poll}
 		}
 		left := wait.until.Sub(r.fleet.Now())
 		if wait.text == "" || left <= 0 {

@@ -36,6 +36,9 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 		result, v = r.sendWithRetries(s, span)
 	}
 	span.End(v.err)
+	if why, stopped := errors.AsType[stoppedError](v.err); stopped {
+		return outcome{stops: why.Error()}
+	}
 	if err := r.dispatch.Results.RecordAttempt(r.life, s, v.err); err != nil && v.err == nil {
 		v.err = err
 	}

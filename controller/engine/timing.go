@@ -13,6 +13,8 @@ type Timing struct {
 	GuestBusy time.Duration
 	// APIReturn is how long a run waits for the k3s API after it has given a full etcd room.
 	APIReturn time.Duration
+	// Answer is how long a run asks again while a check answers "unknown".
+	Answer time.Duration
 	// RunLock is how long a run waits for the run lock of a dead controller or of a periodic snapshot.
 	RunLock time.Duration
 	// StepsInFlight is how long a run waits for the steps of an earlier run.
@@ -32,5 +34,5 @@ type Timing struct {
 var defaultTiming = Timing{
 	Poll: time.Second, HostGone: 20 * time.Second, GuestBusy: time.Minute, RunLock: 15 * time.Second, StepsInFlight: 45 * time.Minute,
 	APIReturn: 30 * time.Second, EvidencePoll: 5 * time.Second, EvidenceSlack: 5 * time.Second, HealRetry: time.Minute, SnapshotRetry: 15 * time.Minute,
-	HostReboot: 20 * time.Minute,
+	HostReboot: 20 * time.Minute, Answer: 2 * time.Minute,
 }

@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/controller/dispatch"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/wayout"
@@ -35,7 +37,7 @@ func (e *Engine) UpdateInWindow(ctx context.Context, sp *spec.Spec, w fleet.Stat
 	if used := last.StoppedBy != 0 || last.Closed.Equal(closes); err != nil || used {
 		return
 	}
-	if e.whoElseWorks(sp, w) != "" || !e.lockIsFree(ctx) {
+	if fact.IsNo(e.mayUseWindow(sp, w, "")) || !e.lockIsFree(ctx) {
 		return
 	}
 	op := &assess.Operation{Kind: assess.OpUpdate, Guests: sp.GuestNames(), Everyone: true, Upkeep: &assess.Upkeep{WindowCloses: closes.UTC()}}
@@ -71,9 +73,9 @@ func (r *run) checkWindow(ctx context.Context, w fleet.State) error {
 	return err
 }
 
-func (e *Engine) whoElseWorks(sp *spec.Spec, w fleet.State) string {
+func (e *Engine) mayUseWindow(sp *spec.Spec, w fleet.State, guest string) *homelabv1.Fact {
 	want, seen := e.plannerInput(sp, w)
-	return plan.WindowBlocked(want, seen, e.fleet.Now())
+	return plan.AllowedInWindow(want, seen, guest, e.fleet.Now())
 }
 
 // whyNoTurn says why no further guest's turn begins in a window, if s is the first step of one. A turn that has begun is finished.
@@ -85,11 +87,17 @@ func (r *run) whyNoTurn(s *homelabv1.Step) string {
 	case r.fleet.Now().After(op.Upkeep.WindowCloses):
 		return "the window has closed"
 	}
-	w, err := r.fleet.Observe(r.life, r.req.Spec, r.req.Options, true)
+	err := r.awaitAnswer(s, func() error {
+		w, err := r.fleet.Observe(r.life, r.req.Spec, r.req.Options, true)
+		if err != nil {
+			return err
+		}
+		return dispatch.UnlessYes(r.mayUseWindow(r.req.Spec, w, s.GetGuest()))
+	})
 	if err != nil {
 		return err.Error()
 	}
-	return r.whoElseWorks(r.req.Spec, w)
+	return ""
 }
 
 // noteWindow stores that the run has used its window, and words its result. A person's update that does not fail lets windows be

@@ -100,7 +100,7 @@ func TestWhatTakesAwayIsAskedForAgainRightBeforeIt(t *testing.T) {
 				t.Fatalf("the plan has no %s: %v", c.before, p)
 			}
 			c.happen(w)
-			why := plan.Blocked(w.Want(), w.Seen(), asked, w.Now)
+			why := plan.Allowed(w.Want(), w.Seen(), asked, w.Now).GetReason()
 			if c.why == "" && why != "" || c.why != "" && !strings.Contains(why, c.why) {
 				t.Errorf("%q, want %q", why, c.why)
 			}
@@ -121,11 +121,11 @@ func TestAVMWithSnapshotsMigrates(t *testing.T) {
 	if i < 0 {
 		t.Fatalf("it is not migrated: %v", p)
 	}
-	if why := plan.Blocked(w.Want(), w.Seen(), p.GetSteps()[i], w.Now); !strings.Contains(why, "it has snapshots on local storage, so it must stop") {
+	if why := plan.Allowed(w.Want(), w.Seen(), p.GetSteps()[i], w.Now).GetReason(); !strings.Contains(why, "it has snapshots on local storage, so it must stop") {
 		t.Errorf("while it runs: %q", why)
 	}
 	stop(w, "pve2", 202)
-	if why := plan.Blocked(w.Want(), w.Seen(), p.GetSteps()[i], w.Now); why != "" {
+	if why := plan.Allowed(w.Want(), w.Seen(), p.GetSteps()[i], w.Now).GetReason(); why != "" {
 		t.Errorf("%q", why)
 	}
 }
@@ -135,7 +135,7 @@ func TestAServerMigratesOnlyWhileTheOthersHaveAQuorum(t *testing.T) {
 	w.Spec.Guests["k3s-2"].Host = "pve1"
 	migration := w.Plan().GetSteps()[0]
 	stop(w, "pve3", 203)
-	if why := plan.Blocked(w.Want(), w.Seen(), migration, w.Now); migration.GetAction() != homelabv1.Action_ACTION_MIGRATE || !strings.Contains(why, "voters") {
+	if why := plan.Allowed(w.Want(), w.Seen(), migration, w.Now).GetReason(); migration.GetAction() != homelabv1.Action_ACTION_MIGRATE || !strings.Contains(why, "voters") {
 		t.Errorf("%s: %q", migration.GetId(), why)
 	}
 }

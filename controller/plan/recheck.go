@@ -8,21 +8,22 @@ import (
 	"github.com/homeiac/homelab/controller/plan/decide"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/fact"
 )
 
-// Blocked says why a step that takes something away must not be carried out now, or returns "". The controller asks
+// Allowed says whether a step that takes something away may be carried out now: yes, no or unknown. The controller asks
 // with a fresh observation just before it sends the step.
-func Blocked(want assess.Want, seen assess.Seen, s *homelabv1.Step, now time.Time) string {
-	return recheck(want, seen, s, now).Text
+func Allowed(want assess.Want, seen assess.Seen, s *homelabv1.Step, now time.Time) *homelabv1.Fact {
+	return answer(recheck(want, seen, s, now))
 }
 
-// BlockedAgain is Blocked for a step that was sent before and did not end. A busy VM does not block it, because the
+// AllowedAgain is Allowed for a step that was sent before and did not end. A busy VM does not block it, because the
 // step itself may have started that work.
-func BlockedAgain(want assess.Want, seen assess.Seen, s *homelabv1.Step, now time.Time) string {
+func AllowedAgain(want assess.Want, seen assess.Seen, s *homelabv1.Step, now time.Time) *homelabv1.Fact {
 	if v := recheck(want, seen, s, now); v.Kind != homelabv1.NoteKind_NOTE_KIND_BUSY {
-		return v.Text
+		return answer(v)
 	}
-	return ""
+	return fact.Yes("")
 }
 
 func recheck(want assess.Want, seen assess.Seen, s *homelabv1.Step, now time.Time) block.Reason {
@@ -32,19 +33,39 @@ func recheck(want assess.Want, seen assess.Seen, s *homelabv1.Step, now time.Tim
 	return decide.Recheck(assess.Of(want, seen, now), s)
 }
 
+// answer returns yes for the zero Reason, unknown for one that lasts while information is missing, and else no.
+func answer(v block.Reason) *homelabv1.Fact {
+	switch {
+	case !v.Blocks():
+		return fact.Yes("")
+	case v.Kind == homelabv1.NoteKind_NOTE_KIND_SKIPPED:
+		return fact.Unknown(v.Text)
+	}
+	return fact.No(v.Text)
+}
+
+// KeepsQuorum says whether the cluster keeps its quorum while a guest is off, by the observation alone.
+func KeepsQuorum(st *assess.State, guest string) *homelabv1.Fact {
+	return answer(decide.RecheckQuorum(st, guest))
+}
+
 // InitBlocked says why no cluster may be created now, or returns "". The controller asks just before it sends an init
 // step. created are the guests whose VMs this run has created.
 func InitBlocked(want assess.Want, seen assess.Seen, created map[string]bool, now time.Time) string {
 	return decide.RecheckInit(assess.Of(want, seen, now), created)
 }
 
-// LosesMore says what a guest's VM now holds beyond the list in its destroy step, or returns "". The controller asks
+// LosesAsPlanned says whether a guest's VM holds no more than the list in its destroy step. The controller asks
 // before each step that interrupts the guest. moved are the slots of the disks that go to the holder.
-func LosesMore(want assess.Want, seen assess.Seen, destroy *homelabv1.Step, moved []string, now time.Time) string {
-	return decide.RecheckLoss(assess.Of(want, seen, now), destroy, moved)
+func LosesAsPlanned(want assess.Want, seen assess.Seen, destroy *homelabv1.Step, moved []string, now time.Time) *homelabv1.Fact {
+	return answer(decide.RecheckLoss(assess.Of(want, seen, now), destroy, moved))
 }
 
-// WindowBlocked says why the controller must not begin a guest's update by itself now, or returns "".
-func WindowBlocked(want assess.Want, seen assess.Seen, now time.Time) string {
-	return decide.CordonedByOthers(assess.Of(want, seen, now)).Text
+// AllowedInWindow says whether the controller may begin a guest's update by itself now. With the empty name, only a cordon counts.
+func AllowedInWindow(want assess.Want, seen assess.Seen, guest string, now time.Time) *homelabv1.Fact {
+	st := assess.Of(want, seen, now)
+	if g := st.Guest(guest); g != nil && st.InCluster(g) && !fact.IsYes(st.Cluster.API) {
+		return fact.Unknown("the k3s API does not answer" + block.Because(st.Cluster.API))
+	}
+	return answer(decide.CordonedByOthers(st).As(block.Refused))
 }

@@ -60,11 +60,12 @@ func volumeStorages(vm *homelabv1.VirtualMachine) []string {
 // unknown. The only server may be interrupted, and so may any server of a cluster without quorum.
 func mayInterrupt(p *planner, g *assess.Guest) block.Reason {
 	idle := g.Uses.Old != "" && !p.HealthyVoter(g) // its k3s cannot run with its old address
-	if !p.InCluster(g) || p.Quorum.TooFewRun || idle || isDown(g) {
+	if !p.InCluster(g) || p.Quorum.SurelyLost() || idle || isDown(g) {
 		return block.Reason{}
 	}
 	l, v := mayLeave(p, g)
-	unknownToCluster := !l.Any() && fact.IsYes(p.Cluster.API)
+	voteUnknown := g.Want.IsServer() && !fact.IsYes(p.Cluster.Etcd) && len(p.Cluster.Servers()) > 1
+	unknownToCluster := !l.Any() && fact.IsYes(p.Cluster.API) && !voteUnknown
 	onlyServer := l.Member != nil && p.Cluster.Voters == 1
 	if unknownToCluster || onlyServer {
 		return block.Reason{}

@@ -162,7 +162,11 @@ func mayStopServers(p *planner, h *inventory.Host, stop []*assess.Guest) block.R
 			servers = append(servers, s)
 		}
 	}
-	if len(servers) == 0 || p.Quorum.TooFewRun {
+	mayHavePods := func(g *assess.Guest) bool { return p.InCluster(g) && !isDown(g) }
+	if why := p.ClusterSilence(); why != "" && len(servers) == 0 && slices.ContainsFunc(stop, mayHavePods) {
+		return block.Skipped("no pod can move to another host now: " + why)
+	}
+	if len(servers) == 0 || p.Quorum.SurelyLost() {
 		return block.Reason{}
 	}
 	names := strings.Join(slices.Sorted(slices.Values(namesOf(servers))), ", ")

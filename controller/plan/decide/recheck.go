@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,12 +12,14 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/diskslot"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/loss"
 	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // A plan is as old as the steps that ran before. So the controller observes again just before it sends a step that
-// takes something away, and repeats the checks that allowed the step.
+// takes something away, and repeats the checks that allowed the step. A Skipped reason means "unknown": the controller
+// asks again. Any other ends the step at once.
 
 // Recheck returns why a step must not be carried out now.
 func Recheck(st *assess.State, s *homelabv1.Step) block.Reason {
@@ -28,7 +31,58 @@ func Recheck(st *assess.State, s *homelabv1.Step) block.Reason {
 	if p.policy.omits(SpecChanged) {
 		g = assess.MovingTo(g, nil)
 	}
-	return recheck(p, g, s)
+	v := recheck(p, g, s)
+	if l, unseen := p.Leaving(g); s.GetAction() == homelabv1.Action_ACTION_DRAIN && !l.Any() {
+		v = cmp.Or(v, unseen) // a drain must know the Node, and who has cordoned it
+	}
+	return doubtWhileSilent(p, g, v)
+}
+
+// doubtWhileSilent turns a refusal into "unknown" while a running server does not answer, because the others count it as
+// a lost vote. What speaks against any change of the VM does not depend on that.
+func doubtWhileSilent(p *planner, g *assess.Guest, v block.Reason) block.Reason {
+	if v.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED || !p.InCluster(g) {
+		return v
+	}
+	silence := p.AnySilence()
+	if silence == "" || (g.VM != nil && mayChange(p, g).Blocks()) {
+		return v
+	}
+	return block.Skipped(silence).And(v)
+}
+
+// RecheckQuorum returns why the cluster cannot do without a guest for a moment. The only server may always be interrupted.
+func RecheckQuorum(st *assess.State, guest string) block.Reason {
+	p := newPlanner(st)
+	g := p.Guest(guest)
+	if g == nil || !p.InCluster(g) || !g.HoldsCluster() || isDown(g) {
+		return block.Reason{}
+	}
+	member := p.EtcdMember(g)
+	switch {
+	case fact.IsNo(p.Cluster.Etcd):
+		return doubtWhileSilent(p, g, block.Refused(p.Cluster.Etcd.GetReason()))
+	case !fact.IsYes(p.Cluster.Etcd):
+		return block.Skipped("etcd does not answer" + block.Because(p.Cluster.Etcd))
+	case member == nil, member.GetLearner(), p.Cluster.Voters == 1:
+		return block.Reason{}
+	}
+	if t := p.Cluster.Tally().Down(member); !t.Holds() {
+		return doubtWhileSilent(p, g, block.Refused(t.Afterwards()))
+	}
+	return block.Reason{}
+}
+
+// recheckWithHost returns why a guest must not go down with its host now. The servers of a host stop together, so they are
+// counted together.
+func recheckWithHost(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
+	stopsVoter := s.GetAction() == homelabv1.Action_ACTION_STOP && !s.GetRestarts() && g.HoldsCluster()
+	lossAccepted := s.GetPausesCluster() || p.Want.Operation.WithoutQuorum
+	if v := mayChange(p, g); v.Blocks() || !stopsVoter || lossAccepted {
+		return v
+	}
+	together := slices.DeleteFunc(slices.Clone(p.servers), func(o *assess.Guest) bool { return o.Host != g.Host || o.VM == nil })
+	return mayStopServers(p, g.Host, together).After("not stopped: ")
 }
 
 func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
@@ -71,13 +125,13 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 		return v
 	case assess.OpUpdate:
 		return recheckUpdate(p, g, s)
-	case assess.OpStop, assess.OpHostTurn:
+	case assess.OpStop:
 		return mayChange(p, g)
-	case assess.OpDrain:
+	case assess.OpDrain, assess.OpHostTurn:
 		if target := p.Fleet.Hosts[s.GetTarget()]; target != nil {
 			return recheckMigration(p, assess.MovingTo(g, target))
 		}
-		return mayChange(p, g) // the agent asks etcd about the quorum
+		return recheckWithHost(p, g, s)
 	case assess.OpRestart:
 		if v := mayChange(p, g); v.Blocks() {
 			return v
@@ -110,7 +164,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	asked := what == forDeletion || (op != "" && !renewedMeanwhile)
 	begun := g.Situation == assess.Stopped && g.Record.Recreating
 	if mayBeNeedless := !asked && !begun && check == action.MayStop; mayBeNeedless && !v.Blocks() && !stillNeedsRecreation(p, g) {
-		v = block.Skipped("it is healthy again: " + g.Condition.Text(p.Now))
+		v = block.Refused("it is healthy again: " + g.Condition.Text(p.Now))
 	}
 	return v
 }
@@ -135,10 +189,10 @@ func recheckLeave(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	}
 	// The Node and member belong to an earlier VM, or the VM was stopped and runs again.
 	if state, why := p.Membership(g); g.VM != nil && state != cluster.Stale {
-		return block.Skipped("its VM runs, so its Node and etcd member may belong to it" + block.Because(&homelabv1.Fact{Reason: why}))
+		return block.Refused("its VM runs, so its Node and etcd member may belong to it" + block.Because(&homelabv1.Fact{Reason: why}))
 	}
 	if !l.Dead() {
-		return block.Skipped("its Node or etcd member is still running: an old VM or another machine may have its name")
+		return block.Refused("its Node or etcd member is still running: an old VM or another machine may have its name")
 	}
 	return p.Cluster.OtherLearner(g.Member())
 }
@@ -160,20 +214,25 @@ func RecheckInit(st *assess.State, created map[string]bool) string {
 	return v.Line()
 }
 
-// RecheckLoss says what the guest's VM now holds beyond the list in its destroy step, or returns "". moved are the
+// RecheckLoss returns what the guest's VM now holds beyond the list in its destroy step. moved are the
 // slots of the disks that go to the holder.
-func RecheckLoss(st *assess.State, destroy *homelabv1.Step, moved []string) string {
+func RecheckLoss(st *assess.State, destroy *homelabv1.Step, moved []string) block.Reason {
 	p := newPlanner(st)
 	g := p.Guest(destroy.GetGuest())
 	if g == nil || g.VM == nil {
-		return ""
+		return block.Reason{}
 	}
 	l := loss.Of(g.VM, append(slices.Clone(moved), destroy.GetKept().GetSlot())...)
 	if destroy.GetKept() == nil && !st.Want.Operation.Deletes() && !st.Want.Destroy[g.Name] {
-		l.Claims, _ = claimsOnDisk(p, g, diskslot.System)
+		claims, known := claimsOnDisk(p, g, diskslot.System)
+		if clusterEnds := st.Want.Operation.Is(assess.OpRestore, assess.OpForgetCluster); !known && !clusterEnds {
+			return block.Skipped("it is unknown whether pods have volumes on its system disk")
+		}
+		l.Claims = claims
 	}
 	if more := loss.Beyond(destroy.GetLoss(), l); more != "" {
-		return fmt.Sprintf("VM %d now holds what the plan did not name: %s", g.VMID, more)
+		return block.Refused(fmt.Sprintf("VM %d now holds what the plan did not name: %s", g.VMID, more)).With(
+			later("nothing of it was destroyed; run the same command again for a new plan"))
 	}
-	return ""
+	return block.Reason{}
 }

@@ -35,7 +35,7 @@ func (w *World) Request(op *assess.Operation, noRestart bool, watcher Watcher) b
 	ok := w.Apply(watcher.Begin(op, p), func(s *homelabv1.Step) Outcome {
 		want := w.Want()
 		want.Operation, want.NoRestart = op, noRestart
-		blocked := plan.Blocked(want, w.Seen(), s, w.Now)
+		blocked := plan.Allowed(want, w.Seen(), s, w.Now).GetReason()
 		if how := watcher.How(s, blocked); blocked == "" {
 			return how
 		}

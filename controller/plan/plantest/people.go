@@ -81,7 +81,7 @@ func (w *World) Prune(order func(*homelabv1.Plan) *homelabv1.Plan, how func(*hom
 	w.named = p.GetByName()
 	defer func() { w.named = nil }()
 	ok = w.Apply(order(p), func(s *homelabv1.Step) Outcome {
-		if w.Dropped[s.GetGuest()] != nil && plan.Blocked(pruning(), w.Seen(), s, w.Now) != "" {
+		if w.Dropped[s.GetGuest()] != nil && plan.Allowed(pruning(), w.Seen(), s, w.Now).GetReason() != "" {
 			return Fails
 		}
 		return how(s)

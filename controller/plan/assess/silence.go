@@ -1,0 +1,69 @@
+package assess
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// A server can be silent for a moment: under load, in an election, or while its k3s restarts. That is worth waiting
+// for. A cluster whose silence has a known cause is not, and its repair must not be held up.
+
+// ClusterSilence says that no server answers for the API or for etcd, although enough of them run. Otherwise it returns "".
+func (st *State) ClusterSilence() string {
+	switch c := st.Cluster; {
+	case !st.clusterMayAnswer():
+		return ""
+	case !fact.IsYes(c.API):
+		return "the k3s API does not answer" + block.Because(c.API)
+	case !fact.IsYes(c.Etcd):
+		return "etcd does not answer" + block.Because(c.Etcd)
+	}
+	return ""
+}
+
+// AnySilence is ClusterSilence, or else the first ServerSilence.
+func (st *State) AnySilence() string {
+	why := st.ClusterSilence()
+	for _, s := range st.Quorum.Voters {
+		if why == "" {
+			why = st.ServerSilence(s)
+		}
+	}
+	return why
+}
+
+// ServerSilence says that a server runs, and that its API or its etcd does not answer. Otherwise it returns "". s may be nil.
+func (st *State) ServerSilence(s *Guest) string {
+	if s == nil || !s.Responds() || s.K3sDead() || !st.clusterMayAnswer() {
+		return ""
+	}
+	k := s.Look.GetK3S()
+	for _, known := range []*homelabv1.Fact{k.GetNodes().GetKnown(), k.GetEtcd().GetKnown()} {
+		if known != nil && !fact.IsYes(known) {
+			return "k3s on " + s.Name + " does not answer" + block.Because(known)
+		}
+	}
+	return ""
+}
+
+// clusterMayAnswer reports whether there is a cluster, and nothing is known that keeps it from answering.
+func (st *State) clusterMayAnswer() bool {
+	damaged := st.Cluster.Lost != "" || st.Cluster.Split != "" || st.Cluster.Full()
+	noQuorum := st.Quorum.SurelyLost() || st.Quorum.Apart.Blocks()
+	return st.Spec.K3s != nil && st.ClusterExists && !damaged && !noQuorum
+}
+
+// SurelyLost is TooFewRun, unless enough voters may run on hosts that are up, and whose agents do not answer.
+func (q *Quorum) SurelyLost() bool {
+	outOfSight := func(g *Guest) bool {
+		return g.Host != nil && g.Host.Seen.State == homelabv1.HostState_HOST_STATE_AGENT_GONE && !g.Record.Resting
+	}
+	if !q.TooFewRun {
+		return false
+	}
+	mayHold := slices.ContainsFunc(q.Voters, outOfSight) && q.Running(outOfSight).Holds()
+	return !mayHold || fact.IsNo(q.st.Cluster.Etcd)
+}

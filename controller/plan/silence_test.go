@@ -1,0 +1,108 @@
+package plan_test
+
+import (
+	"testing"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/plantest"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+)
+
+// seenWith returns what is seen in w, after change has edited the answer of each server.
+func seenWith(w *plantest.World, change func(*homelabv1.K3SLook)) assess.Seen {
+	seen := w.Seen()
+	for _, h := range seen.Hosts {
+		for _, l := range h.Looked {
+			if l.GetK3S().GetNodes() != nil {
+				change(l.GetK3S())
+			}
+		}
+	}
+	return seen
+}
+
+func silentAPI(k *homelabv1.K3SLook) { k.Nodes = &homelabv1.NodesView{Known: fact.Unknown("timeout")} }
+
+func silentEtcd(k *homelabv1.K3SLook) { k.Etcd = &homelabv1.EtcdView{Known: fact.Unknown("timeout")} }
+
+func TestNoServerIsDrainedOrStoppedWithoutAnAnswer(t *testing.T) {
+	w := threeServers(t)
+	for _, op := range []*assess.Operation{{Kind: assess.OpDrain, Host: "pve1"}, {Kind: assess.OpRestart, Guest: "k3s-1"}, {Kind: assess.OpRecreate, Guest: "k3s-1"}} {
+		want := w.Want()
+		want.Operation = op
+		checked := 0
+		for _, s := range plan.Make(want, w.Seen(), w.Now).GetSteps() {
+			if s.GetAction() != homelabv1.Action_ACTION_DRAIN && s.GetAction() != homelabv1.Action_ACTION_STOP {
+				continue
+			}
+			checked++
+			for what, seen := range map[string]assess.Seen{"the API": seenWith(w, silentAPI), "etcd": seenWith(w, silentEtcd)} {
+				if got := plan.Allowed(want, seen, s, w.Now); !fact.IsUnknown(got) {
+					t.Errorf("%s, %s without %s: %v", op.Kind, s.GetId(), what, got)
+				}
+			}
+		}
+		if checked != 2 {
+			t.Errorf("%s: %d steps", op.Kind, checked)
+		}
+	}
+}
+
+func TestAMissingVoteIsANoOnlyIfItsServerIsKnownToBeDown(t *testing.T) {
+	w := threeServers(t)
+	keeps := func(seen assess.Seen) *homelabv1.Fact {
+		return plan.KeepsQuorum(assess.Of(w.Want(), seen, w.Now), "k3s-1")
+	}
+	if got := keeps(seenWith(w, silentEtcd)); !fact.IsUnknown(got) {
+		t.Errorf("all are silent: %v", got)
+	}
+	seen := seenWith(w, func(k *homelabv1.K3SLook) { k.Etcd.Members[2].Healthy = fact.No("timeout") })
+	silentEtcd(seen.Hosts["pve3"].Looked["k3s-3"].GetK3S())
+	if got := keeps(seen); !fact.IsUnknown(got) {
+		t.Errorf("one is silent: %v", got)
+	}
+	stop(w, "pve3", 203)
+	if got := keeps(w.Seen()); !fact.IsNo(got) {
+		t.Errorf("one is stopped: %v", got)
+	}
+}
+
+func TestAWorkerStopsWithoutADrainOnlyIfItsClusterIsKnownToBeDown(t *testing.T) {
+	w := twoServers()
+	w.Apply(w.Plan(), well)
+	stops := func(seen assess.Seen, withoutQuorum bool) bool {
+		want := w.Want()
+		want.Operation = &assess.Operation{Kind: assess.OpDrain, Host: "pve3", WithoutQuorum: withoutQuorum}
+		return len(plan.Make(want, seen, w.Now).GetSteps()) > 0
+	}
+	if stops(seenWith(w, silentAPI), false) || !stops(seenWith(w, silentAPI), true) {
+		t.Error("with a silent API, --without-quorum does not decide")
+	}
+	for _, off := range []bool{false, true} {
+		for _, host := range []string{"pve1", "pve2"} {
+			w.Hosts[host].Off = off
+			w.Hosts[host].AgentGone = !off
+		}
+		if stops(w.Seen(), false) != off {
+			t.Errorf("the servers' hosts are off: %t; it stops: %t", off, !off)
+		}
+	}
+}
+
+func TestNoTurnBeginsInAWindowWhileCordonsAreUnknown(t *testing.T) {
+	w := threeServers(t)
+	if got := plan.AllowedInWindow(w.Want(), seenWith(w, silentAPI), "k3s-1", w.Now); !fact.IsUnknown(got) {
+		t.Error(got)
+	}
+}
+
+func TestNoDiskIsDestroyedWhileItsVolumesAreUnknown(t *testing.T) {
+	w := threeServers(t)
+	w.History = nil
+	seen := seenWith(w, func(k *homelabv1.K3SLook) { k.Nodes.VolumesKnown = fact.Unknown("timeout") })
+	if got := plan.LosesAsPlanned(w.Want(), seen, &homelabv1.Step{Guest: "k3s-1"}, nil, w.Now); !fact.IsUnknown(got) {
+		t.Error(got)
+	}
+}

@@ -1,0 +1,96 @@
+package controller
+
+import (
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleettest"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// The lengths of a silence, in looks into servers. A blip outlasts all attempts of a step.
+const (
+	blip    = 24
+	forGood = 1 << 30
+)
+
+// silentAt returns three servers that fall silent at a moment such as "after drain". also happens at that moment too.
+func silentAt(t *testing.T, moment string, looks int, also func(*fakeFleet)) (*fakeFleet, *running) {
+	t.Helper()
+	f := newFleet(t, hostNames(3)...)
+	c := f.up()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).did(t)
+	c.engine.Timing.Answer = time.Minute
+	begin := sync.OnceFunc(func() {
+		also(f)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.silentLooks = looks
+	})
+	f.at = func(when, _ string, s *homelabv1.Step) {
+		if when+" "+action.Verb(s.GetAction()) == moment {
+			begin()
+		}
+	}
+	f.fail = func(s *homelabv1.Step) error {
+		if s.GetThrough() != "" && f.silentLooks > 0 {
+			return errdefs.Errorf(errdefs.ErrUnavailable, "connection refused")
+		}
+		return nil
+	}
+	if moment == "at once" {
+		begin()
+	}
+	return f, c
+}
+
+func nothingElse(*fakeFleet) {}
+
+func drainOf(host string) *controllerv1.ApplyRequest {
+	return &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DRAIN, Host: host}, Yes: true}
+}
+
+func TestABlipOfTheAPIEndsNoRun(t *testing.T) {
+	t.Parallel()
+	for _, moment := range []string{"at once", "before drain", "after drain", "after stop"} {
+		t.Run(moment, func(t *testing.T) {
+			f, c := silentAt(t, moment, blip, nothingElse)
+			o := c.ask(t.Context(), drainOf("pve1"))
+			o.did(t)
+			said := o.texts(homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS) + o.texts(homelabv1.EventKind_EVENT_KIND_WAITING)
+			if !f.cordoned("k3s-1") || !f.sent("stop") || o.summary.GetApiSilent() || !strings.Contains(said, "does not answer") {
+				t.Errorf("%v\n%s", o.summary, said)
+			}
+		})
+	}
+}
+
+func TestABlipBeforeAnUncordonUsesUpNoAttempts(t *testing.T) {
+	t.Parallel()
+	_, c := silentAt(t, "before uncordon", blip, nothingElse)
+	c.operate(t, controllerv1.OperationKind_OPERATION_KIND_RESTART, "k3s-2").did(t)
+}
+
+func TestAServerThatDiesDuringABlipKeepsTheNextFromStopping(t *testing.T) {
+	t.Parallel()
+	f, c := silentAt(t, "after drain", blip, func(f *fakeFleet) { f.stopped() })
+	failed := c.ask(t.Context(), drainOf("pve1")).texts(homelabv1.EventKind_EVENT_KIND_STEP_FAILED)
+	if f.sent("stop") || f.cordoned("k3s-1") || !strings.Contains(failed, "quorum") || strings.Contains(failed, "still after") {
+		t.Errorf("stopped: %t; %s", f.sent("stop"), failed)
+	}
+}
+
+func TestACheckThatStaysUnknownFailsWithAWayOut(t *testing.T) {
+	t.Parallel()
+	f, c := silentAt(t, "after drain", forGood, nothingElse)
+	c.engine.Timing.Answer = 20 * time.Millisecond
+	failed := c.ask(t.Context(), drainOf("pve1")).texts(homelabv1.EventKind_EVENT_KIND_STEP_FAILED)
+	if f.sent("stop") || !strings.Contains(failed, "still after") || !strings.Contains(failed, "hlctl status") {
+		t.Errorf("stopped: %t; %s", f.sent("stop"), failed)
+	}
+}
