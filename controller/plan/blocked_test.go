@@ -140,6 +140,22 @@ func TestAServerMigratesOnlyWhileTheOthersHaveAQuorum(t *testing.T) {
 	}
 }
 
+func TestOneOfTwoServersRestartsOnlyWhileTheOtherRuns(t *testing.T) {
+	w := twoServers()
+	w.Apply(w.Plan(), well)
+	want := w.Want()
+	want.Operation = &assess.Operation{Kind: assess.OpRestart, Guest: "k3s-1"}
+	steps := plan.Make(want, w.Seen(), w.Now).GetSteps()
+	i := slices.IndexFunc(steps, func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_STOP })
+	if i < 0 || plan.Allowed(want, w.Seen(), steps[i], w.Now).GetReason() != "" {
+		t.Fatalf("it does not restart: %v", steps)
+	}
+	stop(w, "pve2", 202)
+	if why := plan.Allowed(want, w.Seen(), steps[i], w.Now).GetReason(); !strings.Contains(why, "the other server is down") {
+		t.Errorf("%q", why)
+	}
+}
+
 func TestWhatTheClusterHoldsOfAGuestIsNamedForItsRemoval(t *testing.T) {
 	w := threeServers(t)
 	stop(w, "pve2", 202)

@@ -76,6 +76,16 @@ func mayInterrupt(p *planner, g *assess.Guest) block.Reason {
 	return v
 }
 
+// mayPause is mayInterrupt for a restart that a person wants. One of two healthy servers may have that too, although
+// Kubernetes then pauses. It could never be changed otherwise. It gets no new address, because etcd needs a quorum to learn that.
+func mayPause(p *planner, g *assess.Guest) block.Reason {
+	mayMoveAway := hasOtherAddress(g) && !p.Want.Operation.Is(assess.OpUpdate)
+	if oneOfTwo(p, g) && !mayMoveAway {
+		return block.Reason{}
+	}
+	return mayInterrupt(p, g)
+}
+
 // restingVoters returns the voters that were stopped on purpose, and may be started.
 func restingVoters(p *planner) (names []string) {
 	for _, s := range p.Quorum.Voters {
@@ -91,7 +101,7 @@ func isDown(g *assess.Guest) bool {
 	return g.Off() || g.Hangs() || (g.K3sDead() && fact.IsNo(g.K3sActive()))
 }
 
-// mayRestart is mayInterrupt for a restart that nobody asked for by name. The guest must also be reachable.
+// mayRestart is mayPause for a restart that nobody asked for by name. The guest must also be reachable.
 func mayRestart(p *planner, g *assess.Guest) block.Reason {
 	if !reachable(p, g) {
 		return block.Skipped("it has not booted" + block.Because(g.Look.GetBooted()))
@@ -102,7 +112,7 @@ func mayRestart(p *planner, g *assess.Guest) block.Reason {
 	if v := mayChange(p, g); v.Blocks() {
 		return v
 	}
-	return cmp.Or(mayUseDisks(g), mayInterrupt(p, g), mayPassGate(p, g))
+	return cmp.Or(mayUseDisks(g), mayPause(p, g), mayPassGate(p, g))
 }
 
 // reachable reports whether the agent can change settings in a guest: it has booted, or only its address is wrong

@@ -66,6 +66,7 @@ func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) block.Rea
 			users = "k3s and the pods and " + users
 		}
 		texts = append(texts, users+" stopped meanwhile")
+		announcePause(p, &d)
 		d.Restarting = &Restarting{DrainVia: drainVia(p, g)}
 		d.Restarting.Uncordons = d.Restarting.DrainVia != nil && (!p.Node(g).GetCordoned() || p.OwnCordon(g))
 	}

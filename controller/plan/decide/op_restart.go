@@ -10,7 +10,7 @@ import (
 // restartGuest stops a guest and starts it again. It does not stop a guest that it could not start. A guest that runs
 // takes its turn, and its Node is drained. Those that are down restart together, because together they may make a quorum.
 func restartGuest(p *planner, g *assess.Guest) block.Reason {
-	if v := cmp.Or(mayInterrupt(p, g), removedFromCluster(p, g), mayPassGate(p, g)); v.Blocks() {
+	if v := cmp.Or(mayPause(p, g), removedFromCluster(p, g), mayPassGate(p, g)); v.Blocks() {
 		return v
 	}
 	back, v := heldDisks(p, g)

@@ -116,9 +116,7 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 			p.add(d)
 			continue
 		}
-		if d.PausesCluster = pausesCluster(p, g); d.PausesCluster {
-			p.note(g, block.Warning("Kubernetes does not answer while it restarts, because it has fewer than three servers"))
-		}
+		d.PausesCluster = pausesCluster(p, g)
 		why := cmp.Or(assess.WhyReboot(pk), "only if the updates need it")
 		restart(p, d, restartNeed{reason: why}, k3sUpdate{}).Restarting.KeepsBudgets = op.InWindow()
 	}
@@ -157,7 +155,7 @@ func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts b
 	case op.InWindow() && len(pk.GetRemovals()) > 0:
 		return block.Refused("its update " + removalsText(pk) + ", which a person must confirm").With(wayout.Update.To("to see the plan", g.Name))
 	case restarts:
-		return mayReboot(p, g).After("it is not updated: ")
+		return mayRestart(p, g).After("it is not updated: ")
 	}
 	return cmp.Or(mayChange(p, g), mayPassGate(p, g)).After("it is not updated: ")
 }
@@ -165,14 +163,6 @@ func mayUpdateGuest(p *planner, g *assess.Guest, op assess.Operation, restarts b
 // neverEntered reports whether a guest is an adopted VM in which no command has run yet.
 func neverEntered(g *assess.Guest) bool {
 	return g.Adopted() && g.Record.MachineID == "" && g.Situation != assess.Booted
-}
-
-// mayReboot is mayRestart, except that one of two healthy servers may restart too. They could never be updated otherwise.
-func mayReboot(p *planner, g *assess.Guest) block.Reason {
-	if pausesCluster(p, g) {
-		return cmp.Or(p.Cluster.MayWrite(), mayChange(p, g), mayUseDisks(g), mayPassGate(p, g))
-	}
-	return mayRestart(p, g)
 }
 
 // pausesCluster reports whether a cluster whose servers are all healthy has too few to do without the guest.
@@ -185,9 +175,6 @@ func pausesCluster(p *planner, g *assess.Guest) bool {
 func recheckUpdate(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	if s.GetAction() == homelabv1.Action_ACTION_INSTALL {
 		return mayChange(p, g)
-	}
-	if s.GetPausesCluster() {
-		return mayReboot(p, g)
 	}
 	return mayRestart(p, g)
 }

@@ -106,6 +106,8 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 		return block.Refused("its VM is not the one in the plan")
 	case s.GetRestores():
 		return recheckOnlyServer(p, g)
+	case s.GetRestarts() && s.GetPausesCluster() && g.Responds() && p.Quorum.SurelyLost():
+		return block.Refused("the other server is down, so Kubernetes would not come back after the pause").With(wayout.Status.To("to see why"))
 	}
 	switch op {
 	case assess.OpDestroy:
@@ -136,7 +138,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 		if v := mayChange(p, g); v.Blocks() {
 			return v
 		}
-		return mayInterrupt(p, g)
+		return mayPause(p, g)
 	case assess.OpRemove, assess.OpRejoin, assess.OpUndo:
 		v := mayChange(p, g)
 		takesOut := check != action.MayChange && !action.Of(s.GetAction()).NeedsHolder // disks move only after it has left

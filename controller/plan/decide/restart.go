@@ -80,6 +80,7 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) *Decision {
 		d.Disrupts, d.Offline = StopsVM, offlineChanges(p, g, vm.offline)
 		d.Starts, d.Boots = true, decideBoot(p, g)
 	}
+	announcePause(p, &d)
 	added := p.add(d)
 	if d.Starts {
 		added.Rejoin = rejoinReason(p, d.Outcome())
@@ -92,6 +93,16 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) *Decision {
 		r.Uncordons = true
 	}
 	return added
+}
+
+// announcePause marks the restart of one of two servers as a pause of the cluster, and warns of any pause.
+func announcePause(p *planner, d *Decision) {
+	if d.Guest.Want.IsServer() && oneOfTwo(p, d.Guest) {
+		d.PausesCluster = true
+	}
+	if d.PausesCluster {
+		p.note(d.Guest, block.Warning("Kubernetes does not answer while it restarts, because it has fewer than three servers"))
+	}
 }
 
 // hasOtherAddress reports whether the Spec gives the guest's first interface another address than it has.

@@ -74,6 +74,7 @@ func moveFiles(c *chain) {
 	}
 	s := c.step(homelabv1.Action_ACTION_MOVE, c.Reason)
 	s.Moves, s.Restarts = c.Moves, true
+	s.PausesCluster = c.PausesCluster
 	comeBack(c)
 	if r != nil && r.Uncordons {
 		uncordon(c, r.DrainVia)

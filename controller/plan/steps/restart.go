@@ -21,6 +21,7 @@ func restart(c *chain) {
 	if r.K3s != "" {
 		s := c.step(homelabv1.Action_ACTION_UPDATE, r.K3s)
 		s.Changes, s.Deletes, s.Restarts, s.EtcdFull = c.Changes, c.Deletes, true, c.EtcdFull
+		s.PausesCluster = c.PausesCluster
 	}
 	if r.VM != "" {
 		if c.guest.NotStopped() || c.Kind != decide.Migrate {
