@@ -53,7 +53,7 @@ func uncordonNodes(p *planner) {
 		l, _ := mayLeave(p, g)
 		ready := fact.IsYes(l.Node.GetReady()) && !p.acts(g) && !p.leftAlone(g)
 		comesBack := p.endsWithJoin(g) && !p.has(g, Recreate)
-		if ready || comesBack {
+		if ready || comesBack || healsCordon(p, g) {
 			uncordon(p, g, Uncordon)
 		}
 	}

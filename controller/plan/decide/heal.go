@@ -31,6 +31,13 @@ func needsHealing(p *planner, g *assess.Guest) bool {
 	return r.blocked.Blocks() || repairs
 }
 
+// healsCordon reports whether heal lifts the cordon of a healthy guest, which it otherwise leaves alone. The Node itself must
+// say that the cordon is ours: a record may be older than a person's cordon. A drained host allows no change.
+func healsCordon(p *planner, g *assess.Guest) bool {
+	leftBehind := g.Condition.Health == assess.Healthy && p.Node(g).GetOwnCordon()
+	return p.policy.heal && leftBehind && !mayChange(p, g).Blocks()
+}
+
 // stoppedByPerson reports whether somebody stopped the guest with hlctl, or shut it down in Proxmox while its
 // host kept running.
 func stoppedByPerson(p *planner, g *assess.Guest) bool {
