@@ -44,7 +44,7 @@ const (
 	// A step failed.
 	EventKind_EVENT_KIND_STEP_FAILED EventKind = 6
 	// A step did not start, because another step failed or a host stopped answering. Or it only waited, and was
-	// canceled. With the note "needless", it was left out because no reboot was needed.
+	// canceled. With the note "needless", it was left out because no reboot was needed, or a window deferred it.
 	EventKind_EVENT_KIND_STEP_SKIPPED EventKind = 7
 	// A program ran, or something was changed without a program.
 	EventKind_EVENT_KIND_CALL EventKind = 8
@@ -400,7 +400,9 @@ type Summary struct {
 	// Whether another part of the same request follows, so that this is not its result.
 	Continues bool `protobuf:"varint,10,opt,name=continues,proto3" json:"continues,omitempty"`
 	// The title of that part; empty if it has none.
-	NextTitle     string `protobuf:"bytes,220,opt,name=next_title,json=nextTitle,proto3" json:"next_title,omitempty"`
+	NextTitle string `protobuf:"bytes,220,opt,name=next_title,json=nextTitle,proto3" json:"next_title,omitempty"`
+	// The guests whose change went on although pods had not left their Nodes.
+	Overrides     []*Override `protobuf:"bytes,260,rep,name=overrides,proto3" json:"overrides,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -512,12 +514,19 @@ func (x *Summary) GetNextTitle() string {
 	return ""
 }
 
+func (x *Summary) GetOverrides() []*Override {
+	if x != nil {
+		return x.Overrides
+	}
+	return nil
+}
+
 var File_homelab_v1_event_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16homelab/v1/event.proto\x12\n" +
-	"homelab.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa9\x01\n" +
+	"homelab.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19homelab/v1/workload.proto\"\xa9\x01\n" +
 	"\x04Call\x12\x18\n" +
 	"\aprogram\x18\x01 \x01(\tR\aprogram\x12\x12\n" +
 	"\x04args\x18\x02 \x03(\tR\x04args\x12\x12\n" +
@@ -543,7 +552,7 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"imageFault\x12\x1d\n" +
 	"\n" +
 	"only_waits\x18\x0e \x01(\bR\tonlyWaits\x125\n" +
-	"\bexpected\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\bexpected\"\xe7\x02\n" +
+	"\bexpected\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\bexpected\"\x9c\x03\n" +
 	"\aSummary\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\x05R\x04done\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x05R\x06failed\x12\x18\n" +
@@ -558,7 +567,8 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"\tcontinues\x18\n" +
 	" \x01(\bR\tcontinues\x12\x1e\n" +
 	"\n" +
-	"next_title\x18\xdc\x01 \x01(\tR\tnextTitle*\xad\x02\n" +
+	"next_title\x18\xdc\x01 \x01(\tR\tnextTitle\x123\n" +
+	"\toverrides\x18\x84\x02 \x03(\v2\x14.homelab.v1.OverrideR\toverrides*\xad\x02\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16EVENT_KIND_RUN_STARTED\x10\x01\x12\x18\n" +
@@ -594,6 +604,7 @@ var file_homelab_v1_event_proto_goTypes = []any{
 	(*Summary)(nil),               // 3: homelab.v1.Summary
 	(*durationpb.Duration)(nil),   // 4: google.protobuf.Duration
 	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
+	(*Override)(nil),              // 6: homelab.v1.Override
 }
 var file_homelab_v1_event_proto_depIdxs = []int32{
 	4, // 0: homelab.v1.Call.took:type_name -> google.protobuf.Duration
@@ -604,11 +615,12 @@ var file_homelab_v1_event_proto_depIdxs = []int32{
 	4, // 5: homelab.v1.Event.limit:type_name -> google.protobuf.Duration
 	4, // 6: homelab.v1.Event.expected:type_name -> google.protobuf.Duration
 	4, // 7: homelab.v1.Summary.took:type_name -> google.protobuf.Duration
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	6, // 8: homelab.v1.Summary.overrides:type_name -> homelab.v1.Override
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_event_proto_init() }
@@ -616,6 +628,7 @@ func file_homelab_v1_event_proto_init() {
 	if File_homelab_v1_event_proto != nil {
 		return
 	}
+	file_homelab_v1_workload_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -128,6 +128,9 @@ const (
 	Action_ACTION_HOST_INSTALL Action = 224
 	// Begin the host's reboot, unless it has booted since the step's boot_id. The step ends before the host goes down.
 	Action_ACTION_REBOOT Action = 225
+	// Wait until the workloads whose pods ended on the guest's Node are as Ready as before. The controller does that itself,
+	// so no agent is sent this.
+	Action_ACTION_AWAIT Action = 260
 )
 
 // Enum value maps for Action.
@@ -180,6 +183,7 @@ var (
 		223: "ACTION_HOST_DOWNLOAD",
 		224: "ACTION_HOST_INSTALL",
 		225: "ACTION_REBOOT",
+		260: "ACTION_AWAIT",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":    0,
@@ -229,6 +233,7 @@ var (
 		"ACTION_HOST_DOWNLOAD":  223,
 		"ACTION_HOST_INSTALL":   224,
 		"ACTION_REBOOT":         225,
+		"ACTION_AWAIT":          260,
 	}
 )
 
@@ -770,12 +775,20 @@ type Step struct {
 	BootId string `protobuf:"bytes,221,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	// Whether the step is left out if the guest needs no reboot after its install.
 	IfRebootNeeded bool `protobuf:"varint,222,opt,name=if_reboot_needed,json=ifRebootNeeded,proto3" json:"if_reboot_needed,omitempty"`
-	// Whether it is refused if pods stay on a Node that is Ready, although the guest only restarts; for drain.
+	// Whether it is refused if pods stay on a Node that is Ready, although the guest only restarts; for drain. For a stop
+	// with a node: whether it is refused if a budget would keep pods there.
 	KeepsBudgets bool `protobuf:"varint,223,opt,name=keeps_budgets,json=keepsBudgets,proto3" json:"keeps_budgets,omitempty"`
 	// Whether the plan says that Kubernetes does not answer meanwhile, so that no quorum must stay; for drain and stop.
 	PausesCluster bool `protobuf:"varint,224,opt,name=pauses_cluster,json=pausesCluster,proto3" json:"pauses_cluster,omitempty"`
 	// The Proxmox cluster whose hosts all get the change; for allow. Empty for a host that is in none.
-	PveCluster    string `protobuf:"bytes,230,opt,name=pve_cluster,json=pveCluster,proto3" json:"pve_cluster,omitempty"`
+	PveCluster string `protobuf:"bytes,230,opt,name=pve_cluster,json=pveCluster,proto3" json:"pve_cluster,omitempty"`
+	// The Node whose pods end; for drain, and for a stop that no drain precedes. For await: where they have ended.
+	Node string `protobuf:"bytes,260,opt,name=node,proto3" json:"node,omitempty"`
+	// Whether the workloads on that Node are recorded first, and their replicas leave one after the other. A repair does
+	// without that.
+	GuardsWorkloads bool `protobuf:"varint,261,opt,name=guards_workloads,json=guardsWorkloads,proto3" json:"guards_workloads,omitempty"`
+	// Whether the step first waits for workloads that an earlier run has moved, and that are not back.
+	Gated         bool `protobuf:"varint,262,opt,name=gated,proto3" json:"gated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1174,6 +1187,27 @@ func (x *Step) GetPveCluster() string {
 	return ""
 }
 
+func (x *Step) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *Step) GetGuardsWorkloads() bool {
+	if x != nil {
+		return x.GuardsWorkloads
+	}
+	return false
+}
+
+func (x *Step) GetGated() bool {
+	if x != nil {
+		return x.Gated
+	}
+	return false
+}
+
 // Note says what the plan leaves unchanged, and why.
 type Note struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1486,7 +1520,9 @@ type Plan struct {
 	// One for each guest that has steps, in the order of the steps. Empty from older controllers.
 	Decisions []*Decision `protobuf:"bytes,8,rep,name=decisions,proto3" json:"decisions,omitempty"`
 	// What this part of an update or a reboot is about; empty for other plans, and if it is the only part.
-	Title         string `protobuf:"bytes,220,opt,name=title,proto3" json:"title,omitempty"`
+	Title string `protobuf:"bytes,220,opt,name=title,proto3" json:"title,omitempty"`
+	// What each of its drains costs, as far as that could be read. Warnings sum it up. The digest does not cover it.
+	Impacts       []*Impact `protobuf:"bytes,260,rep,name=impacts,proto3" json:"impacts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1603,6 +1639,13 @@ func (x *Plan) GetTitle() string {
 		return x.Title
 	}
 	return ""
+}
+
+func (x *Plan) GetImpacts() []*Impact {
+	if x != nil {
+		return x.Impacts
+	}
+	return nil
 }
 
 // Choice is the value for a key that a short Spec leaves open.
@@ -1935,7 +1978,7 @@ var File_homelab_v1_plan_proto protoreflect.FileDescriptor
 const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\n" +
 	"\x15homelab/v1/plan.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18homelab/v1/cluster.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\"r\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18homelab/v1/cluster.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"r\n" +
 	"\x06Change\x12\x18\n" +
 	"\asetting\x18\x01 \x01(\tR\asetting\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -1950,7 +1993,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\n" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
 	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
-	"\x06needed\x18\b \x01(\bR\x06needed\"\xd4\r\n" +
+	"\x06needed\x18\b \x01(\bR\x06needed\"\xac\x0e\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2013,7 +2056,10 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\rkeeps_budgets\x18\xdf\x01 \x01(\bR\fkeepsBudgets\x12&\n" +
 	"\x0epauses_cluster\x18\xe0\x01 \x01(\bR\rpausesCluster\x12 \n" +
 	"\vpve_cluster\x18\xe6\x01 \x01(\tR\n" +
-	"pveCluster\x1a;\n" +
+	"pveCluster\x12\x13\n" +
+	"\x04node\x18\x84\x02 \x01(\tR\x04node\x12*\n" +
+	"\x10guards_workloads\x18\x85\x02 \x01(\bR\x0fguardsWorkloads\x12\x15\n" +
+	"\x05gated\x18\x86\x02 \x01(\bR\x05gated\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf8\x01\n" +
@@ -2040,7 +2086,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\fmemory_bytes\x18\x05 \x01(\x03R\vmemoryBytes\x12\x1d\n" +
 	"\n" +
 	"disk_bytes\x18\x06 \x03(\x03R\tdiskBytes\x12\x1a\n" +
-	"\bstorages\x18\a \x03(\tR\bstorages\"\xcf\x03\n" +
+	"\bstorages\x18\a \x03(\tR\bstorages\"\xfe\x03\n" +
 	"\x04Plan\x12&\n" +
 	"\x05steps\x18\x01 \x03(\v2\x10.homelab.v1.StepR\x05steps\x12&\n" +
 	"\x05notes\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\x05notes\x12\x16\n" +
@@ -2054,7 +2100,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\achoices\x18\x8c\x01 \x03(\v2\x12.homelab.v1.ChoiceR\achoices\x12\x13\n" +
 	"\x04spec\x18\xb4\x01 \x01(\tR\x04spec\x122\n" +
 	"\tdecisions\x18\b \x03(\v2\x14.homelab.v1.DecisionR\tdecisions\x12\x15\n" +
-	"\x05title\x18\xdc\x01 \x01(\tR\x05title\"v\n" +
+	"\x05title\x18\xdc\x01 \x01(\tR\x05title\x12-\n" +
+	"\aimpacts\x18\x84\x02 \x03(\v2\x12.homelab.v1.ImpactR\aimpacts\"v\n" +
 	"\x06Choice\x12\x18\n" +
 	"\asection\x18\x01 \x01(\tR\asection\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -2078,7 +2125,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\rSettingChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
-	"\x04asks\x18\x03 \x01(\bR\x04asks*\x99\a\n" +
+	"\x04asks\x18\x03 \x01(\bR\x04asks*\xac\a\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -2127,7 +2174,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x0eACTION_INSTALL\x10\xde\x01\x12\x19\n" +
 	"\x14ACTION_HOST_DOWNLOAD\x10\xdf\x01\x12\x18\n" +
 	"\x13ACTION_HOST_INSTALL\x10\xe0\x01\x12\x12\n" +
-	"\rACTION_REBOOT\x10\xe1\x01*\xa0\x01\n" +
+	"\rACTION_REBOOT\x10\xe1\x01\x12\x11\n" +
+	"\fACTION_AWAIT\x10\x84\x02*\xa0\x01\n" +
 	"\n" +
 	"ChangeCost\x12\x1b\n" +
 	"\x17CHANGE_COST_UNSPECIFIED\x10\x00\x12\x14\n" +
@@ -2196,6 +2244,7 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*WayOut)(nil),                // 22: homelab.v1.WayOut
 	(Role)(0),                     // 23: homelab.v1.Role
 	(*HostDrain)(nil),             // 24: homelab.v1.HostDrain
+	(*Impact)(nil),                // 25: homelab.v1.Impact
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
@@ -2225,14 +2274,15 @@ var file_homelab_v1_plan_proto_depIdxs = []int32{
 	12, // 24: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
 	11, // 25: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
 	8,  // 26: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
-	10, // 27: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	10, // 28: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
-	14, // 29: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	25, // 27: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
+	10, // 28: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	10, // 29: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
+	14, // 30: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }
@@ -2246,6 +2296,7 @@ func file_homelab_v1_plan_proto_init() {
 	file_homelab_v1_host_proto_init()
 	file_homelab_v1_upkeep_proto_init()
 	file_homelab_v1_wayout_proto_init()
+	file_homelab_v1_workload_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -551,8 +551,17 @@ type RunRequest struct {
 	Reinstalls bool `protobuf:"varint,50,opt,name=reinstalls,proto3" json:"reinstalls,omitempty"`
 	// For a template: the size of its disk, as in the driver's CreateTemplateRequest.
 	TemplateBytes int64 `protobuf:"varint,130,opt,name=template_bytes,json=templateBytes,proto3" json:"template_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// How much longer a wait may last for what is under way: a successor that starts, a budget that can open, a pod within
+	// its grace period; for drain. An older controller gives none.
+	ExtraTime *durationpb.Duration `protobuf:"bytes,260,opt,name=extra_time,json=extraTime,proto3" json:"extra_time,omitempty"`
+	// The workloads whose replicas leave one after the other; for drain.
+	Workloads []*v1.Workload `protobuf:"bytes,261,rep,name=workloads,proto3" json:"workloads,omitempty"`
+	// The Nodes that are drained at the same time, with this one; set with workloads.
+	Outage *v1.Outage `protobuf:"bytes,262,opt,name=outage,proto3" json:"outage,omitempty"`
+	// How long a successor may fail before the drain is refused; set with workloads.
+	WorkloadTimeout *durationpb.Duration `protobuf:"bytes,263,opt,name=workload_timeout,json=workloadTimeout,proto3" json:"workload_timeout,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RunRequest) Reset() {
@@ -802,6 +811,34 @@ func (x *RunRequest) GetTemplateBytes() int64 {
 	return 0
 }
 
+func (x *RunRequest) GetExtraTime() *durationpb.Duration {
+	if x != nil {
+		return x.ExtraTime
+	}
+	return nil
+}
+
+func (x *RunRequest) GetWorkloads() []*v1.Workload {
+	if x != nil {
+		return x.Workloads
+	}
+	return nil
+}
+
+func (x *RunRequest) GetOutage() *v1.Outage {
+	if x != nil {
+		return x.Outage
+	}
+	return nil
+}
+
+func (x *RunRequest) GetWorkloadTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.WorkloadTimeout
+	}
+	return nil
+}
+
 // ImagePeer is an agent that can send an image or a snapshot.
 type ImagePeer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -964,7 +1001,9 @@ type Learned struct {
 	// See disk_uuid.
 	DiskGeneration int32 `protobuf:"varint,16,opt,name=disk_generation,json=diskGeneration,proto3" json:"disk_generation,omitempty"`
 	// Why the machine needs a reboot now; empty when it needs none. Set by install.
-	RebootNeeded  string `protobuf:"bytes,220,opt,name=reboot_needed,json=rebootNeeded,proto3" json:"reboot_needed,omitempty"`
+	RebootNeeded string `protobuf:"bytes,220,opt,name=reboot_needed,json=rebootNeeded,proto3" json:"reboot_needed,omitempty"`
+	// The pods that have stayed on a working Node; set by drain if there are any.
+	Stayed        *v1.Override `protobuf:"bytes,260,opt,name=stayed,proto3" json:"stayed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1137,6 +1176,13 @@ func (x *Learned) GetRebootNeeded() string {
 		return x.RebootNeeded
 	}
 	return ""
+}
+
+func (x *Learned) GetStayed() *v1.Override {
+	if x != nil {
+		return x.Stayed
+	}
+	return nil
 }
 
 // StepResult is the result of a successful step. When a step fails, the call returns an error.
@@ -3065,11 +3111,130 @@ func (x *SetTrustResponse) GetRevocations() []byte {
 	return nil
 }
 
+// ReadWorkloadsRequest has the questions for one reading of the cluster.
+type ReadWorkloadsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A server guest on this host.
+	Through *v1.GuestWant `protobuf:"bytes,1,opt,name=through,proto3" json:"through,omitempty"`
+	// Outages that have not begun.
+	Outages []*v1.Outage `protobuf:"bytes,2,rep,name=outages,proto3" json:"outages,omitempty"`
+	// Workloads that earlier outages have moved.
+	Moved         []*v1.Workload `protobuf:"bytes,3,rep,name=moved,proto3" json:"moved,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadWorkloadsRequest) Reset() {
+	*x = ReadWorkloadsRequest{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadWorkloadsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadWorkloadsRequest) ProtoMessage() {}
+
+func (x *ReadWorkloadsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadWorkloadsRequest.ProtoReflect.Descriptor instead.
+func (*ReadWorkloadsRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *ReadWorkloadsRequest) GetThrough() *v1.GuestWant {
+	if x != nil {
+		return x.Through
+	}
+	return nil
+}
+
+func (x *ReadWorkloadsRequest) GetOutages() []*v1.Outage {
+	if x != nil {
+		return x.Outages
+	}
+	return nil
+}
+
+func (x *ReadWorkloadsRequest) GetMoved() []*v1.Workload {
+	if x != nil {
+		return x.Moved
+	}
+	return nil
+}
+
+// ReadWorkloadsResponse has the answers, in the order of the questions.
+type ReadWorkloadsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each outage.
+	Impacts []*v1.Impact `protobuf:"bytes,1,rep,name=impacts,proto3" json:"impacts,omitempty"`
+	// One for each moved workload.
+	States        []*v1.WorkloadState `protobuf:"bytes,2,rep,name=states,proto3" json:"states,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadWorkloadsResponse) Reset() {
+	*x = ReadWorkloadsResponse{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadWorkloadsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadWorkloadsResponse) ProtoMessage() {}
+
+func (x *ReadWorkloadsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadWorkloadsResponse.ProtoReflect.Descriptor instead.
+func (*ReadWorkloadsResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *ReadWorkloadsResponse) GetImpacts() []*v1.Impact {
+	if x != nil {
+		return x.Impacts
+	}
+	return nil
+}
+
+func (x *ReadWorkloadsResponse) GetStates() []*v1.WorkloadState {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
 var File_homelab_agent_v1_agent_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
-	"\x1chomelab/agent/v1/agent.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1chomelab/trust/v1/trust.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\"\x98\x01\n" +
+	"\x1chomelab/agent/v1/agent.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1chomelab/trust/v1/trust.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x19homelab/v1/workload.proto\"\x98\x01\n" +
 	"\vLookRequest\x12)\n" +
 	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\bR\acluster\x12\x10\n" +
@@ -3095,8 +3260,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x14.homelab.v1.PackagesR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
-	"\x0fPrepareResponse\"\x84\n" +
-	"\n" +
+	"\x0fPrepareResponse\"\xe8\v\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -3135,14 +3299,19 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"reinstalls\x182 \x01(\bR\n" +
 	"reinstalls\x12&\n" +
-	"\x0etemplate_bytes\x18\x82\x01 \x01(\x03R\rtemplateBytes\"9\n" +
+	"\x0etemplate_bytes\x18\x82\x01 \x01(\x03R\rtemplateBytes\x129\n" +
+	"\n" +
+	"extra_time\x18\x84\x02 \x01(\v2\x19.google.protobuf.DurationR\textraTime\x123\n" +
+	"\tworkloads\x18\x85\x02 \x03(\v2\x14.homelab.v1.WorkloadR\tworkloads\x12+\n" +
+	"\x06outage\x18\x86\x02 \x01(\v2\x12.homelab.v1.OutageR\x06outage\x12E\n" +
+	"\x10workload_timeout\x18\x87\x02 \x01(\v2\x19.google.protobuf.DurationR\x0fworkloadTimeout\"9\n" +
 	"\tImagePeer\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"Q\n" +
 	"\vStorageNeed\x12\x18\n" +
 	"\astorage\x18\x01 \x01(\tR\astorage\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04what\x18\x03 \x01(\tR\x04what\"\x9a\x05\n" +
+	"\x04what\x18\x03 \x01(\tR\x04what\"\xc9\x05\n" +
 	"\aLearned\x12\x12\n" +
 	"\x04macs\x18\x01 \x03(\tR\x04macs\x12\x1b\n" +
 	"\thost_keys\x18\x02 \x03(\tR\bhostKeys\x12\x1d\n" +
@@ -3166,7 +3335,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\tnode_name\x18\x0e \x01(\tR\bnodeName\x12\x1b\n" +
 	"\tdisk_uuid\x18\x0f \x01(\tR\bdiskUuid\x12'\n" +
 	"\x0fdisk_generation\x18\x10 \x01(\x05R\x0ediskGeneration\x12$\n" +
-	"\rreboot_needed\x18\xdc\x01 \x01(\tR\frebootNeeded\"o\n" +
+	"\rreboot_needed\x18\xdc\x01 \x01(\tR\frebootNeeded\x12-\n" +
+	"\x06stayed\x18\x84\x02 \x01(\v2\x14.homelab.v1.OverrideR\x06stayed\"o\n" +
 	"\n" +
 	"StepResult\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x12\n" +
@@ -3270,11 +3440,18 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x0fSetTrustRequest\x12-\n" +
 	"\x05trust\x18\x01 \x01(\v2\x17.homelab.trust.v1.TrustR\x05trust\"4\n" +
 	"\x10SetTrustResponse\x12 \n" +
-	"\vrevocations\x18\x01 \x01(\fR\vrevocations*p\n" +
+	"\vrevocations\x18\x01 \x01(\fR\vrevocations\"\xa1\x01\n" +
+	"\x14ReadWorkloadsRequest\x12/\n" +
+	"\athrough\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12,\n" +
+	"\aoutages\x18\x02 \x03(\v2\x12.homelab.v1.OutageR\aoutages\x12*\n" +
+	"\x05moved\x18\x03 \x03(\v2\x14.homelab.v1.WorkloadR\x05moved\"x\n" +
+	"\x15ReadWorkloadsResponse\x12,\n" +
+	"\aimpacts\x18\x01 \x03(\v2\x12.homelab.v1.ImpactR\aimpacts\x121\n" +
+	"\x06states\x18\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x06states*p\n" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
-	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x022\xed\r\n" +
+	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x022\xcf\x0e\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12N\n" +
@@ -3282,7 +3459,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x04Exec\x12\x1d.homelab.agent.v1.ExecRequest\x1a\x1e.homelab.agent.v1.ExecResponse0\x01\x12Z\n" +
 	"\vCredentials\x12$.homelab.agent.v1.CredentialsRequest\x1a%.homelab.agent.v1.CredentialsResponse\x12Q\n" +
 	"\bMayLeave\x12!.homelab.agent.v1.MayLeaveRequest\x1a\".homelab.agent.v1.MayLeaveResponse\x12N\n" +
-	"\aInspect\x12 .homelab.agent.v1.InspectRequest\x1a!.homelab.agent.v1.InspectResponse\x12N\n" +
+	"\aInspect\x12 .homelab.agent.v1.InspectRequest\x1a!.homelab.agent.v1.InspectResponse\x12`\n" +
+	"\rReadWorkloads\x12&.homelab.agent.v1.ReadWorkloadsRequest\x1a'.homelab.agent.v1.ReadWorkloadsResponse\x12N\n" +
 	"\aOrphans\x12 .homelab.agent.v1.OrphansRequest\x1a!.homelab.agent.v1.OrphansResponse\x12`\n" +
 	"\rListSnapshots\x12&.homelab.agent.v1.ListSnapshotsRequest\x1a'.homelab.agent.v1.ListSnapshotsResponse\x12\\\n" +
 	"\vGetSnapshot\x12$.homelab.agent.v1.GetSnapshotRequest\x1a%.homelab.agent.v1.GetSnapshotResponse0\x01\x12\\\n" +
@@ -3311,7 +3489,7 @@ func file_homelab_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(CredentialsKind)(0),           // 0: homelab.agent.v1.CredentialsKind
 	(*LookRequest)(nil),            // 1: homelab.agent.v1.LookRequest
@@ -3360,134 +3538,153 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*AddressInUse)(nil),           // 44: homelab.agent.v1.AddressInUse
 	(*SetTrustRequest)(nil),        // 45: homelab.agent.v1.SetTrustRequest
 	(*SetTrustResponse)(nil),       // 46: homelab.agent.v1.SetTrustResponse
-	nil,                            // 47: homelab.agent.v1.InspectResponse.GuestsEntry
-	nil,                            // 48: homelab.agent.v1.HandoverResponse.AgentsEntry
-	(*v1.GuestWant)(nil),           // 49: homelab.v1.GuestWant
-	(*v1.Observation)(nil),         // 50: homelab.v1.Observation
-	(*v1.HostInspection)(nil),      // 51: homelab.v1.HostInspection
-	(*v1.Fence)(nil),               // 52: homelab.v1.Fence
-	(*v1.Step)(nil),                // 53: homelab.v1.Step
-	(*v1.ImageSource)(nil),         // 54: homelab.v1.ImageSource
-	(*v1.K3SWant)(nil),             // 55: homelab.v1.K3sWant
-	(*v1.MemberRef)(nil),           // 56: homelab.v1.MemberRef
-	(*v1.Identity)(nil),            // 57: homelab.v1.Identity
-	(*v1.Disk)(nil),                // 58: homelab.v1.Disk
-	(*durationpb.Duration)(nil),    // 59: google.protobuf.Duration
-	(*v1.Destination)(nil),         // 60: homelab.v1.Destination
-	(*v1.Snapshot)(nil),            // 61: homelab.v1.Snapshot
-	(*v1.Volume)(nil),              // 62: homelab.v1.Volume
-	(*v1.ImageCopy)(nil),           // 63: homelab.v1.ImageCopy
-	(*v1.Event)(nil),               // 64: homelab.v1.Event
-	(*timestamppb.Timestamp)(nil),  // 65: google.protobuf.Timestamp
-	(*v1.NodesView)(nil),           // 66: homelab.v1.NodesView
-	(*v1.Fact)(nil),                // 67: homelab.v1.Fact
-	(*v1.Orphan)(nil),              // 68: homelab.v1.Orphan
-	(*v11.Trust)(nil),              // 69: homelab.trust.v1.Trust
-	(*v11.ControllerAddress)(nil),  // 70: homelab.trust.v1.ControllerAddress
-	(*v1.BackupFile)(nil),          // 71: homelab.v1.BackupFile
-	(*v1.BackupPlace)(nil),         // 72: homelab.v1.BackupPlace
-	(*v1.Packages)(nil),            // 73: homelab.v1.Packages
+	(*ReadWorkloadsRequest)(nil),   // 47: homelab.agent.v1.ReadWorkloadsRequest
+	(*ReadWorkloadsResponse)(nil),  // 48: homelab.agent.v1.ReadWorkloadsResponse
+	nil,                            // 49: homelab.agent.v1.InspectResponse.GuestsEntry
+	nil,                            // 50: homelab.agent.v1.HandoverResponse.AgentsEntry
+	(*v1.GuestWant)(nil),           // 51: homelab.v1.GuestWant
+	(*v1.Observation)(nil),         // 52: homelab.v1.Observation
+	(*v1.HostInspection)(nil),      // 53: homelab.v1.HostInspection
+	(*v1.Fence)(nil),               // 54: homelab.v1.Fence
+	(*v1.Step)(nil),                // 55: homelab.v1.Step
+	(*v1.ImageSource)(nil),         // 56: homelab.v1.ImageSource
+	(*v1.K3SWant)(nil),             // 57: homelab.v1.K3sWant
+	(*v1.MemberRef)(nil),           // 58: homelab.v1.MemberRef
+	(*v1.Identity)(nil),            // 59: homelab.v1.Identity
+	(*v1.Disk)(nil),                // 60: homelab.v1.Disk
+	(*durationpb.Duration)(nil),    // 61: google.protobuf.Duration
+	(*v1.Destination)(nil),         // 62: homelab.v1.Destination
+	(*v1.Snapshot)(nil),            // 63: homelab.v1.Snapshot
+	(*v1.Workload)(nil),            // 64: homelab.v1.Workload
+	(*v1.Outage)(nil),              // 65: homelab.v1.Outage
+	(*v1.Volume)(nil),              // 66: homelab.v1.Volume
+	(*v1.ImageCopy)(nil),           // 67: homelab.v1.ImageCopy
+	(*v1.Override)(nil),            // 68: homelab.v1.Override
+	(*v1.Event)(nil),               // 69: homelab.v1.Event
+	(*timestamppb.Timestamp)(nil),  // 70: google.protobuf.Timestamp
+	(*v1.NodesView)(nil),           // 71: homelab.v1.NodesView
+	(*v1.Fact)(nil),                // 72: homelab.v1.Fact
+	(*v1.Orphan)(nil),              // 73: homelab.v1.Orphan
+	(*v11.Trust)(nil),              // 74: homelab.trust.v1.Trust
+	(*v11.ControllerAddress)(nil),  // 75: homelab.trust.v1.ControllerAddress
+	(*v1.BackupFile)(nil),          // 76: homelab.v1.BackupFile
+	(*v1.BackupPlace)(nil),         // 77: homelab.v1.BackupPlace
+	(*v1.Impact)(nil),              // 78: homelab.v1.Impact
+	(*v1.WorkloadState)(nil),       // 79: homelab.v1.WorkloadState
+	(*v1.Packages)(nil),            // 80: homelab.v1.Packages
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
-	49, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
+	51, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
 	1,  // 1: homelab.agent.v1.ObserveRequest.looks:type_name -> homelab.agent.v1.LookRequest
-	50, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
-	49, // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
-	47, // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
-	51, // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
-	52, // 6: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
-	53, // 7: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
-	49, // 8: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
-	54, // 9: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
-	55, // 10: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
-	49, // 11: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
-	56, // 12: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
-	57, // 13: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
-	58, // 14: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
-	59, // 15: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
+	52, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
+	51, // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
+	49, // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
+	53, // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
+	54, // 6: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
+	55, // 7: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
+	51, // 8: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
+	56, // 9: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
+	57, // 10: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
+	51, // 11: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
+	58, // 12: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
+	59, // 13: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
+	60, // 14: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
+	61, // 15: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
 	9,  // 16: homelab.agent.v1.RunRequest.image_peers:type_name -> homelab.agent.v1.ImagePeer
 	10, // 17: homelab.agent.v1.RunRequest.needs:type_name -> homelab.agent.v1.StorageNeed
-	57, // 18: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
-	60, // 19: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
-	57, // 20: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
-	61, // 21: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
-	59, // 22: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
-	62, // 23: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
-	61, // 24: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
-	58, // 25: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
-	63, // 26: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
-	11, // 27: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
-	64, // 28: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
-	12, // 29: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
-	49, // 30: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
-	49, // 31: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
-	0,  // 32: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
-	65, // 33: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
-	66, // 34: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
-	49, // 35: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
-	56, // 36: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
-	67, // 37: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
-	68, // 38: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	67, // 39: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	54, // 40: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
-	61, // 41: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	69, // 42: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
-	48, // 43: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
-	70, // 44: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
-	61, // 45: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
-	71, // 46: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
-	72, // 47: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	72, // 48: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
-	71, // 49: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
-	72, // 50: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	44, // 51: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
-	69, // 52: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
-	73, // 53: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
-	2,  // 54: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	8,  // 55: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	6,  // 56: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
-	14, // 57: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	16, // 58: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	18, // 59: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	4,  // 60: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
-	20, // 61: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	26, // 62: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	32, // 63: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	34, // 64: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	28, // 65: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	36, // 66: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	38, // 67: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	40, // 68: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	22, // 69: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	24, // 70: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	42, // 71: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	45, // 72: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	30, // 73: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,  // 74: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13, // 75: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,  // 76: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15, // 77: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17, // 78: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	19, // 79: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,  // 80: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	21, // 81: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	27, // 82: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	33, // 83: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	35, // 84: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	29, // 85: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	37, // 86: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	39, // 87: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	41, // 88: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	23, // 89: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	25, // 90: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	43, // 91: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	46, // 92: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	31, // 93: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	74, // [74:94] is the sub-list for method output_type
-	54, // [54:74] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	59, // 18: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
+	62, // 19: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
+	59, // 20: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
+	63, // 21: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
+	61, // 22: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
+	61, // 23: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
+	64, // 24: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
+	65, // 25: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
+	61, // 26: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
+	66, // 27: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
+	63, // 28: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
+	60, // 29: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
+	67, // 30: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
+	68, // 31: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
+	11, // 32: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
+	69, // 33: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
+	12, // 34: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
+	51, // 35: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
+	51, // 36: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
+	0,  // 37: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
+	70, // 38: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
+	71, // 39: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
+	51, // 40: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
+	58, // 41: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
+	72, // 42: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
+	73, // 43: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	72, // 44: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	56, // 45: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
+	63, // 46: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	74, // 47: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
+	50, // 48: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
+	75, // 49: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
+	63, // 50: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
+	76, // 51: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
+	77, // 52: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	77, // 53: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
+	76, // 54: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
+	77, // 55: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	44, // 56: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
+	74, // 57: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
+	51, // 58: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
+	65, // 59: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
+	64, // 60: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
+	78, // 61: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
+	79, // 62: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
+	80, // 63: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
+	2,  // 64: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	8,  // 65: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	6,  // 66: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
+	14, // 67: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	16, // 68: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	18, // 69: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	4,  // 70: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
+	47, // 71: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
+	20, // 72: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	26, // 73: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	32, // 74: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	34, // 75: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	28, // 76: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	36, // 77: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	38, // 78: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	40, // 79: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	22, // 80: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	24, // 81: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	42, // 82: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	45, // 83: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	30, // 84: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,  // 85: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13, // 86: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,  // 87: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15, // 88: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17, // 89: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	19, // 90: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,  // 91: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	48, // 92: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	21, // 93: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	27, // 94: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	33, // 95: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	35, // 96: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	29, // 97: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	37, // 98: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	39, // 99: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	41, // 100: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	23, // 101: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	25, // 102: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	43, // 103: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	46, // 104: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	31, // 105: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	85, // [85:106] is the sub-list for method output_type
+	64, // [64:85] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }
@@ -3510,7 +3707,7 @@ func file_homelab_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_agent_v1_agent_proto_rawDesc), len(file_homelab_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   48,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

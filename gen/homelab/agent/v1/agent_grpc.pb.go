@@ -28,6 +28,7 @@ const (
 	AgentService_Credentials_FullMethodName    = "/homelab.agent.v1.AgentService/Credentials"
 	AgentService_MayLeave_FullMethodName       = "/homelab.agent.v1.AgentService/MayLeave"
 	AgentService_Inspect_FullMethodName        = "/homelab.agent.v1.AgentService/Inspect"
+	AgentService_ReadWorkloads_FullMethodName  = "/homelab.agent.v1.AgentService/ReadWorkloads"
 	AgentService_Orphans_FullMethodName        = "/homelab.agent.v1.AgentService/Orphans"
 	AgentService_ListSnapshots_FullMethodName  = "/homelab.agent.v1.AgentService/ListSnapshots"
 	AgentService_GetSnapshot_FullMethodName    = "/homelab.agent.v1.AgentService/GetSnapshot"
@@ -67,6 +68,9 @@ type AgentServiceClient interface {
 	// Inspect reads what updates would do, and what depends on this host. It starts processes, and changes nothing but the
 	// lists of packages.
 	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (*InspectResponse, error)
+	// ReadWorkloads reads the cluster's pods through a server. It says what outages would cost, and how far workloads are
+	// after earlier ones. It changes nothing.
+	ReadWorkloads(ctx context.Context, in *ReadWorkloadsRequest, opts ...grpc.CallOption) (*ReadWorkloadsResponse, error)
 	// Orphans lists volumes on this host that are in no configuration of a VM or container. It can start processes.
 	Orphans(ctx context.Context, in *OrphansRequest, opts ...grpc.CallOption) (*OrphansResponse, error)
 	// ListSnapshots lists the etcd snapshots on this host.
@@ -189,6 +193,16 @@ func (c *agentServiceClient) Inspect(ctx context.Context, in *InspectRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(InspectResponse)
 	err := c.cc.Invoke(ctx, AgentService_Inspect_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *agentServiceClient) ReadWorkloads(ctx context.Context, in *ReadWorkloadsRequest, opts ...grpc.CallOption) (*ReadWorkloadsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadWorkloadsResponse)
+	err := c.cc.Invoke(ctx, AgentService_ReadWorkloads_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -373,6 +387,9 @@ type AgentServiceServer interface {
 	// Inspect reads what updates would do, and what depends on this host. It starts processes, and changes nothing but the
 	// lists of packages.
 	Inspect(context.Context, *InspectRequest) (*InspectResponse, error)
+	// ReadWorkloads reads the cluster's pods through a server. It says what outages would cost, and how far workloads are
+	// after earlier ones. It changes nothing.
+	ReadWorkloads(context.Context, *ReadWorkloadsRequest) (*ReadWorkloadsResponse, error)
 	// Orphans lists volumes on this host that are in no configuration of a VM or container. It can start processes.
 	Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error)
 	// ListSnapshots lists the etcd snapshots on this host.
@@ -433,6 +450,9 @@ func (UnimplementedAgentServiceServer) MayLeave(context.Context, *MayLeaveReques
 }
 func (UnimplementedAgentServiceServer) Inspect(context.Context, *InspectRequest) (*InspectResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Inspect not implemented")
+}
+func (UnimplementedAgentServiceServer) ReadWorkloads(context.Context, *ReadWorkloadsRequest) (*ReadWorkloadsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadWorkloads not implemented")
 }
 func (UnimplementedAgentServiceServer) Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Orphans not implemented")
@@ -602,6 +622,24 @@ func _AgentService_Inspect_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AgentServiceServer).Inspect(ctx, req.(*InspectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AgentService_ReadWorkloads_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadWorkloadsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).ReadWorkloads(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_ReadWorkloads_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).ReadWorkloads(ctx, req.(*ReadWorkloadsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -830,6 +868,10 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Inspect",
 			Handler:    _AgentService_Inspect_Handler,
+		},
+		{
+			MethodName: "ReadWorkloads",
+			Handler:    _AgentService_ReadWorkloads_Handler,
 		},
 		{
 			MethodName: "Orphans",

@@ -2488,9 +2488,11 @@ type SpecState struct {
 	// The run whose failure has stopped the updates in the Spec's window; 0 for none.
 	WindowStoppedBy int64 `protobuf:"varint,220,opt,name=window_stopped_by,json=windowStoppedBy,proto3" json:"window_stopped_by,omitempty"`
 	// The name of its file, without the folder; empty from older controllers.
-	File          string `protobuf:"bytes,250,opt,name=file,proto3" json:"file,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	File string `protobuf:"bytes,250,opt,name=file,proto3" json:"file,omitempty"`
+	// The workloads that a run has moved, and that have not come back in time.
+	MissingWorkloads []*v1.WorkloadState `protobuf:"bytes,260,rep,name=missing_workloads,json=missingWorkloads,proto3" json:"missing_workloads,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SpecState) Reset() {
@@ -2584,6 +2586,13 @@ func (x *SpecState) GetFile() string {
 		return x.File
 	}
 	return ""
+}
+
+func (x *SpecState) GetMissingWorkloads() []*v1.WorkloadState {
+	if x != nil {
+		return x.MissingWorkloads
+	}
+	return nil
 }
 
 // GoalStatus is a confirmed request that has not ended.
@@ -3841,7 +3850,8 @@ func (x *PauseResponse) GetPaused() string {
 // ResumeRequest asks to end a pause, or to unpark a guest.
 type ResumeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The guest to unpark; empty ends the pause of all changes.
+	// The guest to unpark, or a workload as namespace/name that changes no longer wait for. Empty ends the pause of all
+	// changes.
 	Guest         string `protobuf:"bytes,1,opt,name=guest,proto3" json:"guest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6988,7 +6998,7 @@ var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
-	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/wayout.proto\"\xa6\x03\n" +
+	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xa6\x03\n" +
 	"\tOperation\x128\n" +
 	"\x04kind\x18\x01 \x01(\x0e2$.homelab.controller.v1.OperationKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -7192,7 +7202,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x13HoldSelftestRequest\"\x16\n" +
 	"\x14HoldSelftestResponse\"7\n" +
 	"\x06Advice\x12-\n" +
-	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xba\x02\n" +
+	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\x83\x03\n" +
 	"\tSpecState\x12$\n" +
 	"\x0eone_of_several\x18\x01 \x01(\bR\foneOfSeveral\x12\x1d\n" +
 	"\n" +
@@ -7204,7 +7214,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"heal_waits\x18\x06 \x01(\bR\thealWaits\x125\n" +
 	"\x04goal\x18\a \x01(\v2!.homelab.controller.v1.GoalStatusR\x04goal\x12+\n" +
 	"\x11window_stopped_by\x18\xdc\x01 \x01(\x03R\x0fwindowStoppedBy\x12\x13\n" +
-	"\x04file\x18\xfa\x01 \x01(\tR\x04file\"x\n" +
+	"\x04file\x18\xfa\x01 \x01(\tR\x04file\x12G\n" +
+	"\x11missing_workloads\x18\x84\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x10missingWorkloads\"x\n" +
 	"\n" +
 	"GoalStatus\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x0e\n" +
@@ -7702,14 +7713,15 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*v1.EtcdMember)(nil),             // 112: homelab.v1.EtcdMember
 	(*v1.KeptDisk)(nil),               // 113: homelab.v1.KeptDisk
 	(*v1.WayOut)(nil),                 // 114: homelab.v1.WayOut
-	(v1.ImageType)(0),                 // 115: homelab.v1.ImageType
-	(v1.Verification)(0),              // 116: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 117: homelab.v1.Orphan
-	(*v1.Note)(nil),                   // 118: homelab.v1.Note
-	(*v1.Disk)(nil),                   // 119: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 120: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 121: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 122: homelab.v1.BackupFile
+	(*v1.WorkloadState)(nil),          // 115: homelab.v1.WorkloadState
+	(v1.ImageType)(0),                 // 116: homelab.v1.ImageType
+	(v1.Verification)(0),              // 117: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 118: homelab.v1.Orphan
+	(*v1.Note)(nil),                   // 119: homelab.v1.Note
+	(*v1.Disk)(nil),                   // 120: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 121: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 122: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 123: homelab.v1.BackupFile
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
@@ -7758,142 +7770,143 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	107, // 43: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
 	114, // 44: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
 	24,  // 45: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	107, // 46: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	115, // 47: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	116, // 48: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	107, // 49: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	107, // 50: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	103, // 51: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	26,  // 52: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	102, // 53: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	26,  // 54: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	107, // 55: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	38,  // 56: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 57: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	117, // 58: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	118, // 59: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	46,  // 60: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	113, // 61: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	119, // 62: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	120, // 63: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	118, // 64: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	99,  // 65: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	120, // 66: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	120, // 67: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	118, // 68: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	107, // 69: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	53,  // 70: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	107, // 71: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	107, // 72: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	121, // 73: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 74: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	107, // 75: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	107, // 76: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	107, // 77: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	58,  // 78: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	65,  // 79: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	107, // 80: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	107, // 81: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	107, // 82: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	65,  // 83: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	72,  // 84: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	72,  // 85: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	107, // 86: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	107, // 87: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	107, // 88: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	77,  // 89: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	77,  // 90: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	80,  // 91: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 92: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	107, // 93: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	80,  // 94: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	85,  // 95: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	107, // 96: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 97: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	107, // 98: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	122, // 99: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	88,  // 100: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	120, // 101: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	122, // 102: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 103: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	92,  // 104: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	118, // 105: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	107, // 106: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	107, // 107: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	22,  // 108: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	5,   // 109: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 110: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 111: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	17,  // 112: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	20,  // 113: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	27,  // 114: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	29,  // 115: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	31,  // 116: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	33,  // 117: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	35,  // 118: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	37,  // 119: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	40,  // 120: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	42,  // 121: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	44,  // 122: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	47,  // 123: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	49,  // 124: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	86,  // 125: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	89,  // 126: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	91,  // 127: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	94,  // 128: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	51,  // 129: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	54,  // 130: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	56,  // 131: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	59,  // 132: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	61,  // 133: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	63,  // 134: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	66,  // 135: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	68,  // 136: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	70,  // 137: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	73,  // 138: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	75,  // 139: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	78,  // 140: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	81,  // 141: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	83,  // 142: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	6,   // 143: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 144: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 145: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	18,  // 146: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	21,  // 147: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	28,  // 148: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	30,  // 149: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	32,  // 150: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	34,  // 151: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	36,  // 152: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	39,  // 153: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	41,  // 154: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	43,  // 155: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	45,  // 156: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	48,  // 157: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	50,  // 158: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	87,  // 159: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	90,  // 160: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	93,  // 161: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	95,  // 162: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	52,  // 163: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	55,  // 164: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	57,  // 165: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	60,  // 166: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	62,  // 167: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	64,  // 168: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	67,  // 169: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	69,  // 170: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	71,  // 171: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	74,  // 172: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	76,  // 173: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	79,  // 174: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	82,  // 175: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	84,  // 176: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	143, // [143:177] is the sub-list for method output_type
-	109, // [109:143] is the sub-list for method input_type
-	109, // [109:109] is the sub-list for extension type_name
-	109, // [109:109] is the sub-list for extension extendee
-	0,   // [0:109] is the sub-list for field type_name
+	115, // 46: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	107, // 47: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	116, // 48: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	117, // 49: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	107, // 50: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	107, // 51: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	103, // 52: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	26,  // 53: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	102, // 54: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	26,  // 55: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	107, // 56: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	38,  // 57: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 58: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	118, // 59: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	119, // 60: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	46,  // 61: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	113, // 62: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	120, // 63: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	121, // 64: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	119, // 65: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	99,  // 66: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	121, // 67: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	121, // 68: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	119, // 69: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	107, // 70: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	53,  // 71: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	107, // 72: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	107, // 73: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	122, // 74: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 75: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	107, // 76: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	107, // 77: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	107, // 78: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	58,  // 79: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	65,  // 80: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	107, // 81: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	107, // 82: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	107, // 83: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	65,  // 84: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	72,  // 85: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	72,  // 86: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	107, // 87: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	107, // 88: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	107, // 89: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	77,  // 90: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	77,  // 91: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	80,  // 92: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 93: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	107, // 94: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	80,  // 95: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	85,  // 96: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	107, // 97: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 98: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	107, // 99: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	123, // 100: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	88,  // 101: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	121, // 102: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	123, // 103: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 104: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	92,  // 105: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	119, // 106: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	107, // 107: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	107, // 108: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	22,  // 109: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	5,   // 110: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 111: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 112: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	17,  // 113: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	20,  // 114: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	27,  // 115: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	29,  // 116: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	31,  // 117: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	33,  // 118: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	35,  // 119: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	37,  // 120: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	40,  // 121: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	42,  // 122: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	44,  // 123: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	47,  // 124: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	49,  // 125: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	86,  // 126: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	89,  // 127: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	91,  // 128: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	94,  // 129: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	51,  // 130: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	54,  // 131: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	56,  // 132: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	59,  // 133: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	61,  // 134: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	63,  // 135: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	66,  // 136: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	68,  // 137: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	70,  // 138: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	73,  // 139: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	75,  // 140: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	78,  // 141: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	81,  // 142: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	83,  // 143: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	6,   // 144: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 145: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 146: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	18,  // 147: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	21,  // 148: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	28,  // 149: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	30,  // 150: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	32,  // 151: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	34,  // 152: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	36,  // 153: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	39,  // 154: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	41,  // 155: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	43,  // 156: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	45,  // 157: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	48,  // 158: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	50,  // 159: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	87,  // 160: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	90,  // 161: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	93,  // 162: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	95,  // 163: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	52,  // 164: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	55,  // 165: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	57,  // 166: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	60,  // 167: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	62,  // 168: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	64,  // 169: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	67,  // 170: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	69,  // 171: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	71,  // 172: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	74,  // 173: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	76,  // 174: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	79,  // 175: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	82,  // 176: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	84,  // 177: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	144, // [144:178] is the sub-list for method output_type
+	110, // [110:144] is the sub-list for method input_type
+	110, // [110:110] is the sub-list for extension type_name
+	110, // [110:110] is the sub-list for extension extendee
+	0,   // [0:110] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }

@@ -1,0 +1,118 @@
+// Package workload judges what the end of a Node's pods does to applications: what it will cost (impact.go), in which
+// order replicas may leave (pace.go), what keeps a pod on its Node (staying.go), and whether a workload is back
+// (recovery.go). It is pure: the agent reads Kubernetes' lists into a Cluster, and carries out the result.
+//
+// It is no scheduler. It knows cordons, taints, node affinity and the Nodes of volumes. Whether a pod fits, it learns
+// only from the pod's own status.
+package workload
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Cluster is a Kubernetes cluster at one moment.
+type Cluster struct {
+	Now     time.Time
+	Nodes   []Node
+	Pods    []*Pod
+	Budgets []Budget
+	Volumes []Volume
+	// Owners has the objects of the workloads that LackingPods returns, unless they no longer exist.
+	Owners map[ID]Owner
+}
+
+// ID identifies a workload.
+type ID struct {
+	Group     string `json:"group"`
+	Kind      string `json:"kind"`
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+}
+
+// IDOf returns the id of a workload.
+func IDOf(w *homelabv1.Workload) ID {
+	return ID{Group: w.GetGroup(), Kind: w.GetKind(), Namespace: w.GetNamespace(), Name: w.GetName()}
+}
+
+// Path returns NAMESPACE/NAME.
+func (id ID) Path() string { return id.Namespace + "/" + id.Name }
+
+func (id ID) String() string { return id.Kind + " " + id.Path() }
+
+// Workload returns the workload with what is known of it before an outage of Nodes.
+func (id ID) Workload(ready int, nodes []string) *homelabv1.Workload {
+	return &homelabv1.Workload{Group: id.Group, Kind: id.Kind, Namespace: id.Namespace, Name: id.Name, ReadyBefore: int32(ready), Nodes: nodes}
+}
+
+func compareIDs(a, b ID) int {
+	return cmp.Or(cmp.Compare(a.Path(), b.Path()), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Group, b.Group))
+}
+
+// metadata holds the parts of an object's metadata that we need.
+type metadata struct {
+	Namespace, Name, UID string
+	Generation           int64
+	Labels               map[string]string
+	OwnerReferences      []ownerReference
+	// DeletionTimestamp is the end of a terminating pod's grace period.
+	DeletionTimestamp time.Time
+}
+
+func (m metadata) path() string { return m.Namespace + "/" + m.Name }
+
+type condition struct{ Type, Status, Reason, Message string }
+
+type conditions []condition
+
+// get returns the condition of a type, which is empty if there is none.
+func (all conditions) get(name string) condition {
+	for _, c := range all {
+		if c.Type == name {
+			return c
+		}
+	}
+	return condition{}
+}
+
+// byWorkload returns the pods of each workload that have not finished, in the order of Kubernetes' list.
+func (c *Cluster) byWorkload() map[ID][]*Pod {
+	all := map[ID][]*Pod{}
+	for _, p := range c.Pods {
+		id, ok := p.workload()
+		if ok && !p.finished() {
+			all[id] = append(all[id], p)
+		}
+	}
+	return all
+}
+
+// serves reports whether a pod takes requests. The status of a pod on a dead Node is old.
+func (c *Cluster) serves(p *Pod) bool {
+	return p.ready(c.Now) && c.node(p.Spec.NodeName).ready()
+}
+
+func filter(pods []*Pod, keep func(*Pod) bool) (kept []*Pod) {
+	for _, p := range pods {
+		if keep(p) {
+			kept = append(kept, p)
+		}
+	}
+	return kept
+}
+
+func onNodes(pods []*Pod, nodes []string) []*Pod {
+	return filter(pods, func(p *Pod) bool { return slices.Contains(nodes, p.Spec.NodeName) })
+}
+
+func paths(pods []*Pod) (all []string) {
+	for _, p := range pods {
+		all = append(all, p.Path())
+	}
+	return all
+}
+
+func distinct(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }

@@ -1,0 +1,31 @@
+package workload
+
+import "time"
+
+// ExtraTime is how much longer than its timeout a wait may last while something is under way.
+const ExtraTime = 10 * time.Minute
+
+// followUp is the time for what follows from something that was under way. Longhorn lifts its budget only after the last
+// pod with a volume has ended, and an application stops crashing only after its database is Ready.
+const followUp = 30 * time.Second
+
+// Deadline is the end of a wait for pods.
+type Deadline struct {
+	at, latest time.Time
+	followUp   time.Duration
+}
+
+// NewDeadline returns the end of a wait that begins now. Extend can add up to extra to its timeout.
+func NewDeadline(now time.Time, timeout, extra time.Duration) *Deadline {
+	return &Deadline{at: now.Add(timeout), latest: now.Add(timeout + extra), followUp: min(timeout, followUp)}
+}
+
+// Extend notes that something is under way.
+func (d *Deadline) Extend(now time.Time) {
+	if later := now.Add(d.followUp); later.After(d.at) {
+		d.at = later
+	}
+}
+
+// Left returns how long the wait may still last, unless it is extended again.
+func (d *Deadline) Left(now time.Time) time.Duration { return min(d.at.Sub(now), d.latest.Sub(now)) }

@@ -1,0 +1,167 @@
+package workload
+
+import (
+	"slices"
+	"strconv"
+)
+
+// Node holds the parts of a Node that we need.
+type Node struct {
+	Metadata metadata
+	Spec     struct {
+		Unschedulable bool
+		Taints        []taint
+	}
+	Status struct{ Conditions conditions }
+}
+
+// node returns the Node with a name, or nil.
+func (c *Cluster) node(name string) *Node {
+	for i := range c.Nodes {
+		if c.Nodes[i].Metadata.Name == name {
+			return &c.Nodes[i]
+		}
+	}
+	return nil
+}
+
+func (n *Node) ready() bool { return n != nil && n.Status.Conditions.get("Ready").Status == "True" }
+
+func (n *Node) open() bool { return n.ready() && !n.Spec.Unschedulable }
+
+type taint struct{ Key, Value, Effect string }
+
+type toleration struct{ Key, Operator, Value, Effect string }
+
+func (p *Pod) tolerates(t taint) bool {
+	return t.Effect == "PreferNoSchedule" || slices.ContainsFunc(p.Spec.Tolerations, func(o toleration) bool {
+		key := o.Key == "" || o.Key == t.Key
+		value := o.Operator == "Exists" || o.Value == t.Value
+		effect := o.Effect == "" || o.Effect == t.Effect
+		return key && value && effect
+	})
+}
+
+// requirement is one condition on a label.
+type requirement struct {
+	Key, Operator string
+	Values        []string
+}
+
+func (r requirement) holds(labels map[string]string) bool {
+	value, has := labels[r.Key]
+	switch r.Operator {
+	case "In":
+		return has && slices.Contains(r.Values, value)
+	case "NotIn":
+		return !has || !slices.Contains(r.Values, value)
+	case "Gt":
+		return len(r.Values) == 1 && less(r.Values[0], value)
+	case "Lt":
+		return len(r.Values) == 1 && less(value, r.Values[0])
+	}
+	return has == (r.Operator == "Exists")
+}
+
+func less(a, b string) bool {
+	x, errA := strconv.Atoi(a)
+	y, errB := strconv.Atoi(b)
+	return errA == nil && errB == nil && x < y
+}
+
+func allHold(all []requirement, labels map[string]string) bool {
+	return !slices.ContainsFunc(all, func(r requirement) bool { return !r.holds(labels) })
+}
+
+func hasLabels(labels, wanted map[string]string) bool {
+	for key, value := range wanted {
+		if got, has := labels[key]; !has || got != value {
+			return false
+		}
+	}
+	return true
+}
+
+type nodeSelector struct {
+	NodeSelectorTerms []struct{ MatchExpressions, MatchFields []requirement }
+}
+
+func (s nodeSelector) selects(n *Node) bool {
+	for _, t := range s.NodeSelectorTerms {
+		if allHold(t.MatchExpressions, n.Metadata.Labels) && allHold(t.MatchFields, map[string]string{"metadata.name": n.Metadata.Name}) {
+			return true
+		}
+	}
+	return len(s.NodeSelectorTerms) == 0
+}
+
+// Volume holds the parts of a PersistentVolume that we need.
+type Volume struct {
+	Spec struct {
+		AccessModes  []string
+		ClaimRef     struct{ Namespace, Name string }
+		NodeAffinity struct{ Required nodeSelector }
+		HostPath     *struct{}
+		NFS          *struct{}
+	}
+	Status struct{ Phase string }
+}
+
+func (p *Pod) uses(v *Volume) bool {
+	if v.Status.Phase != "Bound" || v.Spec.ClaimRef.Namespace != p.Metadata.Namespace {
+		return false
+	}
+	for _, own := range p.Spec.Volumes {
+		if own.PersistentVolumeClaim.ClaimName == v.Spec.ClaimRef.Name {
+			return true
+		}
+	}
+	return false
+}
+
+// attachesOnce reports whether only one Node at a time can use the volume. Nothing enforces that for a mere mount.
+func (v *Volume) attachesOnce() bool {
+	return slices.Equal(v.Spec.AccessModes, []string{"ReadWriteOnce"}) && v.Spec.NFS == nil && v.Spec.HostPath == nil
+}
+
+// boundByVolume reports whether a volume keeps the pod's successor from all other Nodes. A volume that attaches to one Node
+// does so while another pod uses it there.
+func (c *Cluster) boundByVolume(p *Pod, away []string) bool {
+	for i := range c.Volumes {
+		v := &c.Volumes[i]
+		if !p.uses(v) {
+			continue
+		}
+		affinity := v.Spec.NodeAffinity.Required
+		local := len(affinity.NodeSelectorTerms) > 0 && !c.anyOtherNode(away, affinity.selects)
+		shared := v.attachesOnce() && slices.ContainsFunc(c.Pods, func(other *Pod) bool { return other != p && other.live() && other.uses(v) })
+		if local || shared {
+			return true
+		}
+	}
+	return false
+}
+
+// canMove reports whether a Node that stays up is open to the pod's successor.
+func (c *Cluster) canMove(p *Pod, away []string) bool {
+	return !c.boundByVolume(p, away) && c.anyOtherNode(away, func(n *Node) bool { return n.open() && c.admits(n, p) })
+}
+
+func (c *Cluster) admits(n *Node, p *Pod) bool {
+	for i := range c.Volumes {
+		if v := &c.Volumes[i]; p.uses(v) && !v.Spec.NodeAffinity.Required.selects(n) {
+			return false
+		}
+	}
+	repelled := slices.ContainsFunc(n.Spec.Taints, func(t taint) bool { return !p.tolerates(t) })
+	return !repelled && hasLabels(n.Metadata.Labels, p.Spec.NodeSelector) && p.Spec.Affinity.NodeAffinity.Required.selects(n)
+}
+
+func (c *Cluster) anyOtherNode(away []string, matches func(*Node) bool) bool {
+	for i := range c.Nodes {
+		if n := &c.Nodes[i]; !slices.Contains(away, n.Metadata.Name) && matches(n) {
+			return true
+		}
+	}
+	return false
+}

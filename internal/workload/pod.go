@@ -1,0 +1,171 @@
+package workload
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Pod holds the parts of a Pod that we need.
+type Pod struct {
+	Metadata metadata
+	Spec     struct {
+		NodeName, RestartPolicy string
+		NodeSelector            map[string]string
+		Affinity                struct {
+			NodeAffinity struct {
+				Required nodeSelector `json:"requiredDuringSchedulingIgnoredDuringExecution"`
+			}
+		}
+		Tolerations []toleration
+		Volumes     []struct {
+			PersistentVolumeClaim struct{ ClaimName string }
+		}
+	}
+	Status struct {
+		Phase                                    string
+		Conditions                               conditions
+		InitContainerStatuses, ContainerStatuses []containerStatus
+	}
+}
+
+type ownerReference struct {
+	APIVersion, Kind, Name string
+	Controller             bool
+}
+
+type containerStatus struct {
+	State, LastState struct {
+		Waiting    struct{ Reason, Message string }
+		Running    struct{ StartedAt time.Time }
+		Terminated termination
+	}
+}
+
+type termination struct {
+	Reason   string
+	ExitCode int
+}
+
+// crashed is false for a container that ended with its machine, whose reason is Unknown.
+func (t termination) crashed() bool { return t.ExitCode != 0 && t.Reason != "Unknown" }
+
+// Path returns NAMESPACE/NAME.
+func (p *Pod) Path() string { return p.Metadata.path() }
+
+// controller returns the owner that manages the pod. It is empty for a bare pod.
+func (p *Pod) controller() ownerReference {
+	for _, o := range p.Metadata.OwnerReferences {
+		if o.Controller {
+			return o
+		}
+	}
+	return ownerReference{}
+}
+
+// objectName matches the kinds, groups and names that can be passed to kubectl. Kubernetes accepts any text in an owner reference.
+var objectName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.:-]{0,600}$`)
+
+// workload returns the workload that keeps the pod running. The pods of all ReplicaSets of a Deployment count together, so that
+// a new version of an application is not taken for a deletion.
+func (p *Pod) workload() (id ID, ok bool) {
+	owner := p.controller()
+	runsToCompletion := owner.Kind == "Job" || cmp.Or(p.Spec.RestartPolicy, "Always") != "Always"
+	if runsToCompletion || p.belongsToNode() {
+		return ID{}, false
+	}
+	id = ID{Kind: owner.Kind, Namespace: p.Metadata.Namespace, Name: owner.Name}
+	if group, _, named := strings.Cut(owner.APIVersion, "/"); named {
+		id.Group = group
+	}
+	deployment, hashed := strings.CutSuffix(owner.Name, "-"+p.Metadata.Labels["pod-template-hash"])
+	if hashed && owner.Kind == "ReplicaSet" {
+		id.Kind = "Deployment"
+		id.Name = deployment
+	}
+	return id, objectName.MatchString(id.Kind) && objectName.MatchString(id.Name) && objectName.MatchString(cmp.Or(id.Group, "core"))
+}
+
+// belongsToNode reports whether the pod is static or of a DaemonSet. No drain evicts those.
+func (p *Pod) belongsToNode() bool {
+	kind := p.controller().Kind
+	return kind == "DaemonSet" || kind == "Node"
+}
+
+// ofOperator reports whether a controller that is no part of Kubernetes manages the pod.
+func (p *Pod) ofOperator() bool {
+	return !slices.Contains([]string{"", "v1", "apps/v1", "batch/v1"}, p.controller().APIVersion)
+}
+
+func (p *Pod) finished() bool { return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" }
+
+func (p *Pod) terminating() bool { return !p.Metadata.DeletionTimestamp.IsZero() }
+
+func (p *Pod) live() bool { return !p.finished() && !p.terminating() }
+
+func (p *Pod) unschedulable() bool {
+	return p.Spec.NodeName == "" && p.Status.Conditions.get("PodScheduled").Status == "False"
+}
+
+func (p *Pod) hasReadyCondition() bool { return p.Status.Conditions.get("Ready").Status == "True" }
+
+// steadyAfter is how long a container must run after a crash. Without a readiness probe, it is Ready between two crashes.
+const steadyAfter = 20 * time.Second
+
+func (p *Pod) ready(now time.Time) bool {
+	justCrashed := slices.ContainsFunc(p.Status.ContainerStatuses, func(c containerStatus) bool {
+		return c.LastState.Terminated.crashed() && now.Sub(c.State.Running.StartedAt).Abs() < steadyAfter
+	})
+	return p.live() && p.hasReadyCondition() && !justCrashed
+}
+
+// failure returns Kubernetes' reason why a pod does not start, or "" if it reports no error.
+func (p *Pod) failure() string {
+	if p.Spec.NodeName == "" {
+		scheduled := p.Status.Conditions.get("PodScheduled")
+		return withMessage(cmp.Or(scheduled.Reason, "Pending"), scheduled.Message)
+	}
+	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
+		waiting := c.State.Waiting
+		if !slices.Contains([]string{"", "ContainerCreating", "PodInitializing"}, waiting.Reason) {
+			return withMessage(waiting.Reason, waiting.Message)
+		}
+		if end := c.State.Terminated; end.crashed() {
+			return fmt.Sprintf("%s: exit code %d", end.Reason, end.ExitCode)
+		}
+	}
+	return ""
+}
+
+// progress says what a pod that is not Ready, and has no failure, is doing.
+func (p *Pod) progress() string {
+	if p.terminating() {
+		return "Terminating"
+	}
+	for _, c := range p.Status.ContainerStatuses {
+		if reason := c.State.Waiting.Reason; reason != "" {
+			return reason
+		}
+	}
+	if p.hasReadyCondition() {
+		return "just restarted after a crash"
+	}
+	return p.Status.Phase + ", not Ready"
+}
+
+// longestMessage is how much of a message of Kubernetes is shown, in characters.
+const longestMessage = 200
+
+func withMessage(reason, message string) string {
+	text := []rune(strings.Join(strings.Fields(message), " "))
+	switch {
+	case len(text) == 0:
+		return reason
+	case len(text) > longestMessage:
+		return reason + ": " + string(text[:longestMessage]) + "..."
+	}
+	return reason + ": " + string(text)
+}

@@ -1,0 +1,66 @@
+package workload_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/workload"
+	wt "github.com/homeiac/homelab/internal/workload/workloadtest"
+)
+
+func restarted(reason string, ago time.Duration) string {
+	return fmt.Sprintf("status: {containerStatuses: [{lastState: {terminated: {reason: %s, exitCode: 1}}, state: {running: {startedAt: %q}}}]}",
+		reason, now.Add(-ago).Format(time.RFC3339))
+}
+
+func TestAWorkloadIsBackWhenItIsAsReadyAsBefore(t *testing.T) {
+	const (
+		two        = "spec: {replicas: 2}"
+		quota      = "{spec: {replicas: 2}, status: {conditions: [{type: ReplicaFailure, reason: FailedCreate, message: exceeded quota}]}}"
+		newVersion = "metadata: {labels: {pod-template-hash: v2}, ownerReferences: [{name: shop-v2}]}"
+	)
+	stays := wt.Pod("shop-1", "b")
+	next := func(node string, more ...string) pods { return pods{stays, wt.Pod("shop-2", node, more...)} }
+	for _, tc := range []struct {
+		name, a, owner string
+		pods           pods
+		want           homelabv1.Recovery
+		says           string
+	}{
+		{"its successor is Ready", "", "", next("a"), workload.Back, ""},
+		{"a third pod was broken before", "", "", append(next("a"), wt.Pod("shop-3", "a", wt.Crashing)), workload.Back, ""},
+		{"scaled down", "", "spec: {replicas: 1}", pods{stays}, workload.Back, ""},
+		{"deleted", "", "", nil, workload.Back, ""},
+		{"its successor starts", "", "", next("a", wt.Starting), workload.Starting, "1 of 2 pods Ready; shop-2: Running, not Ready"},
+		{"a new version starts", "", "", next("a", wt.Starting, newVersion), workload.Starting, "shop-2"},
+		{"the old pod is Ready while it ends", "", two, next("a", wt.Terminating(now)), workload.Starting, "Terminating"},
+		{"its successor crashes", wt.Cordoned, "", next("b", wt.Crashing), workload.Failing, "shop-2: CrashLoopBackOff: back-off 10s"},
+		{"Ready between two crashes", "", "", next("a", restarted("Error", time.Second)), workload.Starting, "after a crash"},
+		{"it has crashed once, long ago", "", "", next("a", restarted("Error", time.Minute)), workload.Back, ""},
+		{"it has restarted with its Node", "", "", next("a", restarted("Unknown", time.Second)), workload.Back, ""},
+		{"no pod can be created", "", quota, pods{stays}, workload.Failing, "FailedCreate: exceeded quota"},
+		{"an operator creates none", "", "spec: {instances: 2}", pods{stays}, workload.Failing, "no new pod"},
+		{"no room after the uncordon", "", "", next("", wt.Unschedulable), workload.Failing, "Unschedulable: Insufficient memory"},
+		{"no room before the uncordon", wt.Cordoned, "", next("", wt.Unschedulable), workload.NeedsNode, "Unschedulable"},
+		{"its Node is off", wt.NotReady, "", next("a"), workload.NeedsNode, "Node a is not Ready"},
+	} {
+		moved := []*homelabv1.Workload{wt.Moved("shop", 2, "a")}
+		c := twoNodes(tc.a, "", tc.pods)
+		for _, id := range c.LackingPods(moved) {
+			c.Owners = map[workload.ID]workload.Owner{id: wt.Object[workload.Owner](tc.owner)}
+		}
+		if got := c.States(moved)[0]; got.GetRecovery() != tc.want || !strings.Contains(got.GetReason(), tc.says) {
+			t.Errorf("%s: %v: %s", tc.name, got.GetRecovery(), got.GetReason())
+		}
+	}
+}
+
+func TestAWorkloadWithoutRoomDoesNotWaitForANodeThatWasDeleted(t *testing.T) {
+	c := twoNodes("", "", pods{wt.Pod("shop-1", "", wt.Unschedulable)})
+	if got := c.States([]*homelabv1.Workload{wt.Moved("shop", 1, "gone")})[0]; got.GetRecovery() != workload.Failing {
+		t.Error(got)
+	}
+}
