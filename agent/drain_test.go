@@ -32,13 +32,13 @@ func TestPodsThatStayOnALiveNodeRefuseWhatTakesItsDisk(t *testing.T) {
 	} {
 		c.cordonedBy, c.ran = tc.before, nil
 		req := w.through(drainStep, 2, c)
-		req.Step.Restarts, req.Step.IgnoresBudgets, req.DrainTimeout = tc.restarts, tc.ignores, durationpb.New(5*time.Minute)
-		_, err := w.do(req)
+		req.Step.Restarts, req.Step.IgnoresBudgets, req.DrainTimeout = tc.restarts, tc.ignores, durationpb.New(time.Nanosecond)
+		s, err := w.do(req)
 		if !errors.Is(err, tc.want) || err != nil && !strings.Contains(err.Error(), "--ignore-budgets k3s-2") || c.cordonedBy != tc.after {
 			t.Errorf("%s: %v; cordoned by %q", tc.name, err, c.cordonedBy)
 		}
-		if !strings.HasSuffix(c.ran[1], "--timeout=300s") {
-			t.Errorf("%s: ran %q", tc.name, c.ran)
+		if stayed := s.result.GetLearned().GetStayed().GetPods(); err == nil && strings.Join(stayed, " ") != "home/web" {
+			t.Errorf("%s: reported the pods %q", tc.name, stayed)
 		}
 	}
 }

@@ -10,6 +10,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/homeiac/homelab/agent/cluster/etcdtest"
 	"github.com/homeiac/homelab/agent/guest/guesttest"
@@ -77,6 +80,10 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 		return 1
 	}
 	switch {
+	case strings.HasPrefix(line, "get --raw "+string(k3s.AllPods)):
+		_, _ = io.WriteString(cmd.Stdout, `{"kind":"PodList","items":[{"metadata":{"namespace":"home","name":"web"},"spec":{"nodeName":"k3s-2"}}]}`)
+	case strings.HasPrefix(line, "get --raw "):
+		_, _ = io.WriteString(cmd.Stdout, `{"kind":"List","items":[]}`)
 	case strings.HasPrefix(line, "get nodes"):
 		var items []string
 		for name, uid := range c.nodes {
@@ -209,12 +216,14 @@ func TestTheDrainOfADeadNodeHoldsNothingUp(t *testing.T) {
 	if err != nil || !slices.Equal(s.calls(), []string{"node cordon", "node drain"}) || !s.result.GetChanged() || s.result.GetText() != "drained Node k3s-2" {
 		t.Errorf("%v %v %v", s.result, s.calls(), err)
 	}
-	want := []string{`patch node k3s-2 --type=merge --field-manager=homelab -p {"spec":{"unschedulable":true}}`, "drain k3s-2 --ignore-daemonsets --delete-emptydir-data --force --timeout=60s"}
+	want := []string{`patch node k3s-2 --type=merge --field-manager=homelab -p {"spec":{"unschedulable":true}}`, "drain k3s-2 --ignore-daemonsets --delete-emptydir-data --force --timeout=20s"}
 	if !slices.Equal(c.ran, want) {
 		t.Errorf("ran %q", c.ran)
 	}
 	c.fails = func(line string) bool { return strings.HasPrefix(line, "drain") }
-	if s, err = w.do(w.through(drainStep, 2, c)); err != nil || !strings.Contains(s.result.GetText(), "not drained completely: drain k3s-2: exit 1: error: timed out") {
+	hasty := w.through(drainStep, 2, c)
+	hasty.DrainTimeout = durationpb.New(time.Nanosecond)
+	if s, err = w.do(hasty); err != nil || !strings.Contains(s.result.GetText(), "not drained completely: not evicted: home/web (drain k3s-2: exit 1: error: timed out") {
 		t.Errorf("a dead kubelet: %v %v", s.result, err)
 	}
 	delete(c.nodes, "k3s-2")
@@ -229,7 +238,7 @@ func TestTheDrainOfADeadNodeHoldsNothingUp(t *testing.T) {
 	if _, err = w.do(w.through(drainStep, 2, c)); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("API silent: %v", err)
 	}
-	req := w.through(drainStep, 1, c)
+	req := w.through(leaveStep, 1, c)
 	if _, err = w.do(req); !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), "through itself") {
 		t.Errorf("through itself: %v", err)
 	}

@@ -172,6 +172,14 @@ func (s *Service) MayLeave(ctx context.Context, req *agentv1.MayLeaveRequest) (*
 	return &agentv1.MayLeaveResponse{Allowed: allowed}, nil
 }
 
+// ReadWorkloads says what outages would cost, and how far workloads are after earlier ones.
+func (s *Service) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {
+	if err := checkFields(req); err != nil {
+		return nil, err
+	}
+	return s.cluster.ReadWorkloads(ctx, req)
+}
+
 // Inspect reads what updates would do, and what depends on this host.
 func (s *Service) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*agentv1.InspectResponse, error) {
 	if err := checkFields(req); err != nil {

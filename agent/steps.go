@@ -184,7 +184,7 @@ func (s *Service) checkThrough(req *agentv1.RunRequest) error {
 		return nil
 	case req.GetMember().GetNode() == "":
 		return errdefs.Errorf(errdefs.ErrInvalid, "step %s names no Node", step.GetId())
-	case action.Of(step.GetAction()).Check != action.NoCheck && (step.GetGuest() == server.GetGuest() || req.GetMember().GetNode() == req.GetThrough().GetNodeName()):
+	case action.Of(step.GetAction()).Disruptive && (step.GetGuest() == server.GetGuest() || req.GetMember().GetNode() == req.GetThrough().GetNodeName()):
 		return errdefs.Errorf(errdefs.ErrRefused, "step %s: guest %s cannot be taken out of the cluster through itself", step.GetId(), step.GetGuest())
 	}
 	return nil

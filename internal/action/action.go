@@ -113,7 +113,7 @@ type Info struct {
 	ExtraTime func(req *agentv1.RunRequest) time.Duration
 }
 
-// Needless is the note of the event for a step that is left out, because its guest needs no reboot.
+// Needless is the note of the event for a step that is left out, because its guest does not restart after all.
 const Needless = "needless"
 
 // Slack is the time that a step gets on top of its own waits: for connecting, a final check,
@@ -184,7 +184,8 @@ var table = []struct {
 		Limit: time.Hour, // a compressed image is unpacked completely
 	}},
 	{homelabv1.Action_ACTION_DRAIN, Info{
-		Subject: Cluster, Mark: "~", Minor: true, Sentence: "drain %s", Phase: "draining", Done: "drained", Check: MayStop, Limit: Slack, ExtraTime: DrainTimeout,
+		Subject: Cluster, Mark: "~", Minor: true, Sentence: "drain %s", Phase: "draining", ContinuingPhase: "running", Done: "drained",
+		Check: MayStop, Limit: Slack, ExtraTime: drainTime,
 	}},
 	{homelabv1.Action_ACTION_HALT, Info{
 		Mark: "~", Sentence: "stop k3s in %s", Phase: "stopping k3s", ShortPhase: "stopping", PlanName: "stop k3s", Done: "k3s stopped", Sum: "k3s to stop on %s",
@@ -279,6 +280,10 @@ var table = []struct {
 		OnlyWaits: true, Limit: Slack,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return req.GetSoak().AsDuration() },
 	}},
+	{homelabv1.Action_ACTION_AWAIT, Info{
+		Mark: "~", Minor: true, Sentence: "wait for the workloads of %s", Phase: "waiting for workloads", ShortPhase: "workloads", ContinuingPhase: "running",
+		PlanName: "workloads", Done: "workloads are back", Sum: "workloads of %s to wait for", OnlyWaits: true, Limit: Slack,
+	}},
 	{homelabv1.Action_ACTION_VERIFY, Info{
 		Mark: "~", Minor: true, Sentence: "verify %s", Phase: "verifying", Done: "verified", Limit: verifyLimit,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return req.GetWant().GetVerifyTimeout().AsDuration() },
@@ -313,7 +318,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_DEFRAG, homelabv1.Action_ACTION_DISARM,
 	homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_VERIFY_CLUSTER, homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_DETACH,
 	homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MOUNT, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_DRAIN,
-	homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_SWEEP, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
+	homelabv1.Action_ACTION_AWAIT, homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_SWEEP, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
 	homelabv1.Action_ACTION_ALLOW, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_HOST_DOWNLOAD,
 }
 

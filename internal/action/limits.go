@@ -66,9 +66,15 @@ func DrainTimeout(req *agentv1.RunRequest) time.Duration {
 	return orDefault(req.GetDrainTimeout().AsDuration(), DefaultDrain)
 }
 
+// drainTime returns how long all waits of a drain may take: for the replicas that go ahead, for the other pods, and for their
+// successors. The first two can get extra time.
+func drainTime(req *agentv1.RunRequest) time.Duration {
+	return DrainTimeout(req) + 2*req.GetWorkloadTimeout().AsDuration() + 2*req.GetExtraTime().AsDuration()
+}
+
 // NeedsEmptyNode reports whether a drain must fail if pods remain on a Ready Node. It must if the
 // guest is about to lose its disk or leave the cluster, because a PodDisruptionBudget may be
-// protecting the last copy of some data. So must one that no person watches.
+// protecting the last copy of some data. So must one for which k3s.overrideBudgets allows no override.
 func NeedsEmptyNode(s *homelabv1.Step) bool {
 	return s.GetKeepsBudgets() || (!s.GetRestarts() && !s.GetIgnoresBudgets())
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sh"
+	"github.com/homeiac/homelab/internal/workload"
+	"github.com/homeiac/homelab/internal/workload/workloadtest"
 )
 
 // kubectlCall is one run of a script. All calls work on the same cluster, one after the other.
@@ -79,8 +81,13 @@ func kubectlCalls() []kubectlCall {
 
 		{of: "CordonScript", script: k3s.CordonScript("k3s-2")},
 		{of: "DrainScript", script: k3s.DrainScript("k3s-2", time.Second), fails: true},
-		{of: "PodsScript", script: k3s.PodsScript("k3s-2"), read: readKeptPods, want: "[db/web-0]"},
-		{of: "BudgetsScript", script: k3s.BudgetsScript, read: readBudgets, want: "[db/web]"},
+		{of: "PageScript", script: k3s.PageScript(k3s.AllPods, ""), read: readKeptPods, want: "[db/web-0]"},
+		{of: "PageScript", script: k3s.PageScript(k3s.AllBudgets, ""), read: readPage, want: "[web]"},
+		{of: "PageScript", script: k3s.PageScript(k3s.AllNodes, ""), read: readPage, want: "[k3s-1 k3s-2]"},
+		{of: "PageScript", script: k3s.PageScript(k3s.AllVolumes, ""), read: readPage, want: "[pvc-1]"},
+		{of: "OwnerScript", script: k3s.OwnerScript("apps", "Deployment", "db", "gone"), read: func(r result) string { return fmt.Sprintf("%q", r.stdout) }, want: `""`},
+		{of: "OwnerScript", script: k3s.OwnerScript("example.org", "Gone", "db", "web"), fails: true, read: readUnknownKind, want: "true"},
+		{of: "EvictScript", script: k3s.EvictScript("db", "gone", "uid"), fails: true, read: func(r result) string { return r.stderr }, want: `pods "gone" not found`},
 		nodes("cordoned by us"),
 		{of: "UncordonScript", script: k3s.UncordonScript("k3s-2")},
 		{script: "k3s kubectl cordon k3s-2"},
@@ -243,14 +250,21 @@ func readPods(r result) string {
 }
 
 func readKeptPods(r result) string {
-	pods, _ := k3s.BlockedPods([]byte(r.stdout), []byte(`{"items":[{"metadata":{"namespace":"db"},"spec":{"selector":{"matchLabels":{"app":"web"}}}}]}`))
-	return fmt.Sprint(pods)
+	pods, _, err := k3s.ParsePage[*workload.Pod]([]byte(r.stdout))
+	c := &workload.Cluster{Pods: pods, Budgets: []workload.Budget{workloadtest.Budget("web", 1, 1, 1, "metadata: {namespace: db}")}}
+	return fmt.Sprint(c.Staying("k3s-2", c).Kept, err)
 }
 
-func readBudgets(r result) string {
-	_, by := k3s.BlockedPods([]byte(`{"items":[{"metadata":{"namespace":"db","labels":{"app":"web"}}}]}`), []byte(r.stdout))
-	return fmt.Sprint(by)
+func readPage(r result) string {
+	objects, next, err := k3s.ParsePage[struct{ Metadata struct{ Name string } }]([]byte(r.stdout))
+	var names []string
+	for _, o := range objects {
+		names = append(names, o.Metadata.Name)
+	}
+	return fmt.Sprint(names, next, err)
 }
+
+func readUnknownKind(r result) string { return fmt.Sprint(k3s.UnknownKind([]byte(r.stderr))) }
 
 func readPruneLabel(r result) string {
 	objects, err := k3s.ObjectsIn(r.stdout)

@@ -1,0 +1,69 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/step"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/workload"
+)
+
+// serverCallLimit bounds one call of a serverAPI, in case its connection hangs.
+const serverCallLimit = time.Minute
+
+// serverAPI reaches Kubernetes through kubectl in a server. A drain can outlast a connection, so it connects again after a failure.
+type serverAPI struct {
+	guests *guest.Finder
+	server *homelabv1.GuestWant
+	emit   step.Emit
+	sh     *guest.Shell // nil while there is no connection
+}
+
+func (a *serverAPI) call(ctx context.Context, do func(context.Context, *guest.Shell) error) error {
+	if a.sh == nil {
+		sh, err := a.guests.Open(ctx, a.server)
+		if err != nil {
+			return err
+		}
+		a.sh = sh
+	}
+	ctx, cancel := context.WithTimeout(ctx, serverCallLimit)
+	defer cancel()
+	err := do(ctx, a.sh)
+	if err != nil {
+		a.close()
+	}
+	return err
+}
+
+func (a *serverAPI) close() {
+	if a.sh != nil {
+		_ = a.sh.Close()
+		a.sh = nil
+	}
+}
+
+func (a *serverAPI) node(ctx context.Context, ref *homelabv1.MemberRef) (node *k3s.Node, err error) {
+	err = a.call(ctx, func(ctx context.Context, sh *guest.Shell) error {
+		node, err = nodeOf(ctx, sh, ref)
+		return err
+	})
+	return node, err
+}
+
+func (a *serverAPI) read(ctx context.Context, moved []*homelabv1.Workload) (c *workload.Cluster, err error) {
+	err = a.call(ctx, func(ctx context.Context, sh *guest.Shell) error {
+		c, err = readCluster(ctx, sh, moved)
+		return err
+	})
+	return c, err
+}
+
+func (a *serverAPI) change(ctx context.Context, verb, name, script string) error {
+	return a.call(ctx, func(ctx context.Context, sh *guest.Shell) error {
+		return runOnNode(ctx, sh, a.emit, verb, name, script)
+	})
+}
