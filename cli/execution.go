@@ -30,6 +30,7 @@ type execution struct {
 	options    applyOptions
 	plan       *homelabv1.Plan // the plan to confirm
 	start      time.Time
+	overrides  overrides
 	// carriesGoals is false for a controller that runs only one part for each request.
 	carriesGoals bool
 }

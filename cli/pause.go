@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -36,9 +37,12 @@ status, plan and why still work. Everybody sees the reason.`,
 
 func resumeCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "resume [GUEST]", Short: "Resume changes, or retry a guest after repeated failures", Args: cobra.MaximumNArgs(1),
+		Use: "resume [GUEST|NAMESPACE/NAME]...", Short: "Resume changes, or retry a guest after repeated failures",
 		Long: `resume allows changes again after hlctl pause. With GUEST, it retries a guest that is
-parked: its recreation failed several times, so homelab stopped trying.`,
+parked: its recreation failed several times, so homelab stopped trying.
+
+With NAMESPACE/NAME, changes no longer wait for that workload, which has not come back
+after a drain. They may then end its remaining pods.`,
 		Example: "  hlctl resume\n  hlctl resume k3s-2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := env.Connect(cmd.Context())
@@ -46,11 +50,25 @@ parked: its recreation failed several times, so homelab stopped trying.`,
 				return err
 			}
 			defer c.Close()
-			resp, err := client.Ask(cmd.Context(), c.Resume, &controllerv1.ResumeRequest{Guest: strings.Join(args, "")})
-			if err != nil {
-				return err
+			if len(args) == 0 {
+				args = []string{""}
 			}
-			return env.Print(map[string]string{"text": resp.GetText()}, func() { fmt.Fprintln(env.Out, env.Wrap(resp.GetText(), 0)) })
+			var lines []string
+			var failures error
+			for _, name := range args {
+				resp, err := client.Ask(cmd.Context(), c.Resume, &controllerv1.ResumeRequest{Guest: name})
+				if err != nil {
+					failures = errors.Join(failures, err)
+					continue
+				}
+				lines = append(lines, resp.GetText())
+			}
+			if len(lines) == 0 {
+				return failures
+			}
+			text := strings.Join(lines, "\n")
+			err = env.Print(map[string]string{"text": text}, func() { fmt.Fprintln(env.Out, env.Wrap(text, 0)) })
+			return errors.Join(failures, err)
 		},
 	}
 }

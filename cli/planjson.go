@@ -27,6 +27,8 @@ type planDoc struct {
 	SpecChange *specChangeDoc `json:"specChange,omitempty"`
 	// Choices are the values that are chosen now for keys that a short Spec leaves open.
 	Choices []choiceDoc `json:"choices,omitempty"`
+	// Impacts say what each drain does to applications.
+	Impacts []show.ImpactDoc `json:"impacts,omitempty"`
 	// Next is what may follow under the same confirmation, after a rename or after repairs that do not help. It has no digest.
 	Next *planDoc `json:"next,omitempty"`
 }
@@ -145,6 +147,7 @@ func cloneWord(c homelabv1.CloneKind) string {
 func planJSON(p *homelabv1.Plan) planDoc {
 	doc := planDoc{Digest: p.GetDigest(), Steps: []stepDoc{}, Notes: []noteDoc{}, ByName: terminal.List(p.GetByName())}
 	doc.Spec = p.GetSpec()
+	doc.Impacts = show.ImpactsJSON(p.GetImpacts())
 	if c := p.GetSpecChange(); c != nil {
 		doc.SpecChange = &specChangeDoc{c.GetName(), c.GetReplaces(), terminal.List(c.GetMissing()), nil}
 		for _, s := range c.GetSettings() {

@@ -83,6 +83,7 @@ func (e *execution) showRun(ctx context.Context, c *client.Controller, run int64
 	log, js := &eventLog{term: e.env.Terminal}, &show.JSONLines{Out: e.env.Out, YAML: e.env.Format == "yaml"}
 	for {
 		resp, err := stream.Recv()
+		e.overrides.carryInto(resp.GetRecord().GetSummary())
 		switch event, record := resp.GetEvent(), resp.GetRecord(); {
 		case errors.Is(err, io.EOF):
 			return nil, io.ErrUnexpectedEOF
@@ -95,6 +96,7 @@ func (e *execution) showRun(ctx context.Context, c *client.Controller, run int64
 			js.Event(event, true)
 		case record != nil:
 			showRecord(e.env.Terminal, record)
+			e.env.Verbose(false).ShowOverrides(record.GetSummary())
 			return record, nil
 		case event.GetKind() != homelabv1.EventKind_EVENT_KIND_CALL || e.options.verbose:
 			log.event(event)

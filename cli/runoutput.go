@@ -28,7 +28,8 @@ type runOutput struct {
 	// tried are the repairs that earlier parts tried in vain, by guest.
 	tried map[string][]string
 	// earlier is the exit code of an earlier part for another Spec, which no later part repeats.
-	earlier error
+	earlier   error
+	overrides *overrides
 	// run is the number of the current part, and rebooting is true from the start of a host's reboot until the next part has a plan.
 	run       int64
 	rebooting bool
@@ -36,8 +37,19 @@ type runOutput struct {
 	view      show.View
 }
 
+// overrides are those of all parts of a goal so far.
+type overrides []*homelabv1.Override
+
+// carryInto adds them to the summary of the next part, because scripts read only the last. sum may be nil.
+func (all *overrides) carryInto(sum *homelabv1.Summary) {
+	if sum != nil {
+		*all = append(*all, sum.GetOverrides()...)
+		sum.Overrides = *all
+	}
+}
+
 func newRunOutput(e *execution) *runOutput {
-	o := &runOutput{printer: e.env.Verbose(e.options.verbose), options: e.options, named: e.request.operation != nil, start: e.start}
+	o := &runOutput{printer: e.env.Verbose(e.options.verbose), options: e.options, named: e.request.operation != nil, start: e.start, overrides: &e.overrides}
 	if isShown(e.plan) {
 		o.shown = e.plan
 	}
@@ -79,6 +91,7 @@ func (o *runOutput) add(resp *controllerv1.ApplyResponse) {
 		o.replan(part.Plan)
 	case *controllerv1.ApplyResponse_Summary:
 		o.summary = part.Summary
+		o.overrides.carryInto(o.summary)
 		o.view.Close()
 		o.view.Summary(part.Summary, o.printer.Now().Sub(o.start))
 		if advice := show.KubectlAdvice(o.plan); show.ApplyExit(part.Summary) == nil && o.printer.Format == "table" && advice != "" {

@@ -75,8 +75,9 @@ type fakeFleet struct {
 	kubeSystemAt time.Time
 	keeps        bool                  // VMs have system disks, and agents keep them
 	manifests    []*homelabv1.Manifest // on every server
-	budget       bool                  // pods stay on every Node that is drained
-	silentLooks  int                   // for so many more looks into servers, their API and etcd do not answer
+	apps         fakePods
+	budget       bool // pods stay on every Node that is drained
+	silentLooks  int  // for so many more looks into servers, their API and etcd do not answer
 }
 
 // joinToken is called with the mutex held.

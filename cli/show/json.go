@@ -15,8 +15,9 @@ import (
 
 // JSONLines prints one event on each line, and then the summary. In YAML, each line is a document of its own.
 type JSONLines struct {
-	Out  io.Writer
-	YAML bool
+	Out   io.Writer
+	YAML  bool
+	story *Story // nil if the plan is unknown
 }
 
 // Line prints one document.
@@ -44,6 +45,8 @@ type eventDoc struct {
 	Call    *callDoc `json:"call"`
 	Seconds *float64 `json:"seconds"`
 	Limit   *float64 `json:"limitSeconds"`
+	// Impacts are those of the plan, in the event that starts its run.
+	Impacts []ImpactDoc `json:"impacts,omitempty"`
 }
 
 type callDoc struct {
@@ -89,13 +92,15 @@ type SummaryDoc struct {
 	Unchanged     int32   `json:"unchanged"`
 	MutatingCalls int32   `json:"mutatingCalls"`
 	Seconds       float64 `json:"seconds"`
+
+	Overrides []OverrideDoc `json:"overrides,omitempty"`
 }
 
 // SummaryJSON converts the summary of a run for JSON.
 func SummaryJSON(s *homelabv1.Summary) SummaryDoc {
 	return SummaryDoc{
 		s.GetDone(), s.GetFailed(), s.GetSkipped(), s.GetRefused(), s.GetUnchanged(),
-		s.GetMutatingCalls(), Seconds(s.GetTook()),
+		s.GetMutatingCalls(), Seconds(s.GetTook()), overridesJSON(s.GetOverrides()),
 	}
 }
 
@@ -103,7 +108,13 @@ func SummaryJSON(s *homelabv1.Summary) SummaryDoc {
 func (j *JSONLines) Close() {}
 
 // Event implements View.
-func (j *JSONLines) Event(e *homelabv1.Event, _ bool) { j.Line(eventJSON(e)) }
+func (j *JSONLines) Event(e *homelabv1.Event, _ bool) {
+	doc := eventJSON(e)
+	if j.story != nil && e.GetKind() == homelabv1.EventKind_EVENT_KIND_RUN_STARTED {
+		doc.Impacts = ImpactsJSON(j.story.impacts)
+	}
+	j.Line(doc)
+}
 
 // Summary implements View.
 func (j *JSONLines) Summary(s *homelabv1.Summary, _ time.Duration) {

@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/workload"
 )
 
 // report prints the end of a run: the result of each guest, and the totals. It counts guests, whereas the JSON
@@ -25,6 +26,7 @@ func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 		}
 		fmt.Fprintf(pr.Out, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(strings.TrimPrefix(n.GetGuest()+": ", ": ")+n.GetText(), 2))
 	}
+	pr.ShowOverrides(sum)
 	bad := sum.GetFailed() + sum.GetSkipped() + sum.GetRefused()
 	if len(s.steps)+len(s.guests) == 0 && bad == 0 && !sum.GetApiSilent() {
 		if s.Named {
@@ -60,6 +62,16 @@ func (pr Printer) report(s *Story, sum *homelabv1.Summary, took time.Duration) {
 	}
 	if sum.GetApiSilent() {
 		fmt.Fprintln(pr.Out, "The k3s API does not answer, so the state of the cluster is unknown.  hlctl k3s status")
+	}
+}
+
+// ShowOverrides names the guests that went on although pods stayed. The last part of a goal does that for all.
+func (pr Printer) ShowOverrides(sum *homelabv1.Summary) {
+	if sum.GetContinues() {
+		return
+	}
+	for _, o := range sum.GetOverrides() {
+		fmt.Fprintf(pr.Out, "%s %s\n", pr.Paint(terminal.Yellow, "!"), pr.Wrap(workload.Overridden(o), 2))
 	}
 }
 

@@ -32,6 +32,7 @@ type Story struct {
 	steps     map[string]*homelabv1.Step
 	ended     map[string]bool // the steps that are done, failed or skipped
 	warnings  []*homelabv1.Note
+	impacts   []*homelabv1.Impact
 	unchanged []*homelabv1.Note // the plan's notes about guests that need nothing
 	runNotes  []string          // the notes that steps have sent during the run
 	Named     bool              // the run is an operation, not an apply
@@ -78,7 +79,7 @@ type stepTime struct {
 
 // NewStory returns the Story for a run of a plan.
 func NewStory(p *homelabv1.Plan) *Story {
-	s := &Story{guests: map[string]*Progress{}, steps: map[string]*homelabv1.Step{}, ended: map[string]bool{}}
+	s := &Story{impacts: p.GetImpacts(), guests: map[string]*Progress{}, steps: map[string]*homelabv1.Step{}, ended: map[string]bool{}}
 	for _, steps := range imageGroups(p.GetSteps()) {
 		for _, step := range steps {
 			g := s.imageAt(imageName(step), step.GetHost())
@@ -132,6 +133,7 @@ func (s *Story) Replan(p *homelabv1.Plan) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.order, s.guests, s.steps, s.ended, s.warnings, s.unchanged, s.widths = now.order, now.guests, now.steps, now.ended, now.warnings, now.unchanged, now.widths
+	s.impacts = now.impacts
 }
 
 // heldText says where data disks are after a DETACH.

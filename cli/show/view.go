@@ -19,7 +19,7 @@ type View interface {
 func (pr Printer) NewView(s *Story) View {
 	switch {
 	case pr.Format != "table":
-		return &JSONLines{Out: pr.Out, YAML: pr.Format == "yaml"}
+		return &JSONLines{Out: pr.Out, YAML: pr.Format == "yaml", story: s}
 	case pr.OutIsTerm && !pr.verbose:
 		return &liveView{printer: pr, story: s}
 	}

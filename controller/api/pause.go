@@ -25,13 +25,16 @@ func (s *Service) Pause(ctx context.Context, req *controllerv1.PauseRequest) (*c
 	return &controllerv1.PauseResponse{Paused: fleet.PauseText(p)}, nil
 }
 
-// Resume ends a pause, or retries a parked guest.
+// Resume ends a pause, retries a parked guest, or lets changes go on without a workload.
 func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (*controllerv1.ResumeResponse, error) {
 	id, err := rpc.PeerIdentity(ctx)
 	if err != nil {
 		return nil, err
 	}
 	name := req.GetGuest()
+	if strings.Contains(name, "/") {
+		return s.excuseWorkload(ctx, name)
+	}
 	if name == "" {
 		paused, err := s.Fleet.PauseReason(ctx)
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/homeiac/homelab/controller/fleet"
@@ -37,6 +38,10 @@ func (c *Cordons) fill(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest
 	case homelabv1.Action_ACTION_UNCORDON:
 		req.OwnCordonOnly = !rec.Cordoned || rec.CordonManaged
 	case homelabv1.Action_ACTION_DRAIN:
+		if s.GetKeepsBudgets() { // RecordDrain sees to that, because a window must tell it from other refusals
+			req.Step = proto.CloneOf(s)
+			req.Step.KeepsBudgets = false
+		}
 		if g := c.run.sp.Guests[guest]; g != nil {
 			req.DrainTimeout = durationpb.New(g.Timeouts.Drain)
 		} else if last := rec.LastSettings; last != nil {
@@ -50,35 +55,53 @@ func (c *Cordons) fill(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest
 	}
 }
 
-// incompleteDrain appears in the result of an older agent's drain that succeeded although pods stayed.
+// incompleteDrain appears in the result of a drain that succeeded although pods stayed. An older agent has no other way to say so.
 const incompleteDrain = "was not drained completely: "
 
-// RecordDrain stores the cordon of a drain that succeeded, and ignores other steps. It refuses a result that an
-// older agent lets pass: pods stayed on a Ready Node whose guest is about to lose its disk.
-func (c *Cordons) RecordDrain(ctx context.Context, s *homelabv1.Step, result *agentv1.StepResult) error {
+// RecordDrain stores the cordon of a drain that succeeded, and ignores other steps. If pods have stayed on a Ready Node, it returns
+// them if the change goes on, a KeptError if the guest may not restart then, and ErrRefused if it would lose its disk.
+func (c *Cordons) RecordDrain(ctx context.Context, s *homelabv1.Step, result *agentv1.StepResult) (*homelabv1.Override, error) {
 	if s.GetAction() != homelabv1.Action_ACTION_DRAIN {
-		return nil
+		return nil, nil
 	}
 	guest, judged := s.GetGuest(), result.GetLearned().GetDrainJudged()
 	if rec, known := c.guests.lookup(guest); known && c.ours.get(guest) {
 		// A cordon that an older agent set keeps its field manager.
 		older := rec.Cordoned && !rec.CordonManaged && c.node(c.run.state, guest).GetCordoned()
 		if err := c.guests.write(ctx, records.Drained(guest, judged && !older)); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	_, why, incomplete := strings.Cut(result.GetText(), incompleteDrain)
-	if agentDecided := judged && !s.GetKeepsBudgets(); agentDecided || !incomplete || !action.NeedsEmptyNode(s) {
-		return nil
+	takesDisk := action.NeedsEmptyNode(s) && !s.GetKeepsBudgets()
+	if agentDecided := judged && takesDisk; agentDecided || !incomplete {
+		return nil, nil
+	}
+	stayed, err := c.stayed(ctx, guest, result)
+	switch {
+	case err != nil, stayed == nil:
+		return nil, err
+	case s.GetKeepsBudgets():
+		return nil, KeptError(why)
+	case takesDisk:
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", k3s.DrainRefusal(guest, why, false))
+	}
+	return stayed, nil
+}
+
+// stayed returns the pods that an incomplete drain has left, or nil if their Node is dead.
+func (c *Cordons) stayed(ctx context.Context, guest string, result *agentv1.StepResult) (*homelabv1.Override, error) {
+	if named := result.GetLearned().GetStayed(); named != nil {
+		return named, nil
 	}
 	w, err := c.run.observe(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if node := c.node(w, guest); node != nil && !fact.IsYes(node.GetReady()) {
-		return nil
+		return nil, nil
 	}
-	return errdefs.Errorf(errdefs.ErrRefused, "%s", k3s.DrainRefusal(guest, why, s.GetRestarts()))
+	return &homelabv1.Override{}, nil
 }
 
 // UncordonStep returns the step that lifts the cordon of a drain. It returns nil if the drain was never sent, or if

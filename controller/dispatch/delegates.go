@@ -8,6 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
 )
 
 // delegates completes the steps that a healthy server carries out for another guest, or for the cluster.
@@ -36,11 +37,31 @@ func (d *delegates) fill(ctx context.Context, s *homelabv1.Step, w fleet.State, 
 		req.Through.Verify, req.Through.VerifyTimeout = d.run.sp.K3s.Verify, req.GetWant().GetVerifyTimeout()
 	}
 	if req.Member = d.members.get(s.GetId()); req.GetMember() == nil {
-		req.Member = d.run.assess(w).MemberRef(s.GetGuest())
+		if req.Member, err = d.memberOf(ctx, s, w); err != nil {
+			return err
+		}
 		d.members.set(s.GetId(), req.GetMember())
 	}
 	if req.GetMember() == nil {
 		return errdefs.Errorf(errdefs.ErrRefused, "the cluster's members of %s are unknown; see: hlctl k3s status", s.GetGuest())
 	}
 	return nil
+}
+
+// memberOf returns the Node and etcd member of a step's guest. A Node that is uncordoned was unknown in w if the run has started
+// the cluster.
+func (d *delegates) memberOf(ctx context.Context, s *homelabv1.Step, w fleet.State) (*homelabv1.MemberRef, error) {
+	member := d.run.assess(w).MemberRef(s.GetGuest())
+	if s.GetAction() != homelabv1.Action_ACTION_UNCORDON || member.GetNodeUid() != "" {
+		return member, nil
+	}
+	w, err := d.run.observe(ctx)
+	if err != nil {
+		return nil, err
+	}
+	st := d.run.assess(w)
+	if !fact.IsYes(st.Cluster.API) {
+		return nil, UnknownError("the k3s API does not answer")
+	}
+	return st.MemberRef(s.GetGuest()), nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
@@ -30,16 +31,19 @@ type Config struct {
 	Stopped <-chan struct{}
 	// While no server returns the join token, a join asks again every Poll, until HostTimeout has passed.
 	Poll, HostTimeout time.Duration
+	// A failing workload gets at least PodLeast. A wait for pods may last PodExtra longer while something is under way.
+	PodLeast, PodExtra time.Duration
 }
 
 // Dispatcher builds the agent's request for each step of one run. Its exported fields take what the run learns
 // about a step afterwards. The steps of different guests may use it concurrently.
 type Dispatcher struct {
-	Results  *Results
-	Fetches  *Fetches
-	Cordons  *Cordons
-	Learners *Learners
-	Release  *Release
+	Results   *Results
+	Fetches   *Fetches
+	Cordons   *Cordons
+	Learners  *Learners
+	Release   *Release
+	Workloads *Workloads
 
 	run       *run
 	preflight *preflight
@@ -85,6 +89,9 @@ func New(cfg Config) *Dispatcher {
 		Fetches:  fetches,
 		Cordons:  &Cordons{run: r, guests: guests},
 		Learners: learners,
+		Workloads: &Workloads{
+			run: r, servers: servers, outages: plan.Outages(cfg.Plan), least: cfg.PodLeast, extra: cfg.PodExtra, impacts: map[string]*homelabv1.Impact{},
+		},
 
 		run:       r,
 		preflight: &preflight{run: r, observed: cfg.Fleet.Now()},

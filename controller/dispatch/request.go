@@ -63,6 +63,9 @@ func (d *Dispatcher) request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 	if action.Of(s.GetAction()).ThroughServer() {
 		d.Cordons.fill(s, w, req)
 		d.tokens.addTo(ctx, req)
+		if err := d.Workloads.fill(ctx, s, req); err != nil {
+			return nil, err
+		}
 		return req, d.delegates.fill(ctx, s, w, req)
 	}
 	err = d.fillGuestStep(ctx, s, w, rec, req)

@@ -77,12 +77,20 @@ func holdups(p *homelabv1.Plan) []*homelabv1.Note {
 func (e *Engine) previewAgenda(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) {
 	states := map[*spec.Spec]fleet.State{req.Spec: w}
 	next := &homelabv1.NextPart{Preview: &homelabv1.Plan{}}
+	bySpec := map[*spec.Spec][]*homelabv1.Plan{}
 	for _, part := range req.Agenda {
 		if part.Op.Is(assess.OpUndrain, assess.OpGate) {
 			continue
 		}
 		theirs := e.previewPart(ctx, req, part, states)
-		next.Parts, next.Preview.Notes = append(next.Parts, theirs), append(next.Preview.Notes, theirs.GetNotes()...)
+		next.Parts = append(next.Parts, theirs)
+		bySpec[part.Spec] = append(bySpec[part.Spec], theirs)
+	}
+	for sp, plans := range bySpec {
+		e.addImpacts(ctx, sp, states[sp], plans...)
+	}
+	for _, theirs := range next.GetParts() {
+		next.Preview.Notes = append(next.Preview.Notes, theirs.GetNotes()...)
 		for _, s := range theirs.GetSteps() {
 			if s = proto.CloneOf(s); s.GetPackages() != nil {
 				s.Packages.Names = nil // the goal stores the preview
@@ -99,6 +107,7 @@ func (e *Engine) previewAgenda(ctx context.Context, req Request, w fleet.State, 
 	switch {
 	case len(reasons) > 0:
 		p.Steps, p.Decisions, p.Drain, p.Title, p.Notes, p.Digest = nil, nil, nil, "", reasons, "refused"
+		p.Impacts = nil
 	case len(holdups(p)) == 0:
 		p.Next = next
 		p.Digest = digestWithNextPart(p)

@@ -56,7 +56,7 @@ func (e *Engine) runParts(ctx context.Context, first part, send func(*controller
 	}
 	defer goal.end(ctx)
 	for next := &first; next != nil && err == nil; {
-		r := &run{Engine: e, part: *next, lock: lock, goal: goal, send: responses.put, reboots: map[string]bool{}, began: e.fleet.Now(), span: tracing.From(ctx).Child("run", "by", req.By)}
+		r := &run{Engine: e, part: *next, lock: lock, goal: goal, send: responses.put, deferred: map[string]string{}, reboots: map[string]bool{}, began: e.fleet.Now(), span: tracing.From(ctx).Child("run", "by", req.By)}
 		next, err = r.execute(ctx)
 		r.span.End(err)
 	}

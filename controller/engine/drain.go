@@ -87,6 +87,7 @@ func (e *Engine) previewOtherSpecs(ctx context.Context, req Request, p *homelabv
 			theirs.Notes = []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error()}}
 		} else {
 			theirs = e.makePlan(sp, w)
+			e.addImpacts(ctx, sp, w, theirs)
 		}
 		notes := slices.DeleteFunc(theirs.GetNotes(), func(n *homelabv1.Note) bool {
 			return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || slices.ContainsFunc(p.GetNotes(), func(own *homelabv1.Note) bool { return proto.Equal(own, n) })
@@ -98,6 +99,7 @@ func (e *Engine) previewOtherSpecs(ctx context.Context, req Request, p *homelabv
 		}
 		if req.is(assess.OpDrain) && theirs.GetDrain() == nil {
 			p.Steps, p.Drain, p.Next, p.Notes = nil, nil, nil, notes
+			p.Impacts = nil
 			p.Digest = "refused by " + sp.Name
 			return
 		}

@@ -38,8 +38,9 @@ func (e *Engine) makePlan(sp *spec.Spec, w fleet.State) *homelabv1.Plan {
 	return e.MakePlan(want, seen, e.fleet.Now())
 }
 
-// completePlan adds what the planner does not know: the part that follows, how the Spec changes, and its new choices.
+// completePlan adds what the planner does not know: what its drains cost, the part that follows, how the Spec changes, and its new choices.
 func (e *Engine) completePlan(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan, first bool) {
+	e.addImpacts(ctx, req.Spec, w, p)
 	e.addNextPart(ctx, req, w, p)
 	if req.storesSpec(p) {
 		p.SpecChange = e.specChange(req, w, p)

@@ -45,6 +45,7 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 	r.dispatch = dispatch.New(dispatch.Config{
 		Fleet: r.fleet, Spec: r.req.Spec, State: w, Plan: p, Lock: r.lock, Fence: fence,
 		Emit: r.forwardEvent, Stopped: r.stopped, Poll: r.Timing.Poll, HostTimeout: r.Timing.HostGone,
+		PodLeast: r.Timing.PodLeast, PodExtra: r.Timing.PodExtra,
 	})
 	r.dispatch.RefreshCluster(ctx)
 	return nil

@@ -43,7 +43,9 @@ func (e *Engine) addNextPart(ctx context.Context, req Request, w fleet.State, p 
 	case len(req.Then) > 0:
 		e.previewOtherSpecs(ctx, req, p)
 	case req.Options.Op == nil:
-		p.Next.Preview = renamePreview(p, e.makePlan(req.Spec, e.assumeRenamed(ctx, req.Spec, w, p)))
+		after := e.assumeRenamed(ctx, req.Spec, w, p)
+		p.Next.Preview = renamePreview(p, e.makePlan(req.Spec, after))
+		e.addImpacts(ctx, req.Spec, after, p.GetNext().GetPreview())
 	default:
 		p.Next.Recreates = postponedGuests(p)
 	}

@@ -87,3 +87,8 @@ func (r *run) report(s *homelabv1.Step, e *homelabv1.Event) {
 func (r *run) reportNote(guest string, kind homelabv1.NoteKind, text string) {
 	r.journal.add(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Guest: guest, Text: text, Note: noteName(kind)})
 }
+
+// warn adds a warning about a step, which hlctl repeats at the end of the run.
+func (r *run) warn(s *homelabv1.Step, text string) {
+	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Text: text, Note: noteName(homelabv1.NoteKind_NOTE_KIND_WARNING)})
+}

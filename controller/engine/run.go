@@ -37,6 +37,9 @@ type run struct {
 	specID  store.SpecID // set by prepare
 	givesUp sync.Mutex   // held by recordGivingUp
 
+	gate    sync.Once // see passGate
+	gateErr error
+
 	repairs []string // guests for which a failed step leads to the next repair
 	// versionBefore is the choice of k3s's version that this run has replaced, or empty.
 	versionBefore string
@@ -52,10 +55,11 @@ type run struct {
 	sum        homelabv1.Summary
 	succeeded  []*homelabv1.Step
 	failed     []*homelabv1.Step
-	needless   int             // the steps that were left out, because their guests need no reboot
-	reboots    map[string]bool // by guest: its install has said that it needs a reboot
-	leftUndone string          // why the first step that failed did, or else why the first was skipped
-	abandoned  []string        // for people: what continues on the hosts after an interruption
+	needless   int               // the steps that were left out, because their guests do not restart
+	reboots    map[string]bool   // by guest: its install has said that it needs a reboot
+	deferred   map[string]string // by guest: why a window leaves its restart for the next one
+	leftUndone string            // why the first step that failed did, or else why the first was skipped
+	abandoned  []string          // for people: what continues on the hosts after an interruption
 }
 
 // execute plans, and runs the plan if it is confirmed. It returns the part that follows, or nil.

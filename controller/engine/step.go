@@ -33,7 +33,7 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 	var result *agentv1.StepResult
 	v := outcome{err: r.recordGivingUp(r.life, s)}
 	if v.err == nil {
-		result, v = r.sendWithRetries(s, span)
+		result, v = r.carryOut(s, span)
 	}
 	span.End(v.err)
 	if why, stopped := errors.AsType[stoppedError](v.err); stopped {
@@ -43,8 +43,14 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 		v.err = err
 	}
 	if v.err == nil {
-		v.err = r.dispatch.Cordons.RecordDrain(r.life, s, result)
+		var stayed *homelabv1.Override
+		stayed, v.err = r.dispatch.Cordons.RecordDrain(r.life, s, result)
+		r.noteOverride(s, stayed)
 	}
+	if r.deferRestart(s, v.err) {
+		return outcome{}
+	}
+	v.err = refuseIfKept(s, v.err)
 	if v.err == nil {
 		v.err = r.dispatch.Results.Record(r.life, s, result.GetLearned())
 	}
@@ -98,17 +104,26 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 	return v
 }
 
-// leaveOutIfNeedless reports whether a step belongs to a restart that the guest's updates have not made necessary.
-func (r *run) leaveOutIfNeedless(s *homelabv1.Step) (needless bool) {
+// leaveOutIfNeedless reports whether a step belongs to a restart that the guest's updates have not made necessary, or that is
+// deferred. The Node of a deferred restart may have been cordoned.
+func (r *run) leaveOutIfNeedless(s *homelabv1.Step) bool {
+	why := ""
 	r.count(func(*homelabv1.Summary) {
-		if needless = s.GetIfRebootNeeded() && !r.reboots[s.GetGuest()]; needless {
+		switch {
+		case !s.GetIfRebootNeeded():
+		case !r.reboots[s.GetGuest()]:
+			why = "no reboot is needed"
+		case r.deferred[s.GetGuest()] != "" && s.GetAction() != homelabv1.Action_ACTION_UNCORDON:
+			why = "its restart is deferred"
+		}
+		if why != "" {
 			r.needless++
 		}
 	})
-	if needless {
-		r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.Needless, Text: action.Describe(s) + ": no reboot is needed"})
+	if why != "" {
+		r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.Needless, Text: action.Describe(s) + ": " + why})
 	}
-	return needless
+	return why != ""
 }
 
 // reportAbandoned reports a step that was only waiting when its run was interrupted, and what continues without the

@@ -1,6 +1,10 @@
 package engine
 
-import "time"
+import (
+	"time"
+
+	"github.com/homeiac/homelab/internal/workload"
+)
 
 // Timing holds the engine's intervals and timeouts. Tests shorten them.
 type Timing struct {
@@ -25,6 +29,10 @@ type Timing struct {
 	EvidenceSlack time.Duration
 	// HostReboot is how long a host may take to come back from a reboot.
 	HostReboot time.Duration
+	// PodLeast is how long a workload may fail at least. Right after an uncordon, its pods still say that no Node takes them.
+	PodLeast time.Duration
+	// PodExtra is how much longer a wait for pods may last while something is under way.
+	PodExtra time.Duration
 	// HealRetry is the pause after a healing run that failed.
 	HealRetry time.Duration
 	// SnapshotRetry is the pause after a periodic snapshot that failed, and after updates that could not begin.
@@ -35,4 +43,5 @@ var defaultTiming = Timing{
 	Poll: time.Second, HostGone: 20 * time.Second, GuestBusy: time.Minute, RunLock: 15 * time.Second, StepsInFlight: 45 * time.Minute,
 	APIReturn: 30 * time.Second, EvidencePoll: 5 * time.Second, EvidenceSlack: 5 * time.Second, HealRetry: time.Minute, SnapshotRetry: 15 * time.Minute,
 	HostReboot: 20 * time.Minute, Answer: 2 * time.Minute,
+	PodLeast: 15 * time.Second, PodExtra: workload.ExtraTime,
 }

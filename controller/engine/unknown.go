@@ -45,17 +45,25 @@ func (r *run) awaitAnswer(s *homelabv1.Step, ask func() error) error {
 				Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "waiting: " + why, Limit: durationpb.New(r.Timing.Answer),
 			})
 		}
-		select {
-		case <-r.lock.Lost():
-			return store.ErrLockLost
-		case <-r.stopped:
-			return stoppedError(dispatch.ErrCancelled.Error())
-		case <-time.After(r.Timing.Poll):
-		}
-		if why := r.pauseReason(); why != "" {
-			return stoppedError(why)
+		if err := r.nextPoll(); err != nil {
+			return err
 		}
 	}
+}
+
+// nextPoll waits until a step may ask again. It returns an error if the run has stopped.
+func (r *run) nextPoll() error {
+	select {
+	case <-r.lock.Lost():
+		return store.ErrLockLost
+	case <-r.stopped:
+		return stoppedError(dispatch.ErrCancelled.Error())
+	case <-time.After(r.Timing.Poll):
+	}
+	if why := r.pauseReason(); why != "" {
+		return stoppedError(why)
+	}
+	return nil
 }
 
 // rolls reports whether the request takes working members through their turns. Any other may be the repair that a silent

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/workload"
 )
 
 // ByWindow is the requester of the runs that update guests in a Spec's window.
@@ -155,6 +157,7 @@ func (r *run) windowResult(p *homelabv1.Plan) string {
 			lines = append(lines, "- "+n.GetGuest()+": "+first)
 		}
 	}
+	lines = append(lines, r.budgetLines(p)...)
 	switch why, _, _ := strings.Cut(r.leftUndone, "\n"); {
 	case len(r.failed) > 0:
 		lines = append(lines, "Failed: "+why, wayout.Update.To("No further window is used until you have run").ForSpec(p.GetSpec()).String())
@@ -163,4 +166,22 @@ func (r *run) windowResult(p *homelabv1.Plan) string {
 	}
 	head := fmt.Sprintf("Updates of %s: %s.", r.req.Spec.Name, cmp.Or(strings.Join(sums, "; "), "none installed"))
 	return strings.Join(slices.Concat([]string{head}, lines, []string{fmt.Sprint("See: hlctl runs show ", r.record.GetRun())}), "\n")
+}
+
+// budgetLines says which restarts a run in a window has deferred, and which went on although pods stayed.
+func (r *run) budgetLines(p *homelabv1.Plan) (lines []string) {
+	for _, o := range r.sum.GetOverrides() {
+		lines = append(lines, "- "+workload.Overridden(o))
+	}
+	deferred := slices.Sorted(maps.Keys(r.deferred))
+	for _, guest := range deferred {
+		lines = append(lines, "- "+guest+": its restart waits for the next window: "+r.deferred[guest])
+	}
+	if len(lines) > mostNames {
+		lines = append(lines[:mostNames], fmt.Sprintf("- and %d more", len(lines)-mostNames))
+	}
+	if len(deferred) > 0 && !r.req.Spec.K3s.KeepsBudgets(false) {
+		lines = append(lines, wayout.Update.To("To restart all the same").ForSpec(p.GetSpec()).String())
+	}
+	return lines
 }

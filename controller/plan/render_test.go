@@ -29,6 +29,12 @@ func graph(p *homelabv1.Plan) string {
 		if s.GetPausesCluster() {
 			b.WriteString(", may pause Kubernetes")
 		}
+		if s.GetGated() {
+			b.WriteString(", gated")
+		}
+		if s.GetGuardsWorkloads() {
+			b.WriteString(", guards workloads")
+		}
 		if s.GetKeepsBudgets() {
 			b.WriteString(", keeps budgets")
 		}

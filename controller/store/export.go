@@ -13,10 +13,11 @@ import (
 const maxTxnBytes = 1 << 20
 
 // exported reports whether a key belongs into a backup. A lock ends with its process. Sessions and enrolment tokens
-// must not become valid again after they were revoked or used. A goal may have ended long ago.
+// must not become valid again after they were revoked or used. A goal may have ended long ago, and a workload be back.
 func exported(key string) bool {
 	isLock := key == lockKey || key == selftestKey
-	return !isLock && !isGoalKey(key) && !strings.HasPrefix(key, sessionsPrefix) && !strings.HasPrefix(key, tokensPrefix)
+	passing := isGoalKey(key) || isWorkloadsKey(key)
+	return !isLock && !passing && !strings.HasPrefix(key, sessionsPrefix) && !strings.HasPrefix(key, tokensPrefix)
 }
 
 // Owner is a Spec other than the first, with its guests.

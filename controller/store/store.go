@@ -48,6 +48,7 @@ type Store struct {
 	Stories      StoryTable
 	Snapshots    SnapshotTable
 	Windows      WindowTable
+	Workloads    WorkloadTable
 	Backups      BackupTable
 	Pause        PauseTable
 	RunLock      LockTable
@@ -108,6 +109,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		Stories:      StoryTable{d},
 		Snapshots:    SnapshotTable{d},
 		Windows:      WindowTable{d},
+		Workloads:    WorkloadTable{d},
 		Backups:      BackupTable{d},
 		Pause:        PauseTable{d},
 		RunLock:      LockTable{d, lockKey},

@@ -22,6 +22,7 @@ import (
 type view struct {
 	spec  *specs.Spec
 	state fleet.State
+	moved records.Workloads
 }
 
 // Status returns the status of the fleet, and publishes it. With fresh, it observes the hosts now. With looks, it also
@@ -72,6 +73,10 @@ func (w *Watcher) look(ctx context.Context, all []*specs.Spec, fresh, looks bool
 		g.Go(func() (err error) {
 			views[i].spec = one
 			views[i].state, err = w.fleet.Look(ctx, one.Complete, fresh, looks)
+			if err != nil {
+				return err
+			}
+			views[i].moved, err = w.movedWorkloads(ctx, views[i], looks)
 			return err
 		})
 	}
@@ -121,6 +126,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 		State: &controllerv1.SpecState{
 			OneOfSeveral: set.Several() || v.spec.Temporary(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,
 			Recovered: v.spec.Recovered, HealWaits: v.spec.Recovered && sp.Heal == spec.HealAuto, File: path.Base(v.spec.File),
+			MissingWorkloads: v.moved.Missing(),
 		},
 	}
 	if sp.K3s != nil {

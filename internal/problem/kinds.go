@@ -69,6 +69,7 @@ const (
 	VerifyFailed    Kind = "verify-failed"
 	RebootNeeded    Kind = "reboot-needed"
 
+	WorkloadNotBack   Kind = "workload-not-back"
 	ClusterDown       Kind = "cluster-down"
 	ClusterLost       Kind = "cluster-lost"
 	ClusterSplit      Kind = "cluster-split"
@@ -222,6 +223,7 @@ var Kinds = []KindInfo{
 	{GhostNode, CheckCluster, "", Warning, later, "A Node that is not Ready belongs to no guest", "if its machine is gone: `kubectl delete node NODE`"},
 	{GhostMember, CheckCluster, "", Warning, later, "An etcd member belongs to no guest, but counts in the quorum", "`hlctl k3s members`"},
 	{MemberDiffers, CheckCluster, "", Warning, later, "A member has another version, role, address, token or flag than the Spec, or a guest runs without its data disks", "`hlctl plan`"},
+	{WorkloadNotBack, CheckCluster, "", Warning, 0, "homelab has moved a workload's pods, and it is not as Ready as before. [No other member is interrupted](workloads.md#waiting-for-workloads)", "repair, scale or delete it. To go on without it: `hlctl resume NAMESPACE/NAME`"},
 }
 
 var infoOf = func() map[Kind]KindInfo {

@@ -240,6 +240,10 @@ var states = []struct {
 			{Kind: controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_FOLDER, Place: "/mnt/usb", Failed: "on pve1: no space left on device"},
 		}
 	}, "", []string{"backup-overdue:hosts warning: hlctl backup create", "backup-overdue:folder warning: hlctl backup create"}},
+	{"a workload is not back", func(f *fleet) {
+		shop := &homelabv1.Workload{Kind: "Deployment", Namespace: "home", Name: "shop", Nodes: []string{"k3s-4"}}
+		f.Status.SpecState = &controllerv1.SpecState{MissingWorkloads: []*homelabv1.WorkloadState{{Workload: shop, Reason: "CrashLoopBackOff"}}}
+	}, "", []string{"workload-not-back:home/shop warning: kubectl -n home get pods -o wide"}},
 	{"a snapshot is overdue", func(f *fleet) { finding(f, "snapshot", "", "", "there is no etcd snapshot yet") }, "", []string{
 		"snapshot-overdue warning: hlctl plan",
 	}},

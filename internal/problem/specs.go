@@ -74,6 +74,7 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	j.judgeCluster()
 	j.specState(s.GetSpecState())
 	j.window(s.GetSpecState())
+	j.workloads(s.GetSpecState())
 	name := NameAmongSeveral(s)
 	for _, p := range j.all[first:] {
 		p.Spec, p.Label = name, j.label

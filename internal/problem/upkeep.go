@@ -7,6 +7,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/workload"
 )
 
 // guestUpkeep adds a gate that stays shut at a guest, and its need of a reboot.
@@ -31,6 +32,19 @@ func (j *judge) window(s *controllerv1.SpecState) {
 	if run := s.GetWindowStoppedBy(); run != 0 {
 		p := j.add(WindowStopped, Subject{Type: Fleet}, hlctl("to see why", "runs show", fmt.Sprint(run)), "The guests are no longer updated in their window")
 		p.Detail, p.Else = fmt.Sprintf("run %d has failed", run), hlctl("to finish the update, and use the window again", wayout.Update)
+	}
+}
+
+// workloads adds the workloads that a run has moved, and that have not come back.
+func (j *judge) workloads(s *controllerv1.SpecState) {
+	for _, missing := range s.GetMissingWorkloads() {
+		id := workload.IDOf(missing.GetWorkload())
+		nodes := strings.Join(missing.GetWorkload().GetNodes(), ", ")
+		p := j.add(WorkloadNotBack, Subject{Type: Cluster, Name: id.Path()}, workload.ToSeePods(id), "%s is not back after its pods on %s were stopped", id, nodes)
+		p.Detail = evidence(missing.GetReason())
+		if !missing.GetExcused() {
+			p.Else = workload.ToGoOnWithout(id.Path())
+		}
 	}
 }
 

@@ -40,6 +40,9 @@ func readK3s(r *reader, d *draft, key, n *yaml.Node) {
 		c.NoUpdateCheck = !v
 	}
 	c.Verify, _ = m.texts("verify")
+	if v, ok := word[Override](m, "overrideBudgets"); ok && v != OverrideOutsideWindows {
+		c.OverrideBudgets = v
+	}
 	readK3sFiles(m, c)
 	if n := m.value("source"); n != nil {
 		s := r.mapping(n, m.at("source"))

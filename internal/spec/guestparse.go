@@ -64,7 +64,7 @@ func (r *guestReader) defaults(top *mapping) guestEntry {
 	base := guestEntry{path: "defaults", guest: &Guest{
 		User: "ubuntu", Clone: CloneAuto, Firmware: FirmwareSeaBIOS, State: StateRunning, OnUnhealthy: PolicyRecreate, Backup: true, Keep: DefaultKeep,
 		Timeouts: Timeouts{Boot: 5 * time.Minute, CloudInit: 10 * time.Minute, Join: 10 * time.Minute,
-			UnwellAfter: 60 * time.Second, Soak: 30 * time.Second, Drain: time.Minute, Verify: 2 * time.Minute},
+			UnwellAfter: 60 * time.Second, Soak: 30 * time.Second, Drain: time.Minute, Verify: DefaultVerify},
 	}}
 	n := top.value("defaults")
 	if n == nil {

@@ -156,8 +156,28 @@ type K3s struct {
 	Snapshots Snapshots
 	// Verify are shell commands that must succeed on a server, before and after a member is interrupted.
 	Verify []string `json:",omitempty"`
+	// OverrideBudgets is empty for the default, OverrideOutsideWindows.
+	OverrideBudgets Override `json:",omitempty"`
 	// NoUpdateCheck is checkUpdates: false.
 	NoUpdateCheck bool `json:",omitempty"`
+}
+
+// Override says when a guest restarts although pods have not left its Node.
+type Override string
+
+// The values of k3s.overrideBudgets.
+const (
+	OverrideNever          Override = "never"
+	OverrideOutsideWindows Override = "outside-windows"
+	OverrideAlways         Override = "always"
+)
+
+// KeepsBudgets reports whether pods that stay on a Node prevent the restart of its guest. k may be nil.
+func (k *K3s) KeepsBudgets(inWindow bool) bool {
+	if k == nil || k.OverrideBudgets == "" {
+		return inWindow
+	}
+	return k.OverrideBudgets == OverrideNever
 }
 
 // ChecksUpdates reports whether the channel server is asked for newer patches. Such a patch would not help a cluster
@@ -214,6 +234,9 @@ type Source struct {
 func (s Source) ReleaseBinary() bool {
 	return s.Binary == "" && (s.Releases != "" || strings.TrimSuffix(s.Script, "/") == DefaultScript)
 }
+
+// DefaultVerify is the default of timeouts.verify.
+const DefaultVerify = 2 * time.Minute
 
 // Timeouts holds a guest's timeouts. Soak and Verify may be zero; the others are positive.
 type Timeouts struct {

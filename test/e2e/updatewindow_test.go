@@ -55,21 +55,37 @@ func TestAWindowUpdatesGuestsAndTellsOnce(t *testing.T) {
 	l.mustHaveBooted(boots(), "k3s-2")
 	l.awaitStatus("pending on 1 host")
 
+	// A budget defers only a restart, and the next window is used.
 	l.publishUpdates("plain,kernel", "k3s-2")
+	l.publishUpdates("plain", "k3s-1")
 	l.inGuest("k3s-1", "echo '{kind: PodDisruptionBudget, metadata: {name: photos, namespace: default}}' | k3s kubectl create -f -")
 	nextWindow()
-	awaitResult(2, "No further window is used")
-	l.awaitStatus("no longer updated in their window")
-	nextWindow()
-	mustNotBegin(2)
+	awaitResult(2, "updated k3s-2 and k3s-1.\n- k3s-2: its restart waits for the next window: PodDisruptionBudget default/photos")
 	l.mustHaveBooted(boots(), "k3s-2")
 	if r := l.hlctl("exec", "k3s-1", "--", "sudo", "k3s", "kubectl", "get", "nodes"); strings.Contains(r.stdout, "SchedulingDisabled") {
-		t.Errorf("the blocked drain has left a cordon: %s", r)
+		t.Errorf("the deferred restart has left a cordon: %s", r)
 	}
-
-	l.mustDo(0, "update")
-	awaitResult(3, "2 up to date")
+	spec = l.edited(spec, func(d doc) { at(d, "k3s")["overrideBudgets"] = "always" })
+	nextWindow()
+	awaitResult(3, "k3s-2: overrode PodDisruptionBudget default/photos")
 	l.mustHaveBooted(boots(), "k3s-2", "k3s-2")
+
+	// A failure stops the windows.
+	spec = l.edited(spec, func(d doc) {
+		at(d, "defaults", "timeouts")["verify"] = "1s"
+		at(d, "guests", "k3s-2")["verify"] = []string{"test ! -e /etc/broken"}
+	})
+	l.mustApply(spec, 0)
+	l.inGuest("k3s-2", "touch /etc/broken")
+	l.publishUpdates("plain", "k3s-2")
+	nextWindow()
+	awaitResult(4, "No further window is used")
+	l.awaitStatus("no longer updated in their window")
+	l.inGuest("k3s-2", "rm /etc/broken")
+	nextWindow()
+	mustNotBegin(4)
+	l.mustDo(0, "update")
+	awaitResult(5, "2 up to date")
 }
 
 // windowCheck is longer than the controller takes to see that a window is open.

@@ -20,8 +20,38 @@ func drainVia(p *planner, g *assess.Guest) *assess.Guest {
 	if l, _ := mayLeave(p, g); !p.InCluster(g) || !canDrain(g, l) {
 		return nil
 	}
-	server, _ := healthyServer(p, g)
-	return server
+	if server, _ := healthyServer(p, g); server != nil {
+		return server
+	}
+	if !hasOpenNode(p, g) {
+		return nil
+	}
+	return anyServer(p)
+}
+
+// anyServer returns a server that works now, or nil. Unlike that of healthyServer, it may be about to go down.
+func anyServer(p *planner) *assess.Guest {
+	if p.Cluster.MayWrite().Blocks() || p.Cluster.Lost != "" {
+		return nil
+	}
+	for _, s := range p.Servers {
+		if s.VM != nil && s.Host.Obs != nil && s.Want.IsServer() && !mayReachCluster(p, s).Blocks() {
+			return s
+		}
+	}
+	return nil
+}
+
+// hasOpenNode reports whether a Node that takes pods stays up while the guest is away.
+func hasOpenNode(p *planner, g *assess.Guest) bool {
+	for _, n := range p.Cluster.Nodes {
+		other := p.GuestOfNode(n.GetName())
+		goesDown := other != nil && (other.Name == g.Name || p.Want.Operation.Maintains(other.Want.Host))
+		if fact.IsYes(n.GetReady()) && !n.GetCordoned() && !goesDown {
+			return true
+		}
+	}
+	return false
 }
 
 // DrainLimitText says that a drain does not wait for pods beyond its time limit.
@@ -34,20 +64,39 @@ func uncordon(p *planner, g *assess.Guest, kind Kind) bool {
 	lifts := func(d *Decision) bool {
 		return d.Kind == FinishRestart || (d.Restarting != nil && d.Restarting.Uncordons)
 	}
-	if !p.OwnCordon(g) || p.last(g, lifts) != nil {
+	if !mayHaveOwnCordon(p, g) || p.last(g, lifts) != nil {
 		return false
 	}
-	server, _ := healthyServer(p, g)
+	server := uncordonVia(p, g)
 	if server != nil {
 		p.add(Decision{Guest: g, Kind: kind, Cause: Interrupted, Details: Details{Via: server}})
 	}
 	return server != nil
 }
 
+// mayHaveOwnCordon reports whether we have cordoned the guest's Node. While too few servers run, only the record can tell.
+func mayHaveOwnCordon(p *planner, g *assess.Guest) bool {
+	return p.OwnCordon(g) || (g.Record.Cordoned && p.Quorum.TooFewRun)
+}
+
+// uncordonVia returns the server that uncordons a guest's Node, or nil. In a small cluster, that may be the guest itself, or a
+// server that this plan brings back.
+func uncordonVia(p *planner, g *assess.Guest) *assess.Guest {
+	if server, _ := healthyServer(p, g); server != nil {
+		return server
+	}
+	for _, s := range p.servers {
+		if p.revives(s) && p.joins(s) {
+			return s
+		}
+	}
+	return anyServer(p)
+}
+
 // uncordonNodes lifts our cordons from Nodes that are Ready, or that this plan brings back.
 func uncordonNodes(p *planner) {
 	for _, g := range p.guests {
-		if !p.OwnCordon(g) {
+		if !mayHaveOwnCordon(p, g) {
 			continue
 		}
 		l, _ := mayLeave(p, g)

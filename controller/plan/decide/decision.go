@@ -25,6 +25,8 @@ type Decision struct {
 	// Gate is set if the decision interrupts a guest that works, and so waits until verify commands have succeeded.
 	Gate  *Gate
 	Doubt Doubt // of the guest, if the decision is a turn
+	// Pods is set if the decision ends the pods on its guest's Node.
+	Pods *PodEnd
 	Comeback
 	Details
 }
@@ -87,6 +89,7 @@ const (
 	Check
 	Snapshot
 	Soak
+	AwaitWorkloads
 	Verify
 	VerifyCluster
 

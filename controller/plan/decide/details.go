@@ -76,6 +76,8 @@ type Departure struct {
 	IgnoresBudgets bool
 	// Restores is true for the only server, which does not leave. SavesCluster is true if its snapshot is still to be taken.
 	Restores, SavesCluster bool
+	// DrainsItself is true if the only server moves its pods away before that snapshot.
+	DrainsItself bool
 }
 
 // Destruction describes what happens to the disks of a VM that is destroyed.
@@ -101,13 +103,12 @@ type OfflineChanges struct {
 
 // Restarting describes a restart of a VM, of its k3s, or of both.
 type Restarting struct {
-	VM, K3s      string        // the reasons; empty if that part does not restart
-	NewAddress   bool          // the guest comes back with another address
-	SnapshotVia  *assess.Guest // the server that takes a snapshot, if this is the first upgrade of the plan
-	DrainVia     *assess.Guest // nil if the Node is not drained
-	Uncordons    bool
-	Settings     bool // the VM restarts for new settings
-	KeepsBudgets bool // pods that stay on the Node end the run
+	VM, K3s     string        // the reasons; empty if that part does not restart
+	NewAddress  bool          // the guest comes back with another address
+	SnapshotVia *assess.Guest // the server that takes a snapshot, if this is the first upgrade of the plan
+	DrainVia    *assess.Guest // nil if the Node is not drained
+	Uncordons   bool
+	Settings    bool // the VM restarts for new settings
 }
 
 // Joining describes a join.

@@ -27,12 +27,12 @@ const (
 	NoDoubt    Doubt = iota
 	Unverified       // an earlier run has interrupted it, and has not reached its checks
 	Failed           // it has failed them
-	Broken           // it is unhealthy, and may make k3s.verify fail
+	Broken           // it is unhealthy, and may keep a workload down or make k3s.verify fail
 )
 
 func doubtOf(p *planner, g *assess.Guest) Doubt {
 	switch {
-	case g.Condition.Health == assess.Unwell && verifiesCluster(p, g):
+	case g.Condition.Health == assess.Unwell && g.Want.IsMember():
 		return Broken
 	case !isUnverified(p, g):
 		return NoDoubt

@@ -66,10 +66,17 @@ func departure(p *planner, g *assess.Guest, l cluster.Leaving, reason string) *D
 	}
 	d.Via, _ = healthyServer(p, g)
 	d.Drains = d.Via != nil && canDrain(g, l)
-	if d.IgnoresBudgets = d.Drains && p.Want.IgnoreBudgets[g.Name]; d.IgnoresBudgets {
+	d.IgnoresBudgets = d.Drains && ignoreBudgets(p, g)
+	return d
+}
+
+// ignoreBudgets reports whether a person lets a guest lose its disk although pods stay, and warns of that.
+func ignoreBudgets(p *planner, g *assess.Guest) bool {
+	named := p.Want.IgnoreBudgets[g.Name]
+	if named {
 		p.note(g, block.Warning("--ignore-budgets: "+DrainLimitText(g)+"; what only this Node has may be lost"))
 	}
-	return d
+	return named
 }
 
 // healthyServer returns a server other than g through which the cluster can be changed: a voter with a Ready Node that
@@ -101,13 +108,20 @@ func serverFor(p *planner, g *assess.Guest, none string) (*assess.Guest, block.R
 	return nil, cmp.Or(f.Reason().As(block.Skipped).After(none+": "), block.Skipped(none))
 }
 
-// mayWorkThrough returns why the cluster cannot be reached through a server. While etcd is full, its API need not answer.
+// mayWorkThrough returns why the cluster cannot be reached through a server during this plan.
 func mayWorkThrough(p *planner, s *assess.Guest) block.Reason {
-	switch k := s.Look.GetK3S(); {
+	switch {
 	case s.Host == s.Target: // this plan moves it
 		return block.Skipped(s.Name + " moves to " + s.Target.Name + " first").With(thenApply)
 	case p.Want.Operation.Maintains(s.Host.Name):
 		return block.Skipped(s.Name + " is on that host too")
+	}
+	return mayReachCluster(p, s)
+}
+
+// mayReachCluster returns why the cluster cannot be reached through a server now. While etcd is full, its API need not answer.
+func mayReachCluster(p *planner, s *assess.Guest) block.Reason {
+	switch k := s.Look.GetK3S(); {
 	case s.Host.Blocked.Blocks():
 		return s.Host.Blocked
 	case s.Host.ClockOff().Blocks():

@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/wayout"
@@ -113,6 +114,9 @@ func restoreIfOnlyServer(p *planner, d *Decision) {
 	d.Rejoin, d.Departure.Restores, d.Departure.SavesCluster = "", p.ClusterExists, taken == nil
 	restore := p.add(Decision{Guest: next, Kind: Restore, Cause: Requested, Reason: "it gets the data of " + cmp.Or(taken.GetName(), "that snapshot")})
 	awaitAgents(p, restore)
+	if taken == nil && drainVia(p, g) != nil {
+		drainOnlyServer(p, d)
+	}
 	if p.ClusterExists {
 		p.confirm(g.Name)
 	}
@@ -123,6 +127,15 @@ func restoreIfOnlyServer(p *planner, d *Decision) {
 	p.note(g, v)
 }
 
+// drainOnlyServer moves the pods away before the snapshot. The restore brings that cordon back.
+func drainOnlyServer(p *planner, d *Decision) {
+	d.Departure.DrainsItself = true
+	d.Departure.IgnoresBudgets = ignoreBudgets(p, d.Guest)
+	if !p.CordonedByOthers(d.Guest) {
+		p.add(Decision{Guest: d.Outcome(), Kind: Uncordon, Cause: Requested, Details: Details{Via: d.Outcome()}})
+	}
+}
+
 // warnOfOutage says what the recreation of the only server costs.
 func warnOfOutage(p *planner, g *assess.Guest) block.Reason {
 	if snap := p.RecreationSnapshot(g); snap != nil {
@@ -131,7 +144,7 @@ func warnOfOutage(p *planner, g *assess.Guest) block.Reason {
 	}
 	return block.Warning("it is the only server, so Kubernetes is down until the new VM has the cluster's data\n" +
 		"they come from an etcd snapshot, taken right before it stops; later changes in Kubernetes are lost\n" +
-		"its own pods stop meanwhile; pods on other nodes keep running, but none starts or moves")
+		"pods on other nodes keep running meanwhile, but none starts or moves")
 }
 
 // awaitAgents waits until the agents that run have found the restored server.
@@ -150,10 +163,10 @@ func awaitAgents(p *planner, restore *Decision) {
 }
 
 // recheckOnlyServer returns why the only server must not be stopped or destroyed now, although its plan restores it.
-func recheckOnlyServer(p *planner, g *assess.Guest) block.Reason {
+func recheckOnlyServer(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	begun := g.Record.Recreating || g.Situation == assess.Stopped
 	switch {
-	case !assess.KeepsAgents(p.Want.Cluster):
+	case !assess.KeepsAgents(p.Want.Cluster) && s.GetAction() != homelabv1.Action_ACTION_DRAIN: // the snapshot follows the drain
 		return block.Refused("no etcd snapshot is recorded for its new VM")
 	case !begun && !isOnlyServer(p, g):
 		return block.Refused("it is no longer the only server")

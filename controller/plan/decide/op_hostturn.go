@@ -199,7 +199,9 @@ func checkReturned(p *planner, op assess.Operation) {
 		if hasNoK3s := g.Want.IsMember() && !g.Record.Joined; hasNoK3s || neverEntered(g) {
 			continue
 		}
-		if awaitSoak(p, g, Reboot); len(g.Want.Verify) > 0 {
+		awaitSoak(p, g, Reboot)
+		awaitWorkloads(p, g, HostDrained)
+		if len(g.Want.Verify) > 0 {
 			verify(p, g, HostDrained)
 		}
 		if g.Want.IsMember() {

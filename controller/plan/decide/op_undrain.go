@@ -46,6 +46,12 @@ func undrainHost(p *planner, op assess.Operation) {
 		awaitReady(p, g)
 	}
 	uncordonNodes(p)
+	for _, g := range p.guests {
+		checkedLater := reboot != nil
+		if g.Host == h && p.has(g, Uncordon, AwaitReady) && !checkedLater {
+			awaitWorkloads(p, g, HostDrained)
+		}
+	}
 	if p.idle() {
 		p.noteHost(h.Name, block.Unchanged("all its guests run"))
 	}

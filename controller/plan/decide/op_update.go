@@ -118,7 +118,7 @@ func installIn(p *planner, guests []*assess.Guest, op assess.Operation, restarts
 		}
 		d.PausesCluster = pausesCluster(p, g)
 		why := cmp.Or(assess.WhyReboot(pk), "only if the updates need it")
-		restart(p, d, restartNeed{reason: why}, k3sUpdate{}).Restarting.KeepsBudgets = op.InWindow()
+		restart(p, d, restartNeed{reason: why}, k3sUpdate{})
 	}
 	return installs
 }

@@ -105,7 +105,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
 	case s.GetUuid() != "" && g.VM.GetUuid() != s.GetUuid(), g.Owner.Generation != s.GetGeneration():
 		return block.Refused("its VM is not the one in the plan")
 	case s.GetRestores():
-		return recheckOnlyServer(p, g)
+		return recheckOnlyServer(p, g, s)
 	case s.GetRestarts() && s.GetPausesCluster() && g.Responds() && p.Quorum.SurelyLost():
 		return block.Refused("the other server is down, so Kubernetes would not come back after the pause").With(wayout.Status.To("to see why"))
 	}

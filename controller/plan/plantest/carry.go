@@ -88,6 +88,7 @@ func (w *World) Carry(s *homelabv1.Step, how Outcome) error {
 // carry does to the world what a step does. before is the guest's record before the step began.
 func (w *World) carry(h *Host, s *homelabv1.Step, before records.Guest, how Outcome) (err error) {
 	switch s.GetAction() {
+	case homelabv1.Action_ACTION_AWAIT: // the model has no pods
 	case homelabv1.Action_ACTION_ALLOW:
 		w.allowSnippets(h, s, how)
 	case homelabv1.Action_ACTION_FETCH:

@@ -149,7 +149,7 @@ func (w *World) throughServer(h *Host, s *homelabv1.Step, how Outcome) error {
 	case verifies:
 		return w.verifyCluster(s)
 	}
-	if s.GetRestores() && how == Well {
+	if s.GetRestores() && s.GetAction() == homelabv1.Action_ACTION_SNAPSHOT && how == Well {
 		w.expectRestore(s.GetGuest())
 	}
 	node := w.nodeName(s.GetGuest())

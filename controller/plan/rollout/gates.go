@@ -7,7 +7,8 @@ import (
 	"github.com/homeiac/homelab/controller/plan/decide"
 )
 
-// gates puts the verify commands before each interruption of a guest that works. Otherwise they come last in a plan.
+// gates puts the wait for workloads and the verify commands before each interruption of a guest that works. Otherwise they come
+// last in a plan.
 type gates struct {
 	checks map[string][]*decide.Decision // by guest
 	// left are the checks that an earlier run has left, and due are those of the guests that this plan has interrupted. A gate takes
@@ -20,6 +21,9 @@ type gates struct {
 func newGates(st *assess.State, decisions []*decide.Decision) gates {
 	ga := gates{checks: map[string][]*decide.Decision{}, passed: map[*decide.Decision]bool{}}
 	for _, d := range decisions {
+		if d.Kind == decide.AwaitWorkloads { // what an earlier run has left is awaited by the step that is gated
+			ga.checks[d.Guest.Name] = append(ga.checks[d.Guest.Name], d)
+		}
 		if d.Kind != decide.Verify && d.Kind != decide.VerifyCluster {
 			continue
 		}

@@ -38,6 +38,7 @@ const (
 	joinServer
 	label
 	uncordon
+	workloads
 	finish
 	shrinking // after all other work, so that the pods of a deleted guest find the new and the repaired members
 	reboot
@@ -63,6 +64,8 @@ var phases = map[decide.Kind]phase{
 	decide.Uncordon: uncordon,
 	decide.Verify:   finish, decide.VerifyCluster: finish, decide.FreeData: finish,
 	decide.Protect: protection,
+
+	decide.AwaitWorkloads: workloads,
 }
 
 func phaseOf(d *decide.Decision) phase {

@@ -4,7 +4,7 @@
 // except for these rules:
 //
 //   - Interruptions take turns, so that two servers are never away at once (turns.go).
-//   - A guest that works is interrupted only after the verify commands have succeeded (gates.go).
+//   - A guest that works is interrupted only after workloads are back, and the verify commands have succeeded (gates.go).
 //   - Servers join one at a time, after every interrupted server is back (joins.go).
 //   - An apply deletes guests one at a time, after all other work. Only a dead voter goes before the joins.
 //   - Checks and the snapshot precede the decisions that they protect (safeguards.go).

@@ -4,10 +4,15 @@ import homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 
 // saveCluster takes the snapshot that the only server gets back. It follows all checks, so that little is written after it.
 func saveCluster(c *chain) {
-	if c.Departure.SavesCluster {
-		c.step(homelabv1.Action_ACTION_CHECK, "that k3s can be installed again")
-		c.through(c.guest, homelabv1.Action_ACTION_SNAPSHOT, "of etcd, for the new VM")
+	if !c.Departure.SavesCluster {
+		return
 	}
+	c.step(homelabv1.Action_ACTION_CHECK, "that k3s can be installed again")
+	if c.Departure.DrainsItself {
+		s := drain(c, c.guest)
+		s.IgnoresBudgets = c.Departure.IgnoresBudgets
+	}
+	c.through(c.guest, homelabv1.Action_ACTION_SNAPSHOT, "of etcd, for the new VM")
 }
 
 // markRestored marks the steps so far, which take the only server away, as followed by a restore.

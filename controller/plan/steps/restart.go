@@ -67,11 +67,14 @@ func update(c *chain) {
 func drainForRestart(c *chain, server *assess.Guest) {
 	s := drain(c, server)
 	s.Restarts, s.PausesCluster = true, c.PausesCluster
-	if s.KeepsBudgets = c.Restarting != nil && c.Restarting.KeepsBudgets; !s.GetKeepsBudgets() {
+	if !c.Pods.KeepsBudgets {
 		s.Reason += "; " + decide.DrainLimitText(c.guest)
 	}
 }
 
 func uncordon(c *chain, server *assess.Guest) {
+	if server.Name == c.guest.Name {
+		server = c.guest // it may have moved
+	}
 	c.through(server, homelabv1.Action_ACTION_UNCORDON, "so that it takes pods again")
 }

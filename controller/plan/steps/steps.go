@@ -53,6 +53,8 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Verify:        verify,
 	decide.VerifyCluster: verifyCluster,
 
+	decide.AwaitWorkloads: awaitWorkloads,
+
 	decide.Download:     func(c *chain) { c.step(homelabv1.Action_ACTION_DOWNLOAD, c.Reason).Packages = c.Packages },
 	decide.Install:      install,
 	decide.HostDownload: onHost(homelabv1.Action_ACTION_HOST_DOWNLOAD),
@@ -95,6 +97,7 @@ func Build(tasks []*rollout.Task) (steps []*homelabv1.Step, ok bool) {
 	for _, t := range tasks {
 		chains[t.Decision] = &chain{Task: t, builder: b, guest: t.Guest}
 		recipes[t.Kind](chains[t.Decision])
+		markPodEnd(chains[t.Decision])
 	}
 	for _, t := range tasks {
 		if len(t.After) == 0 {

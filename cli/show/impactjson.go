@@ -1,0 +1,64 @@
+package show
+
+import (
+	"github.com/homeiac/homelab/cli/terminal"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
+)
+
+// ImpactDoc is what one drain, or one stop without a drain, does to applications, in JSON.
+type ImpactDoc struct {
+	Nodes       []string    `json:"nodes"`
+	Drained     bool        `json:"drained"`
+	Down        []downDoc   `json:"down"`
+	BarePods    []string    `json:"barePods"`
+	Budgets     []budgetDoc `json:"closedBudgets"`
+	ClosedNodes []string    `json:"closedNodes"`
+}
+
+type downDoc struct {
+	Kind      string `json:"kind"`
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+	Cause     string `json:"cause"`
+}
+
+type budgetDoc struct {
+	Name    string   `json:"name"`
+	Node    string   `json:"node"`
+	Pods    []string `json:"pods"`
+	MayOpen bool     `json:"mayOpen"`
+}
+
+// ImpactsJSON converts the impacts of a plan for JSON.
+func ImpactsJSON(impacts []*homelabv1.Impact) (docs []ImpactDoc) {
+	for _, impact := range impacts {
+		doc := ImpactDoc{
+			Nodes: impact.GetOutage().GetNodes(), Drained: impact.GetOutage().GetDrained(), Down: []downDoc{}, Budgets: []budgetDoc{},
+			BarePods: terminal.List(impact.GetBarePods()), ClosedNodes: terminal.List(impact.GetClosedNodes()),
+		}
+		for _, d := range impact.GetDown() {
+			w := d.GetWorkload()
+			doc.Down = append(doc.Down, downDoc{w.GetKind(), w.GetNamespace(), w.GetName(), human.Word(d.GetCause(), "DOWN_CAUSE_")})
+		}
+		for _, b := range impact.GetBudgets() {
+			doc.Budgets = append(doc.Budgets, budgetDoc{b.GetName(), b.GetNode(), b.GetPods(), b.GetMayOpen()})
+		}
+		docs = append(docs, doc)
+	}
+	return docs
+}
+
+// OverrideDoc is a guest whose change went on although pods had not left its Node, in JSON.
+type OverrideDoc struct {
+	Guest   string   `json:"guest"`
+	Pods    []string `json:"pods"`
+	Budgets []string `json:"budgets"`
+}
+
+func overridesJSON(overrides []*homelabv1.Override) (docs []OverrideDoc) {
+	for _, o := range overrides {
+		docs = append(docs, OverrideDoc{o.GetGuest(), terminal.List(o.GetPods()), terminal.List(o.GetBudgets())})
+	}
+	return docs
+}

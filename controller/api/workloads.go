@@ -1,0 +1,55 @@
+package api
+
+import (
+	"context"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/records"
+	"github.com/homeiac/homelab/controller/specs"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/rpc"
+)
+
+// excuseWorkload lets changes go on although the workload NAMESPACE/NAME is not back.
+func (s *Service) excuseWorkload(ctx context.Context, path string) (*controllerv1.ResumeResponse, error) {
+	owner, err := s.specMissing(ctx, path)
+	if err != nil {
+		return nil, err
+	}
+	_, err = s.Fleet.Store.Workloads.Change(ctx, owner.ID, func(all records.Workloads) records.Workloads { return all.Excuse(path) })
+	if err != nil {
+		return nil, err
+	}
+	return &controllerv1.ResumeResponse{Text: "Changes no longer wait for " + path + ", and may end its remaining pods. It stays a problem until it is back."}, nil
+}
+
+// specMissing returns the one Spec whose cluster lacks a workload.
+func (s *Service) specMissing(ctx context.Context, path string) (found *specs.Spec, err error) {
+	set, err := s.Fleet.Specs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var names []string
+	for _, one := range set.All {
+		if named := rpc.SpecOf(ctx); named != "" && named != one.Name {
+			continue
+		}
+		moved, err := s.Fleet.Store.Workloads.Get(ctx, one.ID)
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(moved, func(w records.Workload) bool { return w.Path() == path }) {
+			found = one
+			names = append(names, one.Name)
+		}
+	}
+	switch {
+	case found == nil:
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "nothing waits for a workload %s; to see those that are not back: hlctl status", path)
+	case len(names) > 1:
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the Specs %s each wait for a workload %s; choose one with --spec", human.Enumerate(names), path)
+	}
+	return found, nil
+}

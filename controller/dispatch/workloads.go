@@ -1,0 +1,154 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/records"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/workload"
+)
+
+// Workloads keeps the record of the workloads whose pods a run ends. Its methods return an UnknownError if the pods cannot be
+// read, and ErrUnsupported if the agents are too old for that.
+type Workloads struct {
+	run          *run
+	servers      *servers
+	outages      []plan.Outage
+	least, extra time.Duration
+
+	mu      sync.Mutex
+	impacts map[string]*homelabv1.Impact // by the first step of an outage
+}
+
+// Timeout returns how long the workloads of a step's guest may fail.
+func (ws *Workloads) Timeout(s *homelabv1.Step) time.Duration {
+	if g := ws.run.sp.Guests[s.GetGuest()]; g != nil {
+		return max(g.Timeouts.Verify, ws.least)
+	}
+	return spec.DefaultVerify
+}
+
+// NodeOf returns the Node on which the plan ends the pods of a guest, or "".
+func (ws *Workloads) NodeOf(guest string) string {
+	for _, s := range slices.Concat(ws.outages...) {
+		if s.GetGuest() == guest {
+			return s.GetNode()
+		}
+	}
+	return ""
+}
+
+// outageOf returns the outage that a step with a Node belongs to.
+func (ws *Workloads) outageOf(s *homelabv1.Step) plan.Outage {
+	for _, o := range ws.outages {
+		if slices.Contains(o, s) {
+			return o
+		}
+	}
+	return plan.Outage{s}
+}
+
+// Moved returns the record.
+func (ws *Workloads) Moved(ctx context.Context) (records.Workloads, error) {
+	return ws.run.fleet.Store.Workloads.Get(ctx, ws.run.state.SpecID())
+}
+
+// Record stores how Ready the workloads are whose pods a step is about to end, so that any later run can wait for them. It does
+// that once for each outage, because the API may go down with its first guest.
+func (ws *Workloads) Record(ctx context.Context, s *homelabv1.Step) (*homelabv1.Impact, error) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	outage := ws.outageOf(s)
+	if impact := ws.impacts[outage[0].GetId()]; impact != nil {
+		return impact, nil
+	}
+	earlier, err := ws.Moved(ctx)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := ws.read(ctx, earlier, outage.Message())
+	if err != nil {
+		return nil, err
+	}
+	impact := resp.GetImpacts()[0]
+	now := ws.run.fleet.Now()
+	err = ws.change(ctx, func(all records.Workloads) records.Workloads {
+		return all.Seen(earlier, resp.GetStates(), now, records.NotYet).Add(impact.GetWorkloads(), now)
+	})
+	if err != nil {
+		return nil, err
+	}
+	ws.impacts[outage[0].GetId()] = impact
+	return impact, nil
+}
+
+// Check returns how far workloads are.
+func (ws *Workloads) Check(ctx context.Context, asked records.Workloads) ([]*homelabv1.WorkloadState, error) {
+	if len(asked) == 0 {
+		return nil, nil
+	}
+	resp, err := ws.read(ctx, asked)
+	return resp.GetStates(), err
+}
+
+// Conclude stores the result of a Check.
+func (ws *Workloads) Conclude(ctx context.Context, asked records.Workloads, states []*homelabv1.WorkloadState, overdue records.Overdue) error {
+	now := ws.run.fleet.Now()
+	return ws.change(ctx, func(all records.Workloads) records.Workloads { return all.Seen(asked, states, now, overdue) })
+}
+
+func (ws *Workloads) change(ctx context.Context, change func(records.Workloads) records.Workloads) error {
+	_, err := ws.run.fleet.Store.Workloads.Change(ctx, ws.run.state.SpecID(), change)
+	return err
+}
+
+func (ws *Workloads) read(ctx context.Context, moved records.Workloads, outages ...*homelabv1.Outage) (*agentv1.ReadWorkloadsResponse, error) {
+	resp, err := ws.run.fleet.ReadWorkloads(ctx, ws.run.sp, ws.servers.healthy(""), outages, moved.Messages())
+	if errors.Is(err, errdefs.ErrUnavailable) {
+		ws.servers.refresh(ctx)
+		return nil, UnknownError("the state of the workloads is unknown: " + err.Error())
+	}
+	return resp, err
+}
+
+// fill completes a drain, and ignores other steps.
+func (ws *Workloads) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
+	if s.GetAction() != homelabv1.Action_ACTION_DRAIN {
+		return nil
+	}
+	req.ExtraTime = durationpb.New(ws.extra)
+	if !s.GetGuardsWorkloads() {
+		return nil
+	}
+	all, err := ws.Moved(ctx)
+	own, _ := all.Awaited(s.GetNode())
+	req.Workloads = own.Messages()
+	req.Outage = ws.outageOf(s).Message()
+	req.WorkloadTimeout = durationpb.New(ws.Timeout(s))
+	return err
+}
+
+// KeptError says why pods stay on the Node of a guest that may not restart then.
+type KeptError string
+
+func (e KeptError) Error() string { return string(e) }
+
+// CheckBudgets returns a KeptError if a step must keep budgets, and one of them cannot open. Then no other pod has moved in vain.
+func CheckBudgets(s *homelabv1.Step, impact *homelabv1.Impact) error {
+	closed := slices.DeleteFunc(slices.Clone(impact.GetBudgets()), (*homelabv1.ClosedBudget).GetMayOpen)
+	if !s.GetKeepsBudgets() || len(closed) == 0 {
+		return nil
+	}
+	kept := workload.Keeping(closed)
+	return KeptError(kept.String() + kept.Advice())
+}

@@ -1,0 +1,56 @@
+package engine
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/dispatch"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/workload"
+)
+
+// Pods that stay on the Node of a guest that restarts have one of three results: an override, which the summary names; a restart
+// that a window defers; or a refusal.
+
+// noteOverride adds to the summary that a step has left pods on its Node. stayed may be nil.
+func (r *run) noteOverride(s *homelabv1.Step, stayed *homelabv1.Override) {
+	if stayed == nil {
+		return
+	}
+	override := &homelabv1.Override{Guest: s.GetGuest(), Pods: stayed.GetPods(), Budgets: stayed.GetBudgets()}
+	r.count(func(sum *homelabv1.Summary) { sum.Overrides = append(sum.Overrides, override) })
+}
+
+// noteUndrained notes the budgets that a stop without a drain has overridden.
+func (r *run) noteUndrained(s *homelabv1.Step, impact *homelabv1.Impact) {
+	kept := workload.Keeping(workload.BudgetsOn(s.GetNode(), impact))
+	if len(kept.Budgets) == 0 {
+		return
+	}
+	r.warn(s, s.GetGuest()+" was stopped although "+kept.String())
+	r.noteOverride(s, &homelabv1.Override{Pods: kept.Pods(), Budgets: kept.Budgets})
+}
+
+// deferRestart reports whether err only defers the restart of a step's guest, and leaves that step out then.
+func (r *run) deferRestart(s *homelabv1.Step, err error) bool {
+	kept, ok := errors.AsType[dispatch.KeptError](err)
+	if !ok || !r.req.Options.Op.InWindow() {
+		return false
+	}
+	why, _, _ := strings.Cut(kept.Error(), "\n")
+	r.count(func(*homelabv1.Summary) { r.deferred[s.GetGuest()] = why })
+	r.warn(s, "the restart of "+s.GetGuest()+" waits for the next window: "+why)
+	return r.leaveOutIfNeedless(s)
+}
+
+// refuseIfKept gives a KeptError its ways out, and returns any other error as it is.
+func refuseIfKept(s *homelabv1.Step, err error) error {
+	kept, ok := errors.AsType[dispatch.KeptError](err)
+	if !ok {
+		return err
+	}
+	allow := wayout.Edit("k3s.overrideBudgets", "", "to go on all the same, remove k3s.overrideBudgets from the Spec").Then(wayout.Apply)
+	return errdefs.Errorf(errdefs.ErrRefused, "%s keeps running, because k3s.overrideBudgets is never: %s\n%s", s.GetGuest(), kept, allow)
+}

@@ -1,0 +1,52 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/block"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// impactTimeout is how long a plan waits for the cost of its drains.
+const impactTimeout = 15 * time.Second
+
+// addImpacts says in plans of one Spec what their drains cost. It reads the pods once, and not at all if no plan ends any.
+func (e *Engine) addImpacts(ctx context.Context, sp *spec.Spec, w fleet.State, plans ...*homelabv1.Plan) {
+	var outages []*homelabv1.Outage
+	for _, p := range plans {
+		for _, o := range plan.Outages(p) {
+			outages = append(outages, o.Message())
+		}
+	}
+	if len(outages) == 0 || w.Request.Heal {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, impactTimeout)
+	defer cancel()
+	resp, err := e.fleet.ReadWorkloads(ctx, sp, e.fleet.HealthyServers(sp, w), outages, nil)
+	impacts := resp.GetImpacts()
+	for _, p := range plans {
+		switch n := len(plan.Outages(p)); {
+		case n == 0:
+		case err != nil:
+			p.Notes = append(p.Notes, unknownImpact(err).Note("", ""))
+		default:
+			plan.AddImpacts(p, impacts[:n])
+			impacts = impacts[n:]
+		}
+	}
+}
+
+func unknownImpact(err error) block.Reason {
+	if errors.Is(err, errdefs.ErrUnsupported) {
+		return block.Warning("nothing waits for applications: " + err.Error()).With(wayout.UpgradeHosts.To("to upgrade it"))
+	}
+	return block.Warning("it is unknown which applications go down\n" + err.Error())
+}

@@ -1,0 +1,53 @@
+package fleet
+
+import (
+	"context"
+	"time"
+
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// workloadsTimeout bounds the reading of all pods through one server.
+const workloadsTimeout = 45 * time.Second
+
+// ReadWorkloads asks the first of the servers that answers what outages would cost, and how far moved workloads are. It returns
+// ErrUnsupported if all their agents are too old for that, and otherwise ErrUnavailable.
+func (f *Fleet) ReadWorkloads(ctx context.Context, sp *spec.Spec, servers []Server, outages []*homelabv1.Outage, moved []*homelabv1.Workload) (*agentv1.ReadWorkloadsResponse, error) {
+	last := errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy")
+	tooOld := 0
+	for _, sv := range servers {
+		resp, err := f.readWorkloadsOn(ctx, sp, sv, &agentv1.ReadWorkloadsRequest{Outages: outages, Moved: moved})
+		switch {
+		case rpc.IsUnknownCall(err):
+			tooOld++
+		case err != nil:
+			last = errdefs.Errorf(errdefs.ErrUnavailable, "%s: %v", sv.Guest, err)
+		case len(resp.GetImpacts()) != len(outages), len(resp.GetStates()) != len(moved):
+			last = errdefs.Errorf(errdefs.ErrUnavailable, "the answer of %s is incomplete", sv.Record.Host)
+		default:
+			return resp, nil
+		}
+	}
+	if tooOld > 0 && tooOld == len(servers) {
+		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "the agent of %s is too old to read workloads", servers[0].Record.Host)
+	}
+	return nil, last
+}
+
+func (f *Fleet) readWorkloadsOn(ctx context.Context, sp *spec.Spec, sv Server, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {
+	client, err := f.Agents.Client(sv.Record.Host, sv.AgentAddress)
+	if err != nil {
+		return nil, err
+	}
+	req.Through, err = f.Signer.GuestWant(sp, sv.Record)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, workloadsTimeout)
+	defer cancel()
+	return client.ReadWorkloads(ctx, req)
+}

@@ -1,0 +1,57 @@
+package decide
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess"
+)
+
+// The planner sees no pods, so pods that come and go change no plan. It only says where pods end, and where the run waits
+// for their workloads.
+
+// PodEnd says how a decision treats the pods that it ends on its guest's Node.
+type PodEnd struct {
+	// Guarded is false for a repair, which waits for no workload.
+	Guarded bool
+	// KeepsBudgets is true if pods that stay prevent even a restart.
+	KeepsBudgets bool
+}
+
+// guardWorkloads marks the decisions that end pods, and waits for the workloads of each member that comes back.
+func guardWorkloads(p *planner) {
+	for _, d := range p.result.Decisions {
+		if d.Blocked.Blocks() || (!d.drains() && !stopsUndrained(p, d)) {
+			continue
+		}
+		repair := p.policy.heal || d.Cause == Unhealthy || d.Guest.Condition.Health == assess.Unwell
+		d.Pods = &PodEnd{
+			Guarded:      !repair,
+			KeepsBudgets: p.Spec.K3s.KeepsBudgets(p.Want.Operation.InWindow()) && !p.Want.IgnoreBudgets[d.Guest.Name],
+		}
+		comesBack := d.TakesTurn() || p.joins(d.Guest)
+		if !repair && comesBack {
+			awaitWorkloads(p, d.Outcome(), d.Cause)
+		}
+	}
+}
+
+func (d *Decision) drains() bool {
+	beforeRestart := d.Restarting != nil && d.Restarting.DrainVia != nil
+	beforeLeaving := d.Departure != nil && (d.Departure.Drains || d.Departure.DrainsItself)
+	return d.Kind == Drain || beforeRestart || beforeLeaving
+}
+
+// stopsUndrained reports whether a rolling change ends the pods of a working Node without a drain, because no other Node could
+// take them.
+func stopsUndrained(p *planner, d *Decision) bool {
+	inTurn := d.TakesTurn() && (d.Disrupts == StopsVM || d.Kind == MoveFiles)
+	withHost := d.Kind == Stop && d.Cause == HostDrained && !p.has(d.Guest, Drain)
+	if !inTurn && !withHost {
+		return false
+	}
+	return d.Guest.Condition.Health == assess.Healthy && p.InCluster(d.Guest) && anyServer(p) != nil
+}
+
+func awaitWorkloads(p *planner, g *assess.Guest, cause Cause) {
+	if g.Want.IsMember() && !g.Want.Standby() && !p.has(g, AwaitWorkloads) {
+		p.add(Decision{Guest: g, Kind: AwaitWorkloads, Cause: cause})
+	}
+}

@@ -1,0 +1,30 @@
+package steps
+
+import (
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+)
+
+// markPodEnd marks the step of a chain at which the pods of its guest end: the drain, or else the stop.
+func markPodEnd(c *chain) {
+	if c.Pods == nil {
+		return
+	}
+	c.steps[0].Gated = c.Gate != nil && c.Pods.Guarded
+	for _, s := range c.steps {
+		a := s.GetAction()
+		if a != homelabv1.Action_ACTION_DRAIN && a != homelabv1.Action_ACTION_MOVE && !action.Of(a).StopsVM {
+			continue
+		}
+		takesDisk := a == homelabv1.Action_ACTION_DRAIN && !s.GetRestarts() // that has a stricter rule
+		s.Node = c.Guest.Want.NodeName()
+		s.GuardsWorkloads = c.Pods.Guarded
+		s.KeepsBudgets = c.Pods.KeepsBudgets && !takesDisk
+		return
+	}
+}
+
+func awaitWorkloads(c *chain) {
+	s := c.step(homelabv1.Action_ACTION_AWAIT, "until what ran there is as Ready as before")
+	s.Node = c.guest.Want.NodeName()
+}

@@ -1,0 +1,137 @@
+package records
+
+import (
+	"slices"
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/workload"
+)
+
+// Workload is a workload whose pods a run has ended, and that nobody has seen back yet. It names Nodes and no guests, so it
+// outlasts a rename, a move and a deletion.
+type Workload struct {
+	workload.ID
+	ReadyBefore int      `json:"readyBefore"`
+	Nodes       []string `json:"nodes"`
+	// MovedAt is when a run last began to end its pods.
+	MovedAt time.Time `json:"movedAt"`
+	// MissingSince is when it was first seen missing although its Nodes were back.
+	MissingSince time.Time `json:"missingSince,omitzero"`
+	// Overdue says why it is not back. It is empty until its time is over.
+	Overdue string `json:"overdue,omitempty"`
+	// Excused is true if a person has said that changes go on without it.
+	Excused bool `json:"excused,omitempty"`
+}
+
+// Workloads are those of one cluster. Its methods return changed copies.
+type Workloads []Workload
+
+func (all Workloads) index(id workload.ID) int {
+	return slices.IndexFunc(all, func(w Workload) bool { return w.ID == id })
+}
+
+// Messages returns the workloads for an agent.
+func (all Workloads) Messages() (messages []*homelabv1.Workload) {
+	for _, w := range all {
+		messages = append(messages, w.Workload(w.ReadyBefore, w.Nodes))
+	}
+	return messages
+}
+
+// Awaited divides the workloads that are not excused into those that were moved from a Node, and the others.
+func (all Workloads) Awaited(node string) (own, others Workloads) {
+	for _, w := range all {
+		switch {
+		case w.Excused:
+		case slices.Contains(w.Nodes, node):
+			own = append(own, w)
+		default:
+			others = append(others, w)
+		}
+	}
+	return own, others
+}
+
+// Add adds workloads whose pods are about to end. One that is not back from an earlier outage keeps its earlier count, or it would
+// pass as broken before.
+func (all Workloads) Add(moved []*homelabv1.Workload, now time.Time) Workloads {
+	all = slices.Clone(all)
+	for _, m := range moved {
+		i := all.index(workload.IDOf(m))
+		if i < 0 {
+			i = len(all)
+			all = append(all, Workload{ID: workload.IDOf(m)})
+		}
+		w := &all[i]
+		w.ReadyBefore = max(w.ReadyBefore, int(m.GetReadyBefore()))
+		w.Nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(w.Nodes, m.GetNodes()))))
+		w.MovedAt = now
+		w.MissingSince = time.Time{}
+	}
+	return all
+}
+
+// Seen takes in the states of the workloads in asked, and drops those that are back. One that a run has moved again since
+// stays as it is. overdue judges the others, by how long they have been missing.
+func (all Workloads) Seen(asked Workloads, states []*homelabv1.WorkloadState, now time.Time, overdue Overdue) Workloads {
+	all = slices.Clone(all)
+	for _, s := range states {
+		id := workload.IDOf(s.GetWorkload())
+		i, j := all.index(id), asked.index(id)
+		if i < 0 || j < 0 || !all[i].MovedAt.Equal(asked[j].MovedAt) {
+			continue
+		}
+		switch w := &all[i]; s.GetRecovery() {
+		case workload.Back:
+			all = slices.Delete(all, i, i+1)
+		case workload.NeedsNode:
+			w.MissingSince = time.Time{}
+		default:
+			if w.MissingSince.IsZero() {
+				w.MissingSince = now
+			}
+			if w.Overdue != "" || overdue(s.GetRecovery(), now.Sub(w.MissingSince)) {
+				w.Overdue = s.GetReason()
+			}
+		}
+	}
+	return all
+}
+
+// Overdue reports whether the time of a workload that is starting or failing is over.
+type Overdue func(r homelabv1.Recovery, missingFor time.Duration) bool
+
+// NotYet is the Overdue of a run that still waits.
+func NotYet(homelabv1.Recovery, time.Duration) bool { return false }
+
+// After returns the Overdue for a timeout. A workload that is starting gets extra time.
+func After(timeout, extra time.Duration) Overdue {
+	return func(r homelabv1.Recovery, missingFor time.Duration) bool {
+		if r == workload.Starting {
+			return missingFor >= timeout+extra
+		}
+		return missingFor >= timeout
+	}
+}
+
+// Excuse lets changes go on without the workloads that are named NAMESPACE/NAME.
+func (all Workloads) Excuse(path string) Workloads {
+	all = slices.Clone(all)
+	for i := range all {
+		if all[i].Path() == path {
+			all[i].Excused = true
+		}
+	}
+	return all
+}
+
+// Missing returns the workloads that are overdue.
+func (all Workloads) Missing() (states []*homelabv1.WorkloadState) {
+	for _, w := range all {
+		if w.Overdue != "" {
+			states = append(states, &homelabv1.WorkloadState{Workload: w.Workload(w.ReadyBefore, w.Nodes), Recovery: workload.Failing, Reason: w.Overdue, Excused: w.Excused})
+		}
+	}
+	return states
+}

@@ -1,0 +1,54 @@
+package records
+
+import (
+	"testing"
+	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/workload"
+	wt "github.com/homeiac/homelab/internal/workload/workloadtest"
+)
+
+func shopMoved(ready int, node string) []*homelabv1.Workload {
+	return []*homelabv1.Workload{wt.Moved("shop", ready, node)}
+}
+
+func shopIs(r homelabv1.Recovery) []*homelabv1.WorkloadState {
+	return []*homelabv1.WorkloadState{{Workload: wt.Moved("shop", 2), Recovery: r, Reason: "why"}}
+}
+
+func TestASecondDrainKeepsTheFirstCountAndOutdatesAnEarlierLook(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	first := Workloads{}.Add(shopMoved(2, "a"), now)
+	second := first.Add(shopMoved(1, "b"), now.Add(time.Second))
+	if got := second.Seen(first, shopIs(workload.Back), now, NotYet); len(got) != 1 || got[0].ReadyBefore != 2 || len(got[0].Nodes) != 2 {
+		t.Errorf("after an earlier look: %+v", got)
+	}
+	if got := second.Seen(second, shopIs(workload.Back), now, NotYet); len(got) != 0 {
+		t.Errorf("after a later look: %+v", got)
+	}
+}
+
+func TestTheTimeOfAWorkloadRunsOnlyWhileItsNodeIsBack(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	all := Workloads{}.Add(shopMoved(2, "a"), now)
+	for i, look := range []struct {
+		after   time.Duration
+		is      homelabv1.Recovery
+		missing int
+	}{
+		{0, workload.Starting, 0},
+		{time.Hour, workload.NeedsNode, 0},
+		{time.Hour, workload.Failing, 0},
+		{5 * time.Minute, workload.Starting, 0},
+		{0, workload.Failing, 1},
+		{0, workload.Starting, 1},
+		{0, workload.Back, 0},
+	} {
+		now = now.Add(look.after)
+		all = all.Seen(all, shopIs(look.is), now, After(2*time.Minute, workload.ExtraTime))
+		if len(all.Missing()) != look.missing {
+			t.Errorf("look %d: %+v", i, all)
+		}
+	}
+}

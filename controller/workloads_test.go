@@ -1,0 +1,224 @@
+package controller
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/homeiac/homelab/controller/fleettest"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/workload"
+	wt "github.com/homeiac/homelab/internal/workload/workloadtest"
+)
+
+const (
+	opRestart   = controllerv1.OperationKind_OPERATION_KIND_RESTART
+	shopNotBack = "workload-not-back:home/shop"
+)
+
+// fakePods is what runs in a fakeFleet.
+type fakePods struct {
+	pods    []*workload.Pod
+	budgets []workload.Budget
+	silent  bool
+	tooOld  bool // the agents know no such call
+	reads   int
+}
+
+func (a *fakeAgent) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {
+	f := a.f
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.apps.reads++
+	switch {
+	case f.apps.tooOld:
+		return agentv1.UnimplementedAgentServiceServer{}.ReadWorkloads(ctx, req)
+	case f.apps.silent:
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "connection refused")
+	}
+	c := &workload.Cluster{Pods: f.apps.pods, Budgets: f.apps.budgets}
+	for name, n := range f.nodes {
+		node := wt.Node(name)
+		node.Spec.Unschedulable = n.GetCordoned()
+		c.Nodes = append(c.Nodes, node)
+	}
+	resp := &agentv1.ReadWorkloadsResponse{States: c.States(req.GetMoved())}
+	for _, o := range req.GetOutages() {
+		resp.Impacts = append(resp.Impacts, c.Impact(o))
+	}
+	return resp, nil
+}
+
+func (f *fakeFleet) changeApps(change func(*fakePods)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change(&f.apps)
+	f.steps = nil
+}
+
+// shopIs returns the change to a replica on k3s-3, and one on k3s-1 in a state.
+func shopIs(state string) func(*fakePods) {
+	return func(apps *fakePods) {
+		apps.pods = []*workload.Pod{wt.Pod("shop-1", "k3s-1", state), wt.Pod("shop-2", "k3s-3")}
+	}
+}
+
+// withShop returns servers that run the shop, and give a failing workload no time. After each drain, afterDrain happens.
+func withShop(t *testing.T, servers int, k3sKeys string, afterDrain func(*fakePods)) (*fakeFleet, *running, []byte) {
+	t.Helper()
+	f := newFleet(t, hostNames(servers)...)
+	f.tune = func(c *Controller) { c.engine.Timing.PodLeast = 0 }
+	c := f.up()
+	text := strings.NewReplacer("defaults:\n", "defaults:\n  timeouts: {verify: 0s}\n", "\nk3s: {", "\nk3s: {"+k3sKeys).Replace(string(fleettest.Spec(servers)))
+	c.apply(t.Context(), []byte(text), "", true).did(t)
+	f.changeApps(shopIs(""))
+	f.at = func(when, _ string, s *homelabv1.Step) {
+		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
+			f.changeApps(afterDrain)
+		}
+	}
+	return f, c, []byte(text)
+}
+
+func (r *running) misses(t *testing.T, id string) bool {
+	t.Helper()
+	if err := r.watcher.Check(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return slices.Contains(r.problems(t), id)
+}
+
+func (o outcome) failsWith(t *testing.T, words ...string) {
+	t.Helper()
+	failed := o.texts(homelabv1.EventKind_EVENT_KIND_STEP_FAILED)
+	for _, w := range words {
+		if !strings.Contains(failed, w) {
+			t.Fatalf("no step fails with %q: %v, %v\n%s", w, o.err, o.summary, failed)
+		}
+	}
+}
+
+func TestAWorkloadThatIsNotBackStopsOtherTurnsButNoRepair(t *testing.T) {
+	t.Parallel()
+	f, c, text := withShop(t, 3, "", shopIs(wt.Crashing))
+	c.operate(t, opRestart, "k3s-1").failsWith(t, "Deployment home/shop is not back", "CrashLoopBackOff", "hlctl resume home/shop")
+	c.kill()
+	c = f.up()
+	f.changeApps(shopIs(wt.Crashing))
+	c.operate(t, opRestart, "k3s-3").failsWith(t, "home/shop")
+	if f.sent("stop") || !c.misses(t, shopNotBack) {
+		t.Fatalf("stopped another member: %t; problems: %v", f.sent("stop"), c.problems(t))
+	}
+	c.operate(t, opRestart, "k3s-1")
+	if !f.sent("stop") {
+		t.Fatal("the guest whose turn may be the cure has waited")
+	}
+	f.stopped()
+	c.apply(t.Context(), text, "", true).did(t)
+
+	c.resumeNow(t, "home/shop")
+	c.operate(t, opRestart, "k3s-3").did(t)
+	if !c.misses(t, shopNotBack) {
+		t.Fatal("it is no problem any more, although it is not back")
+	}
+	f.changeApps(shopIs(""))
+	if c.misses(t, shopNotBack) {
+		t.Fatal("it is back, and still a problem")
+	}
+	if _, err := c.client.Resume(t.Context(), &controllerv1.ResumeRequest{Guest: "home/shop"}); err == nil {
+		t.Error("it can be excused in advance")
+	}
+}
+
+func TestNoPodIsReadUnlessSomethingIsDrained(t *testing.T) {
+	t.Parallel()
+	f, c, text := withShop(t, 3, "", shopIs(""))
+	c.operate(t, opRestart, "k3s-1").did(t)
+	f.changeApps(func(apps *fakePods) { apps.reads = 0 })
+	c.apply(t.Context(), text, "", true)
+	c.misses(t, shopNotBack)
+	f.changeApps(func(apps *fakePods) {
+		if apps.reads > 0 {
+			t.Errorf("the pods were read %d times", apps.reads)
+		}
+	})
+}
+
+func TestALookDuringADrainForgetsNoWorkload(t *testing.T) {
+	t.Parallel()
+	f, c, _ := withShop(t, 3, "", nil)
+	f.at = func(when, _ string, s *homelabv1.Step) {
+		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
+			_ = c.watcher.Check(t.Context())
+			f.changeApps(shopIs(wt.Crashing))
+		}
+	}
+	c.operate(t, opRestart, "k3s-1").failsWith(t, "home/shop")
+}
+
+func TestUnknownWorkloadsAreNeitherDrainedNorBack(t *testing.T) {
+	t.Parallel()
+	f, c, _ := withShop(t, 3, "", func(apps *fakePods) { apps.silent = true })
+	c.operate(t, opRestart, "k3s-1").failsWith(t, "wait for the workloads of k3s-1", "unknown")
+	f.changeApps(shopIs(""))
+	c.operate(t, opRestart, "k3s-1").failsWith(t, "drain k3s-1", "unknown")
+	if f.sent("stop") {
+		t.Error("it was stopped")
+	}
+}
+
+func TestPodsThatComeAndGoChangeTheCostOfAPlanButNotItsDigest(t *testing.T) {
+	t.Parallel()
+	f, c, _ := withShop(t, 3, "", shopIs(""))
+	restart := &controllerv1.Operation{Kind: opRestart, Guest: "k3s-3"}
+	before, _ := c.confirmed(t, nil, restart)
+	f.changeApps(shopIs(wt.Crashing))
+	after, _ := c.confirmed(t, nil, restart)
+	if len(before.GetImpacts()[0].GetDown()) != 0 || len(after.GetImpacts()[0].GetDown()) != 1 || before.GetDigest() != after.GetDigest() {
+		t.Errorf("%v\n%v", before, after)
+	}
+}
+
+func TestOlderAgentsRestartAGuestWithAWarning(t *testing.T) {
+	t.Parallel()
+	f, c, _ := withShop(t, 3, "", shopIs(wt.Crashing))
+	f.changeApps(func(apps *fakePods) { apps.tooOld = true })
+	f.budget = true
+	o := c.operate(t, opRestart, "k3s-1")
+	o.did(t)
+	if notes := o.texts(homelabv1.EventKind_EVENT_KIND_NOTE); !strings.Contains(notes, "hlctl hosts upgrade") || len(o.summary.GetOverrides()) != 1 {
+		t.Errorf("%v\n%s", o.summary, notes)
+	}
+}
+
+func needsAllPods(apps *fakePods) { apps.budgets = []workload.Budget{wt.Budget("shop", 2, 2, 2)} }
+
+func TestAStopWithoutADrainReportsTheBudgetThatItOverrides(t *testing.T) {
+	t.Parallel()
+	f, c, _ := withShop(t, 1, "", nil)
+	f.changeApps(needsAllPods)
+	o := c.operate(t, opRestart, "k3s-1")
+	o.did(t)
+	if all := o.summary.GetOverrides(); len(all) != 1 || workload.Overridden(all[0]) != "k3s-1: overrode PodDisruptionBudget home/shop" {
+		t.Error(o.summary)
+	}
+}
+
+func TestNeverOverrideKeepsAGuestRunning(t *testing.T) {
+	t.Parallel()
+	f, c, _ := withShop(t, 3, "overrideBudgets: never, ", needsAllPods)
+	f.budget = true
+	c.operate(t, opRestart, "k3s-1").failsWith(t, "k3s.overrideBudgets is never", "home/web")
+	if f.sent("stop") || f.cordoned("k3s-1") {
+		t.Fatalf("a budget that closes during the drain: stopped %t, cordoned %t", f.sent("stop"), f.cordoned("k3s-1"))
+	}
+	f.changeApps(needsAllPods)
+	c.ask(t.Context(), drainOf("pve1")).failsWith(t, "k3s.overrideBudgets is never", "home/shop")
+	if f.sent("uncordon") || f.sent("stop") {
+		t.Error("other pods were moved although the budget cannot open")
+	}
+}
