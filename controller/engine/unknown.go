@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 	"time"
@@ -86,5 +87,6 @@ func (r *run) silenceBehind(p *homelabv1.Plan, w fleet.State) string {
 	case len(undone(p)) > 0:
 		return r.fleet.Assess(r.req.Spec, w).AnySilence()
 	}
-	return r.fleet.Assess(r.req.Spec, w).ClusterSilence()
+	st := r.fleet.Assess(r.req.Spec, w)
+	return cmp.Or(st.ClusterSilence(), st.NodeSilence()) // a drain or an uncordon is left out without a note
 }

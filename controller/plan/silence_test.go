@@ -2,6 +2,7 @@ package plan_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -104,5 +105,20 @@ func TestNoDiskIsDestroyedWhileItsVolumesAreUnknown(t *testing.T) {
 	seen := seenWith(w, func(k *homelabv1.K3SLook) { k.Nodes.VolumesKnown = fact.Unknown("timeout") })
 	if got := plan.LosesAsPlanned(w.Want(), seen, &homelabv1.Step{Guest: "k3s-1"}, nil, w.Now); !fact.IsUnknown(got) {
 		t.Error(got)
+	}
+}
+
+func TestASilentKubeletIsAwaitedOnlyForAMoment(t *testing.T) {
+	w := threeServers(t)
+	for _, awaited := range []bool{true, true, false} {
+		seen := seenWith(w, func(k *homelabv1.K3SLook) {
+			k.Nodes.Nodes[1].Ready = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Cause: homelabv1.Cause_CAUSE_KUBELET_SILENT}
+		})
+		st := assess.Of(w.Want(), seen, w.Now)
+		if why := st.AnySilence(); (why != "") != awaited {
+			t.Errorf("at %s: %q", w.Now, why)
+		}
+		w.History = st.Track()
+		w.Now = w.Now.Add(30 * time.Second)
 	}
 }

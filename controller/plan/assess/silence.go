@@ -1,6 +1,7 @@
 package assess
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/block"
@@ -24,7 +25,19 @@ func (st *State) ClusterSilence() string {
 	return ""
 }
 
-// AnySilence is ClusterSilence, or else the first ServerSilence.
+// NodeSilence names a member whose k3s runs, and whose kubelet has only just fallen silent. Otherwise it returns "". Nodes
+// look like that for a moment after the API has come back.
+func (st *State) NodeSilence() string {
+	for _, g := range st.Guests {
+		recent := g.Condition.Signal == SignalNotReady && st.Now.Sub(g.Condition.Since) < nodeLag
+		if recent && fact.IsYes(g.K3sActive()) && block.CauseOf(st.Node(g).GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT {
+			return "the kubelet of " + g.Name + " does not report"
+		}
+	}
+	return ""
+}
+
+// AnySilence is ClusterSilence, or else the first ServerSilence, or else NodeSilence.
 func (st *State) AnySilence() string {
 	why := st.ClusterSilence()
 	for _, s := range st.Quorum.Voters {
@@ -32,7 +45,7 @@ func (st *State) AnySilence() string {
 			why = st.ServerSilence(s)
 		}
 	}
-	return why
+	return cmp.Or(why, st.NodeSilence())
 }
 
 // ServerSilence says that a server runs, and that its API or its etcd does not answer. Otherwise it returns "". s may be nil.

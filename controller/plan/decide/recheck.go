@@ -82,7 +82,7 @@ func recheckWithHost(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reaso
 		return v
 	}
 	together := slices.DeleteFunc(slices.Clone(p.servers), func(o *assess.Guest) bool { return o.Host != g.Host || o.VM == nil })
-	return mayStopServers(p, g.Host, together).After("not stopped: ")
+	return mayStopServers(p, g.Host, together)
 }
 
 func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) block.Reason {
