@@ -59,7 +59,8 @@ func (c *cluster) removeApplication() {
 		c.t.Log(c.try("kubectl", "get", "nodes,pods,poddisruptionbudgets", "-o", "wide"))
 		c.t.Log(c.try("sh", "-c", "kubectl get events -A --sort-by=lastTimestamp -o custom-columns=:lastTimestamp,:involvedObject.name,:message | tail -n 80"))
 	}
-	c.kubectl("delete deployments,replicasets,poddisruptionbudgets,configmaps -l app=web --ignore-not-found")
+	// The garbage collector would give the pods their whole grace period.
+	c.kubectl("delete deployments,replicasets,poddisruptionbudgets,configmaps -l app=web --cascade=orphan --ignore-not-found")
 	c.kubectl("delete pods -l app=web --now --ignore-not-found")
 }
 

@@ -86,6 +86,12 @@ func (c *cluster) hlctl(exit int, line string, says ...string) result {
 // summary is the last line of a run with -o json.
 type summary struct {
 	Done, Unchanged, MutatingCalls int
+	Overrides                      []override
+}
+
+type override struct {
+	Guest         string
+	Pods, Budgets []string
 }
 
 func (c *cluster) summaryOf(r result) summary {

@@ -13,6 +13,7 @@ defaults:
   image: debian
   user: debian
   sshKeys: ["@KEY@"]
+  cloudInit: {final_message: up}
   cpus: 2
   memory: 4GiB
   disk: 8GiB

@@ -1,0 +1,110 @@
+//go:build kubernetes && bench
+
+package kubernetes
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// figure prints a figure with its verdict, as make bench does.
+func figure(within bool, format string, args ...any) {
+	word := "ok"
+	if !within {
+		word = "MISSED"
+	}
+	fmt.Printf("%-6s  %s\n", word, fmt.Sprintf(format, args...))
+}
+
+// measureUpdate measures one way to update all guests, as a subtest. It returns no requests if that did not run.
+func measureUpdate(t *testing.T, name string, update func(*cluster)) (seen traffic) {
+	t.Run(name, func(t *testing.T) {
+		c := useCluster(t)
+		// With three Nodes, each successor has one free Node. So the scheduler's luck adds no move to any of the ways.
+		c.deploy(application{Nodes: apart, Allowed: guests[:3], Start: slowStart})
+		c.script("publish.sh")
+		boots := c.nodeInfo("bootID")
+		seen = c.askDuring(func() { update(c) })
+		c.mustHaveChanged("bootID", boots, guests...)
+		fmt.Printf("%-6s  %s: %d of %d requests failed, in %.0f s\n", "", name, len(seen.failures), seen.requests, seen.took.Seconds())
+	})
+	return seen
+}
+
+func (c *cluster) updateByHand(soak string) {
+	c.script("by-hand.sh", append([]string{soak}, guests...)...)
+}
+
+// An update with reboots: by a plain loop, by a script that also waits for the rollout and soaks, and by hlctl.
+func TestBenchRollingUpdate(t *testing.T) {
+	const bound = 1.2
+	measureUpdate(t, "loop", func(c *cluster) { c.updateByHand("none") })
+	script := measureUpdate(t, "script", func(c *cluster) { c.updateByHand(c.setting("soak")) })
+	ours := measureUpdate(t, "hlctl", func(c *cluster) { c.hlctl(0, "update --yes") })
+	if script.requests == 0 || ours.requests == 0 {
+		return
+	}
+	times := ours.took.Seconds() / script.took.Seconds()
+	figure(times <= bound && len(ours.failures) == 0, "rolling update of %d guests: %.2f times as long as the script (bound %.1f), with %d failed requests (bound 0)",
+		len(guests), times, bound, len(ours.failures))
+}
+
+// median returns the median time of five runs of a command.
+func (c *cluster) median(exit int, line string) time.Duration {
+	c.t.Helper()
+	var times []time.Duration
+	for range 5 {
+		r := c.try("sh", "-c", line+" >/dev/null")
+		if r.exit != exit {
+			c.t.Fatal(r)
+		}
+		times = append(times, r.took)
+	}
+	slices.Sort(times)
+	return times[len(times)/2]
+}
+
+// No scheduler takes these pods, so they are only objects.
+const idleDeployment = `---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: idle-%[1]d, namespace: many}
+spec:
+  replicas: %[2]d
+  selector: {matchLabels: {app: idle-%[1]d}}
+  template:
+    metadata: {labels: {app: idle-%[1]d}}
+    spec: {schedulerName: none, containers: [{name: main, image: "test.invalid/app:1"}]}
+`
+
+// A plan that drains every Node, without and with 2,000 more pods.
+func TestBenchPlanWithManyPods(t *testing.T) {
+	const deployments, replicas, bound = 100, 20, 2.0
+	const plan = "plan -f homelab.yaml"
+	c := useCluster(t)
+	c.deploy(application{Nodes: []string{"worker-1"}})
+	memory := c.setting("memory")
+	c.set("memory", other(memory, "4GiB", "3GiB"))
+	defer c.set("memory", memory)
+	few := c.median(2, "hlctl "+plan)
+
+	var manifest strings.Builder
+	for i := range deployments {
+		fmt.Fprintf(&manifest, idleDeployment, i, replicas)
+	}
+	c.write("many.yaml", manifest.String())
+	c.kubectl("create namespace many")
+	defer c.kubectl("delete namespace many")
+	c.kubectl("create -f many.yaml")
+	c.kubectl(fmt.Sprintf("wait -n many deployments --all --timeout=10m --for=jsonpath={.status.replicas}=%d", replicas))
+
+	c.hlctl(2, plan, "default/web") // a plan that has given up on the workloads would be fast, too
+	many := c.median(2, "hlctl "+plan)
+	list := c.median(0, "kubectl get pods -A -o json")
+	times := (many - few).Seconds() / list.Seconds()
+	figure(times <= bound, "a plan that drains, with %d pods: from %.2f s to %.2f s, which is %.2f times the %.2f s of kubectl get pods (bound %.0f)",
+		deployments*replicas, few.Seconds(), many.Seconds(), times, list.Seconds(), bound)
+}

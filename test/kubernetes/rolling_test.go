@@ -1,0 +1,107 @@
+//go:build kubernetes
+
+package kubernetes
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// slowStart is longer than the Spec's soak.
+const slowStart = 30 * time.Second
+
+// The Nodes on which two replicas begin.
+var (
+	apart    = []string{"worker-1", "worker-2"}
+	together = []string{"worker-1", "worker-1"}
+)
+
+// rollWithoutFailure runs hlctl. No request may fail, a field of nodeInfo must change on exactly the given Nodes, and
+// nothing may be left to do.
+func (c *cluster) rollWithoutFailure(line, field string, nodes []string) {
+	c.t.Helper()
+	before := c.nodeInfo(field)
+	seen := c.askDuring(func() { c.hlctl(0, line) })
+	c.mustHaveNoFailure(seen)
+	c.mustHaveChanged(field, before, nodes...)
+	c.mustHaveNoCordon()
+	c.hlctl(0, apply, "nothing to do")
+}
+
+func (c *cluster) mustHaveNoFailure(seen traffic) {
+	c.t.Helper()
+	c.t.Logf("%d of %d requests failed, in %.0f s", len(seen.failures), seen.requests, seen.took.Seconds())
+	if n := len(seen.failures); n > 0 {
+		c.t.Errorf("the first failures, and the last:\n%s%s", strings.Join(seen.failures[:min(n-1, 10)], ""), seen.failures[n-1])
+	}
+}
+
+// mustHaveChanged checks that a field of nodeInfo has changed on these Nodes, and on no other.
+func (c *cluster) mustHaveChanged(field string, before map[string]string, nodes ...string) {
+	c.t.Helper()
+	after := c.nodeInfo(field)
+	for _, node := range guests {
+		if changed := after[node] != before[node]; changed != slices.Contains(nodes, node) {
+			c.t.Errorf("the %s of %s was %q, and is %q; want a change on %v", field, node, before[node], after[node], nodes)
+		}
+	}
+}
+
+func (c *cluster) mustHaveNoCordon() {
+	c.t.Helper()
+	if cordoned := c.kubectl("get nodes --field-selector=spec.unschedulable=true -o name"); cordoned != "" {
+		c.t.Errorf("still cordoned: %s", cordoned)
+	}
+}
+
+// other returns the one of two values that is not the present one, so that a test also changes a kept cluster.
+func other(present, a, b string) string {
+	if present == a {
+		return b
+	}
+	return a
+}
+
+func TestNoRequestFailsInAnUpdateWithoutABudget(t *testing.T) {
+	c := useCluster(t)
+	c.deploy(application{Nodes: apart, Start: slowStart})
+	c.script("publish.sh")
+	c.rollWithoutFailure("update --yes", "bootID", guests)
+}
+
+func TestNoRequestFailsInAnUpdateWithABudget(t *testing.T) {
+	c := useCluster(t)
+	c.deploy(application{Nodes: together, Start: slowStart, Budget: true})
+	c.script("publish.sh")
+	c.rollWithoutFailure("update --yes", "bootID", guests)
+}
+
+func TestNoRequestFailsInAChangeOfMemoryWithBothReplicasOnOneNode(t *testing.T) {
+	c := useCluster(t)
+	c.deploy(application{Nodes: together, Start: slowStart})
+	c.set("memory", other(c.setting("memory"), "4GiB", "3GiB"))
+	c.rollWithoutFailure(apply, "bootID", guests)
+}
+
+func TestNoRequestFailsInARecreation(t *testing.T) {
+	c := useCluster(t)
+	c.deploy(application{Nodes: apart, Start: slowStart})
+	c.set("final_message", other(c.setting("final_message"), "up", "running"))
+	c.hlctl(0, apply)
+	c.rollWithoutFailure("guests recreate --outdated --yes", "machineID", guests)
+}
+
+func TestNoRequestFailsInAnUpgrade(t *testing.T) {
+	c := useCluster(t)
+	c.deploy(application{Nodes: []string{"server-1", "server-2"}, Start: slowStart})
+	version := other(c.setting("version"), oldVersion, newVersion)
+	c.script("release.sh", version)
+	c.set("version", version)
+	line := "k3s upgrade --yes " + version
+	if version == oldVersion {
+		line += " --back"
+	}
+	c.rollWithoutFailure(line, "kubeletVersion", guests)
+}
