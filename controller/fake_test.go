@@ -114,7 +114,7 @@ func (f *fakeFleet) start(name string) {
 		agentv1.AgentService_Observe_FullMethodName, agentv1.AgentService_Run_FullMethodName, agentv1.AgentService_Prepare_FullMethodName,
 		agentv1.AgentService_Orphans_FullMethodName, agentv1.AgentService_ListSnapshots_FullMethodName, agentv1.AgentService_DeleteSnapshot_FullMethodName,
 		agentv1.AgentService_Exec_FullMethodName, agentv1.AgentService_Credentials_FullMethodName,
-		agentv1.AgentService_ResolveChannel_FullMethodName, agentv1.AgentService_ResolveImage_FullMethodName,
+		agentv1.AgentService_ResolveChannel_FullMethodName, agentv1.AgentService_ResolveImage_FullMethodName, agentv1.AgentService_ReadWorkloads_FullMethodName,
 	}
 	if f.mayLeave != nil {
 		methods = append(methods, agentv1.AgentService_MayLeave_FullMethodName)

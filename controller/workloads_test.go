@@ -138,7 +138,12 @@ func TestNoPodIsReadUnlessSomethingIsDrained(t *testing.T) {
 	t.Parallel()
 	f, c, text := withShop(t, 3, "", shopIs(""))
 	c.operate(t, opRestart, "k3s-1").did(t)
-	f.changeApps(func(apps *fakePods) { apps.reads = 0 })
+	f.changeApps(func(apps *fakePods) {
+		if apps.reads == 0 {
+			t.Error("a restart has read no pods")
+		}
+		apps.reads = 0
+	})
 	c.apply(t.Context(), text, "", true)
 	c.misses(t, shopNotBack)
 	f.changeApps(func(apps *fakePods) {
@@ -174,10 +179,10 @@ func TestUnknownWorkloadsAreNeitherDrainedNorBack(t *testing.T) {
 func TestPodsThatComeAndGoChangeTheCostOfAPlanButNotItsDigest(t *testing.T) {
 	t.Parallel()
 	f, c, _ := withShop(t, 3, "", shopIs(""))
-	restart := &controllerv1.Operation{Kind: opRestart, Guest: "k3s-3"}
-	before, _ := c.confirmed(t, nil, restart)
+	restart := &controllerv1.PlanRequest{Operation: &controllerv1.Operation{Kind: opRestart, Guest: "k3s-3"}}
+	before := must(c.client.Plan(t.Context(), restart)).GetPlan()
 	f.changeApps(shopIs(wt.Crashing))
-	after, _ := c.confirmed(t, nil, restart)
+	after := must(c.client.Plan(t.Context(), restart)).GetPlan()
 	if len(before.GetImpacts()[0].GetDown()) != 0 || len(after.GetImpacts()[0].GetDown()) != 1 || before.GetDigest() != after.GetDigest() {
 		t.Errorf("%v\n%v", before, after)
 	}

@@ -69,7 +69,6 @@ const (
 	VerifyFailed    Kind = "verify-failed"
 	RebootNeeded    Kind = "reboot-needed"
 
-	WorkloadNotBack   Kind = "workload-not-back"
 	ClusterDown       Kind = "cluster-down"
 	ClusterLost       Kind = "cluster-lost"
 	ClusterSplit      Kind = "cluster-split"
@@ -89,6 +88,7 @@ const (
 	GhostNode         Kind = "ghost-node"
 	GhostMember       Kind = "ghost-member"
 	MemberDiffers     Kind = "member-differs"
+	WorkloadNotBack   Kind = "workload-not-back"
 )
 
 // Check is the line of hlctl doctor that shows a kind.

@@ -26,7 +26,16 @@ func drainVia(p *planner, g *assess.Guest) *assess.Guest {
 	if !hasOpenNode(p, g) {
 		return nil
 	}
-	return anyServer(p)
+	return serverInPlace(p)
+}
+
+// serverInPlace is anyServer, unless the plan so far takes that server from its host or its VM.
+func serverInPlace(p *planner) *assess.Guest {
+	s := anyServer(p)
+	if s == nil || p.has(s, Migrate, Recreate) {
+		return nil
+	}
+	return s
 }
 
 // anyServer returns a server that works now, or nil. Unlike that of healthyServer, it may be about to go down.
@@ -90,7 +99,7 @@ func uncordonVia(p *planner, g *assess.Guest) *assess.Guest {
 			return s
 		}
 	}
-	return anyServer(p)
+	return serverInPlace(p)
 }
 
 // uncordonNodes lifts our cordons from Nodes that are Ready, or that this plan brings back.

@@ -114,7 +114,7 @@ func restoreIfOnlyServer(p *planner, d *Decision) {
 	d.Rejoin, d.Departure.Restores, d.Departure.SavesCluster = "", p.ClusterExists, taken == nil
 	restore := p.add(Decision{Guest: next, Kind: Restore, Cause: Requested, Reason: "it gets the data of " + cmp.Or(taken.GetName(), "that snapshot")})
 	awaitAgents(p, restore)
-	if taken == nil && drainVia(p, g) != nil {
+	if taken == nil && fact.IsYes(p.Node(g).GetReady()) && hasOpenNode(p, g) {
 		drainOnlyServer(p, d)
 	}
 	if p.ClusterExists {
