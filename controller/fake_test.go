@@ -69,15 +69,17 @@ type fakeFleet struct {
 	fault   string // why they give none
 	read    int    // how often one was read
 	// mayLeave is what agents say before a server is stopped; nil: they know no such call.
-	mayLeave     *homelabv1.Fact
-	token        string // the cluster's; empty: k3sToken
-	kubeSystem   string // the uid of its namespace; empty: it is not told
-	kubeSystemAt time.Time
-	keeps        bool                  // VMs have system disks, and agents keep them
-	manifests    []*homelabv1.Manifest // on every server
-	apps         fakePods
-	budget       bool // pods stay on every Node that is drained
-	silentLooks  int  // for so many more looks into servers, their API and etcd do not answer
+	mayLeave      *homelabv1.Fact
+	token         string // the cluster's; empty: k3sToken
+	kubeSystem    string // the uid of its namespace; empty: it is not told
+	kubeSystemAt  time.Time
+	keeps         bool                  // VMs have system disks, and agents keep them
+	manifests     []*homelabv1.Manifest // on every server
+	serversReturn bool                  // a server that was stopped is healthy after its join
+	bootID        string                // empty: the agents are too old to be inspected
+	apps          fakePods
+	budget        bool // pods stay on every Node that is drained
+	silentLooks   int  // for so many more looks into servers, their API and etcd do not answer
 }
 
 // joinToken is called with the mutex held.
@@ -194,7 +196,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 	defer f.mu.Unlock()
 	const gib = 1 << 30
 	o := &homelabv1.Observation{
-		Host: a.Name, NodeName: a.Name, At: timestamppb.Now(), PveVersion: "9.2.11", AgentVersion: "test",
+		Host: a.Name, NodeName: a.Name, At: timestamppb.Now(), PveVersion: "9.2.11", AgentVersion: "test", BootId: f.bootID,
 		PveCluster: yesFact(), PveClusterName: "lab", Quorate: yesFact(), Driver: yesFact(), VmsKnown: yesFact(), ClusterVmidsKnown: yesFact(),
 		BridgesKnown: yesFact(), StoragesKnown: yesFact(), ShuttingDown: noFact(), UptimeSeconds: 86400,
 		KeepsDisks: f.keeps, WritesNetworkData: f.writesNetworkData.Load(), MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
@@ -444,6 +446,10 @@ func (f *fakeFleet) hasK3sOf(node string) bool {
 func (a *fakeAgent) member(req *agentv1.RunRequest, vm *fakeVM, change func(string, ...string)) error {
 	f, node := a.f, req.GetWant().GetNodeName()
 	if f.nodes[node] != nil && vm.k3s == node {
+		if member := f.members[node]; member != nil && f.serversReturn {
+			f.nodes[node].Ready = yesFact()
+			member.Healthy = yesFact()
+		}
 		return nil
 	}
 	if f.nodes[node] != nil {

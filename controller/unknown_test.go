@@ -94,3 +94,15 @@ func TestACheckThatStaysUnknownFailsWithAWayOut(t *testing.T) {
 		t.Errorf("stopped: %t; %s", f.sent("stop"), failed)
 	}
 }
+
+func TestNoHostIsDrainedWhileProxmoxsVotesAreUnknown(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, hostNames(3)...)
+	f.bootID = "first" // but they answer no inspection
+	c := whole(t, f)
+	c.engine.Timing.HostGone = 20 * time.Millisecond
+	o := c.ask(t.Context(), drainOf("pve1"))
+	if o.err == nil || !strings.Contains(o.err.Error(), "whether Proxmox keeps its quorum") || f.sent("drain") {
+		t.Errorf("%v, %v", o.err, o.summary)
+	}
+}

@@ -71,6 +71,7 @@ func shopIs(state string) func(*fakePods) {
 func withShop(t *testing.T, servers int, k3sKeys string, afterDrain func(*fakePods)) (*fakeFleet, *running, []byte) {
 	t.Helper()
 	f := newFleet(t, hostNames(servers)...)
+	f.serversReturn = true
 	f.tune = func(c *Controller) { c.engine.Timing.PodLeast = 0 }
 	c := f.up()
 	text := strings.NewReplacer("defaults:\n", "defaults:\n  timeouts: {verify: 0s}\n", "\nk3s: {", "\nk3s: {"+k3sKeys).Replace(string(fleettest.Spec(servers)))

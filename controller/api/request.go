@@ -131,9 +131,19 @@ func (s *Service) engineRequest(ctx context.Context, in planFields) (engine.Requ
 		err = s.checkSnapshotName(ctx, req.Spec, op.Snapshot.GetName())
 	}
 	if err == nil && op.Is(assess.OpDrain) && req.Spec.Hosts[op.Host] != nil {
-		req.Options.Inspection, err = s.Fleet.Inspect(ctx, fleet.Machines{Hosts: []string{op.Host}})
+		req.Options.Inspection, err = s.inspectForDrain(ctx, op.Host)
 	}
 	return req, err
+}
+
+// inspectForDrain asks what depends on a host. The planner does without that for a host that is off, and for an agent that is too
+// old to report its boot. Any other agent must answer.
+func (s *Service) inspectForDrain(ctx context.Context, host string) (assess.Inspection, error) {
+	found, err := s.Fleet.InspectAgain(ctx, fleet.Machines{Hosts: []string{host}}, s.Engine.Timing.Poll, s.Engine.Timing.HostGone)
+	if err == nil && s.Fleet.OwesInspection(host, found) {
+		err = errdefs.Errorf(errdefs.ErrUnavailable, "nothing was changed: the agent of %s has not said whether Proxmox keeps its quorum without it; see: hlctl status", host)
+	}
+	return found, err
 }
 
 // once returns the names without repetitions, in their order.

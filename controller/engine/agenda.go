@@ -48,7 +48,7 @@ func (e *Engine) inspect(ctx context.Context, req *Request) (err error) {
 	if op.Is(assess.OpHostTurn) {
 		m.Hosts = []string{op.Host}
 	}
-	req.Options.Inspection, err = e.fleet.Inspect(ctx, m)
+	req.Options.Inspection, err = e.fleet.InspectAgain(ctx, m, e.Timing.Poll, e.Timing.HostGone)
 	return err
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/sleep"
 )
 
 // inspectTimeout bounds an inspection, which may download the lists of packages. It is shorter than the wait of hlctl for a plan.
@@ -52,6 +53,24 @@ func (f *Fleet) Inspect(ctx context.Context, m Machines) (assess.Inspection, err
 	}
 	all.Wait()
 	return found, nil
+}
+
+// InspectAgain is Inspect, repeated for a limited time while one of the hosts owes its answer.
+func (f *Fleet) InspectAgain(ctx context.Context, m Machines, poll, limit time.Duration) (assess.Inspection, error) {
+	until := time.Now().Add(limit)
+	for {
+		found, err := f.Inspect(ctx, m)
+		owed := slices.ContainsFunc(m.Hosts, func(host string) bool { return f.OwesInspection(host, found) })
+		if err != nil || !owed || time.Now().After(until) || !sleep.For(ctx, poll) {
+			return found, err
+		}
+	}
+}
+
+// OwesInspection reports whether an inspection lacks a host whose agent is up, and new enough for it.
+func (f *Fleet) OwesInspection(host string, found assess.Inspection) bool {
+	seen := f.Observer.All()[host]
+	return found.Hosts[host] == nil && seen.State == homelabv1.HostState_HOST_STATE_ONLINE && seen.Observation.GetBootId() != ""
 }
 
 // inspectRequests returns the request for each host.
