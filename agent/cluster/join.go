@@ -326,13 +326,20 @@ func (j *joining) awaitReturn(ctx context.Context) error {
 // is reinstalled and restarted. It does not restart an etcd voter unless k3s keeps crashing,
 // because the cluster would lose that vote for a while.
 func (j *joining) awaitRecovery(ctx context.Context) (in bool, err error) {
-	if voter, _ := j.votes(ctx); voter {
-		if err := j.awaitMember(ctx, time.Until(j.installer.until)); !errors.Is(err, errKeepsEnding) {
-			return true, err
+	voter, _ := j.votes(ctx)
+	if !voter {
+		if j.awaitMember(ctx, min(time.Minute, action.JoinTimeout(j.want)/3)) == nil {
+			return true, ctx.Err()
 		}
-		return false, nil // the join never finished, and the Spec may have been corrected since
+		voter, _ = j.votes(ctx) // its etcd may only have been silent
 	}
-	return j.awaitMember(ctx, min(time.Minute, action.JoinTimeout(j.want)/3)) == nil, ctx.Err()
+	if !voter {
+		return false, ctx.Err()
+	}
+	if err := j.awaitMember(ctx, time.Until(j.installer.until)); !errors.Is(err, errKeepsEnding) {
+		return true, err
+	}
+	return false, nil // the join never finished, and the Spec may have been corrected since
 }
 
 func orNone(s string) string {
