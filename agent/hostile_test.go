@@ -229,6 +229,10 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 			_, err := w.svc.ProbeAddresses(t.Context(), m.(*agentv1.ProbeAddressesRequest))
 			return err
 		},
+		"ReadWorkloads": func(m proto.Message) error {
+			_, err := w.svc.ReadWorkloads(t.Context(), m.(*agentv1.ReadWorkloadsRequest))
+			return err
+		},
 		"ListSnapshots": func(m proto.Message) error {
 			_, err := w.svc.ListSnapshots(t.Context(), m.(*agentv1.ListSnapshotsRequest))
 			return err

@@ -132,7 +132,7 @@ func TestEveryActionHasADeadline(t *testing.T) {
 	}
 	for n, name := range homelabv1.Action_name {
 		a := homelabv1.Action(n)
-		if a == homelabv1.Action_ACTION_UNSPECIFIED {
+		if a == homelabv1.Action_ACTION_UNSPECIFIED || a == homelabv1.Action_ACTION_AWAIT { // no agent is sent these
 			continue
 		}
 		got := action.Deadline(&agentv1.RunRequest{Step: &homelabv1.Step{Action: a}, Want: &homelabv1.GuestWant{}, Soak: durationpb.New(time.Minute)})

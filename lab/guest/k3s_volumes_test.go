@@ -6,6 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	product "github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/workload"
 )
 
 // localVolume is a volume as k3s's local-path provisioner makes them.
@@ -43,8 +44,18 @@ func TestADrainIsToldOfDisruptionBudgets(t *testing.T) {
 		t.Fatalf("%d %s", code, out)
 	}
 	said, code := s1.runIn("sudo k3s kubectl drain k3s-1 --timeout=1ms 2>&1", "")
-	pods, by := product.BlockedPods([]byte(s1.must("sudo k3s kubectl get pods -A -o json")), []byte(s1.must("sudo sh -c '"+product.BudgetsScript+"'")))
-	if diff := cmp.Diff([][]string{{"home/web-0"}, {"home/web"}}, [][]string{pods, by}); code != 1 || diff != "" {
+	c := &workload.Cluster{Pods: firstPage[*workload.Pod](t, s1.must, product.AllPods), Budgets: firstPage[workload.Budget](t, s1.must, product.AllBudgets)}
+	staying := c.Staying("k3s-1", c)
+	if diff := cmp.Diff([][]string{{"home/web-0"}, {"home/web"}}, [][]string{staying.Kept, staying.Budgets}); code != 1 || diff != "" {
 		t.Errorf("%d %s\n%s", code, said, diff)
 	}
+}
+
+func firstPage[T any](t *testing.T, run func(string) string, c product.Collection) []T {
+	t.Helper()
+	items, _, err := product.ParsePage[T]([]byte(run("sudo k3s kubectl get --raw " + string(c))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return items
 }
