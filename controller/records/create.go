@@ -88,6 +88,7 @@ func nextGeneration(old Guest, now time.Time) Guest {
 		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, Holder: old.Holder, Keeper: old.Keeper, KeptHostKeys: old.KeptHostKeys, KeptSystems: old.KeptSystems,
 		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256, EtcdMembers: old.EtcdMembers,
 		Applied: old.Applied, Found: old.Found, SavedConfig: old.SavedConfig, SavedAt: old.SavedAt, Volumes: old.Volumes, Began: now, Recreating: old.Recreating,
+		Cordoned: old.Cordoned, CordonManaged: old.CordonManaged, // the Node of the only server stays
 	}
 	if old.ReadyAt.IsZero() && old.Generation > 1 {
 		next.Failures = old.Failures + 1

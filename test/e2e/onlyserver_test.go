@@ -24,6 +24,7 @@ func TestTheOnlyServerGetsANewSystemAndKeepsItsCluster(t *testing.T) {
 	l.mustTell(l.mustDo(3, "guests", "recreate", "k3s-1", "--destroy", "k3s-1"), "cloud-init failed")
 	l.mustSay(l.hlctl("status"), 0, "has not finished", "hlctl guests undo k3s-1")
 	l.mustDo(0, "guests", "undo", "k3s-1")
+	l.inGuest("k3s-1", "! k3s kubectl get nodes | grep SchedulingDisabled")
 	l.mustHaveBeenTold("photos", "3000")
 
 	good := with(doc{"write_files": []doc{{"path": "/etc/marker", "content": "x"}}})

@@ -63,9 +63,9 @@ func hasOpenNode(p *planner, g *assess.Guest) bool {
 	return false
 }
 
-// DrainLimitText says that a drain does not wait for pods beyond its time limit.
+// DrainLimitText says how long a drain waits for pods that cannot leave.
 func DrainLimitText(g *assess.Guest) string {
-	return fmt.Sprintf("after %.0fs (timeouts.drain) it goes on even if pods stay", cmp.Or(g.Want.Timeouts.Drain, action.DefaultDrain).Seconds())
+	return fmt.Sprintf("after %.0fs (timeouts.drain) it goes on even if pods cannot leave", cmp.Or(g.Want.Timeouts.Drain, action.DefaultDrain).Seconds())
 }
 
 // uncordon lifts a cordon of ours that an earlier run left, and reports whether it does.

@@ -82,6 +82,7 @@ func All(st *assess.State) Result {
 		}
 		mountAtBoot(p, g)
 	}
+	uncordonOnlyServer(p)
 	guardWorkloads(p)
 	gateTurns(p)
 	warnOfDeletes(p)

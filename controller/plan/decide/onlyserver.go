@@ -115,7 +115,8 @@ func restoreIfOnlyServer(p *planner, d *Decision) {
 	restore := p.add(Decision{Guest: next, Kind: Restore, Cause: Requested, Reason: "it gets the data of " + cmp.Or(taken.GetName(), "that snapshot")})
 	awaitAgents(p, restore)
 	if taken == nil && fact.IsYes(p.Node(g).GetReady()) && hasOpenNode(p, g) {
-		drainOnlyServer(p, d)
+		d.Departure.DrainsItself = true
+		d.Departure.IgnoresBudgets = ignoreBudgets(p, g)
 	}
 	if p.ClusterExists {
 		p.confirm(g.Name)
@@ -127,12 +128,24 @@ func restoreIfOnlyServer(p *planner, d *Decision) {
 	p.note(g, v)
 }
 
-// drainOnlyServer moves the pods away before the snapshot. The restore brings that cordon back.
-func drainOnlyServer(p *planner, d *Decision) {
-	d.Departure.DrainsItself = true
-	d.Departure.IgnoresBudgets = ignoreBudgets(p, d.Guest)
-	if !p.CordonedByOthers(d.Guest) {
-		p.add(Decision{Guest: d.Outcome(), Kind: Uncordon, Cause: Requested, Details: Details{Via: d.Outcome()}})
+// uncordonOnlyServer lifts the cordon that the only server has set before its snapshot, in this plan or in one that was interrupted.
+// The restore brings that cordon back, and so does the old disk.
+func uncordonOnlyServer(p *planner) {
+	if len(p.servers) != 1 {
+		return
+	}
+	g := p.servers[0]
+	before := p.Guest(g.Name)
+	drains := p.last(g, (*Decision).drains) != nil
+	cordoned := (drains || before.Record.Cordoned) && !p.CordonedByOthers(before)
+	returns := p.has(g, Restore, Undo) && p.joins(g)
+	restoredAlready := p.Want.Operation.Is(assess.OpRecreateOutdated) && p.OwnCordon(before) && serverInPlace(p) != nil
+	if !cordoned || p.has(g, Uncordon, FinishRestart) || (!returns && !restoredAlready) {
+		return
+	}
+	p.add(Decision{Guest: g, Kind: Uncordon, Cause: Interrupted, Details: Details{Via: g}})
+	if !p.policy.heal {
+		awaitWorkloads(p, g, Interrupted)
 	}
 }
 

@@ -66,7 +66,7 @@ func holdBackAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
 }
 
 // restart completes and adds a decision that restarts a guest's VM, its k3s, or both. A member's pods move away first.
-func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) *Decision {
+func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	g := d.Guest
 	r := &Restarting{VM: vm.reason, K3s: k3s.reason, NewAddress: vm.reason != "" && hasOtherAddress(g), DrainVia: drainVia(p, g), Settings: d.Cause != Requested}
 	d.Restarting, d.Changes, d.Disrupts = r, k3s.changes, RestartsK3s
@@ -92,7 +92,6 @@ func restart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) *Decision {
 	default:
 		r.Uncordons = true
 	}
-	return added
 }
 
 // announcePause marks the restart of one of two servers as a pause of the cluster, and warns of any pause.
