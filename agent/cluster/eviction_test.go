@@ -150,6 +150,7 @@ func (s *shop) drain(ctx context.Context, change func(*agentv1.RunRequest)) (sai
 func TestADrainWaitsForWhatIsUnderWayAndForNothingElse(t *testing.T) {
 	const s, minute = time.Second, time.Minute
 	olderController := func(req *agentv1.RunRequest) { req.Workloads, req.ExtraTime = nil, nil }
+	withB := func(req *agentv1.RunRequest) { req.Outage.Nodes = []string{"a", "b"} }
 	itself := func(req *agentv1.RunRequest) { req.Step.Through = "a" }
 	for name, tc := range map[string]struct {
 		shop
@@ -159,27 +160,28 @@ func TestADrainWaitsForWhatIsUnderWayAndForNothingElse(t *testing.T) {
 		says    string
 		fails   error
 	}{
-		"a replica stays on another Node":       {shop: shop{here: 1, there: 1, start: minute}, keeps: 1},
-		"two replicas leave one by one":         {shop: shop{here: 2, start: 5 * minute}, takes: 5 * minute, keeps: 1},
-		"three replicas keep their majority":    {shop: shop{here: 2, there: 1, start: minute}, takes: minute, keeps: 2},
-		"twenty replicas take two rounds":       {shop: shop{here: 20, start: minute}, takes: 2 * minute, keeps: 11},
-		"a successor crashes":                   {shop: shop{here: 2, successor: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
-		"a successor never gets Ready":          {shop: shop{here: 2, start: time.Hour}, takes: 12 * minute, keeps: 1, says: "hlctl resume home/shop", fails: errdefs.ErrRefused},
-		"a successor has no room":               {shop: shop{here: 2, successor: wt.Unschedulable}, says: "no other Node has room"},
-		"no other Node is open":                 {shop: shop{here: 2, b: wt.Cordoned, successor: wt.Unschedulable}},
-		"successors tolerate the cordon":        {shop: shop{here: 2, returns: true, start: minute, end: s, grace: 30 * s}},
-		"a budget opens":                        {shop: shop{here: 1, there: 1, needs: 1, lateStart: 4 * minute}, takes: 4 * minute, keeps: 1},
-		"a budget could open, and does not":     {shop: shop{here: 1, there: 1, needs: 1, lateStart: time.Hour}, takes: 11 * minute, keeps: 1, says: "Budget home/shop"},
-		"a budget never opens":                  {shop: shop{here: 2, needs: 2}, takes: minute, keeps: 2, says: "prevents the eviction of home/shop-0 and home/shop-1"},
-		"a budget needs the drained Node":       {shop: shop{here: 2, needs: 1, b: wt.Cordoned, successor: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
-		"a pod needs 90 s to end":               {shop: shop{here: 1, end: 90 * s, grace: 2 * minute}, takes: 90 * s},
-		"a pod outlasts its grace period":       {shop: shop{here: 1, end: time.Hour, grace: 10 * s}, takes: minute, says: "still terminating: home/shop-0"},
-		"a dead kubelet ends no pod":            {shop: shop{here: 1, end: time.Hour, grace: time.Hour, a: wt.NotReady}, takes: minute, says: "still terminating"},
-		"an older controller has no extra time": {shop: shop{here: 1, end: 90 * s, grace: 2 * minute}, request: olderController, takes: minute, says: "still terminating"},
-		"a webhook denies it":                   {shop: shop{here: 1, webhook: true}, takes: minute, keeps: 1, says: "not evicted: home/shop-0 (admission webhook denied"},
-		"the API is silent for 20 s":            {shop: shop{here: 1, silence: 20 * s}, request: olderController, takes: 20 * s},
-		"the API stays silent":                  {shop: shop{here: 1, silence: time.Hour}, request: olderController, takes: minute, keeps: 1, says: "refused", fails: errdefs.ErrUnavailable},
-		"the only server awaits the successor":  {shop: shop{here: 1, start: minute}, request: itself, takes: minute},
+		"a replica stays on another Node":         {shop: shop{here: 1, there: 1, start: minute}, keeps: 1},
+		"two replicas leave one by one":           {shop: shop{here: 2, start: 5 * minute}, takes: 5 * minute, keeps: 1},
+		"three replicas keep their majority":      {shop: shop{here: 2, there: 1, start: minute}, takes: minute, keeps: 2},
+		"twenty replicas take two rounds":         {shop: shop{here: 20, start: minute}, takes: 2 * minute, keeps: 11},
+		"a successor crashes":                     {shop: shop{here: 2, successor: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
+		"a successor never gets Ready":            {shop: shop{here: 2, start: time.Hour}, takes: 12 * minute, keeps: 1, says: "hlctl resume home/shop", fails: errdefs.ErrRefused},
+		"a successor has no room":                 {shop: shop{here: 2, successor: wt.Unschedulable}, says: "no other Node has room"},
+		"a Node of the same host is not cordoned": {shop: shop{here: 1, there: 1}, request: withB, takes: 2 * minute, keeps: 2, says: "still takes pods", fails: errdefs.ErrRefused},
+		"no other Node is open":                   {shop: shop{here: 2, b: wt.Cordoned, successor: wt.Unschedulable}},
+		"successors tolerate the cordon":          {shop: shop{here: 2, returns: true, start: minute, end: s, grace: 30 * s}},
+		"a budget opens":                          {shop: shop{here: 1, there: 1, needs: 1, lateStart: 4 * minute}, takes: 4 * minute, keeps: 1},
+		"a budget could open, and does not":       {shop: shop{here: 1, there: 1, needs: 1, lateStart: time.Hour}, takes: 11 * minute, keeps: 1, says: "Budget home/shop"},
+		"a budget never opens":                    {shop: shop{here: 2, needs: 2}, takes: minute, keeps: 2, says: "prevents the eviction of home/shop-0 and home/shop-1"},
+		"a budget needs the drained Node":         {shop: shop{here: 2, needs: 1, b: wt.Cordoned, successor: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
+		"a pod needs 90 s to end":                 {shop: shop{here: 1, end: 90 * s, grace: 2 * minute}, takes: 90 * s},
+		"a pod outlasts its grace period":         {shop: shop{here: 1, end: time.Hour, grace: 10 * s}, takes: minute, says: "still terminating: home/shop-0"},
+		"a dead kubelet ends no pod":              {shop: shop{here: 1, end: time.Hour, grace: time.Hour, a: wt.NotReady}, takes: minute, says: "still terminating"},
+		"an older controller has no extra time":   {shop: shop{here: 1, end: 90 * s, grace: 2 * minute}, request: olderController, takes: minute, says: "still terminating"},
+		"a webhook denies it":                     {shop: shop{here: 1, webhook: true}, takes: minute, keeps: 1, says: "not evicted: home/shop-0 (admission webhook denied"},
+		"the API is silent for 20 s":              {shop: shop{here: 1, silence: 20 * s}, request: olderController, takes: 20 * s},
+		"the API stays silent":                    {shop: shop{here: 1, silence: time.Hour}, request: olderController, takes: minute, keeps: 1, says: "refused", fails: errdefs.ErrUnavailable},
+		"the only server awaits the successor":    {shop: shop{here: 1, start: minute}, request: itself, takes: minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
