@@ -201,6 +201,22 @@ func TestOlderAgentsRestartAGuestWithAWarning(t *testing.T) {
 	}
 }
 
+func TestAnOlderAgentIsNotAskedToDrainTheOnlyServer(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, hostNames(2)...)
+	f.serversReturn = true
+	c := f.up()
+	text := strings.Replace(string(fleettest.Spec(2)), "{role: server}", "{role: agent}", 1)
+	c.apply(t.Context(), []byte(text), "", true).did(t)
+	for _, tooOld := range []bool{false, true} {
+		f.changeApps(func(apps *fakePods) { apps.tooOld = tooOld })
+		c.operate(t, opRestart, "k3s-2").did(t)
+		if f.sent("drain") == tooOld || f.cordoned("k3s-2") {
+			t.Errorf("agents too old: %t; drained: %t; cordoned: %t", tooOld, f.sent("drain"), f.cordoned("k3s-2"))
+		}
+	}
+}
+
 func needsAllPods(apps *fakePods) { apps.budgets = []workload.Budget{wt.Budget("shop", 2, 2, 2)} }
 
 func TestAStopWithoutADrainReportsTheBudgetThatItOverrides(t *testing.T) {

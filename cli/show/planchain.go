@@ -34,23 +34,22 @@ func chainLines(g *group, d *planwords.Effect) []chainLine {
 	for _, link := range links {
 		var line chainLine
 		var texts []string
-		for _, do := range link.actions {
-			for _, s := range steps {
-				if s.GetAction() != do {
-					continue
-				}
-				text := phrase(s, d == planwords.Delete && !losesData(g.steps))
-				if do == homelabv1.Action_ACTION_CREATE && s.GetHost() != g.host {
-					text = "create it on " + s.GetHost() + " with the same VMID and MAC"
-				}
-				if len(texts) > 0 && d != planwords.Undo && attaches(s) && slices.Equal(s.GetSlots(), stepOf(g.steps, homelabv1.Action_ACTION_DETACH).GetSlots()) {
-					text = "and back to the new VM"
-				}
-				texts = append(texts, text)
-				if s != told && slices.Contains(link.tells, do) {
-					// The line's text covers the rest of a leave's reason.
-					line.why = cmp.Or(quorumOf(s), s.GetReason())
-				}
+		for _, s := range steps {
+			do := s.GetAction()
+			if !slices.Contains(link.actions, do) {
+				continue
+			}
+			text := phrase(s, d == planwords.Delete && !losesData(g.steps))
+			if do == homelabv1.Action_ACTION_CREATE && s.GetHost() != g.host {
+				text = "create it on " + s.GetHost() + " with the same VMID and MAC"
+			}
+			if len(texts) > 0 && d != planwords.Undo && attaches(s) && slices.Equal(s.GetSlots(), stepOf(g.steps, homelabv1.Action_ACTION_DETACH).GetSlots()) {
+				text = "and back to the new VM"
+			}
+			texts = append(texts, text)
+			if s != told && slices.Contains(link.tells, do) {
+				// The line's text covers the rest of a leave's reason.
+				line.why = cmp.Or(quorumOf(s), s.GetReason())
 			}
 		}
 		if len(texts) > 0 {

@@ -66,7 +66,7 @@ var Notes = map[homelabv1.NoteKind]noteStyle{
 	homelabv1.NoteKind_NOTE_KIND_WAITING: {"-", "waiting", terminal.Yellow},
 }
 
-// links are the lines of a chain, each with its actions in order. A line shows the reason of its last step whose
+// links are the lines of a chain, each with its actions. A line shows the reason of its last step whose
 // action is in tells.
 var links = []struct{ actions, tells []homelabv1.Action }{
 	{
