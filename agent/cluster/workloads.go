@@ -110,14 +110,15 @@ func list[T any](ctx context.Context, sh *guest.Shell, c k3s.Collection) (all []
 	}
 }
 
-// readOwner returns a workload's own object, which is empty if it does not exist.
+// readOwner returns a workload's own object, which is empty if it does not exist. One that kubectl cannot get must not hide the
+// other workloads: its conversion webhook may be among the evicted pods.
 func readOwner(ctx context.Context, sh *guest.Shell, id workload.ID) (owner workload.Owner, err error) {
 	res, err := sh.Run(ctx, k3s.OwnerScript(id.Group, id.Kind, id.Namespace, id.Name), nil)
 	switch {
 	case err != nil:
 		return owner, err
 	case res.Exit != 0 && !k3s.UnknownKind(res.Stderr):
-		return owner, errNoAnswer(res.Check("get " + id.String()))
+		return workload.Owner{Unreadable: res.Check("kubectl get").Error()}, nil
 	case len(bytes.TrimSpace(res.Stdout)) == 0:
 		return owner, nil
 	}

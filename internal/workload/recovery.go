@@ -21,6 +21,8 @@ type Owner struct {
 	Metadata metadata
 	Spec     struct{ Replicas, Instances *int }
 	Status   struct{ Conditions conditions }
+	// Unreadable says why nothing is known of the object. It then counts neither as scaled down nor as deleted.
+	Unreadable string `json:"-"`
 }
 
 // LackingPods returns the workloads that have fewer pods than were Ready before. Only their own objects tell whether they
@@ -48,6 +50,9 @@ func (c *Cluster) States(moved []*homelabv1.Workload) (states []*homelabv1.Workl
 func (c *Cluster) expected(w *homelabv1.Workload, pods []*Pod) int {
 	wanted := len(pods) // an operator may replace a pod only after its end
 	owner := c.Owners[IDOf(w)]
+	if owner.Unreadable != "" {
+		return int(w.GetReadyBefore())
+	}
 	if replicas := cmp.Or(owner.Spec.Replicas, owner.Spec.Instances); replicas != nil {
 		wanted = *replicas
 	}
@@ -98,7 +103,11 @@ func (c *Cluster) whyMissing(w *homelabv1.Workload, pods []*Pod, missing int) (h
 	case len(ending) > 0:
 		return Starting, c.describe(ending[0])
 	}
-	failure := c.Owners[IDOf(w)].Status.Conditions.get("ReplicaFailure")
+	owner := c.Owners[IDOf(w)]
+	if owner.Unreadable != "" {
+		return Failing, withMessage("its object cannot be read", owner.Unreadable)
+	}
+	failure := owner.Status.Conditions.get("ReplicaFailure")
 	return Failing, withMessage(cmp.Or(failure.Reason, "no new pod was created"), failure.Message)
 }
 

@@ -64,3 +64,12 @@ func TestAWorkloadWithoutRoomDoesNotWaitForANodeThatWasDeleted(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestAWorkloadWhoseObjectCannotBeReadIsNotTakenForDeleted(t *testing.T) {
+	shop := wt.Moved("shop", 1, "a")
+	c := twoNodes("", "", nil)
+	c.Owners = map[workload.ID]workload.Owner{workload.IDOf(shop): {Unreadable: "conversion webhook failed"}}
+	if got := c.States([]*homelabv1.Workload{shop})[0]; got.GetRecovery() != workload.Failing || !strings.Contains(got.GetReason(), "webhook") {
+		t.Error(got)
+	}
+}

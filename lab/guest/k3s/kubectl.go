@@ -407,7 +407,7 @@ func (k *kube) get(ctx context.Context, w []string) error {
 	}
 	res, names := kind(w)
 	if res == "" {
-		return errUnsupported
+		return unknownKind(w)
 	}
 	path := k.path(res)
 	if len(names) == 0 {
@@ -439,6 +439,18 @@ func (k *kube) get(ctx context.Context, w []string) error {
 		return err
 	}
 	return k.show(res, b, false)
+}
+
+// unknownKind returns the error for a kind that the lab lacks. It has no custom resources, and says so as Kubernetes does.
+func unknownKind(w []string) error {
+	if len(w) == 0 {
+		return errUnsupported
+	}
+	name, group, _ := strings.Cut(w[0], ".")
+	if custom := strings.Contains(group, ".") && !strings.HasSuffix(group, ".k8s.io"); custom {
+		return fmt.Errorf("the server doesn't have a resource type %q", name)
+	}
+	return errUnsupported
 }
 
 // awaitReady is "kubectl wait --for=condition=Ready node/NAME".
