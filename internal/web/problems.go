@@ -100,6 +100,8 @@ func pageOf(s problem.Subject, spec string) string {
 func buttonFor(w wayout.Way) *link {
 	do, names := operationOf(w.Command), w.Names()
 	switch {
+	case w.Command == wayout.Resume && len(names) > 0 && strings.Contains(names[0], "/"): // one click must not give up a workload
+		return nil
 	case w.Command == wayout.Resume && len(names) > 0:
 		return &link{Text: "Try it again", Post: "/resume", Guest: names[0]}
 	case w.Command == wayout.Resume:

@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/wayout"
+	"github.com/homeiac/homelab/internal/workload"
 )
 
 var problemTags = regexp.MustCompile(`data-kind="([^"]+)" data-severity="([^"]+)"`)
@@ -165,5 +166,11 @@ func TestOldDataAreNeverCalledHealthy(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestNoButtonGoesOnWithoutAWorkload(t *testing.T) {
+	if button := buttonFor(workload.ToGoOnWithout("home/shop")); button != nil {
+		t.Errorf("%+v", button)
 	}
 }
