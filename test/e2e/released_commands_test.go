@@ -33,9 +33,13 @@ func TestEachReleasedCommandAndFlagStillExists(t *testing.T) {
 func (r release) mustStillOffer(current *sync.Map, path []string) (commands, flags int) {
 	r.t.Helper()
 	name, args := strings.Join(slices.Concat([]string{"hlctl"}, path), " "), slices.Concat(path, []string{"--help"})
+	all := slices.Concat([]string{"help", "--all"}, path)
+	if r.has(sinceShortHelp) {
+		args = all
+	}
 	help, known := current.Load(name)
 	if !known {
-		help = run(r.t, "hlctl", slices.Concat([]string{"help", "--all"}, path)...)
+		help = run(r.t, "hlctl", all...)
 		current.Store(name, help)
 	}
 	was, now := runFrom(r.t, r.bin, "hlctl", args...), help.(result)
@@ -66,7 +70,7 @@ func commandsOf(help string) (names []string) {
 			names = append(names, line[1])
 		}
 	}
-	return names
+	return slices.Compact(slices.Sorted(slices.Values(names))) // hosts add has a line of its own
 }
 
 // flagsOf returns each long and each short flag, with the type of its value.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // lists are commands that print JSON, each with a text that shows that its answer is not empty.
@@ -71,10 +72,12 @@ func (l *releasedLab) mustStillAnswer(earlier printed) {
 	l.t.Helper()
 	for _, command := range slices.Sorted(maps.Keys(earlier)) {
 		args := strings.Fields(command + " -o json")
-		for which, r := range map[string]result{"old": l.old(args...), "current": l.hlctl(args...)} {
-			if lost := losses("", earlier[command], l.decoded(r), changing[command]); len(lost) > 0 {
-				l.t.Errorf("the %s hlctl %s:\n  %s", which, command, strings.Join(lost, "\n  "))
-			}
+		for which, hlctl := range map[string]func(...string) result{"old": l.old, "current": l.hlctl} {
+			// A new agent reads the pending packages in the background.
+			l.eventually(90*time.Second, "the "+which+" hlctl "+command+" has lost nothing", func() (bool, string) {
+				lost := losses("", earlier[command], l.decoded(hlctl(args...)), changing[command])
+				return len(lost) == 0, strings.Join(lost, "\n")
+			})
 		}
 	}
 }

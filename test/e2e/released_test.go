@@ -69,8 +69,10 @@ func TestAFleetOfEachReleaseIsUpgraded(t *testing.T) {
 		}
 
 		if l.aside != "" {
-			t.Log("the Spec that the release set aside is managed again")
-			l.mustSay(l.hlctl("status"), 0, "Spec aside is not watched")
+			t.Log("the release's other Spec is managed, also if it was set aside")
+			if !r.has(sinceSeveralSpecs) {
+				l.mustSay(l.hlctl("status"), 0, "Spec aside is not watched")
+			}
 			l.hlctl("resume") // the backup has the pause
 			l.mustSay(l.hlctl("apply", "-f", l.aside, "--spec", "aside"), 0, "nothing to do")
 			l.mustSay(l.hlctl("status"), 0, "Spec aside: 1 server", "Spec homelab (the default)")

@@ -15,10 +15,12 @@ import (
 
 // The first release that has a feature.
 const (
-	sinceMetrics    = "5e43cae"
-	sinceNewSpec    = "5e43cae"
-	sinceBackups    = "a7c18d1"
-	sinceShortSpecs = "a7c18d1"
+	sinceMetrics      = "5e43cae"
+	sinceNewSpec      = "5e43cae"
+	sinceBackups      = "a7c18d1"
+	sinceShortSpecs   = "a7c18d1"
+	sinceSeveralSpecs = "c594e4f"
+	sinceShortHelp    = "c594e4f"
 )
 
 // release is a commit of test/releases.txt, with its programs.
