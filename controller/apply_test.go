@@ -503,7 +503,7 @@ func TestAControllerKilledAtAnyStepBoundaryIsFinishedByTheNext(t *testing.T) {
 			select {
 			case <-killed:
 			default:
-				t.Fatalf("never came to it: %v, %v", o.err, o.summary)
+				t.Fatalf("never came to it: %v, %v\n%s", o.err, o.summary, o.texts(homelabv1.EventKind_EVENT_KIND_STEP_FAILED))
 			}
 			c.kill()
 			c = f.up()
