@@ -10,6 +10,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
@@ -153,6 +154,18 @@ func TestOneOfTwoServersRestartsOnlyWhileTheOtherRuns(t *testing.T) {
 	stop(w, "pve2", 202)
 	if why := plan.Allowed(want, w.Seen(), steps[i], w.Now).GetReason(); !strings.Contains(why, "the other server is down") {
 		t.Errorf("%q", why)
+	}
+}
+
+func TestOneOfTwoServersDoesNotRestartIntoAnAddressThatLeftTheSpec(t *testing.T) {
+	w := twoServers()
+	w.Apply(w.Plan(), well)
+	want := w.Want()
+	inside, address := want.Guests["k3s-1"].Inside, change.AddressOf(0)
+	inside[address] = change.Arrived(change.Sent(address, inside[address], "192.0.2.99/24"))
+	want.Operation = &assess.Operation{Kind: assess.OpRestart, Guest: "k3s-1"}
+	if steps := plan.Make(want, w.Seen(), w.Now).GetSteps(); len(steps) > 0 {
+		t.Errorf("it restarts: %v", steps)
 	}
 }
 

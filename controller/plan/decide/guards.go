@@ -8,6 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/block"
+	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/wayout"
@@ -80,10 +81,15 @@ func mayInterrupt(p *planner, g *assess.Guest) block.Reason {
 // Kubernetes then pauses. It could never be changed otherwise. It gets no new address, because etcd needs a quorum to learn that.
 func mayPause(p *planner, g *assess.Guest) block.Reason {
 	mayMoveAway := hasOtherAddress(g) && !p.Want.Operation.Is(assess.OpUpdate)
-	if oneOfTwo(p, g) && !mayMoveAway {
+	if oneOfTwo(p, g) && !mayMoveAway && !hasPendingAddress(g) {
 		return block.Reason{}
 	}
 	return mayInterrupt(p, g)
+}
+
+// hasPendingAddress reports whether Proxmox has another address for the guest's next start. The Spec may no longer say so.
+func hasPendingAddress(g *assess.Guest) bool {
+	return len(g.Want.NICs) > 0 && change.NextAddress(g.Record.Inside, 0, g.Want.NICs[0].Address) != ""
 }
 
 // restingVoters returns the voters that were stopped on purpose, and may be started.
