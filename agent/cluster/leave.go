@@ -53,11 +53,11 @@ func nodeOf(ctx context.Context, sh *guest.Shell, ref *homelabv1.MemberRef) (*k3
 		return nil, err
 	}
 	if res.Exit != 0 {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the k3s API does not answer: %s", guest.Tail(res.Stderr, 1))
+		return nil, errNoAnswer(errors.New(guest.Tail(res.Stderr, 1)))
 	}
 	nodes, err := k3s.ParseNodes(res.Stdout)
 	if err != nil {
-		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the k3s API does not answer: %w", err)
+		return nil, errNoAnswer(err)
 	}
 	for _, n := range nodes {
 		switch {
@@ -79,7 +79,7 @@ func secretOf(ctx context.Context, sh *guest.Shell, node string) (bool, error) {
 		return false, err
 	}
 	if res.Exit != 0 {
-		return false, errdefs.Errorf(errdefs.ErrUnavailable, "the k3s API does not answer: %s", guest.Tail(res.Stderr, 1))
+		return false, errNoAnswer(errors.New(guest.Tail(res.Stderr, 1)))
 	}
 	return strings.TrimSpace(string(res.Stdout)) != "", nil
 }

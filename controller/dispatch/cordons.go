@@ -73,7 +73,7 @@ func (c *Cordons) RecordDrain(ctx context.Context, s *homelabv1.Step, result *ag
 		}
 	}
 	_, why, incomplete := strings.Cut(result.GetText(), incompleteDrain)
-	takesDisk := action.NeedsEmptyNode(s) && !s.GetKeepsBudgets()
+	takesDisk := action.ProtectsDisk(s)
 	if agentDecided := judged && takesDisk; agentDecided || !incomplete {
 		return nil, nil
 	}

@@ -89,7 +89,7 @@ func (r *run) noteFailing(s *homelabv1.Step, waited time.Duration) {
 	_ = ws.Conclude(r.life, own, workload.Awaited(states), records.After(ws.Timeout(s)-waited, r.Timing.PodExtra))
 }
 
-// awaitWorkloads waits until the workloads that pick chooses are as Ready as before, and says how that has ended. It chooses anew
+// awaitWorkloads waits until the workloads that pick chooses are as Ready as before, and says how that has ended. It chooses again
 // at each check, because a person may excuse one meanwhile.
 func (r *run) awaitWorkloads(s *homelabv1.Step, pick func(records.Workloads) records.Workloads) (string, error) {
 	ws := r.dispatch.Workloads

@@ -75,7 +75,7 @@ func ruleOf(s *homelabv1.Step) budgetRule {
 		return keeps
 	case s.GetIgnoresBudgets():
 		return ignores
-	case s.GetAction() == homelabv1.Action_ACTION_DRAIN && action.NeedsEmptyNode(s):
+	case action.ProtectsDisk(s):
 		return takesDisk
 	}
 	return overrides

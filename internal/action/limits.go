@@ -76,7 +76,12 @@ func drainTime(req *agentv1.RunRequest) time.Duration {
 // guest is about to lose its disk or leave the cluster, because a PodDisruptionBudget may be
 // protecting the last copy of some data. So must one for which k3s.overrideBudgets allows no override.
 func NeedsEmptyNode(s *homelabv1.Step) bool {
-	return s.GetKeepsBudgets() || (!s.GetRestarts() && !s.GetIgnoresBudgets())
+	return s.GetKeepsBudgets() || ProtectsDisk(s)
+}
+
+// ProtectsDisk reports whether a step is a drain whose guest then loses its disk or leaves the cluster, without --ignore-budgets.
+func ProtectsDisk(s *homelabv1.Step) bool {
+	return s.GetAction() == homelabv1.Action_ACTION_DRAIN && !s.GetRestarts() && !s.GetIgnoresBudgets()
 }
 
 func orDefault(d, otherwise time.Duration) time.Duration {

@@ -16,10 +16,9 @@ func markPodEnd(c *chain) {
 		if a != homelabv1.Action_ACTION_DRAIN && a != homelabv1.Action_ACTION_MOVE && !action.Of(a).StopsVM {
 			continue
 		}
-		takesDisk := a == homelabv1.Action_ACTION_DRAIN && !s.GetRestarts() // that has a stricter rule
 		s.Node = c.Guest.Want.NodeName()
 		s.GuardsWorkloads = c.Pods.Guarded
-		s.KeepsBudgets = c.Pods.KeepsBudgets && !takesDisk
+		s.KeepsBudgets = c.Pods.KeepsBudgets && !action.ProtectsDisk(s) // that has a stricter rule
 		return
 	}
 }

@@ -158,7 +158,7 @@ func (a workloadAPI[T]) create(r *http.Request) (any, error) {
 		if _, found := find(a.all(w), requestKey(r)); found {
 			return errExists
 		}
-		object, err = decode[T](body) // anew in each attempt, because add changes it
+		object, err = decode[T](body) // again in each attempt, because add changes it
 		if err != nil {
 			return badRequest(err.Error())
 		}
