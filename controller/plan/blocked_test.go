@@ -169,6 +169,21 @@ func TestOneOfTwoServersDoesNotRestartIntoAnAddressThatLeftTheSpec(t *testing.T)
 	}
 }
 
+func TestAnApplyTakesBackTheAddressThatKeepsAHostFromItsDrain(t *testing.T) {
+	w := twoServers()
+	w.Apply(w.Plan(), well)
+	inside, address := w.Want().Guests["k3s-1"].Inside, change.AddressOf(0)
+	inside[address] = change.Arrived(change.Sent(address, inside[address], "192.0.2.99/24"))
+	drain := assess.Operation{Kind: assess.OpDrain, Host: "pve1", WithoutQuorum: true}
+	if p, _ := w.AskWith(drain, well); len(p.GetSteps()) > 0 {
+		t.Fatalf("it is drained:\n%s", render(p))
+	}
+	w.Apply(w.Plan(), well)
+	if p, _ := w.AskWith(drain, well); len(p.GetSteps()) == 0 {
+		t.Errorf("it is still not drained:\n%s", render(p))
+	}
+}
+
 func TestWhatTheClusterHoldsOfAGuestIsNamedForItsRemoval(t *testing.T) {
 	w := threeServers(t)
 	stop(w, "pve2", 202)

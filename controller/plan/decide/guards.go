@@ -92,6 +92,28 @@ func hasPendingAddress(g *assess.Guest) bool {
 	return len(g.Want.NICs) > 0 && change.NextAddress(g.Record.Inside, 0, g.Want.NICs[0].Address) != ""
 }
 
+// refusePendingAddresses refuses to stop servers that would start with new addresses, if the others have no quorum
+// to learn those. The cluster would not come back with their host.
+func refusePendingAddresses(p *planner, stop []*assess.Guest) block.Reason {
+	moving := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return !g.HoldsCluster() || !hasPendingAddress(g) })
+	if len(moving) == 0 || len(p.Quorum.Voters) < 2 || p.Quorum.SurelyLost() {
+		return block.Reason{}
+	}
+	if fact.IsYes(p.Cluster.Etcd) && p.Quorum.Without(moving).Holds() {
+		return block.Reason{}
+	}
+	var f block.Reasons
+	for _, g := range moving {
+		key := "guests." + g.Name + ".networks"
+		way := wayout.Apply.To("to take that change back")
+		if hasOtherAddress(g) {
+			way = p.Edit(key, "write its present address into %s", key).Then(wayout.Apply)
+		}
+		f.Refuse("%s would start with a new address, and etcd needs a quorum of the other servers to learn that", g.Name).Offer(way)
+	}
+	return f.Reason()
+}
+
 // restingVoters returns the voters that were stopped on purpose, and may be started.
 func restingVoters(p *planner) (names []string) {
 	for _, s := range p.Quorum.Voters {

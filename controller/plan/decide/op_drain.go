@@ -32,6 +32,10 @@ func drainHost(p *planner, op assess.Operation) {
 	if op.Migrate {
 		stop, move = findOtherHosts(p, stop)
 	}
+	if v := refusePendingAddresses(p, stop); v.Blocks() {
+		p.noteHost(h.Name, v)
+		return
+	}
 	pause := mayStopServers(p, h, stop)
 	switch {
 	case !pause.Blocks():

@@ -104,6 +104,9 @@ func mayRebootHost(p *planner, h *inventory.Host, stop []*assess.Guest) (pauses 
 	if v := mayLoseVotes(p, h, true); v.Blocks() {
 		return false, v
 	}
+	if v := refusePendingAddresses(p, stop); v.Blocks() {
+		return false, v
+	}
 	switch v := mayStopServers(p, h, stop); {
 	case !v.Blocks():
 		return false, v
