@@ -23,6 +23,7 @@ func oneServer(twoServers []byte) []byte {
 func onlyServer(t *testing.T) (*fakeFleet, *running, *controllerv1.ApplyRequest) {
 	t.Helper()
 	f := newFleet(t, hostNames(2)...)
+	f.serversReturn = true
 	c := f.up()
 	c.apply(t.Context(), oneServer(fleettest.Spec(2)), "", true).did(t)
 	f.steps = nil
@@ -102,6 +103,26 @@ func TestASnapshotAfterWhichTheOnlyServerHasWorkedIsNeverRestored(t *testing.T) 
 	if record := must(c.Store.Cluster.Get(t.Context(), store.FirstSpec)); record.GetRestoration() != nil {
 		t.Errorf("the record still has the snapshot: %v", record)
 	}
+}
+
+func TestTheOnlyServerThatStillHasItsDiskGivesANewSnapshot(t *testing.T) {
+	t.Parallel()
+	f, c, req := onlyServer(t)
+	f.fail = func(s *homelabv1.Step) error {
+		if s.GetAction() == homelabv1.Action_ACTION_DESTROY {
+			return errdefs.Errorf(errdefs.ErrRefused, "cut off")
+		}
+		return nil
+	}
+	c.ask(t.Context(), req)
+	f.fail = nil
+	f.steps = nil
+	c = f.killedAt(t, c, req, "after save/pve1/k3s-1") // in the second part
+	c.upkeep(t)
+	if !f.ran("snapshot") {
+		t.Errorf("steps %v", f.steps)
+	}
+	f.mustBeRestored(t, c)
 }
 
 func TestAnApplyFinishesTheRecreationOfTheOnlyServerAfterCtrlC(t *testing.T) {

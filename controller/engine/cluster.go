@@ -35,6 +35,10 @@ func onceOnly(o fleet.Request, g *store.Goal, w fleet.State) fleet.Request {
 	if !o.Op.Is(assess.OpRecreate) || slices.ContainsFunc(g.Confirmed.GetPreview().GetSteps(), stillThere) {
 		return o
 	}
+	postponed := slices.Contains(g.Confirmed.GetRecreates(), o.Op.Guest)
+	if postponed && w.Guests[o.Op.Guest].Began.Before(g.Since) {
+		return o
+	}
 	o.Op, o.Destroy = new(*o.Op), nil
 	o.Op.Finishes = true
 	return o

@@ -55,7 +55,7 @@ func nextRequest(req Request, p *homelabv1.Plan) (next Request, ok bool) {
 	case len(req.Then) > 0:
 		next.Spec, next.Then, next.AllParts = req.Then[0], req.Then[1:], true
 		return next, p.GetDrain() != nil || req.is(assess.OpUndrain)
-	case req.is(assess.OpRecreateOutdated):
+	case req.is(assess.OpRecreate, assess.OpRecreateOutdated):
 		return next, len(p.GetSteps()) > 0 && len(postponedGuests(p)) > 0
 	case req.is(assess.OpRestore, assess.OpForgetCluster):
 		next.Options.Op, next.AllParts = nil, true
@@ -73,8 +73,8 @@ func nextRequest(req Request, p *homelabv1.Plan) (next Request, ok bool) {
 
 func isRename(s *homelabv1.Step) bool { return s.GetWas() != "" }
 
-// postponedGuests returns the outdated guests that p leaves to the next plan, because it finishes an interrupted
-// recreation first.
+// postponedGuests returns the guests whose recreation p leaves to the next plan, because it first brings back the guest of an
+// interrupted one.
 func postponedGuests(p *homelabv1.Plan) []string {
 	var guests []string
 	for _, n := range p.GetNotes() {

@@ -44,11 +44,16 @@ func (st *State) AwaitsRestore(g *Guest) bool {
 	return st.InRecreation != nil && st.InRecreation.Name == g.Name && st.dataOnlyInSnapshot()
 }
 
-// RecreationSnapshot returns the snapshot that the recreation of the only server has taken, if that is still the cluster's
-// latest state: the server has not run since, or has lost its data. Otherwise it returns nil.
+// StoppedForRecreation reports whether the guest is the only server, and its recreation has left it stopped with its old disk.
+// It may have run since its snapshot, while no controller saw that.
+func (st *State) StoppedForRecreation(g *Guest) bool {
+	return st.InRecreation != nil && st.InRecreation.Name == g.Name && g.Situation == Stopped && !st.dataOnlyInSnapshot()
+}
+
+// RecreationSnapshot returns the snapshot that the recreation of the only server has taken, once the server has lost its old
+// disk. Until then it returns nil, because that disk may have later data.
 func (st *State) RecreationSnapshot(g *Guest) *homelabv1.Snapshot {
-	stopped := st.InRecreation != nil && st.InRecreation.Name == g.Name && g.Situation == Stopped
-	if !stopped && !st.AwaitsRestore(g) {
+	if !st.AwaitsRestore(g) {
 		return nil
 	}
 	return st.Want.Cluster.GetRestoration().GetSnapshot()

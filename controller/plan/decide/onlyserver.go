@@ -44,6 +44,36 @@ func mayRecreate(p *planner, g *assess.Guest, named bool) (cluster.Leaving, bloc
 	return l, cmp.Or(g.Host.Blocked, mayGiveSnapshot(p, g), mayComeBackAlone(p, g), safetyLimit(p, g, true), v)
 }
 
+// startForSnapshot starts the only server, which an interrupted recreation has left stopped with its disk. The next plan
+// recreates it from a new snapshot.
+func startForSnapshot(p *planner, g *assess.Guest) {
+	snap := p.Want.Cluster.GetRestoration().GetSnapshot()
+	age := human.Span(p.Now.Sub(snap.GetAt().AsTime()))
+	fromEarlier := wayout.Restore.To("if it does not start, go back to the snapshot of "+age+" ago", snap.GetName(), "--destroy", g.Name)
+	v := cmp.Or(g.Blocked, mayStart(p, g))
+	if !v.Blocks() {
+		v = startGuest(p, g)
+	}
+	if v.Blocks() {
+		p.block(g, Start, v.After("it must run for a new etcd snapshot: ").With(fromEarlier))
+		return
+	}
+	start := p.last(g, func(d *Decision) bool { return d.Kind == Start })
+	if start == nil { // its data disks cannot come back
+		return
+	}
+	start.Reason = "for a new etcd snapshot"
+	start.Rejoin = readyAgain
+	if g.Record.Cordoned && !p.CordonedByOthers(g) {
+		p.add(Decision{Guest: g, Kind: Uncordon, Cause: Interrupted, Details: Details{Via: g}})
+	}
+	first := block.Info("its recreation was interrupted, and its disk may have later data than its snapshot, so it starts first").With(fromEarlier)
+	first.Cause = homelabv1.Cause_CAUSE_ANOTHER_FIRST
+	p.note(g, first)
+	p.note(g, warnOfOutage(p, g))
+	p.confirm(g.Name)
+}
+
 // mayGiveSnapshot returns why the only server cannot save the cluster's data now.
 func mayGiveSnapshot(p *planner, g *assess.Guest) block.Reason {
 	v := cmp.Or(p.Cluster.MayJoin(), mayWorkThrough(p, g))

@@ -26,6 +26,10 @@ func recreateOutdated(p *planner, op assess.Operation) {
 			finishRecreation(p, first.Name)
 			return
 		}
+		if p.StoppedForRecreation(first) && p.Want.Destroy[first.Name] {
+			startForSnapshot(p, first)
+			return
+		}
 	}
 	if i := slices.IndexFunc(guests, func(g *assess.Guest) bool { return isOnlyServer(p, g) }); i >= 0 {
 		guests = slices.Concat(guests[:i], guests[i+1:], guests[i:i+1]) // the others leave and join through it

@@ -17,6 +17,10 @@ func recreateNamed(p *planner, op assess.Operation) {
 		finishRecreation(p, op.Guest)
 		return
 	}
+	if g != nil && g.Stated != nil && p.StoppedForRecreation(g) {
+		startForSnapshot(p, g)
+		return
+	}
 	operateOnGuests(p, op)
 }
 
