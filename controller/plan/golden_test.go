@@ -315,6 +315,7 @@ func (s *story) remember(t *testing.T, text []byte) {
 			Keeper     int32 // of the system disk that was put away last
 			Disk       int32 // the generation of the old system disk that it got back
 			Data       []string
+			KeptMounts map[string]string `yaml:"keptMounts"` // of the system disk of generation 1, in VM 200
 			Node       string
 			Role       string
 			Image      string            // NAME or NAME DIGEST
@@ -375,6 +376,9 @@ func (s *story) remember(t *testing.T, text []byte) {
 		}
 		if g.Disk != 0 {
 			r.Disk = records.DiskOf{UUID: r.UUID, Generation: g.Disk}
+		}
+		if g.KeptMounts != nil {
+			r.KeptSystems = map[int32]records.System{1: {Mounts: g.KeptMounts, Keeper: uuidOf(200)}}
 		}
 		if g.Keeper != 0 {
 			r.Keeper = records.Keeper{VMID: g.Keeper, UUID: uuidOf(g.Keeper)}

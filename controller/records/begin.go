@@ -154,10 +154,11 @@ func newKeeper(s *homelabv1.Step, b Beginning) Write {
 		old, ok := mark.KeptOf(rec.Keeper.Name)
 		sameDisk := ok && rec.Keeper.Generation == of.Generation && old.UUID == of.UUID
 		if sameDisk && rec.Keeper.VMID == s.GetHolderVmid() && old.Until.After(b.Now) {
+			rec.keepSystem(of.Generation) // the guest may have run since
 			return
 		}
 		name := mark.Kept{Guest: s.GetGuest(), Until: s.GetKept().GetUntil().AsTime(), UUID: of.UUID, Member: rec.Role != ""}.Name()
-		rec.Keeper = Keeper{VMID: s.GetHolderVmid(), UUID: b.UUID, Generation: of.Generation, Name: name}
+		rec.Keeper = Keeper{VMID: s.GetHolderVmid(), UUID: b.UUID, Generation: of.Generation, Name: name, ByUndo: s.GetAction() == homelabv1.Action_ACTION_DETACH}
 		rec.keepSystem(of.Generation)
 	})
 }
@@ -178,8 +179,8 @@ func (r *Run) undo(s *homelabv1.Step) (Write, error) {
 	kept, _ := mark.KeptOf(keeper.Name)
 	return Update(s.GetGuest(), func(rec *Guest) {
 		rec.Disk = DiskOf{UUID: kept.UUID, Generation: keeper.Generation}
-		rec.restoreSystem(keeper.Generation)
+		rec.restoreSystem(keeper)
 		rec.MachineID, rec.Made, rec.Joined, rec.ReadyAt = "", false, s.GetRestores(), time.Time{}
-		rec.Image, rec.ImageSHA256, rec.Mounts = "", "", nil // the disk may come from an older image and Spec
+		rec.Image, rec.ImageSHA256 = "", "" // the disk may come from an older image
 	}), err
 }

@@ -243,11 +243,14 @@ type Disk struct {
 	Size    int64  `json:"size"`
 }
 
-// System holds the names that a system disk got at its first boot, and that of its image.
+// System holds the names that a system disk got at its first boot, that of its image, and its mounts.
 type System struct {
 	NodeName string `json:"nodeName"`
 	User     string `json:"user"`
 	Image    string `json:"image,omitempty"`
+	// Mounts are those that the disk had when it went to the VM with the uuid Keeper; nil if they are unknown.
+	Mounts map[string]string `json:"mounts,omitzero"`
+	Keeper string            `json:"keeper,omitempty"`
 }
 
 // keepSystem notes what is needed to reach the present system disk again, which has that generation.
@@ -255,8 +258,22 @@ func (r *Guest) keepSystem(generation int32) {
 	keys, systems := map[int32][]string{}, map[int32]System{} // other steps read the cached record
 	maps.Copy(keys, r.KeptHostKeys)
 	maps.Copy(systems, r.KeptSystems)
-	keys[generation], systems[generation] = r.HostKeys, System{r.NodeName, r.User, r.Inside["image"]}
+	keys[generation] = r.HostKeys
+	systems[generation] = System{NodeName: r.NodeName, User: r.User, Image: r.Inside["image"], Mounts: r.knownMounts(), Keeper: r.Keeper.UUID}
 	r.KeptHostKeys, r.KeptSystems = keys, systems
+}
+
+// knownMounts returns the mounts of the present system disk, or nil if the record does not prove them.
+func (r *Guest) knownMounts() map[string]string {
+	switch {
+	case r.Stale:
+		return nil
+	case len(r.Mounts) > 0:
+		return r.Mounts
+	case r.Made:
+		return map[string]string{}
+	}
+	return nil
 }
 
 // forgetSystem undoes keepSystem, for a disk that is gone.
@@ -266,10 +283,14 @@ func (r *Guest) forgetSystem(generation int32) {
 	delete(r.KeptSystems, generation)
 }
 
-// restoreSystem gives the guest the keys and names of the kept system disk that it gets back.
-func (r *Guest) restoreSystem(generation int32) {
-	r.HostKeys = r.KeptHostKeys[generation]
-	kept := r.KeptSystems[generation]
+// restoreSystem gives the guest the keys, names and mounts of the kept system disk that it gets back.
+func (r *Guest) restoreSystem(from Keeper) {
+	r.HostKeys = r.KeptHostKeys[from.Generation]
+	kept := r.KeptSystems[from.Generation]
+	r.Mounts = nil
+	if kept.Keeper == from.UUID {
+		r.Mounts = kept.Mounts
+	}
 	if kept.NodeName == "" || kept.User == "" {
 		return
 	}
@@ -305,6 +326,8 @@ type Keeper struct {
 	// Name is the name in the keeper's mark (see mark.Kept). Generation is the disk's generation.
 	Name       string `json:"name"`
 	Generation int32  `json:"generation"`
+	// ByUndo is true if another old disk has taken this one's place.
+	ByUndo bool `json:"byUndo,omitempty"`
 }
 
 // DiskOf is the VM that a system disk was made for.

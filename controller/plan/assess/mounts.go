@@ -87,3 +87,26 @@ func (ds Disks) MovesFiles(c *homelabv1.Change) bool {
 
 // Moving returns the folders whose move onto a disk was interrupted.
 func (ds Disks) Moving() Mounts { return ds.g.Look.GetMovingFolders() }
+
+// MountsOn returns what a kept system disk of the guest mounts at its boot, if a record says so.
+func (g *Guest) MountsOn(k *KeptDisk) (mounts Mounts, known bool) {
+	system := g.Record.KeptSystems[k.Owner.Generation]
+	if system.Keeper != k.VM.GetUuid() { // the disk has been in use since that record
+		return nil, false
+	}
+	return system.Mounts, system.Mounts != nil
+}
+
+// LastWorkedWith reports whether no other system has used the guest's data disks since a disk was kept. Its boot is
+// then like a restart.
+func (st *State) LastWorkedWith(g *Guest, k *KeptDisk) bool {
+	r := g.Record
+	switch {
+	case r.Stale || r.Keeper.UUID != k.VM.GetUuid():
+		return false
+	case st.MissingSystemDisk(g) != nil:
+		return true
+	}
+	neverWorked := r.Made && r.ReadyAt.IsZero() && (len(r.Mounts) == 0 || st.AwaitsRestore(g))
+	return neverWorked && !r.Keeper.ByUndo && k.Owner.Generation == g.Generation-int32(1+r.Failures)
+}

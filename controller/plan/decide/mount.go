@@ -119,13 +119,13 @@ func mountAtBoot(p *planner, g *assess.Guest) {
 	switch ds := g.Disks(); boot.Kind {
 	case Create, Recreate:
 		changes = ds.MountChanges(nil, nil)
+	case Undo:
+		changes = mountsAfterUndo(g, boot.Swap.Back)
 	default:
-		// The old system disk of an undo may have other mounts, and a new data disk has no file system.
-		changes = ds.MountChanges(ds.Mounts(), func(slot string) bool { return boot.Kind == Undo || !ds.Has(slot) })
+		// A new data disk has no file system.
+		changes = ds.MountChanges(ds.Mounts(), func(slot string) bool { return !ds.Has(slot) })
 		changes = afterComeback(p, g, withDisks(p, g, allowedMounts(p, g, changes), true), g.Situation != assess.Booted)
-		if boot.Kind != Undo {
-			changes = slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return leftToMove(p, g, c) })
-		}
+		changes = slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return leftToMove(p, g, c) })
 	}
 	if now := p.last(g, func(d *Decision) bool { return d.Kind == Mount }); now != nil {
 		changes = slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return slices.Contains(SettingsOf(now.Mounts), c.GetSetting()) })

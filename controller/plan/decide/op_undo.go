@@ -22,6 +22,14 @@ func undoRecreation(p *planner, g *assess.Guest) block.Reason {
 	if v.Blocks() {
 		return v
 	}
+	held, v := heldForUndo(p, g)
+	if v.Blocks() {
+		return v
+	}
+	otherMounts, v := mayUndoMounts(p, g, swap.Back)
+	if v.Blocks() {
+		return v
+	}
 	if p.MissingSystemDisk(g) == nil {
 		why := whyImmovable(g)
 		if why == "" {
@@ -35,8 +43,11 @@ func undoRecreation(p *planner, g *assess.Guest) block.Reason {
 		checkReinstall(p, g)
 	}
 	d := p.add(Decision{Guest: g, Kind: Undo, Cause: Requested, Disrupts: StopsVM, Reason: "its system disk is exchanged", Details: Details{
-		Swap: swap, Departure: departure(p, g, l, "with its old disk it joins as a new member"),
+		Swap: swap, Return: held, Departure: departure(p, g, l, "with its old disk it joins as a new member"),
 	}})
+	if otherMounts.Blocks() {
+		p.note(g, otherMounts)
+	}
 	if g.Want.Standby() {
 		return block.Reason{}
 	}
@@ -52,6 +63,21 @@ func undoRecreation(p *planner, g *assess.Guest) block.Reason {
 		d.Rejoin = "as agent, with the k3s on its old disk"
 	}
 	return block.Reason{}
+}
+
+// heldForUndo returns the data disks that an interrupted command has left in the holder, or why they cannot come back.
+func heldForUndo(p *planner, g *assess.Guest) (*DiskReturn, block.Reason) {
+	if v := heldElsewhere(g, g.Disks().Expected()); v.Blocks() {
+		return nil, v
+	}
+	slots := g.Disks().Waiting()
+	if len(slots) == 0 {
+		return nil, block.Reason{}
+	}
+	if v := mayUseHolder(p, g); v.Blocks() {
+		return nil, v
+	}
+	return diskReturn(p, g, slots), block.Reason{}
 }
 
 // notInSpecForUndo refuses to give an old system disk to a guest that the Spec lacks.

@@ -43,6 +43,7 @@ func undo(c *chain) {
 			c.step(homelabv1.Action_ACTION_STOP, c.Reason)
 		}
 	})
+	returnDisks(c) // first, so that the old system can never boot without them
 	if away != nil {
 		moveDisks(c, homelabv1.Action_ACTION_DETACH, records.Holder{VMID: away.GetVmid()}, []string{diskslot.System},
 			"its present system disk is kept in "+assess.KeptText(away)).Kept = away

@@ -1,6 +1,7 @@
 package correct
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -110,6 +111,10 @@ func (g *guest) byLook(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) 
 	}
 	if found := records.PlainAddresses(look.GetAddresses()); len(found) > 0 && !slices.Equal(found, rec.Addresses) {
 		rec.Addresses, g.changed = found, true
+	}
+	if mounts := assess.MountsIn(look); look.GetMountsKnown() && !maps.Equal(mounts, rec.Mounts) {
+		rec.Mounts = mounts
+		g.changed = true
 	}
 	if inside := correctedInside(g.sp, g.stated, *rec, vm); inside != nil {
 		rec.Inside, g.changed = inside, true

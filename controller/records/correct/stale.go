@@ -62,12 +62,9 @@ func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
 	}
 }
 
-// catchUpWithLook notes the guest's mounts, and whether it has left the cluster or has another role in it.
+// catchUpWithLook notes whether the guest has left the cluster or has another role in it.
 func (g *guest) catchUpWithLook(look *homelabv1.GuestLook) {
 	rec, k := &g.rec, look.GetK3S()
-	if mounts := assess.MountsIn(look); look.GetMountsKnown() && !maps.Equal(mounts, rec.Mounts) {
-		rec.Mounts = mounts
-	}
 	if g.cluster.Split != "" || !fact.IsYes(g.cluster.API) || !rec.Joined {
 		return
 	}
