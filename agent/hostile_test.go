@@ -61,6 +61,7 @@ func spoilt[M proto.Message](t *testing.T, whole M, text string, each func(field
 			f := m.Fields().Get(i)
 			here := append(path[:len(path):len(path)], f)
 			switch {
+			case f.Message() == m: // a chain, whose links have the same fields
 			case f.Kind() == protoreflect.MessageKind && !f.IsMap() && !strings.HasPrefix(string(f.Message().FullName()), "google."):
 				walk(here, f.Message())
 			case f.Kind() == protoreflect.StringKind || f.IsMap():

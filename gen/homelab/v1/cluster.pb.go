@@ -356,8 +356,10 @@ type NodesView struct {
 	LocalVolumes []*LocalVolume `protobuf:"bytes,4,rep,name=local_volumes,json=localVolumes,proto3" json:"local_volumes,omitempty"`
 	// Whether local_volumes is filled. Unset from older agents.
 	ListsLocalVolumes bool `protobuf:"varint,5,opt,name=lists_local_volumes,json=listsLocalVolumes,proto3" json:"lists_local_volumes,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The claims of all bound volumes, local or not, by the volume's name. Empty from older agents.
+	Claims        map[string]string `protobuf:"bytes,300,rep,name=claims,proto3" json:"claims,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodesView) Reset() {
@@ -425,6 +427,13 @@ func (x *NodesView) GetListsLocalVolumes() bool {
 	return false
 }
 
+func (x *NodesView) GetClaims() map[string]string {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
 // LocalVolume is a bound persistent volume whose data is on the disks of one machine.
 type LocalVolume struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -433,7 +442,9 @@ type LocalVolume struct {
 	// Its claim: namespace/name.
 	Claim string `protobuf:"bytes,2,opt,name=claim,proto3" json:"claim,omitempty"`
 	// Its folder on that machine; empty when not known.
-	Path          string `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
+	Path string `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
+	// The name of the PersistentVolume; empty from older agents.
+	Name          string `protobuf:"bytes,300,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -485,6 +496,13 @@ func (x *LocalVolume) GetClaim() string {
 func (x *LocalVolume) GetPath() string {
 	if x != nil {
 		return x.Path
+	}
+	return ""
+}
+
+func (x *LocalVolume) GetName() string {
+	if x != nil {
+		return x.Name
 	}
 	return ""
 }
@@ -875,7 +893,11 @@ type Snapshot struct {
 	// when not known: from an older agent, or if the token cannot be read.
 	Cluster string `protobuf:"bytes,11,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	// The name that the cluster's Spec had then, for people. Empty if an older agent or controller took the snapshot.
-	Spec          string `protobuf:"bytes,12,opt,name=spec,proto3" json:"spec,omitempty"`
+	Spec string `protobuf:"bytes,12,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The names of the PersistentVolumes in it; valid only when lists_volumes is set.
+	Volumes []string `protobuf:"bytes,300,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// Whether volumes is filled. Unset if an older agent took or copied the snapshot.
+	ListsVolumes  bool `protobuf:"varint,301,opt,name=lists_volumes,json=listsVolumes,proto3" json:"lists_volumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -992,6 +1014,20 @@ func (x *Snapshot) GetSpec() string {
 		return x.Spec
 	}
 	return ""
+}
+
+func (x *Snapshot) GetVolumes() []string {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+func (x *Snapshot) GetListsVolumes() bool {
+	if x != nil {
+		return x.ListsVolumes
+	}
+	return false
 }
 
 // Restoration is an etcd snapshot with whose data the next cluster starts.
@@ -1545,17 +1581,22 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\aobjects\x18\x02 \x03(\tR\aobjects\"c\n" +
 	"\rManifestsView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12*\n" +
-	"\x05files\x18\x02 \x03(\v2\x14.homelab.v1.ManifestR\x05files\"\x80\x02\n" +
+	"\x05files\x18\x02 \x03(\v2\x14.homelab.v1.ManifestR\x05files\"\xf7\x02\n" +
 	"\tNodesView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x125\n" +
 	"\rvolumes_known\x18\x03 \x01(\v2\x10.homelab.v1.FactR\fvolumesKnown\x12<\n" +
 	"\rlocal_volumes\x18\x04 \x03(\v2\x17.homelab.v1.LocalVolumeR\flocalVolumes\x12.\n" +
-	"\x13lists_local_volumes\x18\x05 \x01(\bR\x11listsLocalVolumes\"K\n" +
+	"\x13lists_local_volumes\x18\x05 \x01(\bR\x11listsLocalVolumes\x12:\n" +
+	"\x06claims\x18\xac\x02 \x03(\v2!.homelab.v1.NodesView.ClaimsEntryR\x06claims\x1a9\n" +
+	"\vClaimsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
 	"\vLocalVolume\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x12\n" +
-	"\x04path\x18\x03 \x01(\tR\x04path\"\x93\x01\n" +
+	"\x04path\x18\x03 \x01(\tR\x04path\x12\x13\n" +
+	"\x04name\x18\xac\x02 \x01(\tR\x04name\"\x93\x01\n" +
 	"\n" +
 	"EtcdMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -1586,7 +1627,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\aetcd_id\x18\x03 \x01(\tR\x06etcdId\x12\x1b\n" +
 	"\tetcd_name\x18\x04 \x01(\tR\betcdName\x12\x1c\n" +
 	"\taddresses\x18\x05 \x03(\tR\taddresses\x12\x16\n" +
-	"\x06needed\x18\x06 \x01(\x05R\x06needed\"\xb3\x02\n" +
+	"\x06needed\x18\x06 \x01(\x05R\x06needed\"\xf4\x02\n" +
 	"\bSnapshot\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -1601,7 +1642,9 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\x06before\x18\n" +
 	" \x01(\tR\x06before\x12\x18\n" +
 	"\acluster\x18\v \x01(\tR\acluster\x12\x12\n" +
-	"\x04spec\x18\f \x01(\tR\x04spec\"q\n" +
+	"\x04spec\x18\f \x01(\tR\x04spec\x12\x19\n" +
+	"\avolumes\x18\xac\x02 \x03(\tR\avolumes\x12$\n" +
+	"\rlists_volumes\x18\xad\x02 \x01(\bR\flistsVolumes\"q\n" +
 	"\vRestoration\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x120\n" +
 	"\bsnapshot\x18\x04 \x01(\v2\x14.homelab.v1.SnapshotR\bsnapshot\x12\x14\n" +
@@ -1669,7 +1712,7 @@ func file_homelab_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_homelab_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_homelab_v1_cluster_proto_goTypes = []any{
 	(Role)(0),                     // 0: homelab.v1.Role
 	(*Node)(nil),                  // 1: homelab.v1.Node
@@ -1687,32 +1730,34 @@ var file_homelab_v1_cluster_proto_goTypes = []any{
 	(*K3SWant)(nil),               // 13: homelab.v1.K3sWant
 	(*K3SRelease)(nil),            // 14: homelab.v1.K3sRelease
 	(*K3SFile)(nil),               // 15: homelab.v1.K3sFile
-	(*Fact)(nil),                  // 16: homelab.v1.Fact
-	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
+	nil,                           // 16: homelab.v1.NodesView.ClaimsEntry
+	(*Fact)(nil),                  // 17: homelab.v1.Fact
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
 }
 var file_homelab_v1_cluster_proto_depIdxs = []int32{
-	16, // 0: homelab.v1.Node.ready:type_name -> homelab.v1.Fact
-	16, // 1: homelab.v1.ManifestsView.known:type_name -> homelab.v1.Fact
+	17, // 0: homelab.v1.Node.ready:type_name -> homelab.v1.Fact
+	17, // 1: homelab.v1.ManifestsView.known:type_name -> homelab.v1.Fact
 	2,  // 2: homelab.v1.ManifestsView.files:type_name -> homelab.v1.Manifest
-	16, // 3: homelab.v1.NodesView.known:type_name -> homelab.v1.Fact
+	17, // 3: homelab.v1.NodesView.known:type_name -> homelab.v1.Fact
 	1,  // 4: homelab.v1.NodesView.nodes:type_name -> homelab.v1.Node
-	16, // 5: homelab.v1.NodesView.volumes_known:type_name -> homelab.v1.Fact
+	17, // 5: homelab.v1.NodesView.volumes_known:type_name -> homelab.v1.Fact
 	5,  // 6: homelab.v1.NodesView.local_volumes:type_name -> homelab.v1.LocalVolume
-	16, // 7: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
-	16, // 8: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
-	6,  // 9: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
-	8,  // 10: homelab.v1.EtcdView.space:type_name -> homelab.v1.EtcdSpace
-	17, // 11: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
-	10, // 12: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
-	11, // 13: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
-	0,  // 14: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
-	15, // 15: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
-	14, // 16: homelab.v1.K3sWant.release:type_name -> homelab.v1.K3sRelease
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	16, // 7: homelab.v1.NodesView.claims:type_name -> homelab.v1.NodesView.ClaimsEntry
+	17, // 8: homelab.v1.EtcdMember.healthy:type_name -> homelab.v1.Fact
+	17, // 9: homelab.v1.EtcdView.known:type_name -> homelab.v1.Fact
+	6,  // 10: homelab.v1.EtcdView.members:type_name -> homelab.v1.EtcdMember
+	8,  // 11: homelab.v1.EtcdView.space:type_name -> homelab.v1.EtcdSpace
+	18, // 12: homelab.v1.Snapshot.at:type_name -> google.protobuf.Timestamp
+	10, // 13: homelab.v1.Restoration.snapshot:type_name -> homelab.v1.Snapshot
+	11, // 14: homelab.v1.ClusterRecord.restoration:type_name -> homelab.v1.Restoration
+	0,  // 15: homelab.v1.K3sWant.role:type_name -> homelab.v1.Role
+	15, // 16: homelab.v1.K3sWant.files:type_name -> homelab.v1.K3sFile
+	14, // 17: homelab.v1.K3sWant.release:type_name -> homelab.v1.K3sRelease
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_cluster_proto_init() }
@@ -1727,7 +1772,7 @@ func file_homelab_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_cluster_proto_rawDesc), len(file_homelab_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2279,7 +2279,9 @@ type GuestLook struct {
 	// The folders whose files have begun to move onto a disk, by its slot, until that has ended. Empty from older agents.
 	MovingFolders map[string]string `protobuf:"bytes,211,rep,name=moving_folders,json=movingFolders,proto3" json:"moving_folders,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The guest's pending updates, by the lists that it has; unset until they were read, and from older agents.
-	Packages      *Packages `protobuf:"bytes,220,opt,name=packages,proto3" json:"packages,omitempty"`
+	Packages *Packages `protobuf:"bytes,220,opt,name=packages,proto3" json:"packages,omitempty"`
+	// The folders of pods' volumes; unset when they were not read, and from older agents.
+	VolumeFolders *VolumeFolders `protobuf:"bytes,300,opt,name=volume_folders,json=volumeFolders,proto3" json:"volume_folders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2450,6 +2452,13 @@ func (x *GuestLook) GetMovingFolders() map[string]string {
 func (x *GuestLook) GetPackages() *Packages {
 	if x != nil {
 		return x.Packages
+	}
+	return nil
+}
+
+func (x *GuestLook) GetVolumeFolders() *VolumeFolders {
+	if x != nil {
+		return x.VolumeFolders
 	}
 	return nil
 }
@@ -2766,6 +2775,70 @@ func (x *EtcdDisk) GetSlow() bool {
 	return false
 }
 
+// VolumeFolders describes all folders in k3s's storage folder, and those of LookRequest.volume_folders.
+type VolumeFolders struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The paths that have files, or are files.
+	WithFiles []string `protobuf:"bytes,1,rep,name=with_files,json=withFiles,proto3" json:"with_files,omitempty"`
+	// The folders that are empty.
+	Empty []string `protobuf:"bytes,2,rep,name=empty,proto3" json:"empty,omitempty"`
+	// The requested paths that do not exist.
+	Missing       []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VolumeFolders) Reset() {
+	*x = VolumeFolders{}
+	mi := &file_homelab_v1_guest_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VolumeFolders) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VolumeFolders) ProtoMessage() {}
+
+func (x *VolumeFolders) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_guest_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VolumeFolders.ProtoReflect.Descriptor instead.
+func (*VolumeFolders) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *VolumeFolders) GetWithFiles() []string {
+	if x != nil {
+		return x.WithFiles
+	}
+	return nil
+}
+
+func (x *VolumeFolders) GetEmpty() []string {
+	if x != nil {
+		return x.Empty
+	}
+	return nil
+}
+
+func (x *VolumeFolders) GetMissing() []string {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
 var File_homelab_v1_guest_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_guest_proto_rawDesc = "" +
@@ -2971,7 +3044,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\freplications\x18e \x03(\v2\x17.homelab.v1.ReplicationR\freplications\x12\x1a\n" +
 	"\bsnippets\x18f \x03(\tR\bsnippets\x12%\n" +
 	"\x0eother_settings\x18- \x03(\tR\rotherSettings\x12\x13\n" +
-	"\x04user\x18\x8c\x01 \x01(\tR\x04user\"\xbb\a\n" +
+	"\x04user\x18\x8c\x01 \x01(\tR\x04user\"\xfe\a\n" +
 	"\tGuestLook\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\"\n" +
@@ -2996,7 +3069,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x13guest_agent_failure\x18\xa1\x01 \x01(\tR\x11guestAgentFailure\x12-\n" +
 	"\x12folders_with_files\x18\xd2\x01 \x03(\tR\x10foldersWithFiles\x12P\n" +
 	"\x0emoving_folders\x18\xd3\x01 \x03(\v2(.homelab.v1.GuestLook.MovingFoldersEntryR\rmovingFolders\x121\n" +
-	"\bpackages\x18\xdc\x01 \x01(\v2\x14.homelab.v1.PackagesR\bpackages\x1a@\n" +
+	"\bpackages\x18\xdc\x01 \x01(\v2\x14.homelab.v1.PackagesR\bpackages\x12A\n" +
+	"\x0evolume_folders\x18\xac\x02 \x01(\v2\x19.homelab.v1.VolumeFoldersR\rvolumeFolders\x1a@\n" +
 	"\x12MovingFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"I\n" +
@@ -3029,7 +3103,12 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\tetcd_disk\x18\xf0\x01 \x01(\v2\x14.homelab.v1.EtcdDiskR\betcdDisk\"V\n" +
 	"\bEtcdDisk\x126\n" +
 	"\tfsync_p99\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\bfsyncP99\x12\x12\n" +
-	"\x04slow\x18\x02 \x01(\bR\x04slow*M\n" +
+	"\x04slow\x18\x02 \x01(\bR\x04slow\"^\n" +
+	"\rVolumeFolders\x12\x1d\n" +
+	"\n" +
+	"with_files\x18\x01 \x03(\tR\twithFiles\x12\x14\n" +
+	"\x05empty\x18\x02 \x03(\tR\x05empty\x12\x18\n" +
+	"\amissing\x18\x03 \x03(\tR\amissing*M\n" +
 	"\bFirmware\x12\x18\n" +
 	"\x14FIRMWARE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FIRMWARE_SEABIOS\x10\x01\x12\x11\n" +
@@ -3073,7 +3152,7 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
 	(Backup)(0),                   // 1: homelab.v1.Backup
@@ -3099,84 +3178,86 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	(*Mount)(nil),                 // 21: homelab.v1.Mount
 	(*K3SLook)(nil),               // 22: homelab.v1.K3sLook
 	(*EtcdDisk)(nil),              // 23: homelab.v1.EtcdDisk
-	nil,                           // 24: homelab.v1.Disk.OptionsEntry
-	nil,                           // 25: homelab.v1.Nic.OptionsEntry
-	nil,                           // 26: homelab.v1.Hardware.OptionsEntry
-	nil,                           // 27: homelab.v1.Destination.StoragesEntry
-	nil,                           // 28: homelab.v1.GuestLook.MovingFoldersEntry
-	(*durationpb.Duration)(nil),   // 29: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 30: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 31: homelab.v1.Fact
-	(*Packages)(nil),              // 32: homelab.v1.Packages
-	(*NodesView)(nil),             // 33: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 34: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 35: homelab.v1.ManifestsView
+	(*VolumeFolders)(nil),         // 24: homelab.v1.VolumeFolders
+	nil,                           // 25: homelab.v1.Disk.OptionsEntry
+	nil,                           // 26: homelab.v1.Nic.OptionsEntry
+	nil,                           // 27: homelab.v1.Hardware.OptionsEntry
+	nil,                           // 28: homelab.v1.Destination.StoragesEntry
+	nil,                           // 29: homelab.v1.GuestLook.MovingFoldersEntry
+	(*durationpb.Duration)(nil),   // 30: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 31: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 32: homelab.v1.Fact
+	(*Packages)(nil),              // 33: homelab.v1.Packages
+	(*NodesView)(nil),             // 34: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 35: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 36: homelab.v1.ManifestsView
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
-	24, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
+	25, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
 	1,  // 1: homelab.v1.Disk.backup:type_name -> homelab.v1.Backup
-	25, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
+	26, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
 	0,  // 3: homelab.v1.Hardware.firmware:type_name -> homelab.v1.Firmware
 	7,  // 4: homelab.v1.Hardware.system_disk:type_name -> homelab.v1.Disk
 	7,  // 5: homelab.v1.Hardware.data_disks:type_name -> homelab.v1.Disk
 	8,  // 6: homelab.v1.Hardware.nics:type_name -> homelab.v1.Nic
 	9,  // 7: homelab.v1.Hardware.startup:type_name -> homelab.v1.Startup
-	26, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
+	27, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
 	2,  // 9: homelab.v1.ImageSource.type:type_name -> homelab.v1.ImageType
 	3,  // 10: homelab.v1.ImageSource.verification:type_name -> homelab.v1.Verification
 	6,  // 11: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
 	10, // 12: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
 	11, // 13: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	29, // 14: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	29, // 15: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	29, // 16: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	30, // 14: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	30, // 15: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	30, // 16: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
 	4,  // 17: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
 	6,  // 18: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
 	11, // 19: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	29, // 20: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
-	30, // 21: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	30, // 20: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
+	31, // 21: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
 	14, // 22: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
 	7,  // 23: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
-	27, // 24: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
+	28, // 24: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
 	5,  // 25: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
 	14, // 26: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	31, // 27: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	31, // 28: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	32, // 27: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	32, // 28: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
 	7,  // 29: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	31, // 30: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	30, // 31: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	32, // 30: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	31, // 31: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
 	13, // 32: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
 	10, // 33: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
 	17, // 34: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
 	18, // 35: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
 	6,  // 36: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	30, // 37: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	31, // 38: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	31, // 39: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	31, // 40: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	31, // 41: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	31, // 37: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	32, // 38: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	32, // 39: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	32, // 40: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	32, // 41: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
 	22, // 42: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	29, // 43: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	30, // 43: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
 	21, // 44: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
-	28, // 45: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
-	32, // 46: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
-	31, // 47: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	31, // 48: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	31, // 49: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	31, // 50: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	31, // 51: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	33, // 52: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	34, // 53: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	31, // 54: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	35, // 55: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	31, // 56: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
-	23, // 57: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
-	29, // 58: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	29, // 45: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
+	33, // 46: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
+	24, // 47: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
+	32, // 48: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	32, // 49: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	32, // 50: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	32, // 51: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	32, // 52: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	34, // 53: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	35, // 54: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	32, // 55: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	36, // 56: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	32, // 57: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	23, // 58: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
+	30, // 59: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -3193,7 +3274,7 @@ func file_homelab_v1_guest_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

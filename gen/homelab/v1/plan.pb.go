@@ -572,7 +572,9 @@ type KeptDisk struct {
 	// When it may be freed.
 	Until *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=until,proto3" json:"until,omitempty"`
 	// Whether the guest lacks the disk, so that the VM must stay. Unset in a step, and from older controllers.
-	Needed        bool `protobuf:"varint,8,opt,name=needed,proto3" json:"needed,omitempty"`
+	Needed bool `protobuf:"varint,8,opt,name=needed,proto3" json:"needed,omitempty"`
+	// How to get the disk or its files back, the best first. Only in a status, and empty from older controllers.
+	WaysOut       []*WayOut `protobuf:"bytes,300,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -661,6 +663,13 @@ func (x *KeptDisk) GetNeeded() bool {
 		return x.Needed
 	}
 	return false
+}
+
+func (x *KeptDisk) GetWaysOut() []*WayOut {
+	if x != nil {
+		return x.WaysOut
+	}
+	return nil
 }
 
 // Step is one action of a plan. It contains no address of a guest and no secret.
@@ -1983,7 +1992,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\asetting\x18\x01 \x01(\tR\asetting\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\tR\x02to\x12*\n" +
-	"\x04cost\x18\x04 \x01(\x0e2\x16.homelab.v1.ChangeCostR\x04cost\"\xdf\x01\n" +
+	"\x04cost\x18\x04 \x01(\x0e2\x16.homelab.v1.ChangeCostR\x04cost\"\x8f\x02\n" +
 	"\bKeptDisk\x12\x14\n" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -1993,7 +2002,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\n" +
 	"size_bytes\x18\x06 \x01(\x03R\tsizeBytes\x120\n" +
 	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
-	"\x06needed\x18\b \x01(\bR\x06needed\"\xac\x0e\n" +
+	"\x06needed\x18\b \x01(\bR\x06needed\x12.\n" +
+	"\bways_out\x18\xac\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xac\x0e\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2236,12 +2246,12 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*SettingChange)(nil),         // 14: homelab.v1.SettingChange
 	nil,                           // 15: homelab.v1.Step.StoragesEntry
 	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
-	(CloneKind)(0),                // 17: homelab.v1.CloneKind
-	(ImageType)(0),                // 18: homelab.v1.ImageType
-	(*Loss)(nil),                  // 19: homelab.v1.Loss
-	(*Packages)(nil),              // 20: homelab.v1.Packages
-	(Cause)(0),                    // 21: homelab.v1.Cause
-	(*WayOut)(nil),                // 22: homelab.v1.WayOut
+	(*WayOut)(nil),                // 17: homelab.v1.WayOut
+	(CloneKind)(0),                // 18: homelab.v1.CloneKind
+	(ImageType)(0),                // 19: homelab.v1.ImageType
+	(*Loss)(nil),                  // 20: homelab.v1.Loss
+	(*Packages)(nil),              // 21: homelab.v1.Packages
+	(Cause)(0),                    // 22: homelab.v1.Cause
 	(Role)(0),                     // 23: homelab.v1.Role
 	(*HostDrain)(nil),             // 24: homelab.v1.HostDrain
 	(*Impact)(nil),                // 25: homelab.v1.Impact
@@ -2249,40 +2259,41 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
 	16, // 1: homelab.v1.KeptDisk.until:type_name -> google.protobuf.Timestamp
-	0,  // 2: homelab.v1.Step.action:type_name -> homelab.v1.Action
-	17, // 3: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
-	18, // 4: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
-	4,  // 5: homelab.v1.Step.changes:type_name -> homelab.v1.Change
-	5,  // 6: homelab.v1.Step.kept:type_name -> homelab.v1.KeptDisk
-	19, // 7: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
-	15, // 8: homelab.v1.Step.storages:type_name -> homelab.v1.Step.StoragesEntry
-	4,  // 9: homelab.v1.Step.moves:type_name -> homelab.v1.Change
-	20, // 10: homelab.v1.Step.packages:type_name -> homelab.v1.Packages
-	2,  // 11: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	16, // 12: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	21, // 13: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	22, // 14: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
-	3,  // 15: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
-	0,  // 16: homelab.v1.Decision.action:type_name -> homelab.v1.Action
-	22, // 17: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
-	9,  // 18: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
-	23, // 19: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
-	6,  // 20: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	7,  // 21: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	13, // 22: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	24, // 23: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	12, // 24: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
-	11, // 25: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
-	8,  // 26: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
-	25, // 27: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
-	10, // 28: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	10, // 29: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
-	14, // 30: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	17, // 2: homelab.v1.KeptDisk.ways_out:type_name -> homelab.v1.WayOut
+	0,  // 3: homelab.v1.Step.action:type_name -> homelab.v1.Action
+	18, // 4: homelab.v1.Step.clone:type_name -> homelab.v1.CloneKind
+	19, // 5: homelab.v1.Step.image_type:type_name -> homelab.v1.ImageType
+	4,  // 6: homelab.v1.Step.changes:type_name -> homelab.v1.Change
+	5,  // 7: homelab.v1.Step.kept:type_name -> homelab.v1.KeptDisk
+	20, // 8: homelab.v1.Step.loss:type_name -> homelab.v1.Loss
+	15, // 9: homelab.v1.Step.storages:type_name -> homelab.v1.Step.StoragesEntry
+	4,  // 10: homelab.v1.Step.moves:type_name -> homelab.v1.Change
+	21, // 11: homelab.v1.Step.packages:type_name -> homelab.v1.Packages
+	2,  // 12: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
+	16, // 13: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	22, // 14: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	17, // 15: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
+	3,  // 16: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
+	0,  // 17: homelab.v1.Decision.action:type_name -> homelab.v1.Action
+	17, // 18: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
+	9,  // 19: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
+	23, // 20: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
+	6,  // 21: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	7,  // 22: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	13, // 23: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	24, // 24: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	12, // 25: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	11, // 26: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
+	8,  // 27: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
+	25, // 28: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
+	10, // 29: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	10, // 30: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
+	14, // 31: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }

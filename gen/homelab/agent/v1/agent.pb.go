@@ -92,7 +92,9 @@ type LookRequest struct {
 	// The SHA-256 of the cluster's CA in hex, which identifies the API at that address; empty when not known.
 	CaHash string `protobuf:"bytes,4,opt,name=ca_hash,json=caHash,proto3" json:"ca_hash,omitempty"`
 	// The folders at which the Spec mounts data disks.
-	Folders       []string `protobuf:"bytes,210,rep,name=folders,proto3" json:"folders,omitempty"`
+	Folders []string `protobuf:"bytes,210,rep,name=folders,proto3" json:"folders,omitempty"`
+	// The folders of pods' volumes outside k3s's storage folder.
+	VolumeFolders []string `protobuf:"bytes,300,rep,name=volume_folders,json=volumeFolders,proto3" json:"volume_folders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -158,6 +160,13 @@ func (x *LookRequest) GetCaHash() string {
 func (x *LookRequest) GetFolders() []string {
 	if x != nil {
 		return x.Folders
+	}
+	return nil
+}
+
+func (x *LookRequest) GetVolumeFolders() []string {
+	if x != nil {
+		return x.VolumeFolders
 	}
 	return nil
 }
@@ -3234,13 +3243,14 @@ var File_homelab_agent_v1_agent_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
-	"\x1chomelab/agent/v1/agent.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1chomelab/trust/v1/trust.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x19homelab/v1/workload.proto\"\x98\x01\n" +
+	"\x1chomelab/agent/v1/agent.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1chomelab/trust/v1/trust.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x19homelab/v1/workload.proto\"\xc0\x01\n" +
 	"\vLookRequest\x12)\n" +
 	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\bR\acluster\x12\x10\n" +
 	"\x03vip\x18\x03 \x01(\tR\x03vip\x12\x17\n" +
 	"\aca_hash\x18\x04 \x01(\tR\x06caHash\x12\x19\n" +
-	"\afolders\x18\xd2\x01 \x03(\tR\afolders\"|\n" +
+	"\afolders\x18\xd2\x01 \x03(\tR\afolders\x12&\n" +
+	"\x0evolume_folders\x18\xac\x02 \x03(\tR\rvolumeFolders\"|\n" +
 	"\x0eObserveRequest\x123\n" +
 	"\x05looks\x18\x01 \x03(\v2\x1d.homelab.agent.v1.LookRequestR\x05looks\x12\x14\n" +
 	"\x05fresh\x18\x02 \x01(\bR\x05fresh\x12\x1f\n" +

@@ -1201,6 +1201,14 @@ type GuestStatus struct {
 	OldVms []*OldVm `protobuf:"bytes,34,rep,name=old_vms,json=oldVms,proto3" json:"old_vms,omitempty"`
 	// Why its verify commands, or those of the cluster at its turn, have failed; empty unless they still must succeed.
 	VerifyFailure string `protobuf:"bytes,220,opt,name=verify_failure,json=verifyFailure,proto3" json:"verify_failure,omitempty"`
+	// The mounts of the Spec that the running guest's /etc/fstab lacks. Empty from older controllers.
+	MissingMounts []*v1.Mount `protobuf:"bytes,300,rep,name=missing_mounts,json=missingMounts,proto3" json:"missing_mounts,omitempty"`
+	// How to start it, if it is stopped on purpose. Only in a status, and empty from older controllers.
+	ToStart []*v1.WayOut `protobuf:"bytes,301,rep,name=to_start,json=toStart,proto3" json:"to_start,omitempty"`
+	// How to recreate it, if it is outdated. Only in a status, and empty from older controllers.
+	ToRenew []*v1.WayOut `protobuf:"bytes,302,rep,name=to_renew,json=toRenew,proto3" json:"to_renew,omitempty"`
+	// Its folders that have files of a volume, and belong to no claim. Their claim is the earlier one, or empty.
+	Unclaimed     []*v1.LocalVolume `protobuf:"bytes,303,rep,name=unclaimed,proto3" json:"unclaimed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1480,6 +1488,34 @@ func (x *GuestStatus) GetVerifyFailure() string {
 	return ""
 }
 
+func (x *GuestStatus) GetMissingMounts() []*v1.Mount {
+	if x != nil {
+		return x.MissingMounts
+	}
+	return nil
+}
+
+func (x *GuestStatus) GetToStart() []*v1.WayOut {
+	if x != nil {
+		return x.ToStart
+	}
+	return nil
+}
+
+func (x *GuestStatus) GetToRenew() []*v1.WayOut {
+	if x != nil {
+		return x.ToRenew
+	}
+	return nil
+}
+
+func (x *GuestStatus) GetUnclaimed() []*v1.LocalVolume {
+	if x != nil {
+		return x.Unclaimed
+	}
+	return nil
+}
+
 // OldVm is a VM that another one replaced after its host was removed.
 type OldVm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1587,9 +1623,13 @@ type ClusterStatus struct {
 	// The state of those guests; unset from older controllers.
 	VoterCount *VoterCount `protobuf:"bytes,68,opt,name=voter_count,json=voterCount,proto3" json:"voter_count,omitempty"`
 	// A newer release of the minor version that the cluster runs; empty if none is known.
-	NewerPatch    string `protobuf:"bytes,82,opt,name=newer_patch,json=newerPatch,proto3" json:"newer_patch,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NewerPatch string `protobuf:"bytes,82,opt,name=newer_patch,json=newerPatch,proto3" json:"newer_patch,omitempty"`
+	// The bound volumes whose Node or folder is gone. Empty from older controllers.
+	MissingVolumes []*MissingVolume `protobuf:"bytes,300,rep,name=missing_volumes,json=missingVolumes,proto3" json:"missing_volumes,omitempty"`
+	// Why an upgrade to newer_patch would not run now; empty if no reason is known.
+	UpgradeObstacle string `protobuf:"bytes,301,opt,name=upgrade_obstacle,json=upgradeObstacle,proto3" json:"upgrade_obstacle,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ClusterStatus) Reset() {
@@ -1786,6 +1826,20 @@ func (x *ClusterStatus) GetVoterCount() *VoterCount {
 func (x *ClusterStatus) GetNewerPatch() string {
 	if x != nil {
 		return x.NewerPatch
+	}
+	return ""
+}
+
+func (x *ClusterStatus) GetMissingVolumes() []*MissingVolume {
+	if x != nil {
+		return x.MissingVolumes
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetUpgradeObstacle() string {
+	if x != nil {
+		return x.UpgradeObstacle
 	}
 	return ""
 }
@@ -2491,8 +2545,10 @@ type SpecState struct {
 	File string `protobuf:"bytes,250,opt,name=file,proto3" json:"file,omitempty"`
 	// The workloads that a run has moved, and that have not come back in time.
 	MissingWorkloads []*v1.WorkloadState `protobuf:"bytes,260,rep,name=missing_workloads,json=missingWorkloads,proto3" json:"missing_workloads,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Why the pending updates of its guests would not be installed now; empty if no reason is known.
+	UpdateObstacle string `protobuf:"bytes,300,opt,name=update_obstacle,json=updateObstacle,proto3" json:"update_obstacle,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SpecState) Reset() {
@@ -2593,6 +2649,13 @@ func (x *SpecState) GetMissingWorkloads() []*v1.WorkloadState {
 		return x.MissingWorkloads
 	}
 	return nil
+}
+
+func (x *SpecState) GetUpdateObstacle() string {
+	if x != nil {
+		return x.UpdateObstacle
+	}
+	return ""
 }
 
 // GoalStatus is a confirmed request that has not ended.
@@ -6994,6 +7057,79 @@ func (x *GetBackupResponse) GetData() []byte {
 	return nil
 }
 
+// MissingVolume is a bound volume that no pod can use.
+type MissingVolume struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The volume.
+	Volume *v1.LocalVolume `protobuf:"bytes,1,opt,name=volume,proto3" json:"volume,omitempty"`
+	// The guest that has or had its Node; empty when not known.
+	Guest string `protobuf:"bytes,2,opt,name=guest,proto3" json:"guest,omitempty"`
+	// Whether its Node is gone. Otherwise its folder is.
+	NodeGone bool `protobuf:"varint,3,opt,name=node_gone,json=nodeGone,proto3" json:"node_gone,omitempty"`
+	// The guest that has files at its path; empty if none is known to.
+	FilesIn       string `protobuf:"bytes,4,opt,name=files_in,json=filesIn,proto3" json:"files_in,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissingVolume) Reset() {
+	*x = MissingVolume{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissingVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissingVolume) ProtoMessage() {}
+
+func (x *MissingVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissingVolume.ProtoReflect.Descriptor instead.
+func (*MissingVolume) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *MissingVolume) GetVolume() *v1.LocalVolume {
+	if x != nil {
+		return x.Volume
+	}
+	return nil
+}
+
+func (x *MissingVolume) GetGuest() string {
+	if x != nil {
+		return x.Guest
+	}
+	return ""
+}
+
+func (x *MissingVolume) GetNodeGone() bool {
+	if x != nil {
+		return x.NodeGone
+	}
+	return false
+}
+
+func (x *MissingVolume) GetFilesIn() string {
+	if x != nil {
+		return x.FilesIn
+	}
+	return ""
+}
+
 var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
@@ -7064,7 +7200,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\xf1\b\n" +
+	"\x04part\"\xc4\n" +
+	"\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -7106,10 +7243,14 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"own_cordon\x18\x1d \x01(\bR\townCordon\x12#\n" +
 	"\rpartly_silent\x18\x1e \x01(\tR\fpartlySilent\x125\n" +
 	"\aold_vms\x18\" \x03(\v2\x1c.homelab.controller.v1.OldVmR\x06oldVms\x12&\n" +
-	"\x0everify_failure\x18\xdc\x01 \x01(\tR\rverifyFailure\"/\n" +
+	"\x0everify_failure\x18\xdc\x01 \x01(\tR\rverifyFailure\x129\n" +
+	"\x0emissing_mounts\x18\xac\x02 \x03(\v2\x11.homelab.v1.MountR\rmissingMounts\x12.\n" +
+	"\bto_start\x18\xad\x02 \x03(\v2\x12.homelab.v1.WayOutR\atoStart\x12.\n" +
+	"\bto_renew\x18\xae\x02 \x03(\v2\x12.homelab.v1.WayOutR\atoRenew\x126\n" +
+	"\tunclaimed\x18\xaf\x02 \x03(\v2\x17.homelab.v1.LocalVolumeR\tunclaimed\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
-	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xbc\a\n" +
+	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xb8\b\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -7141,7 +7282,9 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\vvoter_count\x18D \x01(\v2!.homelab.controller.v1.VoterCountR\n" +
 	"voterCount\x12\x1f\n" +
 	"\vnewer_patch\x18R \x01(\tR\n" +
-	"newerPatch\"`\n" +
+	"newerPatch\x12N\n" +
+	"\x0fmissing_volumes\x18\xac\x02 \x03(\v2$.homelab.controller.v1.MissingVolumeR\x0emissingVolumes\x12*\n" +
+	"\x10upgrade_obstacle\x18\xad\x02 \x01(\tR\x0fupgradeObstacle\"`\n" +
 	"\n" +
 	"VoterCount\x12\x10\n" +
 	"\x03all\x18\x01 \x01(\x05R\x03all\x12\x10\n" +
@@ -7202,7 +7345,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x13HoldSelftestRequest\"\x16\n" +
 	"\x14HoldSelftestResponse\"7\n" +
 	"\x06Advice\x12-\n" +
-	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\x83\x03\n" +
+	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xad\x03\n" +
 	"\tSpecState\x12$\n" +
 	"\x0eone_of_several\x18\x01 \x01(\bR\foneOfSeveral\x12\x1d\n" +
 	"\n" +
@@ -7215,7 +7358,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04goal\x18\a \x01(\v2!.homelab.controller.v1.GoalStatusR\x04goal\x12+\n" +
 	"\x11window_stopped_by\x18\xdc\x01 \x01(\x03R\x0fwindowStoppedBy\x12\x13\n" +
 	"\x04file\x18\xfa\x01 \x01(\tR\x04file\x12G\n" +
-	"\x11missing_workloads\x18\x84\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x10missingWorkloads\"x\n" +
+	"\x11missing_workloads\x18\x84\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x10missingWorkloads\x12(\n" +
+	"\x0fupdate_obstacle\x18\xac\x02 \x01(\tR\x0eupdateObstacle\"x\n" +
 	"\n" +
 	"GoalStatus\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x0e\n" +
@@ -7495,7 +7639,12 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x10GetBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"'\n" +
 	"\x11GetBackupResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data*\x98\x06\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\x8e\x01\n" +
+	"\rMissingVolume\x12/\n" +
+	"\x06volume\x18\x01 \x01(\v2\x17.homelab.v1.LocalVolumeR\x06volume\x12\x14\n" +
+	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x1b\n" +
+	"\tnode_gone\x18\x03 \x01(\bR\bnodeGone\x12\x19\n" +
+	"\bfiles_in\x18\x04 \x01(\tR\afilesIn*\x98\x06\n" +
 	"\rOperationKind\x12\x1e\n" +
 	"\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17OPERATION_KIND_RECREATE\x10\x01\x12\x19\n" +
@@ -7596,7 +7745,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -7694,219 +7843,228 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*ListBackupsResponse)(nil),       // 93: homelab.controller.v1.ListBackupsResponse
 	(*GetBackupRequest)(nil),          // 94: homelab.controller.v1.GetBackupRequest
 	(*GetBackupResponse)(nil),         // 95: homelab.controller.v1.GetBackupResponse
-	nil,                               // 96: homelab.controller.v1.StatusResponse.FirstSeenEntry
-	nil,                               // 97: homelab.controller.v1.StatusResponse.SilentControllersEntry
-	nil,                               // 98: homelab.controller.v1.StatusResponse.AdviceEntry
-	nil,                               // 99: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	(*v1.Plan)(nil),                   // 100: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 101: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 102: homelab.v1.Event
-	(*v1.Summary)(nil),                // 103: homelab.v1.Summary
-	(v1.Power)(0),                     // 104: homelab.v1.Power
-	(v1.Role)(0),                      // 105: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 106: homelab.v1.GuestLook
-	(*timestamppb.Timestamp)(nil),     // 107: google.protobuf.Timestamp
-	(*v1.Hardware)(nil),               // 108: homelab.v1.Hardware
-	(*v1.Fact)(nil),                   // 109: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 110: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 111: homelab.v1.EtcdSpace
-	(*v1.EtcdMember)(nil),             // 112: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 113: homelab.v1.KeptDisk
-	(*v1.WayOut)(nil),                 // 114: homelab.v1.WayOut
-	(*v1.WorkloadState)(nil),          // 115: homelab.v1.WorkloadState
-	(v1.ImageType)(0),                 // 116: homelab.v1.ImageType
-	(v1.Verification)(0),              // 117: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 118: homelab.v1.Orphan
-	(*v1.Note)(nil),                   // 119: homelab.v1.Note
-	(*v1.Disk)(nil),                   // 120: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 121: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 122: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 123: homelab.v1.BackupFile
+	(*MissingVolume)(nil),             // 96: homelab.controller.v1.MissingVolume
+	nil,                               // 97: homelab.controller.v1.StatusResponse.FirstSeenEntry
+	nil,                               // 98: homelab.controller.v1.StatusResponse.SilentControllersEntry
+	nil,                               // 99: homelab.controller.v1.StatusResponse.AdviceEntry
+	nil,                               // 100: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	(*v1.Plan)(nil),                   // 101: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 102: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 103: homelab.v1.Event
+	(*v1.Summary)(nil),                // 104: homelab.v1.Summary
+	(v1.Power)(0),                     // 105: homelab.v1.Power
+	(v1.Role)(0),                      // 106: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 107: homelab.v1.GuestLook
+	(*timestamppb.Timestamp)(nil),     // 108: google.protobuf.Timestamp
+	(*v1.Hardware)(nil),               // 109: homelab.v1.Hardware
+	(*v1.Mount)(nil),                  // 110: homelab.v1.Mount
+	(*v1.WayOut)(nil),                 // 111: homelab.v1.WayOut
+	(*v1.LocalVolume)(nil),            // 112: homelab.v1.LocalVolume
+	(*v1.Fact)(nil),                   // 113: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 114: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 115: homelab.v1.EtcdSpace
+	(*v1.EtcdMember)(nil),             // 116: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 117: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 118: homelab.v1.WorkloadState
+	(v1.ImageType)(0),                 // 119: homelab.v1.ImageType
+	(v1.Verification)(0),              // 120: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 121: homelab.v1.Orphan
+	(*v1.Note)(nil),                   // 122: homelab.v1.Note
+	(*v1.Disk)(nil),                   // 123: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 124: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 125: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 126: homelab.v1.BackupFile
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	4,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	100, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	101, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	101, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	102, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	4,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	102, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	100, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	103, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	100, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	104, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	103, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	101, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	104, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	101, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	105, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 11: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	105, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	106, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	107, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	107, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	108, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	106, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	107, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	108, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	108, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	109, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
 	12,  // 17: homelab.controller.v1.GuestStatus.old_vms:type_name -> homelab.controller.v1.OldVm
-	109, // 18: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	110, // 19: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	109, // 20: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
-	16,  // 21: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
-	15,  // 22: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	107, // 23: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	111, // 24: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	109, // 25: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
-	14,  // 26: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
-	112, // 27: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	101, // 28: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	11,  // 29: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	13,  // 30: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	107, // 31: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	25,  // 32: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	72,  // 33: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	113, // 34: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	11,  // 35: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	96,  // 36: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	97,  // 37: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	88,  // 38: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	23,  // 39: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
-	18,  // 40: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	98,  // 41: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	19,  // 42: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	107, // 43: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	114, // 44: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	24,  // 45: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	115, // 46: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	107, // 47: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	116, // 48: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	117, // 49: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	107, // 50: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	107, // 51: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	103, // 52: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	26,  // 53: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	102, // 54: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	26,  // 55: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	107, // 56: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	38,  // 57: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 58: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	118, // 59: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	119, // 60: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	46,  // 61: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	113, // 62: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	120, // 63: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	121, // 64: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	119, // 65: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	99,  // 66: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	121, // 67: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	121, // 68: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	119, // 69: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	107, // 70: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	53,  // 71: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	107, // 72: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	107, // 73: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	122, // 74: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 75: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	107, // 76: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	107, // 77: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	107, // 78: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	58,  // 79: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	65,  // 80: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	107, // 81: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	107, // 82: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	107, // 83: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	65,  // 84: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	72,  // 85: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	72,  // 86: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	107, // 87: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	107, // 88: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	107, // 89: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	77,  // 90: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	77,  // 91: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	80,  // 92: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 93: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	107, // 94: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	80,  // 95: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	85,  // 96: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	107, // 97: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 98: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	107, // 99: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	123, // 100: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	88,  // 101: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	121, // 102: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	123, // 103: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 104: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	92,  // 105: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	119, // 106: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	107, // 107: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	107, // 108: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	22,  // 109: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	5,   // 110: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 111: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 112: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	17,  // 113: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	20,  // 114: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	27,  // 115: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	29,  // 116: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	31,  // 117: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	33,  // 118: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	35,  // 119: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	37,  // 120: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	40,  // 121: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	42,  // 122: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	44,  // 123: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	47,  // 124: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	49,  // 125: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	86,  // 126: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	89,  // 127: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	91,  // 128: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	94,  // 129: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	51,  // 130: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	54,  // 131: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	56,  // 132: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	59,  // 133: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	61,  // 134: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	63,  // 135: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	66,  // 136: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	68,  // 137: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	70,  // 138: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	73,  // 139: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	75,  // 140: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	78,  // 141: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	81,  // 142: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	83,  // 143: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	6,   // 144: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 145: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 146: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	18,  // 147: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	21,  // 148: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	28,  // 149: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	30,  // 150: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	32,  // 151: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	34,  // 152: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	36,  // 153: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	39,  // 154: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	41,  // 155: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	43,  // 156: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	45,  // 157: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	48,  // 158: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	50,  // 159: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	87,  // 160: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	90,  // 161: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	93,  // 162: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	95,  // 163: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	52,  // 164: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	55,  // 165: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	57,  // 166: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	60,  // 167: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	62,  // 168: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	64,  // 169: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	67,  // 170: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	69,  // 171: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	71,  // 172: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	74,  // 173: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	76,  // 174: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	79,  // 175: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	82,  // 176: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	84,  // 177: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	144, // [144:178] is the sub-list for method output_type
-	110, // [110:144] is the sub-list for method input_type
-	110, // [110:110] is the sub-list for extension type_name
-	110, // [110:110] is the sub-list for extension extendee
-	0,   // [0:110] is the sub-list for field type_name
+	110, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
+	111, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
+	111, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
+	112, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
+	113, // 22: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	114, // 23: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	113, // 24: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	16,  // 25: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
+	15,  // 26: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
+	108, // 27: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	115, // 28: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	113, // 29: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	14,  // 30: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
+	96,  // 31: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
+	116, // 32: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	102, // 33: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	11,  // 34: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	13,  // 35: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	108, // 36: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	25,  // 37: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	72,  // 38: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	117, // 39: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	11,  // 40: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	97,  // 41: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	98,  // 42: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	88,  // 43: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	23,  // 44: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	18,  // 45: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
+	99,  // 46: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	19,  // 47: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	108, // 48: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	111, // 49: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	24,  // 50: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	118, // 51: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	108, // 52: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	119, // 53: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	120, // 54: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	108, // 55: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	108, // 56: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	104, // 57: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	26,  // 58: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	103, // 59: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	26,  // 60: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	108, // 61: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	38,  // 62: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 63: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	121, // 64: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	122, // 65: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	46,  // 66: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	117, // 67: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	123, // 68: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	124, // 69: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	122, // 70: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	100, // 71: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	124, // 72: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	124, // 73: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	122, // 74: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	108, // 75: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	53,  // 76: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	108, // 77: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	108, // 78: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	125, // 79: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 80: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	108, // 81: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	108, // 82: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	108, // 83: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	58,  // 84: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	65,  // 85: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	108, // 86: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	108, // 87: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	108, // 88: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	65,  // 89: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	72,  // 90: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	72,  // 91: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	108, // 92: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	108, // 93: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	108, // 94: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	77,  // 95: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	77,  // 96: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	80,  // 97: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 98: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	108, // 99: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	80,  // 100: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	85,  // 101: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	108, // 102: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 103: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	108, // 104: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	126, // 105: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	88,  // 106: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	124, // 107: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	126, // 108: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 109: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	92,  // 110: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	122, // 111: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	112, // 112: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	108, // 113: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	108, // 114: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	22,  // 115: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	5,   // 116: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 117: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 118: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	17,  // 119: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	20,  // 120: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	27,  // 121: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	29,  // 122: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	31,  // 123: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	33,  // 124: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	35,  // 125: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	37,  // 126: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	40,  // 127: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	42,  // 128: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	44,  // 129: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	47,  // 130: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	49,  // 131: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	86,  // 132: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	89,  // 133: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	91,  // 134: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	94,  // 135: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	51,  // 136: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	54,  // 137: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	56,  // 138: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	59,  // 139: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	61,  // 140: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	63,  // 141: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	66,  // 142: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	68,  // 143: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	70,  // 144: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	73,  // 145: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	75,  // 146: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	78,  // 147: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	81,  // 148: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	83,  // 149: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	6,   // 150: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 151: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 152: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	18,  // 153: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	21,  // 154: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	28,  // 155: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	30,  // 156: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	32,  // 157: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	34,  // 158: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	36,  // 159: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	39,  // 160: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	41,  // 161: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	43,  // 162: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	45,  // 163: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	48,  // 164: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	50,  // 165: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	87,  // 166: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	90,  // 167: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	93,  // 168: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	95,  // 169: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	52,  // 170: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	55,  // 171: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	57,  // 172: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	60,  // 173: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	62,  // 174: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	64,  // 175: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	67,  // 176: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	69,  // 177: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	71,  // 178: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	74,  // 179: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	76,  // 180: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	79,  // 181: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	82,  // 182: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	84,  // 183: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	150, // [150:184] is the sub-list for method output_type
+	116, // [116:150] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -7935,7 +8093,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   96,
+			NumMessages:   97,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
