@@ -54,6 +54,7 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.agent.v1.StorageNeed.what": line,
 	"homelab.v1.Volume.volid":           line,
 	"homelab.v1.Loss.snapshots":         line,
+	"homelab.v1.Snapshot.volumes":       line,
 	"homelab.v1.Loss.claims":            line,
 	"homelab.v1.Change.from":            line,
 	"homelab.v1.Change.to":              line,
@@ -72,6 +73,8 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Nic.options":      device,
 
 	"homelab.agent.v1.LookRequest.folders": folder,
+	// A script gets these as quoted arguments, and only tests them.
+	"homelab.agent.v1.LookRequest.volume_folders": line,
 
 	"homelab.v1.Nic.address":         prefix,
 	"homelab.v1.Nic.next_address":    next,

@@ -83,7 +83,9 @@ func (i *inside) cloudInitFiles(s *guesttest.Sections) {
 
 // isCheck says whether a script is one of those that look into a guest.
 func isCheck(script string) bool {
-	return slices.Contains([]string{k3s.ProbeScript, k3s.K3sScript, k3s.K3sIfAnyScript, k3s.SystemScript, k3s.IdentityScript, k3s.NodesCheckScript}, script)
+	member := k3s.WithVolumeFolders(k3s.K3sScript, nil)
+	other := k3s.WithVolumeFolders(k3s.K3sIfAnyScript, nil)
+	return slices.Contains([]string{k3s.ProbeScript, k3s.K3sScript, member, other, k3s.SystemScript, k3s.IdentityScript, k3s.NodesCheckScript}, script)
 }
 
 // answer is a guest that knows the checks and little else.

@@ -145,7 +145,7 @@ func TestALookAtAServerTellsItsCertificateAndConfig(t *testing.T) {
 	w := newWorld(t)
 	c := newCluster(t, w, 1)
 	srv := w.guestOS(func(cmd sshtest.Command) int {
-		if script, _ := guesttest.Script(cmd); script == k3s.K3sScript {
+		if script, _ := guesttest.Script(cmd); script == k3s.WithVolumeFolders(k3s.K3sScript, nil) {
 			fmt.Fprint(cmd.Stdout, "@@hl begin config\ntls-san:\n- vip\ntoken: hunter2\n@@hl end config 0\n")
 			return 0
 		}

@@ -141,7 +141,7 @@ func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *home
 	}
 	began, limit := time.Now(), known.limit()
 	asked.Go(func() {
-		inK3s = check(ctx, sh, ofK3s, limit)
+		inK3s = check(ctx, sh, k3s.WithVolumeFolders(ofK3s, req.GetVolumeFolders()), limit)
 		k3sTook = time.Since(began)
 	})
 	if req.GetCluster() {
@@ -197,13 +197,16 @@ func (l *Looker) overSSH(ctx context.Context, req *agentv1.LookRequest, vm *home
 		seen.Mounts = append(seen.Mounts, &homelabv1.Mount{Slot: m.Slot, Path: m.Path, Mounted: m.Mounted})
 	}
 	lookAtFolders(ctx, sh, req, seen, limit)
+	if f := p.VolumeFolders; f != nil {
+		seen.VolumeFolders = &homelabv1.VolumeFolders{WithFiles: f.WithFiles, Empty: f.Empty, Missing: f.Missing}
+	}
 	if p.CloudInit.Value.Failed() && fact.IsNo(seen.GetCloudInit()) {
 		if res, err := sh.Run(ctx, guest.CloudInitLog, nil); err == nil {
 			seen.CloudInit.Reason += "\n" + strings.TrimSpace(string(res.Stdout))
 		}
 	}
 	if req.GetCluster() {
-		seen.K3S.Nodes = withVolumes(nodesView(p.Nodes), p.LocalVolumes)
+		seen.K3S.Nodes = withVolumes(nodesView(p.Nodes), p.Volumes)
 		seen.K3S.Etcd, etcd.Space = etcd, fillQuota(etcd.GetSpace(), p.Config)
 		fillVIP(seen.GetK3S(), req.GetVip(), atVIP, p.Addresses)
 		seen.K3S.ServingNames, seen.K3S.Manifests = names, manifests
@@ -381,12 +384,13 @@ func nodesView(r k3s.Reading[[]k3s.Node]) *homelabv1.NodesView {
 }
 
 // withVolumes adds the local volumes. Older controllers read only the claims of each Node.
-func withVolumes(v *homelabv1.NodesView, volumes k3s.Reading[[]k3s.LocalVolume]) *homelabv1.NodesView {
+func withVolumes(v *homelabv1.NodesView, volumes k3s.Reading[k3s.Volumes]) *homelabv1.NodesView {
 	if v.VolumesKnown = fact.Unknown(volumes.Reason); volumes.Known {
 		v.VolumesKnown, v.ListsLocalVolumes = fact.Yes(""), true
 	}
-	for _, local := range volumes.Value {
-		v.LocalVolumes = append(v.LocalVolumes, &homelabv1.LocalVolume{Node: local.Node, Claim: local.Claim, Path: local.Path})
+	v.Claims = volumes.Value.Claims
+	for _, local := range volumes.Value.Local {
+		v.LocalVolumes = append(v.LocalVolumes, &homelabv1.LocalVolume{Node: local.Node, Claim: local.Claim, Path: local.Path, Name: local.Name})
 		for _, n := range v.GetNodes() {
 			if local.Node == "" || local.Node == n.GetName() {
 				n.LocalClaims = append(n.LocalClaims, local.Claim)

@@ -3,7 +3,9 @@ package cluster
 import (
 	"context"
 	"errors"
+	"strings"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/agent/guest"
@@ -58,6 +60,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		}
 		snap.Name = prefix + snap.GetAt().AsTime().UTC().Format("-20060102T150405.000Z")
 	}
+	snap.Volumes, snap.ListsVolumes = m.volumeNames(ctx)
 	e.Progress("taking a snapshot", "copying etcd through "+snap.GetGuest())
 	err = e.Call(step.CallEtcd, []string{"snapshot", snap.GetName() + ".db"}, func() (int, error) {
 		from, err := m.client.Snapshot(ctx)
@@ -73,6 +76,20 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	r := step.Done(true, "etcd snapshot %s (%s) is on host %s", snap.GetName(), human.Size(snap.GetBytes()), s.Snapshots.Host)
 	r.Learned.Snapshot = snap
 	return r, nil
+}
+
+// volumeNames lists the PersistentVolumes in this member's data. That needs neither a quorum nor the API.
+func (m *etcdMember) volumeNames(ctx context.Context) (names []string, known bool) {
+	ctx, cancel := context.WithTimeout(ctx, checkLimit)
+	defer cancel()
+	got, err := m.client.Get(ctx, k3s.VolumeKeys, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithSerializable())
+	if err != nil {
+		return nil, false
+	}
+	for _, kv := range got.Kvs {
+		names = append(names, strings.TrimPrefix(string(kv.Key), k3s.VolumeKeys))
+	}
+	return names, true
 }
 
 // CheckRoom returns ErrRefused if the root file system is too full for a snapshot or a backup.

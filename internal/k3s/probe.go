@@ -101,8 +101,10 @@ type Probe struct {
 	TokenID string
 	// Nodes is the list from the API on this guest; unknown when no server runs there.
 	Nodes Reading[[]Node]
-	// LocalVolumes come from the same list.
-	LocalVolumes Reading[[]LocalVolume]
+	// Volumes come from the same list.
+	Volumes Reading[Volumes]
+	// VolumeFolders is filled only by a script of WithVolumeFolders.
+	VolumeFolders *VolumeFolders
 }
 
 // An Address is one address of an interface of the guest.
@@ -140,7 +142,8 @@ func ParseProbe(out []byte) (Probe, error) {
 	sum, _ := read(sections, "token-sum", 0)
 	p.TokenID = tokenIDOfSum(sum)
 	p.Needs = readNeeds(sections)
-	p.Nodes, p.LocalVolumes = readNodes(sections)
+	p.VolumeFolders = readVolumeFolders(sections)
+	p.Nodes, p.Volumes = readNodes(sections)
 	if _, reason := read(sections, "no-k3s", 0); reason == "" {
 		p.Version, p.ServerUnit, p.AgentUnit = known(""), known("inactive"), known("inactive")
 		p.ServerData, p.AgentData, p.NodePassword = known(false), known(false), known(false)
@@ -317,18 +320,18 @@ func readAddresses(sections map[string]Section) Reading[[]Address] {
 	return known(list)
 }
 
-func readNodes(sections map[string]Section) (Reading[[]Node], Reading[[]LocalVolume]) {
+func readNodes(sections map[string]Section) (Reading[[]Node], Reading[Volumes]) {
 	text, reason := read(sections, "nodes", 0)
 	if reason != "" {
-		return unknown[[]Node](reason), unknown[[]LocalVolume](reason)
+		return unknown[[]Node](reason), unknown[Volumes](reason)
 	}
-	nodes, volumes := unknown[[]Node](""), unknown[[]LocalVolume]("")
+	nodes, volumes := unknown[[]Node](""), unknown[Volumes]("")
 	if list, err := ParseNodes([]byte(text)); err != nil {
 		nodes.Reason = "nodes: " + err.Error()
 	} else {
 		nodes = known(list)
 	}
-	if list, err := ParseLocalVolumes([]byte(text)); err != nil {
+	if list, err := ParseVolumes([]byte(text)); err != nil {
 		volumes.Reason = "nodes: " + err.Error()
 	} else {
 		volumes = known(list)

@@ -69,7 +69,7 @@ func TestAHealthyServerIsSeenWhole(t *testing.T) {
 		Mounts:  known([]Mount{{Slot: "scsi1", Path: "/srv/a", Mounted: true}, {Slot: "scsi2", Path: "/srv/b"}}),
 		Version: known("v1.35.0+k3s1"), ServerUnit: known("active"), AgentUnit: known("inactive"),
 		ServerData: known(true), AgentData: known(true), NodePassword: known(true),
-		ServerUninstall: known(true), AgentUninstall: known(false), Nodes: known(nodes), LocalVolumes: known[[]LocalVolume](nil),
+		ServerUninstall: known(true), AgentUninstall: known(false), Nodes: known(nodes), Volumes: known(Volumes{Claims: map[string]string{}}),
 		Config: known("disable:\n    - servicelb\n"),
 	}
 	if diff := cmp.Diff(want, got, comparePrefix); diff != "" {

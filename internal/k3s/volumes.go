@@ -9,7 +9,7 @@ import (
 )
 
 // NodesAndVolumes is the kubectl call that lists Nodes and persistent volumes together, for
-// ParseNodes and ParseLocalVolumes. A second call would cost a small guest another half second of
+// ParseNodes and ParseVolumes. A second call would cost a small guest another half second of
 // CPU time.
 const NodesAndVolumes = "k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields"
 
@@ -66,12 +66,43 @@ type LocalVolume struct {
 	Node  string
 	Claim string // namespace/name
 	Path  string // empty for a volume of a CSI driver
+	Name  string // of the PersistentVolume
 }
 
-// ParseLocalVolumes reads the output of NodesAndVolumes, and returns the local volumes, sorted by
-// claim. k3s's local-path provisioner creates such volumes, and so do others that keep data on the
-// Node (OpenEBS, TopoLVM).
-func ParseLocalVolumes(data []byte) ([]LocalVolume, error) {
+// VolumeKeys is the prefix of the PersistentVolumes' keys in etcd. Their names follow it.
+const VolumeKeys = "/registry/persistentvolumes/"
+
+// Volumes are the bound volumes of a cluster.
+type Volumes struct {
+	// Local is sorted by claim. k3s's local-path provisioner creates such volumes, and so do others that keep data on the
+	// Node (OpenEBS, TopoLVM).
+	Local []LocalVolume
+	// Claims has the claims of all volumes, by the volume's name.
+	Claims map[string]string
+}
+
+// ParseVolumes reads the output of NodesAndVolumes.
+func ParseVolumes(data []byte) (Volumes, error) {
+	items, err := parseObjectList(data)
+	if err != nil {
+		return Volumes{}, err
+	}
+	all := Volumes{Claims: map[string]string{}}
+	for _, v := range items {
+		if v.claim() == "" {
+			continue
+		}
+		all.Claims[v.Metadata.Name] = v.claim()
+		folder := cmp.Or(v.Spec.Local, v.Spec.HostPath, &nodeFolder{})
+		for _, node := range v.machines(items) {
+			all.Local = append(all.Local, LocalVolume{Node: node, Claim: v.claim(), Path: folder.Path, Name: v.Metadata.Name})
+		}
+	}
+	slices.SortStableFunc(all.Local, func(a, b LocalVolume) int { return cmp.Compare(a.Claim, b.Claim) })
+	return all, nil
+}
+
+func parseObjectList(data []byte) ([]object, error) {
 	var list struct {
 		Kind  string    `json:"kind"`
 		Items *[]object `json:"items"`
@@ -82,18 +113,15 @@ func ParseLocalVolumes(data []byte) ([]LocalVolume, error) {
 	if list.Items == nil || list.Kind != "List" {
 		return nil, errors.New("list of persistent volumes: it is none")
 	}
-	var all []LocalVolume
-	for _, v := range *list.Items {
-		// The volume of a deleted claim is Released.
-		if v.Kind != "PersistentVolume" || v.Status.Phase != "Bound" {
-			continue
-		}
-		for _, node := range v.machines(*list.Items) {
-			all = append(all, LocalVolume{Node: node, Claim: v.Spec.Claim.Namespace + "/" + v.Spec.Claim.Name, Path: cmp.Or(v.Spec.Local, v.Spec.HostPath, &nodeFolder{}).Path})
-		}
+	return *list.Items, nil
+}
+
+// claim returns the claim that a volume is bound to, or "". The volume of a deleted claim is Released.
+func (v object) claim() string {
+	if v.Kind != "PersistentVolume" || v.Status.Phase != "Bound" {
+		return ""
 	}
-	slices.SortStableFunc(all, func(a, b LocalVolume) int { return cmp.Compare(a.Claim, b.Claim) })
-	return all, nil
+	return v.Spec.Claim.Namespace + "/" + v.Spec.Claim.Name
 }
 
 // machines returns the names of the Nodes whose disks may hold the volume's data. It returns none for storage outside

@@ -44,9 +44,9 @@ func TestClaimsWhoseDataIsOnOneNodeOnly(t *testing.T) {
 		"its claim was deleted":                {list(one, volume("a", "Released", `,"local":{}`+on(hostname, "In", `"k3s-1"`))), map[string][]string{}},
 		"no volumes, and a warning first":      {"Warning: old\n" + list(one), map[string][]string{}},
 	} {
-		volumes, err := ParseLocalVolumes([]byte(c.out))
+		volumes, err := ParseVolumes([]byte(c.out))
 		got := map[string][]string{}
-		for _, v := range volumes {
+		for _, v := range volumes.Local {
 			got[v.Node] = append(got[v.Node], v.Claim+v.Path)
 		}
 		if diff := cmp.Diff(c.want, got); err != nil || diff != "" {
@@ -57,7 +57,7 @@ func TestClaimsWhoseDataIsOnOneNodeOnly(t *testing.T) {
 		}
 	}
 	for _, out := range []string{"", "{}", `{"kind":"List"}`, `{"kind":"Status","items":[]}`, "error: x"} {
-		if got, err := ParseLocalVolumes([]byte(out)); err == nil {
+		if got, err := ParseVolumes([]byte(out)); err == nil {
 			t.Errorf("%q: %v", out, got)
 		}
 	}

@@ -28,7 +28,8 @@ func TestTheAPIListsVolumesWithTheNodes(t *testing.T) {
 	if out, code := s1.runIn("sudo k3s kubectl create -f -", localVolume); code != 0 || out != "persistentvolume/pvc-1 created\n" {
 		t.Fatalf("%d %s", code, out)
 	}
-	volumes, err := product.ParseLocalVolumes([]byte(s1.must("sudo " + product.NodesAndVolumes)))
+	all, err := product.ParseVolumes([]byte(s1.must("sudo " + product.NodesAndVolumes)))
+	volumes := all.Local
 	if err != nil || len(volumes) != 1 || volumes[0].Node != "k3s-1" || volumes[0].Claim != "home/photos" || volumes[0].Path == "" {
 		t.Error(err, volumes)
 	}

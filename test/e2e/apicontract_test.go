@@ -218,7 +218,7 @@ func nodesText(nodes []k3s.Node) string {
 
 func readNodesAndClaims(r result) string {
 	p, err := k3s.ParseProbe([]byte(r.stdout))
-	return fmt.Sprint(nodesText(p.Nodes.Value), p.Nodes.Reason, p.LocalVolumes, err)
+	return fmt.Sprint(nodesText(p.Nodes.Value), p.Nodes.Reason, p.Volumes, err)
 }
 
 func readLease(r result) string {

@@ -27,7 +27,8 @@ type volume struct {
 
 // localVolume is what the scheduler reads of a PersistentVolume.
 type localVolume struct {
-	Spec struct {
+	Metadata meta
+	Spec     struct {
 		ClaimRef     meta
 		NodeAffinity struct {
 			Required struct{ NodeSelectorTerms []selector }
@@ -54,6 +55,44 @@ func (s *store) localVolumes(ctx context.Context) ([]localVolume, error) {
 func (s *server) volumes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/persistentvolumes", s.authorized(s.listVolumes))
 	mux.HandleFunc("POST /api/v1/persistentvolumes", s.authorized(s.createVolume))
+	mux.HandleFunc("DELETE "+deployedPath("persistentvolumeclaims", "{ns}", "{name}"), s.authorized(s.deleteClaim))
+}
+
+func (s *server) deleteClaim(w http.ResponseWriter, r *http.Request) {
+	if !may(w, r, "") {
+		return
+	}
+	claim := meta{Namespace: r.PathValue("ns"), Name: r.PathValue("name")}
+	if err := s.store().dropClaim(r.Context(), claim); err != nil {
+		failed(w, "persistentvolumeclaims", claim.Name, err)
+		return
+	}
+	reply(w, namespaceObject{APIVersion: "v1", Kind: "PersistentVolumeClaim", Meta: claim})
+}
+
+// dropClaim deletes a claim and its volume, and leaves the files. A claim exists here as soon as a volume names it.
+func (s *store) dropClaim(ctx context.Context, claim meta) error {
+	volumes, err := s.localVolumes(ctx)
+	if err != nil {
+		return err
+	}
+	keys := []string{deployedKey("persistentvolumeclaims", claim.Namespace, claim.Name)}
+	for _, v := range volumes {
+		if v.Spec.ClaimRef.key() == claim.key() {
+			keys = append(keys, volumesKey+v.Metadata.Name)
+		}
+	}
+	result := errMissing
+	for _, key := range keys {
+		gone, err := s.c.Delete(ctx, key)
+		if err != nil {
+			return err
+		}
+		if gone.Deleted > 0 {
+			result = nil
+		}
+	}
+	return result
 }
 
 func (s *server) listVolumes(w http.ResponseWriter, r *http.Request) {
