@@ -118,7 +118,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	for _, name := range sp.HostNames() {
 		t := targetOf(sp.Hosts[name], w.Others)
 		t.ofOthers = w.Specs.OfAnother
-		t.inside, t.looks = true, f.lookRequests(sp, w.Cluster, there[name])
+		t.inside, t.looks = true, f.lookRequests(sp, w.Stored, there[name])
 		targets = append(targets, t)
 	}
 	w.Hosts, w.unlisted = f.Observer.observeWithOthers(ctx, targets)
@@ -132,7 +132,7 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	var more []Target
 	for _, t := range targets {
 		if again[t.Name] {
-			t.looks = f.lookRequests(sp, w.Cluster, there[t.Name])
+			t.looks = f.lookRequests(sp, w.Stored, there[t.Name])
 			more = append(more, t)
 		}
 	}
@@ -180,7 +180,7 @@ func byHost(guests map[string]records.Guest) map[string][]records.Guest {
 }
 
 // lookRequests returns a request to look into each guest that has a VM and is in the Spec.
-func (f *Fleet) lookRequests(sp *spec.Spec, cluster *homelabv1.ClusterRecord, guests []records.Guest) []*agentv1.LookRequest {
+func (f *Fleet) lookRequests(sp *spec.Spec, mem Stored, guests []records.Guest) []*agentv1.LookRequest {
 	var looks []*agentv1.LookRequest
 	for _, rec := range guests {
 		name := rec.Name
@@ -193,14 +193,15 @@ func (f *Fleet) lookRequests(sp *spec.Spec, cluster *homelabv1.ClusterRecord, gu
 			continue
 		}
 		look := &agentv1.LookRequest{Want: want, Cluster: rec.AsCreated(sp.Guests[name]).IsServer()}
+		look.VolumeFolders = mem.histories[name].FoldersToCheck()
 		for _, d := range sp.Guests[name].DataDisks {
 			if d.Mount != "" {
 				look.Folders = append(look.Folders, d.Mount)
 			}
 		}
 		hasVIP := sp.K3s != nil && sp.K3s.VIP.IsValid()
-		if look.GetCluster() && rec.Joined && hasVIP && !cluster.GetStale() {
-			look.Vip, look.CaHash = sp.K3s.VIP.String(), cluster.GetCaHash()
+		if look.GetCluster() && rec.Joined && hasVIP && !mem.Cluster.GetStale() {
+			look.Vip, look.CaHash = sp.K3s.VIP.String(), mem.Cluster.GetCaHash()
 		}
 		looks = append(looks, look)
 	}

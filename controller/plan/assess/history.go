@@ -3,6 +3,8 @@ package assess
 import (
 	"slices"
 	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 )
 
 // Sighting is a signal that appeared in every observation from Since to Last. Text describes it for people.
@@ -12,6 +14,8 @@ type Sighting struct {
 	Last   time.Time `json:"last"`
 	Text   string    `json:"text"`
 	UUID   string    `json:"uuid"` // the VM's; a new VM starts a new history
+	// Volumes is the list of SignalVolumes and SignalFolders. Earlier releases stored only its Text.
+	Volumes []cluster.Volume `json:"volumes,omitempty"`
 }
 
 // History holds the latest sighting of each signal of one guest. SignalWell stays when other signals
@@ -31,12 +35,18 @@ func (h History) of(s Signal, uuid string) (Sighting, bool) {
 const maxGap = 90 * time.Second
 
 // Track returns the histories of the Spec's guests, with the current observation added. A signal that
-// could not be checked keeps its sighting.
+// could not be checked keeps its sighting. A VM that has left the Spec, or awaits its rename, keeps the list of its folders.
 func (st *State) Track() map[string]History {
 	all := map[string]History{}
 	for _, g := range st.Guests {
 		if h := track(st, g); len(h) > 0 {
 			all[g.Name] = h
+		}
+	}
+	for _, name := range st.left {
+		s, ok := st.Want.History[name].of(SignalFolders, st.Want.Guests[name].UUID)
+		if ok && !st.Want.Guests[name].Deleted {
+			all[name] = History{s}
 		}
 	}
 	return all
@@ -47,6 +57,9 @@ func track(st *State, g *Guest) History {
 	if g.VM == nil {
 		if g.Situation == Unseen || g.Situation == InFlight {
 			return slices.Clone(old)
+		}
+		if s, ok := old.of(SignalFolders, g.Record.UUID); ok && g.Situation != Absent {
+			return History{s}
 		}
 		return nil
 	}
@@ -75,10 +88,10 @@ func track(st *State, g *Guest) History {
 		}
 	}
 	if s, ok := volumesSighting(st, g); ok {
-		if was, known := old.of(SignalVolumes, uuid); known && was.Text == s.Text {
-			s.Since = was.Since
-		}
 		next = append(next, s)
+	}
+	if folders := st.volumeFolders(g); len(folders) > 0 {
+		next = append(next, listSighting(st, g, SignalFolders, folders))
 	}
 	return next
 }

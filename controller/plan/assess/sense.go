@@ -47,6 +47,8 @@ const (
 	// SignalVolumes is not about health. Its text lists the volumes that exist only on this guest, as
 	// namespace/name:path, or without the path.
 	SignalVolumes Signal = "volumes"
+	// SignalFolders is not about health either. It lists the folders that have files of a volume, with or without a claim.
+	SignalFolders Signal = "volume-folders"
 )
 
 // The values of GuestLook.ssh_why.

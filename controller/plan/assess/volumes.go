@@ -1,6 +1,7 @@
 package assess
 
 import (
+	"cmp"
 	"net/url"
 	"path"
 	"slices"
@@ -8,12 +9,17 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/internal/diskslot"
+	"github.com/homeiac/homelab/internal/fact"
 )
 
 // ClaimsOn returns the claims whose volumes have data on one disk of the guest, from the cluster's current or last
-// answer. known is false if the cluster never listed them.
+// answer, and the folders there that claims have left behind. known is false if the cluster never listed them.
 func (st *State) ClaimsOn(g *Guest, slot string) (claims []string, known bool) {
 	volumes, known := st.localVolumes(g, g.Want.NodeName(), g.VM.GetUuid())
+	for _, left := range withoutClaims(st.volumeFolders(g), volumes) {
+		left.Claim = cmp.Or(left.Claim, "files") + " left in " + left.Path
+		volumes = append(volumes, left)
+	}
 	return claimsOf(slices.DeleteFunc(volumes, func(v cluster.Volume) bool { return !g.Disks().holds(slot, v.Path) })), known
 }
 
@@ -47,12 +53,30 @@ func (st *State) localVolumes(g *Guest, node, uuid string) (volumes []cluster.Vo
 		return volumes, true
 	}
 	last, known := g.History.of(SignalVolumes, uuid)
-	for word := range strings.FieldsSeq(last.Text) {
+	return last.volumes(), known
+}
+
+// VolumesOn returns the guest's local volumes, from the cluster's current or last answer. Without a current one, it adds
+// the other folders of volumes in the guest.
+func (st *State) VolumesOn(g *Guest) []cluster.Volume {
+	volumes, _ := st.localVolumes(g, g.Want.NodeName(), cmp.Or(g.VM.GetUuid(), g.Record.UUID))
+	if fact.IsYes(st.Cluster.API) {
+		return volumes
+	}
+	return append(volumes, withoutClaims(st.volumeFolders(g), volumes)...)
+}
+
+// volumes returns a copy of the sighting's list.
+func (s Sighting) volumes() (all []cluster.Volume) {
+	if len(s.Volumes) > 0 {
+		return slices.Clone(s.Volumes)
+	}
+	for word := range strings.FieldsSeq(s.Text) {
 		claim, escaped, _ := strings.Cut(word, ":")
 		folder, _ := url.PathUnescape(escaped) // without a path, it counts for the system disk
-		volumes = append(volumes, cluster.Volume{Claim: claim, Path: folder})
+		all = append(all, cluster.Volume{Claim: claim, Path: folder})
 	}
-	return volumes, known
+	return all
 }
 
 // volumesSighting stores the guest's local volumes, for times when the cluster does not answer.
@@ -61,9 +85,17 @@ func volumesSighting(st *State, g *Guest) (s Sighting, ok bool) {
 	if !known || !g.Want.IsMember() {
 		return g.History.of(SignalVolumes, g.VM.GetUuid())
 	}
+	return listSighting(st, g, SignalVolumes, volumes), true
+}
+
+func listSighting(st *State, g *Guest, signal Signal, volumes []cluster.Volume) Sighting {
 	var words []string
 	for _, v := range volumes {
 		words = append(words, strings.TrimSuffix(v.Claim+":"+(&url.URL{Path: v.Path}).EscapedPath(), ":"))
 	}
-	return Sighting{Signal: SignalVolumes, Since: st.Now, Last: st.Now, UUID: g.VM.GetUuid(), Text: strings.Join(words, " ")}, true
+	s := Sighting{Signal: signal, Since: st.Now, Last: st.Now, UUID: g.VM.GetUuid(), Text: strings.Join(words, " "), Volumes: volumes}
+	if was, known := g.History.of(signal, s.UUID); known && was.Text == s.Text {
+		s.Since = was.Since
+	}
+	return s
 }

@@ -41,6 +41,8 @@ func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDis
 			warnOfClaims(p, g, slot, "they stay on that disk, in its holder VM")
 		case g.Disks().WantedMounts()[slot] != g.Disks().Mounts()[slot]:
 			warnOfClaims(p, g, slot, unmountedFate)
+		case g.Stated != nil && g.Stated.NodeName() != g.Want.NodeName():
+			warnOfClaims(p, g, slot, "no pod can use them, because they stay bound to Node "+g.Want.NodeName()+"; k3s.name keeps that name")
 		}
 	}
 	if len(lost) > 0 && !p.Want.Operation.Is(assess.OpDestroy) { // hlctl destroy asks for the Spec's name instead

@@ -26,6 +26,7 @@ func forgetCluster(p *planner, _ assess.Operation) {
 		return
 	}
 	p.noteFleet(block.Warning("the old cluster is given up: the new one starts without its Deployments, Secrets and volume claims"))
+	warnOfDroppedClaims(p, nil)
 	if _, t := survivors(p); t.Holds() {
 		v := block.Warning(fmt.Sprintf("%d of its %d servers still run, so it may only need a fix", t.Up, t.Voters))
 		p.noteFleet(cmp.Or(p.Quorum.Apart.As(block.Warning).After(v.Text+": "), v.With(wayout.K3sStatus.To("see"))))

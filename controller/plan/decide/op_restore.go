@@ -34,12 +34,13 @@ func restore(p *planner, op assess.Operation) {
 		return
 	}
 	at := snap.GetAt().AsTime()
-	p.noteFleet(block.Warning(fmt.Sprintf("the cluster goes back to etcd snapshot %s of %s, %s ago: changes in Kubernetes since then are lost; the VMs and the volumes of pods stay as they are",
+	p.noteFleet(block.Warning(fmt.Sprintf("the cluster goes back to etcd snapshot %s of %s, %s ago: changes in Kubernetes since then are lost; all pods are stopped, and the files of their volumes stay as they are",
 		snap.GetName(), at.In(p.Now.Location()).Format("2006-01-02 15:04"), human.Span(p.Now.Sub(at)))))
 	if had := snap.GetK3SVersion(); had != "" && had != p.Spec.K3s.Version {
 		p.noteFleet(block.Info(fmt.Sprintf("the snapshot is of k3s %s, and the cluster will run %s, as the Spec says, which can read its data; to run %[1]s instead, first write that into k3s.version (%[3]s)",
 			had, p.Spec.K3s.Version, p.At("k3s.version"))))
 	}
+	warnOfDroppedClaims(p, snap)
 	warnOfOtherCluster(p, op)
 	warnOfAbsentQuorum(p)
 	giveUpCluster(p)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"path"
 	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -10,8 +11,9 @@ import (
 
 // Volume is a pod's volume whose data is on the disks of one guest.
 type Volume struct {
-	Claim string // namespace/name
-	Path  string // its folder in the guest; empty if unknown
+	Claim string `json:"claim,omitempty"` // namespace/name
+	Path  string `json:"path,omitempty"`  // its folder in the guest; empty if unknown
+	Name  string `json:"name,omitempty"`  // of the PersistentVolume; empty if unknown
 }
 
 // localVolumes holds what the servers list, by Node. A volume that can be on any Node has the empty name. A map is nil if
@@ -20,6 +22,8 @@ type localVolumes struct {
 	listed map[string][]Volume
 	// ofNodes comes from older agents, which know no paths, and no volumes of a Node that is gone.
 	ofNodes map[string][]Volume
+	// claims has those of all bound volumes, by the volume's name.
+	claims map[string]string
 }
 
 // add adds the volumes that one server lists.
@@ -32,8 +36,11 @@ func (l *localVolumes) add(view *homelabv1.NodesView) {
 	}
 	for _, v := range view.GetLocalVolumes() {
 		if l.listed != nil {
-			l.listed[v.GetNode()] = append(l.listed[v.GetNode()], Volume{Claim: v.GetClaim(), Path: v.GetPath()})
+			l.listed[v.GetNode()] = append(l.listed[v.GetNode()], volumeOf(v))
 		}
+	}
+	if len(view.GetClaims()) > len(l.claims) {
+		l.claims = view.GetClaims()
 	}
 	if l.ofNodes == nil {
 		l.ofNodes = map[string][]Volume{}
@@ -54,6 +61,62 @@ func (c *State) LocalVolumes(node string) (volumes []Volume, known bool) {
 	case l.ofNodes != nil:
 		volumes, known = slices.Clone(l.ofNodes[node]), c.Node(node) != nil
 	}
-	slices.SortFunc(volumes, func(a, b Volume) int { return cmp.Or(cmp.Compare(a.Claim, b.Claim), cmp.Compare(a.Path, b.Path)) })
-	return slices.Compact(volumes), known && fact.IsYes(c.API)
+	return distinct(volumes), known && fact.IsYes(c.API)
+}
+
+func volumeOf(m *homelabv1.LocalVolume) Volume {
+	v := Volume{Claim: m.GetClaim(), Name: m.GetName()}
+	if m.GetPath() != "" {
+		v.Path = path.Clean(m.GetPath())
+	}
+	return v
+}
+
+// distinct sorts what several servers have listed, and keeps each volume once. It prefers an entry with a name.
+func distinct(volumes []Volume) []Volume {
+	slices.SortFunc(volumes, func(a, b Volume) int {
+		return cmp.Or(cmp.Compare(a.Claim, b.Claim), cmp.Compare(a.Path, b.Path), cmp.Compare(b.Name, a.Name))
+	})
+	return slices.CompactFunc(volumes, func(a, b Volume) bool { return a.Claim == b.Claim && a.Path == b.Path })
+}
+
+// ListsVolumes reports whether the cluster lists its local volumes now, with their paths.
+func (c *State) ListsVolumes() bool {
+	return c.volumes.listed != nil && fact.IsYes(c.API) && c.Split == ""
+}
+
+// Claims returns the claims of all bound volumes that the cluster lists now, by the volume's name.
+func (c *State) Claims() map[string]string { return c.volumes.claims }
+
+// PinnedVolume is a volume that only one Node can use. That Node need not exist.
+type PinnedVolume struct {
+	Volume
+	Node string
+}
+
+// PinnedVolumes returns the volumes that are bound to one Node, sorted by claim.
+func (c *State) PinnedVolumes() (all []PinnedVolume) {
+	if !c.ListsVolumes() {
+		return nil
+	}
+	nodes := map[string]int{}
+	for node, volumes := range c.volumes.listed {
+		for _, v := range distinct(slices.Clone(volumes)) {
+			nodes[v.Claim]++
+			all = append(all, PinnedVolume{v, node})
+		}
+	}
+	all = slices.DeleteFunc(all, func(v PinnedVolume) bool { return v.Node == "" || nodes[v.Claim] > 1 })
+	slices.SortFunc(all, func(a, b PinnedVolume) int { return cmp.Compare(a.Claim, b.Claim) })
+	return all
+}
+
+// Binds reports whether a volume on any Node has that path.
+func (c *State) Binds(folder string) bool {
+	for _, volumes := range c.volumes.listed {
+		if slices.ContainsFunc(volumes, func(v Volume) bool { return v.Path == folder }) {
+			return true
+		}
+	}
+	return false
 }

@@ -1,0 +1,82 @@
+package assess
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/records"
+	"github.com/homeiac/homelab/internal/diskslot"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// MissingVolume is a bound volume whose Node or folder is gone.
+type MissingVolume struct {
+	cluster.PinnedVolume
+	NodeGone bool
+	Guest    string // has or had the Node; empty if unknown
+	FilesIn  string // the guest that has files at the volume's path; empty if none is known to
+}
+
+// MissingVolumes returns the volumes that no pod can use, sorted by claim. It leaves out those of a VM that only has to join
+// again.
+func (st *State) MissingVolumes() (all []MissingVolume) {
+	for _, v := range st.Cluster.PinnedVolumes() {
+		m := MissingVolume{PinnedVolume: v, NodeGone: st.Cluster.Node(v.Node) == nil}
+		switch g := st.GuestOfNode(v.Node); {
+		case g == nil && m.NodeGone:
+			m.Guest = st.formerGuestOf(v.Node)
+		case g == nil:
+			continue
+		case g.folderState(v.Path) == folderMissing:
+			m.Guest = g.Name
+			m.NodeGone = false
+		case g.Situation == Absent && m.NodeGone:
+			m.Guest = g.Name
+		default:
+			continue
+		}
+		m.FilesIn = st.guestWithFiles(v.Path)
+		all = append(all, m)
+	}
+	return all
+}
+
+// formerGuestOf returns the guest that had a Node before it was deleted or renamed, or "".
+func (st *State) formerGuestOf(node string) string {
+	for _, name := range slices.Sorted(maps.Keys(st.Want.Guests)) {
+		if !st.Want.OfOthers[name] && hadNode(st.Want.Guests[name], node) {
+			return name
+		}
+	}
+	if len(st.KeptOf(node)) > 0 && !st.Want.OfOthers[node] { // its record is lost
+		return node
+	}
+	return ""
+}
+
+func hadNode(r records.Guest, node string) bool {
+	for _, kept := range r.KeptSystems {
+		if kept.NodeName == node {
+			return true
+		}
+	}
+	return r.NodeName == node || r.EarlierNode == node
+}
+
+// guestWithFiles returns the guest that has a volume's folder, or "". Only the names in k3s's storage folder are unique.
+func (st *State) guestWithFiles(folder string) string {
+	for _, g := range st.Guests {
+		if g.folderState(folder) == folderHasFiles && k3s.InStorageDir(folder) {
+			return g.Name
+		}
+	}
+	return ""
+}
+
+// StillHas reports whether a folder does not depend on an old system disk: it is on a data disk, or the guest has only left the
+// cluster.
+func (g *Guest) StillHas(folder string) bool {
+	onlyLeft := g.VM != nil && (g.Stated == nil || g.Stated.K3s == nil)
+	return onlyLeft || !g.Disks().holds(diskslot.System, folder)
+}
