@@ -87,7 +87,7 @@ func showGuest(term *terminal.Terminal, g *controllerv1.GuestStatus) {
 		line("VMID", fmt.Sprintf("%d, %s", g.GetVmid(), made))
 	}
 	if g.GetOutdated() {
-		line("outdated", "it waits for a new system disk; to recreate it: hlctl guests recreate "+g.GetName()+" --outdated")
+		line("outdated", "it waits for a new system disk; "+adviceText(g.GetToRenew()))
 	}
 	if h := g.GetHardware(); h != nil {
 		line("CPUs", fmt.Sprint(h.GetCpus()))
@@ -148,7 +148,7 @@ var healthColours = map[string]string{
 // it.
 func reasonText(g *controllerv1.GuestStatus) string {
 	if stoppedOnPurpose(g) {
-		return "on purpose; to start it: hlctl guests start " + g.GetName()
+		return "on purpose; " + adviceText(g.GetToStart())
 	}
 	return strings.TrimSpace(g.GetReason())
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 func numberOrNull[N int32 | int64](n N) *N {
@@ -36,10 +37,12 @@ type keptDoc struct {
 	Storage string  `json:"storage"`
 	Bytes   int64   `json:"bytes"`
 	Until   *string `json:"until"`
+	// WaysOut is only in a status.
+	WaysOut []wayDoc `json:"waysOut,omitempty"`
 }
 
 func keptJSON(k *homelabv1.KeptDisk) keptDoc {
-	return keptDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimeOrNull(terminal.Time(k.GetUntil()))}
+	return keptDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimeOrNull(terminal.Time(k.GetUntil())), waysJSON(wayout.Of(k.GetWaysOut()))}
 }
 
 // unknownDoc is a host that could not be asked, with the reason.

@@ -18,6 +18,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/planwords"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // planned is what the controller was asked last to plan.
@@ -118,11 +119,11 @@ func TestAnOldDiskIsShownWithWhatItCosts(t *testing.T) {
 	r.Planned = named("free", keeps(step("free/pve1/web/250", "its old system disk was kept until 2026-11-29")))
 	clitest.Wants(t, r.Run("apply"), 1, "free        its old system disk was kept until 2026-11-29", "destroys VM 201")
 	r.Fleet.Kept = []*homelabv1.KeptDisk{kept}
+	clitest.Wants(t, r.Run("status"), 0, "2026-11-29  hlctl help guests undo")
+	kept.WaysOut = wayout.Messages([]wayout.Way{wayout.Undo.To("to get it back", "web")})
 	clitest.Wants(t, r.Run("status"), 0, "web          pve1  250   20 GiB on local-lvm  2026-11-29  hlctl guests undo web")
-	r.Fleet.Guests = []*controllerv1.GuestStatus{{Name: "web", Host: "pve2"}}
-	clitest.Wants(t, r.Run("status"), 0, "move it back first")
-	r.Fleet.Guests[0].Host, r.Fleet.Guests[0].Power = "pve1", homelabv1.Power_POWER_ABSENT
-	clitest.Wants(t, r.Run("status"), 0, "hlctl apply, then undo")
+	kept.WaysOut = wayout.Messages([]wayout.Way{wayout.Apply.To("to create it").Then(wayout.Undo, "web")})
+	clitest.Wants(t, r.Run("status"), 0, "see below", "to create it: hlctl apply")
 	clitest.Wants(t, r.Run("status", "-o", "json"), 0, `"storage": "local-lvm",`, `"until": "2026-11-29T12:00:00Z"`)
 }
 

@@ -144,18 +144,18 @@ func showOrphans(term *terminal.Terminal, resp *controllerv1.OrphansResponse) {
 // showWaysOut names the VMs whose disks their guests need, and says how to delete the others.
 func showWaysOut(term *terminal.Terminal, resp *controllerv1.OrphansResponse) {
 	needed := 0
-	keep := func(vmid int32, guest, command string) {
+	keep := func(vmid int32, guest string) {
 		needed++
-		fmt.Fprintf(term.Out, "\nKeep VM %d: %s lacks a disk. To bring it back: hlctl %s\n", vmid, guest, command)
+		fmt.Fprintf(term.Out, "\nKeep VM %d: %s lacks a disk. To see how to bring it back: hlctl status\n", vmid, guest)
 	}
 	for _, h := range resp.GetHolders() {
 		if h.GetNeeded() {
-			keep(h.GetVmid(), h.GetGuest(), "apply")
+			keep(h.GetVmid(), h.GetGuest())
 		}
 	}
 	for _, k := range resp.GetKept() {
 		if k.GetNeeded() {
-			keep(k.GetVmid(), k.GetGuest(), "guests undo "+k.GetGuest())
+			keep(k.GetVmid(), k.GetGuest())
 		}
 	}
 	switch {

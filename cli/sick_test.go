@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/cli/clitest"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -263,6 +264,7 @@ func sick() *controllerv1.StatusResponse {
 		like("web", "pve1", 118, func(g *controllerv1.GuestStatus) {
 			g.Power, g.Health, g.Reason = homelabv1.Power_POWER_STOPPED, controllerv1.Health_HEALTH_UNWELL, "stopped on purpose"
 			g.Since, g.Signal, g.StoppedOnPurpose = stamped(time.Minute), "stopped", true
+			g.ToStart = wayout.Messages([]wayout.Way{wayout.Start.To("to start it", g.GetName())})
 			g.NodeName, g.Role = "", homelabv1.Role_ROLE_UNSPECIFIED
 		}),
 	}

@@ -58,44 +58,64 @@ func (sc statusScreen) show() {
 		fmt.Fprintf(sc.term.Out, "\n%s\n", sc.term.Wrap(text+". "+way.String(), 0))
 	}
 	for _, s := range problem.Specs(resp) {
-		if v := s.GetCluster().GetNewerPatch(); v != "" {
-			fmt.Fprintf(sc.term.Out, "\n%s\n", wayout.NameSpec("k3s has a newer patch. To install it: hlctl k3s upgrade "+v, problem.NameAmongSeveral(s)))
-		}
+		sc.showNewerPatch(s)
 	}
 }
 
-// showKept prints the old system disks, their sizes, and the command that restores each.
-func (sc statusScreen) showKept() {
-	var disks []*homelabv1.KeptDisk
-	guests, specOf := map[string]*controllerv1.GuestStatus{}, map[string]string{}
-	for _, s := range problem.Specs(sc.status) {
-		disks = append(disks, s.GetKept()...)
-		for _, g := range s.GetGuests() {
-			guests[g.GetName()], specOf[g.GetName()] = g, problem.NameAmongSeveral(s)
-		}
+func (sc statusScreen) showNewerPatch(s *controllerv1.StatusResponse) {
+	c := s.GetCluster()
+	if c.GetNewerPatch() == "" {
+		return
 	}
+	text := "k3s has a newer patch. " + wayout.Upgrade.To("To install it", c.GetNewerPatch()).ForSpec(problem.NameAmongSeveral(s)).String()
+	if why := c.GetUpgradeObstacle(); why != "" {
+		text = sc.term.Wrap("k3s has a newer patch, "+c.GetNewerPatch()+". Not now: "+why, 0)
+	}
+	fmt.Fprintf(sc.term.Out, "\n%s\n", text)
+}
+
+// showKept prints the old system disks, their sizes, and how to get each back.
+func (sc statusScreen) showKept() {
 	var rows [][]terminal.Cell
-	for i, k := range disks {
-		back := "hlctl guests undo " + k.GetGuest()
-		switch g := guests[k.GetGuest()]; {
-		case i+1 < len(disks) && disks[i+1].GetGuest() == k.GetGuest():
-			back = "undo takes the newer one"
-		case g == nil: // undo says how to put it back into the Spec
-		case g.GetHost() != k.GetHost():
-			back = "move it back first"
-		case g.GetPower() == homelabv1.Power_POWER_ABSENT:
-			back = wayout.NameSpec("hlctl apply, then undo", specOf[k.GetGuest()])
+	for _, s := range problem.Specs(sc.status) {
+		for _, k := range s.GetKept() {
+			rows = append(rows, keptRow(k))
 		}
-		rows = append(rows, []terminal.Cell{
-			terminal.Plain(k.GetGuest()), terminal.Plain(k.GetHost()), terminal.Plain(fmt.Sprint(k.GetVmid())),
-			terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), terminal.Plain(terminal.Day(terminal.Time(k.GetUntil()), false)),
-			terminal.Plain(back),
-		})
 	}
 	if len(rows) > 0 {
 		fmt.Fprintln(sc.term.Out)
-		sc.term.Table([]string{"OLD DISK OF", "HOST", "VMID", "SIZE", "KEPT UNTIL", "TO GET IT BACK"}, rows)
+		sc.term.Table([]string{"OLD DISK OF", "HOST", "VMID", "SIZE", "KEPT UNTIL", "TO GET IT BACK", ""}, rows)
 	}
+}
+
+func keptRow(k *homelabv1.KeptDisk) []terminal.Cell {
+	var back, below string
+	switch ways := wayout.Of(k.GetWaysOut()); {
+	case len(ways) == 0:
+		back = "hlctl help guests undo"
+	case ways[0].IsPlain(wayout.Undo):
+		back = ways[0].Line()
+	default:
+		back = "see below"
+		below = adviceText(k.GetWaysOut())
+	}
+	return []terminal.Cell{
+		terminal.Plain(k.GetGuest()), terminal.Plain(k.GetHost()), terminal.Plain(fmt.Sprint(k.GetVmid())),
+		terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), terminal.Plain(terminal.Day(terminal.Time(k.GetUntil()), false)),
+		terminal.Plain(back), terminal.Plain(below),
+	}
+}
+
+// adviceText words the planner's ways out. Without any, it points to the status.
+func adviceText(ways []*homelabv1.WayOut) string {
+	if len(ways) == 0 {
+		return wayout.Status.To("see").String()
+	}
+	var lines []string
+	for _, w := range wayout.Of(ways) {
+		lines = append(lines, w.Explained().String())
+	}
+	return strings.Join(lines, "\n")
 }
 
 func (sc statusScreen) showFleet() {

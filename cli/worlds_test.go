@@ -139,6 +139,7 @@ func fleet() *controllerv1.StatusResponse {
 	}
 	cold := server(5, 205, "k3s-cold", "pve1")
 	cold.Outdated, two.Outdated = true, true
+	two.ToRenew = wayout.Messages([]wayout.Way{wayout.Renew.To("to recreate it", two.GetName())})
 	cold.Power, cold.Health, cold.Addresses = homelabv1.Power_POWER_STOPPED, controllerv1.Health_HEALTH_STANDBY, nil
 	member := func(id, name, guest string, learner bool) *controllerv1.MemberStatus {
 		return &controllerv1.MemberStatus{Member: &homelabv1.EtcdMember{Id: id, Name: name, Learner: learner, Healthy: yesFact()}, Guest: guest, Node: guest}

@@ -16,6 +16,7 @@ type Adviser struct {
 	st     *assess.State
 	seen   assess.Seen
 	trials map[string]*homelabv1.Plan // by the line to type
+	limit  int                        // see trialGuests
 }
 
 // trialGuests limits the work for one status: the number of plans times the guests of each. Further commands are not advised.
@@ -23,7 +24,7 @@ const trialGuests = 20_000
 
 // NewAdviser returns the Adviser for an assessment, and the observations that it was made from.
 func NewAdviser(st *assess.State, seen assess.Seen) *Adviser {
-	return &Adviser{st: st, seen: seen, trials: map[string]*homelabv1.Plan{}}
+	return &Adviser{st: st, seen: seen, trials: map[string]*homelabv1.Plan{}, limit: trialGuests}
 }
 
 // search returns the two best ways out that the candidates lead to. g is the guest that they shall help, or nil.
@@ -149,12 +150,14 @@ func (a *Adviser) plan(w wayout.Way) (p *homelabv1.Plan, planned bool) {
 	if p = a.trials[w.Line()]; !planned || p != nil {
 		return p, planned
 	}
-	if len(a.trials) > 0 && len(a.trials)*len(a.st.Guests) > trialGuests {
+	if a.exhausted() {
 		return nil, true
 	}
 	a.trials[w.Line()] = unsigned(want, a.seen, a.st.Now)
 	return a.trials[w.Line()], true
 }
+
+func (a *Adviser) exhausted() bool { return len(a.trials)*len(a.st.Guests) > a.limit }
 
 // waysPast returns the ways out of a note in the plan of w, worded for somebody who has not seen that plan.
 func (a *Adviser) waysPast(n *homelabv1.Note, w wayout.Way) []wayout.Way {

@@ -17,6 +17,9 @@ import (
 
 // For returns the ways out of a problem, the best first. It returns none if no command that runs a plan would help.
 func (a *Adviser) For(p problem.Problem) []wayout.Way {
+	if p.Kind == problem.VolumeMissing {
+		return a.forVolume(p)
+	}
 	switch p.Subject.Type {
 	case problem.Guest:
 		if g := a.st.Guest(p.Subject.Name); g != nil && g.Host != nil && g.Host.Obs != nil {

@@ -5,16 +5,58 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/problem"
 	"github.com/homeiac/homelab/internal/wayout"
 )
 
-// advice asks the planner for the ways out of each problem of a status. A fleet without problems costs no plan.
-func (f Facts) advice(resp *controllerv1.StatusResponse) map[string]*controllerv1.Advice {
-	all, advisers := map[string]*controllerv1.Advice{}, make([]*plan.Adviser, len(f.Specs))
+// advise adds all that the planner advises to a status. The problems come first, because the number of plans is limited.
+func (f Facts) advise(resp *controllerv1.StatusResponse) {
+	advisers := make([]*plan.Adviser, len(f.Specs))
 	for i, s := range f.Specs {
 		advisers[i] = plan.NewAdviser(s.Assessed, s.Seen)
 	}
+	resp.Advice = f.advice(resp, advisers)
+	for i, a := range advisers {
+		f.addOffers(problem.Specs(resp)[i], a)
+	}
+}
+
+// addOffers adds the advice for what is no problem to the status of one Spec.
+func (f Facts) addOffers(s *controllerv1.StatusResponse, a *plan.Adviser) {
+	offers := a.Offers()
+	if c := s.GetCluster(); c.GetNewerPatch() != "" {
+		c.UpgradeObstacle = offers.UpgradeObstacle(c.GetNewerPatch())
+	}
+	if state := s.GetSpecState(); state != nil {
+		state.UpdateObstacle = offers.UpdateObstacle()
+	}
+	for _, k := range s.GetKept() {
+		k.WaysOut = f.messages(offers.ForKept(k), s.GetSpec())
+	}
+	for _, g := range s.GetGuests() {
+		if g.GetStoppedOnPurpose() && g.GetHealth() == controllerv1.Health_HEALTH_UNWELL {
+			g.ToStart = f.messages(offers.ToStart(g.GetName()), s.GetSpec())
+		}
+		if g.GetOutdated() {
+			g.ToRenew = f.messages(offers.ToRenew(g.GetName()), s.GetSpec())
+		}
+	}
+}
+
+// messages converts ways out. Among several Specs, they name theirs.
+func (f Facts) messages(ways []wayout.Way, spec string) []*homelabv1.WayOut {
+	if len(f.Specs) > 1 {
+		for i, w := range ways {
+			ways[i] = w.ForSpec(spec)
+		}
+	}
+	return wayout.Messages(ways)
+}
+
+// advice returns the ways out of each problem of a status.
+func (f Facts) advice(resp *controllerv1.StatusResponse, advisers []*plan.Adviser) map[string]*controllerv1.Advice {
+	all := map[string]*controllerv1.Advice{}
 	for _, p := range problem.Of(resp, f.Now) {
 		// A problem of a host belongs to no Spec. The first Spec that uses the host advises.
 		i := slices.IndexFunc(f.Specs, func(s Spec) bool {
@@ -26,14 +68,8 @@ func (f Facts) advice(resp *controllerv1.StatusResponse) map[string]*controllerv
 		if i < 0 {
 			continue
 		}
-		ways := advisers[i].For(p)
-		if len(f.Specs) > 1 {
-			for j, w := range ways {
-				ways[j] = w.ForSpec(f.Specs[i].Assessed.Spec.Name)
-			}
-		}
-		if len(ways) > 0 {
-			all[string(p.ID())] = &controllerv1.Advice{WaysOut: wayout.Messages(ways)}
+		if ways := advisers[i].For(p); len(ways) > 0 {
+			all[string(p.ID())] = &controllerv1.Advice{WaysOut: f.messages(ways, f.Specs[i].Assessed.Spec.Name)}
 		}
 	}
 	return all

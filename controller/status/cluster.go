@@ -42,6 +42,7 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	off, failed, unseen := st.Quorum.Count()
 	s.VoterCount = &controllerv1.VoterCount{All: int32(len(st.Quorum.Voters)), Off: int32(off), Failed: int32(failed), Unseen: int32(unseen)}
 	s.Findings, s.NewerPatch = findings(st), newerPatch
+	s.MissingVolumes = missingVolumes(st)
 	for _, m := range cluster.Members {
 		s.Members = append(s.Members, member(st, m))
 	}

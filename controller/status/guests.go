@@ -24,6 +24,10 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		s.Look, s.Parked, s.PartlySilent = withoutSecrets(g.Look), g.ParkedText(), assess.PartlySilent(st, g).Text
 		s.Outdated, s.Voter, s.OwnCordon, s.LeftWithData = st.Outdated(g).Any(), g.HoldsCluster(), st.OwnCordon(g), st.LeftWithData(g)
 		s.VerifyFailure = g.Record.GateFailure(st.Spec, g.Want)
+		s.MissingMounts = missingMounts(g)
+		for _, v := range st.Unclaimed(g) {
+			s.Unclaimed = append(s.Unclaimed, volumeMessage(v, s.GetNodeName()))
+		}
 		if inside := records.PlainAddresses(g.Look.GetAddresses()); len(inside) > 0 {
 			s.Addresses = inside
 		}

@@ -80,7 +80,7 @@ func Of(f Facts) *controllerv1.StatusResponse {
 	for _, s := range f.Specs {
 		addDrains(f.Hosts, s, f.Now)
 	}
-	resp.Advice = f.advice(resp)
+	f.advise(resp)
 	return resp
 }
 

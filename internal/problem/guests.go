@@ -32,6 +32,7 @@ func (j *judge) judgeGuests() {
 				fmt.Sprintf("VM %d has the same address, and must not run", old.GetVmid())
 		}
 		unmounted, slow := j.unmounted(g), j.slowEtcd(g)
+		j.missingMount(g)
 		if g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {
 			j.risks(g)
 			j.guestUpkeep(g)
@@ -57,10 +58,25 @@ func (j *judge) judgeGuests() {
 func (j *judge) unmounted(g *controllerv1.GuestStatus) *Problem {
 	for _, m := range g.GetLook().GetMounts() {
 		if !m.GetMounted() && !g.GetBusy() && !g.GetRemoved() {
-			return j.addAdvised(DiskNotMounted, guestSubject(g), "Data disk %s of %s is not mounted at %s", m.GetSlot(), g.GetName(), m.GetPath())
+			return j.notMounted(g, m)
 		}
 	}
 	return nil
+}
+
+// missingMount adds the problem of a guest that was never set up for a mount of the Spec. That does not stop its k3s.
+func (j *judge) missingMount(g *controllerv1.GuestStatus) {
+	if len(g.GetMissingMounts()) == 0 || g.GetBusy() {
+		return
+	}
+	m := g.GetMissingMounts()[0]
+	p := j.notMounted(g, m)
+	p.Severity = Warning
+	p.Detail = "its /etc/fstab lacks that mount, so programs do not use the data disk there"
+}
+
+func (j *judge) notMounted(g *controllerv1.GuestStatus, m *homelabv1.Mount) *Problem {
+	return j.addAdvised(DiskNotMounted, guestSubject(g), "Data disk %s of %s is not mounted at %s", m.GetSlot(), g.GetName(), m.GetPath())
 }
 
 // guestState adds the problem of a guest that is not healthy.

@@ -89,6 +89,8 @@ const (
 	GhostMember       Kind = "ghost-member"
 	MemberDiffers     Kind = "member-differs"
 	WorkloadNotBack   Kind = "workload-not-back"
+	VolumeMissing     Kind = "volume-missing"
+	VolumeUnclaimed   Kind = "volume-unclaimed"
 )
 
 // Check is the line of hlctl doctor that shows a kind.
@@ -194,7 +196,7 @@ var Kinds = []KindInfo{
 	{WrongAddress, CheckGuests, TopicGuest, Critical, 0, "The guest has no address, or another one than the Spec or the cluster expects", "`hlctl plan`"},
 	{CloudInitFailed, CheckGuests, TopicGuest, Critical, 0, "The first boot had an error", "`hlctl why NAME` shows its log; correct it, then `hlctl guests recreate NAME`"},
 	{DiskMissing, CheckGuests, TopicGuest, Critical, 0, "The guest's VM lacks a data disk that it had. It gets no empty one instead", "`hlctl apply` brings the disk back, or says how to find it"},
-	{DiskNotMounted, CheckGuests, TopicGuest, Critical, shortly, "A data disk with `mount` is not mounted. k3s does not start without it", "`hlctl apply` mounts it, or says why it cannot"},
+	{DiskNotMounted, CheckGuests, TopicGuest, Critical, shortly, "A data disk with `mount` is not mounted. k3s does not start without it. Only a warning if the guest's `/etc/fstab` lacks the mount: programs then use the system disk", "`hlctl apply` mounts it, or says why it cannot"},
 	{K3sDown, CheckGuests, TopicGuest, Critical, 0, "k3s does not run in the guest, or its Node is not Ready", "`hlctl apply`"},
 	{NotMember, CheckGuests, TopicGuest, Critical, 0, "The guest has not joined the cluster, or its etcd member is unhealthy. Intended after `hlctl k3s remove`", "`hlctl apply`"},
 	{OldClusterData, CheckGuests, TopicGuest, Critical, 0, "The guest missed a restore, was removed from the cluster while it was off, or came back from an older backup. A server's data is moved to `/var/lib/rancher/hl-old-server`", "`hlctl apply`; if no record proves that the data is old, `hlctl k3s rejoin NAME`"},
@@ -224,6 +226,8 @@ var Kinds = []KindInfo{
 	{GhostMember, CheckCluster, "", Warning, later, "An etcd member belongs to no guest, but counts in the quorum", "`hlctl k3s members`"},
 	{MemberDiffers, CheckCluster, "", Warning, later, "A member has another version, role, address, token or flag than the Spec, or a guest runs without its data disks", "`hlctl plan`"},
 	{WorkloadNotBack, CheckCluster, "", Warning, 0, "homelab has moved a workload's pods, and it is not as Ready as before. [No other member is interrupted](workloads.md#waiting-for-workloads)", "repair, scale or delete it. To go on without it: `hlctl resume NAMESPACE/NAME`"},
+	{VolumeMissing, CheckCluster, "", Warning, shortly, "The Node or the folder of a claim's [local volume](recovery.md#volumes-of-pods) is gone, so its pods cannot use it", "`hlctl guests undo NAME` while the old disk is kept, or delete the claim"},
+	{VolumeUnclaimed, CheckCluster, "", Info, 0, "A folder has the files of a volume, but no claim, as after a restore. It still protects its disk", "copy the files into a new claim's folder, and remove the old folder"},
 }
 
 var infoOf = func() map[Kind]KindInfo {

@@ -244,6 +244,11 @@ var states = []struct {
 		shop := &homelabv1.Workload{Kind: "Deployment", Namespace: "home", Name: "shop", Nodes: []string{"k3s-4"}}
 		f.Status.SpecState = &controllerv1.SpecState{MissingWorkloads: []*homelabv1.WorkloadState{{Workload: shop, Reason: "CrashLoopBackOff"}}}
 	}, "", []string{"workload-not-back:home/shop warning: kubectl -n home get pods -o wide"}},
+	{"a claim lacks its folder, and a folder its claim", func(f *fleet) {
+		f.Status.Cluster.MissingVolumes = []*controllerv1.MissingVolume{{Volume: &homelabv1.LocalVolume{Claim: "home/shop", Path: "/a"}, Guest: "k3s-2"}}
+		f.Advise("volume-missing:home/shop", wayout.Undo.To("to get it back", "k3s-2"))
+		f.Guest(2).Unclaimed = []*homelabv1.LocalVolume{{Path: "/b"}}
+	}, "", []string{"volume-missing:home/shop warning: hlctl guests undo k3s-2", "volume-unclaimed:k3s-2 info: "}},
 	{"a snapshot is overdue", func(f *fleet) { finding(f, "snapshot", "", "", "there is no etcd snapshot yet") }, "", []string{
 		"snapshot-overdue warning: hlctl plan",
 	}},

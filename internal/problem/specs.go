@@ -72,6 +72,7 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	j.status, j.label = s, Label(s)
 	j.judgeGuests()
 	j.judgeCluster()
+	j.judgeVolumes()
 	j.specState(s.GetSpecState())
 	j.window(s.GetSpecState())
 	j.workloads(s.GetSpecState())

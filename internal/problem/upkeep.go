@@ -70,6 +70,9 @@ func PendingUpdates(status *controllerv1.StatusResponse) (string, wayout.Way) {
 	if hosts > 0 {
 		machines, way.Args = append(machines, count(hosts, "host")), []string{"--hosts"}
 	}
+	if why := status.GetSpecState().GetUpdateObstacle(); why != "" {
+		way = wayout.Manual("Not now: " + why)
+	}
 	if packages == 0 {
 		return "", wayout.Way{}
 	}

@@ -116,6 +116,9 @@ func (w Way) Names() []string {
 	return w.Args
 }
 
+// IsPlain reports whether the first step is that command, without a flag.
+func (w Way) IsPlain(c Command) bool { return w.Command == c && len(w.Names()) == len(w.Args) }
+
 // Flag returns the arguments that follow each use of a flag.
 func (w Way) Flag(name string) (values []string) {
 	for i, arg := range w.Args {

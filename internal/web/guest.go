@@ -12,6 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // guestView shows one guest: its state, its history, and where it differs from the Spec.
@@ -54,13 +55,19 @@ type difference struct{ Setting, Now, Spec, Cost string }
 type keptRow struct {
 	Guest, Href, Host, Size, Storage, Until string
 	VMID                                    int32
+	Ways                                    []wayout.Way
+}
+
+// OffersUndo reports whether the planner accepts an undo, or was not asked. The button only leads to the plan.
+func (v *guestView) OffersUndo() bool {
+	return slices.ContainsFunc(v.Kept, func(k keptRow) bool { return len(k.Ways) == 0 || k.Ways[0].IsPlain(wayout.Undo) })
 }
 
 func keptRows(r *report, keep func(*homelabv1.KeptDisk) bool, now time.Time) []keptRow {
 	var rows []keptRow
 	for _, k := range r.keptDisks() {
 		if keep(k) {
-			rows = append(rows, keptRow{k.GetGuest(), guestPage(k.GetGuest()), k.GetHost(), human.Size(k.GetSizeBytes()), k.GetStorage(), moment(timeOf(k.GetUntil()), now), k.GetVmid()})
+			rows = append(rows, keptRow{k.GetGuest(), guestPage(k.GetGuest()), k.GetHost(), human.Size(k.GetSizeBytes()), k.GetStorage(), moment(timeOf(k.GetUntil()), now), k.GetVmid(), wayout.Of(k.GetWaysOut())})
 		}
 	}
 	return rows

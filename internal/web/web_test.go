@@ -184,6 +184,7 @@ func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
 	f := &fakeController{status: sickFleet(), plan: recreation()}
 	f.status.Images = []*controllerv1.ImageStatus{{Name: "debian", Host: "pve1", Bytes: 100, DoneBytes: 50, Active: true, Current: true}}
 	f.status.Kept = []*homelabv1.KeptDisk{{Guest: "k3s-2", Host: "pve2", Vmid: 900, Storage: "tank", SizeBytes: 32 << 30}}
+	f.status.Kept[0].WaysOut = wayout.Messages([]wayout.Way{wayout.Undo.To("to get it back", "k3s-2")})
 	f.status.Ending = []*controllerv1.CertificateStatus{{Name: "pve1", Role: "agent", NotAfter: at(-time.Hour)}}
 	server := pagesOf(t, f, true)
 	for _, c := range []struct {
@@ -345,5 +346,12 @@ func TestTheAssetsAreSmall(t *testing.T) {
 	}
 	if total > 250_000 {
 		t.Errorf("%d bytes", total)
+	}
+}
+
+func TestNoButtonForAnUndoThatThePlannerRefuses(t *testing.T) {
+	v := &guestView{Kept: []keptRow{{Ways: []wayout.Way{wayout.Manual("move it back first")}}}}
+	if v.OffersUndo() {
+		t.Error("the page offers an undo")
 	}
 }

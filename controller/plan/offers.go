@@ -1,0 +1,85 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// Offers advises on what is no problem: kept disks, pending updates, and guests that rest or are outdated.
+type Offers struct{ a *Adviser }
+
+// offerGuests is trialGuests for Offers. It is low, because a healthy fleet pays it at each check.
+const offerGuests = 1_000
+
+// Offers returns the Offers, which reuse the plans that were made so far.
+func (a *Adviser) Offers() Offers {
+	limited := *a
+	limited.limit = (len(a.trials)-1)*len(a.st.Guests) + offerGuests
+	return Offers{&limited}
+}
+
+// ForKept returns the ways to get a kept disk or its files back.
+func (o Offers) ForKept(d *homelabv1.KeptDisk) []wayout.Way {
+	for _, k := range o.a.st.KeptOf(d.GetGuest()) {
+		if k.Host == d.GetHost() && k.VM.GetVmid() == d.GetVmid() {
+			return o.a.forKept(&k, "to get it back")
+		}
+	}
+	return nil
+}
+
+// ToStart returns the way to start a guest, if there is one.
+func (o Offers) ToStart(guest string) []wayout.Way {
+	return o.best(guest, wayout.Start.To("to start it", guest))
+}
+
+// ToRenew returns the way to recreate an outdated guest, if there is one.
+func (o Offers) ToRenew(guest string) []wayout.Way {
+	return o.best(guest, wayout.Renew.To("to recreate it", guest))
+}
+
+func (o Offers) best(guest string, w wayout.Way) []wayout.Way {
+	ways := o.a.search(o.a.st.Guest(guest), w)
+	return ways[:min(len(ways), 1)]
+}
+
+// UpgradeObstacle says why an upgrade of k3s would not run now, or returns "".
+func (o Offers) UpgradeObstacle(version string) string {
+	if o.a.exhausted() {
+		return ""
+	}
+	want := o.a.st.Want
+	want.Spec = new(*want.Spec)
+	want.Spec.K3s = new(*want.Spec.K3s)
+	want.Spec.K3s.Version = version
+	want.Operation = &assess.Operation{Kind: assess.OpUpgrade, Version: version}
+	return whyIdle(unsigned(want, o.a.seen, o.a.st.Now))
+}
+
+// UpdateObstacle says why the guests' pending updates would not be installed now, or returns "".
+func (o Offers) UpdateObstacle() string {
+	var names []string
+	for _, g := range o.a.st.Guests {
+		if g.Look.GetPackages().GetUpdates() > 0 {
+			names = append(names, g.Name)
+		}
+	}
+	p, _ := o.a.plan(wayout.Update.To("", names...))
+	return whyIdle(p)
+}
+
+// whyIdle returns what keeps a plan from having any step, or "".
+func whyIdle(p *homelabv1.Plan) string {
+	i := slices.IndexFunc(p.GetNotes(), func(n *homelabv1.Note) bool { return holdsBack(n.GetKind()) })
+	if i < 0 || len(p.GetSteps()) > 0 {
+		return ""
+	}
+	n := p.GetNotes()[i]
+	if n.GetGuest() == "" {
+		return obstacleOf(n)
+	}
+	return n.GetGuest() + ": " + obstacleOf(n)
+}

@@ -1,0 +1,66 @@
+package plan_test
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/tools/txtar"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+func (s *story) offers() plan.Offers {
+	return plan.NewAdviser(assess.Of(s.want, s.seen, s.now), s.seen).Offers()
+}
+
+func TestAdviceForAKeptDiskIsNeverRefused(t *testing.T) {
+	files, _ := filepath.Glob("testdata/*.txtar")
+	undoes := map[bool]int{}
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !bytes.Contains(text, []byte("undo")) {
+			continue
+		}
+		s := tell(t, txtar.Parse(text))
+		s.want.Operation = nil
+		for _, k := range assess.Of(s.want, s.seen, s.now).KeptDisks() {
+			ways := s.offers().ForKept(k)
+			if len(ways) == 0 {
+				t.Fatalf("%s: no advice for %v", file, k)
+			}
+			undoes[ways[0].Command == wayout.Undo]++
+			if why, _ := refusedAdvice(problem.Problem{Fix: ways[0]}, s.want, s.seen, s.now); why != "" {
+				t.Errorf("%s:%s", file, why)
+			}
+		}
+	}
+	if len(undoes) != 2 {
+		t.Errorf("the stories must have both an undo and another way: %v", undoes)
+	}
+}
+
+func TestNoUpdateIsOfferedDuringAPause(t *testing.T) {
+	s := tellVolumes(t, volumeScene{folders: "{}"})
+	assess.Of(s.want, s.seen, s.now).Guest("worker").Look.Packages = &homelabv1.Packages{Known: fact.Yes(""), Manager: "apt", Updates: 1}
+	const patch = "v1.35.1+k3s1"
+	if why := s.offers().UpgradeObstacle(patch) + s.offers().UpdateObstacle(); why != "" {
+		t.Error(why)
+	}
+	s.want.Paused = "by me"
+	for _, why := range []string{s.offers().UpgradeObstacle(patch), s.offers().UpdateObstacle()} {
+		if !strings.Contains(why, "paused") {
+			t.Errorf("got %q", why)
+		}
+	}
+}

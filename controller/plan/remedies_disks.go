@@ -1,0 +1,95 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/decide"
+	"github.com/homeiac/homelab/internal/problem"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// forKept returns the undo that brings a disk back. If that is refused, it returns the way past the refusal, and the way to read
+// the disk. It returns none if too many plans were made.
+func (a *Adviser) forKept(k *assess.KeptDisk, purpose string) []wayout.Way {
+	read := decide.ToRead(k)
+	if next := a.diskForUndo(k.Kept.Guest); next != nil && next.VM != k.VM {
+		read.Because = fmt.Sprintf("undo takes the one in VM %d", next.VM.GetVmid())
+		return []wayout.Way{read}
+	}
+	undo := wayout.Undo.To(purpose, k.Kept.Guest)
+	g := a.st.Guest(k.Kept.Guest)
+	obstacles, accepted := a.try(undo, g)
+	switch {
+	case accepted:
+		return []wayout.Way{undo}
+	case len(obstacles) == 0:
+		return nil
+	}
+	ways := slices.DeleteFunc(a.search(g, undo), func(w wayout.Way) bool {
+		losesMore := destroys(w) && w.Command != wayout.Undo
+		return losesMore || w.Command.OnlyShows() || w.Line() == read.Line()
+	})
+	ways = ways[:min(len(ways), 1)]
+	if a.st.NeedsKept(*k) { // reading takes the disk away
+		return ways
+	}
+	if len(ways) > 0 && !destroys(ways[0]) {
+		return append(ways, read)
+	}
+	read.Because = obstacleOf(obstacles[0])
+	return slices.Insert(ways, 0, read)
+}
+
+func (a *Adviser) diskForUndo(guest string) *assess.KeptDisk {
+	if g := a.st.Guest(guest); g != nil {
+		return a.st.DiskForUndo(g)
+	}
+	kept := a.st.KeptOf(guest)
+	if len(kept) == 0 {
+		return nil
+	}
+	return &kept[len(kept)-1]
+}
+
+// forVolume returns the ways to the files of a claim whose Node or folder is gone.
+func (a *Adviser) forVolume(p problem.Problem) []wayout.Way {
+	missing := a.st.MissingVolumes()
+	i := slices.IndexFunc(missing, func(v assess.MissingVolume) bool { return problem.Labelled(p.Label, v.Claim) == p.Subject.Name })
+	if i < 0 || missing[i].Guest == "" {
+		return nil
+	}
+	v := missing[i]
+	g := a.st.Guest(v.Guest)
+	if g != nil && v.NodeGone && g.StillHas(v.Path) {
+		return a.toBringNodeBack(g, v.Node)
+	}
+	k := a.diskForUndo(v.Guest)
+	if k == nil {
+		return nil
+	}
+	ways := a.forKept(k, "if its files are on the old system disk")
+	for i, w := range ways {
+		if w.Because != "" {
+			ways[i].Because = "the old disk of " + v.Guest + " is kept, but " + w.Because
+		}
+	}
+	return ways
+}
+
+// toBringNodeBack returns the way for a volume whose files need no undo.
+func (a *Adviser) toBringNodeBack(g *assess.Guest, node string) []wayout.Way {
+	key := "guests." + g.Name
+	switch {
+	case g.Stated == nil || g.Stated.K3s == nil:
+		return []wayout.Way{wayout.Edit(key, "", "put "+key+" back, as a member of the cluster").Then(wayout.Apply)}
+	case g.Want.NodeName() == node:
+		return a.search(g, wayout.Apply.To("to bring its Node back"))
+	}
+	undo := wayout.Undo.To("to give "+g.Name+" its old system disk, and with that its old Node", g.Name)
+	if k := a.st.DiskForUndo(g); k != nil && g.Record.KeptSystems[k.Owner.Generation].NodeName == node && a.accepts(undo) {
+		return []wayout.Way{undo}
+	}
+	return []wayout.Way{wayout.Manual("copy its files into the folder of a new claim on Node " + g.Want.NodeName())}
+}
