@@ -146,6 +146,8 @@ func (o *runOutput) startNextPart() {
 	case len(ended.GetNext().GetRepairs()) > 0:
 		showHeading(o.printer.Terminal, "\nThat did not help, so the repair goes on")
 		o.previewed, o.tried = true, o.story.FailedRepairs()
+	case len(ended.GetNext().GetRecreates()) == 1:
+		showHeading(o.printer.Terminal, "\nNext: the recreation of "+ended.GetNext().GetRecreates()[0])
 	default:
 		showHeading(o.printer.Terminal, "\nNext: the other outdated guests")
 	}

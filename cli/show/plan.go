@@ -284,6 +284,11 @@ func leading(steps []*homelabv1.Step, d *planwords.Effect) *homelabv1.Step {
 	if stop := stopOf(steps); stop != nil && (d == planwords.Recreate || d == planwords.Delete) {
 		return stop
 	}
+	for _, s := range steps {
+		if d == planwords.Undo && attaches(s) && s.GetKept() != nil { // data disks may come back before it
+			return s
+		}
+	}
 	return stepOf(steps, d.Needs[0])
 }
 
