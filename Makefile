@@ -21,6 +21,7 @@ CYCLONEDX_GOMOD_VERSION    := v1.10.0
 DEADCODE_VERSION           := v0.54.0
 GOTESTSUM_VERSION          := v1.13.0
 GOVULNCHECK_VERSION        := v1.10.0
+CRICTL_VERSION             := v1.34.0
 
 BUF                := bin/.buf-$(BUF_VERSION)
 PROTOC_GEN_GO      := bin/.protoc-gen-go-$(PROTOC_GEN_GO_VERSION)
@@ -31,6 +32,7 @@ CYCLONEDX_GOMOD    := bin/.cyclonedx-gomod-$(CYCLONEDX_GOMOD_VERSION)
 DEADCODE           := bin/.deadcode-$(DEADCODE_VERSION)
 GOTESTSUM          := bin/.gotestsum-$(GOTESTSUM_VERSION)
 GOVULNCHECK        := bin/.govulncheck-$(GOVULNCHECK_VERSION)
+CRICTL             := bin/.crictl-$(CRICTL_VERSION)
 
 .PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
 	web-assets screenshots lint lint-scripts test test-race test-long test-deps fuzz e2e e2e-system ci release-check \
@@ -189,7 +191,7 @@ system_tests = test/run.sh $(1) --format testname --rerun-fails=1 --rerun-fails-
 e2e-system: build releases $(NFPM) $(GOTESTSUM)
 	@$(call system_tests,e2e,-skip '$(release_check)')
 
-kubernetes-programs: build
+kubernetes-programs: build $(CRICTL)
 	test/deps.sh kubernetes
 	go build -tags grpcnotrace,kubernetes -ldflags '-s -w' -o bin/kubernetes/ ./test/kubernetes/...
 
@@ -281,3 +283,5 @@ $(GOTESTSUM):
 	$(call install,gotestsum,gotest.tools/gotestsum,$(GOTESTSUM_VERSION))
 $(GOVULNCHECK):
 	$(call install,govulncheck,golang.org/x/vuln/cmd/govulncheck,$(GOVULNCHECK_VERSION))
+$(CRICTL):
+	$(call install,crictl,sigs.k8s.io/cri-tools/cmd/crictl,$(CRICTL_VERSION))

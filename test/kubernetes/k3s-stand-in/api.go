@@ -37,7 +37,7 @@ func (a api) call(ctx context.Context, method, path, body string, answer any) er
 		return err
 	}
 	if method == http.MethodPatch {
-		request.Header.Set("Content-Type", "application/merge-patch+json")
+		request.Header.Set("Content-Type", "application/strategic-merge-patch+json")
 	}
 	return exchange(a.client, request, answer)
 }

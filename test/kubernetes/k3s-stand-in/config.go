@@ -41,7 +41,7 @@ type config struct {
 
 func readConfig(file string) (config, error) {
 	var c config
-	text, err := os.ReadFile(file)
+	text, err := readSettings(file)
 	if err != nil {
 		return c, err
 	}

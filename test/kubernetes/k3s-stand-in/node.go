@@ -19,6 +19,8 @@ var (
 	kubeletConfig string
 )
 
+const crictlConfig = "runtime-endpoint: unix:///run/k3s/containerd/containerd.sock\n"
+
 // In place of flannel, the pods of the Node at X.X.X.N have 10.42.N.0/24, and the site's gateway routes between those.
 const podNetwork = `{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "cni0", "isDefaultGateway": true,
 	"hairpinMode": true, "ipam": {"type": "host-local", "subnet": "10.42.%d.0/24"}}]}`
@@ -52,13 +54,23 @@ func (m *member) startNode(ctx context.Context, endpoint string) error {
 		args = append(args, "--"+arg)
 	}
 	m.spawn(ctx, "kubelet", args...)
+	m.parts.Go(func() error { return m.labelNode(ctx, kubeconfig) })
 	return m.startProxy(ctx, endpoint)
+}
+
+// labelNode sets the labels of node-label, as k3s does at each start. Only a new Node gets the taints of node-taint.
+func (m *member) labelNode(ctx context.Context, kubeconfig string) error {
+	if len(m.Labels) == 0 {
+		return nil
+	}
+	args := append([]string{"--kubeconfig=" + kubeconfig, "label", "--overwrite", "node", m.Name}, m.Labels...)
+	return retry(ctx, "Waiting to label this Node", func() error { return command(ctx, "kubectl", args...).Run() })
 }
 
 // startContainerd also imports the archives in agent/images. containerd ends with the stand-in, and its pods run on.
 func (m *member) startContainerd(ctx context.Context) error {
 	const file = agentDir + "/etc/containerd/config.toml"
-	if err := write(file, containerdConfig); err != nil {
+	if err := errors.Join(write(file, containerdConfig), write(agentDir+"/etc/crictl.yaml", crictlConfig)); err != nil {
 		return err
 	}
 	m.spawn(ctx, "containerd", "--config="+file, "--log-level=warn")

@@ -7,7 +7,10 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log"
 	"net/http"
+	"slices"
+	"strings"
 )
 
 const (
@@ -21,35 +24,71 @@ type nodeIdentity struct{ name, password string }
 func (n nodeIdentity) secret() string { return n.name + ".node-password.k3s" }
 
 func (c config) identity() (nodeIdentity, error) {
-	password, err := readOrCreate(passwordFile, rand.Text())
-	return nodeIdentity{c.Name, password}, err
+	password, err := readOrCreate(passwordFile, hash(rand.Text())[:32]+"\n")
+	return nodeIdentity{c.Name, strings.TrimSpace(password)}, err
 }
 
-// checkPassword returns an error if the cluster knows the name with another password.
-func (a api) checkPassword(ctx context.Context, node nodeIdentity) error {
-	var secret struct{ Data struct{ Hash []byte } }
+var errWrongPassword = errors.New("hash does not match: Node password rejected, duplicate hostname or contents of '" + passwordFile + "' may not match server node-passwd entry")
+
+type objectID struct{ UID string }
+
+type passwordSecret struct {
+	Metadata struct{ OwnerReferences []objectID }
+	Data     struct{ Hash []byte }
+}
+
+const (
+	secretText = `{"metadata": {"name": %q}, "type": "k3s.cattle.io/node-password", "immutable": true, "stringData": {"hash": %q}}`
+	ownerText  = `{"metadata": {"ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": %q, "uid": %q}]}}`
+)
+
+// admitNode returns an error if the cluster knows the name with another password, or cannot tell. As in k3s, a webhook
+// that refuses a new Secret holds up no join: the Secret is created later.
+func (a api) admitNode(ctx context.Context, node nodeIdentity) error {
+	var secret passwordSecret
 	err := a.call(ctx, http.MethodGet, secretsPath+"/"+node.secret(), "", &secret)
-	if errors.Is(err, errNotFound) {
+	switch {
+	case errors.Is(err, errNotFound):
+		a.storePassword(ctx, node)
+	case err != nil:
+		return err
+	case !passwordMatches(node.password, string(secret.Data.Hash)):
+		return fmt.Errorf("%s: %w", node.name, errWrongPassword)
+	}
+	go func() {
+		_ = retry(ctx, "Waiting to add an owner to "+node.secret(), func() error { return a.addOwner(ctx, node) })
+	}()
+	return nil
+}
+
+// storePassword creates the Secret, unless it exists. After a failure, it goes on trying in the background.
+func (a api) storePassword(ctx context.Context, node nodeIdentity) {
+	text := fmt.Sprintf(secretText, node.secret(), newPasswordHash(node.password))
+	create := func() error {
+		if err := a.call(ctx, http.MethodPost, secretsPath, text, nil); !errors.Is(err, errExists) {
+			return err
+		}
 		return nil
 	}
-	if err == nil && string(secret.Data.Hash) != hash(node.password) {
-		return fmt.Errorf("%s: Node password rejected, duplicate hostname or contents of '%s' may not match server node-passwd entry", node.name, passwordFile)
+	if create() != nil {
+		log.Printf("Password verification deferred for node %s", node.name)
+		go func() { _ = retry(ctx, "Waiting to create "+node.secret(), create) }()
 	}
-	return err
 }
 
-const secretText = `{"metadata": {"name": %q, "ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": %q, "uid": %q}]},
-	"immutable": true, "stringData": {"hash": %q}}`
-
-// storePassword creates the Secret, unless it exists. The Node must exist: it owns the Secret, which so goes with it.
-func (a api) storePassword(ctx context.Context, node nodeIdentity) error {
-	var owner struct{ Metadata struct{ UID string } }
+// addOwner makes the Node an owner of its Secret, so that the garbage collector deletes that after the Node.
+func (a api) addOwner(ctx context.Context, node nodeIdentity) error {
+	var owner struct{ Metadata objectID }
 	if err := a.call(ctx, http.MethodGet, "/api/v1/nodes/"+node.name, "", &owner); err != nil {
 		return err
 	}
-	err := a.call(ctx, http.MethodPost, secretsPath, fmt.Sprintf(secretText, node.secret(), node.name, owner.Metadata.UID, hash(node.password)), nil)
-	if errors.Is(err, errExists) {
+	path := secretsPath + "/" + node.secret()
+	var secret passwordSecret
+	if err := a.call(ctx, http.MethodGet, path, "", &secret); err != nil {
+		return err
+	}
+	if slices.Contains(secret.Metadata.OwnerReferences, owner.Metadata) {
 		return nil
 	}
-	return err
+	return a.call(ctx, http.MethodPatch, path, fmt.Sprintf(ownerText, node.name, owner.Metadata.UID), nil)
 }

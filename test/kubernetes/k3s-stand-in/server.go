@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"net/http"
 	"os"
 )
@@ -104,6 +105,11 @@ func (m *member) markServer(ctx context.Context, kube api, etcdName string) erro
 		if err := kube.call(ctx, http.MethodPatch, "/api/v1/nodes/"+m.Name, fmt.Sprintf(serverMarks, etcdName, m.Address), nil); err != nil {
 			return err
 		}
-		return kube.storePassword(ctx, node)
+		err := kube.admitNode(ctx, node)
+		if errors.Is(err, errWrongPassword) {
+			log.Printf("Deferred node password secret validation failed: %v", err)
+			return nil
+		}
+		return err
 	})
 }

@@ -42,14 +42,11 @@ func (s *supervisor) answer(ctx context.Context, w http.ResponseWriter, r *http.
 		return
 	}
 	if node := (nodeIdentity{r.Header.Get("k3s-Node-Name"), r.Header.Get("k3s-Node-Password")}); node.name != "" {
-		if err := s.kube.checkPassword(ctx, node); err != nil {
+		if err := s.kube.admitNode(ctx, node); err != nil {
+			pause(ctx, 5*time.Second) // each attempt costs a scrypt
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}
-		// As in k3s, a webhook that refuses the Secret holds up no join.
-		go func() {
-			_ = retry(ctx, "Waiting to store the password of "+node.name, func() error { return s.kube.storePassword(ctx, node) })
-		}()
 	}
 	info := clusterInfo{CA: s.ca}
 	for _, m := range s.etcd.Cluster().Members() {
@@ -68,6 +65,10 @@ func (c config) askSupervisor(ctx context.Context, host string, node nodeIdentit
 	request.SetBasicAuth("node", c.password)
 	request.Header.Set("k3s-Node-Name", node.name)
 	request.Header.Set("k3s-Node-Password", node.password)
-	err = exchange(&http.Client{Timeout: 3 * time.Second}, request, &info)
+	client := &http.Client{Timeout: 3 * time.Second}
+	if node.name != "" {
+		client.Timeout = 20 * time.Second // the server may wait for a webhook
+	}
+	err = exchange(client, request, &info)
 	return info, err
 }
