@@ -29,12 +29,12 @@ debian() {
 # make e2e-kubernetes needs only this: the guests' image, and the two versions that test/kubernetes/cluster_test.go names.
 if [ "${1:-}" = kubernetes ]; then
 	debian iproute2 iptables mmdebstrap mount openssh-client systemd-container
-	if [ ! -f "$deps/kubernetes.tar" ]; then
+	if [ ! -f "$deps/kubernetes-guest.tar" ]; then
 		echo "fetching a Debian with cloud-init and containerd"
 		mmdebstrap --quiet --mode=root --variant=apt --format=tar \
-			--include=systemd,systemd-sysv,dbus,openssh-server,sudo,cloud-init,qemu-guest-agent,procps,iproute2,iptables \
-			--include=containerd,runc,containernetworking-plugins trixie "$deps/kubernetes.part"
-		mv "$deps/kubernetes.part" "$deps/kubernetes.tar"
+			--include=systemd,systemd-sysv,dbus,openssh-server,sudo,cloud-init,qemu-guest-agent,curl,e2fsprogs,procps,iproute2,iptables \
+			--include=containerd,runc,containernetworking-plugins trixie "$deps/kubernetes-guest.part"
+		mv "$deps/kubernetes-guest.part" "$deps/kubernetes-guest.tar"
 	fi
 	for version in 1.34.0 1.34.3; do
 		[ ! -x "$deps/kubernetes-$version/bin/kube-apiserver" ] || continue

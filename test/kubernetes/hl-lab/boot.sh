@@ -32,4 +32,4 @@ export SYSTEMD_NSPAWN_LOCK=0
 exec systemd-nspawn --quiet --directory="$disk" --machine="$name" --boot --kill-signal=SIGRTMIN+4 \
 	--register=no --keep-unit --link-journal=no --resolv-conf=off --timezone=off --console=pipe \
 	--network-bridge=lan --system-call-filter='@keyring bpf' \
-	--bind-ro=/run/site/shared:/run/site/shared --bind="$channel:/run/channel"
+	--bind-ro=/run/site/shared:/run/site/shared --bind="$channel:/run/channel" --bind="$channel/disks:/dev/disk/by-id"

@@ -19,6 +19,8 @@ import (
 //go:embed boot.sh
 var bootScript string
 
+const systemPath = "PATH=/usr/sbin:/usr/bin:/sbin:/bin"
+
 // The exit codes with which systemd-nspawn and the lab's guest OS ask for a reboot.
 const nspawnReboots, guestReboots = 133, 42
 
@@ -32,13 +34,17 @@ func runContainer() error {
 	if err := control.Decode(&m); err != nil {
 		return err
 	}
-	if len(m.NICs) != 1 || len(m.Disks) > 0 || m.CloudInit == nil {
-		return errors.New("a container needs one network card, a cloud-init drive, and no data disk")
+	if len(m.NICs) != 1 || m.CloudInit == nil {
+		return errors.New("a container needs one network card and a cloud-init drive")
 	}
 	channelDir := "/run/guests/" + m.Name
+	disks, err := newDataDisks(channelDir+"/disks", m.Disks)
+	if err != nil {
+		return err
+	}
 	cmd := exec.Command("/bin/sh", "-euc", bootScript, "boot", m.Name, m.Tree, m.NICs[0].MAC, channelDir)
 	cmd.Env = []string{
-		"PATH=/usr/sbin:/usr/bin:/sbin:/bin",
+		systemPath,
 		"USER_DATA=" + m.CloudInit.UserData, "META_DATA=" + m.CloudInit.MetaData, "NETWORK_CONFIG=" + m.CloudInit.NetworkConfig,
 	}
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
@@ -47,24 +53,34 @@ func runContainer() error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	go obey(control, cmd.Process)
+	go obey(control, cmd.Process, disks)
 	go relay(os.NewFile(4, "channel"), channelDir+"/qga.sock")
-	err := cmd.Wait()
+	err = cmd.Wait()
 	if cmd.ProcessState.ExitCode() == nspawnReboots {
 		os.Exit(guestReboots)
 	}
 	return err
 }
 
-// obey passes the power button on to systemd-nspawn.
-func obey(control *json.Decoder, nspawn *os.Process) {
-	var message struct{ Do string }
+// obey passes the power button on to systemd-nspawn, and plugs disks.
+func obey(control *json.Decoder, nspawn *os.Process, disks dataDisks) {
+	var message struct {
+		Do   string
+		Disk system.DataDisk
+	}
 	for control.Decode(&message) == nil {
-		if message.Do != "powerdown" {
-			log.Printf("a container cannot %s a disk", message.Do)
-			continue
+		var err error
+		switch message.Do {
+		case "powerdown":
+			err = nspawn.Signal(syscall.SIGTERM)
+		case "plug":
+			err = disks.plug(message.Disk)
+		case "unplug":
+			err = disks.unplug(message.Disk.ID)
 		}
-		_ = nspawn.Signal(syscall.SIGTERM) // it may have ended
+		if err != nil {
+			log.Printf("%s: %v", message.Do, err)
+		}
 	}
 }
 

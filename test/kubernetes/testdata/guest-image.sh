@@ -1,7 +1,7 @@
 # Makes the Debian that each new system disk starts from.
 mkdir /run/site/lab/image
 cd /run/site/lab/image || exit
-tar -xf /run/site/shared/deps/kubernetes.tar --exclude='./dev/*'
+tar -xf /run/site/shared/deps/kubernetes-guest.tar --exclude='./dev/*'
 
 # The archive has the identity, the resolver and the repositories of the machine that made it.
 rm -f etc/ssh/ssh_host_* etc/hostname etc/apt/sources.list.d/* var/lib/dbus/machine-id
@@ -27,7 +27,21 @@ ExecStart=/usr/sbin/qemu-ga --method=unix-listen --path=/run/channel/qga.sock --
 WantedBy=multi-user.target
 END
 
-printf '#!/bin/sh\nexec /usr/sbin/runc --rootless=true "$@"\n' >usr/local/sbin/runc-rootless
+# The kubelet manages no control groups here. As on a real Node, a container's group names its pod and its id.
+cat >usr/local/sbin/runc-rootless <<'END'
+#!/bin/sh
+for id; do :; done
+tree=/sys/fs/cgroup
+[ ! -d $tree/systemd ] || tree=$tree/systemd
+# The working directory is that of the pod's sandbox. runc derives the container's group from its own.
+pod=$tree/kubepods/pod$(sed -n 's/.*cri.sandbox-uid":"\([^"]*\).*/\1/p' config.json 2>/dev/null)
+case " $* " in
+*" create "*) mkdir -p "$pod/runc" && echo $$ >"$pod/runc/cgroup.procs" ;;
+# With cgroup v1, runc lists no process here. A containerd that starts would then kill the container as leaked.
+*" ps "*) [ ! -d "$pod/runc/$id" ] || exec echo "[$(paste -sd, "$pod/runc/$id/cgroup.procs")]" ;;
+esac
+exec /usr/sbin/runc --rootless=true "$@"
+END
 chmod +x usr/local/sbin/runc-rootless
 cat >usr/local/sbin/prepare-container <<'END'
 ip link set host0 name eth0 address "$(cat /run/channel/mac)"
@@ -39,6 +53,8 @@ for setting in vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on
 	mount --bind "$file" /proc/sys/$setting
 done
 mount --make-rshared /
+# In a container, systemd ignores the devices in /etc/fstab.
+mount --all
 END
 cat >etc/systemd/system/prepare-container.service <<'END'
 [Unit]
