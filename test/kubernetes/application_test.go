@@ -3,10 +3,8 @@
 package kubernetes
 
 import (
-	"errors"
 	"slices"
 	"strings"
-	"text/template"
 	"time"
 )
 
@@ -21,31 +19,21 @@ type application struct {
 // GraceSeconds leaves the application Kubernetes's default beyond what it needs.
 func (a application) GraceSeconds() int { return int(a.End.Seconds()) + 30 }
 
-var askService = []string{"ip", "netns", "exec", "client", "app", "-ask=http://10.43.0.80/"}
+const serviceURL = "http://10.43.0.80/"
 
 // deploy starts an application, and waits until the client reaches it. The test's end removes it.
 func (c *cluster) deploy(a application) {
 	c.t.Helper()
-	var manifest strings.Builder
-	if err := template.Must(template.ParseFiles("testdata/app.yaml")).Execute(&manifest, a); err != nil {
-		c.t.Fatal(err)
-	}
-	c.write("app.yaml", manifest.String())
 	c.t.Cleanup(c.removeApplication)
 	c.kubectl("cordon " + strings.Join(guests, " "))
 	c.kubectl("uncordon " + strings.Join(a.Nodes, " "))
-	c.kubectl("apply -f app.yaml")
+	c.applyTemplate("app.yaml", a)
 	c.kubectl("rollout status deployment/web --timeout=3m")
 	c.kubectl("uncordon " + strings.Join(guests, " "))
 	if got := c.pods("spec.nodeName"); !slices.Equal(got, a.Nodes) {
 		c.t.Fatalf("the replicas begin on %v; want %v", got, a.Nodes)
 	}
-	c.await("the Service", func() error {
-		if answer := c.must(askService...); answer != "ok" {
-			return errors.New(answer)
-		}
-		return nil
-	})
+	c.awaitAnswer(serviceURL)
 }
 
 // pods returns a field of each pod of the application, sorted.
@@ -74,25 +62,12 @@ type traffic struct {
 // askDuring has the client ask the Service ten times a second: during a change, and until all replicas are back.
 func (c *cluster) askDuring(change func()) traffic {
 	c.t.Helper()
-	var out strings.Builder
-	client := inSite(c.t.Context(), askService...)
-	client.Stdout, client.Stderr = &out, &out
-	stdin, err := client.StdinPipe()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer stdin.Close()
-	if err := client.Start(); err != nil {
-		c.t.Fatal(err)
-	}
+	stop := c.startClient(serviceURL)
 	began := time.Now()
 	change()
 	seen := traffic{took: time.Since(began)}
 	c.kubectl("rollout status deployment/web --timeout=3m")
-	if err := errors.Join(stdin.Close(), client.Wait()); err != nil {
-		c.t.Fatalf("the client: %v\n%s", err, &out)
-	}
-	for line := range strings.Lines(out.String()) {
+	for line := range strings.Lines(stop()) {
 		seen.requests++
 		if line != "ok\n" {
 			seen.failures = append(seen.failures, line)

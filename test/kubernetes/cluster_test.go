@@ -63,7 +63,7 @@ func (c *cluster) startLab() {
 	c.must("hl-lab", "up", labDir, "--detach")
 	c.must("install", "-D", "-m", "600", "lab/hlctl.yaml", ".config/homelab/hlctl.yaml")
 	c.script("guest-image.sh")
-	c.script("app-image.sh")
+	c.script("app-image.sh", "app", "SIGTERM", "/run/site/lab/files/app.tar")
 	c.script("release.sh", oldVersion)
 	c.write("homelab.yaml", strings.Replace(specText, "@KEY@", c.must("cat", "lab/pki/id_ed25519.pub"), 1))
 }

@@ -66,6 +66,16 @@ func (c *cluster) inGuest(guest, script string) result {
 	return c.try("hlctl", "exec", guest, "--", "sudo", "sh", "-c", script)
 }
 
+// mustInGuest runs such a script, which must succeed, and returns its output.
+func (c *cluster) mustInGuest(guest, script string) string {
+	c.t.Helper()
+	r := c.inGuest(guest, script)
+	if r.exit != 0 {
+		c.t.Fatal(r)
+	}
+	return r.stdout
+}
+
 // hlctl runs hlctl with the words of line, and logs its output. It must exit with that code, and print each of says.
 func (c *cluster) hlctl(exit int, line string, says ...string) result {
 	c.t.Helper()

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// ask prints a line for each request: "ok", or its time and its error. A slow request delays no other. Each has a
+// ask prints a line for each request: "ok" and the answer, or its time and its error. A slow request delays no other. Each has a
 // connection of its own and two seconds, and none is repeated.
 func ask(url string) {
 	client := &http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
@@ -25,11 +25,12 @@ func ask(url string) {
 	defer requests.Wait()
 	for began := range time.Tick(100 * time.Millisecond) {
 		requests.Go(func() {
-			if err := get(client, url); err != nil {
+			answer, err := get(client, url)
+			if err != nil {
 				fmt.Println(began.UTC().Format("15:04:05.0"), err)
 				return
 			}
-			fmt.Println("ok")
+			fmt.Printf("ok%s\n", answer)
 		})
 		select {
 		case <-done:
@@ -39,14 +40,14 @@ func ask(url string) {
 	}
 }
 
-func get(client *http.Client, url string) error {
+func get(client *http.Client, url string) ([]byte, error) {
 	response, err := client.Get(url)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return errors.New(response.Status)
+		return nil, errors.New(response.Status)
 	}
-	return nil
+	return io.ReadAll(response.Body)
 }

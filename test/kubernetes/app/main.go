@@ -14,22 +14,36 @@ import (
 func main() {
 	listen := flag.String("listen", "", "serve at this address")
 	start := flag.Duration("start", 0, "the time before it serves")
-	end := flag.Duration("end", 0, "the time from SIGTERM to its end")
+	end := flag.Duration("end", 0, "the time from the stop signal to its end")
 	crash := flag.Bool("crash", false, "fail at once")
 	url := flag.String("ask", "", "ask this URL ten times a second, until standard input ends")
+	ledger := flag.String("ledger", "", "take writes at this address, and store them at the end")
+	storage := flag.Bool("storage", false, "record the stop signal")
+	event := flag.String("record", "", "record this event")
+	webhook := flag.String("webhook", "", "be an admission webhook at this address")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
+	var err error
 	switch {
 	case *crash:
 		log.Fatal("crashing, as asked")
 	case *url != "":
 		ask(*url)
 	case *listen != "":
-		if err := serve(ctx, *listen, *start, *end); err != nil {
-			log.Fatal(err)
-		}
+		err = serve(ctx, *listen, *start, *end)
+	case *ledger != "":
+		err = keepLedger(*ledger, *end)
+	case *storage:
+		err = actAsStorage()
+	case *event != "":
+		err = record(*event)
+	case *webhook != "":
+		err = serveWebhook(ctx, *webhook)
 	default:
 		<-ctx.Done()
+	}
+	if err != nil {
+		log.Fatal(err)
 	}
 }
