@@ -45,6 +45,7 @@ func (s *server) workloadRoutes(mux *http.ServeMux) {
 	workloadAPI[*deployment]{server: s, resource: "statefulsets", kind: "StatefulSet", all: (*workloads).statefulSets}.register(mux)
 	mux.HandleFunc("POST /api/v1/namespaces/{ns}/pods/{name}/eviction", s.forAdmins("pods", s.evictPod))
 	mux.HandleFunc("PATCH /apis/apps/v1/namespaces/{ns}/deployments/{name}", s.forAdmins("deployments", s.patchDeployment))
+	mux.HandleFunc("GET /lab/nodes/{name}/pods", s.authorized(s.podsOfNode))
 	mux.HandleFunc("GET /lab/pod-lists", s.forAdmins("pods", s.getPodLists))
 }
 
@@ -59,10 +60,10 @@ func (a workloadAPI[T]) register(mux *http.ServeMux) {
 	}
 }
 
-// forAdmins answers an administrator's request with the result of fn.
+// forAdmins answers an administrator's request with the result of fn. A kubelet may list its own pods.
 func (s *server) forAdmins(resource string, fn func(*http.Request) (any, error)) http.HandlerFunc {
 	return s.authorized(func(w http.ResponseWriter, r *http.Request) {
-		if !may(w, r, "") {
+		if !may(w, r, selectedNode(r)) {
 			return
 		}
 		answer, err := fn(r)
@@ -76,6 +77,14 @@ func (s *server) forAdmins(resource string, fn func(*http.Request) (any, error))
 		}
 		reply(w, answer)
 	})
+}
+
+// selectedNode returns the Node whose pods a request lists, or "".
+func selectedNode(r *http.Request) string {
+	if node, ok := strings.CutPrefix(r.URL.Query().Get("fieldSelector"), "spec.nodeName="); ok && r.URL.Path == pathIn("", "pods") {
+		return node
+	}
+	return ""
 }
 
 func requestKey(r *http.Request) string { return r.PathValue("ns") + "/" + r.PathValue("name") }

@@ -21,8 +21,10 @@ func command(ctx context.Context, c *shell.Call, o *system.OS) int {
 	switch c.Name() {
 	case "kubectl":
 		return kubectl(ctx, c, o, args)
-	case "crictl", "ctr":
-		return c.Refuse("there are no containers")
+	case "crictl":
+		return crictl(ctx, c, args)
+	case "ctr":
+		return c.Refuse("there are no images")
 	}
 	if len(args) == 0 {
 		c.Printf("NAME:\n   k3s - Kubernetes, but small and simple\n\nUSAGE:\n   k3s [global options] command [command options] [arguments...]\n")
@@ -36,6 +38,8 @@ func command(ctx context.Context, c *shell.Call, o *system.OS) int {
 		return daemon(ctx, c, o, args[0], args[1:])
 	case "kubectl":
 		return kubectl(ctx, c, o, args[1:])
+	case "crictl":
+		return crictl(ctx, c, args[1:])
 	case "token":
 		return rotateToken(ctx, c, o, args[1:])
 	case "etcd-snapshot":

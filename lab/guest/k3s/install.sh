@@ -196,6 +196,9 @@ for service in /etc/systemd/system/k3s*.service; do
     [ -s $service ] && systemctl stop $(basename $service)
 done
 pkill -KILL -x kube-vip
+for task in /run/k3s/containerd/*/k8s.io/*; do
+    if [ -e "$task" ]; then echo "killed ${task##*/}" >> /var/log/ended-containers; fi
+done
 rm -rf /run/k3s
 for tables in iptables ip6tables; do
     $tables-save | grep -v KUBE- | grep -v CNI- | grep -iv flannel | $tables-restore

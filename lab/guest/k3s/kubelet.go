@@ -118,6 +118,7 @@ type kubelet struct {
 	own     bool   // only this server's own API is used
 	base    *conn  // of an agent: the server it was given
 	api     *http.Client
+	synced  int64 // the revision of the workloads whose containers run
 }
 
 // runAgent is the life of "k3s agent".
@@ -202,6 +203,7 @@ func (k *kubelet) run(ctx context.Context, ready func()) error {
 			k.logf("error", "Error updating node status, will retry: %v", err)
 		} else if err == nil && beats%3 == 0 {
 			k.learnServers(ctx) // k3s watches the endpoints of the API
+			k.syncContainers(ctx)
 		}
 	}
 	return nil

@@ -32,6 +32,7 @@ type podSpec struct {
 	Tolerations   []toleration      `json:"tolerations,omitempty"`
 	Volumes       []json.RawMessage `json:"volumes,omitempty"`
 	RestartPolicy string            `json:"restartPolicy,omitempty"`
+	Priority      int               `json:"priority,omitempty"`
 	GraceSeconds  *int              `json:"terminationGracePeriodSeconds,omitempty"`
 	Containers    []container       `json:"containers,omitempty"`
 }

@@ -2,6 +2,7 @@ package k3s
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/google/uuid"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/crypto/scrypt"
 )
 
 // store is the cluster's objects in its etcd.
@@ -262,7 +264,12 @@ var errPassword = errors.New("Node password rejected, duplicate hostname or cont
 // checkPassword notes a new node's password, or compares a known one's.
 func (s *store) checkPassword(ctx context.Context, nodeName, password string) error {
 	name := passwordSecret(nodeName)
-	hash := []byte("$1:" + hashCA([]byte(nodeName+":"+password)))
+	// The format is that of k3s. The cost is lower, and the salt is fixed.
+	derived, err := scrypt.Key([]byte(password), []byte(nodeName), 1<<4, 8, 1, 64)
+	if err != nil {
+		return err
+	}
+	hash := fmt.Appendf(nil, "$1:%x:4:8:1:%s", nodeName, base64.RawStdEncoding.EncodeToString(derived))
 	o := secretObject{APIVersion: "v1", Kind: "Secret", Type: "Opaque", Immutable: true, Data: map[string][]byte{"hash": hash}}
 	o.Meta = meta{Name: name, Namespace: "kube-system", UID: uuid.NewString(), Created: time.Now().UTC().Truncate(time.Second)}
 	b, err := json.Marshal(o)
