@@ -106,7 +106,11 @@ type Node struct {
 	// Whether homelab cordoned it, by the field manager of spec.unschedulable. An older agent never sets it.
 	OwnCordon bool `protobuf:"varint,80,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
 	// The machine-id of the machine that reported its status; empty when not known.
-	MachineId     string `protobuf:"bytes,50,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
+	MachineId string `protobuf:"bytes,50,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
+	// The keys of the labels that were set with kubectl. An older agent sends none.
+	LabelsByHand []string `protobuf:"bytes,320,rep,name=labels_by_hand,json=labelsByHand,proto3" json:"labels_by_hand,omitempty"`
+	// The annotations that a new Node of the same guest gets, key=value, sorted. An older agent sends none.
+	Annotations   []string `protobuf:"bytes,321,rep,name=annotations,proto3" json:"annotations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -230,6 +234,20 @@ func (x *Node) GetMachineId() string {
 		return x.MachineId
 	}
 	return ""
+}
+
+func (x *Node) GetLabelsByHand() []string {
+	if x != nil {
+		return x.LabelsByHand
+	}
+	return nil
+}
+
+func (x *Node) GetAnnotations() []string {
+	if x != nil {
+		return x.Annotations
+	}
+	return nil
 }
 
 // Manifest is a file that homelab put into the folder from which the k3s of a server deploys.
@@ -1558,7 +1576,7 @@ var File_homelab_v1_cluster_proto protoreflect.FileDescriptor
 const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18homelab/v1/cluster.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xea\x02\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xb4\x03\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x12&\n" +
@@ -1575,7 +1593,9 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"own_cordon\x18P \x01(\bR\townCordon\x12\x1d\n" +
 	"\n" +
-	"machine_id\x182 \x01(\tR\tmachineId\"8\n" +
+	"machine_id\x182 \x01(\tR\tmachineId\x12%\n" +
+	"\x0elabels_by_hand\x18\xc0\x02 \x03(\tR\flabelsByHand\x12!\n" +
+	"\vannotations\x18\xc1\x02 \x03(\tR\vannotations\"8\n" +
 	"\bManifest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\aobjects\x18\x02 \x03(\tR\aobjects\"c\n" +

@@ -131,6 +131,9 @@ const (
 	// Wait until the workloads whose pods ended on the guest's Node are as Ready as before. The controller does that itself,
 	// so no agent is sent this.
 	Action_ACTION_AWAIT Action = 260
+	// Delete the password Secret of the guest's Node, unless it matches RunRequest.node_password. The controller sends this as
+	// part of a join, so no plan has it.
+	Action_ACTION_ADMIT Action = 320
 )
 
 // Enum value maps for Action.
@@ -184,6 +187,7 @@ var (
 		224: "ACTION_HOST_INSTALL",
 		225: "ACTION_REBOOT",
 		260: "ACTION_AWAIT",
+		320: "ACTION_ADMIT",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":    0,
@@ -234,6 +238,7 @@ var (
 		"ACTION_HOST_INSTALL":   224,
 		"ACTION_REBOOT":         225,
 		"ACTION_AWAIT":          260,
+		"ACTION_ADMIT":          320,
 	}
 )
 
@@ -2135,7 +2140,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\rSettingChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
-	"\x04asks\x18\x03 \x01(\bR\x04asks*\xac\a\n" +
+	"\x04asks\x18\x03 \x01(\bR\x04asks*\xbf\a\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -2185,7 +2190,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x14ACTION_HOST_DOWNLOAD\x10\xdf\x01\x12\x18\n" +
 	"\x13ACTION_HOST_INSTALL\x10\xe0\x01\x12\x12\n" +
 	"\rACTION_REBOOT\x10\xe1\x01\x12\x11\n" +
-	"\fACTION_AWAIT\x10\x84\x02*\xa0\x01\n" +
+	"\fACTION_AWAIT\x10\x84\x02\x12\x11\n" +
+	"\fACTION_ADMIT\x10\xc0\x02*\xa0\x01\n" +
 	"\n" +
 	"ChangeCost\x12\x1b\n" +
 	"\x17CHANGE_COST_UNSPECIFIED\x10\x00\x12\x14\n" +

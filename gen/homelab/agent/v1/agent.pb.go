@@ -37,19 +37,23 @@ const (
 	CredentialsKind_CREDENTIALS_KIND_TOKEN CredentialsKind = 1
 	// The admin kubeconfig.
 	CredentialsKind_CREDENTIALS_KIND_KUBECONFIG CredentialsKind = 2
+	// The Node password of any guest; empty if it has none. An older agent returns Invalid.
+	CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD CredentialsKind = 320
 )
 
 // Enum value maps for CredentialsKind.
 var (
 	CredentialsKind_name = map[int32]string{
-		0: "CREDENTIALS_KIND_UNSPECIFIED",
-		1: "CREDENTIALS_KIND_TOKEN",
-		2: "CREDENTIALS_KIND_KUBECONFIG",
+		0:   "CREDENTIALS_KIND_UNSPECIFIED",
+		1:   "CREDENTIALS_KIND_TOKEN",
+		2:   "CREDENTIALS_KIND_KUBECONFIG",
+		320: "CREDENTIALS_KIND_NODE_PASSWORD",
 	}
 	CredentialsKind_value = map[string]int32{
-		"CREDENTIALS_KIND_UNSPECIFIED": 0,
-		"CREDENTIALS_KIND_TOKEN":       1,
-		"CREDENTIALS_KIND_KUBECONFIG":  2,
+		"CREDENTIALS_KIND_UNSPECIFIED":   0,
+		"CREDENTIALS_KIND_TOKEN":         1,
+		"CREDENTIALS_KIND_KUBECONFIG":    2,
+		"CREDENTIALS_KIND_NODE_PASSWORD": 320,
 	}
 )
 
@@ -553,6 +557,17 @@ type RunRequest struct {
 	DrainTimeout *durationpb.Duration `protobuf:"bytes,80,opt,name=drain_timeout,json=drainTimeout,proto3" json:"drain_timeout,omitempty"`
 	// Whether a cordon stays unless the Node says that homelab set it; for uncordon.
 	OwnCordonOnly bool `protobuf:"varint,81,opt,name=own_cordon_only,json=ownCordonOnly,proto3" json:"own_cordon_only,omitempty"`
+	// Whether the Nodes' password Secrets stay, because an admit precedes each join; for leave and restore. An older
+	// controller does not set it.
+	KeepsPasswords bool `protobuf:"varint,320,opt,name=keeps_passwords,json=keepsPasswords,proto3" json:"keeps_passwords,omitempty"`
+	// The Node password on the guest's disk, which is secret; for admit. Empty if it has none.
+	NodePassword []byte `protobuf:"bytes,321,opt,name=node_password,json=nodePassword,proto3" json:"node_password,omitempty"`
+	// Taints for this registration of the Node only; for join.
+	ReturningTaints []string `protobuf:"bytes,322,rep,name=returning_taints,json=returningTaints,proto3" json:"returning_taints,omitempty"`
+	// Annotations to set, key=value; for label.
+	NodeAnnotations []string `protobuf:"bytes,323,rep,name=node_annotations,json=nodeAnnotations,proto3" json:"node_annotations,omitempty"`
+	// Whether the Node gets a cordon that does not count as homelab's; for label.
+	OthersCordon bool `protobuf:"varint,324,opt,name=others_cordon,json=othersCordon,proto3" json:"others_cordon,omitempty"`
 	// Whether Step.deletes is complete, so that the step is refused if any other object would be deleted; for update. An
 	// older controller does not set it.
 	ListsDeletes bool `protobuf:"varint,82,opt,name=lists_deletes,json=listsDeletes,proto3" json:"lists_deletes,omitempty"`
@@ -795,6 +810,41 @@ func (x *RunRequest) GetDrainTimeout() *durationpb.Duration {
 func (x *RunRequest) GetOwnCordonOnly() bool {
 	if x != nil {
 		return x.OwnCordonOnly
+	}
+	return false
+}
+
+func (x *RunRequest) GetKeepsPasswords() bool {
+	if x != nil {
+		return x.KeepsPasswords
+	}
+	return false
+}
+
+func (x *RunRequest) GetNodePassword() []byte {
+	if x != nil {
+		return x.NodePassword
+	}
+	return nil
+}
+
+func (x *RunRequest) GetReturningTaints() []string {
+	if x != nil {
+		return x.ReturningTaints
+	}
+	return nil
+}
+
+func (x *RunRequest) GetNodeAnnotations() []string {
+	if x != nil {
+		return x.NodeAnnotations
+	}
+	return nil
+}
+
+func (x *RunRequest) GetOthersCordon() bool {
+	if x != nil {
+		return x.OthersCordon
 	}
 	return false
 }
@@ -3270,7 +3320,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x14.homelab.v1.PackagesR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
-	"\x0fPrepareResponse\"\xe8\v\n" +
+	"\x0fPrepareResponse\"\xb6\r\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -3304,7 +3354,12 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x0ekeep_snapshots\x18) \x01(\x05R\rkeepSnapshots\x12 \n" +
 	"\vrestoration\x18* \x01(\tR\vrestoration\x12>\n" +
 	"\rdrain_timeout\x18P \x01(\v2\x19.google.protobuf.DurationR\fdrainTimeout\x12&\n" +
-	"\x0fown_cordon_only\x18Q \x01(\bR\rownCordonOnly\x12#\n" +
+	"\x0fown_cordon_only\x18Q \x01(\bR\rownCordonOnly\x12(\n" +
+	"\x0fkeeps_passwords\x18\xc0\x02 \x01(\bR\x0ekeepsPasswords\x12$\n" +
+	"\rnode_password\x18\xc1\x02 \x01(\fR\fnodePassword\x12*\n" +
+	"\x10returning_taints\x18\xc2\x02 \x03(\tR\x0freturningTaints\x12*\n" +
+	"\x10node_annotations\x18\xc3\x02 \x03(\tR\x0fnodeAnnotations\x12$\n" +
+	"\rothers_cordon\x18\xc4\x02 \x01(\bR\fothersCordon\x12#\n" +
 	"\rlists_deletes\x18R \x01(\bR\flistsDeletes\x12\x1e\n" +
 	"\n" +
 	"reinstalls\x182 \x01(\bR\n" +
@@ -3457,11 +3512,12 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x05moved\x18\x03 \x03(\v2\x14.homelab.v1.WorkloadR\x05moved\"x\n" +
 	"\x15ReadWorkloadsResponse\x12,\n" +
 	"\aimpacts\x18\x01 \x03(\v2\x12.homelab.v1.ImpactR\aimpacts\x121\n" +
-	"\x06states\x18\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x06states*p\n" +
+	"\x06states\x18\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x06states*\x95\x01\n" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
-	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x022\xcf\x0e\n" +
+	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x02\x12#\n" +
+	"\x1eCREDENTIALS_KIND_NODE_PASSWORD\x10\xc0\x022\xcf\x0e\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12N\n" +
