@@ -41,6 +41,8 @@ var (
 	folder   = shape{ok: diskslot.MountPath, what: "a folder"}
 	variable = shape{ok: regexp.MustCompile(`^[A-Za-z_]+=`), what: "a variable with its value"}
 	label    = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*=[A-Za-z0-9_.-]*$`), what: "a label"}
+
+	annotation = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*=`), what: "an annotation", text: true}
 )
 
 var shapes = map[protoreflect.FullName]shape{
@@ -118,6 +120,10 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.K3sFile.path":        k3sFile,
 	"homelab.v1.K3sFile.source":      address,
 	"homelab.v1.K3sFile.text":        content,
+
+	"homelab.agent.v1.RunRequest.returning_taints": taint,
+	"homelab.agent.v1.RunRequest.node_annotations": annotation,
+
 	// Package cloudinit validates this field.
 	"homelab.v1.GuestWant.cloud_init": text,
 	// The Spec's verify commands are meant for a shell.

@@ -101,6 +101,7 @@ func (i *inside) answer(c sshtest.Command) int {
 	case ok && strings.HasPrefix(script, "tail "):
 		_, _ = io.WriteString(c.Stdout, "E: Unable to locate package qemu-guest-agent\n")
 	case ok && script == guest.LocalPath+"true", ok && script == k3s.HasShutdownHookScript(""):
+	case ok && strings.Contains(script, "k3s crictl"): // it has no containers
 	default:
 		_, _ = io.WriteString(c.Stderr, "not found\n")
 		return 127

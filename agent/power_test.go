@@ -298,8 +298,9 @@ func (g *unitsGuest) answer(c sshtest.Command) int {
 		_, _ = io.WriteString(c.Stdout, text)
 		g.mu.Unlock()
 		return 0
-	case strings.Contains(script, "rm -f "+k3s.NodePass):
-		g.pass, g.uninstall, g.enabled = false, false, false
+	case strings.Contains(script, "section uninstall"):
+		g.uninstall = false
+		g.enabled = false
 		g.mu.Unlock()
 		g.k3sGuest.answer(c)
 		return 0
@@ -352,11 +353,10 @@ func TestCleanRemovesAllOfK3sButNoneThatRuns(t *testing.T) {
 		t.Errorf("one that runs: %v", err)
 	}
 	g.unit, g.enabled = "inactive", false
-	if s := w.must(clean); !s.result.GetChanged() || g.data || g.pass || g.files[markerPath] != "" {
+	if s := w.must(clean); !s.result.GetChanged() || g.data || g.files[markerPath] != "" {
 		t.Errorf("%v, %+v", s.result, g)
 	}
-	g.pass = true // cut off before
-	if s := w.must(clean); !s.result.GetChanged() || g.pass {
+	if s := w.must(clean); s.result.GetChanged() {
 		t.Errorf("a password alone: %v", s.result)
 	}
 	g.data = true

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/homeiac/homelab/agent/pods"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -66,6 +67,9 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	}
 	if len(faults) > 0 {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", strings.Join(faults, "\n"))
+	}
+	if req.GetReinstalls() {
+		pods.Of(in.sh, e, "checking").NotePriorities(ctx) // a restore stops all servers at once
 	}
 	return step.Done(false, "k3s %s is available, and %s are free", want.GetVersion(), human.Size(room.Free)), nil
 }

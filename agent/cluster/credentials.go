@@ -16,7 +16,7 @@ import (
 )
 
 // Credentials reads the join token or the kubeconfig from a k3s server, which is either a guest or
-// a server of an external cluster.
+// a server of an external cluster. It also reads the Node password of any guest.
 func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest) (*agentv1.CredentialsResponse, error) {
 	var file string
 	switch req.GetKind() {
@@ -24,6 +24,8 @@ func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest
 		file = k3s.ServerToken
 	case agentv1.CredentialsKind_CREDENTIALS_KIND_KUBECONFIG:
 		file = k3s.Kubeconfig
+	case agentv1.CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD:
+		file = k3s.NodePass
 	default:
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials of kind %s", req.GetKind())
 	}
@@ -32,7 +34,11 @@ func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest
 		return nil, err
 	}
 	defer sh.Close()
-	res, err := sh.Run(ctx, k3s.ReadFileScript(file), nil)
+	script := k3s.ReadFileScript(file)
+	if file == k3s.NodePass {
+		script = k3s.NodePasswordScript
+	}
+	res, err := sh.Run(ctx, script, nil)
 	if err != nil {
 		return nil, err
 	}

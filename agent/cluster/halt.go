@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/pods"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -14,7 +15,7 @@ import (
 )
 
 // halt stops and disables k3s in the guest, and verifies that it has stopped. In a cluster of two
-// servers, the server leaves etcd first. A server also releases the virtual IP.
+// servers, the server leaves etcd first. A server also releases the virtual IP. Then the applications end.
 func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	sh, err := s.Guests.Open(ctx, req.GetWant())
 	if err != nil {
@@ -24,6 +25,10 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	running, err := notHalted(ctx, sh)
 	if err != nil {
 		return nil, err
+	}
+	member := pods.Of(sh, e, "halting")
+	if len(running) > 0 {
+		member.NotePriorities(ctx)
 	}
 	if req.GetStep().GetLeavesFirst() && slices.Contains(running, k3s.Server) {
 		if err := leaveFirst(ctx, sh, e); err != nil {
@@ -47,6 +52,9 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 		}
 	}
 	if err := releaseVIP(ctx, sh, e); err != nil {
+		return nil, err
+	}
+	if err := member.EndApplications(ctx); err != nil {
 		return nil, err
 	}
 	if len(running) == 0 {
@@ -86,15 +94,14 @@ func notHalted(ctx context.Context, sh *guest.Shell) ([]k3s.Role, error) {
 type leftover struct {
 	roles []k3s.Role // roles that have an uninstall script
 	data  bool       // server or agent data exists
-	pass  bool       // the Node password exists
 }
 
-func (l leftover) none() bool { return len(l.roles) == 0 && !l.data && !l.pass }
+func (l leftover) none() bool { return len(l.roles) == 0 && !l.data }
 
 // leftovers reads the remains of k3s from a probe. It returns an error if any reading is unknown.
 func leftovers(p k3s.Probe) (leftover, error) {
 	var l leftover
-	for _, r := range []k3s.Reading[bool]{p.ServerData, p.AgentData, p.NodePassword, p.ServerUninstall, p.AgentUninstall} {
+	for _, r := range []k3s.Reading[bool]{p.ServerData, p.AgentData, p.ServerUninstall, p.AgentUninstall} {
 		if !r.Known {
 			return l, errdefs.Errorf(errdefs.ErrUnavailable, "it is unknown whether it has k3s: %s", r.Reason)
 		}
@@ -105,12 +112,12 @@ func leftovers(p k3s.Probe) (leftover, error) {
 	if p.AgentUninstall.Value {
 		l.roles = append(l.roles, k3s.Agent)
 	}
-	l.data, l.pass = p.ServerData.Value || p.AgentData.Value, p.NodePassword.Value
+	l.data = p.ServerData.Value || p.AgentData.Value
 	return l, nil
 }
 
-// clean removes k3s and its data from a guest that has left the cluster. It runs k3s's uninstall
-// script and verifies that nothing remains. It refuses while a unit is active or enabled: the guest
+// clean removes k3s and its data from a guest that has left the cluster. It ends the pods, runs k3s's
+// uninstall script, and verifies the result. It refuses while a unit is active or enabled: the guest
 // must be halted, and its Node and etcd member removed, first.
 func (s *Steps) clean(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	in := s.newSession(req, e, "cleaning")
@@ -132,6 +139,9 @@ func (s *Steps) clean(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	if len(running) > 0 {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s is active or enabled, so it is not removed; first remove the guest from the cluster: hlctl k3s remove %s",
 			running[0].Unit(), req.GetStep().GetGuest())
+	}
+	if err := pods.Of(in.sh, e, "cleaning").EndAll(ctx); err != nil {
+		return nil, err
 	}
 	done := "removed k3s and its data"
 	if req.GetStep().GetKeepsData() && slices.Contains(l.roles, k3s.Server) {
@@ -172,19 +182,16 @@ func notRemoved(guestName string, c k3s.Stopped) error {
 func wipe(ctx context.Context, s *session, l leftover) error {
 	roles := l.roles
 	if len(roles) == 0 {
-		if l.data {
-			return errdefs.Errorf(errdefs.ErrRefused, "it has data of k3s, but no uninstall script to remove it; to see the data: hlctl exec %s -- sudo ls /var/lib/rancher/k3s", s.guestName())
-		}
-		roles = []k3s.Role{k3s.Server} // only the Node's password is left
+		return errdefs.Errorf(errdefs.ErrRefused, "it has data of k3s, but no uninstall script to remove it; to see the data: hlctl exec %s -- sudo ls /var/lib/rancher/k3s", s.guestName())
 	}
 	for _, role := range roles {
 		s.progress("removing k3s with " + role.Uninstall())
 		err := s.e.Call(step.CallGuest, []string{"clean", role.Unit()}, func() (int, error) {
-			res, err := s.sh.Run(ctx, k3s.WipeScript(role), nil)
+			res, err := s.sh.Run(ctx, k3s.CleanScript(role), nil)
 			if err != nil {
 				return 0, err
 			}
-			switch c := k3s.ParseWiped(res.Stdout); {
+			switch c := k3s.ParseStopped(res.Stdout, true); {
 			case !c.Stopped:
 				return res.Exit, errdefs.Errorf(errdefs.ErrUnavailable, "%s did not stop: %s", role.Unit(), c.Reason)
 			case len(c.Mounted) > 0, !c.Cleaned && len(roles) == 1:
@@ -215,9 +222,6 @@ func wipe(ctx context.Context, s *session, l leftover) error {
 		}
 		if left.data {
 			what = append(what, "its data")
-		}
-		if left.pass {
-			what = append(what, k3s.NodePass)
 		}
 		return errdefs.Errorf(errdefs.ErrUnavailable, "these files of k3s remain: %s; to see them: hlctl exec %s -- sudo ls -R /etc/rancher /var/lib/rancher/k3s",
 			strings.Join(what, ", "), s.guestName())

@@ -36,6 +36,8 @@ type joining struct {
 	older k3s.Role
 	// moved is true if k3s was restarted to use new addresses.
 	moved bool
+	// returningTaints keep pods off the new Node until it has the settings of the old one.
+	returningTaints []string
 }
 
 // join installs k3s and joins the guest to the cluster. It waits until the Node is Ready with the
@@ -109,7 +111,12 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 			return nil, j.giveUp(ctx, err)
 		}
 	}
-	if j.from != nil {
+	if len(j.returningTaints) > 0 {
+		if err := j.run(ctx, "config", "rm -f "+k3s.ReturningConfigPath); err != nil {
+			return nil, err
+		}
+	}
+	if j.from != nil && !j.from.keepsPasswords {
 		if err := j.run(ctx, "forget", k3s.ForgetPasswordsScript(j.want.GetNodeName())); err != nil {
 			return nil, err
 		}
@@ -144,6 +151,7 @@ func (s *Steps) newJoining(req *agentv1.RunRequest, e step.Emit, init bool) (*jo
 	return &joining{
 		k3sUnit: u, installer: s.newInstaller(u, req), health: &memberCheck{k3sUnit: u, k3s: req.GetK3S()}, marker: joinMarker{unit: u},
 		hostReady: s.ready, k3s: req.GetK3S(), token: tokenOf(req), init: init, returning: !init && namesNoCluster(req),
+		returningTaints: req.GetReturningTaints(),
 	}, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/pods"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/action"
@@ -81,6 +82,11 @@ func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
 	}
 	if err := j.write(ctx, "config", k3s.ConfigPath, 0o600, bytes.NewReader(config)); err != nil {
 		return err
+	}
+	if len(j.returningTaints) > 0 {
+		if err := j.write(ctx, "config", k3s.ReturningConfigPath, 0o600, strings.NewReader(k3s.ReturningConfig(j.returningTaints))); err != nil {
+			return err
+		}
 	}
 	// Only an update may remove an object from a manifest, because no other step lists what it deletes.
 	_, losses, err := manifestLosses(ctx, j.k3sUnit, j.k3s)
@@ -156,10 +162,15 @@ func (j *joining) giveUp(ctx context.Context, cause error) error {
 }
 
 // clean removes the remains of a member that the cluster has removed, or of an older k3s without
-// valuable data. It keeps the Node password: the cluster may remember it, and would reject a new
-// password.
+// valuable data.
 func (j *joining) clean(ctx context.Context, role k3s.Role) error {
 	j.progress("removing what an earlier attempt left")
+	if _, err := j.sh.Run(ctx, k3s.StopUnitsScript, nil); err != nil {
+		return err
+	}
+	if err := pods.Of(j.sh, j.e, "joining").EndAll(ctx); err != nil {
+		return err
+	}
 	return j.e.Call(step.CallGuest, []string{"clean", role.Unit()}, func() (int, error) {
 		res, err := j.sh.Run(ctx, k3s.CleanScript(role), nil)
 		if err != nil {

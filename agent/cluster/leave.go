@@ -72,18 +72,6 @@ func nodeOf(ctx context.Context, sh *guest.Shell, ref *homelabv1.MemberRef) (*k3
 	return nil, nil
 }
 
-// secretOf reports whether the cluster still has the Node's password Secret.
-func secretOf(ctx context.Context, sh *guest.Shell, node string) (bool, error) {
-	res, err := sh.Run(ctx, k3s.SecretScript(node), nil)
-	if err != nil {
-		return false, err
-	}
-	if res.Exit != 0 {
-		return false, errNoAnswer(errors.New(guest.Tail(res.Stderr, 1)))
-	}
-	return strings.TrimSpace(string(res.Stdout)) != "", nil
-}
-
 // peersAt reports whether any of the member's peer URLs uses one of the addresses.
 func peersAt(m *homelabv1.EtcdMember, addresses []string) bool {
 	return slices.ContainsFunc(m.GetPeerUrls(), func(raw string) bool {
@@ -195,7 +183,7 @@ func orUnnamed(m *homelabv1.EtcdMember) string {
 }
 
 // leave removes a guest from the cluster through a healthy server: first its etcd member, then its
-// Node, then the Node's password. It verifies that all three are gone. The guest's k3s must already
+// Node, then the password of a Node that does not come back. It verifies that they are gone. The guest's k3s must already
 // be stopped, or it would rejoin by itself.
 func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	ref := req.GetMember()
@@ -236,14 +224,14 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 			return nil, err
 		}
 	}
-	if secret {
+	if secret != nil && !req.GetKeepsPasswords() {
 		e.Progress("leaving", "deleting the Node's password")
-		if err := runOnNode(ctx, sh, e, "delete-password", ref.GetNode(), k3s.DeleteSecretScript(ref.GetNode())); err != nil {
+		if err := deletePassword(ctx, sh, req, e); err != nil {
 			return nil, err
 		}
 		removed = append(removed, "its password")
 	}
-	if err := m.checkLeft(ctx, sh, req.GetThrough().GetIdentity().GetGuest(), ref); err != nil {
+	if err := m.checkLeft(ctx, sh, req); err != nil {
 		return nil, err
 	}
 	if len(removed) == 0 {
@@ -367,7 +355,8 @@ func (m *etcdMember) remove(ctx context.Context, goes *homelabv1.EtcdMember, rea
 }
 
 // checkLeft returns an error if the guest's etcd member, Node or Node password still exists.
-func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, server string, ref *homelabv1.MemberRef) error {
+func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, req *agentv1.RunRequest) error {
+	ref := req.GetMember()
 	list, err := m.members(ctx)
 	if err != nil {
 		return err
@@ -388,9 +377,9 @@ func (m *etcdMember) checkLeft(ctx context.Context, sh *guest.Shell, server stri
 	if err != nil {
 		return err
 	}
-	if secret {
+	if secret != nil && !req.GetKeepsPasswords() {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the password of Node %s is still there: hlctl exec %s -- sudo k3s kubectl -n kube-system get secret %s",
-			ref.GetNode(), server, k3s.NodePasswordSecret(ref.GetNode()))
+			ref.GetNode(), req.GetThrough().GetIdentity().GetGuest(), k3s.NodePasswordSecret(ref.GetNode()))
 	}
 	return nil
 }

@@ -377,7 +377,7 @@ func nodesView(r k3s.Reading[[]k3s.Node]) *homelabv1.NodesView {
 		v.Nodes = append(v.Nodes, &homelabv1.Node{
 			Name: n.Name, Uid: n.UID, MachineId: n.MachineID, Ready: ready, Version: n.Version,
 			Server: n.Server, Address: n.InternalIP, EtcdName: n.EtcdName, Cordoned: n.Cordoned, OwnCordon: n.CordonedBy == k3s.FieldManager,
-			Labels: n.Labels, Taints: n.Taints,
+			Labels: n.Labels, Taints: n.Taints, LabelsByHand: n.LabelsByHand, Annotations: n.Annotations,
 		})
 	}
 	return v

@@ -16,8 +16,9 @@ import (
 
 // restoration identifies a restore and the etcd snapshot that it uses.
 type restoration struct {
-	id   string
-	snap *homelabv1.Snapshot
+	id             string
+	snap           *homelabv1.Snapshot
+	keepsPasswords bool
 }
 
 // restore starts a new cluster from an etcd snapshot. The other servers join afterwards.
@@ -33,7 +34,8 @@ func (s *Steps) restore(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 	if err != nil {
 		return nil, err
 	}
-	j.token, j.from = t.Password, &restoration{id: req.GetRestoration(), snap: snap}
+	j.token = t.Password
+	j.from = &restoration{id: req.GetRestoration(), snap: snap, keepsPasswords: req.GetKeepsPasswords()}
 	return j.enter(ctx)
 }
 

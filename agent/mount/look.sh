@@ -7,7 +7,7 @@ done
 for folder in "$@"; do
 	if mountpoint -q "$folder"; then continue; fi
 	files=$folder
-	# While k3s is removed, the volumes of pods wait beside its folder.
+	# Earlier releases put the volumes of pods aside when they removed k3s.
 	[ "$folder" != /var/lib/rancher/k3s/storage ] || [ -e "$folder" ] || files=/var/lib/rancher/hl-storage
 	[ ! -d "$files" ] || [ -z "$(ls -A "$files")" ] || echo "$folder"
 done

@@ -161,7 +161,7 @@ func notMoved(r record, why string) error {
 	return errdefs.Errorf(errdefs.ErrRefused, "the files of %s are not moved onto %s: %s\nthen: hlctl apply", r.Folder, r.Slot, why)
 }
 
-// putVolumesBack returns the volumes of pods to their folder. They wait beside it while k3s is removed.
+// putVolumesBack returns the volumes of pods to their folder. Earlier releases put them aside when they removed k3s.
 const putVolumesBack = `[ -e "$1" ] || [ ! -d /var/lib/rancher/hl-storage ] || { mkdir -p /var/lib/rancher/k3s && mv -T /var/lib/rancher/hl-storage "$1"; }`
 
 // prepare returns the disk, with a file system that has room and no files.

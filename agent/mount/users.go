@@ -10,12 +10,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
+	"github.com/homeiac/homelab/agent/pods"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sh"
-	"github.com/homeiac/homelab/internal/sleep"
 )
 
 //go:embed users.sh
@@ -66,6 +65,7 @@ func (all mountPoints) above(folder string) (top mountPoint) {
 type users struct {
 	services []string
 	pods     []string // ids of processes
+	podUIDs  []string
 	podBinds []string // the kubelet's mounts of the folder's parts
 	// obstacles describe what homelab does not stop.
 	obstacles []string
@@ -73,6 +73,8 @@ type users struct {
 
 var (
 	serviceCgroup = regexp.MustCompile(`:/system\.slice/(?:[^/,]+\.slice/)*([^/,]+\.service)`)
+	// podCgroup has a pod's uid. systemd writes its dashes as underscores.
+	podCgroup = regexp.MustCompile(`[/-]pod([0-9a-f][0-9a-f_-]+)`)
 	// vitalServices keep the guest running and reachable.
 	vitalServices = regexp.MustCompile(`^(sshd?|qemu-guest-agent|dbus.*|systemd-.*|NetworkManager)[.@]`)
 )
@@ -116,6 +118,9 @@ func (u *users) addProcesses(out string) {
 		switch service := serviceCgroup.FindStringSubmatch(f[1]); {
 		case strings.Contains(f[1], "/kubepods"):
 			u.pods = append(u.pods, f[0])
+			if pod := podCgroup.FindStringSubmatch(f[1]); pod != nil {
+				u.podUIDs = append(u.podUIDs, strings.ReplaceAll(pod[1], "_", "-"))
+			}
 		case service == nil || vitalServices.MatchString(service[1]):
 			u.obstacles = append(u.obstacles, fmt.Sprintf("process %s (%q)", f[0], strings.Join(f[2:], " ")))
 		case !slices.Contains(u.services, service[1]):
@@ -128,9 +133,6 @@ func inUse(by []string) string {
 	const shown = 5
 	return "the folder is in use by " + strings.Join(by[:min(len(by), shown)], ", ") + "\nstop or unmount that; only services and pods are stopped for you"
 }
-
-// podGrace is how long the processes of pods get to end, as in Kubernetes by default.
-const podGrace = 30 * time.Second
 
 var k3sUnits = []string{k3s.Server.Unit() + ".service", k3s.Agent.Unit() + ".service"}
 
@@ -153,6 +155,7 @@ func (j *job) stopUsers(ctx context.Context, r *record) error {
 	if err := j.save(ctx, *r); err != nil {
 		return err
 	}
+	j.member().NotePriorities(ctx)
 	if len(r.Stopped) > 0 {
 		j.req.Progress("stopping " + strings.Join(r.Stopped, ", "))
 		if _, err := j.run(ctx, "stop the folder's users", "systemctl stop -- "+sh.Line(r.Stopped), nil); err != nil {
@@ -165,35 +168,32 @@ func (j *job) stopUsers(ctx context.Context, r *record) error {
 	return j.checkUnused(ctx, *r)
 }
 
-// endPods ends the processes of the pods that still use the folder, and their mounts. Pods outlive k3s, which starts
-// them again.
+func (j *job) member() pods.Member {
+	return pods.Member{Shell: j.shell, Progress: j.req.Progress, Warn: func(text string) { j.result.Warnings = append(j.result.Warnings, text) }}
+}
+
+// endPods ends the pods that still use the folder, and their mounts. Pods outlive k3s, which starts them again.
 func (j *job) endPods(ctx context.Context, folder string) error {
-	began, sent := time.Now(), ""
-	for {
-		u, err := j.findUsers(ctx, folder)
+	u, err := j.findUsers(ctx, folder)
+	if err != nil {
+		return err
+	}
+	if len(u.pods) > 0 {
+		if err := j.member().End(ctx, u.podUIDs); err != nil {
+			return err
+		}
+		left, err := j.findUsers(ctx, folder)
 		if err != nil {
 			return err
 		}
-		if len(u.pods) == 0 || time.Since(began) > 2*podGrace {
-			if len(u.podBinds) > 0 {
-				_, err = j.run(ctx, "unmount the volumes of pods", "umount "+sh.Line(u.podBinds), nil)
-			}
+		if err := j.member().Signal(ctx, left.pods); err != nil {
 			return err
 		}
-		signal := "TERM"
-		if time.Since(began) > podGrace {
-			signal = "KILL"
-		}
-		if signal != sent {
-			// A process that has ended by itself is no error.
-			if _, err := j.shell.Run(ctx, "kill -s "+signal+" "+sh.Line(u.pods), nil); err != nil {
-				return err
-			}
-		}
-		if sent = signal; !sleep.For(ctx, time.Second) {
-			return ctx.Err()
-		}
 	}
+	if len(u.podBinds) > 0 {
+		_, err = j.run(ctx, "unmount the volumes of pods", "umount "+sh.Line(u.podBinds), nil)
+	}
+	return err
 }
 
 func (j *job) checkUnused(ctx context.Context, r record) error {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/host"
+	"github.com/homeiac/homelab/agent/pods"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
@@ -85,8 +86,8 @@ func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	return step.Done(true, text, id.GetVmid()), nil
 }
 
-// prepareShutdown tries to stop k3s in the guest, unless its kubelet waits for the shutdown to end the pods. It returns
-// how long the shutdown may take, or 0 if the guest is not responsive enough for one.
+// prepareShutdown tries to stop k3s and to end the pods, unless the kubelet ends them at the shutdown, with enough time. It
+// returns how long the shutdown may take, or 0 if the guest is not responsive enough for one.
 func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, e step.Emit) time.Duration {
 	withPods := action.PodsShutdownLimit(vm.GetHardware().GetStartup())
 	unknown := action.ShutdownLimit
@@ -104,15 +105,22 @@ func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, 
 		return 0
 	}
 	defer sh.Close()
+	ctx, cancelAll := context.WithTimeout(ctx, action.EndPodsLimit)
+	defer cancelAll()
+	member := pods.Of(sh, e, "stopping")
+	script := k3s.GracefulStopScript
 	if want.GetK3S() {
 		guest.AddShutdownHook(ctx, sh, "", e)
+		if member.OutlastShutdown(ctx) {
+			script = k3s.StopUnitsScript
+		}
 	}
 	quiet, cancel := context.WithTimeout(ctx, action.GracefulStopLimit)
 	defer cancel()
 	e.Progress("stopping", "stopping k3s, if it has one")
 	var res guest.Result
 	err = e.Call(step.CallGuest, []string{"stop", "k3s"}, func() (exit int, err error) {
-		if res, err = sh.Run(quiet, k3s.GracefulStopScript, nil); err == nil {
+		if res, err = sh.Run(quiet, script, nil); err == nil {
 			err = res.Check("stop k3s")
 		}
 		return res.Exit, err
@@ -124,6 +132,9 @@ func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, 
 	case k3s.KubeletEndsPods(res.Stdout):
 		e.Progress("stopping", "shutting down: applications end first, then their storage, then k3s")
 		return withPods
+	}
+	if err := member.EndAll(ctx); err != nil {
+		e.Warn("its pods could not be ended before the shutdown: " + err.Error())
 	}
 	return action.ShutdownLimit
 }

@@ -189,7 +189,7 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_HALT, Info{
 		Mark: "~", Sentence: "stop k3s in %s", Phase: "stopping k3s", ShortPhase: "stopping", PlanName: "stop k3s", Done: "k3s stopped", Sum: "k3s to stop on %s",
-		Check: MayTakeAway, Disruptive: true, StopsK3s: true, Limit: 5 * time.Minute,
+		Check: MayTakeAway, Disruptive: true, StopsK3s: true, Limit: 5*time.Minute + EndPodsLimit,
 	}},
 	{homelabv1.Action_ACTION_UPDATE, Info{
 		Mark: "~", Sentence: "update k3s in %s", Phase: "updating k3s", ShortPhase: "updating", PlanName: "update k3s", Done: "k3s updated", Sum: "k3s to update on %s",
@@ -198,18 +198,18 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_STOP, Info{
 		Mark: "~", Sentence: "stop %s", Phase: "stopping", Done: "stopped",
-		Check: MayStop, Disruptive: true, StopsVM: true, StopsK3s: true, Limit: GracefulStopLimit + longestShutdown + 2*Slack,
+		Check: MayStop, Disruptive: true, StopsVM: true, StopsK3s: true, Limit: GracefulStopLimit + EndPodsLimit + longestShutdown + 2*Slack,
 	}},
 	{homelabv1.Action_ACTION_REBOOT, Info{
 		Subject: Host, Mark: "~", Sentence: "begin the reboot%s", Phase: "rebooting", Done: "reboots", Sum: "%s to reboot", Limit: Slack,
 	}},
 	{homelabv1.Action_ACTION_LEAVE, Info{
 		Subject: Cluster, Mark: "!", Sentence: "take %s out of the cluster", Phase: "leaving", Done: "left the cluster", Sum: "to leave the cluster",
-		Check: MayLeave, Disruptive: true, Limit: 5 * time.Minute,
+		Check: MayLeave, Disruptive: true, Limit: 5*time.Minute + WebhookLimit,
 	}},
 	{homelabv1.Action_ACTION_CLEAN, Info{
 		Mark: "!", Sentence: "remove k3s from %s", Phase: "cleaning", PlanName: "remove k3s", Done: "k3s removed", Sum: "k3s to remove from %s",
-		Limit: 10 * time.Minute,
+		Limit: 10*time.Minute + EndPodsLimit,
 	}},
 	{homelabv1.Action_ACTION_DETACH, Info{
 		Mark: "~", Sentence: "move the data disks of %s to its holder", OldDiskSentence: "put the system disk of %s away",
@@ -267,6 +267,9 @@ var table = []struct {
 		Mark: "+", Sentence: "restore the cluster on %s", Phase: "restoring", PlanName: "restore", Done: "restored the cluster", Sum: "cluster to restore", Joins: true,
 		Limit: 15 * time.Minute, ExtraTime: joinTime, // gigabytes at most, onto a small VM's disk
 	}},
+	{homelabv1.Action_ACTION_ADMIT, Info{
+		Subject: Cluster, Mark: "~", Minor: true, Sentence: "check the Node password of %s", Phase: "joining", Done: "password checked", Limit: Slack + WebhookLimit,
+	}},
 	{homelabv1.Action_ACTION_JOIN, Info{Mark: "+", Sentence: "join %s", Phase: "joining", Done: "joined", Joins: true, Limit: 2 * Slack, ExtraTime: joinTime}},
 	{homelabv1.Action_ACTION_UNCORDON, Info{
 		Subject: Cluster, Mark: "~", Minor: true, Sentence: "let pods onto %s again", Phase: "uncordoning", ShortPhase: "uncordon", Done: "takes pods again",
@@ -319,8 +322,14 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_VERIFY_CLUSTER, homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_DETACH,
 	homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MOUNT, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_DRAIN,
 	homelabv1.Action_ACTION_AWAIT, homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_SWEEP, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
-	homelabv1.Action_ACTION_ALLOW, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_HOST_DOWNLOAD,
+	homelabv1.Action_ACTION_ADMIT, homelabv1.Action_ACTION_ALLOW, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_HOST_DOWNLOAD,
 }
+
+// EndPodsLimit is how long all pods of a member may take to end without a drain.
+const EndPodsLimit = 30 * time.Minute
+
+// WebhookLimit is how long a step waits for an admission webhook whose pods are down.
+const WebhookLimit = 3 * time.Minute
 
 // lockLimit is the time limit for quick steps that may have to wait for a Proxmox lock.
 const lockLimit = 15 * time.Minute

@@ -16,27 +16,6 @@ func CordonScript(node string) string {
 		` -p '{"spec":{"unschedulable":true}}'` + "\n"
 }
 
-// managedFields records which manager set each field of a Node.
-type managedFields []struct {
-	Manager string `json:"manager"`
-	Fields  struct {
-		Spec struct {
-			Unschedulable *struct{} `json:"f:unschedulable"`
-		} `json:"f:spec"`
-	} `json:"fieldsV1"`
-}
-
-// cordonedBy returns the field manager of the cordon, or "" if there is none. If there are several,
-// it prefers a manager other than ours.
-func (m managedFields) cordonedBy() (manager string) {
-	for _, entry := range m {
-		if entry.Fields.Spec.Unschedulable != nil && (manager == "" || manager == FieldManager) {
-			manager = entry.Manager
-		}
-	}
-	return manager
-}
-
 // UncordonScript uncordons a Node.
 func UncordonScript(node string) string {
 	return scriptEnv + "timeout -k 1 10 k3s kubectl uncordon " + quote(node) + "\n"

@@ -19,7 +19,7 @@ func FuzzGuestTexts(f *testing.F) {
 		_, _ = ParseProbe([]byte(s))
 		_, _ = ParseNodes([]byte(s))
 		_, _ = ParseUnits([]byte(s), Server)
-		_ = ParseWiped([]byte(s))
+		_, _ = PasswordMatches([]byte(s), NewSecret("a"))
 		_ = ParseStopped([]byte(s), true)
 		_ = ParseInstall([]byte(s))
 		_, _ = ParseEtcdFiles([]byte(s))

@@ -60,6 +60,7 @@ func (g *guest) run(t *testing.T, script string) []byte {
 			}
 			return nil, os.ErrNotExist
 		}),
+		interp.ReadDirHandler2(func(context.Context, string) ([]os.DirEntry, error) { return nil, os.ErrNotExist }),
 		interp.CallHandler(func(_ context.Context, args []string) ([]string, error) {
 			if args[0] == "umask" { // the interpreter has none
 				g.ran = append(g.ran, strings.Join(args, " "))
@@ -102,6 +103,9 @@ func (g *guest) exec(ctx context.Context, args []string) error {
 			return interp.ExitStatus(125)
 		}
 		args = args[4:]
+	}
+	if args[0] == "unshare" {
+		args = args[len(args)-1:]
 	}
 	line := strings.Join(args, " ")
 	g.ran = append(g.ran, line)
@@ -227,7 +231,7 @@ const gone = "ls: cannot access '/usr/local/bin/k3s': No such file or directory\
 	"ls: cannot access '/usr/local/bin/k3s-agent-uninstall.sh': No such file or directory\n"
 
 func TestAGuestIsSeenToBeClean(t *testing.T) {
-	base := map[string]reply{"systemctl": {}, "systemctl is-active k3s-agent": {"inactive\n", 3}, "findmnt": {"/\n", 0}}
+	base := map[string]reply{"systemctl": {}, "systemctl is-active k3s-agent": {"inactive\n", 3}, "rm": {}, "findmnt": {"/\n", 0}}
 	with := func(more map[string]reply) *guest {
 		g := &guest{commands: map[string]reply{}}
 		for _, m := range []map[string]reply{base, more} {
@@ -247,6 +251,7 @@ func TestAGuestIsSeenToBeClean(t *testing.T) {
 		"never installed": {with(map[string]reply{"ls": {gone, 2}}), true, ""},
 		"fails":           {with(map[string]reply{uninstall: {"umount: busy\n", 1}, "ls": {gone, 2}}), false, "uninstall: exit 1: umount: busy"},
 		"leaves data":     {with(map[string]reply{uninstall: {}, "ls": {strings.Replace(gone, "ls: cannot access '/var/lib/rancher/k3s/server/db/state.db': No such file or directory", SQLite, 1), 2}}), false, SQLite + " is still there"},
+		"read-only disk":  {with(map[string]reply{"rm": {"rm: Read-only file system", 1}}), false, "data: exit 1: rm: Read-only file system"},
 		"cannot look":     {with(map[string]reply{uninstall: {}}), false, "files: ls does not list " + EtcdMember},
 		"mounts unknown":  {with(map[string]reply{uninstall: {}, "findmnt": {"", 124}, "ls": {gone, 2}}), false, "it is unknown what is mounted below its folders: mounted: exit 1"},
 		"still running":   {with(map[string]reply{"systemctl is-active k3s-agent": {"active\n", 0}}), false, "the unit is still active"},
@@ -266,30 +271,25 @@ func TestNothingIsDeletedThroughAMount(t *testing.T) {
 		killsPods       bool
 	}{
 		"a busy share":                 {mounts: volume, blocking: []string{volume}, killsPods: true},
-		"a share below the volumes":    {mounts: StorageDir + "\n" + StorageDir + `/my\x20nas`, blocking: []string{StorageDir + "/my nas"}, killsPods: true},
+		"a share below the volumes":    {mounts: StorageDir + "\n" + StorageDir + `/my\x20nas`, killsPods: true},
+		"a share beside them":          {mounts: StorageDir + `\x20old`, blocking: []string{StorageDir + " old"}, killsPods: true},
 		"behind a link":                {mounts: "/data/k3s/server/db/snapshots", rancher: "/data", blocking: []string{"/data/k3s/server/db/snapshots"}, killsPods: true},
 		"a share that is there twice":  {mounts: volume + "\n" + volume, blocking: []string{volume}},
 		"where k3s-killall.sh deletes": {mounts: "/var/lib/cni/x", blocking: []string{"/var/lib/cni/x"}},
 		"disks for k3s, and beside it": {mounts: "/var/lib/rancher\n/var/lib/kubelet\n/var/lib/kubelet-old/x\n" + StorageDir, killsPods: true},
 	} {
-		g := &guest{commands: map[string]reply{"systemctl": {"inactive\n", 0}, "findmnt": {"/\n" + c.mounts + "\n", 0}, "ls": {gone, 2}}}
+		g := &guest{commands: map[string]reply{"systemctl": {"inactive\n", 0}, "rm": {}, "findmnt": {"/\n" + c.mounts + "\n", 0}, "ls": {gone, 2}}}
 		if c.rancher != "" {
-			g.commands["readlink"] = reply{c.rancher, 0}
+			g.commands["readlink"] = reply{c.rancher + "/k3s", 0}
 		}
-		got, free := ParseWiped(g.run(t, WipeScript(Server))), c.blocking == nil
+		got := ParseStopped(g.run(t, CleanScript(Server)), true)
+		free := c.blocking == nil
 		if !slices.Equal(got.Mounted, c.blocking) || got.Cleaned != free {
 			t.Errorf("%s: %+v", name, got)
 		}
 		if slices.Contains(g.ran, Server.Uninstall()) != free || slices.Contains(g.ran, "k3s-killall.sh") != c.killsPods {
 			t.Errorf("%s: %q", name, g.ran)
 		}
-	}
-}
-
-func TestVolumesThatCannotBePutAsideAreNotRemoved(t *testing.T) {
-	out := "@@hl begin unit\ninactive\n@@hl end unit 3\n@@hl begin aside\numount: target is busy\n@@hl end aside 1\n"
-	if got := ParseStopped([]byte(out), true); got.Cleaned || !strings.Contains(got.Reason, "cannot be moved away: umount: target is busy") {
-		t.Errorf("%+v", got)
 	}
 }
 

@@ -40,20 +40,6 @@ const HasFlannelScript = "test -e /run/flannel/subnet.env"
 // VersionScript prints the version of the k3s binary; see ParseVersionOutput.
 const VersionScript = scriptEnv + "timeout -k 1 3 k3s --version\n"
 
-// NodePasswordSecret returns the name of the Secret in kube-system that holds the password of a
-// Node. A Node needs that password to register again.
-func NodePasswordSecret(node string) string { return node + ".node-password.k3s" }
-
-// SecretScript prints the name of the Node's password Secret, or nothing when there is none.
-func SecretScript(node string) string {
-	return scriptEnv + "timeout -k 1 8 k3s kubectl -n kube-system get secret " + quote(NodePasswordSecret(node)) + " -o name --ignore-not-found --request-timeout=6s\n"
-}
-
-// DeleteSecretScript deletes a Node's password Secret. It succeeds if the Secret is already gone.
-func DeleteSecretScript(node string) string {
-	return scriptEnv + "timeout -k 1 12 k3s kubectl -n kube-system delete secret " + quote(NodePasswordSecret(node)) + " --ignore-not-found --timeout=10s\n"
-}
-
 // EtcdMemberOf reports whether an etcd member belongs to a Node. k3s names the member after the
 // Node, followed by a dash and eight hexadecimal digits.
 func EtcdMemberOf(member, node string) bool {
@@ -96,13 +82,6 @@ func ParseUnits(out []byte, r Role) (Unit, error) {
 	return Unit{Active: active, Enabled: strings.HasPrefix(enabled, "enabled")}, nil
 }
 
-// WipeScript is like CleanScript, but also removes the Node password, which k3s's uninstall script
-// leaves behind. With that password, the guest would reclaim its old Node. Use it only after the
-// Node and its password Secret are deleted from the cluster.
-func WipeScript(r Role) string {
-	return stopAndUninstall(r) + "section password 3 rm -f " + NodePass + "\n" + lookForFiles + "exit 0\n"
-}
-
 // OldServerDir holds the data of a server whose cluster was abandoned.
 const OldServerDir = "/var/lib/rancher/hl-old-server"
 
@@ -113,21 +92,6 @@ var KeepServerScript = sh.WithArgs(keepServerSh, OldServerDir)
 
 //go:embed scripts/keep-server.sh
 var keepServerSh string
-
-// ParseWiped reads the output of WipeScript.
-func ParseWiped(out []byte) Stopped {
-	s := ParseStopped(out, true)
-	if !s.Cleaned {
-		return s
-	}
-	switch f := readFiles(ParseSections(out))[NodePass]; {
-	case !f.Known:
-		s.Cleaned, s.Reason = false, f.Reason
-	case f.Value:
-		s.Cleaned, s.Reason = false, NodePass+" is still there"
-	}
-	return s
-}
 
 // StorageDir contains the volumes that k3s's local-path provisioner creates for pods.
 const StorageDir = "/var/lib/rancher/k3s/storage"

@@ -96,23 +96,6 @@ func TestUnits(t *testing.T) {
 	}
 }
 
-func TestAWipedGuestHasNotEvenItsNodesPassword(t *testing.T) {
-	gone := ""
-	for _, f := range files {
-		gone += "ls: cannot access '" + f + "': No such file or directory\n"
-	}
-	commands := map[string]reply{
-		"systemctl stop k3s": {}, "systemctl disable k3s": {}, "systemctl is-active k3s": {"unknown\n", 4}, Server.Uninstall(): {}, "rm -f " + NodePass: {}, "findmnt": {}, "ls": {gone, 2},
-	}
-	if got := ParseWiped((&guest{commands: commands}).run(t, WipeScript(Server))); !got.Cleaned {
-		t.Errorf("%+v", got)
-	}
-	commands["ls"] = reply{strings.Replace(gone, "ls: cannot access '"+NodePass+"': No such file or directory", NodePass, 1), 2}
-	if got := ParseWiped((&guest{commands: commands}).run(t, WipeScript(Server))); got.Cleaned || got.Reason != NodePass+" is still there" {
-		t.Errorf("%+v", got)
-	}
-}
-
 func TestNamesInScriptsAreWords(t *testing.T) {
 	const evil = "a'; rm -rf /; '"
 	for _, script := range []string{
@@ -125,6 +108,5 @@ func TestNamesInScriptsAreWords(t *testing.T) {
 		}
 	}
 	golden(t, "drain.sh", DrainScript("k3s-2", time.Minute))
-	golden(t, "wipe.sh", WipeScript(Server))
 	golden(t, "units.sh", UnitsScript)
 }

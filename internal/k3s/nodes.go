@@ -44,6 +44,10 @@ type Node struct {
 	Created     time.Time
 	Labels      []string // key=value, sorted
 	Taints      []string // key=value:effect or key:effect, sorted
+	// LabelsByHand are the keys of the labels that were set with kubectl.
+	LabelsByHand []string
+	// Annotations are those that the guest's next Node gets: key=value, sorted.
+	Annotations []string
 }
 
 const (
@@ -157,6 +161,9 @@ func ParseNodes(data []byte) ([]Node, error) {
 		for _, t := range item.Spec.Taints {
 			n.Taints = append(n.Taints, t.String())
 		}
+		labelsByHand, annotationsByHand := item.Metadata.Managed.byHand()
+		n.LabelsByHand = labelsByHand
+		n.Annotations = returningAnnotations(annotations, annotationsByHand)
 		slices.Sort(n.Labels)
 		slices.Sort(n.Taints)
 		nodes = append(nodes, n)

@@ -95,10 +95,7 @@ func TestWhatTheRealUninstallScriptsLeaveIsRead(t *testing.T) {
 	if s := ParseStopped(agent, true); !s.Cleaned {
 		t.Errorf("the agent: %+v", s)
 	}
-	if s := ParseWiped(agent); s.Cleaned {
-		t.Errorf("the agent still has its node password: %+v", s)
-	}
-	if s := ParseWiped([]byte(data(t, "records/wipe-server.txt"))); !s.Cleaned {
+	if s := ParseStopped([]byte(data(t, "records/wipe-server.txt")), true); !s.Cleaned {
 		t.Errorf("the server: %+v", s)
 	}
 }

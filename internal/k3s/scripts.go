@@ -158,15 +158,10 @@ var stopSh string
 // removes Cilium's interfaces and rules, the shutdown hook with its files, and the rollback copies of an
 // interrupted update. It does not remove the Node or the etcd member.
 //
-// The uninstall script would delete the pods' volumes, so CleanScript first moves them aside, or
-// unmounts them if they are on a separate disk. If that fails, nothing is removed. InstallScript
-// puts them back. Nor is anything removed while something else stays mounted below k3s's folders.
+// The pods' volumes, the container images, their archives and the Node password stay where they are. Nothing is removed while
+// something is mounted below a folder that goes. Pods that still run are killed.
 func CleanScript(r Role) string {
-	return stopAndUninstall(r) + lookForFiles + "exit 0\n"
-}
-
-func stopAndUninstall(r Role) string {
-	return prologue + sh.WithArgs(stopSh, r.Unit()) + sh.WithArgs(uninstallSh, r.Uninstall())
+	return prologue + sh.WithArgs(stopSh, r.Unit()) + sh.WithArgs(uninstallSh, r.Uninstall(), RuntimeUnit) + lookForFiles + "exit 0\n"
 }
 
 //go:embed scripts/uninstall.sh
@@ -201,9 +196,8 @@ func ParseStopped(out []byte, clean bool) Stopped {
 		s.Mounted, s.Reason = readMounted(sections)
 		return s
 	}
-	if aside, there := sections["aside"]; there && (aside.Exit != 0 || aside.Reason != "") {
-		s.Reason = fmt.Sprintf("the volumes of pods in %s would be lost, because they cannot be moved away: %s",
-			StorageDir, strings.TrimSpace(aside.Text+aside.Reason))
+	if _, there := sections["data"]; there { // only a failure has this section
+		_, s.Reason = read(sections, "data", 0)
 		return s
 	}
 	if _, reason := read(sections, "uninstall", 0, 127); reason != "" {

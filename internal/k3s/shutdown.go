@@ -12,8 +12,17 @@ import (
 // sets that up. It runs before each start of k3s, and not once at the join, because people can add a setting of their
 // own at any time, and the kubelet does not start with both.
 
-// PodShutdownTime is the sum of the grace periods that the shutdown hook sets.
-const PodShutdownTime = 45 * time.Second
+// The grace period that the shutdown hook sets for applications, and the sum of all.
+const (
+	ApplicationShutdownTime = 30 * time.Second
+	PodShutdownTime         = 50 * time.Second
+)
+
+// LongestGrace limits the grace period of a pod that an agent ends without a drain.
+const LongestGrace = 5 * time.Minute
+
+// RuntimeUnit runs containerd while an agent ends pods without k3s.
+const RuntimeUnit = "hl-containerd"
 
 const shutdownHookPath = "/var/lib/hl/k3s-shutdown.sh"
 
@@ -44,9 +53,12 @@ func shutdownSetup(mode string, coming Role) string {
 // GracefulStopScript stops k3s before its guest shuts down, because a clean stop disturbs the other members less. It
 // leaves the units enabled.
 //
-// It leaves k3s running if the kubelet waits for the shutdown, because nothing else ends the pods in order; see
+// It leaves k3s running if the kubelet waits for the shutdown, because other Nodes then take its pods at once; see
 // KubeletEndsPods. systemd then stops k3s after the pods and before the network, so etcd leaves just as cleanly.
-var GracefulStopScript = scriptEnv + gracefulStopSh
+var GracefulStopScript = scriptEnv + sh.WithArgs(gracefulStopSh, "unless-kubelet")
+
+// StopUnitsScript is GracefulStopScript without that exception.
+var StopUnitsScript = scriptEnv + sh.WithArgs(gracefulStopSh, "always")
 
 //go:embed scripts/graceful-stop.sh
 var gracefulStopSh string

@@ -62,3 +62,7 @@ func EvictScript(namespace, name, uid string) string {
 	path := "/api/v1/namespaces/" + namespace + "/pods/" + name + "/eviction"
 	return scriptEnv + "printf '%s' " + quote(eviction) + " | timeout -k 1 15 k3s kubectl create --raw " + quote(path) + " -f -\n"
 }
+
+// OwnPodsScript prints the pods of a member's own Node, which its kubelet may read; see ParsePage.
+const OwnPodsScript = scriptEnv + "timeout -k 1 8 k3s kubectl --kubeconfig=" + KubeletConfig +
+	` get --raw "/api/v1/pods?fieldSelector=spec.nodeName=$(cat /proc/sys/kernel/hostname)"` + "\n"

@@ -7,7 +7,7 @@ import (
 )
 
 // shortestShutdown is the time for a member's pods, and a little for k3s and its system.
-const shortestShutdown = k3s.PodShutdownTime + 15*time.Second
+const shortestShutdown = k3s.PodShutdownTime + 10*time.Second
 
 // warnOfShortShutdown warns of a member whose power Proxmox may cut while its pods still end.
 func (c *guestChecker) warnOfShortShutdown(e guestEntry) {

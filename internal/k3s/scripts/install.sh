@@ -9,7 +9,7 @@ export INSTALL_K3S_VERSION="$version" INSTALL_K3S_EXEC="$role" INSTALL_K3S_FORCE
 [ -z "$releases" ] || export GITHUB_URL="$releases" INSTALL_K3S_ARTIFACT_URL="$releases/download"
 [ "$start" = script ] || export INSTALL_K3S_SKIP_START=true
 
-# Bring back the volumes of pods that uninstall.sh has put aside.
+# Bring back the volumes of pods that an agent of an earlier release has put aside.
 if grep -qs "[[:space:]]${storage}[[:space:]]" /etc/fstab; then
 	mountpoint -q $storage || { mkdir -p $storage && mount $storage; }
 elif [ -d $aside ] && [ ! -e $storage ]; then

@@ -11,11 +11,11 @@ logind_file=/etc/systemd/logind.conf.d/zz-homelab.conf
 kubelet_text='apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 shutdownGracePeriodByPodPriority:
-- {priority: 0, shutdownGracePeriodSeconds: 25}
+- {priority: 0, shutdownGracePeriodSeconds: 30}
 - {priority: 1000000000, shutdownGracePeriodSeconds: 10}
 - {priority: 2000000000, shutdownGracePeriodSeconds: 10}'
 logind_text='[Login]
-InhibitDelayMaxSec=45'
+InhibitDelayMaxSec=50'
 
 reads_folder() {
 	minor=$(k3s --version | sed -n 's/^k3s version v1\.\([0-9]*\)\..*/\1/p')

@@ -1,0 +1,88 @@
+package pods
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// group is a pod's place in the order. The groups are those of the kubelet's shutdown.
+type group int
+
+const (
+	application group = iota
+	storage
+	critical
+)
+
+func (g group) String() string {
+	return [...]string{"applications", "storage and other pods", "critical pods"}[g]
+}
+
+// The lowest priorities of the later groups.
+const (
+	storagePriority  = 1_000_000_000 // that of Longhorn
+	criticalPriority = 2_000_000_000
+)
+
+type pod struct {
+	uid, sandbox string
+	name         string // namespace/name
+	address      string // set only for a hook that needs it
+	group        group
+	hasClaim     bool
+	grace        time.Duration
+	containers   []container
+	sidecars     []container // they end after the others
+}
+
+func groupByPriority(priority int) group {
+	switch {
+	case priority >= criticalPriority:
+		return critical
+	case priority >= storagePriority:
+		return storage
+	}
+	return application
+}
+
+// groupByVolumes places a pod whose priority is unknown. Any pod without a claim may serve the claims of others.
+func groupByVolumes(namespace string, hasClaim bool) group {
+	switch {
+	case hasClaim:
+		return application
+	case namespace == "kube-system":
+		return critical
+	}
+	return storage
+}
+
+func only(pods []*pod, keep func(*pod) bool) []*pod {
+	return slices.DeleteFunc(slices.Clone(pods), func(p *pod) bool { return !keep(p) })
+}
+
+func applications(running []*pod) []*pod {
+	return only(running, func(p *pod) bool { return p.group == application })
+}
+
+// withDependants returns the pods with those uids, and all pods of earlier groups that have a claim.
+func withDependants(running []*pod, uids []string) []*pod {
+	last := application
+	for _, p := range running {
+		if slices.Contains(uids, p.uid) {
+			last = max(last, p.group)
+		}
+	}
+	return only(running, func(p *pod) bool { return slices.Contains(uids, p.uid) || (p.hasClaim && p.group < last) })
+}
+
+// firstGroup returns the pods that end next, the longest grace period first.
+func firstGroup(pods []*pod) []*pod {
+	first := critical
+	for _, p := range pods {
+		first = min(first, p.group)
+	}
+	next := only(pods, func(p *pod) bool { return p.group == first })
+	slices.SortFunc(next, func(a, b *pod) int { return cmp.Or(cmp.Compare(b.grace, a.grace), cmp.Compare(a.name, b.name)) })
+	return next
+}

@@ -1,0 +1,148 @@
+// Package pods ends the pods of a member without a drain, as a kubelet would: each container gets its preStop hook, its
+// stop signal and its grace period, and applications end before their storage.
+//
+// It works through containerd alone, so it needs neither the API nor a kubelet. k3s must be stopped first, or its kubelet
+// would start the containers again.
+package pods
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/step"
+	"github.com/homeiac/homelab/internal/human"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sh"
+)
+
+//go:embed signal.sh
+var signalScript string
+
+// Shell runs scripts as root in a guest.
+type Shell interface {
+	Run(ctx context.Context, script string, stdin io.Reader) (guest.Result, error)
+}
+
+// Member is a guest that may have pods. Its methods are safe to repeat.
+type Member struct {
+	Shell    Shell
+	Progress func(text string)
+	// Warn is told of each container that did not end in good order.
+	Warn func(text string)
+}
+
+// Of returns a Member that reports to a step.
+func Of(shell Shell, e step.Emit, phase string) Member {
+	return Member{Shell: shell, Progress: func(text string) { e.Progress(phase, text) }, Warn: e.Warn}
+}
+
+// NotePriorities saves what only the API knows of the member's pods, until its next boot. Call it before k3s stops. If the API
+// does not answer, the last note stays.
+func (m Member) NotePriorities(ctx context.Context) {
+	_, _ = m.Shell.Run(ctx, notePrioritiesScript, nil) // without a note, the pods' volumes decide the order
+}
+
+// OutlastShutdown reports whether an application asks for more time than the kubelet gives it at a shutdown. It notes the
+// priorities first.
+func (m Member) OutlastShutdown(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the guest may be stopped because it hangs
+	defer cancel()
+	m.NotePriorities(ctx)
+	running, _ := m.list(ctx, ifUp) // without containerd, there is no kubelet either
+	for _, p := range running {
+		if p.group == application && p.grace > k3s.ApplicationShutdownTime {
+			return true
+		}
+	}
+	return false
+}
+
+// EndApplications ends the applications only. Those of other members may still need this member's storage.
+func (m Member) EndApplications(ctx context.Context) error {
+	err := m.end(ctx, applications)
+	if errors.Is(err, errNoRuntime) {
+		return nil // EndAll follows
+	}
+	return err
+}
+
+// EndAll ends all pods.
+func (m Member) EndAll(ctx context.Context) error {
+	err := m.end(ctx, func(running []*pod) []*pod { return running })
+	if !errors.Is(err, errNoRuntime) {
+		return err
+	}
+	m.warnOfSignals(err)
+	_, err = m.Shell.Run(ctx, mainProcessesScript+signalScript, nil)
+	return err
+}
+
+// End ends the pods with those uids, and the applications whose volumes they may serve. The caller checks what is left.
+func (m Member) End(ctx context.Context, uids []string) error {
+	err := m.end(ctx, func(running []*pod) []*pod { return withDependants(running, uids) })
+	if errors.Is(err, errNoRuntime) {
+		m.warnOfSignals(err)
+		return nil
+	}
+	return err
+}
+
+// Signal is the last resort for processes that containerd has not ended. They get SIGTERM, and SIGKILL after 30 s.
+func (m Member) Signal(ctx context.Context, pids []string) error {
+	_, err := m.Shell.Run(ctx, sh.WithArgs(signalScript, pids...), nil)
+	return err
+}
+
+func (m Member) warnOfSignals(cause error) {
+	m.Warn("its pods get only SIGTERM and 30 s, all at once: " + cause.Error())
+}
+
+// attempts is how often a group is stopped. The containerd of a k3s that has just stopped may end during the first attempt.
+const attempts = 2
+
+// end ends the pods that pick chooses, one group after the other.
+func (m Member) end(ctx context.Context, pick func(running []*pod) []*pod) error {
+	running, err := m.list(ctx, startIfDown)
+	if running == nil && err == nil {
+		return nil
+	}
+	defer m.releaseRuntime(ctx)
+	tried := map[group]int{}
+	for err == nil {
+		next := firstGroup(pick(running))
+		if len(next) == 0 {
+			return nil
+		}
+		tried[next[0].group]++
+		if tried[next[0].group] > attempts {
+			return fmt.Errorf("%w: %s still runs", errNoRuntime, next[0].name)
+		}
+		if err := m.stop(ctx, next); err != nil {
+			return err
+		}
+		running, err = m.list(ctx, startIfDown)
+	}
+	return err
+}
+
+// stop ends the pods of one group, which are sorted by their grace periods.
+func (m Member) stop(ctx context.Context, pods []*pod) error {
+	slowest := pods[0]
+	m.Progress(fmt.Sprintf("ending %s (%d); %s may take %s", slowest.group, len(pods), slowest.name, human.Span(slowest.grace)))
+	for _, p := range pods {
+		if err := m.findAddress(ctx, p); err != nil {
+			return err
+		}
+	}
+	res, err := m.Shell.Run(ctx, stopScript(pods), nil)
+	for line := range strings.Lines(string(res.Stdout)) {
+		m.Warn(strings.TrimSpace(line))
+	}
+	return err
+}

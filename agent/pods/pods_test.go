@@ -1,0 +1,143 @@
+package pods
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/homeiac/homelab/agent/guest"
+)
+
+// fakeGuest has containers that end when a script stops them.
+type fakeGuest struct {
+	running  map[string]string // by id: the entry of crictl ps
+	note     string
+	broken   bool // containerd does not start
+	stubborn bool // no container ends
+	rounds   []string
+	scripts  string
+	warnings []string
+}
+
+const priorities = `{"kind":"PodList","items":[{"metadata":{"uid":"web"}},{"metadata":{"uid":"db"},"spec":{"initContainers":[{"name":"proxy"}]}},
+{"metadata":{"uid":"longhorn"},"spec":{"priority":1000000000}},{"metadata":{"uid":"dns"},"spec":{"priority":2000000000}}]}`
+
+func newGuest(note string) *fakeGuest {
+	g := &fakeGuest{running: map[string]string{}, note: note}
+	g.add("apps", "web", "web", 30)
+	g.add("apps", "db", "db", 1800)
+	g.add("apps", "db", "proxy", 1800)
+	g.add("storage", "longhorn", "longhorn", 30)
+	g.add("kube-system", "dns", "dns", 60)
+	return g
+}
+
+func (g *fakeGuest) add(namespace, pod, name string, grace int) {
+	g.running[name] = fmt.Sprintf(`{"id":%q,"metadata":{"name":%[1]q},"annotations":{"io.kubernetes.pod.terminationGracePeriod":"%d"},
+"labels":{"io.kubernetes.pod.uid":%q,"io.kubernetes.pod.name":%[3]q,"io.kubernetes.pod.namespace":%q}}`, name, grace, pod, namespace)
+}
+
+func (g *fakeGuest) member() Member {
+	return Member{Shell: g, Progress: func(string) {}, Warn: func(text string) { g.warnings = append(g.warnings, text) }}
+}
+
+func (g *fakeGuest) Run(_ context.Context, script string, _ io.Reader) (guest.Result, error) {
+	g.scripts += script
+	out := ""
+	switch {
+	case strings.HasSuffix(script, listScript) && g.broken:
+		return guest.Result{Exit: noRuntime}, nil
+	case strings.HasSuffix(script, listScript):
+		out = `{"containers":[` + strings.Join(slices.Sorted(maps.Values(g.running)), ",") + "]}"
+	case script == "cat "+notePath:
+		out = g.note
+	case strings.HasPrefix(script, "echo "):
+		out = "/var/lib/kubelet/pods/db/volumes/kubernetes.io~csi /var/lib/kubelet/pods/longhorn/volumes/kubernetes.io~projected"
+	case strings.HasSuffix(script, signalScript):
+		g.rounds = append(g.rounds, "signals")
+	case strings.Contains(script, stopSh):
+		g.stop(script)
+	}
+	return guest.Result{Stdout: []byte(out)}, nil
+}
+
+func (g *fakeGuest) stop(script string) {
+	asked := slices.DeleteFunc(slices.Sorted(maps.Keys(g.running)), func(id string) bool { return !strings.Contains(script, "stop '"+id+"'") })
+	g.rounds = append(g.rounds, strings.Join(asked, " "))
+	maps.DeleteFunc(g.running, func(id, _ string) bool { return !g.stubborn && slices.Contains(asked, id) })
+}
+
+func TestApplicationsEndBeforeTheirStorage(t *testing.T) {
+	one := func(uid string) func(Member, context.Context) error {
+		return func(m Member, ctx context.Context) error { return m.End(ctx, []string{uid}) }
+	}
+	for name, c := range map[string]struct {
+		note string
+		end  func(Member, context.Context) error
+		want string
+	}{
+		"by priority":       {priorities, Member.EndAll, "db proxy web, longhorn, dns"},
+		"without the API":   {"", Member.EndAll, "db proxy, longhorn web, dns"},
+		"only applications": {priorities, Member.EndApplications, "db proxy web"},
+		"one application":   {priorities, one("web"), "web"},
+		"one storage pod":   {priorities, one("longhorn"), "db proxy, longhorn"},
+	} {
+		g := newGuest(c.note)
+		err := c.end(g.member(), t.Context())
+		if got := strings.Join(g.rounds, ", "); err != nil || got != c.want || g.warnings != nil {
+			t.Errorf("%s: %q, %v, %v", name, got, err, g.warnings)
+		}
+	}
+}
+
+func TestASidecarEndsLastWithinALimitedGracePeriod(t *testing.T) {
+	g := newGuest(priorities)
+	const want = "begin_pod 300\nstop 'db' 'container db of apps/db' &\nwait\nstop 'proxy' "
+	if err := g.member().EndAll(t.Context()); err != nil || !strings.Contains(g.scripts, want) {
+		t.Errorf("%v\n%s", err, g.scripts)
+	}
+}
+
+func TestSignalsAreTheLastResort(t *testing.T) {
+	for broken, want := range map[bool]string{true: "signals", false: "db proxy web, db proxy web, signals"} {
+		g := newGuest(priorities)
+		g.broken = broken
+		g.stubborn = true
+		err := g.member().EndAll(t.Context())
+		if got := strings.Join(g.rounds, ", "); err != nil || got != want || len(g.warnings) != 1 {
+			t.Errorf("%q, %v, %v", got, err, g.warnings)
+		}
+	}
+}
+
+func TestOnlyASlowApplicationOutlastsAShutdown(t *testing.T) {
+	g := newGuest(priorities)
+	if !g.member().OutlastShutdown(t.Context()) {
+		t.Error("the database asks for half an hour")
+	}
+	delete(g.running, "db")
+	delete(g.running, "proxy")
+	if g.member().OutlastShutdown(t.Context()) {
+		t.Error("only a critical pod asks for more than the default")
+	}
+}
+
+func TestEachKindOfHookHasItsCommand(t *testing.T) {
+	for handler, want := range map[string]string{
+		`{"exec":{"command":["flush","now"]}}`:                                               "k3s crictl exec --sync c1 flush now",
+		`{"sleep":{"seconds":5}}`:                                                            "sleep 5",
+		`{"httpGet":{"port":"admin","path":"/bye"}}`:                                         " http://[fd00::7]:8081/bye",
+		`{"httpGet":{"port":443,"scheme":"HTTPS","httpHeaders":[{"name":"A","value":"b"}]}}`: "--header A: b https://[fd00::7]:443/",
+	} {
+		c := container{ID: "c1"}
+		c.Annotations.PreStop = handler
+		c.Annotations.Ports = `[{"name":"admin","containerPort":8081}]`
+		if got := strings.Join(c.hookCommand(&pod{address: "fd00::7"}), " "); !strings.HasSuffix(got, want) {
+			t.Errorf("%s: %s", handler, got)
+		}
+	}
+}

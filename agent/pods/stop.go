@@ -1,0 +1,42 @@
+package pods
+
+import (
+	_ "embed"
+	"fmt"
+	"strings"
+
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/internal/sh"
+)
+
+//go:embed stop.sh
+var stopSh string
+
+// lanes is how many pods end at a time. Each container needs a crictl of its own, and a hundred would fill a small guest's memory.
+const lanes = 8
+
+// stopScript ends the pods, and prints warnings. It then flushes what they have written, while their storage still runs.
+func stopScript(pods []*pod) string {
+	var script strings.Builder
+	script.WriteString(guest.LocalPath + "\n" + stopSh)
+	for lane := range min(lanes, len(pods)) {
+		script.WriteString("(\n")
+		for i := lane; i < len(pods); i += lanes {
+			p := pods[i]
+			fmt.Fprintf(&script, "begin_pod %.0f\n", p.grace.Seconds())
+			script.WriteString(stopTogether(p, p.containers))
+			script.WriteString(stopTogether(p, p.sidecars))
+		}
+		script.WriteString(") &\n")
+	}
+	return script.String() + "wait\ntimeout -k 1 120 sync >/dev/null 2>&1\n"
+}
+
+func stopTogether(p *pod, containers []container) string {
+	var lines strings.Builder
+	for _, c := range containers {
+		args := append([]string{c.ID, "container " + c.Metadata.Name + " of " + p.name}, c.hookCommand(p)...)
+		lines.WriteString("stop " + sh.Line(args) + " &\n")
+	}
+	return lines.String() + "wait\n"
+}

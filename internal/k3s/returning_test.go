@@ -1,0 +1,16 @@
+package k3s
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestOnlyAnnotationsThatAreInputReturn(t *testing.T) {
+	nodes, err := ParseNodes([]byte(`{"kind":"List","items":[{"metadata":{"name":"a",
+"annotations":{"flannel.alpha.coreos.com/backend-data":"x","k3s.io/hostname":"a","node.longhorn.io/default-node-tags":"ssd","room":"attic\r"},
+"managedFields":[{"manager":"k3s","fieldsV1":{"f:metadata":{"f:annotations":{".":{},"f:flannel.alpha.coreos.com/backend-data":{}}}}},
+{"manager":"kubectl-annotate","fieldsV1":{"f:metadata":{"f:annotations":{"f:room":{},"f:k3s.io/hostname":{}}}}}]}}]}`))
+	if err != nil || !slices.Equal(nodes[0].Annotations, []string{"node.longhorn.io/default-node-tags=ssd", "room=attic"}) {
+		t.Errorf("%+v, %v", nodes, err)
+	}
+}
