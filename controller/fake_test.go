@@ -299,6 +299,9 @@ func (f *fakeFleet) look(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 // not the step's.
 func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_RunServer) error {
 	f, s := a.f, req.GetStep()
+	if s.GetAction() == homelabv1.Action_ACTION_ADMIT {
+		return errdefs.Errorf(errdefs.ErrUnsupported, "as an older agent")
+	}
 	f.mu.Lock()
 	if now := req.GetFence(); cmp.Or(cmp.Compare(now.GetEpoch(), a.fence.GetEpoch()), cmp.Compare(now.GetRun(), a.fence.GetRun())) < 0 {
 		f.mu.Unlock()
@@ -479,6 +482,9 @@ func (a *fakeAgent) Credentials(_ context.Context, req *agentv1.CredentialsReque
 	a.f.mu.Lock()
 	defer a.f.mu.Unlock()
 	vm := a.vms[req.GetWant().GetIdentity().GetVmid()]
+	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "as an older agent")
+	}
 	if vm == nil || a.f.members[vm.k3s] == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "no server")
 	}

@@ -41,6 +41,7 @@ type Dispatcher struct {
 	Results   *Results
 	Fetches   *Fetches
 	Cordons   *Cordons
+	Nodes     *Nodes
 	Learners  *Learners
 	Release   *Release
 	Workloads *Workloads
@@ -88,6 +89,7 @@ func New(cfg Config) *Dispatcher {
 		Release:  release,
 		Fetches:  fetches,
 		Cordons:  &Cordons{run: r, guests: guests},
+		Nodes:    &Nodes{run: r, guests: guests, servers: servers},
 		Learners: learners,
 		Workloads: &Workloads{
 			run: r, servers: servers, outages: plan.Outages(cfg.Plan), least: cfg.PodLeast, extra: cfg.PodExtra, impacts: map[string]*homelabv1.Impact{},
@@ -102,7 +104,7 @@ func New(cfg Config) *Dispatcher {
 		disks:     &disks{run: r, guests: guests},
 		images:    images,
 		founder:   &founder{run: r, guests: guests, progress: progress, cluster: cluster},
-		joiner:    &joiner{run: r, guests: guests, cluster: cluster, tokens: tokens, learners: learners, manifests: manifests},
+		joiner:    &joiner{run: r, guests: guests, cluster: cluster, tokens: tokens, servers: servers, learners: learners, manifests: manifests},
 		updater:   &updater{run: r, guests: guests, progress: progress, cluster: cluster, tokens: tokens},
 		tokens:    tokens,
 		delegates: &delegates{run: r, guests: guests, snapshots: snapshots},

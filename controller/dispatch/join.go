@@ -22,6 +22,7 @@ type joiner struct {
 	guests    *guestRecords
 	cluster   *clusterRecord
 	tokens    *tokens
+	servers   *servers
 	learners  *Learners
 	manifests *manifests
 }
@@ -44,7 +45,7 @@ func (j *joiner) fill(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRe
 		return err
 	}
 	j.manifests.withhold(s.GetGuest(), want)
-	return nil
+	return j.admit(ctx, req)
 }
 
 // withoutDeleted removes the addresses of the servers that left the Spec and have no VM after this run. A k3s agent keeps

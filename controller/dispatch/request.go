@@ -61,12 +61,7 @@ func (d *Dispatcher) request(ctx context.Context, s *homelabv1.Step) (*agentv1.R
 		return nil, err
 	}
 	if action.Of(s.GetAction()).ThroughServer() {
-		d.Cordons.fill(s, w, req)
-		d.tokens.addTo(ctx, req)
-		if err := d.Workloads.fill(ctx, s, req); err != nil {
-			return nil, err
-		}
-		return req, d.delegates.fill(ctx, s, w, req)
+		return req, d.fillClusterStep(ctx, s, w, req)
 	}
 	err = d.fillGuestStep(ctx, s, w, rec, req)
 	if op := d.run.state.Request.Op; op != nil && op.DataDisks && d.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_DETACH) == nil {
@@ -91,6 +86,23 @@ func (d *Dispatcher) begin(ctx context.Context, s *homelabv1.Step, w fleet.State
 	return rec, err
 }
 
+// fillClusterStep completes a step that a server carries out.
+func (d *Dispatcher) fillClusterStep(ctx context.Context, s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest) error {
+	d.Cordons.fill(s, w, req)
+	d.tokens.addTo(ctx, req)
+	if err := d.Workloads.fill(ctx, s, req); err != nil {
+		return err
+	}
+	if err := d.delegates.fill(ctx, s, w, req); err != nil {
+		return err
+	}
+	if s.GetAction() != homelabv1.Action_ACTION_LEAVE {
+		return nil
+	}
+	req.KeepsPasswords = d.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_JOIN) != nil
+	return d.Nodes.remember(ctx, req, w)
+}
+
 // fillGuestStep adds what the step's action needs besides the guest.
 func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fleet.State, rec records.Guest, req *agentv1.RunRequest) (err error) {
 	guest, op := s.GetGuest(), d.run.state.Request.Op
@@ -112,8 +124,10 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 	case homelabv1.Action_ACTION_INIT:
 		err = d.founder.fillInit(ctx, s, req)
 	case homelabv1.Action_ACTION_RESTORE:
+		req.KeepsPasswords = true
 		err = d.founder.fillRestore(ctx, s, req)
 	case homelabv1.Action_ACTION_JOIN:
+		req.ReturningTaints = d.Nodes.taintsUntilRestored(guest)
 		err = d.joiner.fill(ctx, s, req)
 	case homelabv1.Action_ACTION_STOP:
 		req.Force = forcesStop(s, w, op, d.run.Purges(guest))

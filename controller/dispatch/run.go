@@ -80,6 +80,11 @@ func (r *run) upgrades(guest string) bool {
 	})
 }
 
+// createsCluster reports whether the plan starts an empty cluster.
+func (r *run) createsCluster() bool {
+	return slices.ContainsFunc(r.steps, func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_INIT })
+}
+
 // namedForDestroy reports whether a person named the guest for its destruction.
 func (r *run) namedForDestroy(guest string) bool {
 	op := r.state.Request.Op

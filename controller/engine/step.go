@@ -54,6 +54,9 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 	if v.err == nil {
 		v.err = r.dispatch.Results.Record(r.life, s, result.GetLearned())
 	}
+	if v.err == nil {
+		v.err = r.awaitAnswer(s, func() error { return r.dispatch.Nodes.Restore(r.life, s) })
+	}
 	r.dispatch.Fetches.StepEnded(s)
 	lasted := r.fleet.Now().Sub(start)
 	took := durationpb.New(lasted)

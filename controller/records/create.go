@@ -76,7 +76,7 @@ func identify(rec Guest, s *homelabv1.Step, newUUID string, now time.Time) (Gues
 	return Guest{
 		Name: rec.Name, Host: s.GetHost(), VMID: s.GetVmid(), UUID: newUUID, Generation: generation,
 		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, Holder: rec.Holder, Keeper: rec.Keeper, KeptHostKeys: rec.KeptHostKeys, KeptSystems: rec.KeptSystems,
-		EtcdMembers: rec.EtcdMembers, Began: now, CDROM: rec.CDROM, CDROMSHA256: rec.CDROMSHA256,
+		EtcdMembers: rec.EtcdMembers, OldNode: rec.OldNode, Began: now, CDROM: rec.CDROM, CDROMSHA256: rec.CDROMSHA256,
 	}, nil
 }
 
@@ -86,7 +86,7 @@ func nextGeneration(old Guest, now time.Time) Guest {
 	next := Guest{
 		Name: old.Name, Host: old.Host, VMID: old.VMID, UUID: old.UUID, Generation: old.Generation + 1,
 		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, Holder: old.Holder, Keeper: old.Keeper, KeptHostKeys: old.KeptHostKeys, KeptSystems: old.KeptSystems,
-		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256, EtcdMembers: old.EtcdMembers,
+		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
 		Applied: old.Applied, Found: old.Found, SavedConfig: old.SavedConfig, SavedAt: old.SavedAt, Volumes: old.Volumes, Began: now, Recreating: old.Recreating,
 		Cordoned: old.Cordoned, CordonManaged: old.CordonManaged, // the Node of the only server stays
 	}

@@ -138,6 +138,8 @@ type Guest struct {
 	// cordon still comes from that drain. After a drain by an older agent it does not.
 	Cordoned      bool `json:"cordoned,omitempty"`
 	CordonManaged bool `json:"cordonManaged,omitempty"`
+	// OldNode holds what others had set on its Node, from before that is deleted until the next Node has it.
+	OldNode *NodeSettings `json:"oldNode,omitempty"`
 	// BackAt is when the guest came back from a restart or an update. It is cleared after the soak.
 	BackAt time.Time `json:"backAt,omitzero"`
 	// SavedConfig is the VM's configuration as it was before its last destruction,

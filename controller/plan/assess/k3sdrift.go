@@ -56,18 +56,13 @@ func (dr Drift) K3s() []*homelabv1.Change {
 	return all
 }
 
-// OwnLabels returns the labels that the guest's Node got from a Spec.
-func OwnLabels(g *Guest) []string {
-	return append(strings.Fields(g.Record.Inside["k3s.labels"]), g.Record.NodeLabels...)
-}
-
 // staleLabels returns old labels in the guest's config.yaml. The next start of k3s would bring them back.
 func staleLabels(g *Guest, want []string) (all []*homelabv1.Change) {
 	config := g.Look.GetK3S().GetConfigYaml()
 	if !strings.Contains(config, k3s.NodeLabel) {
 		return nil
 	}
-	for _, s := range k3s.DifferLists(k3s.LabelsIn(config), want, OwnLabels(g)) {
+	for _, s := range k3s.DifferLists(k3s.LabelsIn(config), want, g.Record.OwnLabels()) {
 		if s.From != "" {
 			all = append(all, &homelabv1.Change{Setting: ConfigPrefix + k3s.NodeLabel, From: s.From, To: s.To, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
 		}

@@ -32,6 +32,7 @@ func apply(p *planner) {
 	startDroppedVoters(p)
 	dropped := deleteDeadServers(p, p.Deletions())
 	joinMembers(p, needs)
+	finishJoins(p)
 	labelNodes(p)
 	uncordonNodes(p)
 	freeKeptDisks(p)

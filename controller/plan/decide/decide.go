@@ -85,6 +85,7 @@ func All(st *assess.State) Result {
 	uncordonOnlyServer(p)
 	guardWorkloads(p)
 	gateTurns(p)
+	noteNodeSettings(p)
 	warnOfDeletes(p)
 	warnOfMemory(p)
 	warnOfThinStorages(p)

@@ -74,7 +74,8 @@ const (
 	Remove     // take a member out of the cluster
 	Expel      // remove the Node and the etcd member of a VM that is gone
 	Clean      // remove the k3s of an old system disk
-	Wipe       // remove the k3s of a cluster that is given up
+	Wipe       // stop the k3s and the applications of a cluster that is given up
+	Uninstall  // remove that k3s
 	SetAside   // remove the k3s of a guest whose data the cluster cannot use
 	RestartK3s
 	Update // change settings of k3s that need no restart

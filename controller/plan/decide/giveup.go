@@ -124,6 +124,11 @@ func giveUpCluster(p *planner) {
 		}
 		wipe(p, g)
 	}
+	for _, g := range p.guests {
+		if p.has(g, Wipe) {
+			p.add(Decision{Guest: g, Kind: Uninstall, Cause: Requested})
+		}
+	}
 }
 
 // nothingToWipe reports whether a guest can stay as it is when its cluster is given up.
@@ -151,7 +156,7 @@ func mayWipe(p *planner, g *assess.Guest) block.Reason {
 	return block.Skipped("it cannot be checked")
 }
 
-// wipe removes the old cluster's k3s from a guest, or destroys a guest that is given up.
+// wipe stops the old cluster's k3s in a guest, or destroys a guest that is given up.
 func wipe(p *planner, g *assess.Guest) {
 	d := Decision{Guest: g, Kind: Wipe, Cause: Requested, Disrupts: RestartsK3s}
 	switch {

@@ -75,7 +75,7 @@ func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
 			}
 		}
 	case fact.IsYes(node.GetReady()) && len(node.GetLabels()) > 0 && g.Record.Joined && !recreated:
-		for _, c := range k3s.DifferLists(node.GetLabels(), labels, assess.OwnLabels(g)) {
+		for _, c := range k3s.DifferLists(node.GetLabels(), labels, g.Record.OwnLabels()) {
 			add("k3s.labels", c.From, c.To)
 		}
 		for _, c := range k3s.DifferLists(node.GetTaints(), want.Taints, g.Record.NodeTaints) {

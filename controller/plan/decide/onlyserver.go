@@ -227,7 +227,7 @@ func mayUndoBeforeRestore(p *planner, g *assess.Guest, back *assess.KeptDisk) bl
 	}
 	if back.Owner.Generation != last {
 		return block.Refused("it is the only server, and the kept disk is not the one that it last worked with").With(
-			wayout.Recreate.To("to try a new VM again", g.Name), toRead(back))
+			wayout.Recreate.To("to try a new VM again", g.Name), ToRead(back))
 	}
 	return block.Reason{}
 }

@@ -110,7 +110,7 @@ func mayUndoMember(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.
 	}
 	if !p.InCluster(g) {
 		if back.Member {
-			return cluster.Leaving{}, block.Refused("k3s on its old system disk would join a cluster, but the Spec has it in none").With(toRead(back))
+			return cluster.Leaving{}, block.Refused("k3s on its old system disk would join a cluster, but the Spec has it in none").With(ToRead(back))
 		}
 		return cluster.Leaving{}, block.Reason{}
 	}
@@ -118,7 +118,7 @@ func mayUndoMember(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.
 	l := checkDeparture(p, g, g.Want.IsServer(), &f)
 	if l.Member != nil && p.Cluster.Voters == 1 {
 		return l, block.Refused("it is the only server, and its old system disk lacks everything that the cluster has stored since").With(
-			wayout.Edit("guests", "", "with three servers it can join again with its old disk: add two").Then(wayout.Apply), toRead(back))
+			wayout.Edit("guests", "", "with three servers it can join again with its old disk: add two").Then(wayout.Apply), ToRead(back))
 	}
 	if g.Want.IsServer() {
 		f.Add(g.Host.ClockOff())
@@ -127,8 +127,8 @@ func mayUndoMember(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.
 	return l, f.Reason()
 }
 
-// toRead returns the way to the files on a disk that its guest does not get back.
-func toRead(k *assess.KeptDisk) wayout.Way {
+// ToRead returns the way to the files on a disk that its guest does not get back.
+func ToRead(k *assess.KeptDisk) wayout.Way {
 	return wayout.OnHost(k.Host, fmt.Sprintf("the disk is in VM %d; to read its files, give it to another VM", k.VM.GetVmid()),
 		"qm disk move %d %s --target-vmid VMID --target-disk scsi9", k.VM.GetVmid(), diskslot.System)
 }

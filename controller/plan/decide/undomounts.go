@@ -30,7 +30,7 @@ func mayUndoMounts(p *planner, g *assess.Guest, back *assess.KeptDisk) (warning,
 		purpose = "to accept that"
 	}
 	anyway := destroying(wayout.Undo.To("", g.Name), purpose+" (no disk is deleted)", g.Name)
-	return warning, block.Refused(differences+"\nits applications could start on outdated files, and write to them").With(toRead(back), anyway)
+	return warning, block.Refused(differences+"\nits applications could start on outdated files, and write to them").With(ToRead(back), anyway)
 }
 
 // mountDifferences describes each mount in which an old system disk is not known to be as the Spec says.

@@ -62,6 +62,3 @@ func asked(p *planner) wayout.Way {
 	}
 	return wayout.Apply.To("")
 }
-
-// ToRead is the way to the files on a kept disk, without an undo.
-func ToRead(k *assess.KeptDisk) wayout.Way { return toRead(k) }

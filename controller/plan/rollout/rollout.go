@@ -143,6 +143,12 @@ func (q *queue) awaitPrerequisites(t *Task) {
 				t.await(q.last[name], Done)
 			}
 		}
+	case decide.Uninstall: // it ends storage that the applications of other members may use
+		for _, earlier := range q.tasks {
+			if earlier.Kind == decide.Wipe {
+				t.await(earlier, Done)
+			}
+		}
 	case decide.Label:
 		t.await(q.last[t.Via.Name], Done)
 	case decide.Uncordon, decide.FinishRestart:

@@ -3,6 +3,7 @@ package steps
 import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
@@ -66,17 +67,20 @@ func remove(c *chain) {
 		}
 	})
 	if booted {
-		c.step(homelabv1.Action_ACTION_CLEAN, "k3s is uninstalled in the guest; the volumes of pods stay")
+		c.step(homelabv1.Action_ACTION_CLEAN, "k3s is uninstalled in the guest; volumes and container images stay")
 	}
 	comeBack(c)
 }
 
-// wipe removes the k3s of a cluster that is given up. A stopped guest is started for that.
+// wipe stops the k3s of a cluster that is given up. A stopped guest is started for that.
 func wipe(c *chain) {
 	returnDisks(c)
 	start(c, "it has data of the old cluster")
-	c.step(homelabv1.Action_ACTION_HALT, "its k3s belongs to the old cluster")
-	cleanOldCluster(c, "it belongs to the old cluster; volumes of pods stay").KeepsData = true
+	c.step(homelabv1.Action_ACTION_HALT, "its k3s belongs to the old cluster; its applications end, each within its grace period, up to "+human.Span(k3s.LongestGrace))
+}
+
+func uninstall(c *chain) {
+	cleanOldCluster(c, "it belongs to the old cluster; volumes and container images stay").KeepsData = true
 }
 
 // setAside removes the k3s of a stray, and what the cluster still has under its name.
@@ -93,7 +97,7 @@ func setAside(c *chain) {
 	for _, s := range c.steps[first:] {
 		s.KeepsData = true
 	}
-	cleanOldCluster(c, "volumes of pods stay").KeepsData = c.guest.Want.IsServer()
+	cleanOldCluster(c, "volumes and container images stay").KeepsData = c.guest.Want.IsServer()
 }
 
 // cleanOldCluster removes k3s, and says where the data of a server goes.

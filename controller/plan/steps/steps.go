@@ -41,6 +41,7 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Expel:         func(c *chain) { leave(c, func() {}) },
 	decide.Clean:         cleanOldDisk,
 	decide.Wipe:          wipe,
+	decide.Uninstall:     uninstall,
 	decide.SetAside:      setAside,
 	decide.Update:        update,
 	decide.Label:         label,

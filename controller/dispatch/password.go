@@ -1,0 +1,50 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// passwordTimeout bounds the reading of a guest's Node password.
+const passwordTimeout = 30 * time.Second
+
+// admit deletes the password that an earlier VM of a new member has left in the cluster. A cluster that this run has created has
+// none, and one that was created elsewhere may have no server of ours.
+func (j *joiner) admit(ctx context.Context, join *agentv1.RunRequest) error {
+	s := join.GetStep()
+	if j.guests.get(s.GetGuest()).Joined || j.run.createsCluster() || len(j.servers.healthy(s.GetGuest())) == 0 {
+		return nil
+	}
+	password, err := j.nodePassword(ctx, join)
+	if err != nil {
+		return err
+	}
+	err = j.servers.runFor(ctx, s, &agentv1.RunRequest{Step: &homelabv1.Step{Action: homelabv1.Action_ACTION_ADMIT}, NodePassword: password})
+	if errors.Is(err, errdefs.ErrUnsupported) {
+		return nil // older agents delete the password with each leave and restore
+	}
+	return err
+}
+
+// nodePassword returns the password that is on the guest's disk, if any.
+func (j *joiner) nodePassword(ctx context.Context, join *agentv1.RunRequest) ([]byte, error) {
+	agent, err := j.run.agent(join.GetStep().GetHost())
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, passwordTimeout)
+	defer cancel()
+	resp, err := agent.Credentials(ctx, &agentv1.CredentialsRequest{Kind: agentv1.CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD, Want: join.GetWant()})
+	switch {
+	case errors.Is(err, errdefs.ErrInvalid):
+		return nil, nil // an older agent has removed the password with k3s
+	case errors.Is(err, errdefs.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
+		return nil, UnknownError("its Node password cannot be read: " + err.Error())
+	}
+	return resp.GetSecret(), err
+}

@@ -1,0 +1,63 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// runFor has a healthy server do a part of a guest's join. It completes req, and tries the servers in turn. It returns an
+// UnknownError if none answers, and ErrUnsupported if all their agents are too old.
+func (sv *servers) runFor(ctx context.Context, join *homelabv1.Step, req *agentv1.RunRequest) error {
+	var last error
+	for _, server := range sv.healthy("") {
+		err := sv.runThrough(ctx, server, join, req)
+		switch {
+		case errors.Is(err, errdefs.ErrUnavailable), errors.Is(err, errdefs.ErrBusy):
+			last = UnknownError(err.Error())
+		case !errors.Is(err, errdefs.ErrUnsupported):
+			return err
+		case last == nil:
+			last = err
+		}
+	}
+	if last == nil {
+		sv.refresh(ctx)
+		return UnknownError("no server is healthy")
+	}
+	return last
+}
+
+func (sv *servers) runThrough(ctx context.Context, server fleet.Server, join *homelabv1.Step, req *agentv1.RunRequest) error {
+	r := sv.run
+	client, err := r.fleet.Agents.Client(server.Record.Host, server.AgentAddress)
+	if err != nil {
+		return err
+	}
+	req.Through, err = r.guestWant(server.Record)
+	if err != nil {
+		return err
+	}
+	req.Want, err = r.guestWant(sv.guests.get(join.GetGuest()))
+	if err != nil {
+		return err
+	}
+	req.Fence = r.fence
+	req.Member = &homelabv1.MemberRef{Node: req.GetWant().GetNodeName()}
+	req.Step.Id = action.Verb(req.GetStep().GetAction()) + "/" + join.GetId()
+	req.Step.Guest = join.GetGuest()
+	req.Step.Host = server.Record.Host
+	req.Step.Through = server.Guest
+	ctx, cancel := context.WithTimeout(ctx, action.Deadline(req)+action.Slack)
+	defer cancel()
+	_, err = fleet.RunStep(ctx, client, req, func(e *homelabv1.Event) {
+		e.Step = join.GetId() // the plan has no other step for it
+		r.emit(e)
+	})
+	return err
+}

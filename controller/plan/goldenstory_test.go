@@ -1,0 +1,451 @@
+package plan_test
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/tools/txtar"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/change"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/mark"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+type story struct {
+	want assess.Want
+	seen assess.Seen
+	now  time.Time
+	key  mark.Key
+	// agenda is nil unless the story is an update or a reboot. Then want asks for its first part.
+	agenda []plan.Part
+}
+
+// plans returns the plan, or the preview of each part of the agenda. Of the parts that follow a reboot, it has only the titles.
+func (s *story) plans() (all []*homelabv1.Plan) {
+	if s.agenda == nil {
+		return []*homelabv1.Plan{s.plan()}
+	}
+	for _, part := range s.agenda {
+		want, p := s.want, &homelabv1.Plan{Title: part.Op.Upkeep.Title}
+		if want.Operation = part.Op; !part.Op.Is(assess.OpUndrain, assess.OpGate) {
+			p = plan.Make(want, s.seen, s.now)
+		}
+		all = append(all, p)
+	}
+	return all
+}
+
+func (s *story) addresses() []string {
+	var all []string
+	for _, g := range s.want.Spec.Guests {
+		for _, nic := range g.NICs {
+			if nic.Address.IsValid() {
+				all = append(all, nic.Address.Addr().String())
+			}
+		}
+	}
+	return all
+}
+
+func tell(t *testing.T, archive *txtar.Archive) *story {
+	t.Helper()
+	key, err := mark.NewKey(bytes.Repeat([]byte{9}, mark.KeySize))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &story{now: time.Date(2026, 11, 22, 14, 2, 0, 0, time.UTC), key: key}
+	files := sections(t, archive)
+	parsed, faults := spec.Parse("homelab.yaml", files["homelab.yaml"])
+	if err := faults.Err(); err != nil {
+		t.Fatal(err)
+	}
+	s.want = assess.Want{Spec: parsed, Fleet: parsed.Name, Guests: map[string]records.Guest{}}
+	s.seen = assess.Seen{Hosts: map[string]inventory.Observed{}}
+	s.remember(t, files["remembered.yaml"])
+	s.asked(t, files["asked.yaml"], files["history.yaml"])
+	var cluster any
+	read(t, files["cluster.yaml"], &cluster)
+	if external, ok := files["existing.yaml"]; ok {
+		var node any
+		read(t, external, &node)
+		s.seen.External = &homelabv1.K3SLook{}
+		fill(t, s.seen.External.ProtoReflect(), node)
+	}
+	for _, name := range parsed.HostNames() {
+		text, ok := files["seen/"+name+".yaml"]
+		if !ok {
+			text = []byte("{}")
+		}
+		s.see(t, name, text, cluster)
+	}
+	s.inspected(t, files["inspection.yaml"])
+	var asked struct{ Upkeep *plan.Upkeep }
+	if read(t, files["asked.yaml"], &asked); asked.Upkeep != nil {
+		asked.Upkeep.NoRestart = s.want.NoRestart
+		s.agenda = plan.Agenda(*asked.Upkeep, []*assess.State{assess.Of(s.want, s.seen, s.now)})
+		s.want.Operation = s.agenda[0].Op
+	}
+	return s
+}
+
+// inspected reads inspection.yaml: the packages of guests, and what depends on hosts.
+func (s *story) inspected(t *testing.T, text []byte) {
+	t.Helper()
+	var r struct{ Guests, Hosts map[string]any }
+	read(t, text, &r)
+	found := assess.Inspection{Guests: map[string]*homelabv1.Packages{}, Hosts: map[string]*homelabv1.HostInspection{}}
+	for name, given := range r.Guests {
+		found.Guests[name] = &homelabv1.Packages{}
+		fill(t, found.Guests[name].ProtoReflect(), given)
+	}
+	for name, given := range r.Hosts {
+		found.Hosts[name] = &homelabv1.HostInspection{}
+		fill(t, found.Hosts[name].ProtoReflect(), given)
+	}
+	s.want.Inspection = found
+}
+
+// remember reads remembered.yaml.
+func (s *story) remember(t *testing.T, text []byte) {
+	t.Helper()
+	var r struct {
+		Paused    string
+		Removed   map[string]bool
+		Replaced  map[string]int32   // the VMID of each guest's replaced VM
+		LastVMIDs map[string][]int32 `yaml:"lastVMIDs"`
+		Cluster   *struct {
+			First     string
+			CA        string `yaml:"ca"`
+			Snapshot  string // with whose data it starts
+			Restoring string
+		}
+		Guests map[string]struct {
+			Host       string
+			VMID       int32
+			Generation int32
+			Machine    string
+			Joined     bool
+			GivenUp    bool `yaml:"givenUp"`
+			Removed    bool
+			Etcd       []string // the names of its etcd members, the latest last
+			Made       bool
+			Adopted    bool
+			Unverified bool
+			Failed     string // why its verify commands have failed
+			K3sVerify  struct {
+				Unverified bool
+				Failed     string
+			} `yaml:"k3sVerify"`
+			Restarting bool
+			Mounts     map[string]string
+			Memory     int64
+			Ready      string
+			Began      string
+			Failures   int
+			Tried      []string // ACTION or ACTION 13:58
+			Resting    bool
+			Recreating bool
+			Cordoned   bool
+			OldNode    *records.NodeSettings `yaml:"oldNode"`
+			Deleted    bool
+			Last       *records.LastSettings
+			Back       string
+			Holder     int32
+			Keeper     int32 // of the system disk that was put away last
+			Disk       int32 // the generation of the old system disk that it got back
+			Data       []string
+			KeptMounts map[string]string `yaml:"keptMounts"` // of the system disk of generation 1, in VM 200
+			Node       string
+			Role       string
+			Image      string            // NAME or NAME DIGEST
+			AtAdoption map[string]string `yaml:"atAdoption"` // the digests that were not those of the Spec
+			Inside     map[string]string // where it has other settings than the Spec says; unset is unknown
+		}
+		Images  map[string]string // the digest that a name stands for
+		Drained map[string]struct {
+			At     string
+			Boot   string
+			Guests []string
+		}
+	}
+	read(t, text, &r)
+	s.want.Paused, s.want.LastVMIDs, s.want.Images = r.Paused, r.LastVMIDs, map[string]records.Image{}
+	s.want.Removed, s.want.Replaced = r.Removed, map[string]records.ReplacedVM{}
+	for name, vmid := range r.Replaced {
+		s.want.Replaced[uuidOf(vmid)] = records.ReplacedVM{Guest: name, VMID: vmid, UUID: uuidOf(vmid), Generation: 1}
+	}
+	s.want.VerifyMark = assess.VerifyWith(s.key, s.want.Fleet, s.want.Replaced)
+	s.want.Drained = map[string]records.Drain{}
+	for host, d := range r.Drained {
+		s.want.Drained[host] = records.Drain{At: s.at(t, d.At), BootID: d.Boot, Guests: d.Guests}
+	}
+	for name, digest := range r.Images {
+		s.want.Images[name] = records.Image{Source: records.SourceOf(s.want.Spec.Images[name]), SHA256: digest, Bytes: 600 << 20, VirtualBytes: 3584 << 20}
+	}
+	if r.Cluster != nil {
+		s.want.Cluster = &homelabv1.ClusterRecord{FirstGuest: r.Cluster.First, CaHash: r.Cluster.CA, Restoring: r.Cluster.Restoring}
+		if name := r.Cluster.Snapshot; name != "" {
+			s.want.Cluster.Restoration = &homelabv1.Restoration{Snapshot: &homelabv1.Snapshot{Name: name, At: timestamppb.New(s.now.Add(-5 * time.Minute))}}
+		}
+	}
+	for name, g := range r.Guests {
+		s.want.Guests[name] = records.Guest{
+			Name: name, Host: g.Host, VMID: g.VMID, UUID: uuidOf(g.VMID), Generation: max(g.Generation, 1), MachineID: g.Machine,
+			Joined: g.Joined, Made: g.Made, Unverified: g.Unverified, Mounts: g.Mounts, MemoryBytes: g.Memory,
+			ReadyAt: s.at(t, g.Ready), Began: s.at(t, g.Began), Failures: g.Failures, Resting: g.Resting, Recreating: g.Recreating, Cordoned: g.Cordoned, OldNode: g.OldNode,
+			BackAt: s.at(t, g.Back), NodeName: g.Node, Role: spec.Role(g.Role), GivenUp: g.GivenUp, Removed: g.Removed, EtcdMembers: g.Etcd,
+			Deleted: g.Deleted, LastSettings: g.Last, Restarting: g.Restarting,
+			VerifyFailure: g.Failed, ClusterUnverified: g.K3sVerify.Unverified, ClusterVerifyFailure: g.K3sVerify.Failed,
+		}
+		r := s.want.Guests[name]
+		if g.Inside != nil {
+			r.Inside = change.Inside(s.want.Spec, s.want.Spec.Guests[name])
+			maps.Copy(r.Inside, g.Inside)
+		}
+		if g.AtAdoption != nil {
+			r.AtAdoption = change.Digests(s.want.Spec, s.want.Spec.Guests[name])
+			maps.Copy(r.AtAdoption, g.AtAdoption)
+		}
+		r.Image, r.ImageSHA256, _ = strings.Cut(g.Image, " ")
+		if g.Generation == 0 && g.VMID != 0 && g.Adopted {
+			r.Generation = 0
+		}
+		if g.Holder != 0 {
+			r.Holder = records.Holder{VMID: g.Holder, UUID: uuidOf(g.Holder)}
+		}
+		if g.Disk != 0 {
+			r.Disk = records.DiskOf{UUID: r.UUID, Generation: g.Disk}
+		}
+		if g.KeptMounts != nil {
+			r.KeptSystems = map[int32]records.System{1: {Mounts: g.KeptMounts, Keeper: uuidOf(200)}}
+		}
+		if g.Keeper != 0 {
+			r.Keeper = records.Keeper{VMID: g.Keeper, UUID: uuidOf(g.Keeper)}
+		}
+		for _, slot := range g.Data {
+			r.DataDisks = append(r.DataDisks, records.Disk{Slot: slot, Storage: "local", Size: 1 << 30})
+		}
+		for _, action := range g.Tried {
+			action, at, _ := strings.Cut(action, " ")
+			r.Attempts = append(r.Attempts, records.Attempt{Action: homelabv1.Action(homelabv1.Action_value["ACTION_"+strings.ToUpper(action)]), At: s.at(t, at)})
+		}
+		s.want.Guests[name] = r
+	}
+}
+
+// at is a time of the story's day, as 13:58; zero for none.
+func (s *story) at(t *testing.T, text string) time.Time {
+	t.Helper()
+	if text == "" {
+		return time.Time{}
+	}
+	clock, err := time.Parse("15:04:05", text+":00"[max(0, len(text)-5):])
+	if err != nil {
+		t.Fatal(err)
+	}
+	return time.Date(2026, 11, 22, clock.Hour(), clock.Minute(), clock.Second(), 0, time.UTC)
+}
+
+// asked reads asked.yaml, what a person confirmed or asked for by name, and
+// history.yaml, since when signals were seen.
+func (s *story) asked(t *testing.T, asked, history []byte) {
+	t.Helper()
+	var a struct {
+		Destroy       []string
+		Operation     *assess.Operation
+		Snapshot      struct{ Name, At, Version string } // for restore
+		Heal          bool
+		Escalate      bool
+		Delete        map[string]string
+		Prune         bool
+		OfOthers      map[string]bool `yaml:"ofOthers"`
+		NoRestart     bool            `yaml:"noRestart"`
+		IgnoreBudgets map[string]bool `yaml:"ignoreBudgets"`
+		// VolumesUnknown says that the cluster never told which volumes there are.
+		VolumesUnknown bool `yaml:"volumesUnknown"`
+	}
+	read(t, asked, &a)
+	s.want.Operation, s.want.HealOnly, s.want.NoRestart, s.want.Destroy = a.Operation, a.Heal, a.NoRestart, map[string]bool{}
+	s.want.IgnoreBudgets, s.want.Escalate = a.IgnoreBudgets, a.Escalate
+	s.want.Delete, s.want.Prune, s.want.OfOthers = a.Delete, a.Prune, a.OfOthers
+	if a.Snapshot.Name != "" {
+		s.want.Operation.Snapshot = &homelabv1.Snapshot{Name: a.Snapshot.Name, At: timestamppb.New(s.at(t, a.Snapshot.At)), K3SVersion: a.Snapshot.Version}
+	}
+	for _, name := range a.Destroy {
+		s.want.Destroy[name] = true
+	}
+	var h map[string][]struct{ Signal, Since, Last, Text string }
+	read(t, history, &h)
+	s.want.History = map[string]assess.History{}
+	for name, list := range h {
+		for _, x := range list {
+			last := s.now
+			if x.Last != "" {
+				last = s.at(t, x.Last)
+			}
+			s.want.History[name] = append(s.want.History[name], assess.Sighting{
+				Signal: assess.Signal(x.Signal), Since: s.at(t, x.Since), Last: last, UUID: uuidOf(int32(s.want.Spec.Guests[name].VMID)), Text: x.Text,
+			})
+		}
+	}
+	for name, g := range s.want.Guests {
+		if told := func(x assess.Sighting) bool { return x.Signal == assess.SignalVolumes }; !a.VolumesUnknown && !slices.ContainsFunc(s.want.History[name], told) {
+			s.want.History[name] = append(s.want.History[name], assess.Sighting{Signal: assess.SignalVolumes, UUID: g.UUID})
+		}
+	}
+}
+
+func uuidOf(vmid int32) string { return fmt.Sprintf("11111111-0000-4000-8000-%012d", vmid) }
+
+// see reads seen/HOST.yaml.
+func (s *story) see(t *testing.T, name string, text []byte, cluster any) {
+	t.Helper()
+	var r struct {
+		State       string
+		Since       string
+		Reason      string
+		Clock       time.Duration
+		Observation any
+		VMs         []map[string]any          `yaml:"vms"`
+		Looks       map[string]map[string]any `yaml:"looks"`
+	}
+	read(t, text, &r)
+	state := homelabv1.HostState_HOST_STATE_ONLINE
+	if !s.want.Spec.Hosts[name].Enabled {
+		state = homelabv1.HostState_HOST_STATE_DISABLED
+	}
+	if r.State != "" {
+		state = homelabv1.HostState(homelabv1.HostState_value["HOST_STATE_"+strings.ToUpper(strings.ReplaceAll(r.State, "-", "_"))])
+	}
+	h := inventory.Observed{State: state, Reason: r.Reason, ClockOffset: r.Clock, Looked: map[string]*homelabv1.GuestLook{}}
+	if r.Since != "" {
+		since, err := time.Parse("15:04", r.Since)
+		if err != nil {
+			t.Fatal(err)
+		}
+		h.Since = time.Date(2026, 11, 22, since.Hour(), since.Minute(), 0, 0, time.UTC)
+	}
+	if state == homelabv1.HostState_HOST_STATE_ONLINE || state == homelabv1.HostState_HOST_STATE_DEGRADED {
+		h.Observation = s.healthy(t, name)
+		if r.Observation != nil {
+			fill(t, h.Observation.ProtoReflect(), r.Observation)
+		}
+		for _, vm := range r.VMs {
+			h.Observation.Vms = append(h.Observation.Vms, s.vm(t, name, vm))
+		}
+		for _, e := range h.Observation.GetClusterVmids() {
+			if e.GetMark() == "ours" {
+				e.Uuid = uuidOf(e.GetVmid())
+				e.Mark = mark.Make(s.key, s.want.Fleet, e.GetName(), e.GetVmid(), e.GetUuid(), 1)
+			}
+		}
+		for _, intent := range h.Observation.GetIntents() {
+			intent.Identity.Fleet, intent.Identity.Uuid = s.want.Fleet, uuidOf(intent.GetIdentity().GetVmid())
+		}
+	}
+	for guest, look := range r.Looks {
+		h.Looked[guest] = s.look(t, guest, look, cluster)
+	}
+	s.seen.Hosts[name] = h
+}
+
+const healthyHost = `
+pve_cluster: "yes"
+quorate: "yes"
+pve_cluster_name: lab
+driver: "yes"
+uptime_seconds: 86400
+memory_bytes: 32GiB
+cpus: 8
+root_used_percent: 30
+follows_qm_start: true
+bridges_known: "yes"
+bridges:
+- {name: vmbr0, up: "yes", carrier: "yes", vlan_aware: "yes", mtu: 1500}
+- {name: vmbr1, up: "no: administratively down", carrier: "no", vlan_aware: "no", mtu: 1500}
+storages_known: "yes"
+storages:
+- {name: local, type: dir, content: [images, snippets, iso], active: "yes", total_bytes: 500GiB, free_bytes: 200GiB, space_known: "yes", path: /var/lib/vz}
+vms_known: "yes"
+cluster_vmids_known: "yes"
+`
+
+func (s *story) healthy(t *testing.T, name string) *homelabv1.Observation {
+	t.Helper()
+	o := &homelabv1.Observation{Host: name, NodeName: name}
+	var node any
+	read(t, []byte(healthyHost), &node)
+	fill(t, o.ProtoReflect(), node)
+	for _, other := range s.want.Spec.HostNames() {
+		o.PveNodes = append(o.PveNodes, &homelabv1.PveNode{Name: other, Online: true})
+	}
+	return o
+}
+
+// vm is a VM of the story: with `guest` one of ours, as the Spec would make it.
+func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.VirtualMachine {
+	t.Helper()
+	vm := &homelabv1.VirtualMachine{
+		Readable: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}, Power: homelabv1.Power_POWER_RUNNING,
+	}
+	guest, _ := given["guest"].(string)
+	generation := int32(1)
+	if n, ok := given["generation"].(int); ok {
+		generation = int32(n)
+	}
+	delete(given, "guest")
+	delete(given, "generation")
+	if g := s.want.Spec.Guests[guest]; g != nil {
+		vm.Cpus, vm.MemoryBytes, vm.Onboot, vm.Tags = int32(g.CPUs), g.Memory.Bytes, g.OnBoot, g.Tags
+		vm.Disks = []*homelabv1.Disk{{Slot: "scsi0", SizeBytes: g.Disk}}
+		for _, nic := range g.NICs {
+			bridge, _ := s.want.Spec.Hosts[host].Bridge(nic.Network)
+			vm.Bridges = append(vm.Bridges, bridge)
+		}
+	}
+	vm.Name = guest
+	fill(t, vm.ProtoReflect(), given)
+	if digits, ok := mark.TemplateOf(guest); ok {
+		vm.Name, vm.Template, vm.Power = "hl-template-noble", vm.GetLock() == "", homelabv1.Power_POWER_STOPPED
+		vm.Disks = []*homelabv1.Disk{{Slot: "scsi0", Storage: "local", SizeBytes: 3584 << 20}}
+		guest = "template@" + digits
+	}
+	if guest != "" && vm.GetMark() == "" {
+		vm.Uuid = uuidOf(vm.GetVmid())
+		vm.Mark = mark.Make(s.key, s.want.Fleet, guest, vm.GetVmid(), vm.GetUuid(), generation)
+	}
+	return vm
+}
+
+// look is a look into a guest that booted well and holds no k3s; with `member`
+// it is one of the cluster of cluster.yaml.
+func (s *story) look(t *testing.T, guest string, given map[string]any, cluster any) *homelabv1.GuestLook {
+	t.Helper()
+	yes, no := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}, &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO}
+	l := &homelabv1.GuestLook{
+		Ssh: yes, GuestAgent: yes, CloudInit: yes, Booted: yes,
+		K3S: &homelabv1.K3SLook{Looked: yes, ServerActive: no, AgentActive: no, ServerData: no, AgentData: no},
+	}
+	if member, _ := given["member"].(bool); member {
+		if s.want.Spec.Guests[guest].IsServer() {
+			l.K3S.ServerActive, l.K3S.ServerData = yes, yes
+			fill(t, l.GetK3S().ProtoReflect(), cluster)
+		} else {
+			l.K3S.AgentActive, l.K3S.AgentData = yes, yes
+		}
+	}
+	delete(given, "member")
+	fill(t, l.ProtoReflect(), given)
+	return l
+}
