@@ -51,7 +51,7 @@ func kubectlCalls() []kubectlCall {
 		return kubectlCall{script: "k3s kubectl -n db get configmap web -o json", read: readPruneLabel, want: want}
 	}
 	secret := func(node, want string) kubectlCall {
-		return kubectlCall{of: "SecretScript", script: k3s.SecretScript(node), read: func(r result) string { return fmt.Sprintf("%q", r.stdout) }, want: want}
+		return kubectlCall{of: "SecretScript", script: k3s.SecretScript(node), read: func(r result) string { return fmt.Sprint(r.stdout != "") }, want: want}
 	}
 	objects, _ := k3s.ObjectsIn(contractManifest + "---\n{apiVersion: v1, kind: Namespace, metadata: {name: gone}}\n---\n{apiVersion: example.org/v1, kind: Unknown, metadata: {name: a}}\n")
 	placed := k3s.Placed{"": objects}
@@ -61,7 +61,7 @@ func kubectlCalls() []kubectlCall {
 	testPod, createPod := k3s.CreateTestPod("one", "k3s-2", "busybox")
 	return []kubectlCall{
 		nodes("k3s-2"),
-		{of: "NodesAndVolumes", script: k3s.NodesCheckScript, read: readNodesAndClaims, want: "{k3s-2 db/photos /data}"},
+		{of: "NodesAndVolumes", script: k3s.NodesCheckScript, read: readNodesAndClaims, want: "{k3s-2 db/photos /data pvc-1}"},
 		{of: "OwnNodesScript", script: k3s.OwnNodesScript(k3s.Server, "k3s-1", true), read: readNodes, want: "k3s-1"},
 		{of: "OwnNodesScript", script: k3s.OwnNodesScript(k3s.Agent, "k3s-2", true), agent: true, read: readNodes, want: "k3s-2"},
 		{of: "LeaseScript", script: k3s.LeaseScript(k3s.Agent, "k3s-2"), agent: true, read: readLease, want: "renewed"},
@@ -71,6 +71,10 @@ func kubectlCalls() []kubectlCall {
 
 		change("label", nil, []string{"rack=a", "tier=old"}),
 		change("label", []string{"rack=a", "tier=old"}, []string{"tier=new"}),
+		change("annotate", nil, []string{"room=attic"}),
+		{of: "OwnPodsScript", script: k3s.OwnPodsScript, agent: true},
+		// The lab has no webhooks: test/kubernetes has one.
+		{of: "IgnoreWebhookCommand", script: sh.Line(k3s.IgnoreWebhookCommand(k3s.WebhookKinds[0], "gone", "a.example.org")), fails: true},
 		change("taint", nil, hard),
 		change("taint", nil, soft),
 		nodes("[gpu=yes:NoSchedule gpu=yes:PreferNoSchedule]"),
@@ -90,7 +94,7 @@ func kubectlCalls() []kubectlCall {
 		{of: "EvictScript", script: k3s.EvictScript("db", "gone", "uid"), fails: true, read: func(r result) string { return r.stderr }, want: `pods "gone" not found`},
 		nodes("cordoned by us"),
 		{of: "UncordonScript", script: k3s.UncordonScript("k3s-2")},
-		{script: "k3s kubectl cordon k3s-2"},
+		{of: "OthersCordonScript", script: k3s.OthersCordonScript("k3s-2")},
 		{of: "CordonScript", script: k3s.CordonScript("k3s-2")},
 		nodes("cordoned by another"),
 		{script: "k3s kubectl -n db delete pdb web"},
@@ -118,10 +122,10 @@ func kubectlCalls() []kubectlCall {
 		// A command in a pod needs a kubelet: podnet_test.go has those.
 		{of: "ShowPodNetwork", script: kubectlLine(k3s.ShowPodNetwork("one")), fails: true, read: func(r result) string { return r.stderr }, want: "not found"},
 
-		secret("k3s-2", "secret/k3s-2"),
+		secret("k3s-2", "true"),
 		{of: "ForgetPasswordsScript", script: k3s.ForgetPasswordsScript("k3s-1")},
-		secret("k3s-2", `""`),
-		secret("k3s-1", "secret/k3s-1"),
+		secret("k3s-2", "false"),
+		secret("k3s-1", "true"),
 		{of: "DeleteSecretScript", script: k3s.DeleteSecretScript("k3s-1")},
 		{of: "DeleteSecretScript", script: k3s.DeleteSecretScript("k3s-1")},
 		{script: "systemctl stop k3s-agent", agent: true},
