@@ -275,7 +275,7 @@ func (r *run) exec(ctx context.Context, args []string) error {
 	return interp.ExitStatus(uint8(code))
 }
 
-func (r *run) view() *tree.View { return r.s.Tree.As(r.p.User.UID, r.p.User.GID) }
+func (r *run) view() *tree.View { return r.s.viewOf(r.p.User) }
 
 func (r *run) open(ctx context.Context, name string, flag int, perm os.FileMode) (io.ReadWriteCloser, error) {
 	hc := interp.HandlerCtx(ctx)

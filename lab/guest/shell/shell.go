@@ -81,6 +81,9 @@ type Shell struct {
 	mu       sync.Mutex
 	tools    map[string]Tool
 	programs map[string]Tool
+
+	unshared bool   // it has its own mount namespace
+	covered  string // the folder with a tmpfs in that namespace
 }
 
 // New gives a shell with the tools that need nothing but the tree.
@@ -126,7 +129,7 @@ func (s *Shell) Tools() []string {
 func StandIn(tool string) []byte { return []byte("#!hl-lab-tool " + tool + "\n") }
 
 // FS is the tree as the call's user sees it.
-func (c *Call) FS() *tree.View { return c.sh.Tree.As(c.User.UID, c.User.GID) }
+func (c *Call) FS() *tree.View { return c.sh.viewOf(c.User) }
 
 // Shell is the shell that the call runs in.
 func (c *Call) Shell() *Shell { return c.sh }

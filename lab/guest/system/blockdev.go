@@ -87,7 +87,7 @@ var errNoSignature = errors.New("no signature")
 func (o *OS) diskTools() map[string]shell.Tool {
 	copyFile, succeed := o.Shell.Tool("dd"), o.Shell.Tool("true")
 	return map[string]shell.Tool{
-		"mountpoint": o.mountpoint, "mount": o.mount, "umount": o.umount, "findmnt": o.findmnt, "unshare": o.unshare,
+		"mountpoint": o.mountpoint, "mount": o.mount, "umount": o.umount, "findmnt": o.findmnt, "unshare": shell.Unshare,
 		"blkid": o.onDisk("-p -s TYPE -s PTTYPE -o export", 2, func(c *shell.Call, d DataDisk) error {
 			kind, _ := d.fileSystem()
 			if kind == "" {

@@ -66,37 +66,7 @@ func (o *OS) mountpoint(_ context.Context, c *shell.Call) int {
 	return 0
 }
 
-// ownMounts ends the mounts of a process that has its own mount namespace.
-type ownMounts struct{ uncover []func() }
-
-type ownMountsKey struct{}
-
-// unshare is "unshare -m COMMAND". The command's tmpfs mounts end with it. Until then, other processes see them too.
-func (o *OS) unshare(ctx context.Context, c *shell.Call) int {
-	if len(c.Argv) < 3 || c.Argv[1] != "-m" {
-		return c.Refuse("these arguments")
-	}
-	own := &ownMounts{}
-	code := c.Shell().Exec(context.WithValue(ctx, ownMountsKey{}, own), c.Proc, c.Argv[2:])
-	for _, uncover := range own.uncover {
-		uncover()
-	}
-	return code
-}
-
-func (o *OS) mountTmpfs(ctx context.Context, folder string) error {
-	own, ok := ctx.Value(ownMountsKey{}).(*ownMounts)
-	if !ok {
-		return errors.New("a tmpfs is simulated only below unshare")
-	}
-	uncover, err := o.tree.Cover(folder)
-	if err == nil {
-		own.uncover = append(own.uncover, uncover)
-	}
-	return err
-}
-
-func (o *OS) mount(ctx context.Context, c *shell.Call) int {
+func (o *OS) mount(_ context.Context, c *shell.Call) int {
 	var err error
 	switch a := c.Argv[1:]; {
 	case len(a) == 1 && path.IsAbs(a[0]):
@@ -104,7 +74,7 @@ func (o *OS) mount(ctx context.Context, c *shell.Call) int {
 	case len(a) == 6 && a[0] == "-t" && a[2] == "-o":
 		err = o.mountDisk(a[4], a[5])
 	case len(a) == 4 && a[0] == "-t" && a[1] == "tmpfs":
-		err = o.mountTmpfs(ctx, a[3])
+		err = c.Shell().Cover(a[3])
 	case len(a) == 4 && a[0] == "--bind" && a[1] == "--make-private":
 		err = o.tree.Bind(a[3], a[2])
 	default:

@@ -65,35 +65,6 @@ func (t *Tree) Bind(name, from string) error {
 	return nil
 }
 
-// Cover shows an empty folder at the guest's path name, on top of whatever is mounted there, until uncover is called.
-func (t *Tree) Cover(name string) (uncover func(), err error) {
-	const empty = "run/empty"
-	rel, err := t.Super().resolve(name, true)
-	if err != nil {
-		return nil, err
-	}
-	if err := t.Super().MkdirAll(empty, 0o755); err != nil {
-		return nil, err
-	}
-	cover, err := t.root.boot.OpenRoot(empty)
-	if err != nil {
-		return nil, err
-	}
-	t.root.mu.Lock()
-	defer t.root.mu.Unlock()
-	below := t.root.mounted[rel]
-	t.root.mounted[rel] = cover
-	return func() {
-		t.root.mu.Lock()
-		defer t.root.mu.Unlock()
-		delete(t.root.mounted, rel)
-		if below != nil {
-			t.root.mounted[rel] = below
-		}
-		_ = cover.Close()
-	}, nil
-}
-
 // Mounted says whether a disk is mounted at the guest's path name.
 func (t *Tree) Mounted(name string) bool {
 	rel, err := t.Super().resolve(name, true)

@@ -15,6 +15,12 @@ import (
 type View struct {
 	t        *Tree
 	uid, gid int
+	covered  string // a folder whose entries cannot be reached, without the leading slash
+}
+
+// Covering returns the view of a process that has mounted an empty file system on a folder.
+func (v *View) Covering(folder string) *View {
+	return &View{t: v.t, uid: v.uid, gid: v.gid, covered: strings.Trim(folder, "/")}
 }
 
 // UID is the user whose view it is.
@@ -47,6 +53,9 @@ func (v *View) resolve(name string, follow bool) (string, error) {
 		}
 		here := join(done)
 		if len(done) == 0 && part == reserved {
+			return "", syscall.ENOENT
+		}
+		if len(done) > 0 && here == v.covered {
 			return "", syscall.ENOENT
 		}
 		if err := v.mayDir(here, 1); err != nil {
