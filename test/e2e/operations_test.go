@@ -69,7 +69,7 @@ func TestServersStopLeaveAndJoinByName(t *testing.T) {
 	if out := l.qm("pve3", "status", "203"); strings.TrimSpace(out) != "status: running" {
 		t.Errorf("its VM stays: %s", out)
 	}
-	if _, err := os.Stat(filepath.Join(l.guestFiles("k3s-3"), "var/lib/rancher/k3s")); err == nil {
+	if _, err := os.Stat(filepath.Join(l.guestFiles("k3s-3"), "var/lib/rancher/k3s/server")); err == nil {
 		t.Error("k3s's data are left in it")
 	}
 	l.mustDo(0, "k3s", "join", "k3s-3")

@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Makes the Debian that each new system disk starts from.
 mkdir /run/site/lab/image
 cd /run/site/lab/image || exit
