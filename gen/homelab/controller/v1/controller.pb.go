@@ -2547,8 +2547,10 @@ type SpecState struct {
 	MissingWorkloads []*v1.WorkloadState `protobuf:"bytes,260,rep,name=missing_workloads,json=missingWorkloads,proto3" json:"missing_workloads,omitempty"`
 	// Why the pending updates of its guests would not be installed now; empty if no reason is known.
 	UpdateObstacle string `protobuf:"bytes,300,opt,name=update_obstacle,json=updateObstacle,proto3" json:"update_obstacle,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The goal that has failed, and that nobody has continued or dismissed; unset for none.
+	FailedGoal    *GoalStatus `protobuf:"bytes,330,opt,name=failed_goal,json=failedGoal,proto3" json:"failed_goal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SpecState) Reset() {
@@ -2658,7 +2660,14 @@ func (x *SpecState) GetUpdateObstacle() string {
 	return ""
 }
 
-// GoalStatus is a confirmed request that has not ended.
+func (x *SpecState) GetFailedGoal() *GoalStatus {
+	if x != nil {
+		return x.FailedGoal
+	}
+	return nil
+}
+
+// GoalStatus is a confirmed request that has not succeeded.
 type GoalStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What was asked for: restore before-cleanup.
@@ -2668,7 +2677,13 @@ type GoalStatus struct {
 	// When its present part began.
 	Since *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
 	// Why it does not go on yet; empty if that is not known.
-	Waits         string `protobuf:"bytes,4,opt,name=waits,proto3" json:"waits,omitempty"`
+	Waits string `protobuf:"bytes,4,opt,name=waits,proto3" json:"waits,omitempty"`
+	// Why it has failed; empty if it has not.
+	Cause string `protobuf:"bytes,330,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The run in which it has failed, or 0.
+	Run int64 `protobuf:"varint,331,opt,name=run,proto3" json:"run,omitempty"`
+	// How to do the rest of a goal that has failed or was ended.
+	WaysOut       []*v1.WayOut `protobuf:"bytes,332,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2729,6 +2744,27 @@ func (x *GoalStatus) GetWaits() string {
 		return x.Waits
 	}
 	return ""
+}
+
+func (x *GoalStatus) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *GoalStatus) GetRun() int64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+func (x *GoalStatus) GetWaysOut() []*v1.WayOut {
+	if x != nil {
+		return x.WaysOut
+	}
+	return nil
 }
 
 // ImageStatus is one image file on one host, for people.
@@ -3822,7 +3858,9 @@ func (x *WhyResponse) GetNow() *GuestStatus {
 type PauseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why, for people; can be empty.
-	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Whether unfinished goals go on after the pause. Otherwise it ends them.
+	KeepsGoals    bool `protobuf:"varint,330,opt,name=keeps_goals,json=keepsGoals,proto3" json:"keeps_goals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3864,11 +3902,20 @@ func (x *PauseRequest) GetReason() string {
 	return ""
 }
 
+func (x *PauseRequest) GetKeepsGoals() bool {
+	if x != nil {
+		return x.KeepsGoals
+	}
+	return false
+}
+
 // PauseResponse holds the pause.
 type PauseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why all changes are paused, by whom and since when.
-	Paused        string `protobuf:"bytes,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	Paused string `protobuf:"bytes,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	// The goals that the pause has ended.
+	Ended         []*GoalStatus `protobuf:"bytes,330,rep,name=ended,proto3" json:"ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3908,6 +3955,13 @@ func (x *PauseResponse) GetPaused() string {
 		return x.Paused
 	}
 	return ""
+}
+
+func (x *PauseResponse) GetEnded() []*GoalStatus {
+	if x != nil {
+		return x.Ended
+	}
+	return nil
 }
 
 // ResumeRequest asks to end a pause, or to unpark a guest.
@@ -7345,7 +7399,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x13HoldSelftestRequest\"\x16\n" +
 	"\x14HoldSelftestResponse\"7\n" +
 	"\x06Advice\x12-\n" +
-	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xad\x03\n" +
+	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xf2\x03\n" +
 	"\tSpecState\x12$\n" +
 	"\x0eone_of_several\x18\x01 \x01(\bR\foneOfSeveral\x12\x1d\n" +
 	"\n" +
@@ -7359,13 +7413,18 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x11window_stopped_by\x18\xdc\x01 \x01(\x03R\x0fwindowStoppedBy\x12\x13\n" +
 	"\x04file\x18\xfa\x01 \x01(\tR\x04file\x12G\n" +
 	"\x11missing_workloads\x18\x84\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x10missingWorkloads\x12(\n" +
-	"\x0fupdate_obstacle\x18\xac\x02 \x01(\tR\x0eupdateObstacle\"x\n" +
+	"\x0fupdate_obstacle\x18\xac\x02 \x01(\tR\x0eupdateObstacle\x12C\n" +
+	"\vfailed_goal\x18\xca\x02 \x01(\v2!.homelab.controller.v1.GoalStatusR\n" +
+	"failedGoal\"\xd2\x01\n" +
 	"\n" +
 	"GoalStatus\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x14\n" +
-	"\x05waits\x18\x04 \x01(\tR\x05waits\"\x8d\x03\n" +
+	"\x05waits\x18\x04 \x01(\tR\x05waits\x12\x15\n" +
+	"\x05cause\x18\xca\x02 \x01(\tR\x05cause\x12\x11\n" +
+	"\x03run\x18\xcb\x02 \x01(\x03R\x03run\x12.\n" +
+	"\bways_out\x18\xcc\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\x8d\x03\n" +
 	"\vImageStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
@@ -7440,11 +7499,14 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x03run\x18\x04 \x01(\x03R\x03run\"~\n" +
 	"\vWhyResponse\x129\n" +
 	"\aentries\x18\x01 \x03(\v2\x1f.homelab.controller.v1.WhyEntryR\aentries\x124\n" +
-	"\x03now\x18\x02 \x01(\v2\".homelab.controller.v1.GuestStatusR\x03now\"&\n" +
+	"\x03now\x18\x02 \x01(\v2\".homelab.controller.v1.GuestStatusR\x03now\"H\n" +
 	"\fPauseRequest\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\"'\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12 \n" +
+	"\vkeeps_goals\x18\xca\x02 \x01(\bR\n" +
+	"keepsGoals\"a\n" +
 	"\rPauseResponse\x12\x16\n" +
-	"\x06paused\x18\x01 \x01(\tR\x06paused\"%\n" +
+	"\x06paused\x18\x01 \x01(\tR\x06paused\x128\n" +
+	"\x05ended\x18\xca\x02 \x03(\v2!.homelab.controller.v1.GoalStatusR\x05ended\"%\n" +
 	"\rResumeRequest\x12\x14\n" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\"$\n" +
 	"\x0eResumeResponse\x12\x12\n" +
@@ -7928,143 +7990,146 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	111, // 49: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
 	24,  // 50: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
 	118, // 51: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	108, // 52: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	119, // 53: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	120, // 54: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	108, // 55: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	108, // 56: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	104, // 57: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	26,  // 58: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	103, // 59: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	26,  // 60: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	108, // 61: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	38,  // 62: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 63: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	121, // 64: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	122, // 65: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	46,  // 66: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	117, // 67: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	123, // 68: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	124, // 69: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	122, // 70: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	100, // 71: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	124, // 72: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	124, // 73: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	122, // 74: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	108, // 75: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	53,  // 76: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	108, // 77: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	108, // 78: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	125, // 79: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 80: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	108, // 81: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	108, // 82: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	108, // 83: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	58,  // 84: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	65,  // 85: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	108, // 86: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	108, // 87: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	108, // 88: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	65,  // 89: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	72,  // 90: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	72,  // 91: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	108, // 92: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	108, // 93: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	108, // 94: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	77,  // 95: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	77,  // 96: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	80,  // 97: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 98: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	108, // 99: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	80,  // 100: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	85,  // 101: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	108, // 102: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 103: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	108, // 104: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	126, // 105: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	88,  // 106: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	124, // 107: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	126, // 108: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 109: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	92,  // 110: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	122, // 111: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	112, // 112: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	108, // 113: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	108, // 114: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	22,  // 115: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	5,   // 116: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 117: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 118: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	17,  // 119: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	20,  // 120: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	27,  // 121: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	29,  // 122: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	31,  // 123: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	33,  // 124: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	35,  // 125: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	37,  // 126: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	40,  // 127: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	42,  // 128: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	44,  // 129: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	47,  // 130: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	49,  // 131: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	86,  // 132: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	89,  // 133: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	91,  // 134: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	94,  // 135: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	51,  // 136: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	54,  // 137: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	56,  // 138: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	59,  // 139: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	61,  // 140: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	63,  // 141: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	66,  // 142: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	68,  // 143: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	70,  // 144: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	73,  // 145: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	75,  // 146: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	78,  // 147: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	81,  // 148: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	83,  // 149: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	6,   // 150: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 151: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 152: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	18,  // 153: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	21,  // 154: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	28,  // 155: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	30,  // 156: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	32,  // 157: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	34,  // 158: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	36,  // 159: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	39,  // 160: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	41,  // 161: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	43,  // 162: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	45,  // 163: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	48,  // 164: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	50,  // 165: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	87,  // 166: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	90,  // 167: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	93,  // 168: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	95,  // 169: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	52,  // 170: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	55,  // 171: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	57,  // 172: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	60,  // 173: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	62,  // 174: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	64,  // 175: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	67,  // 176: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	69,  // 177: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	71,  // 178: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	74,  // 179: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	76,  // 180: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	79,  // 181: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	82,  // 182: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	84,  // 183: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	150, // [150:184] is the sub-list for method output_type
-	116, // [116:150] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	24,  // 52: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	108, // 53: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	111, // 54: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	119, // 55: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	120, // 56: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	108, // 57: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	108, // 58: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	104, // 59: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	26,  // 60: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	103, // 61: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	26,  // 62: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	108, // 63: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	38,  // 64: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 65: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	24,  // 66: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	121, // 67: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	122, // 68: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	46,  // 69: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	117, // 70: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	123, // 71: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	124, // 72: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	122, // 73: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	100, // 74: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	124, // 75: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	124, // 76: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	122, // 77: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	108, // 78: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	53,  // 79: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	108, // 80: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	108, // 81: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	125, // 82: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 83: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	108, // 84: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	108, // 85: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	108, // 86: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	58,  // 87: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	65,  // 88: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	108, // 89: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	108, // 90: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	108, // 91: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	65,  // 92: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	72,  // 93: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	72,  // 94: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	108, // 95: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	108, // 96: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	108, // 97: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	77,  // 98: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	77,  // 99: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	80,  // 100: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 101: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	108, // 102: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	80,  // 103: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	85,  // 104: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	108, // 105: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 106: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	108, // 107: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	126, // 108: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	88,  // 109: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	124, // 110: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	126, // 111: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 112: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	92,  // 113: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	122, // 114: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	112, // 115: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	108, // 116: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	108, // 117: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	22,  // 118: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	5,   // 119: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 120: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 121: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	17,  // 122: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	20,  // 123: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	27,  // 124: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	29,  // 125: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	31,  // 126: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	33,  // 127: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	35,  // 128: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	37,  // 129: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	40,  // 130: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	42,  // 131: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	44,  // 132: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	47,  // 133: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	49,  // 134: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	86,  // 135: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	89,  // 136: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	91,  // 137: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	94,  // 138: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	51,  // 139: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	54,  // 140: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	56,  // 141: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	59,  // 142: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	61,  // 143: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	63,  // 144: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	66,  // 145: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	68,  // 146: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	70,  // 147: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	73,  // 148: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	75,  // 149: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	78,  // 150: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	81,  // 151: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	83,  // 152: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	6,   // 153: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 154: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 155: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	18,  // 156: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	21,  // 157: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	28,  // 158: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	30,  // 159: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	32,  // 160: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	34,  // 161: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	36,  // 162: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	39,  // 163: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	41,  // 164: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	43,  // 165: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	45,  // 166: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	48,  // 167: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	50,  // 168: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	87,  // 169: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	90,  // 170: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	93,  // 171: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	95,  // 172: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	52,  // 173: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	55,  // 174: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	57,  // 175: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	60,  // 176: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	62,  // 177: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	64,  // 178: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	67,  // 179: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	69,  // 180: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	71,  // 181: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	74,  // 182: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	76,  // 183: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	79,  // 184: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	82,  // 185: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	84,  // 186: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	153, // [153:187] is the sub-list for method output_type
+	119, // [119:153] is the sub-list for method input_type
+	119, // [119:119] is the sub-list for extension type_name
+	119, // [119:119] is the sub-list for extension extendee
+	0,   // [0:119] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
