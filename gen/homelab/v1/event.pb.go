@@ -236,7 +236,9 @@ type Event struct {
 	// ends. Agents set it with EVENT_KIND_STEP_STARTED, for controllers.
 	OnlyWaits bool `protobuf:"varint,14,opt,name=only_waits,json=onlyWaits,proto3" json:"only_waits,omitempty"`
 	// How long such a step took in an earlier run; set with EVENT_KIND_STEP_STARTED if there was one.
-	Expected      *durationpb.Duration `protobuf:"bytes,15,opt,name=expected,proto3" json:"expected,omitempty"`
+	Expected *durationpb.Duration `protobuf:"bytes,15,opt,name=expected,proto3" json:"expected,omitempty"`
+	// The ways out that the text words. Empty from older programs.
+	WaysOut       []*WayOut `protobuf:"bytes,360,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -372,6 +374,13 @@ func (x *Event) GetOnlyWaits() bool {
 func (x *Event) GetExpected() *durationpb.Duration {
 	if x != nil {
 		return x.Expected
+	}
+	return nil
+}
+
+func (x *Event) GetWaysOut() []*WayOut {
+	if x != nil {
+		return x.WaysOut
 	}
 	return nil
 }
@@ -526,14 +535,14 @@ var File_homelab_v1_event_proto protoreflect.FileDescriptor
 const file_homelab_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16homelab/v1/event.proto\x12\n" +
-	"homelab.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19homelab/v1/workload.proto\"\xa9\x01\n" +
+	"homelab.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xa9\x01\n" +
 	"\x04Call\x12\x18\n" +
 	"\aprogram\x18\x01 \x01(\tR\aprogram\x12\x12\n" +
 	"\x04args\x18\x02 \x03(\tR\x04args\x12\x12\n" +
 	"\x04exit\x18\x03 \x01(\x05R\x04exit\x12-\n" +
 	"\x04took\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04took\x12\x1a\n" +
 	"\bmutating\x18\x05 \x01(\bR\bmutating\x12\x14\n" +
-	"\x05error\x18\x06 \x01(\tR\x05error\"\xed\x03\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\"\x9d\x04\n" +
 	"\x05Event\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x03R\x03run\x12)\n" +
@@ -552,7 +561,8 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"imageFault\x12\x1d\n" +
 	"\n" +
 	"only_waits\x18\x0e \x01(\bR\tonlyWaits\x125\n" +
-	"\bexpected\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\bexpected\"\x9c\x03\n" +
+	"\bexpected\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\bexpected\x12.\n" +
+	"\bways_out\x18\xe8\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\x9c\x03\n" +
 	"\aSummary\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\x05R\x04done\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x05R\x06failed\x12\x18\n" +
@@ -604,23 +614,25 @@ var file_homelab_v1_event_proto_goTypes = []any{
 	(*Summary)(nil),               // 3: homelab.v1.Summary
 	(*durationpb.Duration)(nil),   // 4: google.protobuf.Duration
 	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
-	(*Override)(nil),              // 6: homelab.v1.Override
+	(*WayOut)(nil),                // 6: homelab.v1.WayOut
+	(*Override)(nil),              // 7: homelab.v1.Override
 }
 var file_homelab_v1_event_proto_depIdxs = []int32{
-	4, // 0: homelab.v1.Call.took:type_name -> google.protobuf.Duration
-	5, // 1: homelab.v1.Event.time:type_name -> google.protobuf.Timestamp
-	0, // 2: homelab.v1.Event.kind:type_name -> homelab.v1.EventKind
-	1, // 3: homelab.v1.Event.call:type_name -> homelab.v1.Call
-	4, // 4: homelab.v1.Event.took:type_name -> google.protobuf.Duration
-	4, // 5: homelab.v1.Event.limit:type_name -> google.protobuf.Duration
-	4, // 6: homelab.v1.Event.expected:type_name -> google.protobuf.Duration
-	4, // 7: homelab.v1.Summary.took:type_name -> google.protobuf.Duration
-	6, // 8: homelab.v1.Summary.overrides:type_name -> homelab.v1.Override
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	4,  // 0: homelab.v1.Call.took:type_name -> google.protobuf.Duration
+	5,  // 1: homelab.v1.Event.time:type_name -> google.protobuf.Timestamp
+	0,  // 2: homelab.v1.Event.kind:type_name -> homelab.v1.EventKind
+	1,  // 3: homelab.v1.Event.call:type_name -> homelab.v1.Call
+	4,  // 4: homelab.v1.Event.took:type_name -> google.protobuf.Duration
+	4,  // 5: homelab.v1.Event.limit:type_name -> google.protobuf.Duration
+	4,  // 6: homelab.v1.Event.expected:type_name -> google.protobuf.Duration
+	6,  // 7: homelab.v1.Event.ways_out:type_name -> homelab.v1.WayOut
+	4,  // 8: homelab.v1.Summary.took:type_name -> google.protobuf.Duration
+	7,  // 9: homelab.v1.Summary.overrides:type_name -> homelab.v1.Override
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_event_proto_init() }
@@ -628,6 +640,7 @@ func file_homelab_v1_event_proto_init() {
 	if File_homelab_v1_event_proto != nil {
 		return
 	}
+	file_homelab_v1_wayout_proto_init()
 	file_homelab_v1_workload_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

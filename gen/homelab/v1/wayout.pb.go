@@ -87,7 +87,8 @@ func (WayKind) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_wayout_proto_rawDescGZIP(), []int{0}
 }
 
-// WayOut is something that a person can do about a problem or a refusal.
+// WayOut is something that a person can do about a problem or a refusal. The status of a failed call has one
+// as a detail for each way out that its message words.
 type WayOut struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind.

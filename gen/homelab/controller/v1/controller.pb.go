@@ -2165,9 +2165,11 @@ type StatusResponse struct {
 	// What the planner advises for each problem, by the problem's id. Empty from older controllers.
 	Advice map[string]*Advice `protobuf:"bytes,20,rep,name=advice,proto3" json:"advice,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The state of hlctl selftest; unset if none runs and none has left anything. Its Spec has a status only in a call that names it.
-	Selftest      *SelftestStatus `protobuf:"bytes,250,opt,name=selftest,proto3" json:"selftest,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Selftest *SelftestStatus `protobuf:"bytes,250,opt,name=selftest,proto3" json:"selftest,omitempty"`
+	// Why this controller's heartbeat has failed several times in a row, without its URL; empty if it arrives, or if there is none.
+	HeartbeatFailed string `protobuf:"bytes,360,opt,name=heartbeat_failed,json=heartbeatFailed,proto3" json:"heartbeat_failed,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -2345,6 +2347,13 @@ func (x *StatusResponse) GetSelftest() *SelftestStatus {
 		return x.Selftest
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetHeartbeatFailed() string {
+	if x != nil {
+		return x.HeartbeatFailed
+	}
+	return ""
 }
 
 // SelftestStatus is the state of hlctl selftest.
@@ -7357,7 +7366,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04node\x18\x03 \x01(\tR\x04node\";\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05fresh\x18\x01 \x01(\bR\x05fresh\x12\x14\n" +
-	"\x05looks\x18\x02 \x01(\bR\x05looks\"\x86\v\n" +
+	"\x05looks\x18\x02 \x01(\bR\x05looks\"\xb2\v\n" +
 	"\x0eStatusResponse\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
@@ -7383,7 +7392,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"otherSpecs\x12\x1b\n" +
 	"\tset_aside\x18\x13 \x03(\tR\bsetAside\x12I\n" +
 	"\x06advice\x18\x14 \x03(\v21.homelab.controller.v1.StatusResponse.AdviceEntryR\x06advice\x12B\n" +
-	"\bselftest\x18\xfa\x01 \x01(\v2%.homelab.controller.v1.SelftestStatusR\bselftest\x1aX\n" +
+	"\bselftest\x18\xfa\x01 \x01(\v2%.homelab.controller.v1.SelftestStatusR\bselftest\x12*\n" +
+	"\x10heartbeat_failed\x18\xe8\x02 \x01(\tR\x0fheartbeatFailed\x1aX\n" +
 	"\x0eFirstSeenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1a`\n" +
