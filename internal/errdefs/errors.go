@@ -4,7 +4,8 @@ package errdefs
 
 import (
 	"errors"
-	"fmt"
+
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Kind classifies an error, so that code need not parse its text: errors.Is(err, errdefs.ErrBusy).
@@ -47,10 +48,10 @@ type kindError struct {
 func (e *kindError) Error() string   { return e.err.Error() }
 func (e *kindError) Unwrap() []error { return []error{e.kind, e.err} }
 
-// Errorf is like fmt.Errorf, including %w, but attaches a kind. The kind is not part of the text.
+// Errorf is like wayout.Errorf, including %w, but attaches a kind. The kind is not part of the text.
 // If kinds are nested, KindOf returns the outermost.
 func Errorf(kind Kind, format string, args ...any) error {
-	return &kindError{kind: kind, err: fmt.Errorf(format, args...)}
+	return &kindError{kind: kind, err: wayout.Errorf(format, args...)}
 }
 
 // KindOf returns the outermost kind of err, or "" if err is nil or has no kind. An error without a

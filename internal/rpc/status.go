@@ -8,8 +8,11 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // kindCodes maps kinds to gRPC codes. It is part of the wire protocol: add entries, never change
@@ -35,27 +38,35 @@ var codeKinds = func() map[codes.Code]errdefs.Kind {
 	return m
 }()
 
-// ToStatus turns an error into a gRPC status: the code of its kind, and its whole text. Context
+// ToStatus turns an error into a gRPC status: the code of its kind, its whole text, and its ways out as details. Context
 // errors keep their own codes. An error without a kind is Unknown, unless it contains a gRPC status
 // already.
 func ToStatus(err error) error {
-	if err == nil {
-		return nil
+	if _, isStatus := err.(interface{ GRPCStatus() *status.Status }); isStatus || err == nil {
+		return err
 	}
-	text := plain(err.Error())
-	if c, ok := kindCodes[errdefs.KindOf(err)]; ok {
-		return status.Error(c, text)
+	s := status.New(codeOf(err), plain(err.Error()))
+	for _, way := range wayout.Messages(wayout.In(err)) {
+		way = proto.CloneOf(way) // it shares its arguments with err
+		SanitizeText(way)
+		if detailed, err := s.WithDetails(way); err == nil {
+			s = detailed
+		}
 	}
+	return s.Err()
+}
+
+func codeOf(err error) codes.Code {
+	code, hasKind := kindCodes[errdefs.KindOf(err)]
 	switch {
+	case hasKind:
+		return code
 	case errors.Is(err, context.DeadlineExceeded):
-		return status.Error(codes.DeadlineExceeded, text)
+		return codes.DeadlineExceeded
 	case errors.Is(err, context.Canceled):
-		return status.Error(codes.Canceled, text)
+		return codes.Canceled
 	}
-	if s, ok := status.FromError(err); ok {
-		return s.Err()
-	}
-	return status.Error(codes.Unknown, text)
+	return status.Code(err)
 }
 
 // FromStatus converts a gRPC error to an error of the matching kind, with only the status message
@@ -69,6 +80,17 @@ func FromStatus(err error) error {
 	if !ok {
 		return err
 	}
+	var ways []*homelabv1.WayOut
+	for _, detail := range s.Details() {
+		if way, ok := detail.(*homelabv1.WayOut); ok {
+			ways = append(ways, way)
+		}
+	}
+	return wayout.Worded(errorOf(s, err), wayout.Of(ways))
+}
+
+// errorOf converts s, which is the status of err.
+func errorOf(s *status.Status, err error) error {
 	text := s.Message()
 	if k, ok := codeKinds[s.Code()]; ok {
 		return errdefs.Errorf(k, "%s", text)

@@ -54,6 +54,15 @@ const (
 	Snapshots  Command = "k3s snapshot ls"
 	Kubeconfig Command = "k3s kubeconfig"
 	FollowRun  Command = "runs follow"
+	Runs       Command = "runs"
+	ShowRun    Command = "runs show"
+	ShowSpec   Command = "spec"
+	Validate   Command = "validate"
+	Version    Command = "version"
+	Backups    Command = "backup ls"
+	Trust      Command = "trust"
+	Tokens     Command = "token ls"
+	Sessions   Command = "dashboard sessions"
 )
 
 // The commands that change something without a plan.
@@ -64,18 +73,30 @@ const (
 	RemoveHost   Command = "hosts remove"
 	UpgradeHosts Command = "hosts upgrade"
 	Selftest     Command = "selftest"
+	Import       Command = "import"
+	Recover      Command = "recover"
+	Dashboard    Command = "dashboard"
+	NotifyTest   Command = "notify test"
+	CreateToken  Command = "token create"
+	AddPerson    Command = "trust add"
+	RenewTrust   Command = "trust renew"
+	Revoke       Command = "trust revoke"
+	RotateCA     Command = "trust rotate-ca"
 )
 
 // OnlyShows reports whether the command changes nothing.
 func (c Command) OnlyShows() bool {
-	return slices.Contains([]Command{Plan, Status, Why, Guests, GuestLogs, Hosts, Orphans, K3sStatus, K3sMembers, K3sLogs, Snapshots, Kubeconfig, FollowRun}, c)
+	return slices.Contains([]Command{
+		Plan, Status, Why, Guests, GuestLogs, Hosts, Orphans, K3sStatus, K3sMembers, K3sLogs, Snapshots, Kubeconfig, FollowRun,
+		Runs, ShowRun, ShowSpec, Validate, Version, Backups, Trust, Tokens, Sessions,
+	}, c)
 }
 
 // ofOneSpec are the commands that mean the default Spec unless they are told another. All others name a guest, or are about
 // the whole fleet.
 var ofOneSpec = []Command{
 	Apply, Plan, Destroy, Update, FetchImages, PruneImages, Renew, ClearOrphans, K3sStatus, K3sMembers, Upgrade, Snapshot, Restore, Kubeconfig, Defrag, K3sLogs,
-	"spec", "kubeconfig", "import",
+	ShowSpec, "kubeconfig", Import,
 }
 
 func (w Way) aboutOneSpec() bool { return beginsForOneSpec(string(w.Command)) }

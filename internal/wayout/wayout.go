@@ -42,6 +42,9 @@ func (c Command) To(purpose string, args ...string) Way {
 	return Way{Kind: KindCommand, Purpose: purpose, Command: c, Args: args}
 }
 
+// See returns the way of typing a command that shows more.
+func (c Command) See(args ...string) Way { return c.To("see", args...) }
+
 // OnHost returns the way of typing a line in a host's root shell. An empty host is the person's own machine.
 func OnHost(host, purpose, format string, args ...any) Way {
 	return Way{Kind: KindShell, Purpose: purpose, Host: host, Shell: fmt.Sprintf(format, args...)}
