@@ -61,13 +61,16 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.v1.Change.from":            line,
 	"homelab.v1.Change.to":              line,
 
-	"homelab.v1.Fact.reason":            line,
-	"homelab.v1.Packages.names":         line,
-	"homelab.v1.Packages.kernel":        line,
-	"homelab.v1.Packages.removals":      line,
-	"homelab.v1.Packages.new_release":   line,
-	"homelab.v1.Packages.reboot_needed": line,
-	"homelab.v1.Packages.old_kernel":    line,
+	"homelab.v1.Fact.reason":             line,
+	"homelab.v1.Packages.names":          line,
+	"homelab.v1.Packages.versions":       line,
+	"homelab.v1.Packages.running_kernel": line,
+	"homelab.v1.Packages.next_kernel":    line,
+	"homelab.v1.Packages.kernel":         line,
+	"homelab.v1.Packages.removals":       line,
+	"homelab.v1.Packages.new_release":    line,
+	"homelab.v1.Packages.reboot_needed":  line,
+	"homelab.v1.Packages.old_kernel":     line,
 
 	// qm options by name. The driver rejects the forbidden ones.
 	"homelab.v1.Hardware.options": line,

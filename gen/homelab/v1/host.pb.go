@@ -2268,7 +2268,9 @@ type HostStatus struct {
 	// Whether its agent was found, but the Spec does not name the host.
 	Spare bool `protobuf:"varint,14,opt,name=spare,proto3" json:"spare,omitempty"`
 	// Whether its agent answers, but it and the controller do not trust the same root. Older controllers leave it unset.
-	OtherRoot     bool `protobuf:"varint,15,opt,name=other_root,json=otherRoot,proto3" json:"other_root,omitempty"`
+	OtherRoot bool `protobuf:"varint,15,opt,name=other_root,json=otherRoot,proto3" json:"other_root,omitempty"`
+	// The outcome of its last update or reboot; unset if it had none, and from older controllers.
+	Maintenance   *Maintenance `protobuf:"bytes,340,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2406,6 +2408,13 @@ func (x *HostStatus) GetOtherRoot() bool {
 		return x.OtherRoot
 	}
 	return false
+}
+
+func (x *HostStatus) GetMaintenance() *Maintenance {
+	if x != nil {
+		return x.Maintenance
+	}
+	return nil
 }
 
 // HostDrain says that a host is drained, so that a person can work on it.
@@ -2795,7 +2804,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x05Fence\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\x03R\x03run\"\xa2\x05\n" +
+	"\x03run\x18\x03 \x01(\x03R\x03run\"\xde\x05\n" +
 	"\n" +
 	"HostStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
@@ -2815,7 +2824,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\aremoved\x18\r \x01(\bR\aremoved\x12\x14\n" +
 	"\x05spare\x18\x0e \x01(\bR\x05spare\x12\x1d\n" +
 	"\n" +
-	"other_root\x18\x0f \x01(\bR\totherRoot\x1a@\n" +
+	"other_root\x18\x0f \x01(\bR\totherRoot\x12:\n" +
+	"\vmaintenance\x18\xd4\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\vmaintenance\x1a@\n" +
 	"\x12StorageGrowthEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x8d\x01\n" +
@@ -2906,6 +2916,7 @@ var file_homelab_v1_host_proto_goTypes = []any{
 	(*VirtualMachine)(nil),        // 29: homelab.v1.VirtualMachine
 	(*GuestLook)(nil),             // 30: homelab.v1.GuestLook
 	(*Packages)(nil),              // 31: homelab.v1.Packages
+	(*Maintenance)(nil),           // 32: homelab.v1.Maintenance
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
 	24, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
@@ -2962,13 +2973,14 @@ var file_homelab_v1_host_proto_depIdxs = []int32{
 	26, // 51: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
 	20, // 52: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
 	23, // 53: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	26, // 54: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	24, // 55: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	32, // 54: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
+	26, // 55: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	24, // 56: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }

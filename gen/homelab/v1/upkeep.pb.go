@@ -52,7 +52,13 @@ type Packages struct {
 	// Whether a kernel is pinned, so that a new one needs no reboot.
 	KernelPinned bool `protobuf:"varint,11,opt,name=kernel_pinned,json=kernelPinned,proto3" json:"kernel_pinned,omitempty"`
 	// When it was read.
-	At            *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=at,proto3" json:"at,omitempty"`
+	At *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=at,proto3" json:"at,omitempty"`
+	// The packages of names as NAME=VERSION, sorted. Empty in an observation, and from older agents.
+	Versions []string `protobuf:"bytes,340,rep,name=versions,proto3" json:"versions,omitempty"`
+	// The kernel that runs; empty from older agents.
+	RunningKernel string `protobuf:"bytes,341,opt,name=running_kernel,json=runningKernel,proto3" json:"running_kernel,omitempty"`
+	// The kernel that boots next; empty if that is the running one, and from older agents.
+	NextKernel    string `protobuf:"bytes,342,opt,name=next_kernel,json=nextKernel,proto3" json:"next_kernel,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -171,6 +177,136 @@ func (x *Packages) GetAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Packages) GetVersions() []string {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *Packages) GetRunningKernel() string {
+	if x != nil {
+		return x.RunningKernel
+	}
+	return ""
+}
+
+func (x *Packages) GetNextKernel() string {
+	if x != nil {
+		return x.NextKernel
+	}
+	return ""
+}
+
+// Maintenance is the outcome of the last update or reboot of a guest or a host.
+type Maintenance struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of installing, installed, rebooting, done and failed; empty if it was only left out.
+	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// The run that changed the machine last.
+	Run int64 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`
+	// Why it has failed, in one line; empty in other states.
+	Failure string `protobuf:"bytes,3,opt,name=failure,proto3" json:"failure,omitempty"`
+	// When it must be back from its reboot; unset if none is under way.
+	DueBy *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=due_by,json=dueBy,proto3" json:"due_by,omitempty"`
+	// Whether it is a host that is not back, although that time has passed.
+	Overdue bool `protobuf:"varint,5,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	// What no other machine gets because of its failure, in words; empty for nothing.
+	Held string `protobuf:"bytes,6,opt,name=held,proto3" json:"held,omitempty"`
+	// Why the last update left it out; empty if it did not.
+	LeftOut string `protobuf:"bytes,7,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	// How many windows have left it out since it was last up to date.
+	MissedWindows int32 `protobuf:"varint,8,opt,name=missed_windows,json=missedWindows,proto3" json:"missed_windows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Maintenance) Reset() {
+	*x = Maintenance{}
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Maintenance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Maintenance) ProtoMessage() {}
+
+func (x *Maintenance) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Maintenance.ProtoReflect.Descriptor instead.
+func (*Maintenance) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Maintenance) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *Maintenance) GetRun() int64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+func (x *Maintenance) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
+func (x *Maintenance) GetDueBy() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DueBy
+	}
+	return nil
+}
+
+func (x *Maintenance) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
+func (x *Maintenance) GetHeld() string {
+	if x != nil {
+		return x.Held
+	}
+	return ""
+}
+
+func (x *Maintenance) GetLeftOut() string {
+	if x != nil {
+		return x.LeftOut
+	}
+	return ""
+}
+
+func (x *Maintenance) GetMissedWindows() int32 {
+	if x != nil {
+		return x.MissedWindows
+	}
+	return 0
+}
+
 // HostInspection holds what must be known before a host goes down. Reading it starts processes.
 type HostInspection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -195,7 +331,7 @@ type HostInspection struct {
 
 func (x *HostInspection) Reset() {
 	*x = HostInspection{}
-	mi := &file_homelab_v1_upkeep_proto_msgTypes[1]
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -207,7 +343,7 @@ func (x *HostInspection) String() string {
 func (*HostInspection) ProtoMessage() {}
 
 func (x *HostInspection) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_upkeep_proto_msgTypes[1]
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -220,7 +356,7 @@ func (x *HostInspection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostInspection.ProtoReflect.Descriptor instead.
 func (*HostInspection) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{1}
+	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *HostInspection) GetPackages() *Packages {
@@ -289,7 +425,7 @@ type Votes struct {
 
 func (x *Votes) Reset() {
 	*x = Votes{}
-	mi := &file_homelab_v1_upkeep_proto_msgTypes[2]
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -301,7 +437,7 @@ func (x *Votes) String() string {
 func (*Votes) ProtoMessage() {}
 
 func (x *Votes) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_upkeep_proto_msgTypes[2]
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -314,7 +450,7 @@ func (x *Votes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Votes.ProtoReflect.Descriptor instead.
 func (*Votes) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{2}
+	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Votes) GetKnown() *Fact {
@@ -358,7 +494,7 @@ type HaResource struct {
 
 func (x *HaResource) Reset() {
 	*x = HaResource{}
-	mi := &file_homelab_v1_upkeep_proto_msgTypes[3]
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +506,7 @@ func (x *HaResource) String() string {
 func (*HaResource) ProtoMessage() {}
 
 func (x *HaResource) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_upkeep_proto_msgTypes[3]
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +519,7 @@ func (x *HaResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HaResource.ProtoReflect.Descriptor instead.
 func (*HaResource) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{3}
+	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *HaResource) GetId() string {
@@ -415,7 +551,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_homelab_v1_upkeep_proto_msgTypes[4]
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +563,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_upkeep_proto_msgTypes[4]
+	mi := &file_homelab_v1_upkeep_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +576,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{4}
+	return file_homelab_v1_upkeep_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Container) GetVmid() int32 {
@@ -469,7 +605,7 @@ var File_homelab_v1_upkeep_proto protoreflect.FileDescriptor
 const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\n" +
 	"\x17homelab/v1/upkeep.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\x86\x03\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xed\x03\n" +
 	"\bPackages\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12\x18\n" +
 	"\amanager\x18\x02 \x01(\tR\amanager\x12\x18\n" +
@@ -487,7 +623,20 @@ const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"old_kernel\x18\n" +
 	" \x01(\tR\toldKernel\x12#\n" +
 	"\rkernel_pinned\x18\v \x01(\bR\fkernelPinned\x12*\n" +
-	"\x02at\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xbf\x02\n" +
+	"\x02at\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1b\n" +
+	"\bversions\x18\xd4\x02 \x03(\tR\bversions\x12&\n" +
+	"\x0erunning_kernel\x18\xd5\x02 \x01(\tR\rrunningKernel\x12 \n" +
+	"\vnext_kernel\x18\xd6\x02 \x01(\tR\n" +
+	"nextKernel\"\xf2\x01\n" +
+	"\vMaintenance\x12\x14\n" +
+	"\x05state\x18\x01 \x01(\tR\x05state\x12\x10\n" +
+	"\x03run\x18\x02 \x01(\x03R\x03run\x12\x18\n" +
+	"\afailure\x18\x03 \x01(\tR\afailure\x121\n" +
+	"\x06due_by\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05dueBy\x12\x18\n" +
+	"\aoverdue\x18\x05 \x01(\bR\aoverdue\x12\x12\n" +
+	"\x04held\x18\x06 \x01(\tR\x04held\x12\x19\n" +
+	"\bleft_out\x18\a \x01(\tR\aleftOut\x12%\n" +
+	"\x0emissed_windows\x18\b \x01(\x05R\rmissedWindows\"\xbf\x02\n" +
 	"\x0eHostInspection\x120\n" +
 	"\bpackages\x18\x01 \x01(\v2\x14.homelab.v1.PackagesR\bpackages\x12'\n" +
 	"\x05votes\x18\x02 \x01(\v2\x11.homelab.v1.VotesR\x05votes\x129\n" +
@@ -524,29 +673,31 @@ func file_homelab_v1_upkeep_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_upkeep_proto_rawDescData
 }
 
-var file_homelab_v1_upkeep_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_homelab_v1_upkeep_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_homelab_v1_upkeep_proto_goTypes = []any{
 	(*Packages)(nil),              // 0: homelab.v1.Packages
-	(*HostInspection)(nil),        // 1: homelab.v1.HostInspection
-	(*Votes)(nil),                 // 2: homelab.v1.Votes
-	(*HaResource)(nil),            // 3: homelab.v1.HaResource
-	(*Container)(nil),             // 4: homelab.v1.Container
-	(*Fact)(nil),                  // 5: homelab.v1.Fact
-	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
+	(*Maintenance)(nil),           // 1: homelab.v1.Maintenance
+	(*HostInspection)(nil),        // 2: homelab.v1.HostInspection
+	(*Votes)(nil),                 // 3: homelab.v1.Votes
+	(*HaResource)(nil),            // 4: homelab.v1.HaResource
+	(*Container)(nil),             // 5: homelab.v1.Container
+	(*Fact)(nil),                  // 6: homelab.v1.Fact
+	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
 }
 var file_homelab_v1_upkeep_proto_depIdxs = []int32{
-	5, // 0: homelab.v1.Packages.known:type_name -> homelab.v1.Fact
-	6, // 1: homelab.v1.Packages.at:type_name -> google.protobuf.Timestamp
-	0, // 2: homelab.v1.HostInspection.packages:type_name -> homelab.v1.Packages
-	2, // 3: homelab.v1.HostInspection.votes:type_name -> homelab.v1.Votes
-	3, // 4: homelab.v1.HostInspection.ha_resources:type_name -> homelab.v1.HaResource
-	4, // 5: homelab.v1.HostInspection.containers:type_name -> homelab.v1.Container
-	5, // 6: homelab.v1.Votes.known:type_name -> homelab.v1.Fact
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	6, // 0: homelab.v1.Packages.known:type_name -> homelab.v1.Fact
+	7, // 1: homelab.v1.Packages.at:type_name -> google.protobuf.Timestamp
+	7, // 2: homelab.v1.Maintenance.due_by:type_name -> google.protobuf.Timestamp
+	0, // 3: homelab.v1.HostInspection.packages:type_name -> homelab.v1.Packages
+	3, // 4: homelab.v1.HostInspection.votes:type_name -> homelab.v1.Votes
+	4, // 5: homelab.v1.HostInspection.ha_resources:type_name -> homelab.v1.HaResource
+	5, // 6: homelab.v1.HostInspection.containers:type_name -> homelab.v1.Container
+	6, // 7: homelab.v1.Votes.known:type_name -> homelab.v1.Fact
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_upkeep_proto_init() }
@@ -561,7 +712,7 @@ func file_homelab_v1_upkeep_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_upkeep_proto_rawDesc), len(file_homelab_v1_upkeep_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -398,7 +398,9 @@ type Operation struct {
 	// Whether it is about all guests of the Spec; for start and stop. For update: about all hosts too.
 	All bool `protobuf:"varint,220,opt,name=all,proto3" json:"all,omitempty"`
 	// The guests and hosts; for update and reboot. For update, empty is all guests.
-	Names         []string `protobuf:"bytes,221,rep,name=names,proto3" json:"names,omitempty"`
+	Names []string `protobuf:"bytes,221,rep,name=names,proto3" json:"names,omitempty"`
+	// The guests and hosts whose failed updates no longer keep other machines from the same versions; for update.
+	Despite       []string `protobuf:"bytes,340,rep,name=despite,proto3" json:"despite,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -534,6 +536,13 @@ func (x *Operation) GetAll() bool {
 func (x *Operation) GetNames() []string {
 	if x != nil {
 		return x.Names
+	}
+	return nil
+}
+
+func (x *Operation) GetDespite() []string {
+	if x != nil {
+		return x.Despite
 	}
 	return nil
 }
@@ -1208,7 +1217,9 @@ type GuestStatus struct {
 	// How to recreate it, if it is outdated. Only in a status, and empty from older controllers.
 	ToRenew []*v1.WayOut `protobuf:"bytes,302,rep,name=to_renew,json=toRenew,proto3" json:"to_renew,omitempty"`
 	// Its folders that have files of a volume, and belong to no claim. Their claim is the earlier one, or empty.
-	Unclaimed     []*v1.LocalVolume `protobuf:"bytes,303,rep,name=unclaimed,proto3" json:"unclaimed,omitempty"`
+	Unclaimed []*v1.LocalVolume `protobuf:"bytes,303,rep,name=unclaimed,proto3" json:"unclaimed,omitempty"`
+	// The outcome of its last update or reboot; unset if it had none, and from older controllers.
+	Maintenance   *v1.Maintenance `protobuf:"bytes,340,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1512,6 +1523,13 @@ func (x *GuestStatus) GetToRenew() []*v1.WayOut {
 func (x *GuestStatus) GetUnclaimed() []*v1.LocalVolume {
 	if x != nil {
 		return x.Unclaimed
+	}
+	return nil
+}
+
+func (x *GuestStatus) GetMaintenance() *v1.Maintenance {
+	if x != nil {
+		return x.Maintenance
 	}
 	return nil
 }
@@ -7197,7 +7215,7 @@ var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
-	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xa6\x03\n" +
+	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xc1\x03\n" +
 	"\tOperation\x128\n" +
 	"\x04kind\x18\x01 \x01(\x0e2$.homelab.controller.v1.OperationKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -7216,7 +7234,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
 	"data_disks\x18F \x01(\bR\tdataDisks\x12\x11\n" +
 	"\x03all\x18\xdc\x01 \x01(\bR\x03all\x12\x15\n" +
-	"\x05names\x18\xdd\x01 \x03(\tR\x05names\"\xcc\x02\n" +
+	"\x05names\x18\xdd\x01 \x03(\tR\x05names\x12\x19\n" +
+	"\adespite\x18\xd4\x02 \x03(\tR\adespite\"\xcc\x02\n" +
 	"\vPlanRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12>\n" +
@@ -7263,8 +7282,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\xc4\n" +
-	"\n" +
+	"\x04part\"\x80\v\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -7310,7 +7328,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x0emissing_mounts\x18\xac\x02 \x03(\v2\x11.homelab.v1.MountR\rmissingMounts\x12.\n" +
 	"\bto_start\x18\xad\x02 \x03(\v2\x12.homelab.v1.WayOutR\atoStart\x12.\n" +
 	"\bto_renew\x18\xae\x02 \x03(\v2\x12.homelab.v1.WayOutR\atoRenew\x126\n" +
-	"\tunclaimed\x18\xaf\x02 \x03(\v2\x17.homelab.v1.LocalVolumeR\tunclaimed\"/\n" +
+	"\tunclaimed\x18\xaf\x02 \x03(\v2\x17.homelab.v1.LocalVolumeR\tunclaimed\x12:\n" +
+	"\vmaintenance\x18\xd4\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\vmaintenance\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xb8\b\n" +
@@ -7932,20 +7951,21 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*v1.Mount)(nil),                  // 110: homelab.v1.Mount
 	(*v1.WayOut)(nil),                 // 111: homelab.v1.WayOut
 	(*v1.LocalVolume)(nil),            // 112: homelab.v1.LocalVolume
-	(*v1.Fact)(nil),                   // 113: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 114: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 115: homelab.v1.EtcdSpace
-	(*v1.EtcdMember)(nil),             // 116: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 117: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 118: homelab.v1.WorkloadState
-	(v1.ImageType)(0),                 // 119: homelab.v1.ImageType
-	(v1.Verification)(0),              // 120: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 121: homelab.v1.Orphan
-	(*v1.Note)(nil),                   // 122: homelab.v1.Note
-	(*v1.Disk)(nil),                   // 123: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 124: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 125: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 126: homelab.v1.BackupFile
+	(*v1.Maintenance)(nil),            // 113: homelab.v1.Maintenance
+	(*v1.Fact)(nil),                   // 114: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 115: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 116: homelab.v1.EtcdSpace
+	(*v1.EtcdMember)(nil),             // 117: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 118: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 119: homelab.v1.WorkloadState
+	(v1.ImageType)(0),                 // 120: homelab.v1.ImageType
+	(v1.Verification)(0),              // 121: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 122: homelab.v1.Orphan
+	(*v1.Note)(nil),                   // 123: homelab.v1.Note
+	(*v1.Disk)(nil),                   // 124: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 125: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 126: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 127: homelab.v1.BackupFile
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
@@ -7970,176 +7990,177 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	111, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
 	111, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
 	112, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
-	113, // 22: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	114, // 23: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	113, // 24: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
-	16,  // 25: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
-	15,  // 26: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	108, // 27: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	115, // 28: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	113, // 29: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
-	14,  // 30: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
-	96,  // 31: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	116, // 32: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	102, // 33: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	11,  // 34: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	13,  // 35: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	108, // 36: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	25,  // 37: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	72,  // 38: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	117, // 39: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	11,  // 40: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	97,  // 41: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	98,  // 42: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	88,  // 43: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	23,  // 44: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
-	18,  // 45: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	99,  // 46: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	19,  // 47: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	108, // 48: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	111, // 49: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	24,  // 50: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	118, // 51: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	24,  // 52: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	108, // 53: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	111, // 54: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	119, // 55: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	120, // 56: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	108, // 57: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	108, // 58: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	104, // 59: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	26,  // 60: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	103, // 61: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	26,  // 62: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	108, // 63: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	38,  // 64: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 65: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	24,  // 66: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	121, // 67: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	122, // 68: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	46,  // 69: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	117, // 70: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	123, // 71: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	124, // 72: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	122, // 73: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	100, // 74: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	124, // 75: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	124, // 76: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	122, // 77: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	108, // 78: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	53,  // 79: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	108, // 80: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	108, // 81: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	125, // 82: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 83: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	108, // 84: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	108, // 85: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	108, // 86: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	58,  // 87: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	65,  // 88: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	108, // 89: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	108, // 90: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	108, // 91: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	65,  // 92: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	72,  // 93: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	72,  // 94: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	108, // 95: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	108, // 96: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	108, // 97: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	77,  // 98: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	77,  // 99: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	80,  // 100: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 101: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	108, // 102: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	80,  // 103: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	85,  // 104: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	108, // 105: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 106: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	108, // 107: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	126, // 108: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	88,  // 109: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	124, // 110: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	126, // 111: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 112: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	92,  // 113: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	122, // 114: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	112, // 115: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	108, // 116: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	108, // 117: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	22,  // 118: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	5,   // 119: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 120: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 121: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	17,  // 122: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	20,  // 123: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	27,  // 124: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	29,  // 125: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	31,  // 126: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	33,  // 127: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	35,  // 128: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	37,  // 129: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	40,  // 130: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	42,  // 131: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	44,  // 132: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	47,  // 133: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	49,  // 134: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	86,  // 135: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	89,  // 136: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	91,  // 137: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	94,  // 138: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	51,  // 139: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	54,  // 140: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	56,  // 141: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	59,  // 142: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	61,  // 143: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	63,  // 144: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	66,  // 145: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	68,  // 146: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	70,  // 147: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	73,  // 148: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	75,  // 149: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	78,  // 150: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	81,  // 151: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	83,  // 152: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	6,   // 153: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 154: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 155: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	18,  // 156: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	21,  // 157: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	28,  // 158: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	30,  // 159: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	32,  // 160: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	34,  // 161: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	36,  // 162: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	39,  // 163: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	41,  // 164: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	43,  // 165: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	45,  // 166: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	48,  // 167: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	50,  // 168: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	87,  // 169: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	90,  // 170: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	93,  // 171: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	95,  // 172: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	52,  // 173: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	55,  // 174: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	57,  // 175: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	60,  // 176: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	62,  // 177: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	64,  // 178: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	67,  // 179: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	69,  // 180: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	71,  // 181: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	74,  // 182: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	76,  // 183: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	79,  // 184: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	82,  // 185: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	84,  // 186: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	153, // [153:187] is the sub-list for method output_type
-	119, // [119:153] is the sub-list for method input_type
-	119, // [119:119] is the sub-list for extension type_name
-	119, // [119:119] is the sub-list for extension extendee
-	0,   // [0:119] is the sub-list for field type_name
+	113, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
+	114, // 23: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	115, // 24: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	114, // 25: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	16,  // 26: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
+	15,  // 27: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
+	108, // 28: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	116, // 29: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	114, // 30: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	14,  // 31: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
+	96,  // 32: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
+	117, // 33: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	102, // 34: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	11,  // 35: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	13,  // 36: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	108, // 37: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	25,  // 38: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	72,  // 39: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	118, // 40: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	11,  // 41: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	97,  // 42: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	98,  // 43: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	88,  // 44: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	23,  // 45: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	18,  // 46: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
+	99,  // 47: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	19,  // 48: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	108, // 49: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	111, // 50: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	24,  // 51: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	119, // 52: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	24,  // 53: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	108, // 54: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	111, // 55: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	120, // 56: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	121, // 57: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	108, // 58: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	108, // 59: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	104, // 60: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	26,  // 61: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	103, // 62: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	26,  // 63: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	108, // 64: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	38,  // 65: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 66: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	24,  // 67: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	122, // 68: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	123, // 69: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	46,  // 70: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	118, // 71: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	124, // 72: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	125, // 73: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	123, // 74: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	100, // 75: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	125, // 76: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	125, // 77: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	123, // 78: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	108, // 79: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	53,  // 80: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	108, // 81: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	108, // 82: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	126, // 83: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 84: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	108, // 85: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	108, // 86: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	108, // 87: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	58,  // 88: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	65,  // 89: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	108, // 90: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	108, // 91: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	108, // 92: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	65,  // 93: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	72,  // 94: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	72,  // 95: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	108, // 96: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	108, // 97: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	108, // 98: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	77,  // 99: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	77,  // 100: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	80,  // 101: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 102: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	108, // 103: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	80,  // 104: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	85,  // 105: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	108, // 106: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 107: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	108, // 108: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	127, // 109: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	88,  // 110: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	125, // 111: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	127, // 112: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 113: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	92,  // 114: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	123, // 115: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	112, // 116: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	108, // 117: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	108, // 118: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	22,  // 119: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	5,   // 120: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 121: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 122: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	17,  // 123: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	20,  // 124: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	27,  // 125: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	29,  // 126: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	31,  // 127: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	33,  // 128: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	35,  // 129: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	37,  // 130: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	40,  // 131: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	42,  // 132: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	44,  // 133: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	47,  // 134: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	49,  // 135: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	86,  // 136: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	89,  // 137: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	91,  // 138: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	94,  // 139: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	51,  // 140: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	54,  // 141: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	56,  // 142: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	59,  // 143: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	61,  // 144: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	63,  // 145: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	66,  // 146: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	68,  // 147: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	70,  // 148: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	73,  // 149: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	75,  // 150: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	78,  // 151: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	81,  // 152: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	83,  // 153: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	6,   // 154: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 155: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 156: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	18,  // 157: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	21,  // 158: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	28,  // 159: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	30,  // 160: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	32,  // 161: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	34,  // 162: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	36,  // 163: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	39,  // 164: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	41,  // 165: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	43,  // 166: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	45,  // 167: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	48,  // 168: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	50,  // 169: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	87,  // 170: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	90,  // 171: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	93,  // 172: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	95,  // 173: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	52,  // 174: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	55,  // 175: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	57,  // 176: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	60,  // 177: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	62,  // 178: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	64,  // 179: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	67,  // 180: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	69,  // 181: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	71,  // 182: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	74,  // 183: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	76,  // 184: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	79,  // 185: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	82,  // 186: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	84,  // 187: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	154, // [154:188] is the sub-list for method output_type
+	120, // [120:154] is the sub-list for method input_type
+	120, // [120:120] is the sub-list for extension type_name
+	120, // [120:120] is the sub-list for extension extendee
+	0,   // [0:120] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
