@@ -44,6 +44,7 @@ func (f *fakeFleet) up() *running {
 	}
 	c := must(newController(cfg, "test", slog.New(slog.DiscardHandler), f.Creds("controller-1"), f.Key(), f))
 	c.noSync = true
+	c.Now = f.clock.now
 	timing := &c.engine.Timing
 	timing.Poll, timing.HostGone, timing.GuestBusy, timing.StepsInFlight = 5*time.Millisecond, 2*time.Second, 50*time.Millisecond, 20*time.Second
 	timing.EvidencePoll, timing.EvidenceSlack, timing.RunLock, timing.SnapshotRetry = 5*time.Millisecond, 20*time.Millisecond, 0, 0

@@ -59,7 +59,7 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 		case homelabv1.Action_ACTION_SNAPSHOT:
 			change("etcd", "snapshot")
 			result.Learned.Snapshot = a.keepSnapshot(&homelabv1.Snapshot{
-				Name: fmt.Sprint("snapshot-", f.snapshots), Guest: s.GetThrough(), At: timestamppb.Now(), Cluster: req.GetSnapshot().GetCluster(), Spec: req.GetSnapshot().GetSpec(),
+				Name: fmt.Sprint("snapshot-", f.snapshots), Guest: s.GetThrough(), At: timestamppb.New(f.clock.now()), Cluster: req.GetSnapshot().GetCluster(), Spec: req.GetSnapshot().GetSpec(),
 			}, req.GetKeepSnapshots())
 			f.snapshots++
 		case homelabv1.Action_ACTION_LEAVE:

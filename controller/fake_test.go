@@ -54,6 +54,10 @@ type fakeFleet struct {
 	// takesBackups says that agents accept the fleet's backups.
 	takesBackups bool
 
+	// maintains says that agents inspect, update and reboot machines.
+	maintains bool
+
+	clock             fakeClock
 	writesNetworkData atomic.Bool
 	observed          atomic.Int64 // how often an agent was asked what it sees
 
@@ -65,9 +69,10 @@ type fakeFleet struct {
 	joins   int // members that ever were
 	calls   int // changing calls
 	steps   []string
-	source  string // the digest of what images' addresses have now; empty: what is asked for
-	fault   string // why they give none
-	read    int    // how often one was read
+	reboots []string // the hosts that a step has rebooted
+	source  string   // the digest of what images' addresses have now; empty: what is asked for
+	fault   string   // why they give none
+	read    int      // how often one was read
 	// mayLeave is what agents say before a server is stopped; nil: they know no such call.
 	mayLeave      *homelabv1.Fact
 	token         string // the cluster's; empty: k3sToken
@@ -117,6 +122,7 @@ func (f *fakeFleet) start(name string) {
 		agentv1.AgentService_Orphans_FullMethodName, agentv1.AgentService_ListSnapshots_FullMethodName, agentv1.AgentService_DeleteSnapshot_FullMethodName,
 		agentv1.AgentService_Exec_FullMethodName, agentv1.AgentService_Credentials_FullMethodName,
 		agentv1.AgentService_ResolveChannel_FullMethodName, agentv1.AgentService_ResolveImage_FullMethodName, agentv1.AgentService_ReadWorkloads_FullMethodName,
+		agentv1.AgentService_Inspect_FullMethodName,
 	}
 	if f.mayLeave != nil {
 		methods = append(methods, agentv1.AgentService_MayLeave_FullMethodName)
@@ -160,6 +166,7 @@ type fakeVM struct {
 	k3s      string            // node name once k3s is there
 	disks    map[string]string // what lies on its data disks, by slot
 	shut     bool              // SSH does not let in the agent of the host that it is on
+	system   fakeSystem
 }
 
 // fakeAgent is the agent of one host, and the host. What it does it remembers
@@ -178,6 +185,9 @@ type fakeAgent struct {
 	images          []*homelabv1.ImageCopy
 	fence           *homelabv1.Fence
 	flight          map[string]*homelabv1.StepInFlight
+	system          fakeSystem
+	off             bool
+	staysOff        bool // after its next reboot
 }
 
 func yesFact() *homelabv1.Fact { return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES} }
@@ -194,9 +204,12 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 	f.observed.Add(1)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if a.off {
+		return nil, errHostOff
+	}
 	const gib = 1 << 30
 	o := &homelabv1.Observation{
-		Host: a.Name, NodeName: a.Name, At: timestamppb.Now(), PveVersion: "9.2.11", AgentVersion: "test", BootId: f.bootID,
+		Host: a.Name, NodeName: a.Name, At: timestamppb.New(f.clock.now()), PveVersion: "9.2.11", AgentVersion: "test", BootId: f.bootID,
 		PveCluster: yesFact(), PveClusterName: "lab", Quorate: yesFact(), Driver: yesFact(), VmsKnown: yesFact(), ClusterVmidsKnown: yesFact(),
 		BridgesKnown: yesFact(), StoragesKnown: yesFact(), ShuttingDown: noFact(), UptimeSeconds: 86400,
 		KeepsDisks: f.keeps, WritesNetworkData: f.writesNetworkData.Load(), MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
@@ -205,6 +218,10 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 			Name: "local", Type: "dir", Content: []string{"images", "snippets", "iso"}, Active: yesFact(), SpaceKnown: yesFact(),
 			TotalBytes: 1000 * gib, FreeBytes: 900 * gib, Path: "/var/lib/vz",
 		}},
+	}
+	if f.maintains {
+		o.BootId = a.system.bootID()
+		o.Packages = a.system.observed(f.clock.now())
 	}
 	for _, id := range slices.Sorted(maps.Keys(a.vms)) {
 		vm := a.vms[id]
@@ -227,7 +244,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		o.PveClusterName, nodes = "", []string{a.Name}
 	}
 	for _, name := range nodes {
-		o.PveNodes = append(o.PveNodes, &homelabv1.PveNode{Name: name, Online: true})
+		o.PveNodes = append(o.PveNodes, &homelabv1.PveNode{Name: name, Online: !f.agents[name].off})
 		for id, vm := range f.agents[name].vms {
 			o.ClusterVmids = append(o.ClusterVmids, &homelabv1.ClusterVmid{Vmid: id, Node: name, Type: "qemu", Name: vm.name, Mark: vm.id.GetMark(), Uuid: vm.id.GetUuid()})
 		}
@@ -261,7 +278,7 @@ func copies[M proto.Message](all map[string]M) []M {
 func (f *fakeFleet) look(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 	server := vm.k3s != "" && f.members[vm.k3s] != nil
 	l := &homelabv1.GuestLook{
-		Identity: vm.id, At: timestamppb.Now(), Ssh: truth(vm.booted), GuestAgent: truth(vm.booted), Hostname: vm.name,
+		Identity: vm.id, At: timestamppb.New(f.clock.now()), Ssh: truth(vm.booted), GuestAgent: truth(vm.booted), Hostname: vm.name,
 		CloudInit: truth(vm.booted), Booted: truth(vm.booted),
 		K3S: &homelabv1.K3SLook{
 			Looked: truth(vm.booted), ServerActive: truth(server), ServerData: truth(server),
@@ -281,6 +298,9 @@ func (f *fakeFleet) look(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 	}
 	if vm.booted {
 		l.MachineId, l.Addresses = "machine-"+vm.id.GetUuid(), []string{vm.address + "/24"}
+	}
+	if vm.booted && f.maintains {
+		l.Packages = vm.system.observed(f.clock.now())
 	}
 	if server && cluster && f.silentLooks > 0 {
 		f.silentLooks--
@@ -313,7 +333,7 @@ func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 		f.mu.Unlock()
 		return errdefs.Errorf(errdefs.ErrBusy, "in flight")
 	}
-	a.flight[key] = &homelabv1.StepInFlight{Step: s.GetId(), Guest: s.GetGuest(), Run: req.GetFence().GetRun(), Since: timestamppb.Now()}
+	a.flight[key] = &homelabv1.StepInFlight{Step: s.GetId(), Guest: s.GetGuest(), Run: req.GetFence().GetRun(), Since: timestamppb.New(f.clock.now())}
 	f.mu.Unlock()
 	if f.waits != nil && f.waits(s) {
 		err := stream.Send(&agentv1.RunResponse{Part: &agentv1.RunResponse_Event{Event: &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, OnlyWaits: true}}})
@@ -359,6 +379,9 @@ func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 // carry does a step, safely repeatable. The fleet's mutex is held.
 func (a *fakeAgent) carry(req *agentv1.RunRequest) (*agentv1.StepResult, []*homelabv1.Event, error) {
 	f, s, want := a.f, req.GetStep(), req.GetWant()
+	if a.off {
+		return nil, nil, errHostOff
+	}
 	f.steps = append(f.steps, s.GetId())
 	a.asked[s.GetId()] = req
 	if f.fail != nil {
@@ -372,7 +395,7 @@ func (a *fakeAgent) carry(req *agentv1.RunRequest) (*agentv1.StepResult, []*home
 		result.Changed = true
 		f.calls++
 		events = append(events, &homelabv1.Event{
-			Time: timestamppb.Now(), Kind: homelabv1.EventKind_EVENT_KIND_CALL, Step: s.GetId(), Guest: s.GetGuest(), Host: a.Name,
+			Time: timestamppb.New(f.clock.now()), Kind: homelabv1.EventKind_EVENT_KIND_CALL, Step: s.GetId(), Guest: s.GetGuest(), Host: a.Name,
 			Call: &homelabv1.Call{Program: program, Args: args, Mutating: true},
 		})
 	}
@@ -382,6 +405,9 @@ func (a *fakeAgent) carry(req *agentv1.RunRequest) (*agentv1.StepResult, []*home
 	}
 	if s.GetAction() == homelabv1.Action_ACTION_ROLLBACK && req.GetK3S() != nil {
 		return result, nil, nil // nothing was left in etcd
+	}
+	if known, err := a.carryMaintenance(req, result, change); known {
+		return result, events, err
 	}
 	if known, err := a.carryMore(req, result, change); known {
 		return result, events, err
@@ -412,7 +438,8 @@ func (a *fakeAgent) carry(req *agentv1.RunRequest) (*agentv1.StepResult, []*home
 	case homelabv1.Action_ACTION_START:
 		if vm.power != homelabv1.Power_POWER_RUNNING {
 			change("qm", "start", fmt.Sprint(id.GetVmid()))
-			vm.power, vm.started = homelabv1.Power_POWER_RUNNING, time.Now()
+			vm.power, vm.started = homelabv1.Power_POWER_RUNNING, f.clock.now()
+			vm.system.boot()
 		}
 	case homelabv1.Action_ACTION_BOOT:
 		vm.booted = true

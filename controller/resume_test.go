@@ -24,6 +24,31 @@ func (r *running) upkeep(t *testing.T) {
 	}
 }
 
+// mustStayIdle fails the test if the controller starts a run by itself.
+func (r *running) mustStayIdle(t *testing.T) {
+	t.Helper()
+	before := r.listed(t)[0]
+	r.upkeep(t)
+	if run := r.listed(t)[0]; run.GetRun() != before.GetRun() {
+		t.Errorf("it has started %v", run)
+	}
+}
+
+// lastRunSaid returns the record and the events of the latest run.
+func (r *running) lastRunSaid(t *testing.T) string {
+	t.Helper()
+	run := r.listed(t)[0]
+	lines := []string{run.String()}
+	stream := must(r.client.FollowRun(t.Context(), &controllerv1.FollowRunRequest{Run: run.GetRun()}))
+	for {
+		resp, err := stream.Recv()
+		if err != nil {
+			return strings.Join(lines, "\n")
+		}
+		lines = append(lines, resp.GetEvent().GetText())
+	}
+}
+
 // problems returns the ids of the problems that are more than a remark.
 func (r *running) problems(t *testing.T) (ids []string) {
 	t.Helper()
@@ -48,6 +73,7 @@ func (f *fakeFleet) killedAt(t *testing.T, c *running, req *controllerv1.ApplyRe
 		t.Fatalf("never came to %s: %v, %v", boundary, o.err, f.steps)
 	}
 	c.kill()
+	f.awaitSteps()
 	return f.up()
 }
 
@@ -114,8 +140,6 @@ func TestAResumedGoalDestroysNothingThatWasNotConfirmed(t *testing.T) {
 func TestAGoalWaitsForItsHostsButNotForEver(t *testing.T) {
 	t.Parallel()
 	f, c, req := restorable(t)
-	var later atomic.Int64
-	f.tune = func(c *Controller) { c.Now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) } }
 	c = f.killedAt(t, c, req, "before snapshot/pve1/k3s-1")
 	f.stop("pve3")
 	c.upkeep(t)
@@ -126,11 +150,12 @@ func TestAGoalWaitsForItsHostsButNotForEver(t *testing.T) {
 		t.Error("a backup would have the goal")
 	}
 	f.start("pve3")
-	later.Store(int64(time.Hour)) // the cluster was in use meanwhile
+	f.clock.advance(time.Hour) // the cluster was in use meanwhile
 	c.upkeep(t)
-	if run := c.listed(t)[0]; f.ran("halt") || run.GetSummary().GetRefused() != 1 || must(c.ChooseSpec(t.Context())).Goal != nil {
-		t.Errorf("%v: %v", run, f.steps)
+	if said := c.lastRunSaid(t); f.ran("halt") || !strings.Contains(said, "because it was confirmed") {
+		t.Errorf("%s: %v", said, f.steps)
 	}
+	c.mustStayIdle(t)
 }
 
 func TestAfterARecoveryHealWaitsForAnApply(t *testing.T) {

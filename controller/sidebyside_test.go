@@ -2,11 +2,13 @@ package controller
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -14,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/controller/fleettest"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
@@ -226,5 +229,23 @@ func TestANewGuestLeavesTheMemoryThatAnotherSpecNeedsAfterAPowerCut(t *testing.T
 	o := c.ask(t.Context(), &controllerv1.ApplyRequest{Spec: large("trial", 220), Yes: true, NewSpec: "trial"})
 	if notes := fmt.Sprint(o.plan.GetNotes()); !strings.Contains(notes, "40 GiB for stopped guests of other Specs") || len(must(c.Specs(t.Context())).All) != 1 {
 		t.Errorf("%v: %s", o.err, notes)
+	}
+}
+
+func TestARunIsRefusedIfAnotherSpecHasTakenAGuestsNameSinceItsCheck(t *testing.T) {
+	t.Parallel()
+	f, c := twoSpecs(t)
+	const web = "  web: {host: pve1, vmid: 230, networks: [{network: lan, ip: 10.0.0.230/24}]"
+	var once sync.Once
+	f.channels = func(string, string) (string, error) { // it is asked after the check, and before the run
+		once.Do(func() { c.apply(t.Context(), append(plainSpec("home", 210, 3), web+"}\n"...), "", true) })
+		return "v1.35.0+k3s1", nil
+	}
+	o := c.apply(t.Context(), append(plainSpec("trial", 220, 3), web+", k3s: {role: server}}\nk3s: {version: stable}\n"...), "", true)
+	if !errors.Is(o.err, errdefs.ErrRefused) || !strings.Contains(o.err.Error(), "Spec home has web") {
+		t.Errorf("%v, %v", o.err, o.summary)
+	}
+	if owner := must(c.Specs(t.Context())).Owner("web"); owner == nil || owner.Name != "home" {
+		t.Error("web does not belong to home")
 	}
 }

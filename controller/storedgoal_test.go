@@ -1,0 +1,116 @@
+package controller
+
+import (
+	"encoding/json"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// interruptedUpdate returns a controller that has restarted after the download of an update of pve1.
+func interruptedUpdate(t *testing.T) (*fakeFleet, *running) {
+	t.Helper()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1")
+	return f, f.killedAt(t, c, updateOf("pve1"), "after host_download/pve1")
+}
+
+func (r *running) putGoal(t *testing.T, g store.Goal) {
+	t.Helper()
+	lock := must(r.Store.RunLock.Acquire(t.Context(), "test", r.Now()))
+	defer lock.Unlock()
+	if err := r.Store.Goals.Put(t.Context(), lock, store.FirstSpec, g); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestAGoalDoesNotGoOnWithAnotherVersionOfItsSpec(t *testing.T) {
+	t.Parallel()
+	f, c := interruptedUpdate(t)
+	g := *must(c.ChooseSpec(t.Context())).Goal
+	g.SpecDigest = "of an earlier version"
+	c.putGoal(t, g)
+	c.upkeep(t)
+	if said := c.lastRunSaid(t); !strings.Contains(said, "the Spec has changed") {
+		t.Error(said)
+	}
+	f.mustBeBehind("pve1")
+}
+
+func TestAGoalThatWasReplacedAfterTheLastCheckDoesNotRun(t *testing.T) {
+	t.Parallel()
+	f, c := interruptedUpdate(t)
+	sp := must(c.LastSpec(t.Context()))
+	outdated := must(c.Look(t.Context(), sp, true, true))
+	f.offerKernel("pve2")
+	c = f.killedAt(t, c, updateOf("pve2"), "after host_download/pve2")
+	c.engine.Upkeep(t.Context(), sp, outdated)
+	c.engine.Wait()
+	f.mustBeBehind("pve1", "pve2")
+	f.clock.advance(time.Minute)
+	c.upkeep(t)
+	f.mustBeBehind("pve1")
+}
+
+func TestAGoalWhoseNextControllerFindsAPauseGoesOnAfterIt(t *testing.T) {
+	t.Parallel()
+	f, first := maintainable(t, webSpec())
+	f.offerKernel("pve1")
+	f.before(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() {
+		first.pauseNow(t, "not now")
+		first.engine.Shutdown()
+	})
+	first.ask(t.Context(), updateOf("pve1"))
+	first.kill()
+	f.awaitSteps()
+	c := f.up()
+	c.mustStayIdle(t)
+	f.mustBeBehind("pve1")
+	c.resumeNow(t, "")
+	f.clock.advance(time.Minute)
+	c.upkeep(t)
+	f.mustBeBehind()
+}
+
+// pinned reads a goal as an earlier release has stored it. Those files never change.
+func pinned[T any](t *testing.T, name string) (v T) {
+	t.Helper()
+	if err := json.Unmarshal(must(os.ReadFile("testdata/goals/"+name)), &v); err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+func TestAStoredGoalKeepsItsJSON(t *testing.T) {
+	t.Parallel()
+	for _, file := range must(os.ReadDir("testdata/goals")) {
+		var again any
+		if err := json.Unmarshal(must(json.Marshal(pinned[store.Goal](t, file.Name()))), &again); err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff(pinned[any](t, file.Name()), again); diff != "" {
+			t.Errorf("%s, read and written again:\n%s", file.Name(), diff)
+		}
+	}
+}
+
+func TestAPinnedGoalOfAnUpdateIsFinished(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1", "pve2", "web-2")
+	g := pinned[store.Goal](t, "update-hosts.json")
+	g.Since = c.Now().UTC()
+	c.putGoal(t, g)
+	c.upkeep(t)
+	f.mustBeBehind()
+	if got := f.rebooted(); !slices.Equal(got, []string{"pve1", "pve2"}) || len(c.problems(t)) > 0 {
+		t.Errorf("rebooted %v, problems %v", got, c.problems(t))
+	}
+}

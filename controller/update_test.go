@@ -1,0 +1,137 @@
+package controller
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+const day = 24 * time.Hour
+
+// maintainable returns three hosts that can be updated, with the guests of a Spec. The controller does nothing in the
+// background, and the clock jumps whenever a plan waits.
+func maintainable(t *testing.T, text []byte) (*fakeFleet, *running) {
+	t.Helper()
+	f := newFleet(t, hostNames(3)...)
+	f.maintains = true
+	f.serversReturn = true
+	f.tune = func(c *Controller) {
+		c.watcher.ObserveEvery = time.Hour
+		c.engine.Timing.EvidenceSlack = time.Minute
+		c.engine.MakePlan = f.planAndWait
+	}
+	c := f.up()
+	c.apply(t.Context(), text, "", true).did(t)
+	f.locked(func() { f.steps = nil })
+	return f, c
+}
+
+// planAndWait plans, and lets up to five minutes pass if the plan waits.
+func (f *fakeFleet) planAndWait(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
+	p := plan.Make(want, seen, now)
+	for _, n := range p.GetNotes() {
+		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING && n.GetUntil() != nil {
+			f.clock.advance(min(5*time.Minute, n.GetUntil().AsTime().Sub(now)+time.Second))
+			break
+		}
+	}
+	return p
+}
+
+// webSpec has the guests web-1 to web-3. They form no cluster, so no quorum holds an update back.
+func webSpec() []byte { return plainSpec("web", 210, 3) }
+
+// withOpenWindow adds a daily window that has opened an hour ago, and closes in two.
+func withOpenWindow(text []byte) []byte {
+	now := time.Now().UTC()
+	return fmt.Appendf(text, "updates: {window: \"daily %s-%s UTC\"}\n", now.Add(-time.Hour).Format("15:04"), now.Add(2*time.Hour).Format("15:04"))
+}
+
+// updateOf is hlctl update NAME... --yes.
+func updateOf(names ...string) *controllerv1.ApplyRequest {
+	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPDATE, Names: names}
+	return &controllerv1.ApplyRequest{Operation: op, Yes: true, AllParts: true, GoalId: rand.Text()}
+}
+
+// updateOfAll is hlctl update --hosts --yes.
+func updateOfAll() *controllerv1.ApplyRequest {
+	req := updateOf()
+	req.Operation.All = true
+	return req
+}
+
+// failAt makes all steps of an action fail.
+func (f *fakeFleet) failAt(a homelabv1.Action) {
+	f.fail = func(s *homelabv1.Step) error {
+		if s.GetAction() == a {
+			return errors.New("no space left on device")
+		}
+		return nil
+	}
+}
+
+func (f *fakeFleet) mustBeBehind(names ...string) {
+	f.T.Helper()
+	if got := f.behind(); !slices.Equal(got, names) {
+		f.T.Errorf("not updated are %v, want %v; steps: %v", got, names, f.steps)
+	}
+}
+
+func TestAfterAFailureNoWindowIsUsedUntilAPersonHasUpdated(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, withOpenWindow(webSpec()))
+	f.offerKernel("web-1")
+	f.failAt(homelabv1.Action_ACTION_INSTALL)
+	c.upkeep(t)
+	if !f.ran("install") {
+		t.Fatalf("the window was not used: %v", f.steps)
+	}
+	f.fail = nil
+	f.clock.advance(day)
+	c.mustStayIdle(t)
+	f.mustBeBehind("web-1")
+
+	c.ask(t.Context(), updateOf()).did(t)
+	f.offerKernel("web-2")
+	f.clock.advance(day)
+	c.upkeep(t)
+	f.mustBeBehind()
+}
+
+func TestALaterPartRemovesNoPackageThatThePlanDidNotName(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1", "pve2")
+	f.before(homelabv1.Action_ACTION_REBOOT, func() {
+		f.locked(func() { f.agents["pve2"].system.removals = []string{"zfs-zed"} })
+	})
+	o := c.ask(t.Context(), updateOfAll())
+	if !errors.Is(o.err, errdefs.ErrRefused) || !strings.Contains(o.err.Error(), "did not say so") {
+		t.Errorf("%v, %v", o.err, o.summary)
+	}
+	f.mustBeBehind("pve2")
+}
+
+func TestNothingFollowsAHostThatIsNotBackFromItsReboot(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1", "pve2")
+	f.locked(func() { f.agents["pve1"].staysOff = true })
+	o := c.ask(t.Context(), updateOfAll())
+	if o.plan.GetTitle() != "Wait for pve1 and its guests" || o.summary.GetRefused() == 0 {
+		t.Errorf("it has ended with %v: %v, %v", o.plan, o.summary, o.err)
+	}
+	if got := f.rebooted(); !slices.Equal(got, []string{"pve1"}) {
+		t.Errorf("rebooted %v", got)
+	}
+}
