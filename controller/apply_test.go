@@ -39,6 +39,7 @@ func (f *fakeFleet) up() *running {
 		Daemon:    config.Daemon{Name: "controller-1", Advertise: "127.0.0.1", State: f.Path("state")},
 		IssuingCA: f.Path("issuing-ca.pem"), IssuingKey: f.Path("issuing-ca.key"), CertificateLife: time.Hour,
 	}
+	cfg.Notify.URLs = f.notifyURLs
 	if _, err := os.Stat(f.Path("gossip.keys")); err == nil {
 		cfg.GossipKeys = f.Path("gossip.keys")
 	}

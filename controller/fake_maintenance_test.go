@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -16,7 +17,11 @@ import (
 
 const newKernel = "6.14.8-2-pve"
 
-var errHostOff = errdefs.Errorf(errdefs.ErrUnavailable, "no route to host")
+// What a host that is off gives to a step, and to a question. gRPC would repeat a question after ErrUnavailable, in real time.
+var (
+	errHostOff  = errdefs.Errorf(errdefs.ErrUnavailable, "no route to host")
+	errNoAnswer = errors.New("no route to host")
+)
 
 // fakeClock is the clock of the controller and of all hosts. The planner refuses a host whose clock differs.
 type fakeClock struct{ ahead atomic.Int64 }
@@ -79,7 +84,7 @@ func (a *fakeAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*
 	case !f.maintains:
 		return agentv1.UnimplementedAgentServiceServer{}.Inspect(ctx, req)
 	case a.off:
-		return nil, errHostOff
+		return nil, errNoAnswer
 	}
 	resp := &agentv1.InspectResponse{Guests: map[string]*homelabv1.Packages{}}
 	for _, want := range req.GetGuests() {
@@ -143,11 +148,26 @@ func (a *fakeAgent) switchOff() {
 	}
 }
 
-// switchOn boots the host. The fleet's mutex is held.
+// switchOn boots the host, and its VMs with onboot. The fleet's mutex is held.
 func (a *fakeAgent) switchOn() {
 	a.off = false
 	a.staysOff = false
 	a.system.boot()
+	for _, vm := range a.vms {
+		if !vm.hw.GetOnboot() {
+			continue
+		}
+		vm.power = homelabv1.Power_POWER_RUNNING
+		vm.started = a.f.clock.now()
+		vm.booted = true
+		vm.system.boot()
+		if node := a.f.nodes[vm.k3s]; node != nil {
+			node.Ready = yesFact()
+		}
+		if member := a.f.members[vm.k3s]; member != nil {
+			member.Healthy = yesFact()
+		}
+	}
 }
 
 // locked calls do with the fleet's mutex held.

@@ -56,6 +56,10 @@ type fakeFleet struct {
 
 	// maintains says that agents inspect, update and reboot machines.
 	maintains bool
+	// whileWaiting is called whenever a plan of a maintainable fleet waits; may be nil.
+	whileWaiting func()
+	// notifyURLs get the notifications.
+	notifyURLs []string
 
 	clock             fakeClock
 	writesNetworkData atomic.Bool
@@ -205,7 +209,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if a.off {
-		return nil, errHostOff
+		return nil, errNoAnswer
 	}
 	const gib = 1 << 30
 	o := &homelabv1.Observation{
@@ -233,6 +237,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		if f.describes {
 			o.Vms[len(o.Vms)-1].Hardware = vm.hw
 		}
+		o.Vms[len(o.Vms)-1].Onboot = f.maintains && vm.hw.GetOnboot()
 		if vm.power == homelabv1.Power_POWER_RUNNING {
 			o.Vms[len(o.Vms)-1].ProcessStarted = timestamppb.New(vm.started)
 			o.GuestsMemoryBytes += vm.hw.GetMemoryBytes()
@@ -328,6 +333,7 @@ func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 		return errdefs.Errorf(errdefs.ErrRefused, "older run")
 	}
 	a.fence = req.GetFence()
+	boot := a.system.bootID()
 	key := s.GetGuest() + "/" + s.GetImage()
 	if a.flight[key] != nil {
 		f.mu.Unlock()
@@ -353,8 +359,10 @@ func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 	go func() {
 		f.at("before", a.Name, s)
 		f.mu.Lock()
-		var e end
-		e.result, e.events, e.err = a.carry(req)
+		e := end{err: errHostOff}
+		if !a.off && a.system.bootID() == boot {
+			e.result, e.events, e.err = a.carry(req)
+		}
 		delete(a.flight, key)
 		f.mu.Unlock()
 		f.at("after", a.Name, s)
@@ -379,9 +387,6 @@ func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 // carry does a step, safely repeatable. The fleet's mutex is held.
 func (a *fakeAgent) carry(req *agentv1.RunRequest) (*agentv1.StepResult, []*homelabv1.Event, error) {
 	f, s, want := a.f, req.GetStep(), req.GetWant()
-	if a.off {
-		return nil, nil, errHostOff
-	}
 	f.steps = append(f.steps, s.GetId())
 	a.asked[s.GetId()] = req
 	if f.fail != nil {

@@ -49,11 +49,16 @@ func (r *running) lastRunSaid(t *testing.T) string {
 	}
 }
 
+// failsDoctor leaves out certificates, because those of a test are short-lived.
+func failsDoctor(p problem.Problem) bool {
+	return p.Severity > problem.Info && p.Subject.Type != problem.Certificate
+}
+
 // problems returns the ids of the problems that are more than a remark.
 func (r *running) problems(t *testing.T) (ids []string) {
 	t.Helper()
 	for _, p := range problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now()) {
-		if p.Severity > problem.Info && p.Kind != problem.CertificateExpires { // the CA of a test is short-lived
+		if failsDoctor(p) {
 			ids = append(ids, string(p.ID()))
 		}
 	}

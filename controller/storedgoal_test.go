@@ -11,7 +11,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/homeiac/homelab/controller/store"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // interruptedUpdate returns a controller that has restarted after the download of an update of pve1.
@@ -59,24 +58,17 @@ func TestAGoalThatWasReplacedAfterTheLastCheckDoesNotRun(t *testing.T) {
 	f.mustBeBehind("pve1")
 }
 
-func TestAGoalWhoseNextControllerFindsAPauseGoesOnAfterIt(t *testing.T) {
+func TestAGoalOfARestoreThatWasInterruptedGoesOnAfterAPause(t *testing.T) {
 	t.Parallel()
-	f, first := maintainable(t, webSpec())
-	f.offerKernel("pve1")
-	f.before(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() {
-		first.pauseNow(t, "not now")
-		first.engine.Shutdown()
-	})
-	first.ask(t.Context(), updateOf("pve1"))
-	first.kill()
-	f.awaitSteps()
-	c := f.up()
+	f, c, req := restorable(t)
+	c = f.killedAt(t, c, req, "after clean/pve2/k3s-2")
+	c.pauseNow(t, "not now")
 	c.mustStayIdle(t)
-	f.mustBeBehind("pve1")
 	c.resumeNow(t, "")
-	f.clock.advance(time.Minute)
 	c.upkeep(t)
-	f.mustBeBehind()
+	if ids := c.problems(t); len(ids) > 0 || !f.ran("restore") {
+		t.Errorf("problems %v after %v", ids, f.steps)
+	}
 }
 
 // pinned reads a goal as an earlier release has stored it. Those files never change.

@@ -20,13 +20,15 @@ const day = 24 * time.Hour
 
 // maintainable returns three hosts that can be updated, with the guests of a Spec. The controller does nothing in the
 // background, and the clock jumps whenever a plan waits.
-func maintainable(t *testing.T, text []byte) (*fakeFleet, *running) {
+func maintainable(t *testing.T, text []byte, notifyURLs ...string) (*fakeFleet, *running) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
 	f.maintains = true
+	f.notifyURLs = notifyURLs
 	f.serversReturn = true
 	f.tune = func(c *Controller) {
 		c.watcher.ObserveEvery = time.Hour
+		c.engine.Timing.PodLeast = 0
 		c.engine.Timing.EvidenceSlack = time.Minute
 		c.engine.MakePlan = f.planAndWait
 	}
@@ -41,6 +43,9 @@ func (f *fakeFleet) planAndWait(want assess.Want, seen assess.Seen, now time.Tim
 	p := plan.Make(want, seen, now)
 	for _, n := range p.GetNotes() {
 		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING && n.GetUntil() != nil {
+			if f.whileWaiting != nil {
+				f.whileWaiting()
+			}
 			f.clock.advance(min(5*time.Minute, n.GetUntil().AsTime().Sub(now)+time.Second))
 			break
 		}
