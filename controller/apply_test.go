@@ -387,7 +387,7 @@ func TestCtrlCLetsRunningStepsFinishAndBeginsNothingNew(t *testing.T) {
 		t.Fatal(err)
 	}
 	close(goOn)
-	c.engine.Wait()
+	c.reconciler.Wait()
 	runs, err := c.client.ListRuns(t.Context(), &controllerv1.ListRunsRequest{})
 	if err != nil || runs.GetRuns()[0].GetState() != "interrupted" {
 		t.Fatalf("%v, %v", runs, err)
@@ -415,7 +415,7 @@ func TestCtrlCGivesUpWhatOnlyWaits(t *testing.T) {
 		}
 	}
 	c.apply(ctx, fleettest.Spec(1), "", true)
-	c.engine.Wait() // for ever, when the wait is not given up
+	c.reconciler.Wait() // for ever, when the wait is not given up
 	runs, err := c.client.ListRuns(t.Context(), &controllerv1.ListRunsRequest{})
 	if err != nil || runs.GetRuns()[0].GetState() != "interrupted" || runs.GetRuns()[0].GetSummary().GetFailed() != 0 {
 		t.Fatalf("%v, %v", runs, err)
@@ -462,7 +462,7 @@ func TestAStepThatFailsAfterCtrlCIsNotTriedAgain(t *testing.T) {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the storage is busy")
 	}
 	c.apply(ctx, fleettest.Spec(1), "", true)
-	c.engine.Wait()
+	c.reconciler.Wait()
 	if f.mu.Lock(); tried != 1 {
 		t.Errorf("tried %d times", tried)
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/specs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -25,14 +25,14 @@ func TestChoicesAreStoredWithTheSpecAndMadeOnce(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
 	c := f.up()
-	stale := engine.Request{Text: []byte(shortSpec), Spec: must(specs.Parse("", []byte(shortSpec)))}
+	stale := request.Request{Text: []byte(shortSpec), Spec: must(specs.Parse("", []byte(shortSpec)))}
 	if err := c.api.Chooser.Complete(t.Context(), &stale, nil); err != nil {
 		t.Fatal(err)
 	}
 	if o := c.apply(t.Context(), []byte(shortSpec), "", true); o.err != nil || len(o.plan.GetChoices()) == 0 || o.summary.GetFailed() > 0 {
 		t.Fatalf("%v, %v, choices %v", o.err, o.summary, o.plan.GetChoices())
 	}
-	if err := c.engine.Apply(t.Context(), stale, nil); !errors.Is(err, errdefs.ErrBusy) {
+	if err := c.reconciler.Apply(t.Context(), stale, nil); !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("choices from before another apply: %v", err)
 	}
 	c.kill()

@@ -28,6 +28,8 @@ import (
 	"github.com/homeiac/homelab/controller/publish/homeassistant"
 	"github.com/homeiac/homelab/controller/publish/notify"
 	"github.com/homeiac/homelab/controller/publish/portal"
+	"github.com/homeiac/homelab/controller/reconcile"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/controller/watch"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -48,19 +50,21 @@ const shutdownGrace = 3 * time.Second
 // Controller is one controller process.
 type Controller struct {
 	*fleet.Fleet
-	cfg       Config
-	version   string
-	creds     *rpc.Credentials
-	authority *authority.Authority
-	backups   *backups.Backups
-	portal    *portal.Portal
-	gossip    fleet.Gossip
-	engine    *engine.Engine
-	metrics   *gauges.Metrics          // nil without a metrics listener
-	notifier  *notify.Notifier         // nil without notification services
-	mqtt      *homeassistant.Publisher // nil without a broker
-	watcher   *watch.Watcher
-	api       *api.Service
+	cfg        Config
+	version    string
+	creds      *rpc.Credentials
+	authority  *authority.Authority
+	backups    *backups.Backups
+	portal     *portal.Portal
+	gossip     fleet.Gossip
+	engine     *engine.Engine
+	planner    *request.Planner
+	reconciler *reconcile.Reconciler
+	metrics    *gauges.Metrics          // nil without a metrics listener
+	notifier   *notify.Notifier         // nil without notification services
+	mqtt       *homeassistant.Publisher // nil without a broker
+	watcher    *watch.Watcher
+	api        *api.Service
 
 	noSync bool // the store does not wait for the disk; for tests
 
@@ -143,20 +147,23 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	if c.mqtt, err = homeassistant.New(cfg.MQTT, c.Name, key, latest, log); err != nil {
 		return nil, err
 	}
-	c.engine = engine.New(c.Fleet, engine.Hooks{
-		ControllerAlive: c.controllerAlive, RunEnded: c.runEnded,
+	c.planner = request.NewPlanner(c.Fleet)
+	c.engine = engine.New(c.Fleet, c.planner, c.runEnded)
+	c.reconciler = reconcile.New(c.Fleet, c.planner, c.engine, reconcile.Hooks{
+		ControllerAlive: c.controllerAlive,
 		Audit: func(ctx context.Context, by string, targets []string) (func(rpc.Outcome), error) {
 			return c.api.BeginAudit(ctx, creds.Identity().String(), by, "", targets)
 		},
 	})
 	c.portal = portal.New(cfg.Web, creds, func() time.Time { return c.Now() }, log)
 	chooser := &choose.Chooser{Fleet: c.Fleet, Go: c.inBackground}
-	c.watcher = watch.New(c.Fleet, c.engine, g, version, watch.Hooks{
+	c.watcher = watch.New(c.Fleet, c.reconciler, g, version, watch.Hooks{
 		AddFacts: c.addFacts, NewerPatch: chooser.NewerPatch, Observed: c.backups.Observed, Published: c.mqtt.Refresh,
 		Checked: func(ctx context.Context, s *controllerv1.StatusResponse) { c.notifier.Looked(ctx, c.Store.Notices, s) },
 	})
 	*c.api = api.Service{
-		Authority: c.authority, Portal: c.portal, Name: cfg.Name, Release: version, Credentials: creds, Fleet: c.Fleet, Engine: c.engine, Chooser: chooser,
+		Authority: c.authority, Portal: c.portal, Name: cfg.Name, Release: version, Credentials: creds, Fleet: c.Fleet, Chooser: chooser,
+		Planner: c.planner, Reconciler: c.reconciler, Timing: &c.engine.Timing,
 		Watcher: c.watcher, Backups: c.backups, Notifier: c.notifier, MQTT: c.mqtt, Go: c.inBackground,
 	}
 	return c, nil
@@ -203,7 +210,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	c.Store, c.engine.Metrics = st, c.metrics
 	life, endLife := context.WithCancel(context.WithoutCancel(ctx))
 	shutDown := func() {
-		c.engine.Shutdown()
+		c.reconciler.Shutdown()
 		endLife()
 	}
 	defer shutDown()
@@ -255,7 +262,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	g.Go(func() error { return c.mqtt.Run(ctx) })
 	err = g.Wait()
 	shutDown()
-	c.engine.Wait()
+	c.reconciler.Wait()
 	c.background.Wait()
 	return err
 }

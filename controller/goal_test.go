@@ -74,8 +74,8 @@ func (r *running) stopGoal(t *testing.T) bool {
 // betweenParts calls do once, when the part after the first has observed the hosts.
 func (r *running) betweenParts(do func()) {
 	var once sync.Once
-	makePlan := r.engine.MakePlan
-	r.engine.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
+	makePlan := r.planner.MakePlan
+	r.planner.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
 		if runs, _ := r.Store.Runs.Latest(context.Background(), 2); len(runs) == 2 && runs[1].GetNextRun() != 0 {
 			once.Do(do)
 		}
@@ -191,7 +191,7 @@ func TestNoOtherRunComesBetweenTheParts(t *testing.T) {
 func TestAShutdownEndsAGoalAndTheNextApplyFinishesIt(t *testing.T) {
 	t.Parallel()
 	f, c, req := restorable(t)
-	c.betweenParts(c.engine.Shutdown)
+	c.betweenParts(c.reconciler.Shutdown)
 	c.ask(t.Context(), req)
 	c.kill()
 	c = f.up()

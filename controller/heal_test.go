@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/reconcile"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/sleep"
@@ -61,7 +61,7 @@ func TestAControllerThatMayHealBeginsARunByItself(t *testing.T) {
 	}
 	c.resumeNow(t, "")
 	until(t, "healed", func() bool { runs := c.listed(t); return len(runs) > 1 && runs[0].GetState() != "running" })
-	if run := c.listed(t)[0]; run.GetBy() != engine.ByHeal || run.GetState() != "done" {
+	if run := c.listed(t)[0]; run.GetBy() != reconcile.ByHeal || run.GetState() != "done" {
 		t.Fatalf("run %v", run)
 	}
 	f.well(3, 3)
@@ -80,7 +80,7 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 	f.tune = func(c *Controller) {
 		c.watcher.ObserveEvery = time.Hour
 		c.Now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }
-		c.engine.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
+		c.planner.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
 			if !want.HealOnly {
 				return plan.Make(want, seen, now)
 			}
@@ -98,11 +98,11 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.engine.Heal(t.Context(), sp, w)
-		c.engine.Wait()
+		c.reconciler.Heal(t.Context(), sp, w)
+		c.reconciler.Wait()
 	}
 	round()
-	if runs := c.listed(t); len(runs) != 2 || runs[0].GetBy() != engine.ByHeal || runs[0].GetSummary().GetFailed() != 1 {
+	if runs := c.listed(t); len(runs) != 2 || runs[0].GetBy() != reconcile.ByHeal || runs[0].GetSummary().GetFailed() != 1 {
 		t.Fatalf("runs %v", runs)
 	}
 	round()

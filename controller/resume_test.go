@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/reconcile"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/problem"
@@ -19,8 +19,8 @@ import (
 func (r *running) upkeep(t *testing.T) {
 	t.Helper()
 	for _, one := range must(r.Specs(t.Context())).Managed() {
-		r.engine.Upkeep(t.Context(), one.Complete, must(r.Look(t.Context(), one.Complete, true, true)))
-		r.engine.Wait()
+		r.reconciler.Reconcile(t.Context(), one.Complete, must(r.Look(t.Context(), one.Complete, true, true)))
+		r.reconciler.Wait()
 	}
 }
 
@@ -71,7 +71,7 @@ func (f *fakeFleet) killedAt(t *testing.T, c *running, req *controllerv1.ApplyRe
 	var killed atomic.Bool
 	f.at = func(when, _ string, s *homelabv1.Step) {
 		if when+" "+s.GetId() == boundary && !killed.Swap(true) {
-			c.engine.Shutdown()
+			c.reconciler.Shutdown()
 		}
 	}
 	if o := c.ask(t.Context(), req); !killed.Load() {
@@ -183,7 +183,7 @@ func TestAfterARecoveryHealWaitsForAnApply(t *testing.T) {
 	}
 	c.apply(t.Context(), text, "", true).did(t)
 	stop()
-	if c.upkeep(t); c.listed(t)[0].GetBy() != engine.ByHeal || slices.Contains(c.problems(t), "spec-recovered") {
+	if c.upkeep(t); c.listed(t)[0].GetBy() != reconcile.ByHeal || slices.Contains(c.problems(t), "spec-recovered") {
 		t.Errorf("last run %v, problems %v", c.listed(t)[0], c.problems(t))
 	}
 }

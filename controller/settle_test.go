@@ -42,7 +42,7 @@ func waitsInFirst(plans int32) func(assess.Want, assess.Seen, time.Time) *homela
 func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	f.tune = func(c *Controller) { c.engine.MakePlan = waitsInFirst(2) } // that of Plan, and the first of Apply
+	f.tune = func(c *Controller) { c.planner.MakePlan = waitsInFirst(2) } // that of Plan, and the first of Apply
 	c := f.up()
 	planned, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: fleettest.Spec(1)})
 	if err != nil || len(planned.GetPlan().GetNotes()) != 1 || planned.GetPlan().GetNotes()[0].GetKind() != homelabv1.NoteKind_NOTE_KIND_WAITING {
@@ -64,7 +64,7 @@ func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
 func TestAnotherPlanAfterTheWaitIsShownFirst(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	f.tune = func(c *Controller) { c.engine.MakePlan = waitsInFirst(1) }
+	f.tune = func(c *Controller) { c.planner.MakePlan = waitsInFirst(1) }
 	c := f.up()
 	o := c.apply(t.Context(), fleettest.Spec(1), "waits", false)
 	if o.err != nil || o.changed == nil || len(o.changed.GetSteps()) == 0 || f.calls != 0 {
@@ -76,7 +76,7 @@ func TestEvidenceThatNeverLastsDoesNotHoldUpARunWithoutEnd(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.tune = func(c *Controller) {
-		c.engine.MakePlan = waits(func(now time.Time) time.Time { return now.Add(40 * time.Millisecond) })
+		c.planner.MakePlan = waits(func(now time.Time) time.Time { return now.Add(40 * time.Millisecond) })
 	}
 	c := f.up()
 	o := c.apply(t.Context(), fleettest.Spec(1), "", true)
@@ -101,7 +101,7 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 			var looks atomic.Int32
 			f.tune = func(c *Controller) {
 				c.engine.Timing.GuestBusy = 10 * time.Second // the third look ends it, however slow the machine
-				c.engine.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
+				c.planner.MakePlan = func(want assess.Want, seen assess.Seen, now time.Time) *homelabv1.Plan {
 					switch {
 					case looks.Load() == 0:
 						return plan.Make(want, seen, now)

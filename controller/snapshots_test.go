@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/reconcile"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
@@ -45,7 +45,7 @@ func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
 	}
 	lastOne(13 * time.Hour) // as after a night that the controller was off
 	until(t, "snapshot", func() bool { return held("pve1") == 2 && held("pve2") == 2 && len(cluster().GetLastSnapshotOn()) == 2 })
-	if run := c.listed(t)[0]; run.GetBy() != engine.BySnapshots {
+	if run := c.listed(t)[0]; run.GetBy() != reconcile.BySnapshots {
 		t.Errorf("run %v", run)
 	}
 	// Without a healthy server there is none, and the status says so.

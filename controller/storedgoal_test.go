@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/store"
 )
 
@@ -21,7 +22,7 @@ func interruptedUpdate(t *testing.T) (*fakeFleet, *running) {
 	return f, f.killedAt(t, c, updateOf("pve1"), "after host_download/pve1")
 }
 
-func (r *running) putGoal(t *testing.T, g store.Goal) {
+func (r *running) putGoal(t *testing.T, g goal.Goal) {
 	t.Helper()
 	lock := must(r.Store.RunLock.Acquire(t.Context(), "test", r.Now()))
 	defer lock.Unlock()
@@ -50,8 +51,8 @@ func TestAGoalThatWasReplacedAfterTheLastCheckDoesNotRun(t *testing.T) {
 	outdated := must(c.Look(t.Context(), sp, true, true))
 	f.offerKernel("pve2")
 	c = f.killedAt(t, c, updateOf("pve2"), "after host_download/pve2")
-	c.engine.Upkeep(t.Context(), sp, outdated)
-	c.engine.Wait()
+	c.reconciler.Reconcile(t.Context(), sp, outdated)
+	c.reconciler.Wait()
 	f.mustBeBehind("pve1", "pve2")
 	f.clock.advance(time.Minute)
 	c.upkeep(t)
@@ -84,7 +85,7 @@ func TestAStoredGoalKeepsItsJSON(t *testing.T) {
 	t.Parallel()
 	for _, file := range must(os.ReadDir("testdata/goals")) {
 		var again any
-		if err := json.Unmarshal(must(json.Marshal(pinned[store.Goal](t, file.Name()))), &again); err != nil {
+		if err := json.Unmarshal(must(json.Marshal(pinned[goal.Goal](t, file.Name()))), &again); err != nil {
 			t.Fatal(err)
 		}
 		if diff := cmp.Diff(pinned[any](t, file.Name()), again); diff != "" {
@@ -97,7 +98,7 @@ func TestAPinnedGoalOfAnUpdateIsFinished(t *testing.T) {
 	t.Parallel()
 	f, c := maintainable(t, webSpec())
 	f.offerKernel("pve1", "pve2", "web-2")
-	g := pinned[store.Goal](t, "update-hosts.json")
+	g := pinned[goal.Goal](t, "update-hosts.json")
 	g.Since = c.Now().UTC()
 	c.putGoal(t, g)
 	c.upkeep(t)

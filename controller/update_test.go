@@ -30,7 +30,7 @@ func maintainable(t *testing.T, text []byte, notifyURLs ...string) (*fakeFleet, 
 		c.watcher.ObserveEvery = time.Hour
 		c.engine.Timing.PodLeast = 0
 		c.engine.Timing.EvidenceSlack = time.Minute
-		c.engine.MakePlan = f.planAndWait
+		c.planner.MakePlan = f.planAndWait
 	}
 	c := f.up()
 	c.apply(t.Context(), text, "", true).did(t)

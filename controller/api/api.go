@@ -13,6 +13,8 @@ import (
 	"github.com/homeiac/homelab/controller/publish/homeassistant"
 	"github.com/homeiac/homelab/controller/publish/notify"
 	"github.com/homeiac/homelab/controller/publish/portal"
+	"github.com/homeiac/homelab/controller/reconcile"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/status"
 	"github.com/homeiac/homelab/controller/watch"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -33,7 +35,9 @@ type Service struct {
 	Name, Release string
 	Credentials   *rpc.Credentials
 	Fleet         *fleet.Fleet
-	Engine        *engine.Engine
+	Planner       *request.Planner
+	Reconciler    *reconcile.Reconciler
+	Timing        *engine.Timing
 	Chooser       *choose.Chooser
 	Watcher       *watch.Watcher
 	Backups       *backups.Backups

@@ -17,7 +17,7 @@ const maxGoalID = 64
 
 // Plan observes all hosts that answer, and returns the plan. It changes nothing.
 func (s *Service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (_ *controllerv1.PlanResponse, err error) {
-	req, err := s.engineRequest(ctx, in)
+	req, err := s.parseRequest(ctx, in)
 	defer func() { err = s.nameSpec(ctx, req.Spec, err) }()
 	if err == nil {
 		err = s.Chooser.ProbeStated(ctx, &req, false)
@@ -25,7 +25,7 @@ func (s *Service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (_ *co
 	if err != nil {
 		return nil, err
 	}
-	p, w, err := s.Engine.Plan(ctx, req)
+	p, w, err := s.Planner.Plan(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -63,15 +63,15 @@ func (s *Service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 		if err := checkGoalID(id); err != nil {
 			return err
 		}
-		// The goal is detached first, because engineRequest can take minutes to verify a snapshot.
-		detached, release, err := s.Engine.Detach(ctx, id)
+		// The goal is detached first, because parseRequest can take minutes to verify a snapshot.
+		detached, release, err := s.Reconciler.Detach(ctx, id)
 		if err != nil {
 			return err
 		}
 		defer release()
 		ctx = detached
 	}
-	req, err := s.engineRequest(ctx, in)
+	req, err := s.parseRequest(ctx, in)
 	defer func() { err = s.nameSpec(ctx, req.Spec, err) }()
 	if err == nil {
 		err = s.Chooser.ProbeStated(ctx, &req, in.GetDigest() != "")
@@ -85,7 +85,7 @@ func (s *Service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 	what, _ := operationText(in)
 	req.Digest, req.Yes, req.NewSpec, req.RenamesSpec = in.GetDigest(), in.GetYes(), in.GetNewSpec(), in.GetRenamesSpec()
 	req.GoalID, req.By, req.What = in.GetGoalId(), caller.String(), cut(what, maxAuditText)
-	return s.Engine.Apply(ctx, req, stream.Send)
+	return s.Reconciler.Apply(ctx, req, stream.Send)
 }
 
 // StopGoal makes a goal start no new step.
@@ -93,7 +93,7 @@ func (s *Service) StopGoal(ctx context.Context, req *controllerv1.StopGoalReques
 	if err := checkGoalID(req.GetGoalId()); err != nil {
 		return nil, err
 	}
-	was, err := s.Engine.StopGoal(ctx, req.GetGoalId())
+	was, err := s.Reconciler.StopGoal(ctx, req.GetGoalId())
 	return &controllerv1.StopGoalResponse{WasRunning: was}, err
 }
 

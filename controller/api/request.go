@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/request"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -94,16 +94,16 @@ type planFields interface {
 	GetPrune() bool
 }
 
-// engineRequest checks a request, and translates it for the engine. Without a Spec, it uses a stored one.
-func (s *Service) engineRequest(ctx context.Context, in planFields) (engine.Request, error) {
+// parseRequest checks a request, and translates it for the Planner. Without a Spec, it uses a stored one.
+func (s *Service) parseRequest(ctx context.Context, in planFields) (request.Request, error) {
 	if isUpkeep(in.GetOperation()) {
 		return s.upkeepRequest(ctx, in)
 	}
 	op, err := parseOperation(in.GetOperation())
 	if err != nil {
-		return engine.Request{}, err
+		return request.Request{}, err
 	}
-	req := engine.Request{
+	req := request.Request{
 		File: in.GetSpecName(), Text: in.GetSpec(), AllParts: in.GetAllParts(), KeepsDefault: rpc.SpecOf(ctx) != "",
 		Options: fleet.Request{
 			Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(in.GetIgnoreBudgets()),
@@ -139,7 +139,7 @@ func (s *Service) engineRequest(ctx context.Context, in planFields) (engine.Requ
 // inspectForDrain asks what depends on a host. The planner does without that for a host that is off, and for an agent that is too
 // old to report its boot. Any other agent must answer.
 func (s *Service) inspectForDrain(ctx context.Context, host string) (assess.Inspection, error) {
-	found, err := s.Fleet.InspectAgain(ctx, fleet.Machines{Hosts: []string{host}}, s.Engine.Timing.Poll, s.Engine.Timing.HostGone)
+	found, err := s.Fleet.InspectAgain(ctx, fleet.Machines{Hosts: []string{host}}, s.Timing.Poll, s.Timing.HostGone)
 	if err == nil && s.Fleet.OwesInspection(host, found) {
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "nothing was changed: the agent of %s has not said whether Proxmox keeps its quorum without it; see: hlctl status", host)
 	}

@@ -9,9 +9,9 @@ import (
 	"sync"
 
 	"github.com/homeiac/homelab/controller/backups"
-	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/request"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -152,7 +152,7 @@ func compareClusters(op *assess.Operation, sp *spec.Spec, clusters fleet.Cluster
 }
 
 // unpackSnapshot copies the snapshot of a restore to a host, if it is only in a backup.
-func (s *Service) unpackSnapshot(ctx context.Context, req engine.Request) error {
+func (s *Service) unpackSnapshot(ctx context.Context, req request.Request) error {
 	op := req.Options.Op
 	if op == nil || op.Snapshot.GetHost() != backups.InBackup {
 		return nil

@@ -23,7 +23,7 @@ func (s *Service) DeleteSnapshots(ctx context.Context, req *controllerv1.DeleteS
 	if err != nil {
 		return nil, err
 	}
-	err = s.Engine.WithoutRuns(ctx, caller.String(), func() error {
+	err = s.Reconciler.WithoutRuns(ctx, caller.String(), func() error {
 		resp, err = s.deleteSnapshots(ctx, req.GetSnapshots())
 		return err
 	})

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/specs"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/rpc"
@@ -14,7 +14,7 @@ import (
 )
 
 // carriedSpec parses the Spec of a request, and checks that it takes nothing from another Spec.
-func (s *Service) carriedSpec(ctx context.Context, req engine.Request) (*spec.Spec, error) {
+func (s *Service) carriedSpec(ctx context.Context, req request.Request) (*spec.Spec, error) {
 	sp, err := specs.Parse(req.File, req.Text)
 	if err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func (s *Service) storedSpec(ctx context.Context, op *assess.Operation) (*spec.S
 }
 
 // addSpecsOnHost makes an operation on a host cover all Specs that have guests there.
-func (s *Service) addSpecsOnHost(ctx context.Context, req *engine.Request) error {
+func (s *Service) addSpecsOnHost(ctx context.Context, req *request.Request) error {
 	mem, err := s.Fleet.Stored(ctx, req.Spec)
 	if err != nil || len(mem.Others) == 0 {
 		return err

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/specs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -21,8 +21,8 @@ func isUpkeep(op *controllerv1.Operation) bool {
 
 // upkeepRequest translates an update or a reboot. It is about all Specs, unless the call names one. A host has all its guests stopped
 // in any case.
-func (s *Service) upkeepRequest(ctx context.Context, in planFields) (engine.Request, error) {
-	var req engine.Request
+func (s *Service) upkeepRequest(ctx context.Context, in planFields) (request.Request, error) {
+	var req request.Request
 	set, err := s.Fleet.Specs(ctx)
 	if err != nil {
 		return req, err
@@ -51,7 +51,7 @@ func (s *Service) upkeepRequest(ctx context.Context, in planFields) (engine.Requ
 	if len(ask.Hosts) == 0 {
 		all = meant
 	}
-	return s.Engine.WithAgenda(ctx, req, ask, all)
+	return s.Planner.WithStages(ctx, req, ask, all)
 }
 
 // upkeepOf sorts the names of an operation into guests and hosts. A name that both have means both.

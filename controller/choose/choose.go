@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/resolve"
 	"github.com/homeiac/homelab/controller/specs"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -31,7 +31,7 @@ type Chooser struct {
 
 // Complete gives a request with a short Spec the complete one. It supplies package resolve with the facts, and with the
 // answers that it needs from the network. sshKeys are those of the caller.
-func (c *Chooser) Complete(ctx context.Context, req *engine.Request, sshKeys []string) error {
+func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []string) error {
 	short := req.Spec
 	in, err := c.resolveInput(ctx, short)
 	if err != nil {
@@ -56,7 +56,7 @@ func (c *Chooser) Complete(ctx context.Context, req *engine.Request, sshKeys []s
 	if len(faults) > 0 {
 		return specs.Invalid(faults)
 	}
-	req.Spec, req.Short = sp, &engine.Short{Choices: result.Choices, After: in.Last, New: result.New, Notes: result.Notes}
+	req.Spec, req.Short = sp, &request.Short{Choices: result.Choices, After: in.Last, New: result.New, Notes: result.Notes}
 	if len(result.New) > 0 {
 		req.Short.Notes = append(req.Short.Notes, newWarnings(short, sp)...)
 	}

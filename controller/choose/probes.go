@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/resolve"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -30,7 +30,7 @@ type probed struct {
 
 // ProbeStated tells the planner which machines answer at the addresses that a Spec states for the first time. If a host
 // cannot probe, only the machines that the fleet knows count: its agent may be older than probes.
-func (c *Chooser) ProbeStated(ctx context.Context, req *engine.Request, planned bool) error {
+func (c *Chooser) ProbeStated(ctx context.Context, req *request.Request, planned bool) error {
 	guests, err := c.Store.Guests.All(ctx)
 	if err != nil {
 		return err

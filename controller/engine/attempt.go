@@ -124,10 +124,10 @@ func (r *run) forwardEvent(e *homelabv1.Event) {
 // awaitHost waits until a step may be sent again: its host answers, and runs no step for the guest. A host that
 // does not come back counts as down.
 func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) outcome {
-	hostGone, overall := time.NewTimer(r.Timing.HostGone), time.NewTimer(r.Timing.StepsInFlight)
+	hostGone, overall := time.NewTimer(r.timing.HostGone), time.NewTimer(r.timing.StepsInFlight)
 	defer hostGone.Stop()
 	defer overall.Stop()
-	tick := time.NewTimer(r.Timing.Poll)
+	tick := time.NewTimer(r.timing.Poll)
 	defer tick.Stop()
 	reported := ""
 	for {
@@ -143,7 +143,7 @@ func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) out
 		}
 		seen := r.fleet.Observer.Observe(ctx, []fleet.Target{r.target(s.GetHost())})[s.GetHost()]
 		if fleet.Answers(seen) {
-			hostGone.Reset(r.Timing.HostGone)
+			hostGone.Reset(r.timing.HostGone)
 			busy := blockingStep(seen.Observation, s)
 			if busy == nil {
 				return outcome{}
@@ -154,9 +154,9 @@ func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) out
 			}
 		} else if reported == "" {
 			reported = "waiting for the agent, which does not answer"
-			r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: reported, Limit: durationpb.New(r.Timing.HostGone)})
+			r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: reported, Limit: durationpb.New(r.timing.HostGone)})
 		}
-		tick.Reset(r.Timing.Poll)
+		tick.Reset(r.timing.Poll)
 	}
 }
 

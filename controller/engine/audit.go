@@ -7,8 +7,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// auditTargets returns the guests, hosts and images that a plan changes, as the audit log names them.
-func auditTargets(p *homelabv1.Plan) []string {
+// AuditTargets returns the guests, hosts and images that a plan changes, as the audit log names them.
+func AuditTargets(p *homelabv1.Plan) []string {
 	all := func(kind string, nameOf func(*homelabv1.Step) string) []string {
 		var targets []string
 		for _, s := range p.GetSteps() {

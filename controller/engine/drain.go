@@ -4,13 +4,10 @@ import (
 	"context"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // storeDrain records, before the first step, which guests of a drained host stay off, or that a person has ended
@@ -74,37 +71,4 @@ func (r *run) leaveDrain(w fleet.State, host string) {
 	if err != nil {
 		r.fleet.Log.Warn("drain not forgotten", "host", host, "error", err)
 	}
-}
-
-// previewOtherSpecs adds what an operation on a host does to the guests of the other Specs. If one of them refuses a drain, p
-// refuses it too, so that nothing has stopped by then.
-func (e *Engine) previewOtherSpecs(ctx context.Context, req Request, p *homelabv1.Plan) {
-	preview := &homelabv1.Plan{}
-	for _, sp := range req.Then {
-		w, err := e.fleet.Observe(ctx, sp, req.Options, false)
-		theirs := &homelabv1.Plan{}
-		if err != nil {
-			theirs.Notes = []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error()}}
-		} else {
-			theirs = e.makePlan(sp, w)
-			e.addImpacts(ctx, sp, w, theirs)
-		}
-		notes := slices.DeleteFunc(theirs.GetNotes(), func(n *homelabv1.Note) bool {
-			return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || slices.ContainsFunc(p.GetNotes(), func(own *homelabv1.Note) bool { return proto.Equal(own, n) })
-		})
-		for _, n := range notes {
-			if wayout.NameSpecInNote(n, sp.Name); n.GetGuest() == "" {
-				n.Text = "Spec " + sp.Name + ": " + n.GetText()
-			}
-		}
-		if req.is(assess.OpDrain) && theirs.GetDrain() == nil {
-			p.Steps, p.Drain, p.Next, p.Notes = nil, nil, nil, notes
-			p.Impacts = nil
-			p.Digest = "refused by " + sp.Name
-			return
-		}
-		p.Next.Specs = append(p.Next.Specs, sp.Name)
-		preview.Steps, preview.Notes = append(preview.Steps, theirs.GetSteps()...), append(preview.Notes, notes...)
-	}
-	p.Next.Preview = preview
 }

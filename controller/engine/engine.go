@@ -1,29 +1,21 @@
-// Package engine runs plans. It takes the run lock, observes and plans again, checks the plan against what was
-// confirmed, sends the steps to the agents in their order, and records the results. It also starts the runs that no
-// person asks for: healing, placing snippets, periodic etcd snapshots, and updates in a window.
+// Package engine runs one plan. It observes and plans again, checks the plan against what was confirmed, sends the steps to the
+// agents in their order, and records the results.
 //
-// A restore, a new cluster, a rename and recreate --outdated can need two plans, because the second depends on the
-// result of the first. An update or a reboot of hosts has many (agenda.go). The engine runs these parts under one lock and one confirmation (goal.go). It stores such a goal
-// with what was confirmed, and goes on with it after a restart of the controller (resume.go).
-//
-// Package plan makes all decisions about guests, and package dispatch completes each step for its agent. Package
-// api translates the calls of hlctl into Requests.
+// Package reconcile holds the run lock, and decides what runs next. Package plan makes all decisions about guests, and package
+// dispatch completes each step for its agent.
 package engine
 
 import (
 	"context"
 	"errors"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
-	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/publish/gauges"
+	"github.com/homeiac/homelab/controller/request"
+	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/tracing"
 )
 
 // ErrShutdown is the reason for which a run stops when the controller shuts down.
@@ -32,45 +24,69 @@ var ErrShutdown = errors.New("the controller is ending; when it is back, run the
 // errGoalSuspended is ErrShutdown for a goal that is stored.
 var errGoalSuspended = errors.New("the controller is ending; when it is back, it goes on by itself")
 
-// Hooks are what the engine needs from the controller around it. All must be set.
-type Hooks struct {
-	// ControllerAlive reports whether the named controller still runs.
-	ControllerAlive func(ctx context.Context, name string) bool
-	// Audit records the start of a run that no person asked for. The returned function records its end.
-	Audit func(ctx context.Context, by string, targets []string) (end func(rpc.Outcome), err error)
-	// RunEnded is called with the final record of each run, while the run lock is still held.
-	RunEnded func(ctx context.Context, record *controllerv1.RunRecord)
-}
-
 // Engine runs the plans of one controller. Its exported fields may be changed before its first use.
 type Engine struct {
-	Timing   Timing
-	MakePlan func(assess.Want, assess.Seen, time.Time) *homelabv1.Plan // plan.Make, except in tests
-	Metrics  *gauges.Metrics                                           // may be nil
+	Timing  Timing
+	Metrics *gauges.Metrics // may be nil
 
-	fleet *fleet.Fleet
-	hooks Hooks
-
-	// life ends at Shutdown. A running step outlives the call that asked for it, but not life.
-	life     context.Context
-	shutdown context.CancelCauseFunc
-	runs     sync.WaitGroup
-
-	born    time.Time
-	goals   goals
-	idle    atomic.Pointer[idlePlan]
-	upkeeps sync.Map // the *specUpkeep of each store.SpecID
+	fleet    *fleet.Fleet
+	planner  *request.Planner
+	runEnded func(context.Context, *controllerv1.RunRecord)
 }
 
-// New returns the engine of a fleet.
-func New(f *fleet.Fleet, hooks Hooks) *Engine {
-	e := &Engine{Timing: defaultTiming, MakePlan: plan.Make, fleet: f, hooks: hooks, born: f.Now()}
-	e.life, e.shutdown = context.WithCancelCause(context.Background())
-	return e
+// New returns the engine of a fleet. runEnded gets the final record of each run, while the run lock is still held.
+func New(f *fleet.Fleet, planner *request.Planner, runEnded func(context.Context, *controllerv1.RunRecord)) *Engine {
+	return &Engine{Timing: defaultTiming, fleet: f, planner: planner, runEnded: runEnded}
 }
 
-// Shutdown interrupts all runs. Steps that were sent continue on their hosts.
-func (e *Engine) Shutdown() { e.shutdown(ErrShutdown) }
+// Session is what the runs of one request share.
+type Session struct {
+	// Life ends when the controller does. Steps that have begun run under it.
+	Life context.Context
+	Lock *store.Lock
+	Goal GoalTracker
+	// Send must not block.
+	Send func(*controllerv1.ApplyResponse)
+}
 
-// Wait waits until all runs have ended and are recorded.
-func (e *Engine) Wait() { e.runs.Wait() }
+// GoalTracker follows the runs of one request, and decides what comes after each.
+type GoalTracker interface {
+	// Begin is called before the first step of p. It returns a remark for the run's log, or "".
+	Begin(ctx context.Context, stage request.Stage, w fleet.State, p *homelabv1.Plan) (remark string, err error)
+	// Advance returns the stage that follows a run which was not interrupted, or nil.
+	Advance(Result) *request.Stage
+	// IsStored reports whether the request would go on after a restart.
+	IsStored() bool
+}
+
+// Result is what a run has done with its plan.
+type Result struct {
+	Stage request.Stage
+	Plan  *homelabv1.Plan
+	// State was observed after the steps.
+	State             fleet.State
+	Summary           *homelabv1.Summary
+	Succeeded, Failed []*homelabv1.Step
+	// Complete is true if all steps have succeeded, or were not needed.
+	Complete bool
+	// Paused is true if no further step may start.
+	Paused bool
+}
+
+// Run plans a stage, and runs the plan if it is confirmed. It returns the stage that follows, or nil. When ctx ends, no new step
+// starts, and Run returns after the running steps.
+func (e *Engine) Run(ctx context.Context, s Session, stage request.Stage) (*request.Stage, error) {
+	r := e.newRun(s, stage)
+	r.span = tracing.From(ctx).Child("run", "by", stage.By)
+	next, err := r.execute(ctx)
+	r.span.End(err)
+	return next, err
+}
+
+func (e *Engine) newRun(s Session, stage request.Stage) *run {
+	return &run{
+		fleet: e.fleet, planner: e.planner, timing: &e.Timing, metrics: e.Metrics, runEnded: e.runEnded,
+		life: s.Life, lock: s.Lock, goal: s.Goal, send: s.Send,
+		req: stage, began: e.fleet.Now(), deferred: map[string]string{}, reboots: map[string]bool{},
+	}
+}

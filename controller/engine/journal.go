@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/queue"
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
@@ -23,7 +24,7 @@ type journal struct {
 	run     int64
 	by      string
 	send    func(*homelabv1.Event) // must not block
-	toStore *queue[*homelabv1.Event]
+	toStore *queue.Queue[*homelabv1.Event]
 	written int64 // only write uses it
 
 	mu       sync.Mutex
@@ -33,7 +34,7 @@ type journal struct {
 
 func newJournal(f *fleet.Fleet, run int64, by string, send func(*homelabv1.Event)) *journal {
 	j := &journal{fleet: f, run: run, by: by, send: send}
-	j.toStore = startQueue(j.write)
+	j.toStore = queue.Start(j.write)
 	return j
 }
 
@@ -53,7 +54,7 @@ func (j *journal) add(e *homelabv1.Event) {
 		return
 	}
 	j.queued++
-	j.toStore.put(e)
+	j.toStore.Put(e)
 }
 
 // write stores a batch of events, and adds them to the stories of their guests.
@@ -114,7 +115,7 @@ func storyEntry(e *homelabv1.Event) (entry store.StoryEntry, ok bool) {
 }
 
 // close waits until all events are stored.
-func (j *journal) close() { j.toStore.close() }
+func (j *journal) close() { j.toStore.Close() }
 
 func (j *journal) mutatingCalls() int32 {
 	j.mu.Lock()

@@ -21,8 +21,12 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 	if err := r.storeSpec(ctx, w, p); err != nil {
 		return err
 	}
-	if err := r.beginGoal(ctx, w, p); err != nil {
+	remark, err := r.goal.Begin(ctx, r.req, w, p)
+	if err != nil {
 		return err
+	}
+	if remark != "" {
+		r.reportNote("", homelabv1.NoteKind_NOTE_KIND_INFO, remark)
 	}
 	if err := r.chooseVersion(ctx, w, p); err != nil {
 		return err
@@ -44,8 +48,8 @@ func (r *run) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) err
 	r.stopped, r.fence = ctx.Done(), fence
 	r.dispatch = dispatch.New(dispatch.Config{
 		Fleet: r.fleet, Spec: r.req.Spec, State: w, Plan: p, Lock: r.lock, Fence: fence,
-		Emit: r.forwardEvent, Stopped: r.stopped, Poll: r.Timing.Poll, HostTimeout: r.Timing.HostGone,
-		PodLeast: r.Timing.PodLeast, PodExtra: r.Timing.PodExtra,
+		Emit: r.forwardEvent, Stopped: r.stopped, Poll: r.timing.Poll, HostTimeout: r.timing.HostGone,
+		PodLeast: r.timing.PodLeast, PodExtra: r.timing.PodExtra,
 	})
 	r.dispatch.RefreshCluster(ctx)
 	return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/controller/dispatch"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -28,16 +29,16 @@ func (r *run) begin(ctx context.Context) error {
 	if r.record != nil {
 		return nil
 	}
-	f, what := r.fleet, r.description()
+	f, what := r.fleet, r.req.Description()
 	if r.restoring != "" {
-		what = part{req: Request{What: "restore " + r.restoring}, number: 2, resumed: r.resumed}.description()
+		what = request.Stage{Request: request.Request{What: "restore " + r.restoring}, Number: 2, Resumed: r.req.Resumed}.Description()
 	}
 	set, err := f.Specs(ctx)
 	if err != nil {
 		return err
 	}
 	specName := ""
-	if r.req.ofSelftest() || (set.Several() && set.Named(r.req.Spec.Name) != nil) {
+	if r.req.OfSelftest() || (set.Several() && set.Named(r.req.Spec.Name) != nil) {
 		specName = r.req.Spec.Name
 	}
 	if specName != "" {
@@ -47,7 +48,7 @@ func (r *run) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	record.Selftest = r.req.ofSelftest()
+	record.Selftest = r.req.OfSelftest()
 	if record.GoalId = r.req.GoalID; record.GetGoalId() != "" {
 		if err := f.Store.Runs.Put(ctx, r.lock, record); err != nil {
 			f.Log.Warn("goal of the run not stored", "run", record.GetRun(), "error", err)
@@ -77,23 +78,23 @@ func (r *run) recordGuests(guests map[string]bool) {
 }
 
 // end completes the record of a run that executed its plan, and sends the summary. interrupted and next may be nil.
-func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *part) {
+func (r *run) end(ctx context.Context, w fleet.State, interrupted error, next *request.Stage) {
 	sum := proto.CloneOf(&r.sum)
 	sum.MutatingCalls = r.journal.mutatingCalls()
 	sum.SomethingHealthy = slices.ContainsFunc(r.fleet.Assess(r.req.Spec, w).Guests, func(g *assess.Guest) bool { return g.Condition.Health == assess.Healthy })
 	sum.ApiSilent, sum.Continues = r.apiSilent(w), next != nil
-	if next != nil && len(r.req.Agenda) > 0 {
-		sum.NextTitle = next.req.Options.Op.Upkeep.Title
+	if next != nil && len(r.req.Stages) > 0 {
+		sum.NextTitle = next.Options.Op.Upkeep.Title
 	}
 	sum.Took = durationpb.New(r.fleet.Now().Sub(r.began))
-	state := finalState(sum)
+	state := FinalState(sum)
 	text := auditSummary(r.record.GetRun(), sum)
 	if interrupted != nil {
 		state, text = store.StateInterrupted, strings.Join(slices.Concat([]string{text}, r.abandoned, []string{interrupted.Error()}), "; ")
 	}
 	if next != nil {
 		r.record.NextRun = r.record.GetRun() + 1 // the lock is still held, so no other run takes that number
-		text += fmt.Sprintf("; part %d follows as run %d", next.number, r.record.GetNextRun())
+		text += fmt.Sprintf("; part %d follows as run %d", next.Number, r.record.GetNextRun())
 	}
 	result := state
 	if state == store.StateDone {
@@ -123,7 +124,7 @@ func (r *run) abort(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, dispatch.ErrCancelled) || errors.Is(err, ErrShutdown):
 		state = store.StateInterrupted
-	case err != nil && r.isLater():
+	case err != nil && r.req.IsLater():
 		text, sum.Refused = err.Error(), 1 // with a count, the notifier reports the run
 	}
 	r.finishRecord(state, text, sum)
@@ -141,12 +142,12 @@ func (r *run) finishRecord(state, text string, sum *homelabv1.Summary) {
 		f.Log.Warn("end of the run not stored", "run", r.record.GetRun(), "error", err)
 	}
 	f.Log.Info("run ended", "run", r.record.GetRun(), "state", state, "text", text)
-	r.hooks.RunEnded(ctx, r.record)
+	r.runEnded(ctx, r.record)
 }
 
-// finalState returns the state of a run that was not interrupted. If the k3s API is silent, the cluster's members are
+// FinalState returns the state of a run that was not interrupted. If the k3s API is silent, the cluster's members are
 // unknown, so the run is partial. hlctl exits with 3 for the same reason.
-func finalState(sum *homelabv1.Summary) string {
+func FinalState(sum *homelabv1.Summary) string {
 	switch {
 	case sum.GetApiSilent():
 		return store.StatePartial
@@ -162,10 +163,10 @@ func finalState(sum *homelabv1.Summary) string {
 // on a host that answers.
 func (r *run) apiSilent(w fleet.State) bool {
 	sp := r.req.Spec
-	if goesDown := r.req.is(assess.OpHostTurn) && r.req.Options.Op.Reboot() != nil; goesDown {
+	if goesDown := r.req.Is(assess.OpHostTurn) && r.req.Options.Op.Reboot() != nil; goesDown {
 		return false
 	}
-	if sp.K3s == nil || w.Cluster == nil || fact.IsYes(assess.ClusterOf(r.plannerInput(sp, w)).API) {
+	if sp.K3s == nil || w.Cluster == nil || fact.IsYes(assess.ClusterOf(r.fleet.Want(sp, w), fleet.Seen(sp, w)).API) {
 		return false
 	}
 	return slices.ContainsFunc(sp.GuestNames(), func(name string) bool {

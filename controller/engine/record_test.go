@@ -22,7 +22,7 @@ func TestWhatBecameOfARun(t *testing.T) {
 		{"failed", &homelabv1.Summary{Skipped: 1}},
 		{"failed", &homelabv1.Summary{Refused: 1, Unchanged: 1}},
 	} {
-		if got := finalState(c.sum); got != c.want {
+		if got := FinalState(c.sum); got != c.want {
 			t.Errorf("%v is %s, want %s", c.sum, got, c.want)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/homeiac/homelab/controller/dispatch"
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/publish/gauges"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -22,20 +24,26 @@ import (
 
 // run is the execution of one plan.
 type run struct {
-	*Engine
-	part
+	fleet    *fleet.Fleet
+	planner  *request.Planner
+	timing   *Timing
+	metrics  *gauges.Metrics
+	runEnded func(context.Context, *controllerv1.RunRecord)
+
+	req   request.Stage
+	life  context.Context
 	lock  *store.Lock
-	goal  *storedGoal // shared by the parts
+	goal  GoalTracker
 	send  func(*controllerv1.ApplyResponse)
 	began time.Time
 	span  tracing.Span
 
-	// settle sets these from its first observation.
+	// planWhenIdle sets these from its first observation.
 	awaited   map[string]bool // guests that the run waits for
-	restoring string          // the snapshot, if the run is the second part of a restore
+	restoring string          // the snapshot, if the run is the second stage of a restore
 
 	specID  store.SpecID // set by prepare
-	givesUp sync.Mutex   // held by recordGivingUp
+	givesUp sync.Mutex   // held by markRestoreStarted
 
 	gate    sync.Once // see passGate
 	gateErr error
@@ -62,23 +70,23 @@ type run struct {
 	abandoned  []string          // for people: what continues on the hosts after an interruption
 }
 
-// execute plans, and runs the plan if it is confirmed. It returns the part that follows, or nil.
-func (r *run) execute(ctx context.Context) (*part, error) {
-	if r.isLater() {
-		// A later part always gets a record, because the caller may no longer be there to learn why it did not start.
+// execute plans, and runs the plan if it is confirmed. It returns the stage that follows, or nil.
+func (r *run) execute(ctx context.Context) (*request.Stage, error) {
+	if r.req.IsLater() {
+		// A later stage always gets a record, because the caller may no longer be there to learn why it did not start.
 		if err := r.begin(context.WithoutCancel(ctx)); err != nil {
 			return nil, err
 		}
 	}
-	if r.expired != "" {
-		return nil, r.abort(ctx, errdefs.Errorf(errdefs.ErrRefused, "it was interrupted, and does not go on, because %s\n  to see the plan and continue: %s", r.expired, r.continueCommand()))
+	if r.req.Expired != "" {
+		return nil, r.abort(ctx, errdefs.Errorf(errdefs.ErrRefused, "it was interrupted, and does not go on, because %s\n  to see the plan and continue: %s", r.req.Expired, r.continueCommand()))
 	}
-	if r.number > 1 && !r.resumed {
-		if err := r.inspect(ctx, &r.req); err != nil {
+	if r.req.Number > 1 && !r.req.Resumed {
+		if err := r.planner.Inspect(ctx, &r.req.Request, r.timing.Poll, r.timing.HostGone); err != nil {
 			return nil, r.abort(ctx, err)
 		}
 	}
-	w, p, err := r.settle(ctx)
+	w, p, err := r.planWhenIdle(ctx)
 	if err != nil {
 		return nil, r.abort(ctx, err)
 	}
@@ -100,7 +108,7 @@ func (r *run) execute(ctx context.Context) (*part, error) {
 		return nil, r.abort(ctx, err)
 	}
 	r.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Plan{Plan: p}})
-	rpc.AddAuditTargets(ctx, auditTargets(p)...)
+	rpc.AddAuditTargets(ctx, AuditTargets(p)...)
 	r.reportPlan(p)
 	r.repairs = p.GetNext().GetRepairs()
 	r.runSteps(ctx, w, p)
@@ -108,7 +116,7 @@ func (r *run) execute(ctx context.Context) (*part, error) {
 	complete := len(r.succeeded)+r.needless == len(p.GetSteps())
 	if p.GetForgetsCluster() {
 		if complete = r.flawless() && r.forgetCluster(w); complete {
-			w.Cluster = nextCluster(r.req)
+			w.Cluster = r.req.NextCluster()
 		}
 	}
 	// A guest that still boots is slow to check, and would delay the next command.
@@ -123,7 +131,7 @@ func (r *run) execute(ctx context.Context) (*part, error) {
 	r.forgetDeletedGuests(w)
 	if ctx.Err() != nil {
 		reason := stopReason(ctx)
-		if r.goal.at != nil && errors.Is(reason, ErrShutdown) {
+		if r.goal.IsStored() && errors.Is(reason, ErrShutdown) {
 			reason = errGoalSuspended
 		}
 		r.end(ctx, w, reason, nil)
@@ -136,13 +144,9 @@ func (r *run) execute(ctx context.Context) (*part, error) {
 	r.endRestore()
 	r.noteResult()
 	r.noteWindow(p)
-	var next *part
-	if complete {
-		next = r.nextPart(w, p)
-	} else {
-		next = r.escalation(w, p)
-	}
-	r.advanceGoal(p, next)
+	next := r.goal.Advance(Result{
+		Stage: r.req, Plan: p, State: w, Summary: &r.sum, Succeeded: r.succeeded, Failed: r.failed, Complete: complete, Paused: r.pauseReason() != "",
+	})
 	r.end(ctx, w, nil, next)
 	return next, nil
 }
@@ -163,7 +167,7 @@ func (r *run) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
 	}
 	r.dispatch.Release.Close()
 	if ctx.Err() == nil && !r.flawless() {
-		r.takeBack(w, p)
+		r.rollbackDrain(w, p)
 	}
 }
 
@@ -193,18 +197,18 @@ func (r *run) observeResult(w fleet.State) fleet.State {
 // awaitAPI observes until the k3s API answers, so that a short silence does not make a complete run partial. The steps
 // for a full etcd cannot wait for it, because it returns only after the last of them. w is the state after the steps of p.
 func (r *run) awaitAPI(ctx context.Context, p *homelabv1.Plan, before, w fleet.State) fleet.State {
-	limit := r.Timing.Answer
+	limit := r.timing.Answer
 	switch {
 	case !r.apiSilent(w):
 		return w
 	case slices.ContainsFunc(p.GetSteps(), (*homelabv1.Step).GetEtcdFull):
-		limit = r.Timing.APIReturn
+		limit = r.timing.APIReturn
 	case r.apiSilent(before), r.fleet.Assess(r.req.Spec, w).ClusterSilence() == "":
 		return w
 	}
 	r.journal.add(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Text: "waiting: the k3s API does not answer", Limit: durationpb.New(limit)})
 	until := r.fleet.Now().Add(limit)
-	for r.apiSilent(w) && w.Paused == "" && r.fleet.Now().Before(until) && sleep.For(ctx, r.Timing.Poll) {
+	for r.apiSilent(w) && w.Paused == "" && r.fleet.Now().Before(until) && sleep.For(ctx, r.timing.Poll) {
 		w = r.observeResult(w)
 	}
 	return w
@@ -231,4 +235,12 @@ func (r *run) hasDone(guest string, actions ...homelabv1.Action) bool {
 	return slices.ContainsFunc(r.succeeded, func(s *homelabv1.Step) bool {
 		return (guest == "" || s.GetGuest() == guest) && slices.Contains(actions, s.GetAction())
 	})
+}
+
+// stopReason returns why the context of a run has ended. Without another cause, the caller has cancelled it.
+func stopReason(ctx context.Context) error {
+	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, context.DeadlineExceeded) {
+		return cause
+	}
+	return dispatch.ErrCancelled
 }

@@ -10,19 +10,21 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/request"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/sleep"
 )
 
-// settle observes and plans. Before it returns the plan, it waits for the steps of an earlier run, for Proxmox
+// planWhenIdle observes and plans. Before it returns the plan, it waits for the steps of an earlier run, for Proxmox
 // locks and tasks on our guests, for a cluster that is silent, and for symptoms that must persist before the planner
 // acts on them. Each wait has a limit.
-func (r *run) settle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) {
-	if idle := r.takeIdlePlan(r.req); idle != nil {
-		r.fleet.TrackGuests(ctx, r.req.Spec, &idle.state, true)
-		return idle.state, idle.plan, nil
+func (r *run) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) {
+	if p, w := r.planner.TakeIdlePlan(r.req.Request); p != nil {
+		r.fleet.TrackGuests(ctx, r.req.Spec, &w, true)
+		return w, p, nil
 	}
-	flight, busy := r.fleet.Now().Add(r.Timing.StepsInFlight), r.fleet.Now().Add(r.Timing.GuestBusy)
+	flight, busy := r.fleet.Now().Add(r.timing.StepsInFlight), r.fleet.Now().Add(r.timing.GuestBusy)
 	deadlines := make(map[string]time.Time)
 	var answerBy time.Time
 	reported := ""
@@ -34,17 +36,17 @@ func (r *run) settle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) 
 		if ctx.Err() != nil {
 			return fleet.State{}, nil, stopReason(ctx)
 		}
-		if err := cmp.Or(r.checkChoices(w), r.checkUnattended(w), r.checkWindow(ctx, w), r.checkOwners(w), checkNames(r.req.Spec, w)); err != nil {
+		if err := cmp.Or(r.checkChoices(w), r.checkUnattended(w), r.checkWindow(ctx, w), r.checkOwners(w), request.CheckNames(r.req.Spec, w)); err != nil {
 			return fleet.State{}, nil, err
 		}
-		p := r.makePlan(r.req.Spec, w)
+		p := r.planner.Make(r.req.Spec, w)
 		if r.awaited == nil { // the first observation is closest to the plan that was confirmed
 			r.noteAwaited(p, w)
 			if r.req.Options.Op == nil && !r.req.Options.Heal {
 				r.restoring = w.Cluster.GetRestoring()
 			}
 		}
-		wait := waiting{interval: r.Timing.Poll}
+		wait := waiting{interval: r.timing.Poll}
 		if steps := fleet.StepsInFlight(w.Hosts); len(steps) > 0 {
 			wait.text, wait.until = waitingFor(steps[0]), flight
 			wait.key = wait.text
@@ -55,12 +57,12 @@ func (r *run) settle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) 
 			wait = r.evidenceWait(p, deadlines)
 		}
 		if why := r.silenceBehind(p, w); why != "" && wait.text == "" {
-			answerBy = cmp.Or(answerBy, r.fleet.Now().Add(r.Timing.Answer))
-			wait = waiting{key: "silence", text: "waiting: " + why, until: answerBy, interval: r.Timing.Poll}
+			answerBy = cmp.Or(answerBy, r.fleet.Now().Add(r.timing.Answer))
+			wait = waiting{key: "silence", text: "waiting: " + why, until: answerBy, interval: r.timing.Poll}
 		}
 		left := wait.until.Sub(r.fleet.Now())
 		if wait.text == "" || left <= 0 {
-			r.completePlan(ctx, r.req, w, p, r.number == 1)
+			r.planner.Complete(ctx, r.req.Request, w, p, r.req.Number == 1)
 			if ctx.Err() != nil {
 				return fleet.State{}, nil, stopReason(ctx)
 			}
@@ -113,7 +115,7 @@ type waiting struct {
 // evidenceWait returns the wait for symptoms that must persist before the planner acts on them. until keeps the
 // first deadline of each guest, so that a symptom that comes and goes cannot delay the run for ever.
 func (r *run) evidenceWait(p *homelabv1.Plan, until map[string]time.Time) waiting {
-	wait := waiting{interval: r.Timing.EvidencePoll}
+	wait := waiting{interval: r.timing.EvidencePoll}
 	var keys, texts []string
 	for _, n := range p.GetNotes() {
 		if n.GetKind() != homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetUntil() == nil {
@@ -121,7 +123,7 @@ func (r *run) evidenceWait(p *homelabv1.Plan, until map[string]time.Time) waitin
 		}
 		key := n.GetGuest() + "@" + n.GetHost()
 		if _, known := until[key]; !known {
-			until[key] = n.GetUntil().AsTime().Add(r.Timing.EvidenceSlack)
+			until[key] = n.GetUntil().AsTime().Add(r.timing.EvidenceSlack)
 		}
 		if !until[key].After(r.fleet.Now()) {
 			continue
@@ -150,4 +152,23 @@ func busyNote(p *homelabv1.Plan) string {
 		}
 	}
 	return ""
+}
+
+// checkChoices refuses choices that rest on a Spec which another run has replaced since.
+func (r *run) checkChoices(w fleet.State) error {
+	if r.req.Short != nil && r.req.Number == 1 && r.req.Short.After != w.LastSpec {
+		return errdefs.Errorf(errdefs.ErrBusy, "nothing was changed: another apply has just changed the Spec; run the same command again")
+	}
+	return nil
+}
+
+// checkUnattended refuses a run that no person waits for, if another run has changed its Spec since it was planned.
+func (r *run) checkUnattended(w fleet.State) error {
+	if !r.req.Unattended {
+		return nil
+	}
+	if w.LastSpec != r.req.Spec || (r.req.Options.Heal && !w.Specs.Own.Heals()) {
+		return errdefs.Errorf(errdefs.ErrBusy, "nothing was changed: another run has just changed the Spec")
+	}
+	return nil
 }

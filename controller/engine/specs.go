@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"sync"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
@@ -13,30 +12,12 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// storesSpec reports whether the run of p stores the request's Spec: a person's apply, or the first part of a goal that ends
-// with one.
-func (req Request) storesSpec(p *homelabv1.Plan) bool {
-	applyFollows := p.GetForgetsCluster() && p.GetNext() != nil
-	applies := req.Options.Op == nil || applyFollows
-	return applies && !req.unattended && req.stored == nil
-}
-
 // checkOwners refuses the names that another Spec has taken since the request was checked.
 func (r *run) checkOwners(w fleet.State) error {
 	if len(r.req.Text) == 0 || w.Specs.Own.Name != r.req.Spec.Name {
 		return nil // a rename needs its own confirmation
 	}
 	return w.Specs.RefuseTakeover(r.req.Spec, true)
-}
-
-// specChange returns how the request's Spec differs from its stored version, or nil.
-func (e *Engine) specChange(req Request, w fleet.State, p *homelabv1.Plan) *homelabv1.SpecChange {
-	hosts := sync.OnceValue(e.fleet.Observer.All) // also those that only the stored version names
-	return w.Specs.Change(req.Spec, req.becomesDefault(), func(guest string) bool {
-		rec := w.Guests[guest]
-		deleted := slices.Contains(p.GetByName(), guest) || slices.Contains(p.GetNext().GetPreview().GetByName(), guest) // the plan itself says so
-		return !deleted && fleet.VMOf(hosts()[rec.Host], rec).GetPower() == homelabv1.Power_POWER_RUNNING
-	})
 }
 
 // storeSpec stores the Spec of an apply, unless the plan refuses the Spec. Then it adds a note to the plan.
@@ -48,7 +29,7 @@ func (r *run) storeSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan) e
 	}
 	own := w.Specs.Own
 	hasNews := len(r.req.Text) > 0 || p.GetSpecChange() != nil || own.Destroyed || own.Recovered
-	stores := r.req.storesSpec(p) && hasNews && !r.refusesSpec(w, p)
+	stores := r.req.StoresSpec(p) && hasNews && !r.refusesSpec(w, p)
 	if stores {
 		updates = append(updates, w.Specs.Released(sp)...)
 	}
@@ -65,7 +46,7 @@ func (r *run) storeSpec(ctx context.Context, w fleet.State, p *homelabv1.Plan) e
 		return err
 	}
 	put := table.Put
-	if isFirst := !w.Specs.Default.Stored() && !r.req.ofSelftest(); isFirst || r.req.becomesDefault() {
+	if isFirst := !w.Specs.Default.Stored() && !r.req.OfSelftest(); isFirst || r.req.BecomesDefault() {
 		put = table.PutDefault
 	}
 	if err := put(ctx, r.lock, record); err != nil {
@@ -99,13 +80,13 @@ func (r *run) refusesSpec(w fleet.State, p *homelabv1.Plan) bool {
 	if p.GetSpecChange() == nil || r.req.Options.Op != nil {
 		return false
 	}
-	want, seen := r.plannerInput(sp, w)
+	want, seen := r.fleet.Want(sp, w), fleet.Seen(sp, w)
 	if want.Last == nil { // a new Spec is compared with one that has no guests
 		empty := *sp
 		empty.Guests, empty.K3s = nil, nil
 		want.Last = &empty
 	}
-	if w.Specs.Own.SetAside || !plan.RefusesSpec(r.req.withoutChoices(p), want, seen, r.fleet.Now()) {
+	if w.Specs.Own.SetAside || !plan.RefusesSpec(r.req.WithoutChoices(p), want, seen, r.fleet.Now()) {
 		return false
 	}
 	p.Notes = append(p.Notes, &homelabv1.Note{
@@ -132,18 +113,18 @@ func (r *run) changeSpec(ctx context.Context, change func(*store.Spec) bool) err
 // noteResult records that the run has destroyed its Spec, or has repaired what a restore left. It also forgets the Specs of
 // which nothing is left.
 func (r *run) noteResult() {
-	if r.req.unattended || !r.flawless() {
+	if r.req.Unattended || !r.flawless() {
 		return
 	}
 	err := r.changeSpec(r.life, func(record *store.Spec) bool {
-		destroyed := r.req.is(assess.OpDestroy) && !record.Destroyed
+		destroyed := r.req.Is(assess.OpDestroy) && !record.Destroyed
 		repaired := r.req.Options.Op == nil && record.GivenUpFor != ""
 		if record.Destroyed = record.Destroyed || destroyed; repaired {
 			record.GivenUpFor = ""
 		}
 		return destroyed || repaired
 	})
-	if err == nil && !r.req.ofSelftest() {
+	if err == nil && !r.req.OfSelftest() {
 		err = r.forgetEndedSpecs(r.life)
 	}
 	if err != nil {
@@ -177,8 +158,8 @@ func (r *run) forgetEndedSpecs(ctx context.Context) error {
 // forgetSelftest removes the temporary Spec once a run has destroyed all of it. Its guests never come back, so their records go
 // too. The journal must be closed, because it writes some of those.
 func (r *run) forgetSelftest(w fleet.State) {
-	destroysAll := r.req.is(assess.OpDestroy) && r.req.Options.Op.All
-	if !destroysAll || !r.req.ofSelftest() || !r.flawless() {
+	destroysAll := r.req.Is(assess.OpDestroy) && r.req.Options.Op.All
+	if !destroysAll || !r.req.OfSelftest() || !r.flawless() {
 		return
 	}
 	owner := store.Owner{ID: r.specID, Guests: slices.Concat(r.req.Spec.GuestNames(), w.Specs.Own.Guests())}

@@ -31,7 +31,7 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 	r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Phase: phase, Text: action.Describe(s) + reasonOf(s), Expected: r.times.expected(s)})
 	span := r.span.Child("step "+action.Of(s.GetAction()).Phase, "step", s.GetId(), "guest", s.GetGuest(), "host", s.GetHost())
 	var result *agentv1.StepResult
-	v := outcome{err: r.recordGivingUp(r.life, s)}
+	v := outcome{err: r.markRestoreStarted(r.life, s)}
 	if v.err == nil {
 		result, v = r.carryOut(s, span)
 	}
@@ -61,7 +61,7 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 	lasted := r.fleet.Now().Sub(start)
 	took := durationpb.New(lasted)
 	if errors.Is(v.err, errAbandoned) {
-		r.Metrics.StepEnded(s.GetAction(), gauges.GivenUp, lasted)
+		r.metrics.StepEnded(s.GetAction(), gauges.GivenUp, lasted)
 		r.reportAbandoned(s, took)
 		return v
 	}
@@ -70,7 +70,7 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 		if text == "" {
 			text = action.Describe(s)
 		}
-		r.Metrics.StepEnded(s.GetAction(), gauges.Done, lasted)
+		r.metrics.StepEnded(s.GetAction(), gauges.Done, lasted)
 		r.times.add(s, lasted)
 		r.count(func(sum *homelabv1.Summary) {
 			sum.Done++
@@ -91,7 +91,7 @@ func (r *run) runStep(s *homelabv1.Step) outcome {
 	} else if err := r.dispatch.Learners.RemoveAfterFailedJoin(r.life, s); err != nil {
 		r.report(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: phase, Text: "the etcd member of the failed join is not removed yet: " + err.Error()})
 	}
-	r.Metrics.StepEnded(s.GetAction(), gauges.Failed, lasted)
+	r.metrics.StepEnded(s.GetAction(), gauges.Failed, lasted)
 	if errors.Is(v.err, errdefs.ErrRefused) || errors.Is(v.err, context.DeadlineExceeded) {
 		if err := r.dispatch.Results.RecordFailure(r.life, s, v.err); err != nil {
 			r.fleet.Log.Warn("failure not stored", "step", s.GetId(), "error", err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/dispatch"
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -35,15 +36,15 @@ func (r *run) awaitAnswer(s *homelabv1.Step, ask func() error) error {
 			return err
 		}
 		if until.IsZero() {
-			until = time.Now().Add(r.Timing.Answer)
+			until = time.Now().Add(r.timing.Answer)
 		}
 		if !time.Now().Before(until) {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "still after %s: %v", human.Span(r.Timing.Answer), err)
+			return errdefs.Errorf(errdefs.ErrUnavailable, "still after %s: %v", human.Span(r.timing.Answer), err)
 		}
 		if why, _, _ := strings.Cut(err.Error(), "\n"); why != reported {
 			reported = why
 			r.report(s, &homelabv1.Event{
-				Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "waiting: " + why, Limit: durationpb.New(r.Timing.Answer),
+				Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "waiting: " + why, Limit: durationpb.New(r.timing.Answer),
 			})
 		}
 		if err := r.nextPoll(); err != nil {
@@ -59,7 +60,7 @@ func (r *run) nextPoll() error {
 		return store.ErrLockLost
 	case <-r.stopped:
 		return stoppedError(dispatch.ErrCancelled.Error())
-	case <-time.After(r.Timing.Poll):
+	case <-time.After(r.timing.Poll):
 	}
 	if why := r.pauseReason(); why != "" {
 		return stoppedError(why)
@@ -80,11 +81,11 @@ func (r *run) rolls() bool {
 // silenceBehind returns the silence of the cluster because of which p may lack steps, or "" if the run does not wait for one.
 func (r *run) silenceBehind(p *homelabv1.Plan, w fleet.State) string {
 	changed := r.req.Digest != "" && r.req.Digest != p.GetDigest()
-	lostItsSteps := changed && len(p.GetSteps()) == 0 && !r.req.unattended
+	lostItsSteps := changed && len(p.GetSteps()) == 0 && !r.req.Unattended
 	switch {
 	case w.Paused != "", !r.rolls() && !lostItsSteps:
 		return ""
-	case len(undone(p)) > 0:
+	case len(goal.BlockedGuests(p)) > 0:
 		return r.fleet.Assess(r.req.Spec, w).AnySilence()
 	}
 	st := r.fleet.Assess(r.req.Spec, w)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/homeiac/homelab/controller/dispatch"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -12,10 +13,11 @@ import (
 func TestCtrlCAndAPauseEndTheWaitForAnAnswer(t *testing.T) {
 	t.Parallel()
 	for _, paused := range []bool{false, true} {
-		e, lock := locked(t, "admin@laptop", true)
-		e.life = t.Context()
+		e, lock := locked(t)
 		stopped := make(chan struct{})
-		r := &run{Engine: e, lock: lock, stopped: stopped, journal: newJournal(e.fleet, 1, "admin@laptop", func(*homelabv1.Event) {})}
+		r := e.newRun(Session{Life: t.Context(), Lock: lock}, request.Stage{})
+		r.stopped = stopped
+		r.journal = newJournal(e.fleet, 1, "admin@laptop", func(*homelabv1.Event) {})
 		if !paused {
 			close(stopped)
 		} else if err := e.fleet.Store.Pause.Put(t.Context(), store.Pause{By: "admin@laptop"}); err != nil {

@@ -3,7 +3,6 @@ package engine
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,57 +10,15 @@ import (
 
 	"github.com/homeiac/homelab/controller/dispatch"
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
-	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/wayout"
 	"github.com/homeiac/homelab/internal/workload"
 )
-
-// ByWindow is the requester of the runs that update guests in a Spec's window.
-const ByWindow = "window"
-
-// UpdateInWindow updates the Spec's guests in the background, once in each of its windows. Of several controllers, the one that gets
-// the run lock does.
-func (e *Engine) UpdateInWindow(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	u, own := &e.upkeepOf(w.SpecID()).updating, w.Specs.Own
-	_, closes, open := sp.Window.At(e.fleet.Now())
-	settled := w.Paused == "" && !own.Unsettled() && !own.Recovered && !own.Destroyed
-	if !open || !settled || u.running.Load() || e.fleet.Now().UnixNano() < u.after.Load() {
-		return
-	}
-	last, err := e.fleet.Store.Windows.Get(ctx, w.SpecID())
-	if used := last.StoppedBy != 0 || last.Closed.Equal(closes); err != nil || used {
-		return
-	}
-	if fact.IsNo(e.mayUseWindow(sp, w, "")) || !e.lockIsFree(ctx) {
-		return
-	}
-	op := &assess.Operation{Kind: assess.OpUpdate, Guests: sp.GuestNames(), Everyone: true, Upkeep: &assess.Upkeep{WindowCloses: closes.UTC()}}
-	req := Request{Spec: sp, Options: fleet.Request{Op: op}, Yes: true, GoalID: rand.Text(), By: ByWindow, What: "update", unattended: true}
-	u.running.Store(true)
-	e.runs.Go(func() {
-		defer u.running.Store(false)
-		defer func() { // a run that could not begin is tried again later
-			if last, _ := e.fleet.Store.Windows.Get(ctx, w.SpecID()); !last.Closed.Equal(closes) {
-				u.after.Store(e.fleet.Now().Add(e.Timing.SnapshotRetry).UnixNano())
-			}
-		}()
-		ctx, release, err := e.Detach(ctx, req.GoalID)
-		if err != nil {
-			return
-		}
-		defer release()
-		if req.Options.Inspection, err = e.fleet.Inspect(ctx, fleet.Machines{Guests: op.Guests, Refresh: true}); err == nil {
-			_ = e.runAudited(ctx, ByWindow, nil, part{req: req, number: 1}) // its record and its notification report the result
-		}
-	})
-}
 
 // checkWindow refuses a run in a window that another controller has used meanwhile.
 func (r *run) checkWindow(ctx context.Context, w fleet.State) error {
@@ -73,11 +30,6 @@ func (r *run) checkWindow(ctx context.Context, w fleet.State) error {
 		return errdefs.Errorf(errdefs.ErrBusy, "nothing was changed: another run has used this window")
 	}
 	return err
-}
-
-func (e *Engine) mayUseWindow(sp *spec.Spec, w fleet.State, guest string) *homelabv1.Fact {
-	want, seen := e.plannerInput(sp, w)
-	return plan.AllowedInWindow(want, seen, guest, e.fleet.Now())
 }
 
 // whyNoTurn says why no further guest's turn begins in a window, if s is the first step of one. A turn that has begun is finished.
@@ -94,7 +46,7 @@ func (r *run) whyNoTurn(s *homelabv1.Step) string {
 		if err != nil {
 			return err
 		}
-		return dispatch.UnlessYes(r.mayUseWindow(r.req.Spec, w, s.GetGuest()))
+		return dispatch.UnlessYes(r.planner.MayUseWindow(r.req.Spec, w, s.GetGuest()))
 	})
 	if err != nil {
 		return err.Error()
@@ -106,7 +58,7 @@ func (r *run) whyNoTurn(s *homelabv1.Step) string {
 // used again.
 func (r *run) noteWindow(p *homelabv1.Plan) {
 	op, table, failed := r.req.Options.Op, r.fleet.Store.Windows, len(r.failed) > 0
-	if !op.Is(assess.OpUpdate, assess.OpHostTurn) || (len(holdups(p)) > 0 && !failed) {
+	if !op.Is(assess.OpUpdate, assess.OpHostTurn) || (len(goal.Blockers(p)) > 0 && !failed) {
 		return
 	}
 	last, err := table.Get(r.life, r.specID)
@@ -151,7 +103,7 @@ func (r *run) windowResult(p *homelabv1.Plan) string {
 	if n := r.sum.GetUnchanged(); n > 0 {
 		sums = append(sums, fmt.Sprint(n, " up to date"))
 	}
-	left := undone(p)
+	left := goal.BlockedGuests(p)
 	for _, n := range p.GetNotes() {
 		if first, _, _ := strings.Cut(n.GetText(), "\n"); left[n.GetGuest()] && len(lines) < mostNames {
 			lines = append(lines, "- "+n.GetGuest()+": "+first)

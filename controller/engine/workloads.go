@@ -86,7 +86,7 @@ func (r *run) noteFailing(s *homelabv1.Step, waited time.Duration) {
 	all, _ := ws.Moved(r.life)
 	own, _ := all.Awaited(s.GetNode())
 	states, _ := ws.Check(r.life, own)
-	_ = ws.Conclude(r.life, own, workload.Awaited(states), records.After(ws.Timeout(s)-waited, r.Timing.PodExtra))
+	_ = ws.Conclude(r.life, own, workload.Awaited(states), records.After(ws.Timeout(s)-waited, r.timing.PodExtra))
 }
 
 // awaitWorkloads waits until the workloads that pick chooses are as Ready as before, and says how that has ended. It chooses again
@@ -94,7 +94,7 @@ func (r *run) noteFailing(s *homelabv1.Step, waited time.Duration) {
 func (r *run) awaitWorkloads(s *homelabv1.Step, pick func(records.Workloads) records.Workloads) (string, error) {
 	ws := r.dispatch.Workloads
 	began := time.Now()
-	deadline := workload.NewDeadline(began, ws.Timeout(s), r.Timing.PodExtra)
+	deadline := workload.NewDeadline(began, ws.Timeout(s), r.timing.PodExtra)
 	reported := ""
 	for {
 		all, err := ws.Moved(r.life)
@@ -145,7 +145,7 @@ func (r *run) checkWorkloads(s *homelabv1.Step, asked records.Workloads, deadlin
 func (r *run) reportMissing(s *homelabv1.Step, missing []*homelabv1.WorkloadState) {
 	limit := r.dispatch.Workloads.Timeout(s)
 	if workload.AnyStarting(missing) {
-		limit += r.Timing.PodExtra
+		limit += r.timing.PodExtra
 	}
 	r.report(s, &homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(homelabv1.Action_ACTION_AWAIT).ColumnPhase(),

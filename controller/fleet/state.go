@@ -253,3 +253,9 @@ func Seen(sp *spec.Spec, w State) assess.Seen {
 	}
 	return assess.Seen{Hosts: hosts, External: w.external}
 }
+
+// OwnGuests returns the recorded guests, except those of other Specs, which have their own clusters.
+func (w State) OwnGuests(sp *spec.Spec) []string {
+	others := w.OfOthers(sp)
+	return slices.DeleteFunc(slices.Collect(maps.Keys(w.Guests)), func(name string) bool { return others[name] })
+}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -33,7 +34,7 @@ type Spec struct {
 	SetAside bool
 	Endpoint string
 	// Goal is its unfinished goal, or nil.
-	Goal *store.Goal
+	Goal *goal.Goal
 }
 
 // Stored reports whether the store has the Spec's text.
@@ -224,4 +225,9 @@ func (s *Set) freeID(name string) store.SpecID {
 		id = store.SpecID(fmt.Sprint(name, ".", n))
 	}
 	return id
+}
+
+// Heals reports whether heal may act on a Spec. One that came from a backup may be older than what its user wants.
+func (s *Spec) Heals() bool {
+	return s.Complete != nil && s.Complete.Heal == spec.HealAuto && !s.Recovered && !s.Unsettled()
 }

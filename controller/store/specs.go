@@ -10,6 +10,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/homeiac/homelab/controller/goal"
 )
 
 // Spec is an applied Spec, with its files inlined.
@@ -43,7 +45,7 @@ type Specs struct {
 	Applied []Spec
 	// SetAside is by name.
 	SetAside map[string]SetAsideSpec
-	Goals    map[SpecID]*Goal
+	Goals    map[SpecID]*goal.Goal
 	// Default is the Spec that commands mean if they name none.
 	Default SpecID
 	// Revision differs between two results if they differ.
@@ -65,14 +67,14 @@ func (t SpecTable) All(ctx context.Context) (Specs, error) {
 	values, rev, err := t.db.listTogether(ctx, "specs",
 		t.db.getOp("spec"), t.db.getOp("spec/", clientv3.WithPrefix()), t.db.getOp(setAsidePrefix, clientv3.WithPrefix()), t.db.getOp(defaultSpecKey),
 		t.db.getOp(goalKind, clientv3.WithPrefix()))
-	all := Specs{ReadAt: rev, SetAside: map[string]SetAsideSpec{}, Goals: map[SpecID]*Goal{}}
+	all := Specs{ReadAt: rev, SetAside: map[string]SetAsideSpec{}, Goals: map[SpecID]*goal.Goal{}}
 	for _, v := range values {
 		all.Revision += fmt.Sprint(v.key, v.rev, " ")
 		switch name, aside := strings.CutPrefix(v.key, setAsidePrefix); {
 		case v.key == defaultSpecKey:
 			all.Default = SpecID(v.data)
 		case isGoalKey(v.key):
-			all.Goals[idOf(v.key)], err = decode[*Goal](v)
+			all.Goals[idOf(v.key)], err = decode[*goal.Goal](v)
 		case aside:
 			all.SetAside[name], err = decode[SetAsideSpec](v)
 		default:

@@ -122,7 +122,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 	last = last.Of(v.state.Cluster)
 	s := status.Spec{
 		Assessed: w.fleet.Assess(sp, v.state), Seen: fleet.Seen(sp, v.state), Written: v.spec.Written,
-		Snapshots: status.Snapshots{At: last.At, Hosts: last.Hosts, Failed: last.Failed, Overdue: w.engine.SnapshotOverdue(sp, v.state, last)},
+		Snapshots: status.Snapshots{At: last.At, Hosts: last.Hosts, Failed: last.Failed, Overdue: w.reconciler.SnapshotOverdue(sp, v.state, last)},
 		State: &controllerv1.SpecState{
 			OneOfSeveral: set.Several() || v.spec.Temporary(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,
 			Recovered: v.spec.Recovered, HealWaits: v.spec.Recovered && sp.Heal == spec.HealAuto, File: path.Base(v.spec.File),
@@ -140,7 +140,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 		s.State.WindowStoppedBy = window.StoppedBy
 	}
 	if runs.run == 0 {
-		s.State.Goal = w.engine.GoalStatus(v.spec)
+		s.State.Goal = w.reconciler.GoalStatus(v.spec)
 	}
 	return s, nil
 }

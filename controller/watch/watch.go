@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/reconcile"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
@@ -37,19 +37,19 @@ type Watcher struct {
 	// ObserveEvery is the interval for hosts. CheckEvery is that for guests from inside, while all are healthy.
 	ObserveEvery, CheckEvery time.Duration
 
-	fleet   *fleet.Fleet
-	engine  *engine.Engine
-	gossip  fleet.Gossip
-	version string
-	hooks   Hooks
+	fleet      *fleet.Fleet
+	reconciler *reconcile.Reconciler
+	gossip     fleet.Gossip
+	version    string
+	hooks      Hooks
 
 	firstSeen firstSeen
 	latest    atomic.Pointer[controllerv1.StatusResponse]
 }
 
 // New returns the Watcher of a fleet. version is the controller's.
-func New(f *fleet.Fleet, e *engine.Engine, g fleet.Gossip, version string, hooks Hooks) *Watcher {
-	return &Watcher{ObserveEvery: 10 * time.Second, CheckEvery: 30 * time.Second, fleet: f, engine: e, gossip: g, version: version, hooks: hooks}
+func New(f *fleet.Fleet, r *reconcile.Reconciler, g fleet.Gossip, version string, hooks Hooks) *Watcher {
+	return &Watcher{ObserveEvery: 10 * time.Second, CheckEvery: 30 * time.Second, fleet: f, reconciler: r, gossip: g, version: version, hooks: hooks}
 }
 
 // Run watches until ctx ends.
@@ -84,7 +84,7 @@ func (w *Watcher) watchHosts(ctx context.Context) error {
 		}
 		eager = slices.ContainsFunc(views, func(v view) bool { return v.spec.Complete.Heal == spec.HealAuto || v.spec.Goal != nil })
 		for _, v := range views {
-			w.engine.Upkeep(ctx, v.spec.Complete, v.state)
+			w.reconciler.Reconcile(ctx, v.spec.Complete, v.state)
 		}
 	}
 }

@@ -1,9 +1,10 @@
-package engine
+// Package queue hands items to a consumer that may be slow.
+package queue
 
 import "sync"
 
-// queue hands items to a consumer on another goroutine. It is unbounded, so a slow consumer never delays a run.
-type queue[T any] struct {
+// Queue hands items to a consumer on another goroutine. It is unbounded, so a slow consumer never delays a producer.
+type Queue[T any] struct {
 	mu      sync.Mutex
 	changed *sync.Cond
 	items   []T
@@ -11,9 +12,9 @@ type queue[T any] struct {
 	drained chan struct{}
 }
 
-// startQueue returns a queue that calls consume with all waiting items, in their order.
-func startQueue[T any](consume func([]T)) *queue[T] {
-	q := &queue[T]{drained: make(chan struct{})}
+// Start returns a queue that calls consume with all waiting items, in their order.
+func Start[T any](consume func([]T)) *Queue[T] {
+	q := &Queue[T]{drained: make(chan struct{})}
 	q.changed = sync.NewCond(&q.mu)
 	go func() {
 		defer close(q.drained)
@@ -24,7 +25,8 @@ func startQueue[T any](consume func([]T)) *queue[T] {
 	return q
 }
 
-func (q *queue[T]) put(item T) {
+// Put adds an item. It never waits for the consumer.
+func (q *Queue[T]) Put(item T) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.items = append(q.items, item)
@@ -32,7 +34,7 @@ func (q *queue[T]) put(item T) {
 }
 
 // take waits for items and removes them. It returns none when the queue is closed and empty.
-func (q *queue[T]) take() (items []T) {
+func (q *Queue[T]) take() (items []T) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.items) == 0 && !q.closed {
@@ -42,8 +44,8 @@ func (q *queue[T]) take() (items []T) {
 	return items
 }
 
-// close waits until all items are consumed.
-func (q *queue[T]) close() {
+// Close waits until all items are consumed.
+func (q *Queue[T]) Close() {
 	q.mu.Lock()
 	q.closed = true
 	q.changed.Signal()

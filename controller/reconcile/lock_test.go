@@ -1,4 +1,4 @@
-package engine
+package reconcile
 
 import (
 	"context"
@@ -7,16 +7,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/store"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/tracing"
 )
 
-// locked returns an engine without agents, and the run lock, which holder has taken.
-func locked(t *testing.T, holder string, holderAlive bool) (*Engine, *store.Lock) {
+// locked returns a Reconciler without agents, and the run lock, which holder has taken.
+func locked(t *testing.T, holder string, holderAlive bool) (*Reconciler, *store.Lock) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	st, err := store.Open(t.Context(), store.Config{Dir: t.TempDir(), Fleet: fleettest.Name, Controller: "controller-1", Log: log, NoSync: true})
@@ -29,9 +28,10 @@ func locked(t *testing.T, holder string, holderAlive bool) (*Engine, *store.Lock
 		t.Fatal(err)
 	}
 	t.Cleanup(lock.Unlock)
-	e := New(&fleet.Fleet{Store: st, Log: log, Now: time.Now}, Hooks{ControllerAlive: func(context.Context, string) bool { return holderAlive }})
-	e.Timing.Poll = time.Millisecond
-	return e, lock
+	f := &fleet.Fleet{Store: st, Log: log, Now: time.Now}
+	r := New(f, nil, engine.New(f, nil, nil), Hooks{ControllerAlive: func(context.Context, string) bool { return holderAlive }})
+	r.engine.Timing.Poll = time.Millisecond
+	return r, lock
 }
 
 func TestWhichHolderOfTheRunLockIsWaitedFor(t *testing.T) {
@@ -47,15 +47,15 @@ func TestWhichHolderOfTheRunLockIsWaitedFor(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e, held := locked(t, c.holder, c.alive)
+			r, held := locked(t, c.holder, c.alive)
 			calls := 0
-			e.fleet.Now = func() time.Time {
+			r.fleet.Now = func() time.Time {
 				if calls++; calls == 3 { // after the first attempt
 					held.Unlock()
 				}
 				return fleettest.Noon
 			}
-			lock, err := e.acquireLock(t.Context(), "admin@desktop")
+			lock, err := r.acquireLock(t.Context(), "admin@desktop")
 			if !errors.Is(err, c.want) {
 				t.Fatalf("got %v, want %v", err, c.want)
 			}
@@ -63,16 +63,5 @@ func TestWhichHolderOfTheRunLockIsWaitedFor(t *testing.T) {
 				lock.Unlock()
 			}
 		})
-	}
-}
-
-// The run has neither a dispatcher nor agents, so an attempt to send the step would panic.
-func TestNothingIsSentOnceTheRunLockIsLost(t *testing.T) {
-	t.Parallel()
-	e, lock := locked(t, "admin@laptop", true)
-	lock.Unlock()
-	r := &run{Engine: e, lock: lock}
-	if _, o := r.sendWithRetries(&homelabv1.Step{Action: homelabv1.Action_ACTION_START}, tracing.Span{}); !errors.Is(o.err, store.ErrLockLost) {
-		t.Errorf("got %v", o.err)
 	}
 }

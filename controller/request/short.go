@@ -1,11 +1,9 @@
-package engine
+package request
 
 import (
 	"slices"
 
-	"github.com/homeiac/homelab/controller/fleet"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -30,19 +28,11 @@ func (req Request) addChoices(p *homelabv1.Plan, first bool) {
 	}
 }
 
-// withoutChoices returns the steps and notes of the complete Spec alone. A guest that has no place is not in that Spec.
-func (req Request) withoutChoices(p *homelabv1.Plan) *homelabv1.Plan {
+// WithoutChoices returns the steps and notes of the complete Spec alone. A guest that has no place is not in that Spec.
+func (req Request) WithoutChoices(p *homelabv1.Plan) *homelabv1.Plan {
 	if req.Short == nil {
 		return p
 	}
 	notes := slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool { return slices.Contains(req.Short.Notes, n) })
 	return &homelabv1.Plan{Steps: p.GetSteps(), Notes: notes}
-}
-
-// checkChoices refuses choices that rest on a Spec which another run has replaced since.
-func (r *run) checkChoices(w fleet.State) error {
-	if r.req.Short != nil && r.number == 1 && r.req.Short.After != w.LastSpec {
-		return errdefs.Errorf(errdefs.ErrBusy, "nothing was changed: another apply has just changed the Spec; run the same command again")
-	}
-	return nil
 }

@@ -1,14 +1,18 @@
-package engine
+// Package request turns a request into the plan that a person confirms. It checks the request's names, observes and plans, and adds
+// the cost of drains and a preview of later stages. It changes nothing on a host.
+package request
 
 import (
+	"crypto/rand"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -27,9 +31,9 @@ type Request struct {
 	KeepsDefault bool
 	// Then are the Specs for which the same operation on a host follows.
 	Then []*spec.Spec
-	// Agenda has the parts of an update or a reboot that follow.
-	Agenda []plan.Part
-	// AllParts includes the part that follows the plan, if there is one.
+	// Stages has the stages of an update or a reboot that follow.
+	Stages []plan.Part
+	// AllParts includes the stage that follows the plan, if there is one.
 	AllParts bool
 
 	// Digest identifies the plan that was confirmed.
@@ -43,26 +47,48 @@ type Request struct {
 	// GoalID, By and What go into the record of each run.
 	GoalID, By, What string
 
-	continues  bool        // the request is a later part, or was resumed
-	unattended bool        // no person has asked for the run
-	stored     *store.Goal // the record from which the goal was resumed, or nil
+	Continues  bool       // the request is a later stage, or was resumed
+	Unattended bool       // no person has asked for the run
+	Stored     *goal.Goal // the record from which the goal was resumed, or nil
 }
 
-// becomesDefault reports whether the request's Spec is the default once it is stored.
-func (req Request) becomesDefault() bool {
-	return len(req.Text) > 0 && !req.KeepsDefault && !req.ofSelftest()
+// BecomesDefault reports whether the request's Spec is the default once it is stored.
+func (req Request) BecomesDefault() bool {
+	return len(req.Text) > 0 && !req.KeepsDefault && !req.OfSelftest()
 }
 
-func (req Request) ofSelftest() bool { return req.Spec.Name == spec.SelftestName }
+// OfSelftest reports whether the request is about the Spec of hlctl selftest.
+func (req Request) OfSelftest() bool { return req.Spec.Name == spec.SelftestName }
 
-// is reports whether the request is for one of the operations.
-func (req Request) is(kinds ...assess.OperationKind) bool {
+// Is reports whether the request is for one of the operations.
+func (req Request) Is(kinds ...assess.OperationKind) bool {
 	return req.Options.Op != nil && slices.Contains(kinds, req.Options.Op.Kind)
 }
 
-// checkNames returns an error if the request names a guest that is neither in the Spec, nor recorded, nor seen with
+// StoresSpec reports whether the run of p stores the request's Spec: a person's apply, or the first stage of a goal that ends
+// with one.
+func (req Request) StoresSpec(p *homelabv1.Plan) bool {
+	applyFollows := p.GetForgetsCluster() && p.GetNext() != nil
+	applies := req.Options.Op == nil || applyFollows
+	return applies && !req.Unattended && req.Stored == nil
+}
+
+// NextCluster returns the record that replaces a forgotten cluster. For a restore, it names the snapshot that the next
+// cluster starts with. Otherwise it is nil.
+func (req Request) NextCluster() *homelabv1.ClusterRecord {
+	if !req.Is(assess.OpRestore) {
+		return nil
+	}
+	op := req.Options.Op
+	return &homelabv1.ClusterRecord{
+		Restoration: &homelabv1.Restoration{Id: rand.Text(), Snapshot: op.Snapshot, Hosts: op.SnapshotOn}, Restoring: op.Snapshot.GetName(),
+		Id: op.NextCluster,
+	}
+}
+
+// CheckNames returns an error if the request names a guest that is neither in the Spec, nor recorded, nor seen with
 // our mark.
-func checkNames(sp *spec.Spec, w fleet.State) error {
+func CheckNames(sp *spec.Spec, w fleet.State) error {
 	op := w.Request.Op
 	switch {
 	case op != nil && (op.Kind == assess.OpFetchImages || op.Kind == assess.OpDrain || op.Kind == assess.OpUndrain):

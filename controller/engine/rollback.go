@@ -7,9 +7,9 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// takeBack undoes the preparations of a run that did not fully succeed: the cordons of its drains, and the record
+// rollbackDrain undoes the preparations of a run that did not fully succeed: the cordons of its drains, and the record
 // of a drained host on which no guest was stopped. After an interrupted run, the next run does that or continues.
-func (r *run) takeBack(w fleet.State, p *homelabv1.Plan) {
+func (r *run) rollbackDrain(w fleet.State, p *homelabv1.Plan) {
 	if drain := p.GetDrain(); drain != nil {
 		_, before := w.Drained[drain.GetHost()]
 		if before || r.hasDone("", homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_MIGRATE) {

@@ -1,4 +1,4 @@
-package engine
+package request
 
 import (
 	"context"
@@ -8,21 +8,24 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
-// addNextPart sets p.Next if another part follows p, and extends the digest to cover it. The preview is planned on the
-// state that p is expected to leave. A wrong preview does no harm: no step of it runs, and the real part stops before it
+// addNextPart sets p.Next if another stage follows p, and extends the digest to cover it. The preview is planned on the
+// state that p is expected to leave. A wrong preview does no harm: no step of it runs, and the real stage stops before it
 // destroys or interrupts anything that the preview did not show.
-func (e *Engine) addNextPart(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) {
-	next, ok := nextRequest(req, p)
-	if len(req.Agenda) > 0 {
-		if !req.continues {
-			e.previewAgenda(ctx, req, w, p)
+func (pl *Planner) addNextPart(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) {
+	next, ok := req.Next(p)
+	if len(req.Stages) > 0 {
+		if !req.Continues {
+			pl.previewStages(ctx, req, w, p)
 		} else if ok {
 			p.Next = &homelabv1.NextPart{}
 		}
@@ -30,30 +33,30 @@ func (e *Engine) addNextPart(ctx context.Context, req Request, w fleet.State, p 
 	}
 	if !ok {
 		if p.GetNext() != nil { // the planner has announced further repairs
-			p.Digest = digestWithNextPart(p)
+			p.Digest = goal.Digest(p)
 		}
 		return
 	}
 	p.Next = &homelabv1.NextPart{}
 	switch {
 	case p.GetForgetsCluster():
-		after := e.assumeClusterForgotten(ctx, req, w, p)
+		after := pl.assumeClusterForgotten(ctx, req, w, p)
 		after.Request = next.Options
-		p.Next.Preview = clusterPreview(req.Spec, p, e.makePlan(req.Spec, after))
+		p.Next.Preview = clusterPreview(req.Spec, p, pl.Make(req.Spec, after))
 	case len(req.Then) > 0:
-		e.previewOtherSpecs(ctx, req, p)
+		pl.previewOtherSpecs(ctx, req, p)
 	case req.Options.Op == nil:
-		after := e.assumeRenamed(ctx, req.Spec, w, p)
-		p.Next.Preview = renamePreview(p, e.makePlan(req.Spec, after))
-		e.addImpacts(ctx, req.Spec, after, p.GetNext().GetPreview())
+		after := pl.assumeRenamed(ctx, req.Spec, w, p)
+		p.Next.Preview = renamePreview(p, pl.Make(req.Spec, after))
+		pl.addImpacts(ctx, req.Spec, after, p.GetNext().GetPreview())
 	default:
-		p.Next.Recreates = postponedGuests(p)
+		p.Next.Recreates = goal.PostponedGuests(p)
 	}
-	p.Digest = digestWithNextPart(p)
+	p.Digest = goal.Digest(p)
 }
 
 // assumeRenamed returns the state as if the renames of p were done.
-func (e *Engine) assumeRenamed(ctx context.Context, sp *spec.Spec, w fleet.State, p *homelabv1.Plan) fleet.State {
+func (pl *Planner) assumeRenamed(ctx context.Context, sp *spec.Spec, w fleet.State, p *homelabv1.Plan) fleet.State {
 	renames := slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool { return !isRename(s) })
 	if len(renames) == 0 {
 		return w
@@ -69,31 +72,31 @@ func (e *Engine) assumeRenamed(ctx context.Context, sp *spec.Spec, w fleet.State
 			delete(old.Guests, s.GetGuest())
 		}
 	}
-	w = e.fleet.Survey(ctx, &old, w.Stored, nil, false)
+	w = pl.fleet.Survey(ctx, &old, w.Stored, nil, false)
 	for _, s := range renames {
 		if rec, ok := w.Guests[s.GetWas()]; ok && (s.GetHolderVmid() == 0 || w.Guests[s.GetGuest()].UUID == "") {
 			w.Guests[s.GetGuest()] = rec.Renamed(s.GetGuest())
 		}
 		delete(w.Guests, s.GetWas())
-		w.Hosts[s.GetHost()] = e.hostAfterRename(w.Hosts[s.GetHost()], s, w.Guests[s.GetGuest()])
+		w.Hosts[s.GetHost()] = pl.hostAfterRename(w.Hosts[s.GetHost()], s, w.Guests[s.GetGuest()])
 	}
-	e.fleet.TrackGuests(ctx, sp, &w, false)
+	pl.fleet.TrackGuests(ctx, sp, &w, false)
 	return w
 }
 
 // hostAfterRename returns the state of a host as if a step had renamed its VM. rec is the guest's new record.
-func (e *Engine) hostAfterRename(host fleet.HostState, s *homelabv1.Step, rec records.Guest) fleet.HostState {
+func (pl *Planner) hostAfterRename(host fleet.HostState, s *homelabv1.Step, rec records.Guest) fleet.HostState {
 	host.Observation, host.Looks = proto.CloneOf(host.Observation), maps.Clone(host.Looks)
 	vm := fleet.VMOf(host, records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()})
 	if vm == nil {
 		return host
 	}
 	if s.GetHolderVmid() != 0 {
-		_, id := e.fleet.Signer.Renamed(vm, s.GetWas(), s.GetGuest())
+		_, id := pl.fleet.Signer.Renamed(vm, s.GetWas(), s.GetGuest())
 		vm.Mark = id.GetMark()
 		return host
 	}
-	id := e.fleet.Signer.Identity(rec)
+	id := pl.fleet.Signer.Identity(rec)
 	vm.Name, vm.Mark = rec.Name, id.GetMark()
 	if look := proto.CloneOf(host.Looks[s.GetWas()]); look != nil {
 		look.Identity, host.Looks[rec.Name] = id, look
@@ -102,7 +105,7 @@ func (e *Engine) hostAfterRename(host fleet.HostState, s *homelabv1.Step, rec re
 	return host
 }
 
-// renamePreview returns the steps of whole that the first part does not run, and the notes about the renamed guests.
+// renamePreview returns the steps of whole that the first stage does not run, and the notes about the renamed guests.
 func renamePreview(first, whole *homelabv1.Plan) *homelabv1.Plan {
 	done, renamed := map[string]bool{}, map[string]bool{}
 	for _, s := range first.GetSteps() {
@@ -121,9 +124,9 @@ func renamePreview(first, whole *homelabv1.Plan) *homelabv1.Plan {
 }
 
 // assumeClusterForgotten returns the state as if p had removed k3s from the running members, and the cluster were forgotten.
-func (e *Engine) assumeClusterForgotten(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) fleet.State {
-	w.Cluster, w.Guests, w.Hosts = nextCluster(req), maps.Clone(w.Guests), maps.Clone(w.Hosts)
-	for _, name := range e.ownGuests(req.Spec, w) {
+func (pl *Planner) assumeClusterForgotten(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) fleet.State {
+	w.Cluster, w.Guests, w.Hosts = req.NextCluster(), maps.Clone(w.Guests), maps.Clone(w.Hosts)
+	for _, name := range w.OwnGuests(req.Spec) {
 		rec := w.Guests[name]
 		rec.Joined = false
 		w.Guests[name] = rec
@@ -139,11 +142,11 @@ func (e *Engine) assumeClusterForgotten(ctx context.Context, req Request, w flee
 		host.Looks[s.GetGuest()] = look
 		w.Hosts[s.GetHost()] = host
 	}
-	e.fleet.TrackGuests(ctx, req.Spec, &w, false)
+	pl.fleet.TrackGuests(ctx, req.Spec, &w, false)
 	return w
 }
 
-// clusterPreview returns what whole does besides building the cluster. It omits the guests that the first part starts
+// clusterPreview returns what whole does besides building the cluster. It omits the guests that the first stage starts
 // or destroys, because whole was planned on their state before that.
 func clusterPreview(sp *spec.Spec, first, whole *homelabv1.Plan) *homelabv1.Plan {
 	outdated, shown := map[string]bool{}, map[string]bool{}
@@ -157,14 +160,47 @@ func clusterPreview(sp *spec.Spec, first, whole *homelabv1.Plan) *homelabv1.Plan
 		if g == nil || outdated[g.Name] {
 			continue
 		}
-		if !g.IsMember() || needsConfirmation(s) || len(s.GetChanges()) > 0 || isRename(s) {
+		if !g.IsMember() || goal.NeedsApproval(s) || len(s.GetChanges()) > 0 || isRename(s) {
 			shown[g.Name] = true
 		}
 	}
 	return &homelabv1.Plan{
 		ByName: slices.DeleteFunc(whole.GetByName(), func(name string) bool { return outdated[name] }),
 		Steps: slices.DeleteFunc(whole.GetSteps(), func(s *homelabv1.Step) bool {
-			return !shown[s.GetGuest()] && (outdated[s.GetGuest()] || !needsConfirmation(s))
+			return !shown[s.GetGuest()] && (outdated[s.GetGuest()] || !goal.NeedsApproval(s))
 		}),
 	}
+}
+
+// previewOtherSpecs adds what an operation on a host does to the guests of the other Specs. If one of them refuses a drain, p
+// refuses it too, so that nothing has stopped by then.
+func (pl *Planner) previewOtherSpecs(ctx context.Context, req Request, p *homelabv1.Plan) {
+	preview := &homelabv1.Plan{}
+	for _, sp := range req.Then {
+		w, err := pl.fleet.Observe(ctx, sp, req.Options, false)
+		theirs := &homelabv1.Plan{}
+		if err != nil {
+			theirs.Notes = []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error()}}
+		} else {
+			theirs = pl.Make(sp, w)
+			pl.addImpacts(ctx, sp, w, theirs)
+		}
+		notes := slices.DeleteFunc(theirs.GetNotes(), func(n *homelabv1.Note) bool {
+			return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || slices.ContainsFunc(p.GetNotes(), func(own *homelabv1.Note) bool { return proto.Equal(own, n) })
+		})
+		for _, n := range notes {
+			if wayout.NameSpecInNote(n, sp.Name); n.GetGuest() == "" {
+				n.Text = "Spec " + sp.Name + ": " + n.GetText()
+			}
+		}
+		if req.Is(assess.OpDrain) && theirs.GetDrain() == nil {
+			p.Steps, p.Drain, p.Next, p.Notes = nil, nil, nil, notes
+			p.Impacts = nil
+			p.Digest = "refused by " + sp.Name
+			return
+		}
+		p.Next.Specs = append(p.Next.Specs, sp.Name)
+		preview.Steps, preview.Notes = append(preview.Steps, theirs.GetSteps()...), append(preview.Notes, notes...)
+	}
+	p.Next.Preview = preview
 }

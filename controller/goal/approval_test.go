@@ -1,4 +1,4 @@
-package engine
+package goal
 
 import (
 	"testing"
@@ -39,7 +39,7 @@ func TestWhatAConfirmedPreviewCovers(t *testing.T) {
 	} {
 		step := proto.CloneOf(c.from)
 		c.change(step)
-		if covered := len(unconfirmedSteps(&homelabv1.Plan{Steps: []*homelabv1.Step{step}}, confirmed)) == 0; covered != c.covered {
+		if covered := len(Unapproved(&homelabv1.Plan{Steps: []*homelabv1.Step{step}}, confirmed)) == 0; covered != c.covered {
 			t.Errorf("%s: covered is %t", name, covered)
 		}
 	}
@@ -53,7 +53,7 @@ func TestARestoreMayRemoveOnlyTheNodesOfGuestsThatItJoins(t *testing.T) {
 	p := &homelabv1.Plan{Steps: []*homelabv1.Step{
 		step(leave, "restored"), step(join, "restored"), step(leave, "dropped"), step(halt, "working"), step(leave, "working"), step(join, "working"),
 	}}
-	left := withoutRestoredNodes(unconfirmedSteps(p, nil), p)
+	left := WithoutRestoredNodes(Unapproved(p, nil), p)
 	if len(left) != 2 || left[0].GetGuest() != "dropped" || left[1].GetAction() != halt {
 		t.Errorf("not confirmed: %v", left)
 	}

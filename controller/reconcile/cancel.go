@@ -1,18 +1,19 @@
-package engine
+package reconcile
 
 import (
 	"context"
 	"slices"
 	"sync"
 
+	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
 // maxEarlyStops is how many stops are remembered for goals that have not arrived yet.
 const maxEarlyStops = 16
 
-// goals holds the requests that continue without their callers.
-type goals struct {
+// cancelRegistry holds the requests that continue without their callers.
+type cancelRegistry struct {
 	mu      sync.Mutex
 	running map[string]context.CancelCauseFunc // by id
 	// earlyStops are ids that StopGoal did not find. After Ctrl-C, StopGoal can overtake the request itself.
@@ -21,8 +22,8 @@ type goals struct {
 
 // Detach returns a context for the goal with this id. The context has the values of ctx, but ends only at StopGoal,
 // Shutdown or release. The caller must call release when the goal has ended.
-func (e *Engine) Detach(ctx context.Context, id string) (detached context.Context, release func(), err error) {
-	g := &e.goals
+func (r *Reconciler) Detach(ctx context.Context, id string) (detached context.Context, release func(), err error) {
+	g := &r.cancels
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
@@ -34,7 +35,7 @@ func (e *Engine) Detach(ctx context.Context, id string) (detached context.Contex
 		g.running = make(map[string]context.CancelCauseFunc)
 	}
 	detached, stop := context.WithCancelCause(context.WithoutCancel(ctx))
-	unbind := context.AfterFunc(e.life, func() { stop(ErrShutdown) })
+	unbind := context.AfterFunc(r.life, func() { stop(engine.ErrShutdown) })
 	g.running[id] = stop
 	return detached, func() {
 		unbind()
@@ -46,24 +47,24 @@ func (e *Engine) Detach(ctx context.Context, id string) (detached context.Contex
 }
 
 // StopGoal ends the goal with an id, whether it runs or waits in the store. It reports whether there was one.
-func (e *Engine) StopGoal(ctx context.Context, id string) (bool, error) {
-	if e.goals.stop(id) {
+func (r *Reconciler) StopGoal(ctx context.Context, id string) (bool, error) {
+	if r.cancels.stop(id) {
 		return true, nil
 	}
-	set, err := e.fleet.Specs(ctx)
-	if err != nil || !e.lockIsFree(ctx) { // only the controller that runs a goal can stop it
+	set, err := r.fleet.Specs(ctx)
+	if err != nil || !r.lockIsFree(ctx) { // only the controller that runs a goal can stop it
 		return false, err
 	}
 	for _, one := range set.All {
 		if one.Goal != nil && one.Goal.ID == id {
-			return true, e.fleet.Store.Goals.Forget(ctx, nil, one.ID)
+			return true, r.fleet.Store.Goals.Forget(ctx, nil, one.ID)
 		}
 	}
 	return false, nil
 }
 
 // stop ends the context that Detach returned for id, and reports whether there was one.
-func (g *goals) stop(id string) (wasRunning bool) {
+func (g *cancelRegistry) stop(id string) (wasRunning bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if stop := g.running[id]; stop != nil {

@@ -1,4 +1,4 @@
-package engine
+package request
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -15,31 +16,31 @@ import (
 	"github.com/homeiac/homelab/internal/wayout"
 )
 
-// An update or a reboot is a goal whose parts are known in advance (plan.Agenda). One inspection with new lists of packages
-// serves the first part and the preview of all others. Each later part inspects its own machines again.
+// An update or a reboot is a goal whose stages are known in advance (plan.Agenda). One inspection with new lists of packages
+// serves the first stage and the preview of all others. Each later stage inspects its own machines again.
 
-// WithAgenda inspects the machines, and returns req as the first part of an update or a reboot.
-func (e *Engine) WithAgenda(ctx context.Context, req Request, ask plan.Upkeep, all []*spec.Spec) (_ Request, err error) {
+// WithStages inspects the machines, and returns req as the first stage of an update or a reboot.
+func (pl *Planner) WithStages(ctx context.Context, req Request, ask plan.Upkeep, all []*spec.Spec) (_ Request, err error) {
 	req.Options.Op = nil
-	req.Options.Inspection, err = e.fleet.Inspect(ctx, fleet.Machines{Guests: ask.Guests, Hosts: ask.Hosts, HostPackages: !ask.Reboots, Refresh: true})
+	req.Options.Inspection, err = pl.fleet.Inspect(ctx, fleet.Machines{Guests: ask.Guests, Hosts: ask.Hosts, HostPackages: !ask.Reboots, Refresh: true})
 	if err != nil {
 		return req, err
 	}
 	var states []*assess.State
 	for _, sp := range all {
-		w, err := e.fleet.Observe(ctx, sp, req.Options, true)
+		w, err := pl.fleet.Observe(ctx, sp, req.Options, true)
 		if err != nil {
 			return req, err
 		}
-		states = append(states, e.fleet.Assess(sp, w))
+		states = append(states, pl.fleet.Assess(sp, w))
 	}
 	parts := plan.Agenda(ask, states)
-	req.Spec, req.Options.Op, req.Agenda, req.AllParts = parts[0].Spec, parts[0].Op, parts[1:], true
+	req.Spec, req.Options.Op, req.Stages, req.AllParts = parts[0].Spec, parts[0].Op, parts[1:], true
 	return req, nil
 }
 
-// inspect gives a later part the inspection that it needs, if any.
-func (e *Engine) inspect(ctx context.Context, req *Request) (err error) {
+// Inspect gives a later stage the inspection that it needs, if any. It asks a silent agent again until limit.
+func (pl *Planner) Inspect(ctx context.Context, req *Request, poll, limit time.Duration) (err error) {
 	op := req.Options.Op
 	if !op.Is(assess.OpUpdate, assess.OpDownload, assess.OpHostTurn) {
 		return nil
@@ -48,14 +49,14 @@ func (e *Engine) inspect(ctx context.Context, req *Request) (err error) {
 	if op.Is(assess.OpHostTurn) {
 		m.Hosts = []string{op.Host}
 	}
-	req.Options.Inspection, err = e.fleet.InspectAgain(ctx, m, e.Timing.Poll, e.Timing.HostGone)
+	req.Options.Inspection, err = pl.fleet.InspectAgain(ctx, m, poll, limit)
 	return err
 }
 
-// awaitUntil lets a part that waits for a host's reboot wait at least until a time.
-func (req *Request) awaitUntil(t time.Time) {
+// AwaitUntil lets a stage that waits for a host's reboot wait at least until a time.
+func (req *Request) AwaitUntil(t time.Time) {
 	reboot := req.Options.Op.Reboot()
-	if reboot == nil || !req.is(assess.OpUndrain) || reboot.BackBy.After(t) {
+	if reboot == nil || !req.Is(assess.OpUndrain) || reboot.BackBy.After(t) {
 		return
 	}
 	op := *req.Options.Op // others may still read the old one
@@ -64,30 +65,21 @@ func (req *Request) awaitUntil(t time.Time) {
 	op.Upkeep.Reboot.BackBy, req.Options.Op = t.UTC(), &op
 }
 
-// holdups returns the notes of a plan that end an update or a reboot. What concerns one guest does not.
-func holdups(p *homelabv1.Plan) []*homelabv1.Note {
-	return slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool {
-		kind := n.GetKind()
-		remark := kind == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || kind == homelabv1.NoteKind_NOTE_KIND_INFO || kind == homelabv1.NoteKind_NOTE_KIND_WARNING
-		return remark || n.GetGuest() != ""
-	})
-}
-
-// previewAgenda plans the later parts on the present state w. If any part is held up, p does nothing, and has all reasons.
-func (e *Engine) previewAgenda(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) {
+// previewStages plans the later stages on the present state w. If any stage is held up, p does nothing, and has all reasons.
+func (pl *Planner) previewStages(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) {
 	states := map[*spec.Spec]fleet.State{req.Spec: w}
 	next := &homelabv1.NextPart{Preview: &homelabv1.Plan{}}
 	bySpec := map[*spec.Spec][]*homelabv1.Plan{}
-	for _, part := range req.Agenda {
+	for _, part := range req.Stages {
 		if part.Op.Is(assess.OpUndrain, assess.OpGate) {
 			continue
 		}
-		theirs := e.previewPart(ctx, req, part, states)
+		theirs := pl.previewPart(ctx, req, part, states)
 		next.Parts = append(next.Parts, theirs)
 		bySpec[part.Spec] = append(bySpec[part.Spec], theirs)
 	}
 	for sp, plans := range bySpec {
-		e.addImpacts(ctx, sp, states[sp], plans...)
+		pl.addImpacts(ctx, sp, states[sp], plans...)
 	}
 	for _, theirs := range next.GetParts() {
 		next.Preview.Notes = append(next.Preview.Notes, theirs.GetNotes()...)
@@ -100,7 +92,7 @@ func (e *Engine) previewAgenda(ctx context.Context, req Request, w fleet.State, 
 	}
 	var reasons []*homelabv1.Note
 	for _, one := range append([]*homelabv1.Plan{p}, next.GetParts()...) {
-		if len(holdups(one)) > 0 && len(one.GetSteps()) == 0 {
+		if len(goal.Blockers(one)) > 0 && len(one.GetSteps()) == 0 {
 			reasons = append(reasons, refusals(one)...)
 		}
 	}
@@ -108,37 +100,42 @@ func (e *Engine) previewAgenda(ctx context.Context, req Request, w fleet.State, 
 	case len(reasons) > 0:
 		p.Steps, p.Decisions, p.Drain, p.Title, p.Notes, p.Digest = nil, nil, nil, "", reasons, "refused"
 		p.Impacts = nil
-	case len(holdups(p)) == 0:
+	case len(goal.Blockers(p)) == 0:
 		p.Next = next
-		p.Digest = digestWithNextPart(p)
+		p.Digest = goal.Digest(p)
 	}
 }
 
 // refusals returns the notes of a plan that say what is not done.
 func refusals(p *homelabv1.Plan) []*homelabv1.Note {
-	left := undone(p)
+	left := goal.BlockedGuests(p)
 	return slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool {
 		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WARNING ||
 			(!left[n.GetGuest()] && n.GetKind() != homelabv1.NoteKind_NOTE_KIND_BUSY)
 	})
 }
 
-// previewPart plans a part. states has the state of each Spec so far.
-func (e *Engine) previewPart(ctx context.Context, req Request, part plan.Part, states map[*spec.Spec]fleet.State) *homelabv1.Plan {
+// previewPart plans a stage. states has the state of each Spec so far.
+func (pl *Planner) previewPart(ctx context.Context, req Request, part plan.Part, states map[*spec.Spec]fleet.State) *homelabv1.Plan {
 	w, known := states[part.Spec]
 	if !known {
 		var err error
-		if w, err = e.fleet.Observe(ctx, part.Spec, req.Options, false); err != nil {
+		if w, err = pl.fleet.Observe(ctx, part.Spec, req.Options, false); err != nil {
 			return &homelabv1.Plan{Notes: []*homelabv1.Note{{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER, Text: err.Error()}}}
 		}
 		states[part.Spec] = w
 	}
 	w.Request.Op = part.Op
-	p := e.makePlan(part.Spec, w)
+	p := pl.Make(part.Spec, w)
 	for _, n := range p.GetNotes() {
 		if len(w.Others) > 0 {
 			wayout.NameSpecInNote(n, part.Spec.Name)
 		}
 	}
 	return p
+}
+
+// MayUseWindow says whether a window may update a guest now. The empty name stands for any guest.
+func (pl *Planner) MayUseWindow(sp *spec.Spec, w fleet.State, guest string) *homelabv1.Fact {
+	return plan.AllowedInWindow(pl.fleet.Want(sp, w), fleet.Seen(sp, w), guest, pl.fleet.Now())
 }

@@ -1,4 +1,4 @@
-package engine
+package request
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 const impactTimeout = 15 * time.Second
 
 // addImpacts says in plans of one Spec what their drains cost. It reads the pods once, and not at all if no plan ends any.
-func (e *Engine) addImpacts(ctx context.Context, sp *spec.Spec, w fleet.State, plans ...*homelabv1.Plan) {
+func (pl *Planner) addImpacts(ctx context.Context, sp *spec.Spec, w fleet.State, plans ...*homelabv1.Plan) {
 	var outages []*homelabv1.Outage
 	for _, p := range plans {
 		for _, o := range plan.Outages(p) {
@@ -30,7 +30,7 @@ func (e *Engine) addImpacts(ctx context.Context, sp *spec.Spec, w fleet.State, p
 	}
 	ctx, cancel := context.WithTimeout(ctx, impactTimeout)
 	defer cancel()
-	resp, err := e.fleet.ReadWorkloads(ctx, sp, e.fleet.HealthyServers(sp, w), outages, nil)
+	resp, err := pl.fleet.ReadWorkloads(ctx, sp, pl.fleet.HealthyServers(sp, w), outages, nil)
 	impacts := resp.GetImpacts()
 	for _, p := range plans {
 		switch n := len(plan.Outages(p)); {

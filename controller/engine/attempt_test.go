@@ -1,0 +1,45 @@
+package engine
+
+import (
+	"errors"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/request"
+	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/tracing"
+)
+
+// locked returns an engine without agents, and the run lock.
+func locked(t *testing.T) (*Engine, *store.Lock) {
+	t.Helper()
+	log := slog.New(slog.DiscardHandler)
+	st, err := store.Open(t.Context(), store.Config{Dir: t.TempDir(), Fleet: fleettest.Name, Controller: "controller-1", Log: log, NoSync: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { st.Close() })
+	lock, err := st.RunLock.Acquire(t.Context(), "admin@laptop", fleettest.Noon)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(lock.Unlock)
+	e := New(&fleet.Fleet{Store: st, Log: log, Now: time.Now}, nil, nil)
+	e.Timing.Poll = time.Millisecond
+	return e, lock
+}
+
+// The run has neither a dispatcher nor agents, so an attempt to send the step would panic.
+func TestNothingIsSentOnceTheRunLockIsLost(t *testing.T) {
+	t.Parallel()
+	e, lock := locked(t)
+	lock.Unlock()
+	r := e.newRun(Session{Life: t.Context(), Lock: lock}, request.Stage{})
+	if _, o := r.sendWithRetries(&homelabv1.Step{Action: homelabv1.Action_ACTION_START}, tracing.Span{}); !errors.Is(o.err, store.ErrLockLost) {
+		t.Errorf("got %v", o.err)
+	}
+}

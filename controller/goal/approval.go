@@ -1,0 +1,135 @@
+package goal
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/loss"
+)
+
+// Approval is all that a goal may still destroy or interrupt. nil approves nothing.
+type Approval = homelabv1.NextPart
+
+// ApprovalOf returns what a person approves with a plan, and with the preview of its later stages.
+func ApprovalOf(p *homelabv1.Plan) *Approval {
+	next := p.GetNext()
+	steps := slices.Concat(p.GetSteps(), next.GetPreview().GetSteps())
+	steps = slices.DeleteFunc(steps, func(s *homelabv1.Step) bool { return !NeedsApproval(s) })
+	return &Approval{Preview: &homelabv1.Plan{Steps: steps}, Repairs: next.GetRepairs(), Recreates: next.GetRecreates()}
+}
+
+// Remaining returns an approval without the steps that have succeeded. No approval counts twice.
+func Remaining(a *Approval, succeeded []*homelabv1.Step) *Approval {
+	done := map[string]bool{}
+	destroyed := map[string]bool{}
+	for _, s := range succeeded {
+		done[effect(s)] = true
+		if s.GetAction() == homelabv1.Action_ACTION_DESTROY {
+			destroyed[s.GetGuest()] = true
+		}
+	}
+	steps := slices.DeleteFunc(slices.Clone(a.GetPreview().GetSteps()), func(s *homelabv1.Step) bool { return done[effect(s)] })
+	repairs := slices.DeleteFunc(slices.Clone(a.GetRepairs()), func(guest string) bool { return destroyed[guest] })
+	return &Approval{Preview: &homelabv1.Plan{Steps: steps}, Repairs: repairs, Recreates: a.GetRecreates()}
+}
+
+// NeedsApproval reports whether a step destroys something, or interrupts a guest or its pods.
+func NeedsApproval(s *homelabv1.Step) bool {
+	return destroys(s) || action.Of(s.GetAction()).Disruptive ||
+		slices.Contains([]homelabv1.Action{
+			homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_CLEAN,
+			homelabv1.Action_ACTION_HOST_INSTALL, homelabv1.Action_ACTION_REBOOT,
+		}, s.GetAction())
+}
+
+func destroys(s *homelabv1.Step) bool {
+	return s.GetDestroys() || action.Of(s.GetAction()).AlwaysDestroys || len(s.GetDeletes()) > 0
+}
+
+// effect identifies what a step does to which object. It omits the host of a guest's step, because the server that a
+// step goes through can differ between two plans.
+func effect(s *homelabv1.Step) string {
+	return fmt.Sprintf("%s %s %d %s", s.GetAction(), cmp.Or(s.GetGuest(), s.GetId()), s.GetVmid(), s.GetTarget())
+}
+
+// Unapproved returns the steps of a later stage that destroy or interrupt more than confirmed names.
+func Unapproved(p *homelabv1.Plan, confirmed *Approval) []*homelabv1.Step {
+	shown := make(map[string]*homelabv1.Step)
+	for _, s := range confirmed.GetPreview().GetSteps() {
+		shown[effect(s)] = s
+	}
+	return slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool {
+		recreates := slices.Contains(confirmed.GetRecreates(), s.GetGuest()) && losesOnlySystemDisk(s)
+		return !NeedsApproval(s) || recreates || confirmedRepair(s, confirmed) || covers(shown[effect(s)], s)
+	})
+}
+
+// confirmedRepair reports whether s belongs to an announced repair. A repair in place needs no preview. Each step of a
+// recreation needs the preview of the guest's destruction, and a step that destroys something needs its own.
+func confirmedRepair(s *homelabv1.Step, confirmed *Approval) bool {
+	switch {
+	case !slices.Contains(confirmed.GetRepairs(), s.GetGuest()), destroys(s):
+		return false
+	case action.Of(s.GetAction()).Repair != "":
+		return true
+	}
+	return slices.ContainsFunc(confirmed.GetPreview().GetSteps(), func(shown *homelabv1.Step) bool {
+		return shown.GetGuest() == s.GetGuest() && shown.GetAction() == homelabv1.Action_ACTION_DESTROY
+	})
+}
+
+// WithoutRestoredNodes drops the steps that remove a guest's Node before p joins that guest. A restore brings back the
+// Nodes of its snapshot, and no plan can see them before it. The stop of a working member would be a step of its own.
+func WithoutRestoredNodes(steps []*homelabv1.Step, p *homelabv1.Plan) []*homelabv1.Step {
+	joins := map[string]bool{}
+	for _, s := range p.GetSteps() {
+		joins[s.GetGuest()] = joins[s.GetGuest()] || s.GetAction() == homelabv1.Action_ACTION_JOIN
+	}
+	return slices.DeleteFunc(steps, func(s *homelabv1.Step) bool {
+		return s.GetAction() == homelabv1.Action_ACTION_LEAVE && joins[s.GetGuest()]
+	})
+}
+
+// losesOnlySystemDisk reports whether a step destroys nothing beyond the volumes that every VM has.
+func losesOnlySystemDisk(s *homelabv1.Step) bool {
+	l := s.GetLoss()
+	return len(l.GetIncoming())+len(l.GetSnapshots())+len(l.GetClaims())+len(s.GetDeletes()) == 0 &&
+		!slices.ContainsFunc(l.GetVolumes(), func(v *homelabv1.Volume) bool { return !slices.Contains(assess.StandardSlots, v.GetSlot()) })
+}
+
+// covers reports whether the step that was shown destroys at least what s destroys. shown may be nil.
+func covers(shown, s *homelabv1.Step) bool {
+	if shown == nil {
+		return false
+	}
+	sameVM := shown.GetDestroys() && shown.GetGeneration() == s.GetGeneration()
+	if s.GetDestroys() && !sameVM {
+		return false
+	}
+	losesMore := loss.Beyond(cmp.Or(shown.GetLoss(), &homelabv1.Loss{}), s.GetLoss()) != ""
+	return !losesMore && within(s.GetDeletes(), shown.GetDeletes()) && within(s.GetPackages().GetRemovals(), shown.GetPackages().GetRemovals())
+}
+
+func within(names, all []string) bool {
+	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(all, name) })
+}
+
+// Digest returns a digest of p and of everything that its next stage may destroy or interrupt.
+func Digest(p *homelabv1.Plan) string {
+	lines := slices.Clone(p.GetNext().GetRecreates())
+	for _, guest := range p.GetNext().GetRepairs() {
+		lines = append(lines, "repair "+guest)
+	}
+	for _, s := range p.GetNext().GetPreview().GetSteps() {
+		if NeedsApproval(s) {
+			lines = append(lines, fmt.Sprintf("%s %t %q %q", effect(s), s.GetDestroys(), loss.Lines(s.GetLoss()), slices.Concat(s.GetDeletes(), s.GetPackages().GetRemovals())))
+		}
+	}
+	slices.Sort(lines)
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "goal 1 %s %q", p.GetDigest(), lines)))
+}

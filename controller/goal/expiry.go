@@ -1,0 +1,27 @@
+package goal
+
+import (
+	"time"
+
+	"github.com/homeiac/homelab/internal/human"
+)
+
+const (
+	// goalLife is how long after the start of its stage an interrupted goal still goes on by itself.
+	goalLife = 24 * time.Hour
+	// untouchedLife is that time for a restore that has not touched the cluster yet. People may have used the cluster since.
+	untouchedLife = 15 * time.Minute
+)
+
+// WhyExpired says why the approval of an interrupted goal no longer holds, or returns "". specDigest is that of the stored Spec.
+// untouched is true if the goal would end a cluster that still works.
+func (g *Goal) WhyExpired(specDigest string, untouched bool, now time.Time) string {
+	age := now.Sub(g.Since)
+	switch {
+	case specDigest != g.SpecDigest:
+		return "the Spec has changed since"
+	case age > goalLife, untouched && age > untouchedLife:
+		return "it was confirmed " + human.Span(age) + " ago"
+	}
+	return ""
+}

@@ -1,0 +1,45 @@
+// Package goal has the rules for a goal: a confirmed request that the controller finishes without hlctl. They say what its approval
+// covers, what in a plan ends it, and when it expires. The package is pure. Package reconcile stores and runs goals.
+//
+// A stage is one run of a goal. Messages, protos and stored records call it a part.
+package goal
+
+import (
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+)
+
+// Goal is a confirmed request that has not ended. It is about the stored version of its Spec. No backup has it.
+type Goal struct {
+	// ID is the one that the caller chose. By confirmed the request, and What describes it.
+	ID   string `json:"id"`
+	By   string `json:"by"`
+	What string `json:"what"`
+	// Part is the number of the present stage, from 1. Since is when that began.
+	Part  int       `json:"part"`
+	Since time.Time `json:"since"`
+	// SpecDigest identifies the version of the Spec that was confirmed.
+	SpecDigest string `json:"specDigest"`
+	// Operation is nil for an apply. The other fields are its options, as in assess.Want.
+	Operation     *assess.Operation `json:"operation,omitempty"`
+	Destroy       map[string]bool   `json:"destroy,omitempty"`
+	IgnoreBudgets map[string]bool   `json:"ignoreBudgets,omitempty"`
+	Delete        map[string]string `json:"delete,omitempty"`
+	NoRestart     bool              `json:"noRestart,omitempty"`
+	Prune         bool              `json:"prune,omitempty"`
+	Escalate      bool              `json:"escalate,omitempty"`
+	// AllParts is true if another stage may follow. Then has the names of the Specs for which the operation follows.
+	AllParts bool     `json:"allParts,omitempty"`
+	Then     []string `json:"then,omitempty"`
+	// Stages has the stages of an update or a reboot that follow.
+	Stages []Stage `json:"agenda,omitempty"`
+	// Confirmed is all that the goal may still destroy or interrupt.
+	Confirmed *Approval `json:"confirmed,omitempty"`
+}
+
+// Stage is an operation for the Spec with a name.
+type Stage struct {
+	Spec      string            `json:"spec"`
+	Operation *assess.Operation `json:"operation"`
+}

@@ -1,0 +1,61 @@
+package reconcile
+
+import (
+	"context"
+
+	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/request"
+	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/queue"
+)
+
+// Apply runs the plan of a request if it is the confirmed plan, and then the later stages that the request includes.
+// It holds the run lock throughout, so no other run comes between the stages. When ctx ends, no new step starts, and
+// Apply returns after the running steps.
+//
+// Apply calls send with one response at a time, and not again after an error. A slow send does not delay the run.
+func (r *Reconciler) Apply(ctx context.Context, req request.Request, send func(*controllerv1.ApplyResponse) error) error {
+	return r.runStages(ctx, request.Stage{Request: req, Number: 1}, send)
+}
+
+func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send func(*controllerv1.ApplyResponse) error) error {
+	req := first.Request
+	r.runs.Add(1)
+	defer r.runs.Done()
+	responses := queue.Start(func(batch []*controllerv1.ApplyResponse) {
+		for _, resp := range batch {
+			if send != nil && send(resp) != nil {
+				send = nil
+			}
+		}
+	})
+	defer responses.Close()
+	lock, err := r.acquireLock(ctx, req.By)
+	if err != nil {
+		return err
+	}
+	defer lock.Unlock()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	defer context.AfterFunc(r.life, func() { stop(engine.ErrShutdown) })()
+	go func() {
+		select {
+		case <-lock.Lost():
+			stop(store.ErrLockLost)
+		case <-ctx.Done():
+		}
+	}()
+	tracker := &goalTracker{fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage}
+	if first.Resumed {
+		if err := tracker.claim(ctx, req); err != nil {
+			return err
+		}
+	}
+	defer tracker.end(ctx)
+	session := engine.Session{Life: r.life, Lock: lock, Goal: tracker, Send: responses.Put}
+	for next := &first; next != nil && err == nil; {
+		next, err = r.engine.Run(ctx, session, *next)
+	}
+	return err
+}

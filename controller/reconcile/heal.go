@@ -1,0 +1,50 @@
+package reconcile
+
+import (
+	"context"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// The requesters of the runs that repair something.
+const (
+	ByHeal     = "heal"
+	BySnippets = "snippets"
+)
+
+// Heal starts a run in the background if the Spec says heal: auto and unhealthy guests need steps.
+func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
+	if w.Specs.Own.Heals() {
+		w.Request = fleet.Request{Heal: true}
+		r.repair(ctx, &r.tasksOf(w.SpecID()).healing, ByHeal, r.engine.Timing.HealRetry, sp, w)
+	}
+}
+
+// PlaceSnippets starts a run in the background if Proxmox has moved a VM away from its cloud-init snippet. That needs
+// no heal: auto, because it changes no VM, and because the next boot of the host would leave the guest off.
+func (r *Reconciler) PlaceSnippets(ctx context.Context, sp *spec.Spec, w fleet.State) {
+	w.Request = fleet.Request{Op: &assess.Operation{Kind: assess.OpSnippets}}
+	r.repair(ctx, &r.tasksOf(w.SpecID()).placing, BySnippets, r.engine.Timing.SnapshotRetry, sp, w)
+}
+
+// repair runs the plan for the request in w, if it has steps. The run has the same rules and the same lock as any other,
+// so of several controllers only one repairs. After a failure it pauses for retry.
+func (r *Reconciler) repair(ctx context.Context, u *backoff, by string, retry time.Duration, sp *spec.Spec, w fleet.State) {
+	if w.Paused != "" || u.running.Load() || r.fleet.Now().UnixNano() < u.after.Load() {
+		return
+	}
+	p := r.planner.Make(sp, w)
+	if len(p.GetSteps()) == 0 || len(p.GetByName()) > 0 || !r.lockIsFree(ctx) {
+		return
+	}
+	u.running.Store(true)
+	r.runs.Go(func() {
+		defer u.running.Store(false)
+		if r.runUnattended(ctx, by, by, sp, p, w.Request) != nil {
+			u.after.Store(r.fleet.Now().Add(retry).UnixNano())
+		}
+	})
+}

@@ -1,0 +1,74 @@
+package reconcile
+
+import (
+	"context"
+
+	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/store"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// BySnapshots is the requester of the runs that take periodic etcd snapshots.
+const BySnapshots = "snapshots"
+
+// SnapshotIfDue starts a run in the background if an etcd snapshot is due. The store has the time of the last
+// snapshot, so a controller that was off catches up. Of several controllers, the one that gets the run lock takes
+// the snapshot.
+func (r *Reconciler) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.State) {
+	running := &r.tasksOf(w.SpecID()).snapshotting
+	if w.Paused != "" || running.Load() {
+		return
+	}
+	last, err := r.fleet.Store.Snapshots.Get(ctx, w.SpecID())
+	if err != nil || !r.snapshotDue(sp, w, last.Of(w.Cluster)) || !r.lockIsFree(ctx) {
+		return
+	}
+	w.Request = fleet.Request{Op: &assess.Operation{Kind: assess.OpSnapshot}}
+	p := r.planner.Make(sp, w)
+	running.Store(true)
+	r.runs.Go(func() {
+		defer running.Store(false)
+		failure := ""
+		if len(p.GetSteps()) > 0 {
+			if err := r.runUnattended(ctx, BySnapshots, "snapshot", sp, p, w.Request); err != nil {
+				failure = err.Error()
+			}
+		} else if notes := p.GetNotes(); len(notes) > 0 {
+			failure = notes[0].GetText()
+		}
+		if failure != "" { // otherwise the run has recorded the snapshot
+			engine.RecordSnapshotFailure(context.WithoutCancel(ctx), r.fleet, w.SpecID(), last, failure)
+		}
+	})
+}
+
+// snapshotDue reports whether the cluster has no snapshot or only an old one, and the pause after a failed attempt is over.
+func (r *Reconciler) snapshotDue(sp *spec.Spec, w fleet.State, last store.SnapshotStatus) bool {
+	since := engine.SnapshotsSince(sp, w, last)
+	if since.IsZero() || r.fleet.Now().Sub(last.Tried) < r.engine.Timing.SnapshotRetry {
+		return false
+	}
+	every := sp.K3s.Snapshots.Every
+	if len(last.Hosts) == 1 && answeringHosts(sp, w) > 1 {
+		every /= 4 // the last snapshot has no second copy, and a new snapshot can get one
+	}
+	return last.At.IsZero() || r.fleet.Now().Sub(since) >= every
+}
+
+// answeringHosts counts the enabled hosts that answer.
+func answeringHosts(sp *spec.Spec, w fleet.State) (n int) {
+	for name, h := range sp.Hosts {
+		if h.Enabled && fleet.Answers(w.Hosts[name]) {
+			n++
+		}
+	}
+	return n
+}
+
+// SnapshotOverdue reports whether a periodic snapshot should have been taken by now, including one retry.
+func (r *Reconciler) SnapshotOverdue(sp *spec.Spec, w fleet.State, last store.SnapshotStatus) bool {
+	since := engine.SnapshotsSince(sp, w, last)
+	return !since.IsZero() && r.fleet.Now().Sub(since) > sp.K3s.Snapshots.Every+r.engine.Timing.SnapshotRetry
+}

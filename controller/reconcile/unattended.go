@@ -1,0 +1,51 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/request"
+	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/rpc"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// runUnattended runs and audits a plan that no person asked for. It returns an error unless the run ends as done.
+// Only Shutdown interrupts the run; the end of ctx does not.
+func (r *Reconciler) runUnattended(ctx context.Context, by, what string, sp *spec.Spec, p *homelabv1.Plan, options fleet.Request) error {
+	return r.runAudited(context.WithoutCancel(ctx), by, p, request.Stage{Request: request.Request{Spec: sp, Options: options, Digest: p.GetDigest(), Yes: true, By: by, What: what, Unattended: true}, Number: 1})
+}
+
+// runAudited runs a stage and those that follow it. p is its expected plan, for the audit log.
+func (r *Reconciler) runAudited(ctx context.Context, by string, p *homelabv1.Plan, first request.Stage) error {
+	ctx, outcome := rpc.WithAuditNotes(ctx)
+	endAudit, err := r.hooks.Audit(ctx, by, engine.AuditTargets(p))
+	if err != nil {
+		r.fleet.Log.Warn("run without a person", "by", by, "error", err)
+		return err
+	}
+	state, failure := "", ""
+	err = r.runStages(ctx, first, func(resp *controllerv1.ApplyResponse) error {
+		if event := resp.GetEvent(); event.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
+			failure = event.GetText()
+		}
+		if sum := resp.GetSummary(); sum != nil {
+			state = engine.FinalState(sum)
+		}
+		return nil
+	})
+	endAudit(outcome(err))
+	switch {
+	case err != nil:
+		r.fleet.Log.Warn("run without a person", "by", by, "error", err)
+		return err
+	case state != store.StateDone:
+		return errors.New(cmp.Or(failure, "the run ended "+cmp.Or(state, "before its first step")))
+	}
+	return nil
+}

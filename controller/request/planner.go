@@ -1,0 +1,83 @@
+package request
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// Planner plans the requests of one fleet.
+type Planner struct {
+	MakePlan func(assess.Want, assess.Seen, time.Time) *homelabv1.Plan // plan.Make, except in tests
+
+	fleet *fleet.Fleet
+	idle  atomic.Pointer[idlePlan]
+}
+
+// NewPlanner returns the Planner of a fleet.
+func NewPlanner(f *fleet.Fleet) *Planner {
+	return &Planner{MakePlan: plan.Make, fleet: f}
+}
+
+// Plan observes all hosts, and returns the plan and the state that it is based on. It changes nothing on a host. It
+// records the health of guests only for a stored Spec.
+func (pl *Planner) Plan(ctx context.Context, req Request) (*homelabv1.Plan, fleet.State, error) {
+	w, err := pl.fleet.Observe(ctx, req.Spec, req.Options, len(req.Text) == 0)
+	if err != nil {
+		return nil, w, err
+	}
+	if err := CheckNames(req.Spec, w); ctx.Err() == nil && err != nil {
+		return nil, w, err
+	}
+	p := pl.Make(req.Spec, w)
+	pl.Complete(ctx, req, w, p, true)
+	if err := ctx.Err(); err != nil {
+		return nil, w, err
+	}
+	pl.cacheIdlePlan(req, w, p)
+	return p, w, nil
+}
+
+// Make plans the request in w, on the state in w.
+func (pl *Planner) Make(sp *spec.Spec, w fleet.State) *homelabv1.Plan {
+	return pl.MakePlan(pl.fleet.Want(sp, w), fleet.Seen(sp, w), pl.fleet.Now())
+}
+
+// Complete adds what the planner does not know: what its drains cost, the stage that follows, how the Spec changes, and its new choices.
+func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan, first bool) {
+	pl.addImpacts(ctx, req.Spec, w, p)
+	pl.addNextPart(ctx, req, w, p)
+	if req.StoresSpec(p) {
+		p.SpecChange = pl.specChange(req, w, p)
+	}
+	req.addChoices(p, first)
+	if len(w.Others) == 0 {
+		return
+	}
+	p.Spec = req.Spec.Name
+	if !w.Specs.Own.Stored() {
+		return // --spec would not find it yet
+	}
+	for _, n := range p.GetNotes() {
+		wayout.NameSpecInNote(n, p.GetSpec())
+	}
+}
+
+// specChange returns how the request's Spec differs from its stored version, or nil.
+func (pl *Planner) specChange(req Request, w fleet.State, p *homelabv1.Plan) *homelabv1.SpecChange {
+	hosts := sync.OnceValue(pl.fleet.Observer.All) // also those that only the stored version names
+	return w.Specs.Change(req.Spec, req.BecomesDefault(), func(guest string) bool {
+		rec := w.Guests[guest]
+		deleted := slices.Contains(p.GetByName(), guest) || slices.Contains(p.GetNext().GetPreview().GetByName(), guest) // the plan itself says so
+		return !deleted && fleet.VMOf(hosts()[rec.Host], rec).GetPower() == homelabv1.Power_POWER_RUNNING
+	})
+}

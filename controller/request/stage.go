@@ -1,0 +1,82 @@
+package request
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/plan/assess"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Stage is the request of one run. Most requests have only one stage.
+type Stage struct {
+	Request
+	Number int // from 1
+	// Approval limits what a later stage may destroy or interrupt. It comes from the plan that stage 1 ran.
+	Approval *goal.Approval
+	// Resumed is true if the stage comes from the store. Then Approval also limits stage 1.
+	Resumed bool
+	// Expired says why a resumed stage must not run; empty if it may.
+	Expired string
+}
+
+// IsLater reports whether the stage runs under an earlier confirmation.
+func (s Stage) IsLater() bool { return s.Number > 1 || s.Resumed }
+
+// Description returns the request in words, for the record of the run.
+func (s Stage) Description() string {
+	text := s.What
+	if s.Number > 1 {
+		text += fmt.Sprint(", part ", s.Number)
+	}
+	if s.Resumed {
+		text += ", continued"
+	}
+	return text
+}
+
+// Approved returns all that the stage and those after it may destroy or interrupt. p is its plan.
+func (s Stage) Approved(p *homelabv1.Plan) *goal.Approval {
+	if s.IsLater() {
+		return s.Approval
+	}
+	return goal.ApprovalOf(p)
+}
+
+// Next returns the request that follows p, the plan of req. ok is false if nothing follows.
+func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
+	if !req.AllParts {
+		return Request{}, false
+	}
+	// The same request is repeated at most once. Only the apply that builds a cluster can have a third stage, after a rename.
+	next = req
+	next.Continues = true
+	next.Digest, next.Yes, next.AllParts, next.Options.Escalate = "", false, false, false
+	switch {
+	case req.Options.Op == nil:
+		return next, slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return isRename(s) || s.GetTakesBack() })
+	case len(req.Stages) > 0:
+		next.Spec, next.Options.Op, next.Stages, next.AllParts = req.Stages[0].Spec, req.Stages[0].Op, req.Stages[1:], true
+		return next, len(goal.Blockers(p)) == 0
+	case len(req.Then) > 0:
+		next.Spec, next.Then, next.AllParts = req.Then[0], req.Then[1:], true
+		return next, p.GetDrain() != nil || req.Is(assess.OpUndrain)
+	case req.Is(assess.OpRecreate, assess.OpRecreateOutdated):
+		return next, len(p.GetSteps()) > 0 && len(goal.PostponedGuests(p)) > 0
+	case req.Is(assess.OpRestore, assess.OpForgetCluster):
+		next.Options.Op, next.AllParts = nil, true
+		// The Spec's name confirmed the end of the cluster, not of a guest with the same name.
+		next.Options.Destroy = maps.Clone(req.Options.Destroy)
+		delete(next.Options.Destroy, req.Spec.Name)
+		delete(next.Options.Destroy, req.Options.Op.OtherSpec)
+		if req.Is(assess.OpForgetCluster) {
+			next.What = "new cluster"
+		}
+		return next, p.GetForgetsCluster()
+	}
+	return Request{}, false
+}
+
+func isRename(s *homelabv1.Step) bool { return s.GetWas() != "" }
