@@ -66,7 +66,9 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 			return true, f.leave(req.GetMember(), change)
 		default: // as the agent of an earlier release: it lifts every cordon, and no drain fails
 			node := f.nodes[req.GetMember().GetNode()]
-			if node.Cordoned = s.GetAction() == homelabv1.Action_ACTION_DRAIN; node.GetCordoned() && f.budget {
+			node.Cordoned = s.GetAction() == homelabv1.Action_ACTION_DRAIN
+			node.OwnCordon = node.GetCordoned() && f.maintains
+			if node.GetCordoned() && f.budget {
 				result.Text = "Node " + node.GetName() + " takes no new pods, but was not drained completely: PodDisruptionBudget home/web prevents the eviction of home/web-0"
 			}
 		}
