@@ -62,6 +62,7 @@ type Controller struct {
 	reconciler *reconcile.Reconciler
 	metrics    *gauges.Metrics          // nil without a metrics listener
 	notifier   *notify.Notifier         // nil without notification services
+	heartbeat  *notify.Heartbeat        // nil without its URL
 	mqtt       *homeassistant.Publisher // nil without a broker
 	watcher    *watch.Watcher
 	api        *api.Service
@@ -144,6 +145,9 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 		n.Fleet, n.Log, n.Now = c.Name, log, func() time.Time { return c.Now() }
 		n.Go = c.inBackground
 	}
+	if c.heartbeat, err = notify.NewHeartbeat(cfg.Notify, log, c.inBackground); err != nil {
+		return nil, err
+	}
 	if c.mqtt, err = homeassistant.New(cfg.MQTT, c.Name, key, latest, log); err != nil {
 		return nil, err
 	}
@@ -159,12 +163,12 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	chooser := &choose.Chooser{Fleet: c.Fleet, Go: c.inBackground}
 	c.watcher = watch.New(c.Fleet, c.reconciler, g, version, watch.Hooks{
 		AddFacts: c.addFacts, NewerPatch: chooser.NewerPatch, Observed: c.backups.Observed, Published: c.mqtt.Refresh,
-		Checked: func(ctx context.Context, s *controllerv1.StatusResponse) { c.notifier.Looked(ctx, c.Store.Notices, s) },
+		Checked: c.checked,
 	})
 	*c.api = api.Service{
 		Authority: c.authority, Portal: c.portal, Name: cfg.Name, Release: version, Credentials: creds, Fleet: c.Fleet, Chooser: chooser,
 		Planner: c.planner, Reconciler: c.reconciler, Timing: &c.engine.Timing,
-		Watcher: c.watcher, Backups: c.backups, Notifier: c.notifier, MQTT: c.mqtt, Go: c.inBackground,
+		Watcher: c.watcher, Backups: c.backups, Notifier: c.notifier, Heartbeat: c.heartbeat, MQTT: c.mqtt, Go: c.inBackground,
 	}
 	return c, nil
 }
@@ -174,12 +178,19 @@ func (c *Controller) inBackground(f func(life context.Context)) {
 	c.background.Go(func() { f(c.life) })
 }
 
+// checked tells people and the heartbeat's service the result of a successful observation.
+func (c *Controller) checked(ctx context.Context, s *controllerv1.StatusResponse) {
+	c.notifier.Looked(ctx, c.Store.Notices, s)
+	c.heartbeat.Beat(c.Now())
+}
+
 // addFacts adds to a status what the controller knows of itself.
 func (c *Controller) addFacts(ctx context.Context, s *controllerv1.StatusResponse) (err error) {
 	if s.Ending, err = c.authority.Ending(ctx); err != nil {
 		return err
 	}
 	s.SilentControllers = c.silentControllers()
+	s.HeartbeatFailed = c.heartbeat.Failed()
 	s.Backups, err = c.backups.Status(ctx)
 	return err
 }

@@ -29,7 +29,8 @@ configuration says to whom: see docs/reference/monitoring.md.`,
 	cmd.AddCommand(&cobra.Command{
 		Use: "test", Short: "Send a test message", Args: cobra.NoArgs,
 		Long: `test sends one message to each service in the controller's configuration, also in quiet
-hours, and logs in at its MQTT broker. It exits with 1 when one of them fails.`,
+hours, requests its heartbeat URL, and logs in at its MQTT broker. It exits with 1 when
+one of them fails.`,
 		Example: "  hlctl notify test",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := env.Connect(cmd.Context())

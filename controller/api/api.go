@@ -42,6 +42,7 @@ type Service struct {
 	Watcher       *watch.Watcher
 	Backups       *backups.Backups
 	Notifier      *notify.Notifier         // nil without notification services
+	Heartbeat     *notify.Heartbeat        // nil without its URL
 	MQTT          *homeassistant.Publisher // nil without a broker
 	// Life ends when the controller shuts down. Go runs a function in the background until then.
 	Life context.Context
@@ -77,11 +78,14 @@ func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (
 
 var errUnreadable = errdefs.Errorf(errdefs.ErrUnsupported, "this controller cannot read the stored Spec, because it is too old; see: hlctl version")
 
-// TestNotifications sends a test message to each notification service, and logs in to the MQTT broker.
+// TestNotifications sends a test message to each notification service, requests the heartbeat's URL, and logs in to the MQTT broker.
 func (s *Service) TestNotifications(ctx context.Context, _ *controllerv1.TestNotificationsRequest) (*controllerv1.TestNotificationsResponse, error) {
 	var results []*controllerv1.NotificationResult
 	if s.Notifier != nil {
 		results = s.Notifier.Test(ctx)
+	}
+	if s.Heartbeat != nil {
+		results = append(results, s.Heartbeat.Test(ctx))
 	}
 	if s.MQTT != nil {
 		results = append(results, s.MQTT.Test(ctx))

@@ -58,6 +58,10 @@ func (j *judge) judgeFleet() {
 		p.Severity, p.Since, p.Detail = Warning, timeOf(s.GetSilentControllers()[name]), "another controller does its work"
 		p.Else = onHost("the other controllers' hosts", "if it is gone for good", startController.Shell)
 	}
+	if why := s.GetHeartbeatFailed(); why != "" {
+		fix := wayout.Manual("check its service, and its URL in controller.yaml").Then(wayout.NotifyTest)
+		j.add(HeartbeatFailed, fleet, fix, "The controller's heartbeat does not arrive").Detail = why
+	}
 	j.selftest(s.GetSelftest())
 	j.versions()
 	for _, b := range s.GetBackups() {

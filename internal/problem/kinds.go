@@ -12,6 +12,7 @@ type Kind string
 // The kinds. Kinds explains each.
 const (
 	ControllerSilent   Kind = "controller-silent"
+	HeartbeatFailed    Kind = "heartbeat-failed"
 	NoHosts            Kind = "no-hosts"
 	NoSpec             Kind = "no-spec"
 	SpecSetAside       Kind = "spec-set-aside"
@@ -149,6 +150,7 @@ const (
 // Kinds lists all kinds, in the order of the manual.
 var Kinds = []KindInfo{
 	{ControllerSilent, CheckController, "", Critical, shortly, "No controller answers: it is stopped, or port 8401 is closed. The guests keep running. `hlctl` fails, and the dashboard shows old data in grey. Only another controller can notify you; it is then a warning", "on its host: `systemctl restart hl-controller`"},
+	{HeartbeatFailed, CheckController, "", Warning, later, "Three requests of the [heartbeat URL](monitoring.md#a-heartbeat) in a row have failed, so its service cannot tell when the controller dies", "correct the URL or its service, then `hlctl notify test`"},
 	{NoHosts, CheckHosts, "", Warning, later, "The controller has found no agent", "`hlctl hosts add`"},
 	{NoSpec, CheckChanges, "", Info, 0, "No Spec was applied yet", "`hlctl apply -f homelab.yaml`"},
 	{SpecSetAside, CheckChanges, "", Warning, later, "An earlier release kept only the name and the guests of this Spec, when it got another. It is not watched, healed or backed up", "`hlctl apply -f FILE` with its file"},

@@ -1,7 +1,9 @@
 package notify
 
 import (
+	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -11,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/textfile"
 )
 
-// Config names the notification services and the quiet hours.
+// Config names the notification services, the quiet hours and the heartbeat.
 type Config struct {
 	// URLs are services in the syntax of shoutrrr, such as ntfy://ntfy.sh/topic.
 	URLs []string `yaml:"urls"`
@@ -19,6 +21,9 @@ type Config struct {
 	URLFiles []string `yaml:"urlFiles"`
 	// Quiet is a part of the day (22:00-07:00, local time) in which only an outage of Kubernetes is sent.
 	Quiet string `yaml:"quiet"`
+	// Heartbeat is a secret URL that is requested about once a minute. HeartbeatFile is a file that has it instead.
+	Heartbeat     string `yaml:"heartbeat"`
+	HeartbeatFile string `yaml:"heartbeatFile"`
 }
 
 // On reports whether any service is configured.
@@ -37,6 +42,47 @@ func (c *Config) Check(f *config.File) {
 	if _, err := parseQuiet(c.Quiet); err != nil {
 		f.Errorf("notify.quiet", "%v", err)
 	}
+	switch {
+	case strings.Contains(c.HeartbeatFile, "://"):
+		f.Errorf("notify.heartbeatFile", "this is a URL; name a file that has it, or use the key heartbeat")
+	case c.Heartbeat != "" && c.HeartbeatFile != "":
+		f.Errorf("notify.heartbeatFile", "heartbeat is set too; keep one of them")
+	case c.Heartbeat != "" && !isHTTP(c.Heartbeat):
+		f.Errorf("notify.heartbeat", "%v", errHeartbeatURL)
+	}
+	f.Paths(&c.HeartbeatFile)
+}
+
+// CheckFiles returns an error if one of the files cannot be used.
+func (c Config) CheckFiles() error {
+	if _, err := c.services(); err != nil {
+		return err
+	}
+	_, err := c.heartbeatURL()
+	return err
+}
+
+var errHeartbeatURL = errors.New("write one URL that begins with https:// or http://")
+
+func isHTTP(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Hostname() != ""
+}
+
+// heartbeatURL returns the URL of Heartbeat or HeartbeatFile, or "" if neither is set.
+func (c Config) heartbeatURL() (string, error) {
+	if c.HeartbeatFile == "" {
+		return c.Heartbeat, nil
+	}
+	text, err := textfile.Read(c.HeartbeatFile)
+	if err != nil {
+		return "", errdefs.Errorf(errdefs.ErrInvalid, "notify.heartbeatFile: %w", err)
+	}
+	address := strings.TrimSpace(string(text))
+	if !isHTTP(address) {
+		return "", errdefs.Errorf(errdefs.ErrInvalid, "notify.heartbeatFile: %s: %w", c.HeartbeatFile, errHeartbeatURL)
+	}
+	return address, nil
 }
 
 // services returns the services of URLs and URLFiles.

@@ -49,8 +49,10 @@ func (s service) send(text string) error {
 	return nil
 }
 
-// mask removes every part of the URL from an error. Any part may be a secret, even the host.
-func (s service) mask(err error) error {
+func (s service) mask(err error) error { return fmt.Errorf("%s: %s", s.kind, s.withoutURL(err)) }
+
+// withoutURL removes every part of the URL from an error. Any part may be a secret, even the host.
+func (s service) withoutURL(err error) string {
 	text := anyURL.ReplaceAllString(strings.Join(strings.Fields(err.Error()), " "), "***")
 	_, secrets, _ := strings.Cut(s.url, "://")
 	parts := strings.FieldsFunc(secrets, func(r rune) bool { return strings.ContainsRune("/@?&=:,", r) })
@@ -65,7 +67,7 @@ func (s service) mask(err error) error {
 			text = strings.ReplaceAll(text, part, "***")
 		}
 	}
-	return fmt.Errorf("%s: %s", s.kind, text)
+	return text
 }
 
 var anyURL = regexp.MustCompile(`[a-z+]+://[^\s"']+`)

@@ -1,0 +1,90 @@
+package notify
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/internal/config"
+)
+
+func heartbeatTo(t *testing.T, answer http.HandlerFunc) (*Heartbeat, *strings.Builder) {
+	t.Helper()
+	server := httptest.NewServer(answer)
+	t.Cleanup(server.Close)
+	log := new(strings.Builder)
+	h, err := NewHeartbeat(Config{Heartbeat: server.URL + "/api/push/s3cret?status=up"}, slog.New(slog.NewTextHandler(log, nil)),
+		func(f func(context.Context)) { f(t.Context()) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	return h, log
+}
+
+func TestTheHeartbeatComesOnceAMinuteWhateverTheClockDoes(t *testing.T) {
+	var beats atomic.Int32
+	h, _ := heartbeatTo(t, func(http.ResponseWriter, *http.Request) { beats.Add(1) })
+	for _, c := range []struct{ second, beats int32 }{{0, 1}, {30, 1}, {60, 2}, {70, 2}, {-3600, 3}} {
+		h.Beat(time.Unix(int64(c.second), 0))
+		if beats.Load() != c.beats {
+			t.Errorf("%d requests at second %d, want %d", beats.Load(), c.second, c.beats)
+		}
+	}
+}
+
+func TestAFailingHeartbeatIsReportedWithoutItsURL(t *testing.T) {
+	for name, fail := range map[string]http.HandlerFunc{
+		"not found":     func(w http.ResponseWriter, r *http.Request) { http.Error(w, r.URL.String(), http.StatusNotFound) },
+		"login page":    func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/login", http.StatusFound) },
+		"unknown check": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, unknownCheck) },
+		"no HTTP": func(w http.ResponseWriter, r *http.Request) {
+			conn, _, _ := http.NewResponseController(w).Hijack()
+			fmt.Fprintln(conn, r.URL)
+			conn.Close()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var mended atomic.Bool
+			h, log := heartbeatTo(t, func(w http.ResponseWriter, r *http.Request) {
+				if !mended.Load() && r.URL.Path != "/login" {
+					fail(w, r)
+				}
+			})
+			for minute := range int64(missedBeats) {
+				if h.Failed() != "" {
+					t.Errorf("a problem after %d failures", minute)
+				}
+				h.Beat(time.Unix(60*minute, 0))
+			}
+			for _, said := range []string{h.Failed(), h.Test(t.Context()).GetError(), log.String()} {
+				if said == "" || strings.Contains(said, "s3cret") {
+					t.Errorf("it says %q", said)
+				}
+			}
+			mended.Store(true)
+			if said := h.Test(t.Context()).GetError() + h.Failed(); said != "" {
+				t.Error(said)
+			}
+		})
+	}
+}
+
+func TestAWrongHeartbeatIsRefusedWithoutItsURL(t *testing.T) {
+	for _, text := range []string{
+		"heartbeat: 127.0.0.1/s3cret", "heartbeat: http://127.0.0.1/s3cret%", "heartbeatFile: http://127.0.0.1/s3cret",
+		"heartbeat: http://127.0.0.1/s3cret\nheartbeatFile: a",
+	} {
+		var c Config
+		f := config.Parse("controller.yaml", []byte(text), &c)
+		c.Check(f)
+		if err := f.Err(); err == nil || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
