@@ -38,7 +38,6 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/gossip"
 	"github.com/homeiac/homelab/internal/mark"
-	"github.com/homeiac/homelab/internal/metrics"
 	"github.com/homeiac/homelab/internal/pki"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/textfile"
@@ -133,7 +132,7 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	c.Observer.Removed = c.authority.Removed
 	c.backups = backups.New(backups.Config{
 		Dir: cfg.backupDir(), Controller: cfg.Name, Address: cfg.Advertise, Key: key,
-		Trust: c.authority.PresentTrust, Removed: c.authority.Removed,
+		Trust: c.authority.PresentTrust, Removed: c.authority.Removed, Settings: newSavedSettings(cfg).read,
 	}, c.Fleet)
 	if cfg.Metrics.Listen != "" {
 		c.metrics = gauges.New(latest)
@@ -245,7 +244,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 		_ = server.Close()
 		return err
 	}
-	scrapes, err := metrics.Listen(ctx, c.cfg.Metrics, c.creds, c.Log, c.metrics)
+	serveScrapes, err := c.listenForScrapes(ctx)
 	if err != nil {
 		_ = server.Close()
 		return err
@@ -269,7 +268,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	g.Go(func() error { return c.backups.Run(ctx) })
 	g.Go(func() error { return c.portal.Serve(ctx, calls, register) })
 	g.Go(func() error { return c.gossip.Run(ctx) })
-	g.Go(func() error { return scrapes.Run(ctx) })
+	g.Go(func() error { return serveScrapes(ctx) })
 	g.Go(func() error { return c.mqtt.Run(ctx) })
 	err = g.Wait()
 	shutDown()

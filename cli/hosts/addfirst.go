@@ -35,6 +35,18 @@ type controllerFolder struct {
 	dir, name string
 	address   netip.Addr
 	seeds     []string
+	sections  backup.Sections
+}
+
+// restoredFiles returns the names of the files that its settings from a backup need.
+func (f *controllerFolder) restoredFiles() (names []string) {
+	for _, section := range f.sections.On() {
+		for name := range f.sections.Paths(section) {
+			names = append(names, backup.RestoredPrefix+name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // folders returns the controller folders beside the user's certificate.
@@ -68,7 +80,7 @@ func readFolder(dir string) (*controllerFolder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: advertise %q is not an IP address", file, says.Advertise)
 	}
-	return &controllerFolder{dir, says.Name, ip, says.Seeds}, nil
+	return &controllerFolder{dir, says.Name, ip, says.Seeds, says.Sections}, nil
 }
 
 // firstFolder returns the folder of the controller that belongs on this host. It is called when no controller
@@ -160,7 +172,7 @@ func (h *addedHost) configureController(ctx context.Context, f *controllerFolder
 		}
 		return h.on.Put(ctx, onhost.ControllerConfig, 0o644, bytes.NewReader(data), int64(len(data)))
 	case h.replacesController:
-		return h.on.Configure(ctx, onhost.ControllerConfig, onhost.Settings{Name: f.name, Advertise: f.address.String(), Seeds: f.seeds, OwnStore: true})
+		return h.on.Configure(ctx, onhost.ControllerConfig, onhost.Settings{Name: f.name, Advertise: f.address.String(), Seeds: f.seeds, Sections: f.sections, OwnStore: true})
 	}
 	return nil
 }
@@ -195,7 +207,7 @@ func (h *addedHost) putController(ctx context.Context, f *controllerFolder) erro
 	}
 	var put []string
 	// A controller that has run must not get its old backup again. It has run only if it has its key, which comes later.
-	for _, name := range recoveryFiles {
+	for _, name := range slices.Concat(recoveryFiles, f.restoredFiles()) {
 		if slices.Contains(there, onhost.IssuingKey) {
 			break
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/onhost"
+	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
@@ -56,6 +57,14 @@ func (s *Successor) Open(ctx context.Context, target, fleet string, address neti
 
 // Host returns the name of the host, and whether it has an agent of the fleet.
 func (s *Successor) Host() (name string, enrolled bool) { return s.host.name, s.host.seen.Cert != nil }
+
+// UsableSections returns the settings of an earlier controller on the host that the new one can keep.
+func (s *Successor) UsableSections(ctx context.Context) ([]backup.Section, error) {
+	if s.host.seen.ControllerName == "" {
+		return nil, nil
+	}
+	return s.host.on.UsableSections(ctx)
+}
 
 // Install uploads the controller's folder, starts the controller, and adds the host if it has no agent. The client
 // configuration must name the new controller. With replaceAgent, the host's old certificate is revoked.

@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"path"
 	"slices"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/cli/client"
+	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
@@ -22,9 +24,10 @@ const (
 
 // Settings are the keys of a daemon's configuration that hlctl changes. Empty ones stay as they are.
 type Settings struct {
-	Name      string   `yaml:"name,omitempty"`
-	Advertise string   `yaml:"advertise,omitempty"`
-	Seeds     []string `yaml:"seeds,omitempty,flow"`
+	Name      string          `yaml:"name,omitempty"`
+	Advertise string          `yaml:"advertise,omitempty"`
+	Seeds     []string        `yaml:"seeds,omitempty,flow"`
+	Sections  backup.Sections `yaml:",inline"`
 	// OwnStore removes the key etcd.
 	OwnStore bool `yaml:"-"`
 }
@@ -63,4 +66,39 @@ func (s Settings) applyTo(text []byte) ([]byte, error) {
 		top.Content = slices.Delete(top.Content, at-1, at+1)
 	}
 	return yaml.Marshal(&doc)
+}
+
+// UsableSections returns the sections that are on in the controller's configuration, except those that name a missing file.
+func (r Root) UsableSections(ctx context.Context) (usable []backup.Section, err error) {
+	text, err := r.ReadFile(ctx, ControllerConfig)
+	if err != nil {
+		return nil, err
+	}
+	var has backup.Sections
+	if err := yaml.Unmarshal([]byte(text), &has); err != nil {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s on the host: %w; correct it there", ControllerConfig, err)
+	}
+	for _, section := range has.On() {
+		switch err := r.findFiles(ctx, has.Paths(section)); {
+		case err == nil:
+			usable = append(usable, section)
+		case !Failed(err):
+			return nil, err
+		}
+	}
+	return usable, nil
+}
+
+// findFiles fails if a file of the controller's configuration is missing.
+func (r Root) findFiles(ctx context.Context, paths map[string]*string) error {
+	for _, named := range paths {
+		file := *named
+		if !path.IsAbs(file) {
+			file = path.Join(path.Dir(ControllerConfig), file)
+		}
+		if _, err := r.Look(ctx, "test", "-e", file); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -56,7 +56,8 @@ Otherwise it sets up a new controller on HOST, over SSH. It asks the agent there
 all agents that this one knows, and takes the newest backup that they or --from have.
 Without a backup, the controller finds its VMs by their marks at the next apply. It
 shows this, and asks. All earlier controllers are then locked out for good. No VM is
-changed.
+changed. The settings for notifications, MQTT, metrics and the dashboard come from the
+backup, unless HOST has its own.
 
 If HOST has no agent, name another host with --hosts, or your backups with --from.`,
 		Example: `  hlctl recover root@192.0.2.12
@@ -102,6 +103,7 @@ type recovery struct {
 	survey   survey
 	backups  backups
 	heritage heritage
+	settings settings
 }
 
 func (r *recovery) run(ctx context.Context) (err error) {

@@ -49,6 +49,9 @@ func (r *recovery) replaceController(ctx context.Context, live []string) error {
 	if err != nil {
 		return err
 	}
+	if r.settings, err = r.chooseSettings(ctx); err != nil {
+		return err
+	}
 	if r.env.Format == "table" {
 		r.showPlan(next, live)
 	}
@@ -178,7 +181,7 @@ func (r *recovery) writeFiles(next successor) (name, dir string, list *pki.Revoc
 		return "", "", nil, err
 	}
 	err = durable.Write(filepath.Join(dir, onhost.Revocations), list.PEM())
-	return name, dir, list, errors.Join(err, r.backups.copyTo(filepath.Join(dir, backup.RestoreFile)))
+	return name, dir, list, errors.Join(err, r.settings.writeInto(dir), r.backups.copyTo(filepath.Join(dir, backup.RestoreFile)))
 }
 
 // lockOut gives the agents that answer the new list, and the gossip keys of the new controller. That controller sends both

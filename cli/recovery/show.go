@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/onhost"
 	"github.com/homeiac/homelab/cli/terminal"
+	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/human"
 )
 
@@ -33,12 +34,15 @@ type recoveredDoc struct {
 	Answering   []string `json:"answering"`
 	Silent      []string `json:"silent"`
 	Specs       []string `json:"specs"` // the names of those in the backup; none if an older controller wrote it
+	// Settings are the sections of controller.yaml that came from the backup.
+	Settings []backup.Section `json:"settings"`
 }
 
 func (r *recovery) doc(done result, context string, controllers []string) recoveredDoc {
 	doc := recoveredDoc{
 		Result: done, Fleet: r.keys.root.Fleet(), Context: context, Controllers: controllers,
 		Answering: names(r.survey.answering()), Silent: names(r.survey.silent()), Specs: []string{},
+		Settings: append([]backup.Section{}, r.settings.restored.On()...),
 	}
 	if done != configured {
 		doc.Backup, doc.Specs = terminal.TimeOrNull(r.backups.contents.Written), terminal.List(r.backups.contents.SpecNames)
@@ -91,6 +95,7 @@ func (r *recovery) showPlan(next successor, live []string) {
 	} else {
 		r.say("    ", "without a backup: it finds its VMs by their marks, and has no Spec and no history")
 	}
+	r.showSettings()
 	switch {
 	case next.reinstalled:
 		r.say("+ ", "a new agent on %s; the old one's certificate is revoked", next.host)
@@ -112,6 +117,7 @@ func (r *recovery) showResult(doc recoveredDoc, next successor, live []string) {
 	} else {
 		r.say("", "The controller %s answers at %s.", next.name, next.address)
 	}
+	r.showSettingsResult()
 	for _, address := range slices.DeleteFunc(live, func(address string) bool { return address == next.address }) {
 		r.say("", "The old controller still runs. On %s: systemctl disable --now %s", ipOf(address), strings.TrimSuffix(onhost.ControllerService, ".service"))
 	}
@@ -126,6 +132,9 @@ func (r *recovery) showResult(doc recoveredDoc, next successor, live []string) {
 		if h.name != next.host || doc.Result == prepared {
 			r.next(doc, "hosts add root@"+ipOf(h.address)+" --replace", "if "+h.name+" is installed again")
 		}
+	}
+	if r.settings.has(backup.SectionNotify) || r.settings.has(backup.SectionMQTT) {
+		r.next(doc, "notify test", "checks that the new controller reaches you")
 	}
 	switch {
 	case doc.Backup == nil:

@@ -62,6 +62,8 @@ type Config struct {
 	Key                 mark.Key
 	// Trust returns the roots, revocations and gossip keys.
 	Trust func() (*trustv1.Trust, error)
+	// Settings returns what a new controller takes over of this one's configuration.
+	Settings func() *backup.Settings
 	// Removed returns the hosts that were removed from the fleet.
 	Removed func(context.Context) map[string]bool
 }

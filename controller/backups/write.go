@@ -77,6 +77,7 @@ func (b *Backups) draft(ctx context.Context) (*draft, error) {
 	}
 	err = json.NewEncoder(sum).Encode(d.contents)
 	d.digest = hex.EncodeToString(sum.Sum(nil))
+	d.contents.Settings = b.cfg.Settings()
 	return d, err
 }
 
@@ -102,7 +103,7 @@ func (b *Backups) writeIfDue(ctx context.Context) error {
 	})
 	due := d.digest != status.Digest || last.Failed != "" || b.fleet.Now().Sub(last.At).Abs() >= renewAfter
 	nothingToCopyFrom := lacking && !here
-	if forced || due || nothingToCopyFrom {
+	if forced || due || nothingToCopyFrom || !b.hasSaved(ctx, d.contents.Settings) {
 		_, _, err = b.write(ctx, d)
 	}
 	return err

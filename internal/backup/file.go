@@ -63,6 +63,8 @@ type Contents struct {
 	Spec Spec `json:"spec"`
 	// SpecNames are the names of all Specs, whose texts are in Records. An older controller left it empty.
 	SpecNames []string `json:"specNames,omitempty"`
+	// Settings are those of the controller that wrote the backup. An older controller left it nil.
+	Settings *Settings `json:"settings,omitempty"`
 	// Records are the keys and values of the controller's store.
 	Records map[string][]byte `json:"-"`
 	// Snapshot describes the first etcd snapshot, and is nil if the backup has none. Token is its server token.

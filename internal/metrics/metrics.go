@@ -59,7 +59,7 @@ func Listen(ctx context.Context, cfg config.Metrics, creds *rpc.Credentials, log
 	}
 	door := &authenticator{cfg: cfg, creds: creds, log: log}
 	if cfg.TokenFile != "" {
-		if _, err := readToken(cfg.TokenFile); err != nil {
+		if _, err := ReadToken(cfg.TokenFile); err != nil {
 			return nil, err
 		}
 	}
@@ -143,7 +143,7 @@ func (d *authenticator) check(r *http.Request) error {
 	if !ok || d.cfg.TokenFile == "" {
 		return reason
 	}
-	want, err := readToken(d.cfg.TokenFile)
+	want, err := ReadToken(d.cfg.TokenFile)
 	if err != nil {
 		return err
 	}
@@ -155,8 +155,8 @@ func (d *authenticator) check(r *http.Request) error {
 	return nil
 }
 
-// readToken reads the token from a file, and trims white space.
-func readToken(file string) (string, error) {
+// ReadToken reads the token from a file, and trims white space.
+func ReadToken(file string) (string, error) {
 	data, err := textfile.ReadRaw(file)
 	if err != nil {
 		return "", errdefs.Errorf(errdefs.ErrInvalid, "metrics.tokenFile: %w", err)

@@ -152,8 +152,8 @@ func (h *sshHost) begin(service string) {
 	case strings.Contains(string(text), "\nroot: "):
 	case name == "hl-agent": // whose Proxmox is the lab's
 		err = os.WriteFile(config, append(text, "root: "+h.l.host("pve1")+"\n"...), 0o600)
-	case !strings.Contains(string(text), h.root):
-		replace(h.l.t, config, "/var/lib/hl-controller", h.at("/var/lib/hl-controller"))
+	default:
+		err = os.WriteFile(config, []byte(strings.ReplaceAll(string(text), " /var/lib/hl-controller", " "+h.at("/var/lib/hl-controller"))), 0o644)
 	}
 	if err != nil {
 		h.l.t.Error(err)

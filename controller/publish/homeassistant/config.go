@@ -47,6 +47,12 @@ func (c *Config) Check(f *config.File) {
 	}
 }
 
+// CheckFiles returns an error if one of the files cannot be used.
+func (c Config) CheckFiles() error {
+	_, err := c.options()
+	return err
+}
+
 var defaultPorts = map[string]string{"mqtt": "1883", "mqtts": "8883"}
 
 // address returns the broker's URL with its port. The errors never quote the URL, because it may contain a

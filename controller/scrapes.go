@@ -1,0 +1,32 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/homeiac/homelab/internal/metrics"
+	"github.com/homeiac/homelab/internal/sleep"
+)
+
+// scrapesRetry is the pause between attempts to open the address of the metrics.
+const scrapesRetry = time.Minute
+
+// listenForScrapes returns the function that serves the metrics. If their address cannot be opened, as may happen on a new
+// host, that function keeps trying: no guest depends on them, and Prometheus reports their absence.
+func (c *Controller) listenForScrapes(ctx context.Context) (serve func(context.Context) error, err error) {
+	server, err := metrics.Listen(ctx, c.cfg.Metrics, c.creds, c.Log, c.metrics)
+	if _, closed := errors.AsType[*net.OpError](err); !closed {
+		return server.Run, err
+	}
+	c.Log.Error("metrics are not served", "error", err)
+	return func(ctx context.Context) error {
+		for sleep.For(ctx, scrapesRetry) {
+			if server, err := metrics.Listen(ctx, c.cfg.Metrics, c.creds, c.Log, c.metrics); err == nil {
+				return server.Run(ctx)
+			}
+		}
+		return nil
+	}, nil
+}
