@@ -10,13 +10,16 @@ import (
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 func pauseCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "pause [REASON]", Short: "Stop all changes until resume",
 		Long: `pause stops all changes until hlctl resume. Running steps finish, and no new ones start.
-status, plan and why still work. Everybody sees the reason.`,
+status, plan and why still work. Everybody sees the reason.
+
+Like Ctrl-C, it ends a command that runs or waits. resume does not start that again.`,
 		Example: "  hlctl pause\n  hlctl pause replacing the switch",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := env.Connect(cmd.Context())
@@ -30,6 +33,12 @@ status, plan and why still work. Everybody sees the reason.`,
 			}
 			return env.Print(map[string]string{"paused": resp.GetPaused()}, func() {
 				fmt.Fprintln(env.Out, env.Wrap("Paused: "+withNext(resp.GetPaused(), "hlctl resume"), 0))
+				for _, ended := range resp.GetEnded() {
+					fmt.Fprintln(env.Out, env.Wrap("Ended: "+ended.GetWhat()+". It does not go on after the pause.", 0))
+					for _, way := range wayout.Of(ended.GetWaysOut()) {
+						fmt.Fprintln(env.Out, "  "+env.Wrap(way.String(), 2))
+					}
+				}
 			})
 		},
 	}
@@ -39,7 +48,8 @@ func resumeCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "resume [GUEST|NAMESPACE/NAME]...", Short: "Resume changes, or retry a guest after repeated failures",
 		Long: `resume allows changes again after hlctl pause. With GUEST, it retries a guest that is
-parked: its recreation failed several times, so homelab stopped trying.
+parked: its recreation failed several times, so homelab stopped trying. Without a
+pause, it dismisses a failed command that you do not want to finish.
 
 With NAMESPACE/NAME, changes no longer wait for that workload, which has not come back
 after a drain. They may then end its remaining pods.`,

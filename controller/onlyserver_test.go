@@ -83,7 +83,7 @@ func TestAFailedSnapshotLeavesTheOnlyServerAlone(t *testing.T) {
 		return nil
 	}
 	o := c.ask(t.Context(), req)
-	if o.summary.GetFailed() != 1 || f.ran("stop") || c.guest(t, "k3s-1").Recreating || len(c.problems(t)) > 0 {
+	if o.summary.GetFailed() != 1 || f.ran("stop") || c.guest(t, "k3s-1").Recreating || !slices.Equal(c.problems(t), []string{"goal-failed"}) {
 		t.Errorf("%v: steps %v, problems %v", o.summary, f.steps, c.problems(t))
 	}
 }

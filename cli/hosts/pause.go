@@ -45,7 +45,7 @@ func pauseRuns(ctx context.Context, env *command.Env, wait readiness, what strin
 	if was.GetPaused() != "" {
 		return &runPause{env: env, wait: wait, text: was.GetPaused()}, nil
 	}
-	paused, err := client.Ask(ctx, c.Pause, &controllerv1.PauseRequest{Reason: pausePrefix + what})
+	paused, err := client.Ask(ctx, c.Pause, &controllerv1.PauseRequest{Reason: pausePrefix + what, KeepsGoals: true})
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/rpc"
 )
 
-// Pause blocks all changes. Running steps finish, and no new step starts.
+// Pause blocks all changes. Running steps finish, and no new step starts. It also ends the goals that run or wait.
 func (s *Service) Pause(ctx context.Context, req *controllerv1.PauseRequest) (*controllerv1.PauseResponse, error) {
 	id, err := rpc.PeerIdentity(ctx)
 	if err != nil {
@@ -22,10 +22,14 @@ func (s *Service) Pause(ctx context.Context, req *controllerv1.PauseRequest) (*c
 		return nil, err
 	}
 	s.Fleet.Log.Info("paused", "by", p.By, "reason", p.Reason)
-	return &controllerv1.PauseResponse{Paused: fleet.PauseText(p)}, nil
+	resp := &controllerv1.PauseResponse{Paused: fleet.PauseText(p)}
+	if !req.GetKeepsGoals() {
+		resp.Ended, err = s.Reconciler.StopForPause(ctx)
+	}
+	return resp, err
 }
 
-// Resume ends a pause, retries a parked guest, or lets changes go on without a workload.
+// Resume ends a pause, dismisses failed goals, retries a parked guest, or lets changes go on without a workload.
 func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (*controllerv1.ResumeResponse, error) {
 	id, err := rpc.PeerIdentity(ctx)
 	if err != nil {
@@ -41,7 +45,7 @@ func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (
 			return nil, err
 		}
 		if paused == "" {
-			return &controllerv1.ResumeResponse{Text: "changes were not paused"}, nil
+			return s.dismissFailedGoals(ctx)
 		}
 		if err := s.Fleet.Store.Pause.End(ctx); err != nil {
 			return nil, err
@@ -59,4 +63,15 @@ func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (
 		return nil, err
 	}
 	return &controllerv1.ResumeResponse{Text: text}, nil
+}
+
+func (s *Service) dismissFailedGoals(ctx context.Context) (*controllerv1.ResumeResponse, error) {
+	dismissed, err := s.Reconciler.DismissFailed(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(dismissed) == 0 {
+		return &controllerv1.ResumeResponse{Text: "changes were not paused"}, nil
+	}
+	return &controllerv1.ResumeResponse{Text: "This stays unfinished, and is no longer reported: " + strings.Join(dismissed, "; ")}, nil
 }

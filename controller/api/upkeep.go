@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/specs"
@@ -13,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/rpc"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 func isUpkeep(op *controllerv1.Operation) bool {
@@ -51,6 +53,7 @@ func (s *Service) upkeepRequest(ctx context.Context, in planFields) (request.Req
 	if len(ask.Hosts) == 0 {
 		all = meant
 	}
+	req.Command = typedCommand(in, rpc.SpecOf(ctx))
 	return s.Planner.WithStages(ctx, req, ask, all)
 }
 
@@ -79,6 +82,22 @@ func upkeepOf(op *controllerv1.Operation, all []*spec.Spec) (plan.Upkeep, error)
 	ask.Guests = slices.DeleteFunc(guests, func(name string) bool { return !ask.Everyone && !slices.Contains(op.GetNames(), name) })
 	ask.Hosts = slices.DeleteFunc(hosts, func(name string) bool { return !op.GetAll() && !slices.Contains(op.GetNames(), name) })
 	return ask, nil
+}
+
+// typedCommand returns the command of an update or a reboot.
+func typedCommand(in planFields, specName string) *goal.Command {
+	op := in.GetOperation()
+	c := &goal.Command{Name: wayout.Update, Args: once(op.GetNames()), Spec: specName}
+	if op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_REBOOT {
+		c.Name = wayout.RebootHost
+	}
+	if op.GetAll() {
+		c.Args = append(c.Args, "--hosts")
+	}
+	if in.GetNoRestart() {
+		c.Args = append(c.Args, "--no-restart")
+	}
+	return c
 }
 
 // upkeepText returns an update or a reboot as it was typed, without hlctl.

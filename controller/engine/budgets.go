@@ -52,5 +52,5 @@ func refuseIfKept(s *homelabv1.Step, err error) error {
 		return err
 	}
 	allow := wayout.Edit("k3s.overrideBudgets", "", "to go on all the same, remove k3s.overrideBudgets from the Spec").Then(wayout.Apply)
-	return errdefs.Errorf(errdefs.ErrRefused, "%s keeps running, because k3s.overrideBudgets is never: %s\n%s", s.GetGuest(), kept, allow)
+	return errdefs.Errorf(errdefs.ErrRefused, "%s keeps running, because k3s.overrideBudgets is never: %s\n%v", s.GetGuest(), kept, allow)
 }

@@ -6,11 +6,11 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/goal"
-	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/specs"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // checkConfirmation compares p with what was confirmed. It returns an error if p must not run. If the caller must see
@@ -25,16 +25,16 @@ func (r *run) checkConfirmation(p *homelabv1.Plan) (changed bool, err error) {
 			steps = goal.WithoutRestoredNodes(steps, p)
 		}
 		if len(steps) > 0 && r.req.Resumed {
-			return false, errdefs.Errorf(errdefs.ErrRefused, "it was interrupted, and does not go on: it would now %s, and the plan that was confirmed did not say so\n  to see the new plan and continue: %s",
-				describeSteps(steps), r.continueCommand())
+			return false, errdefs.Errorf(errdefs.ErrRefused, "it was interrupted, and does not go on: it would now %s, and the plan that was confirmed did not say so\n  %v",
+				describeSteps(steps), r.toContinue("to see the new plan and continue"))
 		}
 		if len(steps) > 0 {
 			ended := "is done"
 			if len(r.req.Approval.GetRepairs()) > 0 {
 				ended = "did not help"
 			}
-			return false, errdefs.Errorf(errdefs.ErrRefused, "part %d %s, but part %d was not started: it would now %s, and the plan that you confirmed did not say so\n  to see the new plan and continue: %s",
-				r.req.Number-1, ended, r.req.Number, describeSteps(steps), r.continueCommand())
+			return false, errdefs.Errorf(errdefs.ErrRefused, "part %d %s, but part %d was not started: it would now %s, and the plan that you confirmed did not say so\n  %v",
+				r.req.Number-1, ended, r.req.Number, describeSteps(steps), r.toContinue("to see the new plan and continue"))
 		}
 	} else if p.GetDigest() != r.req.Digest && !r.yesConfirms(p) {
 		return true, nil
@@ -76,34 +76,17 @@ func describeSteps(steps []*homelabv1.Step) string {
 	return strings.Join(texts, ", ")
 }
 
-// continueCommand returns the command that plans a later stage again.
-func (r *run) continueCommand() string {
-	if r.req.Is(assess.OpRecreateOutdated) {
-		return strings.TrimSpace("hlctl guests recreate --outdated " + r.req.Options.Op.Guest)
+// toContinue returns the command that plans a later stage again.
+func (r *run) toContinue(purpose string) wayout.Way {
+	way := r.req.AsGoal().Rest(purpose)
+	if r.req.Options.Op != nil {
+		return way
 	}
-	switch op := r.req.Options.Op; {
-	case op.Is(assess.OpRecreate):
-		return "hlctl guests recreate " + op.Guest
-	case op != nil && op.Upkeep != nil:
-		return "hlctl " + r.req.What
-	case op.Is(assess.OpRestore):
-		return "hlctl k3s restore " + op.Snapshot.GetName()
-	case op.Is(assess.OpForgetCluster):
-		return "hlctl apply --new-cluster"
-	case op != nil && op.Maintains(op.Host):
-		return fmt.Sprintf("hlctl hosts %s %s", op.Kind, op.Host)
-	}
-	command := "hlctl apply"
 	if r.restoring != "" {
-		command = "hlctl k3s restore " + r.restoring
-	} else if r.req.Options.NoRestart {
-		command += " --no-restart"
-	}
-	if r.req.Options.Prune {
-		command += " --prune"
+		way = wayout.Restore.To(purpose, r.restoring)
 	}
 	if len(r.req.Text) > 0 && r.req.File != "" {
-		command += " -f " + r.req.File
+		way.Args = append(way.Args, "-f", r.req.File)
 	}
-	return command
+	return way
 }

@@ -10,6 +10,7 @@ import (
 	"errors"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/publish/gauges"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
@@ -57,20 +58,19 @@ type GoalTracker interface {
 	Advance(Result) *request.Stage
 	// IsStored reports whether the request would go on after a restart.
 	IsStored() bool
+	// IsCancelled reports whether a pause has ended the request. That pause may be over.
+	IsCancelled() (bool, error)
 }
 
 // Result is what a run has done with its plan.
 type Result struct {
+	goal.Outcome
 	Stage request.Stage
-	Plan  *homelabv1.Plan
 	// State was observed after the steps.
 	State             fleet.State
-	Summary           *homelabv1.Summary
 	Succeeded, Failed []*homelabv1.Step
-	// Complete is true if all steps have succeeded, or were not needed.
-	Complete bool
-	// Paused is true if no further step may start.
-	Paused bool
+	// Stopped says why no further step may start; empty if one may.
+	Stopped string
 }
 
 // Run plans a stage, and runs the plan if it is confirmed. It returns the stage that follows, or nil. When ctx ends, no new step

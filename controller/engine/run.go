@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/dispatch"
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/publish/gauges"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
@@ -79,7 +81,7 @@ func (r *run) execute(ctx context.Context) (*request.Stage, error) {
 		}
 	}
 	if r.req.Expired != "" {
-		return nil, r.abort(ctx, errdefs.Errorf(errdefs.ErrRefused, "it was interrupted, and does not go on, because %s\n  to see the plan and continue: %s", r.req.Expired, r.continueCommand()))
+		return nil, r.abort(ctx, errdefs.Errorf(errdefs.ErrRefused, "it was interrupted, and does not go on, because %s\n  %v", r.req.Expired, r.toContinue("to see the plan and continue")))
 	}
 	if r.req.Number > 1 && !r.req.Resumed {
 		if err := r.planner.Inspect(ctx, &r.req.Request, r.timing.Poll, r.timing.HostGone); err != nil {
@@ -144,11 +146,23 @@ func (r *run) execute(ctx context.Context) (*request.Stage, error) {
 	r.endRestore()
 	r.noteResult()
 	r.noteWindow(p)
-	next := r.goal.Advance(Result{
-		Stage: r.req, Plan: p, State: w, Summary: &r.sum, Succeeded: r.succeeded, Failed: r.failed, Complete: complete, Paused: r.pauseReason() != "",
-	})
+	next := r.goal.Advance(r.result(w, p, complete))
 	r.end(ctx, w, nil, next)
 	return next, nil
+}
+
+// result returns what the run has done. Later stages that a pause prevents count as skipped.
+func (r *run) result(w fleet.State, p *homelabv1.Plan, complete bool) Result {
+	stopped := r.pauseReason()
+	if _, follows := r.req.Next(p); stopped != "" && follows {
+		complete = false
+		r.count(func(sum *homelabv1.Summary) { sum.Skipped++ })
+		r.reportNote("", homelabv1.NoteKind_NOTE_KIND_SKIPPED, "no further part starts: "+stopped)
+	}
+	return Result{
+		Outcome: goal.Outcome{Plan: p, Summary: &r.sum, Complete: complete, Cause: cmp.Or(r.leftUndone, stopped), Resumed: r.req.Stored != nil},
+		Stage:   r.req, State: w, Succeeded: r.succeeded, Failed: r.failed, Stopped: stopped,
+	}
 }
 
 // runSteps runs the steps of p. If not all succeed, it takes back what the others had only prepared.
@@ -173,12 +187,15 @@ func (r *run) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
 
 // pauseReason returns why no step may start now; empty if steps may start. A pause that cannot be read counts as on.
 func (r *run) pauseReason() string {
-	reason, err := r.fleet.PauseReason(r.life)
-	switch {
+	reason, pauseErr := r.fleet.PauseReason(r.life)
+	cancelled, goalErr := r.goal.IsCancelled()
+	switch err := cmp.Or(pauseErr, goalErr); {
 	case err != nil:
 		return "whether changes are paused cannot be read: " + err.Error()
 	case reason != "":
 		return "all changes are paused: " + reason
+	case cancelled:
+		return "a pause has ended this command"
 	}
 	return ""
 }

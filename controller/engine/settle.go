@@ -18,7 +18,7 @@ import (
 
 // planWhenIdle observes and plans. Before it returns the plan, it waits for the steps of an earlier run, for Proxmox
 // locks and tasks on our guests, for a cluster that is silent, and for symptoms that must persist before the planner
-// acts on them. Each wait has a limit.
+// acts on them. Each wait has a limit, and a pause ends it.
 func (r *run) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) {
 	if p, w := r.planner.TakeIdlePlan(r.req.Request); p != nil {
 		r.fleet.TrackGuests(ctx, r.req.Spec, &w, true)
@@ -61,7 +61,7 @@ func (r *run) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.Plan, e
 			wait = waiting{key: "silence", text: "waiting: " + why, until: answerBy, interval: r.timing.Poll}
 		}
 		left := wait.until.Sub(r.fleet.Now())
-		if wait.text == "" || left <= 0 {
+		if wait.text == "" || left <= 0 || r.pauseReason() != "" {
 			r.planner.Complete(ctx, r.req.Request, w, p, r.req.Number == 1)
 			if ctx.Err() != nil {
 				return fleet.State{}, nil, stopReason(ctx)

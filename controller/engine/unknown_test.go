@@ -15,7 +15,7 @@ func TestCtrlCAndAPauseEndTheWaitForAnAnswer(t *testing.T) {
 	for _, paused := range []bool{false, true} {
 		e, lock := locked(t)
 		stopped := make(chan struct{})
-		r := e.newRun(Session{Life: t.Context(), Lock: lock}, request.Stage{})
+		r := e.newRun(Session{Life: t.Context(), Lock: lock, Goal: noGoal{}}, request.Stage{})
 		r.stopped = stopped
 		r.journal = newJournal(e.fleet, 1, "admin@laptop", func(*homelabv1.Event) {})
 		if !paused {
@@ -30,3 +30,7 @@ func TestCtrlCAndAPauseEndTheWaitForAnAnswer(t *testing.T) {
 		}
 	}
 }
+
+type noGoal struct{ GoalTracker }
+
+func (noGoal) IsCancelled() (bool, error) { return false, nil }

@@ -1,5 +1,6 @@
-// Package goal has the rules for a goal: a confirmed request that the controller finishes without hlctl. They say what its approval
-// covers, what in a plan ends it, and when it expires. The package is pure. Package reconcile stores and runs goals.
+// Package goal has the rules for a goal: a confirmed request that the controller finishes without hlctl. They say how its state
+// changes, what its approval covers, what in a plan ends it, and when it expires. The package is pure.
+// Package reconcile stores and runs goals.
 //
 // A stage is one run of a goal. Messages, protos and stored records call it a part.
 package goal
@@ -8,9 +9,10 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
-// Goal is a confirmed request that has not ended. It is about the stored version of its Spec. No backup has it.
+// Goal is a confirmed request that has not succeeded yet. It is about the stored version of its Spec. No backup has it.
 type Goal struct {
 	// ID is the one that the caller chose. By confirmed the request, and What describes it.
 	ID   string `json:"id"`
@@ -36,7 +38,30 @@ type Goal struct {
 	Stages []Stage `json:"agenda,omitempty"`
 	// Confirmed is all that the goal may still destroy or interrupt.
 	Confirmed *Approval `json:"confirmed,omitempty"`
+	// Command is an update or a reboot as it was typed. It is nil for other goals, and in the records of releases.
+	Command *Command `json:"command,omitempty"`
+
+	State State `json:"state,omitempty"`
+	// Failure is nil unless the goal has failed.
+	Failure *Failure `json:"failure,omitempty"`
 }
+
+// Failure says when and why a goal has failed.
+type Failure struct {
+	At    time.Time `json:"at"`
+	Cause string    `json:"cause"`
+	Run   int64     `json:"run,omitempty"`
+}
+
+// Command is a command of hlctl. Spec is empty if it was about all Specs.
+type Command struct {
+	Name wayout.Command `json:"name"`
+	Args []string       `json:"args,omitempty"`
+	Spec string         `json:"spec,omitempty"`
+}
+
+// IsMaintenance reports whether the goal is an update or a reboot.
+func (g *Goal) IsMaintenance() bool { return g.Operation != nil && g.Operation.Upkeep != nil }
 
 // Stage is an operation for the Spec with a name.
 type Stage struct {

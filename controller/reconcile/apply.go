@@ -52,10 +52,10 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 			return err
 		}
 	}
-	defer tracker.end(ctx)
 	session := engine.Session{Life: r.life, Lock: lock, Goal: tracker, Send: responses.Put}
 	for next := &first; next != nil && err == nil; {
 		next, err = r.engine.Run(ctx, session, *next)
 	}
+	tracker.end(ctx, first, err)
 	return err
 }

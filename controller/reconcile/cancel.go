@@ -6,7 +6,9 @@ import (
 	"sync"
 
 	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // maxEarlyStops is how many stops are remembered for goals that have not arrived yet.
@@ -30,7 +32,7 @@ func (r *Reconciler) Detach(ctx context.Context, id string) (detached context.Co
 	case slices.Contains(g.earlyStops, id):
 		return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "nothing was done: the request was stopped before it started")
 	case g.running[id] != nil:
-		return nil, nil, errdefs.Errorf(errdefs.ErrBusy, "this request is already running; to watch it: hlctl runs follow")
+		return nil, nil, errdefs.Errorf(errdefs.ErrBusy, "this request is already running; %v", wayout.FollowRun.To("to watch it"))
 	case g.running == nil:
 		g.running = make(map[string]context.CancelCauseFunc)
 	}
@@ -57,7 +59,8 @@ func (r *Reconciler) StopGoal(ctx context.Context, id string) (bool, error) {
 	}
 	for _, one := range set.All {
 		if one.Goal != nil && one.Goal.ID == id {
-			return true, r.fleet.Store.Goals.Forget(ctx, nil, one.ID)
+			_, stopped, err := r.fleet.Store.Goals.Apply(ctx, one.ID, id, goal.Event{Kind: goal.Stop}, r.fleet.Now())
+			return stopped, err
 		}
 	}
 	return false, nil

@@ -12,6 +12,9 @@ import (
 
 // nextStage returns the stage that follows a run, or nil.
 func (r *Reconciler) nextStage(res engine.Result) *request.Stage {
+	if res.Stopped != "" {
+		return nil
+	}
 	if !res.Complete {
 		return r.escalation(res)
 	}

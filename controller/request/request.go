@@ -15,6 +15,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // Request says what to plan. For Apply, it also says what was confirmed, and by whom.
@@ -46,6 +47,8 @@ type Request struct {
 	RenamesSpec bool
 	// GoalID, By and What go into the record of each run.
 	GoalID, By, What string
+	// Command is nil unless a person has asked for an update or a reboot.
+	Command *goal.Command
 
 	Continues  bool       // the request is a later stage, or was resumed
 	Unattended bool       // no person has asked for the run
@@ -112,9 +115,10 @@ func CheckNames(sp *spec.Spec, w fleet.State) error {
 	}
 	slices.Sort(names)
 	if op != nil && op.Kind == assess.OpAdopt {
-		return errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no guest %s; if your file has it, add -f homelab.yaml; to add the VM to the file first: hlctl import VMID -f homelab.yaml --write", named[i])
+		return errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no guest %s; if your file has it, add -f homelab.yaml; %v",
+			named[i], wayout.Import.To("to add the VM to the file first", "VMID", "-f", "homelab.yaml", "--write"))
 	}
-	return errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s (there are %s); see: hlctl guests", named[i], strings.Join(names, ", "))
+	return errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s (there are %s); %v", named[i], strings.Join(names, ", "), wayout.Guests.See())
 }
 
 // checkImagesAndHost returns an error if the Spec lacks an image or the host of an operation.

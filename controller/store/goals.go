@@ -5,6 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -12,24 +15,79 @@ import (
 
 const goalKind = "goal"
 
-// GoalTable holds the unfinished goal of each Spec. SpecTable.All reads them.
+// GoalTable holds the unfinished or failed goal of each Spec. SpecTable.All reads them.
 type GoalTable struct{ db *db }
 
-// Put stores a Spec's goal. It returns ErrInvalid for one that is too large.
+// Put stores a Spec's goal, or removes it if its state is final. It returns ErrInvalid for one that is too large.
 func (t GoalTable) Put(ctx context.Context, lock *Lock, id SpecID, g goal.Goal) error {
+	op, err := t.writeOp(id, g)
+	if err != nil {
+		return err
+	}
+	return t.db.commitLocked(ctx, lock, "write goal", op)
+}
+
+// Replace is Put for a goal that is stored under the Spec from. It stores nothing if that record is gone, so that a cancelled goal
+// does not come back.
+func (t GoalTable) Replace(ctx context.Context, lock *Lock, from, to SpecID, g goal.Goal) error {
+	write, err := t.writeOp(to, g)
+	if err != nil {
+		return err
+	}
+	key := t.db.key(from.key(goalKind))
+	ops := []clientv3.Op{write}
+	if from != to {
+		ops = append(ops, deleteOp(key))
+	}
+	exists := clientv3.Compare(clientv3.Version(key), ">", 0)
+	return t.db.commitLocked(ctx, lock, "write goal", clientv3.OpTxn([]clientv3.Cmp{exists}, ops, nil))
+}
+
+// Apply lets an event happen to a Spec's goal, if that still has goalID. It needs no lock, and returns the goal if its state has changed.
+func (t GoalTable) Apply(ctx context.Context, id SpecID, goalID string, e goal.Event, now time.Time) (after goal.Goal, changed bool, err error) {
+	for range changeAttempts {
+		old, err := t.db.get(ctx, id.key(goalKind))
+		if err != nil {
+			return after, false, err
+		}
+		before, err := decode[goal.Goal](old)
+		if err != nil {
+			return after, false, err
+		}
+		after = goal.Next(before, e, now)
+		if before.ID != goalID || after.State == before.State {
+			return before, false, nil
+		}
+		op, err := t.writeOp(id, after)
+		if err != nil {
+			return after, false, err
+		}
+		changed, err = t.db.commit(ctx, "write goal", []clientv3.Cmp{t.db.unchanged(old)}, op)
+		if changed || err != nil {
+			return after, changed, err
+		}
+	}
+	return after, false, errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps changing the goal")
+}
+
+// Has reports whether a Spec has a goal.
+func (t GoalTable) Has(ctx context.Context, id SpecID) (bool, error) {
+	found, _, err := t.db.listTogether(ctx, "goal", t.db.getOp(id.key(goalKind), clientv3.WithKeysOnly()))
+	return len(found) > 0, err
+}
+
+func (t GoalTable) writeOp(id SpecID, g goal.Goal) (clientv3.Op, error) {
+	if g.State.IsFinal() {
+		return deleteOp(t.db.key(id.key(goalKind))), nil
+	}
 	data, err := json.Marshal(g)
 	switch {
 	case err != nil:
-		return fmt.Errorf("store: goal: %w", err)
+		return clientv3.Op{}, fmt.Errorf("store: goal: %w", err)
 	case len(data) > maxTxnBytes:
-		return errdefs.Errorf(errdefs.ErrInvalid, "store: the goal has too many steps")
+		return clientv3.Op{}, errdefs.Errorf(errdefs.ErrInvalid, "store: the goal has too many steps")
 	}
-	return t.db.putLocked(ctx, lock, id.key(goalKind), data)
-}
-
-// Forget removes a Spec's goal, if it has one. lock may be nil.
-func (t GoalTable) Forget(ctx context.Context, lock *Lock, id SpecID) error {
-	return t.db.commitLocked(ctx, lock, "forget goal", deleteOp(t.db.key(id.key(goalKind))))
+	return t.db.put(id.key(goalKind), data), nil
 }
 
 func isGoalKey(key string) bool { return key == goalKind || strings.HasPrefix(key, goalKind+"/") }

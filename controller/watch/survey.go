@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/reconcile"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/specs"
 	"github.com/homeiac/homelab/controller/status"
@@ -139,6 +140,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 		}
 		s.State.WindowStoppedBy = window.StoppedBy
 	}
+	s.State.FailedGoal = reconcile.FailedGoalStatus(v.spec, v.state.Drained)
 	if runs.run == 0 {
 		s.State.Goal = w.reconciler.GoalStatus(v.spec)
 	}

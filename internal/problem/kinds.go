@@ -18,6 +18,7 @@ const (
 	SpecSetAside       Kind = "spec-set-aside"
 	SpecRecovered      Kind = "spec-recovered"
 	GoalInterrupted    Kind = "goal-interrupted"
+	GoalFailed         Kind = "goal-failed"
 	WindowStopped      Kind = "window-stopped"
 	SelftestRuns       Kind = "selftest-runs"
 	SelftestLeft       Kind = "selftest-left"
@@ -156,6 +157,7 @@ var Kinds = []KindInfo{
 	{SpecSetAside, CheckChanges, "", Warning, later, "An earlier release kept only the name and the guests of this Spec, when it got another. It is not watched, healed or backed up", "`hlctl apply -f FILE` with its file"},
 	{SpecRecovered, CheckChanges, "", Warning, later, "The Spec came from a backup, and may be older than yours. So heal waits, and no snapshot or off-site backup is rotated away. Only a remark without `heal: auto`", "`hlctl apply -f FILE` with your present file"},
 	{GoalInterrupted, CheckChanges, "", Warning, later, "The controller ended during a confirmed command with several parts. It goes on by itself when it can", "`hlctl runs follow`, or what the message names"},
+	{GoalFailed, CheckChanges, "", Warning, shortly, "A confirmed command with several parts has stopped at a failure. Windows for updates wait. Heal, snapshots and backups go on", "correct the cause, then the command that the message names. `hlctl resume` dismisses it"},
 	{WindowStopped, CheckChanges, "", Warning, WithItsRun, "An update in [the window](upkeep.md#a-window) has failed, so no further window is used", "`hlctl runs show RUN`, correct the cause, `hlctl update`"},
 	{SelftestRuns, CheckChanges, "", Info, 0, "Somebody runs [`hlctl selftest`](selftest.md). Its guests are in no other problem", "`hlctl status --spec selftest.tmp` shows them"},
 	{SelftestLeft, CheckChanges, "", Warning, later, "A selftest has ended without cleaning up, so its guests may still take memory and storage", "`hlctl selftest` removes them first, and then asks whether to test again"},

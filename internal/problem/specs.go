@@ -74,6 +74,7 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	j.judgeCluster()
 	j.judgeVolumes()
 	j.specState(s.GetSpecState())
+	j.failedGoal(s.GetSpecState())
 	j.window(s.GetSpecState())
 	j.workloads(s.GetSpecState())
 	name := NameAmongSeveral(s)
@@ -116,4 +117,18 @@ func (j *judge) specState(s *controllerv1.SpecState) {
 	if restore := j.find(j.label, RestoreUnfinished); restore != nil && restore.Fix.Command == wayout.Restore {
 		restore.Fix.Purpose = "to continue it at once"
 	}
+}
+
+// failedGoal adds a goal that has failed. One of a window has its own problem.
+func (j *judge) failedGoal(s *controllerv1.SpecState) {
+	goal := s.GetFailedGoal()
+	ways := wayout.Of(goal.GetWaysOut())
+	stoppedWindow := goal.GetRun() != 0 && goal.GetRun() == s.GetWindowStoppedBy()
+	if len(ways) == 0 || stoppedWindow {
+		return
+	}
+	p := j.add(GoalFailed, Subject{Type: Fleet}, ways[0], "The %s has failed in run %d", goal.GetWhat(), goal.GetRun())
+	p.Since = timeOf(goal.GetSince())
+	p.Detail = evidence(goal.GetCause())
+	p.Else = wayout.Resume.To("to leave it unfinished")
 }

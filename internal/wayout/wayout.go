@@ -100,7 +100,7 @@ func (w Way) Line() string {
 // Argv returns the arguments of hlctl for the first step.
 func (w Way) Argv() []string {
 	var argv []string
-	if w.Spec != "" && w.aboutOneSpec() {
+	if w.Spec != "" && w.Spec != AllSpecs && w.aboutOneSpec() {
 		argv = []string{"--spec", w.Spec}
 	}
 	return append(append(argv, strings.Fields(string(w.Command))...), w.Args...)
@@ -139,6 +139,9 @@ func (w Way) Explained() Way {
 	}
 	return w
 }
+
+// AllSpecs is the Spec of an update that is about all of them, and must not be narrowed to one.
+const AllSpecs = "*"
 
 // ForSpec returns the way with each of its steps meant for one of several Specs.
 func (w Way) ForSpec(name string) Way {

@@ -1,0 +1,70 @@
+package goal
+
+import "time"
+
+// State is where a goal is in its life. Only Next changes it.
+type State string
+
+// The states.
+const (
+	// Running is also the stored state of a goal whose controller has died, until another looks at it.
+	Running State = "running"
+	// Waiting goes on by itself when its obstacle is gone. It is the zero value, because releases stored no state.
+	Waiting State = ""
+	// Paused goes on when the fleet's pause ends.
+	Paused State = "paused"
+	// Failed never runs again. It stays stored until a person does the rest, or dismisses it.
+	Failed    State = "failed"
+	Succeeded State = "succeeded"
+	Cancelled State = "cancelled"
+)
+
+// IsFinal reports whether nothing is left to do or to report. The store keeps no such goal.
+func (s State) IsFinal() bool { return s == Succeeded || s == Cancelled }
+
+// EventKind is what happens to a goal.
+type EventKind string
+
+// The events.
+const (
+	Start   EventKind = "start"   // a stage begins
+	Block   EventKind = "block"   // an obstacle that may pass, such as a host that is off
+	Hold    EventKind = "hold"    // an interrupted goal meets a pause
+	Fail    EventKind = "fail"    // a step has failed, a stage was refused, or the approval has expired
+	Succeed EventKind = "succeed" // the last stage is done
+	Stop    EventKind = "stop"    // Ctrl-C, a pause, or another command in its place
+	Dismiss EventKind = "dismiss" // a person has dealt with the failure
+)
+
+// Event is something that has happened to a goal. Cause and Run are set for Fail.
+type Event struct {
+	Kind  EventKind
+	Cause string
+	Run   int64
+}
+
+var transitions = map[State]map[EventKind]State{
+	Running: {Block: Waiting, Hold: Paused, Fail: Failed, Succeed: Succeeded, Stop: Cancelled},
+	Waiting: {Start: Running, Hold: Paused, Stop: Cancelled},
+	Paused:  {Start: Running, Block: Waiting, Stop: Cancelled},
+	Failed:  {Dismiss: Cancelled},
+}
+
+// Next returns the goal after an event. An event that does not fit its state changes nothing, because several controllers and
+// people may act at once.
+func Next(g Goal, e Event, now time.Time) Goal {
+	to, fits := transitions[g.State][e.Kind]
+	if !fits {
+		return g
+	}
+	g.State = to
+	if to == Failed {
+		g.Failure = &Failure{At: now.UTC(), Cause: e.Cause, Run: e.Run}
+	}
+	if to == Failed || to.IsFinal() {
+		// The approval is over. Without the digest, a release that knows no states does not resume the goal either.
+		g.Confirmed = nil
+		g.SpecDigest = ""
+	}
+	return g
+}

@@ -1,0 +1,113 @@
+package controller
+
+import (
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/reconcile"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+func (r *running) mustHaveNoGoal(t *testing.T) {
+	t.Helper()
+	if one := must(r.ChooseSpec(t.Context())); one.Goal != nil || one.FailedGoal != nil {
+		t.Errorf("unfinished: %+v; failed: %+v", one.Goal, one.FailedGoal)
+	}
+}
+
+// failedUpdate returns a controller that has restarted after the download for pve1 has failed.
+func failedUpdate(t *testing.T, text []byte) (*fakeFleet, *running) {
+	t.Helper()
+	f, c := maintainable(t, text)
+	f.offerKernel("pve1")
+	f.failAt(homelabv1.Action_ACTION_HOST_DOWNLOAD)
+	c.ask(t.Context(), updateOfAll())
+	f.fail = nil
+	c.kill()
+	return f, f.up()
+}
+
+func TestAFailedGoalIsReportedUntilItIsFinishedAndStopsNeitherHealNorSnapshots(t *testing.T) {
+	t.Parallel()
+	f, c := failedUpdate(t, append(fleettest.Spec(3), "heal: auto\n"...))
+	f.clock.advance(day)
+	c.upkeep(t)
+	f.locked(func() { f.powerOff(f.agents["pve3"].vms[203]) })
+	c.upkeep(t)
+	if runs := c.listed(t); runs[0].GetBy() != reconcile.ByHeal || runs[1].GetBy() != reconcile.BySnapshots {
+		t.Errorf("runs %v", runs)
+	}
+	if ids := c.problems(t); !slices.Contains(ids, "goal-failed") {
+		t.Errorf("problems %v", ids)
+	}
+	f.mustBeBehind("pve1")
+	c.ask(t.Context(), updateOfAll()).did(t)
+	c.mustHaveNoGoal(t)
+}
+
+func TestWindowsWaitUntilAFailedGoalIsDismissed(t *testing.T) {
+	t.Parallel()
+	f, c := failedUpdate(t, withOpenWindow(webSpec()))
+	f.offerKernel("web-2")
+	c.pauseNow(t, "")
+	c.resumeNow(t, "") // only ends the pause
+	c.mustStayIdle(t)
+	c.resumeNow(t, "")
+	c.upkeep(t)
+	f.mustBeBehind("pve1")
+}
+
+func TestAnUpdateThatFindsTheWorkDoneSettlesAFailedGoal(t *testing.T) {
+	t.Parallel()
+	f, c := failedUpdate(t, webSpec())
+	f.locked(func() { f.agents["pve1"].system.offered = "" })
+	c.ask(t.Context(), updateOfAll())
+	c.mustHaveNoGoal(t)
+}
+
+func TestAPauseEndsAGoalEvenIfItIsOverBeforeTheRunningStep(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1", "pve2")
+	f.before(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() {
+		c.pauseNow(t, "")
+		c.resumeNow(t, "")
+	})
+	o := c.ask(t.Context(), updateOfAll())
+	if o.summary.GetSkipped() == 0 || o.summary.GetFailed() > 0 {
+		t.Errorf("%v, %v", o.summary, o.err)
+	}
+	c.mustHaveNoGoal(t)
+	f.mustBeBehind("pve1", "pve2")
+}
+
+func TestAPauseEndsTheWaitForAHost(t *testing.T) {
+	t.Parallel()
+	f, c := maintainable(t, webSpec())
+	f.offerKernel("pve1", "pve2")
+	f.locked(func() { f.agents["pve1"].staysOff = true })
+	f.whileWaiting = sync.OnceFunc(func() { c.pauseNow(t, "") })
+	began := c.Now()
+	c.ask(t.Context(), updateOfAll())
+	if waited := c.Now().Sub(began); waited >= c.engine.Timing.HostReboot {
+		t.Errorf("it has waited for %s", waited)
+	}
+	c.mustHaveNoGoal(t)
+}
+
+func TestOnlyAPersonsPauseEndsAnInterruptedUpdate(t *testing.T) {
+	t.Parallel()
+	for _, keeps := range []bool{false, true} {
+		f, c := interruptedUpdate(t)
+		resp := must(c.client.Pause(t.Context(), &controllerv1.PauseRequest{KeepsGoals: keeps}))
+		c.mustStayIdle(t)
+		c.resumeNow(t, "")
+		c.upkeep(t)
+		if (len(resp.GetEnded()) == 0) != keeps || (len(f.rebooted()) > 0) != keeps {
+			t.Errorf("keeps goals: %t; ended %v, rebooted %v", keeps, resp.GetEnded(), f.rebooted())
+		}
+	}
+}

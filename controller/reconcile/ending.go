@@ -1,0 +1,87 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/request"
+	"github.com/homeiac/homelab/controller/store"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// end stores what has become of the request. first is its first stage, and runErr the error of its last run. If the controller
+// ends, or has lost the lock, the record stays for the next one.
+func (t *goalTracker) end(ctx context.Context, first request.Stage, runErr error) {
+	cause := context.Cause(ctx)
+	if errors.Is(cause, engine.ErrShutdown) || errors.Is(cause, store.ErrLockLost) || t.life.Err() != nil {
+		return
+	}
+	event := t.lastEvent(ctx, runErr)
+	err := t.storeEnd(event)
+	if err == nil && event.Kind == goal.Succeed && !first.Unattended {
+		err = t.dismissSettled(first.AsGoal())
+	}
+	if err != nil {
+		t.fleet.Log.Warn("end of the goal not stored", "error", err)
+	}
+}
+
+func (t *goalTracker) lastEvent(ctx context.Context, runErr error) goal.Event {
+	res := t.last
+	switch {
+	case res != nil && res.Stopped != "" && t.isPaused():
+		return goal.Event{Kind: goal.Stop}
+	case res != nil:
+		return res.Stage.AsGoal().Judge(res.Outcome)
+	case ctx.Err() != nil, runErr == nil, !t.IsStored():
+		return goal.Event{Kind: goal.Stop}
+	case t.stored.Operation.InWindow(): // no step has failed, so the next window may try
+		return goal.Event{Kind: goal.Stop}
+	}
+	return goal.Event{Kind: goal.Fail, Cause: wayout.TextOf(runErr).Fact()}
+}
+
+// isPaused is false if the pause cannot be read. That stops a run too, but nobody has asked for it.
+func (t *goalTracker) isPaused() bool {
+	reason, _ := t.fleet.PauseReason(t.life)
+	return reason != ""
+}
+
+func (t *goalTracker) storeEnd(event goal.Event) error {
+	if !t.IsStored() {
+		return nil
+	}
+	g := *t.stored
+	switch event.Kind {
+	case goal.Block:
+		g = *t.last.Stage.AsGoal()
+		g.Since = t.stored.Since
+		g.SpecDigest = t.stored.SpecDigest
+		g.Confirmed = goal.Remaining(g.Confirmed, t.last.Succeeded)
+	case goal.Fail:
+		event.Cause, _, _ = strings.Cut(event.Cause, "\n") // further lines may be a guest's output
+		if runs, _ := t.fleet.Store.Runs.Latest(t.life, 1); len(runs) > 0 {
+			event.Run = runs[0].GetRun()
+		}
+	default:
+	}
+	return t.fleet.Store.Goals.Replace(t.life, t.lock, t.at, t.at, goal.Next(g, event, t.fleet.Now()))
+}
+
+// dismissSettled removes the failed goals whose work a person's request has done.
+func (t *goalTracker) dismissSettled(done *goal.Goal) error {
+	for _, one := range t.last.State.Specs.All {
+		failed := one.FailedGoal
+		if failed == nil || !failed.IsSettledBy(done, slices.Contains(t.visited, one.ID)) {
+			continue
+		}
+		if _, _, err := t.fleet.Store.Goals.Apply(t.life, one.ID, failed.ID, goal.Event{Kind: goal.Dismiss}, t.fleet.Now()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,63 @@
+package reconcile
+
+import (
+	"context"
+
+	"github.com/homeiac/homelab/controller/goal"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+)
+
+// StopForPause ends the goals that run or wait, and returns them. A run notices that before its next step, even if the pause is
+// over by then. An interrupted restore or rename that could go on is only held, because it may have left the cluster down.
+func (r *Reconciler) StopForPause(ctx context.Context) (ended []*controllerv1.GoalStatus, err error) {
+	set, err := r.fleet.Specs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	drained, err := r.fleet.Store.Drains.All(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, one := range set.All {
+		g := one.Goal
+		if g == nil {
+			continue
+		}
+		event := goal.Event{Kind: goal.Stop}
+		if g.State != goal.Waiting && !g.IsMaintenance() && r.lockIsFree(ctx) {
+			event.Kind = goal.Hold
+		}
+		after, _, err := r.fleet.Store.Goals.Apply(ctx, one.ID, g.ID, event, r.fleet.Now())
+		if err != nil {
+			return nil, err
+		}
+		if after.State != goal.Cancelled {
+			continue
+		}
+		way := after.WayOut(drained)
+		if set.Several() {
+			way = way.ForSpec(one.Name)
+		}
+		ended = append(ended, statusOf(&after, way))
+	}
+	return ended, nil
+}
+
+// DismissFailed forgets all failed goals, and returns their descriptions. What they have left on machines stays a problem.
+func (r *Reconciler) DismissFailed(ctx context.Context) (dismissed []string, err error) {
+	set, err := r.fleet.Specs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, one := range set.All {
+		g := one.FailedGoal
+		if g == nil {
+			continue
+		}
+		if _, _, err := r.fleet.Store.Goals.Apply(ctx, one.ID, g.ID, goal.Event{Kind: goal.Dismiss}, r.fleet.Now()); err != nil {
+			return nil, err
+		}
+		dismissed = append(dismissed, g.What)
+	}
+	return dismissed, nil
+}

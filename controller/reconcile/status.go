@@ -1,0 +1,44 @@
+package reconcile
+
+import (
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/records"
+	"github.com/homeiac/homelab/controller/specs"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/wayout"
+)
+
+// goalWait says why a goal does not go on yet.
+type goalWait struct{ id, why string }
+
+// GoalStatus returns the status of a Spec's interrupted goal, or nil.
+func (r *Reconciler) GoalStatus(one *specs.Spec) *controllerv1.GoalStatus {
+	g := one.Goal
+	if g == nil {
+		return nil
+	}
+	s := statusOf(g)
+	if wait := r.tasksOf(one.ID).goalWaits.Load(); wait != nil && wait.id == g.ID {
+		s.Waits = wait.why
+	}
+	return s
+}
+
+// FailedGoalStatus returns the status of a Spec's failed goal, or nil.
+func FailedGoalStatus(one *specs.Spec, drained map[string]records.Drain) *controllerv1.GoalStatus {
+	g := one.FailedGoal
+	if g == nil {
+		return nil
+	}
+	s := statusOf(g, g.WayOut(drained))
+	s.Since = timestamppb.New(g.Failure.At)
+	s.Cause = g.Failure.Cause
+	s.Run = g.Failure.Run
+	return s
+}
+
+func statusOf(g *goal.Goal, ways ...wayout.Way) *controllerv1.GoalStatus {
+	return &controllerv1.GoalStatus{What: g.What, By: g.By, Since: timestamppb.New(g.Since), WaysOut: wayout.Messages(ways)}
+}
