@@ -67,11 +67,21 @@ func (s System) Configure(_ context.Context, c *shell.Call) int {
 			return 1
 		}
 		st[name] = record{installed, st[name].version}
-		if err := errors.Join(s.askForReboot(name), s.write(st)); err != nil {
+		if err := errors.Join(s.makeBootable(name), s.askForReboot(name), s.write(st)); err != nil {
 			return c.Fail("%v", err)
 		}
 	}
 	return 0
+}
+
+// makeBootable writes the initrd of a kernel's package. One that is only unpacked does not boot.
+func (s System) makeBootable(name string) error {
+	prefix, suffix, _ := strings.Cut(s.KernelPackage, "%s")
+	version, isKernel := strings.CutPrefix(name, prefix)
+	if !isKernel {
+		return nil
+	}
+	return s.FS.Put("/boot/initrd.img-"+strings.TrimSuffix(version, suffix), nil, 0o644)
 }
 
 func (s System) askForReboot(name string) error {

@@ -87,12 +87,12 @@ var Proxmox = Distribution{
 	Release: "pve-manager", ReleaseVersion: "9.2.11", NextRelease: "10.0.1", Paid: "https://enterprise.proxmox.com/debian/pve/dists/trixie",
 }
 
-// NextKernel returns the last kernel among the files of /boot that an update has installed, or else the running one.
+// NextKernel returns the last kernel among the files of /boot that an update has set up, or else the running one.
 func (d Distribution) NextKernel(running string, boot []fs.DirEntry) string {
 	highest := d.FirstKernel
 	for _, file := range boot {
 		var n int
-		if _, err := fmt.Sscanf(file.Name(), "vmlinuz-"+d.Kernel, &n); err == nil && n > highest {
+		if _, err := fmt.Sscanf(file.Name(), "initrd.img-"+d.Kernel, &n); err == nil && n > highest {
 			highest, running = n, fmt.Sprintf(d.Kernel, n)
 		}
 	}
