@@ -88,6 +88,7 @@ func (c *cache) release(key string, from time.Time) {
 func (c *cache) put(key string, r packages.Reading, stamp string, began time.Time) {
 	p := proto.CloneOf(r.Packages)
 	p.Names = nil
+	p.Versions = nil
 	c.with(key, func(e *entry) {
 		if !began.Before(e.since) {
 			e.packages, e.bootID, e.stamp, e.since = p, r.BootID, stamp, began

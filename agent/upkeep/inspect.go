@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/packages"
 	"github.com/homeiac/homelab/internal/sleep"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 const (
@@ -143,7 +144,7 @@ func (ms *Machines) inspectHost(ctx context.Context) (*homelabv1.HostInspection,
 	case ms.host.BacksUp():
 		in.Busy = "a backup runs on it, and a reboot would abort that; wait for its end"
 	case h.Unfinished:
-		in.Busy = "an installation of packages on it is unfinished; to finish that: hlctl update " + ms.name
+		in.Busy = "an installation of packages on it is unfinished; " + wayout.Update.To("to finish that", ms.name).String()
 	case h.Inhibitor != "":
 		in.Busy = h.Inhibitor + " blocks its shutdown; to see why, run there: systemd-inhibit --list"
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/packages"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // reboot begins the host's reboot, and returns before the host goes down.
@@ -56,7 +57,7 @@ func mayReboot(name string, in *homelabv1.HostInspection) *homelabv1.Fact {
 	needsQuorum := votes != nil && !alone && len(in.GetHaResources()) > 0
 	switch left := votes.GetTotal() - votes.GetOwn(); {
 	case len(in.GetCephServices()) > 0:
-		return fact.Nof("it runs %s of Ceph, which needs its own checks; reboot it by hand after: hlctl hosts drain %s", human.Abbreviate(in.GetCephServices(), 3), name)
+		return fact.Nof("it runs %s of Ceph, which needs its own checks; %v", human.Abbreviate(in.GetCephServices(), 3), wayout.Drain.To("reboot it by hand after", name))
 	case needsQuorum && !fact.IsYes(votes.GetKnown()):
 		return fact.Unknown("HA is in use, and it is not known whether the other hosts keep their quorum: " + votes.GetKnown().GetReason())
 	case needsQuorum && left < votes.GetNeeded():

@@ -9,7 +9,9 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/human"
 	"github.com/homeiac/homelab/internal/packages"
+	"github.com/homeiac/homelab/internal/wayout"
 )
 
 // prepare waits for the job of an earlier attempt, and returns it. It then reads the machine, and refuses an update
@@ -66,6 +68,9 @@ func (ms *Machines) install(ctx context.Context, m *machine, confirmed *homelabv
 		if r.Packages.GetUnfinished() {
 			return nil, fmt.Errorf("some packages are still not set up; to see them, run on %s: dpkg --audit", m.name)
 		}
+		if lacking := r.Lacks(before); len(lacking) > 0 {
+			return nil, fmt.Errorf("%s reported success, but has not installed %s; see /var/log/hl-update.log on %s", before.GetManager(), human.Abbreviate(lacking, 3), m.name)
+		}
 		result = step.Done(true, "%s", installed(before))
 	}
 	after := r.Packages
@@ -89,7 +94,7 @@ func (ms *Machines) installOnHost(ctx context.Context, m *machine, confirmed *ho
 	case advice != "" && failure != nil:
 		return nil, fmt.Errorf("%s; also, %w", advice, failure)
 	case advice != "":
-		return nil, fmt.Errorf("its updates are installed, but %s; then: hlctl update %s", advice, m.name)
+		return nil, wayout.Errorf("its updates are installed, but %s; %v", advice, wayout.Update.To("then", m.name))
 	case failure != nil:
 		return nil, failure
 	case err != nil:

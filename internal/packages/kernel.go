@@ -25,6 +25,9 @@ type file struct{ changed, bytes int64 }
 
 const kernelFile = "/boot/vmlinuz-"
 
+// setUpFile exists if job.sh has finished the installation of a kernel in this boot.
+const setUpFile = "/run/hl-kernel-set-up"
+
 var (
 	statLine = regexp.MustCompile(`(?m)^(\d+) (\d+) (/\S+)$`)
 	// Not dpkg's temporary files, or a person's copies.
@@ -37,7 +40,7 @@ func readKernels(o output) kernels {
 	for _, m := range statLine.FindAllStringSubmatch(o.text("files"), -1) {
 		k.files[m[3]] = file{changed: number(m[1]), bytes: number(m[2])}
 		version, isKernel := strings.CutPrefix(m[3], kernelFile)
-		if isKernel && !noKernel.MatchString(version) && compareVersions(version, k.next) > 0 {
+		if isKernel && !noKernel.MatchString(version) && CompareKernels(version, k.next) > 0 {
 			k.next = version
 		}
 	}
@@ -47,7 +50,7 @@ func readKernels(o output) kernels {
 	booted := number(strings.TrimPrefix(o.value("booted"), "btime "))
 	for name, f := range k.files {
 		// The folder changes when a pin is removed.
-		chooses := name == kernelFile+k.next || strings.HasPrefix(name, "/etc/kernel")
+		chooses := name == kernelFile+k.next || name == setUpFile || strings.HasPrefix(name, "/etc/kernel")
 		k.chosenSinceBoot = k.chosenSinceBoot || (chooses && f.changed >= booted)
 	}
 	return k
@@ -106,8 +109,8 @@ func rebootNeeded(o output, k kernels) string {
 
 var versionPart = regexp.MustCompile(`\d+|[A-Za-z]+`)
 
-// compareVersions orders the versions of kernels by their numbers and words. A number is higher than a word, as in rpm.
-func compareVersions(a, b string) int {
+// CompareKernels orders the versions of kernels by their numbers and words. A number is higher than a word, as in rpm.
+func CompareKernels(a, b string) int {
 	rank := func(part string) int64 {
 		if part[0] > '9' {
 			return -1

@@ -71,22 +71,26 @@ Inst proxmox-kernel-6.8 [6.8.12-9] (6.8.12-10 Proxmox:12/stable [all])
 Inst proxmox-kernel-6.8.12-10-pve-signed (6.8.12-10 Proxmox:12/stable [amd64])
 Conf base-files (12.4+deb12u11 Debian:12.11/stable [amd64])`}, &homelabv1.Packages{
 			Known: yes, Manager: "apt", Updates: 4, Kernel: "6.8.12-10-pve", Removals: []string{"old-tool"},
-			Names: []string{"base-files", "libc6:i386", "proxmox-kernel-6.8", "proxmox-kernel-6.8.12-10-pve-signed"},
+			Names:    []string{"base-files", "libc6:i386", "proxmox-kernel-6.8", "proxmox-kernel-6.8.12-10-pve-signed"},
+			Versions: []string{"base-files=12.4+deb12u11", "libc6:i386=2.36-9+deb12u1", "proxmox-kernel-6.8.12-10-pve-signed=6.8.12-10", "proxmox-kernel-6.8=6.8.12-10"},
 		}},
 		"a new release": {sections{"apt": "Inst base-files [12.4] (13.8 Debian [amd64])\nInst pve-manager [8.4.1] (9.0.3 Proxmox [all])"}, &homelabv1.Packages{
 			Known: yes, Manager: "apt", Updates: 2, Names: []string{"base-files", "pve-manager"}, NewRelease: "pve-manager 8.4.1 -> 9.0.3",
+			Versions: []string{"base-files=13.8", "pve-manager=9.0.3"},
 		}},
 		"apt fails": {sections{"apt 100": "Reading package lists...\nE: Malformed entry 1 in list file /etc/apt/sources.list (Suite)\nE: The list of sources could not be read."},
 			&homelabv1.Packages{Known: fact.No("apt cannot plan the update: Malformed entry 1 in list file /etc/apt/sources.list (Suite)"), Manager: "apt"}},
 		"dpkg is unfinished": {sections{"apt": "", "unfinished": "iF  slow"}, &homelabv1.Packages{Known: yes, Manager: "apt", Unfinished: true}},
 		"dnf": {sections{"dnf 1": dnfTable, "release": "rocky-release 9.5"}, &homelabv1.Packages{
 			Known: yes, Manager: "dnf", Updates: 3, Kernel: "5.14.0-570.17.1.el9_6.x86_64", Removals: []string{"old-tool"},
-			Names: []string{"a-successor-whose-name-is-too-long-for-the-columns-of-dnf", "kernel-core", "rocky-release"},
+			Names:    []string{"a-successor-whose-name-is-too-long-for-the-columns-of-dnf", "kernel-core", "rocky-release"},
+			Versions: []string{"a-successor-whose-name-is-too-long-for-the-columns-of-dnf=1-1", "kernel-core=5.14.0-570.17.1.el9_6", "rocky-release=9.6-1.3.el9"},
 		}},
 		"dnf fails": {sections{"dnf 1": "Error: \n Problem: cannot install the best update candidate for package app-1-1.noarch"},
 			&homelabv1.Packages{Known: fact.No("dnf cannot plan the update: Problem: cannot install the best update candidate for package app-1-1.noarch"), Manager: "dnf"}},
 		"neither": {nil, &homelabv1.Packages{Known: fact.No("it has neither apt nor dnf")}},
 	} {
+		c.want.RunningKernel = "6.8.12-9-pve"
 		if diff := cmp.Diff(c.want, reading(t, c.output).Packages, protocmp.Transform()); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
@@ -111,6 +115,7 @@ func TestAKernelAsksForOneReboot(t *testing.T) {
 		"the newest runs":        {output: sections{"files 1": running + "2000 1 /boot/vmlinuz-6.5.13-6-pve\n2000 1 /boot/vmlinuz-6.9.1-1-pve.dpkg-new"}},
 		"a newer one":            {output: sections{"files 1": newer}, needed: installed},
 		"it has had its reboot":  {output: sections{"files 1": wasBooted}, oldOne: installed + ", although the machine has booted since"},
+		"it was set up since":    {output: sections{"files 1": wasBooted + "2000 0 " + setUpFile}, needed: installed},
 		"a pin was removed":      {output: sections{"files 1": wasBooted + "2000 1 /etc/kernel"}, needed: installed},
 		"the running one pinned": {output: sections{"files 1": newer + required, "pins": "6.8.12-9-pve", "askers": "proxmox-kernel-6.8.12-10-pve"}},
 		"an older one pinned": {
@@ -128,6 +133,13 @@ func TestAKernelAsksForOneReboot(t *testing.T) {
 	}
 }
 
+func TestAVersionThatCameOutMeanwhileIsNotLacking(t *testing.T) {
+	after := reading(t, sections{"apt": "Inst a [1] (2 test [all])\nInst b [2] (3 test [all])"})
+	if got := after.Lacks(&homelabv1.Packages{Versions: []string{"a=2", "b=2"}}); !slices.Equal(got, []string{"a=2"}) {
+		t.Error(got)
+	}
+}
+
 func TestKernelsAreOrdered(t *testing.T) {
 	for _, ascending := range [][]string{
 		{"", "6.8.12-9-pve", "6.8.12-10-pve", "6.14.5-1-pve"},
@@ -135,7 +147,7 @@ func TestKernelsAreOrdered(t *testing.T) {
 		{"0-rescue-99aa", "5.14.0-570.el9.x86_64", "5.14.0-570.17.1.el9_6.x86_64"},
 	} {
 		for i := 1; i < len(ascending); i++ {
-			if compareVersions(ascending[i-1], ascending[i]) >= 0 || compareVersions(ascending[i], ascending[i-1]) <= 0 {
+			if CompareKernels(ascending[i-1], ascending[i]) >= 0 || CompareKernels(ascending[i], ascending[i-1]) <= 0 {
 				t.Errorf("%q is not before %q", ascending[i-1], ascending[i])
 			}
 		}

@@ -50,6 +50,10 @@ func ParseReading(out []byte) (Reading, error) {
 	p := &homelabv1.Packages{
 		Known: fact.Yes(""), Unfinished: unfinished(o), KernelPinned: k.pinned, RebootNeeded: rebootNeeded(o, k), OldKernel: k.didNotBoot(),
 	}
+	p.RunningKernel = oneLine(k.running)
+	if k.differ() {
+		p.NextKernel = k.next
+	}
 	var t transaction
 	switch {
 	case o.has("apt"):
@@ -70,7 +74,8 @@ func unfinished(o output) bool { return o.unitRuns("unit") || o.text("unfinished
 func (t transaction) describe(p *homelabv1.Packages) {
 	for _, u := range t.installs {
 		p.Names = append(p.Names, u.name)
-		if compareVersions(u.kernel, p.GetKernel()) > 0 {
+		p.Versions = append(p.Versions, u.name+"="+u.to)
+		if CompareKernels(u.kernel, p.GetKernel()) > 0 {
 			p.Kernel = u.kernel
 		}
 		// On Proxmox both change, and the text names pve-manager.
@@ -79,6 +84,8 @@ func (t transaction) describe(p *homelabv1.Packages) {
 			p.NewRelease = fmt.Sprintf("%s %s -> %s", u.name, u.from, u.to)
 		}
 	}
+	slices.Sort(p.Versions)
+	p.Versions = slices.Compact(p.Versions)
 	slices.Sort(p.Names)
 	p.Names = slices.Compact(p.Names)
 	p.Updates = int32(len(p.GetNames()))
@@ -98,6 +105,11 @@ func (u update) isNewRelease() bool {
 // Pending reports whether an installation has anything to do.
 func (r Reading) Pending() bool {
 	return r.Packages.GetUpdates() > 0 || len(r.Packages.GetRemovals()) > 0 || r.Packages.GetUnfinished()
+}
+
+// Lacks returns the versions of an earlier reading that are still not installed.
+func (r Reading) Lacks(before *homelabv1.Packages) []string {
+	return slices.DeleteFunc(slices.Clone(r.Packages.GetVersions()), func(v string) bool { return !slices.Contains(before.GetVersions(), v) })
 }
 
 // Downloaded reports whether nothing is left to download.

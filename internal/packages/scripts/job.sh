@@ -8,6 +8,11 @@ work() {
 	if has apt-get && [ "$job" = download ]; then
 		apt_upgrade --assume-yes --download-only "$@"
 	elif has apt-get; then
+		# The boot loader does not know a kernel that is not set up, so that has not had its reboot yet.
+		# shellcheck disable=SC2016 # fields of dpkg-query
+		if dpkg-query -W -f '${db:Status-Abbrev} ${Package}\n' | grep -v '^.[inc] ' | grep -qE ' (linux-image|proxmox-kernel|pve-kernel)-'; then
+			touch /run/hl-kernel-set-up
+		fi
 		# This fails if a dependency was not unpacked yet. apt then installs it.
 		dpkg --force-confdef --force-confold --configure -a
 		apt_upgrade --assume-yes -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold "$@"

@@ -9,7 +9,7 @@ section boot cat /proc/sys/kernel/random/boot_id
 section booted grep '^btime ' /proc/stat
 section running uname -r
 # The time of the inode: a package keeps the modification time of its build.
-section files stat -c '%Z %s %n' /boot/vmlinuz-* /boot/initr* /etc/kernel /etc/kernel/*-pin /run/reboot-required
+section files stat -c '%Z %s %n' /boot/vmlinuz-* /boot/initr* /etc/kernel /etc/kernel/*-pin /run/reboot-required /run/hl-kernel-set-up
 section pins grep -hs . /etc/kernel/next-boot-pin /etc/kernel/proxmox-boot-pin
 section askers cat /run/reboot-required.pkgs
 if grep -qs '^install' /run/hl-update/job; then section unit systemctl is-active hl-update; fi
